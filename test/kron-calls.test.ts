@@ -1,15 +1,15 @@
-/** The ways in which `Kron` may be called. */
+/** Tests the calling conventions of the `Kron` class. */
 
 import * as assert from "uvu/assert";
 import type { Kron, KronError } from "../src/index.ts";
 import { codeOf, freshDirectory, make, removeDirectories, silent } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
-const test = suite("kron, calls");
+const test = suite("Kron calling conventions");
 
 test.after(removeDirectories);
 
-test("calls made right after start() wait for it", async () => {
+test("calls made during start() wait for it", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
   await kron.schedule("a", { every: "1h", maxAttempts: 5, fn: silent });
@@ -32,12 +32,12 @@ test("calls made right after start() wait for it", async () => {
   assert.is(other.state, "stopped");
 });
 
-test("a logger and a clock are checked", async () => {
+test("validates the logger and clock options", async () => {
   assert.is(await codeOf(async () => make({ logger: {} as never })), "KRON_OPTION_INVALID");
   assert.is(await codeOf(async () => make({ clock: Date as never })), "KRON_OPTION_INVALID");
 });
 
-test("a function is given once: as fn or after the options", async () => {
+test("accepts a callback as either fn or the third argument, but not both", async () => {
   const kron = make();
   const both = { every: "1h", fn: silent };
   assert.is(await codeOf(() => kron.schedule("t", both, silent)), "KRON_OPTION_INVALID");
@@ -47,7 +47,7 @@ test("a function is given once: as fn or after the options", async () => {
   assert.is(await named.catch(({ hint }) => hint), "Did you mean fn?");
 });
 
-test("a runtime warns once of a cron without a zone, if this machine is not in UTC", async () => {
+test("warns once about a cron timer with no time zone if the machine isn't on UTC", async () => {
   const warned = async (machine: string, timezone?: string): Promise<string[]> => {
     const lines: string[] = [];
     const logger = {
@@ -72,7 +72,7 @@ test("a runtime warns once of a cron without a zone, if this machine is not in U
   assert.equal([others, await warned("Europe/Riga", "UTC"), await warned("UTC")], [[], [], []]);
 });
 
-test("KRON_TZ is the time zone of a runtime that names none", async () => {
+test("KRON_TZ sets the default time zone", async () => {
   const zoneWith = async (variable: string, timezone?: string): Promise<string | undefined> => {
     process.env.KRON_TZ = variable;
     try {
@@ -93,7 +93,7 @@ test("KRON_TZ is the time zone of a runtime that names none", async () => {
   assert.match((await zoneWith("Mars").catch(String)) ?? "", "Expected KRON_TZ to be an IANA time zone");
 });
 
-test("a runtime has a time zone for cron timers that name none", async () => {
+test("the timezone option applies to cron timers that don't set their own", async () => {
   const kron = make({ timezone: "Asia/Kolkata" });
   await kron.schedule("own", { cron: "0 9 * * *" }, silent);
   await kron.schedule("other", { cron: "0 9 * * *", timezone: "UTC" }, silent);
@@ -106,7 +106,7 @@ test("a runtime has a time zone for cron timers that name none", async () => {
   assert.is(await codeOf(async () => make({ timezone: "Europe/Rom" })), "KRON_ZONE_INVALID");
 });
 
-test("schedule() takes the options that list() gives, and finds the timer unchanged", async () => {
+test("options from list() round-trip through schedule(), unless they contain redacted secrets", async () => {
   const dataDir = freshDirectory();
   const first = make({ dataDir });
   await first.schedule("after", { after: "20m", payload: { to: "ada" } }, silent);
@@ -138,25 +138,25 @@ test("schedule() takes the options that list() gives, and finds the timer unchan
   await second.shutdown();
 });
 
-/** What the compiler refuses; never called. */
+/** Calls that must fail to compile. Never executed. */
 export function wrongCalls(kron: Kron): void {
   // @ts-expect-error: no schedule
   void kron.schedule("t", { overlap: "skip" }, silent);
   // @ts-expect-error: two schedules
   void kron.schedule("t", { every: "1h", cron: "@daily" }, silent);
-  // @ts-expect-error: nothing to execute
+  // @ts-expect-error: no target
   void kron.schedule("t", { every: "1h" });
-  // @ts-expect-error: no function
+  // @ts-expect-error: undefined callback
   void kron.schedule("t", { every: "1h" }, undefined);
-  // @ts-expect-error: a function and a command
+  // @ts-expect-error: both a callback and a command
   void kron.schedule("t", { every: "1h", command: ["true"], fn: silent });
-  // @ts-expect-error: two things to execute
+  // @ts-expect-error: two targets
   void kron.schedule("t", { every: "1h", command: ["true"], task: "send" });
   // @ts-expect-error: a function in the payload
   void kron.schedule("t", { every: "1h", payload: { to: { send: () => 1 } } }, silent);
-  // @ts-expect-error: a function in the payload of one run
+  // @ts-expect-error: a function in a trigger payload
   void kron.trigger("t", { payload: { send: () => 1 } });
-  // @ts-expect-error: an option that there is not
+  // @ts-expect-error: unknown option
   void kron.schedule("t", { every: "1h", overlpa: "skip" }, silent);
   void kron.schedule("t", { every: "1h", payload: { to: ["ada"] }, fn: ({ payload }) => payload.to[0]?.length });
 }

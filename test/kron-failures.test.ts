@@ -10,11 +10,11 @@ import { quiet } from "./support/quiet.ts";
 import { codeOf, freshDirectory, make, nextRun, removeDirectories, silent } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
-const test = suite("kron/trouble");
+const test = suite("Kron failure handling");
 
 test.after(removeDirectories);
 
-/** The real disk, until a test switches something off. */
+/** Wraps the real disk with faults that a test can switch on. */
 function faultyDisk() {
   const faults = { isFull: false, syncFails: false, closeFails: false };
   const disk: Disk = {
@@ -35,7 +35,7 @@ function faultyDisk() {
   return { faults, disk };
 }
 
-test("a full disk refuses changes, keeps the ends of runs, and is reported until there is space", async () => {
+test("a full disk rejects changes and holds run results until space is freed", async () => {
   const { faults, disk } = faultyDisk();
   const kron = make({ disk });
   await kron.start();
@@ -58,7 +58,7 @@ test("a full disk refuses changes, keeps the ends of runs, and is reported until
   await kron.shutdown();
 });
 
-test("a shutdown that fails gives the directory back, and says why with a code and a hint", async () => {
+test("a failed shutdown releases the directory and rejects with a code and a hint", async () => {
   const { faults, disk } = faultyDisk();
   const dataDir = freshDirectory();
   const kron = make({ dataDir, disk });
@@ -76,14 +76,14 @@ test("a shutdown that fails gives the directory back, and says why with a code a
   await next.shutdown();
 });
 
-test("numbers of entries that were lost with everysec, or removed by a repair, are not used again", async () => {
+test("doesn't reuse entry indexes lost to everysec durability or removed by a repair", async () => {
   for (const durability of ["everysec", "always"] as const) {
     const [dataDir, after] = [freshDirectory(), freshDirectory()];
     const kron = make({ dataDir, durability });
     await kron.schedule("pay", { every: "1h", overlap: "allow" }, silent);
     await kron.start();
     await kron.checkpoint();
-    // As a loss of power leaves it: what comes now is acknowledged, and gone.
+    // Simulate a power loss: everything after this copy is acknowledged but lost.
     copyDirectory(dataDir, after);
     if (durability === "always") writeFileSync(join(after, `kron.aof.torn-${Date.now() + 1}`), "");
     const lost = [];
@@ -101,7 +101,7 @@ test("numbers of entries that were lost with everysec, or removed by a repair, a
   }
 });
 
-test("a failed sync ends the runtime: state failed, an error event, and the next start recovers", async () => {
+test("a failed sync fails the runtime and emits an error, and the next start recovers", async () => {
   for (const listens of [true, false]) {
     const { faults, disk } = faultyDisk();
     const dataDir = freshDirectory();
@@ -124,7 +124,7 @@ test("a failed sync ends the runtime: state failed, an error event, and the next
   }
 });
 
-test("a start that cannot write leaves the runtime unchanged, and can be repeated", async () => {
+test("start() can be retried after failing on a full disk", async () => {
   const { faults, disk } = faultyDisk();
   const dataDir = freshDirectory();
   const kron = make({ dataDir, disk });
@@ -146,7 +146,7 @@ test("a start that cannot write leaves the runtime unchanged, and can be repeate
   await full.shutdown();
 });
 
-test("cancel() during start() ends an earlier timer", async () => {
+test("cancel() during start() cancels a timer that was scheduled earlier", async () => {
   const kron = make();
   await kron.schedule("t", { every: "1h" }, silent);
   await kron.schedule("u", { every: "1h" }, silent);
@@ -160,7 +160,7 @@ test("cancel() during start() ends an earlier timer", async () => {
   await kron.shutdown();
 });
 
-test("an attempt that fails is logged if there are no listeners for runs", async () => {
+test("logs failed attempts only if there's no run listener", async () => {
   const logged: { fields: Record<string, unknown>; message: string }[] = [];
   let told = silent;
   const warn = (fields: object, message: string): void => {
@@ -187,7 +187,7 @@ test("an attempt that fails is logged if there are no listeners for runs", async
   await kron.shutdown();
 });
 
-test("a logger that throws ends nothing: committed changes around a failure still take effect", async () => {
+test("a throwing logger doesn't prevent committed changes from taking effect", async () => {
   const fault = (): never => {
     throw new Error("the destination is closed");
   };
@@ -203,7 +203,7 @@ test("a logger that throws ends nothing: committed changes around a failure stil
   await kron.shutdown();
 });
 
-test("changes that were asked for before a shutdown are made, also those that wait for others", async () => {
+test("changes requested before shutdown are applied, even if they're queued behind others", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
   await kron.start();

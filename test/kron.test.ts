@@ -14,14 +14,14 @@ import { quiet } from "./support/quiet.ts";
 import { codeOf, freshDirectory, nextRun, removeDirectories, silent } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
-const test = suite("kron");
-/** From the source, as tests compare its classes and replace methods. */
+const test = suite("Kron");
+/** Uses the unbundled source, because these tests compare classes and patch methods. */
 const make = (options: KronOptions = {}): Kron =>
   new Kron({ dataDir: freshDirectory(), logger: quiet, snapshot: "file", ...options });
 
 test.after(removeDirectories);
 
-test("a timer runs, and a restart knows it", async () => {
+test("a timer runs and survives a restart", async () => {
   const dataDir = freshDirectory();
   const first = make({ dataDir });
   assert.equal(await first.schedule("t", { every: "10ms", payload: { a: 1 } }, ({ payload }) => payload), {
@@ -50,7 +50,7 @@ test("a timer runs, and a restart knows it", async () => {
   await second.shutdown();
 });
 
-test("the methods that work before the start, and the others", async () => {
+test("each method works or rejects appropriately before start() and after shutdown()", async () => {
   const kron = make();
   for (const call of [() => kron.trigger("t"), () => kron.retry("t"), () => kron.cancelRun("run_0000000001")]) {
     assert.is(await codeOf(call), "KRON_NOT_STARTED");
@@ -72,7 +72,7 @@ test("the methods that work before the start, and the others", async () => {
   assert.is(kron.state, "stopped");
 });
 
-test("modules that share a runtime may each start it", async () => {
+test("start() can be called more than once", async () => {
   const kron = make();
   const first = kron.start();
   await kron.start();
@@ -81,7 +81,7 @@ test("modules that share a runtime may each start it", async () => {
   await kron.shutdown();
 });
 
-test("two runtimes on one directory: the second is refused, and can start after the first has ended", async () => {
+test("a second instance can't use a directory until the first shuts down", async () => {
   const dataDir = freshDirectory();
   const first = make({ dataDir });
   const second = make({ dataDir });
@@ -94,12 +94,12 @@ test("two runtimes on one directory: the second is refused, and can start after 
   assert.equal(
     (await second.list()).map(({ id }) => id),
     ["t"],
-    "what was scheduled before the failed start is there",
+    "timers scheduled before the failed start are preserved",
   );
   await second.shutdown();
 });
 
-test("the directory: the argument, the option, KRON_HOME, and .kron", async () => {
+test("resolves the data directory from start(), then the option, then KRON_HOME, then .kron", async () => {
   const before = { home: process.env.KRON_HOME, cwd: process.cwd() };
   const [argument, option, home, cwd] = [
     freshDirectory(),
@@ -129,7 +129,7 @@ test("the directory: the argument, the option, KRON_HOME, and .kron", async () =
   }
 });
 
-test("wrong arguments are refused with a code, and leave the runtime unchanged", async () => {
+test("rejects invalid arguments with an error code and remains usable", async () => {
   const kron = make();
   const untyped = (value: unknown) => value as never;
   const codes: [() => unknown, string][] = [
@@ -174,7 +174,7 @@ test("wrong arguments are refused with a code, and leave the runtime unchanged",
   await kron.shutdown();
 });
 
-test("every durability and profile works", async () => {
+test("works with every durability mode and profile", async () => {
   for (const options of [
     { durability: "always" },
     { durability: "group:2ms" },
@@ -189,7 +189,7 @@ test("every durability and profile works", async () => {
   }
 });
 
-test("history by limit, since and before; next runs", async () => {
+test("history() honors limit, since, and before, and nextRuns() lists due times", async () => {
   const kron = make();
   await kron.start();
   await kron.schedule("t", { every: "1h", overlap: "allow" }, ({ payload }) => payload);
@@ -218,7 +218,7 @@ test("history by limit, since and before; next runs", async () => {
   await kron.shutdown();
 });
 
-test("shutdown waits for running attempts, and starts no more", async () => {
+test("shutdown waits for active attempts and starts no new ones", async () => {
   const kron = make();
   await kron.start();
   let release = (): void => undefined;
@@ -233,13 +233,13 @@ test("shutdown waits for running attempts, and starts no more", async () => {
   const closed = kron.shutdown();
   assert.is(kron.state, "draining");
   assert.is((await kron.trigger("t")).state, "waiting");
-  assert.is((await kron.status("t"))?.state, "running", "reads continue");
+  assert.is((await kron.status("t"))?.state, "running", "reads still work");
   release();
   await closed;
   assert.ok(isDone);
 });
 
-test("shutdown aborts attempts that take too long, and retries them at the next start", async () => {
+test("shutdown aborts attempts after the drain timeout, and the next start retries them", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
   await kron.start();
@@ -263,7 +263,7 @@ test("shutdown aborts attempts that take too long, and retries them at the next 
   await again.shutdown();
 });
 
-test("shutdown abandons attempts that do not stop, names them, and still releases the directory", async () => {
+test("shutdown abandons and lists attempts that ignore the abort, and still releases the directory", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
   await kron.start();
@@ -285,7 +285,7 @@ test("shutdown abandons attempts that do not stop, names them, and still release
   await again.shutdown();
 });
 
-test("await using closes the runtime", async () => {
+test("await using shuts Kron down", async () => {
   let kept: Kron;
   {
     await using kron = make();
@@ -296,7 +296,7 @@ test("await using closes the runtime", async () => {
   assert.is(kept.state, "stopped");
 });
 
-test("on() refuses unknown events, with a suggestion", () => {
+test("on() rejects unknown events with a suggestion", () => {
   const kron = make();
   const listen = (name: string) => () => (kron as unknown as NodeJS.EventEmitter).on(name, silent);
   const hintOf = (act: () => unknown): string | undefined => {
@@ -314,7 +314,7 @@ test("on() refuses unknown events, with a suggestion", () => {
   assert.is(kron.listenerCount("run"), 1);
 });
 
-test("a listener that throws affects no others, and is logged", async () => {
+test("logs a listener's error without failing the call", async () => {
   const logged: string[] = [];
   const kron = make({ logger: { ...quiet, error: (_fields, message) => logged.push(message) } });
   kron.on("timer", () => {
@@ -326,7 +326,7 @@ test("a listener that throws affects no others, and is logged", async () => {
   await kron.shutdown();
 });
 
-test("log lines and progress of a callback are events and log lines", async () => {
+test("a handler's log lines reach listeners and the logger, and its progress reaches listeners", async () => {
   const lines: string[] = [];
   const kron = make({ logger: { ...quiet, info: (_fields, message) => lines.push(message) } });
   const events: unknown[] = [];
@@ -351,17 +351,17 @@ test("log lines and progress of a callback are events and log lines", async () =
   await kron.shutdown();
 });
 
-test("shutdown between the opening and the end of start() wins", async () => {
+test("shutdown() wins if it's called just before start() resolves", async () => {
   const kron = make();
   for (let n = 0; n < 50; n++) await kron.schedule(`t${n}`, { after: "1h" }, silent);
-  // An application that ends by this error must not end before the runtime is closed.
+  // An app may exit on this error, so it must not surface until Kron has stopped.
   const started = codeOf(() => kron.start()).then((code) => [code, kron.state]);
   while (kron.state !== "running") await Promise.resolve();
   await kron.shutdown();
   assert.equal(await started, ["KRON_STOPPED", "stopped"]);
 });
 
-test("shutdown right after start() ends it before a run begins, also for others who start the runtime", async () => {
+test("shutdown() right after start() rejects every pending start() before any run begins", async () => {
   const kron = make();
   let runs = 0;
   await kron.schedule("t", { after: 0 }, () => {
@@ -373,7 +373,7 @@ test("shutdown right after start() ends it before a run begins, also for others 
   assert.equal([await Promise.all(started), runs], [[ended, ended], 0]);
 });
 
-test("a run that begins during start() can make calls while a shutdown waits for it", async () => {
+test("a run that starts during start() can call Kron while shutdown waits for it", async () => {
   const kron = make();
   let closing: Promise<void> | undefined;
   let beginClosing = silent;
@@ -388,7 +388,7 @@ test("a run that begins during start() can make calls while a shutdown waits for
   });
   const succeeded = nextRun(kron, "RUN_SUCCEEDED");
   const { ready } = EmbeddedRuntime.prototype;
-  // With a store or a server, this can take longer than it takes a run to begin.
+  // With a store or a server, `ready` can resolve after the first run has started.
   EmbeddedRuntime.prototype.ready = async function (): Promise<void> {
     await ready.call(this);
     await isClosing;
@@ -401,13 +401,13 @@ test("a run that begins during start() can make calls while a shutdown waits for
   assert.is(await started, "KRON_STOPPED");
 });
 
-test("the default instance is a runtime that is not open yet", () => {
+test("the default instance is an unstarted Kron", () => {
   assert.instance(defaultKron, Kron);
   assert.is(defaultExport, defaultKron);
   assert.is(defaultKron.state, "new");
 });
 
-test("one run is cancelled or tried again by itself", async () => {
+test("cancels or retries an individual run", async () => {
   const kron = make();
   await kron.schedule("stuck", { every: "1h" }, ({ signal }) => {
     return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));

@@ -1,4 +1,4 @@
-/** What every log promises to the engine: the journal, the log of a cluster, and the one in PostgreSQL. */
+/** Contract tests for every `Log` implementation: the journal, the Raft log, and the PostgreSQL log. */
 
 import { Buffer } from "node:buffer";
 import { equal, is, ok } from "uvu/assert";
@@ -22,15 +22,15 @@ import { PostgresServer, postgresMissing } from "./support/postgres-server.ts";
 import { freshDirectory, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
-/** A log from its opening to its end. */
+/** A log from open to close. */
 interface Life {
   readonly log: Log;
   readonly sink: TestSink;
-  /** What it had before, as `[index, entry]`. */
+  /** The entries replayed on open, as `[index, entry]`. */
   readonly replayed: readonly (readonly [number, Entry])[];
 }
 
-/** Opens the same log again and again. */
+/** Reopens the same log on each call. */
 type OpenLog = () => Promise<Life>;
 
 const clock = systemClock();
@@ -50,7 +50,7 @@ async function journalLog(): Promise<OpenLog> {
   };
 }
 
-/** A cluster of one node. Entries without records are the cluster's own. */
+/** A single-node cluster. Entries without records are internal to Raft. */
 async function clusterLog(): Promise<OpenLog> {
   const directory = freshDirectory();
   const incarnation = new Uint8Array(16).fill(1);
@@ -92,8 +92,8 @@ async function clusterLog(): Promise<OpenLog> {
       },
     });
     log.start();
-    await until(() => isLeading, "the node leads");
-    // Entries whose commitment was not on record yet come now.
+    await until(() => isLeading, "the node is the leader");
+    // Entries that weren't yet recorded as committed are delivered now instead of being replayed.
     for (const [index, , entry] of sink.committedEntries.splice(0)) replayed.push([index, entry]);
     const close = async (): Promise<void> => {
       await log.close();
@@ -126,7 +126,7 @@ async function postgresLog(): Promise<OpenLog> {
     const sink = new TestSink();
     const takenMs = clock.monotonicMs();
     const holding = await table.take();
-    ok(holding, "nobody holds the log");
+    ok(holding, "the log has no other leader");
     const lease = new LeaderLease(table, clock, holding.epoch, takenMs);
     const { cursor } = await readLog(table, (index, _term, entry) => replayed.push([index, entry]));
     const log = new PostgresLog({ table, lease, clock, sink, lastIndex: cursor.seq });
@@ -155,7 +155,7 @@ for (const [name, make, missing] of logs) {
   const test = suite(`log contract: ${name}`);
   test.skipRest(missing);
 
-  test("entries are committed in order and each once, as the very objects, and later lives have them", async () => {
+  test("commits the proposed objects once each, in order, and replays them after reopening", async () => {
     const open = await make();
     const proposed: Entry[] = [];
     for (let life = 0; life < 3; life += 1) {
@@ -174,7 +174,7 @@ for (const [name, make, missing] of logs) {
         }
         await new Promise((resolve) => setImmediate(resolve));
       }
-      await until(() => log.pendingCount === 0, "all are committed");
+      await until(() => log.pendingCount === 0, "all entries are committed");
       const committed = sink.committedEntries.filter(([, , entry]) => isOwn(entry));
       is(committed.length, own.length);
       ok(committed.every(([, , entry], at) => entry === own[at]));
@@ -190,7 +190,7 @@ for (const [name, make, missing] of logs) {
     }
   });
 
-  test("an entry that cannot be written is refused at once and changes nothing", async () => {
+  test("rejects an unencodable entry synchronously, with no side effects", async () => {
     const open = await make();
     const { log, sink } = await open();
     const tooLarge: Entry = [1, [1, Buffer.alloc(17 << 20)] as never];
@@ -205,20 +205,20 @@ for (const [name, make, missing] of logs) {
     is(refuse(tooLarge), "KRON_PAYLOAD_INVALID");
     is(refuse([1, [1, new Map([[1, 2]])] as never]), "KRON_PAYLOAD_INVALID");
     log.propose(entryOf(1));
-    await until(() => log.pendingCount === 0, "the next is committed");
+    await until(() => log.pendingCount === 0, "the next entry is committed");
     is(sink.committedEntries.filter(([, , entry]) => isOwn(entry)).length, 1);
     await log.close();
     is(refuse(entryOf(2)), "KRON_STOPPED");
   });
 
-  test("the largest entry, and many large ones at once, are kept whole", async () => {
+  test("stores a maximum-size entry and a burst of large entries intact", async () => {
     const open = await make();
     const first = await open();
     const entries = [15 << 20, 3 << 20, 3 << 20, 100, 3 << 20].map((bytes, at): Entry => {
       return [at, [1, Buffer.alloc(bytes, at + 1)] as never];
     });
     for (const entry of entries) first.log.propose(entry);
-    await until(() => first.log.pendingCount === 0, "all are committed");
+    await until(() => first.log.pendingCount === 0, "all entries are committed");
     await first.log.close();
     const second = await open();
     equal(
@@ -246,7 +246,7 @@ for (const [name, make, missing] of logs) {
   test.run();
 }
 
-/** Time, length and a byte of the middle. */
+/** Summarizes an entry as its time, length, and middle byte. */
 function sizeOf([atMs, record]: Entry): readonly unknown[] {
   const bytes = record?.[1] as unknown as Uint8Array;
   return [atMs, bytes.length, bytes[bytes.length >> 1]];

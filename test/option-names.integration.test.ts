@@ -1,6 +1,6 @@
 /**
- * The rules for all options and flags: one reader of durations, one of sizes, no unit in a name, `max` in front, one name for each, and an
- * error with a suggestion for an unknown one. The options come from the declarations of the package, the flags from the tree of commands.
+ * Enforces the conventions for options and flags: shared duration and size parsers, no units in names, `max` as a prefix, one name per
+ * setting, and a suggestion for unknown names. Options come from the package's type declarations, and flags from the command tree.
  */
 
 import { writeFileSync } from "node:fs";
@@ -29,7 +29,7 @@ const server = "http://127.0.0.1:1";
 const timer = (options: object) => parseScheduleOptions("t", options, () => undefined);
 const hourly = (options: object) => timer({ every: "1h", ...options });
 
-/** Reads options of each kind as Kron does. Each kind with a duration or a size must be here. */
+/** Passes each kind of options to the code that parses it. Every kind with a duration or size must be listed. */
 const readers: Readonly<Record<string, (options: never) => unknown>> = {
   KronOptions: (options) => new Kron(options),
   CheckpointOptions: (checkpoint) => new Kron({ checkpoint }),
@@ -61,14 +61,14 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
   WorkerOptions: (options) => new Worker(server, options),
   VirtualClockOptions: (options) => new VirtualClock(0, options),
   "Worker.shutdown": (options) => new Worker(server).shutdown(options),
-  // A worker without tasks refuses to begin, after it has read the options.
+  // A worker with no tasks rejects, but only after validating its options.
   "Worker.runOnce": (options) =>
     new Worker(server).runOnce(options).catch((error: KronError) => {
       if (error.details?.option !== "task") throw error;
     }),
 };
 
-/** All options: the members of interfaces for options, and of the objects that methods take. */
+/** Lists every field of the options interfaces and of methods' inline option objects. */
 function allOptions(): { readonly kind: string; readonly name: string; readonly type: string }[] {
   const declarations = [...exportsOf("index"), ...exportsOf("client"), ...exportsOf("testing")];
   const byName = new Map(declarations.map((one) => [one.name, one]));
@@ -94,14 +94,14 @@ async function refusalOf(call: () => unknown): Promise<KronError> {
   } catch (error) {
     return error as KronError;
   }
-  throw new Error(`Expected a refusal of ${call}`);
+  throw new Error(`The call should have been rejected: ${call}`);
 }
 
 const run = (words: readonly string[]) => makeProgram().parseAsync(words, { from: "user" });
 
-test("no option or flag has a unit in its name, and max stands in front", () => {
+test("no option or flag has a unit in its name or max as a suffix", () => {
   assert.ok(options.length > 100 && flags.length > 100, "the options were found");
-  // The methods for screens take the input of their operation as options, and so do the tools of agents.
+  // Dashboard methods and MCP tools take their operation's input as options.
   const inputs = Object.values<Operation>(operations).filter(
     ({ http, role }) => http !== undefined && role !== "admin",
   );
@@ -114,14 +114,14 @@ test("no option or flag has a unit in its name, and max stands in front", () => 
     names.filter((name) => /(^|-)(ms|millis|secs?|seconds|minutes|bytes|[kmg]i?b)$/.test(name)),
     [],
   );
-  // `--misfire-max` is the member `max` of `misfire`.
+  // `--misfire-max` maps to `misfire.max`.
   assert.equal(
     [...new Set(names)].filter((name) => /-(max|min)$/.test(name)),
     ["--misfire-max"],
   );
 });
 
-test("each duration and size of an option takes text and a number, and is refused by the one reader", async () => {
+test("every duration and size option accepts strings and numbers, and uses the shared parser", async () => {
   const forms = [
     { type: "DurationInput", text: "2m", number: 120_000, refusal: 'to be a duration such as "30s"' },
     { type: "SizeInput", text: "32MB", number: 33_554_432, refusal: 'to be a size such as "512MB"' },
@@ -131,14 +131,14 @@ test("each duration and size of an option takes text and a number, and is refuse
     assert.ok(found.length > 5, type);
     for (const { kind, name } of found) {
       const read = (value: unknown) => readers[kind]?.({ [name]: value } as never);
-      assert.ok(kind in readers, `${kind} has a reader in this test`);
+      assert.ok(kind in readers, `${kind} needs a parser in this test`);
       for (const value of name === "wait" ? ["2s", 2_000, "2000"] : [text, number, String(number)]) await read(value);
       assert.match((await refusalOf(() => read("much"))).message, `${name} ${refusal}`);
     }
   }
 });
 
-test("each duration and size of a flag is refused by the one reader, with the name of the flag", async () => {
+test("every duration and size flag uses the shared parser and is named in its error", async () => {
   const directory = scratchDirectory();
   const app = join(directory, "app.js");
   writeFileSync(app, "");
@@ -154,7 +154,7 @@ test("each duration and size of a flag is refused by the one reader, with the na
     "token create": ["t", "--role", "admin"],
   };
   for (const { path, flag, value } of flags) {
-    // `timer update` has the flags of `timer add`. The runtime reads their values, together with the options that the timer has.
+    // `timer update` shares `timer add`'s flags, but the runtime validates them after merging in the timer's current options.
     if ((value !== "duration" && value !== "size") || path === "timer update") continue;
     const schedule = path === "timer add" && flag !== "--every" && flag !== "--after" ? ["--every", "1h"] : [];
     const words = [...path.split(" "), ...(needs[path] ?? []), ...schedule, flag, "much", "--data-dir", directory];
@@ -163,25 +163,25 @@ test("each duration and size of a flag is refused by the one reader, with the na
   }
 });
 
-test("a flag takes milliseconds, and the command says so if the number is small", () => {
+test("a bare number is in milliseconds, with a note if it's suspiciously small", () => {
   const words = ["timer", "add", "t", "--every", "60000", "--timeout", "30", "--task", "t"];
   const { stderr, exitCode } = kron([...words, "--data-dir", scratchDirectory()]);
   assert.is(exitCode, 0);
   assert.equal(stderr.match(/^note: --.*/gm), ["note: --timeout 30 is in milliseconds; for seconds, use 30s"]);
 });
 
-test("a flag takes the same kind of value in all commands, and no value is named for a unit", () => {
+test("a flag takes the same kind of value in every command, and no placeholder is a unit", () => {
   const values = new Map<string, Set<string | undefined>>();
   for (const { flag, value, hidden } of flags) {
     if (!hidden) values.set(flag, (values.get(flag) ?? new Set()).add(value));
     assert.not.match(value ?? "", /^(ms|seconds|time|bytes|mb)$/, flag);
   }
   const mixed = [...values].filter(([, kinds]) => kinds.size > 1).map(([flag]) => flag);
-  // `kron events --after` takes the index of an entry, and `kron server start --http` the address to listen at.
+  // `kron events --after` takes an entry index, and `kron server start --http` takes a listen address.
   assert.equal(mixed, ["--after", "--http"]);
 });
 
-test("only the spellings of Kron for Python and of crontabs are second names of flags", async () => {
+test("flag aliases exist only for Kron for Python and crontab compatibility", async () => {
   const hidden = flags.filter((one) => one.hidden).map(({ path, flag }) => `${path} ${flag}`);
   assert.equal(hidden.sort(), ["audit query --from", "audit query --to", "audit tail -l", "import crontab --zone"]);
   const crontab = allCommands().get("kron import crontab");
@@ -189,7 +189,7 @@ test("only the spellings of Kron for Python and of crontabs are second names of 
   assert.is(crontab?.getOptionValue("tz"), "UTC");
 });
 
-test("an unknown option is refused, whatever takes it", async () => {
+test("every options object rejects unknown options", async () => {
   for (const [kind, read] of Object.entries(readers)) {
     const { code, message } = await refusalOf(() => read({ colour: "red" } as never));
     assert.match(
@@ -200,7 +200,7 @@ test("an unknown option is refused, whatever takes it", async () => {
   }
 });
 
-test("the error for another spelling has the right name", async () => {
+test("suggests the correct name for common alternative spellings", async () => {
   for (const [kind, name, meant] of [
     ["ShutdownOptions", "timeoutMs", "drain"],
     ["Worker.shutdown", "timeoutMs", "drain"],
@@ -243,7 +243,7 @@ test("the error for another spelling has the right name", async () => {
   }
 });
 
-test("a number that Kron gives has its unit in its name, and that is Ms or Bytes", () => {
+test("numeric output fields use Ms or Bytes as their unit suffix", () => {
   const members = [...exportsOf("index"), ...exportsOf("client")].flatMap(({ members: all }) => [...all]);
   const wrong = members.filter(
     ([name, type]) => /(Seconds|Minutes|[KMG]b)$/.test(name) || (/At$/.test(name) && type !== "Date"),
@@ -251,14 +251,14 @@ test("a number that Kron gives has its unit in its name, and that is Ms or Bytes
   assert.equal(wrong, []);
 });
 
-test("over HTTP only Kron for Python has a name for an id, and seconds", () => {
+test("the HTTP API uses ID aliases and seconds only for Kron for Python compatibility", () => {
   const found = JSON.stringify(routes).matchAll(/"(name|timer|\w+Seconds)":\{[^{}]*"description":"([^"]*)"/g);
   const described = [...found].filter(([, name, text]) => name !== "name" || /\bid\b/.test(text ?? ""));
   assert.equal([...new Set(described.map(([, name]) => name))].sort(), ["leaseSeconds", "name", "timer"]);
   for (const [, , text] of described) assert.match(text ?? "", /^Kron for Python compatibility/);
 });
 
-test("shutdown() takes a number of timeout as seconds, and one of drain as milliseconds", () => {
+test("shutdown() treats a numeric timeout as seconds and a numeric drain as milliseconds", () => {
   const given = [
     {},
     { timeout: 5 },

@@ -1,15 +1,14 @@
 /**
- * The test runner: one process and one deadline per test file, and no way to pass in silence.
+ * The test runner. Each file gets its own process and deadline, and nothing can pass silently.
  *
  *     node dist/test/run.js [--tier NAME …] [--all] [--no-skips] [--jobs N] [--root DIR] [--silence-ms N] [pattern …]
  *
- * By default it runs the unit tier (see `find-test-files.ts`). A pattern is part of a file's path under the root, `dist/test`, and searches
- * every tier. `--all` runs every tier, with complete campaigns and a fresh seed. `--no-skips` fails the run if a test is skipped.
+ * Runs the unit tier by default (see `find-test-files.ts`). A pattern matches part of a file's path under the root, `dist/test`, in any
+ * tier. `--all` runs every tier, with full campaigns and a fresh seed. `--no-skips` fails the run if any test is skipped.
  *
- * A file passes when its process exits 0 by itself, leaves no child behind that holds its
- * output, and reports that every test it registered finished and passed. A pattern that matches nothing counts
- * as a failure. The exit code is 0 only if at least one test passed and nothing failed; the last line is always
- * `N passed, N failed, N skipped`.
+ * A file passes if its process exits with 0 on its own, leaves no child holding its output open, and reports that every registered test
+ * finished and passed. A pattern that matches nothing is a failure. The exit code is 0 only if at least one test passed and nothing failed.
+ * The last line is always `N passed, N failed, N skipped`.
  */
 
 import { availableParallelism } from "node:os";
@@ -20,10 +19,10 @@ import { findTestFiles, type Tier, tiers } from "./support/find-test-files.ts";
 import { type FileResult, killTestProcesses, runTestFile } from "./support/run-test-file.ts";
 import { freshSeed } from "./support/seeded.ts";
 
-/** For a test, this comes after its own deadline, as `suite.ts` says better what hangs. */
+/** How long a file may go without reporting. A test's own deadline fires first, because `suite.ts` can say more about what hung. */
 const usualSilenceMs = 60_000;
 const outputTailCharsMax = 64 * 1024;
-/** Six for each processor, as most files mostly wait: for processes that start, and for real time to pass. */
+/** Six per core, up to 12, because most files spend their time waiting on child processes and real time. */
 const usualJobs = Math.min(12, 6 * availableParallelism());
 
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
@@ -58,7 +57,7 @@ async function main(): Promise<number> {
   const silenceMs = wholeNumber("--silence-ms", values["silence-ms"]);
   const wanted = values.tier?.map(parseTier) ?? (values.all || positionals.length > 0 ? tiers : ["unit" as const]);
   const { files, unmatched } = findTestFiles(values.root, positionals, wanted);
-  // In another zone Kron warns of cron expressions without a zone.
+  // In any other zone, Kron warns about cron expressions that have no time zone.
   process.env.TZ = "UTC";
   if (values.all) {
     process.env.TEST_WHOLE = "1";
@@ -80,14 +79,14 @@ async function main(): Promise<number> {
 
 function parseTier(name: string): Tier {
   const tier = tiers.find((known) => known === name);
-  if (tier === undefined) throw new Error(`--tier must be one of ${tiers.join(", ")}, not ${name}`);
+  if (tier === undefined) throw new Error(`--tier must be one of ${tiers.join(", ")}, got ${name}`);
   return tier;
 }
 
 function wholeNumber(option: string, text: string): number {
   const value = Number(text);
   if (!Number.isSafeInteger(value) || value < 1)
-    throw new Error(`${option} must be a whole number from 1, not ${text}`);
+    throw new Error(`${option} must be a whole number of at least 1, got ${text}`);
   return value;
 }
 
@@ -108,7 +107,7 @@ function summarize(results: readonly FileResult[], unmatched: readonly string[],
     skipped += report?.skipped ?? 0;
     if (troubles.length > 0) failed += Math.max(1, report?.failed ?? 0);
   }
-  // A sample of a campaign may lack the case that has failed.
+  // Rerun with `--all`, because a sampled campaign may skip the failing case.
   const again =
     process.env.KRON_BASE_SEED === undefined
       ? "npm test --"

@@ -14,7 +14,7 @@ import { quiet } from "./support/quiet.ts";
 import { Kron } from "./support/shipped.ts";
 import { suite } from "./support/suite.ts";
 
-const test = suite("testing with kron");
+const test = suite("Kron with a virtual clock");
 const root = mkdtempSync(join(tmpdir(), "kron-testing-"));
 let directories = 0;
 
@@ -29,7 +29,7 @@ function directory(): string {
 
 test.after(() => rmSync(root, { recursive: true }));
 
-test("a day of a runtime over a real directory passes as fast as its runs do", async () => {
+test("simulates days against a real data directory without waiting", async () => {
   const clock = new VirtualClock("2026-03-28T12:00:00Z");
   const kron = new Kron({ clock, dataDir: directory() });
   const reports: string[] = [];
@@ -38,12 +38,12 @@ test("a day of a runtime over a real directory passes as fast as its runs do", a
   });
   await kron.start();
   await clock.advance("2d");
-  // On the 29th the clocks go from 02:00 to 03:00: the run is made up at the end of the gap.
+  // On the 29th, clocks jump from 02:00 to 03:00, so the run happens at the end of the gap.
   assert.equal(reports, ["2026-03-29T01:00:00.000Z", "2026-03-30T00:30:00.000Z"]);
   await kron.shutdown();
 });
 
-test("a runtime starts with every durability, as the disk goes by real time", async () => {
+test("starts with every durability mode, because the disk uses real time", async () => {
   for (const durability of ["group:5ms", "everysec"] as const) {
     const kron = new Kron({ clock: new VirtualClock(), dataDir: directory(), durability });
     await kron.schedule("a", { every: "1h" }, () => undefined);
@@ -52,7 +52,7 @@ test("a runtime starts with every durability, as the disk goes by real time", as
   }
 });
 
-test("months without work write no checkpoints", async () => {
+test("writes no checkpoints while idle", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const dataDir = directory();
   const kron = new Kron({ clock, dataDir });
@@ -66,7 +66,7 @@ test("months without work write no checkpoints", async () => {
   await kron.shutdown();
 });
 
-test("virtual time waits for callbacks that read files or sleep, but not for one that waits for virtual time", async () => {
+test("waits for handlers that read files or sleep, but not for one that's blocked on virtual time", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const kron = new Kron({ clock, dataDir: directory() });
   const days: number[] = [];
@@ -84,8 +84,8 @@ test("virtual time waits for callbacks that read files or sleep, but not for one
   await kron.shutdown();
 });
 
-test("virtual time waits for real work that takes long, also after a virtual wait", async () => {
-  // Stands for a database: it answers over a connection that exists before the callback begins.
+test("waits for slow real work, even after a virtual wait", async () => {
+  // A stand-in for a database, which responds on a connection opened before the handler starts.
   const server = createServer((socket) => socket.on("data", () => setTimeout(() => socket.write("rows"), 50)));
   await once(server.listen(0, "127.0.0.1"), "listening");
   const database = connect((server.address() as AddressInfo).port, "127.0.0.1");
@@ -104,7 +104,7 @@ test("virtual time waits for real work that takes long, also after a virtual wai
   const tookMs: number[] = [];
   await kron.schedule("slow", { after: 0 }, async () => {
     for (const work of works) {
-      // From now on the clock waits only for work that it can see.
+      // After this, the clock only waits for work that it can detect.
       await new Promise<void>((done) => void clock.wakeAfter(1_000, done));
       const startedMs = clock.nowMs();
       await work();
@@ -119,7 +119,7 @@ test("virtual time waits for real work that takes long, also after a virtual wai
   server.close();
 });
 
-test("virtual time moves on with a warning when real work lasts longer than workTimeout", async () => {
+test("advances with a warning when real work exceeds workTimeout", async () => {
   const warned: unknown[] = [];
   const logger = { ...quiet, warn: ({ timerId }: { timerId?: string }) => warned.push(timerId) };
   const clock = new VirtualClock(undefined, { workTimeout: 20 });
@@ -132,7 +132,7 @@ test("virtual time moves on with a warning when real work lasts longer than work
   assert.throws(() => new VirtualClock(0, { workTimeout: -1 }), /workTimeout/);
 });
 
-test("shutdown() stops a callback that waits for virtual time, whichever clock moves", async () => {
+test("shutdown() aborts a blocked handler whether real or virtual time passes", async () => {
   for (const isMoved of [false, true]) {
     const clock = new VirtualClock();
     const kron = new Kron({ clock, logger: quiet, dataDir: directory() });
@@ -148,7 +148,7 @@ test("shutdown() stops a callback that waits for virtual time, whichever clock m
   }
 });
 
-test("virtual time waits for many callbacks that overlap, however long they take together", async () => {
+test("waits for many overlapping handlers, regardless of their total duration", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const kron = new Kron({ clock, dataDir: directory(), concurrency: 3 });
   let ended = 0;
@@ -164,7 +164,7 @@ test("virtual time waits for many callbacks that overlap, however long they take
   await kron.shutdown();
 });
 
-test("callbacks that wait for virtual time hold it up less each time, and others as long as before", async () => {
+test("waits less and less for handlers that block on virtual time, without affecting others", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const kron = new Kron({ clock, dataDir: directory() });
   let checks = 0;
@@ -189,7 +189,7 @@ test("callbacks that wait for virtual time hold it up less each time, and others
   await kron.shutdown();
 });
 
-test("fake timers of a test framework do not hold up the clock", async () => {
+test("a test framework's fake timers don't block the clock", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const kron = new Kron({ clock, dataDir: directory() });
   const seen: number[] = [];
@@ -205,7 +205,7 @@ test("fake timers of a test framework do not hold up the clock", async () => {
   await kron.shutdown();
 });
 
-test("retries, timeouts and results settle within the step that brings them", async () => {
+test("retries, timeouts, and results settle before advance() resolves", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const kron = new Kron({ clock, dataDir: directory() });
   await kron.schedule("flaky", { after: "1m", retry: { base: "10s", backoff: "fixed" } }, ({ attempt }) => {
@@ -225,7 +225,7 @@ test("retries, timeouts and results settle within the step that brings them", as
   await kron.shutdown();
 });
 
-test("after a simulated sleep, timers get their missed occurrences", async () => {
+test("reports missed occurrences after a simulated suspend", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const kron = new Kron({ clock, dataDir: directory() });
   const missed: number[] = [];
@@ -243,7 +243,7 @@ test("after a simulated sleep, timers get their missed occurrences", async () =>
   await kron.shutdown();
 });
 
-test("work that waits for a slot or a task is reported within a minute, as with the real clock", async () => {
+test("warns within a minute about runs waiting for a slot or a task, like the real clock", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const kron = new Kron({ clock, dataDir: directory(), concurrency: 1 });
   const reports: string[] = [];

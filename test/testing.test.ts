@@ -7,7 +7,7 @@ import { VirtualClock } from "../src/testing.ts";
 import { fc } from "./support/fast-check.ts";
 import { suite } from "./support/suite.ts";
 
-const test = suite("testing");
+const test = suite("VirtualClock");
 const startMs = Date.UTC(2026, 0, 1);
 const minuteMs = 60_000;
 
@@ -21,7 +21,7 @@ async function failureOf(work: Promise<unknown>): Promise<Error> {
   throw new Error("did not fail");
 }
 
-test("a new clock shows its start and does not move", async () => {
+test("a new clock stays at its start time", async () => {
   const clock = new VirtualClock();
   assert.is(clock.nowMs(), startMs);
   assert.is(clock.monotonicMs(), 0);
@@ -33,7 +33,7 @@ test("a new clock shows its start and does not move", async () => {
   assert.throws(() => new VirtualClock("2026-03-29"), /Expected start to be an instant/);
 });
 
-test("advance() moves both times and calls due functions, each at its due time", async () => {
+test("advance() moves wall and monotonic time, and fires each callback at its due time", async () => {
   const clock = new VirtualClock();
   const seen: [string, number][] = [];
   for (const [name, delayMs] of [
@@ -61,7 +61,7 @@ test("advance() moves both times and calls due functions, each at its due time",
   assert.is(seen.length, 6);
 });
 
-test("a wait may be cancelled before, after and by another", async () => {
+test("a wait can be cancelled before it fires, afterward, or by another wait", async () => {
   const clock = new VirtualClock();
   let wakes = 0;
   const count = (): void => {
@@ -78,14 +78,14 @@ test("a wait may be cancelled before, after and by another", async () => {
   assert.is(clock.pendingWaits, 0);
 });
 
-test("a virtual hour of a program with promises and turns in between is deterministic", async () => {
+test("a virtual hour of async code is deterministic", async () => {
   const run = async (): Promise<number[]> => {
     const clock = new VirtualClock();
     const starts: number[] = [];
     const wake = (): void => void work();
     const work = async (): Promise<void> => {
       starts.push(clock.monotonicMs());
-      // As much as a run takes without waiting for time: promises and a few turns of the loop.
+      // Mimic a run that doesn't wait on time: some promises and a few event loop iterations.
       for (let n = 0; n < 3; n++) await new Promise((resolve) => setImmediate(resolve));
       await Promise.resolve();
       clock.wakeAfter(3_600, wake);
@@ -102,7 +102,7 @@ test("a virtual hour of a program with promises and turns in between is determin
   assert.equal(await run(), starts);
 });
 
-test("advance() waits for the work that the idle checks report", async () => {
+test("advance() waits until idle checks pass", async () => {
   const clock = new VirtualClock();
   let reads = 0;
   const seen: number[] = [];
@@ -122,7 +122,7 @@ test("advance() waits for the work that the idle checks report", async () => {
   forget();
 });
 
-test("an idle check may be a promise, and is waited for", async () => {
+test("advance() awaits an idle check that returns a promise", async () => {
   const clock = new VirtualClock();
   const seen: number[] = [];
   let reading: Promise<void> = Promise.resolve();
@@ -136,7 +136,7 @@ test("an idle check may be a promise, and is waited for", async () => {
   assert.equal(seen, [10]);
 });
 
-test("advance() gives up on work that does not end", async () => {
+test("advance() times out on work that never finishes", async () => {
   const patient = { timeout: 20 };
   for (const check of [() => false, () => new Promise<void>(() => undefined)]) {
     const clock = new VirtualClock(undefined, patient);
@@ -151,7 +151,7 @@ test("advance() gives up on work that does not end", async () => {
   }
 });
 
-test("advance() reports that time no longer moves", async () => {
+test("advance() detects that virtual time is stuck", async () => {
   const clock = new VirtualClock(undefined, { quietTurns: 1 });
   const again = (): void => {
     clock.wakeAfter(0, again);
@@ -160,7 +160,7 @@ test("advance() reports that time no longer moves", async () => {
   assert.match((await failureOf(clock.advance(10))).message, /^Virtual time is stuck at 2026-01-01T00:00:00.005Z/);
 });
 
-test("advance() rejects with an error of a due function, and can continue", async () => {
+test("advance() rejects with a callback's error and can be called again", async () => {
   const clock = new VirtualClock();
   const trouble = new Error("wake failed");
   clock.wakeAfter(5, () => {
@@ -176,7 +176,7 @@ test("advance() rejects with an error of a due function, and can continue", asyn
   assert.is(wakes, 1);
 });
 
-test("advance() is for one caller at a time", async () => {
+test("advance() rejects concurrent calls", async () => {
   const clock = new VirtualClock();
   const first = clock.advance(10);
   assert.ok(isKronError(await failureOf(clock.advance(10)), "KRON_CONFLICT"));
@@ -184,7 +184,7 @@ test("advance() is for one caller at a time", async () => {
   assert.is(clock.monotonicMs(), 10);
 });
 
-test("advanceTo() goes to an instant of the wall clock, and not back", async () => {
+test("advanceTo() moves to a wall clock time, but never backward", async () => {
   const clock = new VirtualClock();
   await clock.advanceTo("2026-01-01T02:00:00+01:00");
   assert.is(clock.nowMs(), startMs + 60 * minuteMs);
@@ -195,7 +195,7 @@ test("advanceTo() goes to an instant of the wall clock, and not back", async () 
   assert.match(error.message, /^Cannot advance to a time in the past: the clock is at 2026-01-01T01:00:00.000Z$/);
 });
 
-test("set() and jumpWall() move the wall clock alone", async () => {
+test("set() and jumpWall() move only the wall clock", async () => {
   const clock = new VirtualClock();
   let wokenAtMs = 0;
   clock.wakeAfter(1_000, () => {
@@ -214,7 +214,7 @@ test("set() and jumpWall() move the wall clock alone", async () => {
   assert.throws(() => clock.jumpWall("--2m"), /Expected by to be a duration/);
 });
 
-test("suspend() moves the wall clock while waits stand still", async () => {
+test("suspend() moves the wall clock without advancing pending waits", async () => {
   const clock = new VirtualClock();
   let wakes = 0;
   clock.wakeAfter(1_000, () => {
@@ -231,7 +231,7 @@ test("suspend() moves the wall clock while waits stand still", async () => {
   assert.throws(() => clock.suspend(-1), /can't be negative/);
 });
 
-test("waits out of range are programming errors, and options out of range are refused", () => {
+test("asserts on out-of-range delays and rejects out-of-range options", () => {
   const isAssertion = (error: unknown): boolean => error instanceof AssertionError;
   for (const delayMs of [-1, Number.NaN, 2 ** 31])
     assert.throws(() => new VirtualClock().wakeAfter(delayMs, () => undefined), isAssertion);
@@ -240,7 +240,7 @@ test("waits out of range are programming errors, and options out of range are re
   for (const timeout of [-1, 2 ** 31]) assert.throws(() => new VirtualClock(0, { timeout }), /Expected timeout to be/);
 });
 
-test("any waits end in the order of their due times, then of their making", async () => {
+test("waits fire in order of due time, then creation", async () => {
   const delays = fc.array(fc.tuple(fc.nat(20), fc.boolean()), { maxLength: 20 });
   await fc.assert(
     fc.asyncProperty(delays, fc.nat(25), async (asked, advanceMs) => {

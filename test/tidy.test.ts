@@ -1,6 +1,6 @@
 /**
- * The rules of CONTRIBUTING.md that the linter cannot express, checked over the sources. What Biome can say
- * (layers, lengths, `any`, clocks, cycles …) stands in `biome.json` and is proven in `tooling/lint.integration.test.ts`.
+ * Enforces the CONTRIBUTING.md rules that the linter can't express. The rest (layers, lengths, `any`, clocks, cycles, and so on) are
+ * configured in `biome.json` and tested in `tooling/lint.integration.test.ts`.
  */
 
 import { existsSync, readFileSync } from "node:fs";
@@ -9,7 +9,7 @@ import * as assert from "uvu/assert";
 import { suite } from "./support/suite.ts";
 import { importedModules, repositoryFiles, repositoryPath, type SourceFile } from "./tooling/source-files.ts";
 
-const test = suite("tidy");
+const test = suite("repository conventions");
 
 const files = repositoryFiles();
 const paths = new Set(files.map(({ path }) => path));
@@ -21,7 +21,7 @@ const manifest = JSON.parse(readFileSync(repositoryPath("package.json"), "utf8")
   readonly peerDependencies: Readonly<Record<string, string>>;
 };
 
-/** The files, or folders ending in `/`, that may import a package; those not named here may be used in one file. */
+/** The files, or directories ending in `/`, that may import each package. An unlisted package may be imported by only one file. */
 const packageHomes: Readonly<Record<string, readonly string[]>> = {
   blessed: ["src/tui/blessed-screen.ts"],
   commander: ["bin/"],
@@ -32,7 +32,7 @@ const packageHomes: Readonly<Record<string, readonly string[]>> = {
   piscina: ["src/runners/module/module-pool.ts"],
 };
 
-/** Ways to time and chance that are no globals, so that Biome cannot refuse them outside `src/system/system.ts`. */
+/** Sources of time and randomness that aren't plain globals, so Biome can't ban them outside `src/system/system.ts`. */
 const worldPatterns: readonly RegExp[] = [
   /\bprocess\.(hrtime|uptime)\b/,
   /\bMath\.random\b/,
@@ -40,26 +40,26 @@ const worldPatterns: readonly RegExp[] = [
   /\b(from|import|require)\s*\(?\s*["'](node:)?(timers(\/promises)?|perf_hooks)["']/,
 ];
 
-/** Files that may use them all the same, each with its reason. Keep this short. */
+/** Files that may use them anyway, with the reason. Keep this short. */
 const worldAllowed: ReadonlyMap<string, string> = new Map([
-  ["src/system/system.ts", "it is the real clock and randomness"],
+  ["src/system/system.ts", "it implements the real clock and randomness"],
 ]);
 
-/** Rules that the sources cannot switch off. A justified exception is in `biome.json`, where everyone sees it. */
+/** Rules that can't be suppressed inline. Justified exceptions go in `biome.json`, where everyone can see them. */
 const strictRules =
   /biome-ignore.*(noRestricted|noImportCycles|noExplicitAny|noEnum|noNonNull|noDefaultExport|noExcessive|noFloating)/;
 
-test("the fields of a record are read by name, not by position", () => {
+test("record fields are accessed by name, not by position", () => {
   const others = shipped.filter(({ path }) => path !== "src/core/model/record.ts");
   assert.equal(violations(others, linesWith(/\brecord\[[1-9]/)), []);
 });
 
-test("every export of src, bin and browser has a docstring", () => {
+test("every export in src, bin, and browser has a docstring", () => {
   const ofBrowser = files.filter(({ path }) => /^browser\/.*\.tsx?$/.test(path));
   assert.equal(violations([...shipped, ...ofBrowser], undocumentedExports), []);
 });
 
-test("an export without a docstring is found", () => {
+test("the docstring check catches undocumented exports", () => {
   assert.equal(
     undocumentedExports("export const a = 1;\n/** B. */\nexport type B = 1;\n\nexport class C {}\n"),
     [1, 5],
@@ -67,7 +67,7 @@ test("an export without a docstring is found", () => {
   assert.equal(undocumentedExports("/** F. */\nexport function f(): 1;\nexport function f(x?: 1): 1 {}\n"), []);
 });
 
-test("every ignored file name exists", () => {
+test("there are no vague file names or barrel files", () => {
   const vague = /(^|\/)(utils?|helpers?|common|misc|types|interfaces|shared)\.ts$/;
   const barrels = /^(?!src\/index\.ts$).*\/index\.ts$/;
   assert.equal(
@@ -76,7 +76,7 @@ test("every ignored file name exists", () => {
   );
 });
 
-test("only src/system/system.ts asks for time or chance", () => {
+test("only src/system/system.ts reads the clock or generates randomness", () => {
   const guarded = shipped.filter(({ path }) => path.startsWith("src/") && !worldAllowed.has(path));
   assert.equal(violations(guarded, linesWith(...worldPatterns)), []);
 });
@@ -96,57 +96,57 @@ test("only the listed files use Node.js internals", () => {
   ]);
 });
 
-test("strict rules are not switched off in the sources", () => {
+test("strict lint rules aren't suppressed inline", () => {
   const others = typescript.filter(({ path }) => path !== "test/tidy.test.ts");
   assert.equal(violations(others, linesWith(strictRules, /biome-ignore-all/, /@ts-(ignore|nocheck)/)), []);
 });
 
-test("coverage is ignored only where the types rule a branch out", () => {
+test("coverage is ignored only for unreachable branches", () => {
   assert.equal(violations(shipped, ignoredReachableLines), []);
 });
 
-test("folders import what CONTRIBUTING.md lists, and none imports another in a circle", () => {
+test("imports follow the layers in CONTRIBUTING.md, with no cycles", () => {
   const allowed = foldersOf(files.find(({ path }) => path === "CONTRIBUTING.md")?.text ?? "");
   const names = [...allowed.keys()];
   assert.equal(names.toSorted(), [...new Set(shipped.flatMap(({ path }) => folderOf(path) ?? []))].sort());
   for (const [folder, others] of allowed) {
     const above = others.filter((other) => names.indexOf(other) >= names.indexOf(folder));
-    assert.equal(above, [], `${folder} lists folders that do not stand above it in the table`);
+    assert.equal(above, [], `${folder} depends on directories that aren't above it in the table`);
   }
   assert.equal(strayImports(shipped, allowed), []);
 });
 
-test("an import that leads to the wrong folder is found", () => {
+test("the layer check catches forbidden imports", () => {
   const allowed = foldersOf("## Layers\n| `core` | - |\n| `ipc` | `core` |\n");
   const sample = (path: string, name: string): SourceFile => ({ path, text: `import type { X } from "${name}";` });
   const good = [sample("src/ipc/a.ts", "../core/time/x.ts"), sample("src/kron.ts", "./ipc/a.ts")];
   assert.equal(strayImports([...good, sample("src/ipc/a.ts", "../ports.ts")], allowed), []);
   assert.is(strayImports([sample("src/core/time/x.ts", "../../ipc/a.ts")], allowed).length, 1);
-  assert.is(strayImports([sample("src/ipc/a.ts", "../kron.ts")], allowed).length, 1, "a package entry");
-  assert.is(strayImports([sample("src/ipc/a.ts", "../../bin/kron.ts")], allowed).length, 1, "the program");
+  assert.is(strayImports([sample("src/ipc/a.ts", "../kron.ts")], allowed).length, 1, "a package entry point");
+  assert.is(strayImports([sample("src/ipc/a.ts", "../../bin/kron.ts")], allowed).length, 1, "the CLI");
 });
 
-test("a package is imported where its home is, and is a dependency", () => {
+test("each package is a declared dependency and is imported only where allowed", () => {
   assert.equal(misplacedImports(shipped), []);
 });
 
-test("a misplaced package is found", () => {
+test("the package check catches misplaced imports", () => {
   const sample = (path: string, name: string): SourceFile => ({ path, text: `import { x } from "${name}";` });
   assert.is(
     misplacedImports([sample("src/journal/format/codec.ts", "msgpackr"), sample("bin/kron.ts", "commander")]).length,
     0,
   );
   assert.is(misplacedImports([sample("src/runners/pool.ts", "msgpackr")]).length, 1);
-  assert.is(misplacedImports([sample("src/core/x.ts", "croner/sub")]).length, 1, "a development dependency");
+  assert.is(misplacedImports([sample("src/core/x.ts", "croner/sub")]).length, 1, "a dev dependency");
 });
 
-test("an import goes straight to its file", () => {
+test("relative import paths are normalized", () => {
   const roundabout = (text: string): string[] =>
     importedModules(text).filter((name) => name.startsWith(".") && name !== plain(posix.normalize(name)));
   assert.equal(violations(shipped, roundabout), []);
 });
 
-test("only the test support talks to uvu itself", () => {
+test("only test/support/suite.ts imports uvu directly", () => {
   const direct = typescript.filter(({ text }) => importedModules(text).includes("uvu"));
   assert.equal(
     direct.map(({ path }) => path),
@@ -154,13 +154,13 @@ test("only the test support talks to uvu itself", () => {
   );
 });
 
-test("src/ports.ts has only types", () => {
+test("src/ports.ts contains only types", () => {
   const built = readFileSync(repositoryPath("dist/src/ports.js"), "utf8");
   assert.is(built.replace(/\/\*[\s\S]*?\*\/|\/\/.*/g, "").trim(), "export {};");
 });
 
-test("no file names a machine's paths or a registry", () => {
-  // Put together from parts, so that this file does not hold the words itself.
+test("no file mentions machine-specific paths or a registry", () => {
+  // Concatenated so that this file doesn't match its own patterns.
   const words = [
     "(^|[^\\w.])/work" + "/",
     "/tmp" + "/kron",
@@ -172,19 +172,19 @@ test("no file names a machine's paths or a registry", () => {
   assert.equal(violations(files, linesWith(pattern)), []);
 });
 
-test("the documents of the repository are there", () => {
+test("the standard repository files exist", () => {
   for (const name of ["README.md", "CONTRIBUTING.md", "SECURITY.md", "LICENSE", ".editorconfig"]) {
     assert.ok(paths.has(name), name);
   }
 });
 
-test("README shows how to run and how to test, each on one line", () => {
+test("the README has one-line commands to run and test", () => {
   const lines = new Set((files.find(({ path }) => path === "README.md")?.text ?? "").split("\n"));
   assert.ok(lines.has("npm ci && npm start"));
   assert.ok(lines.has("npm ci && npm test"));
 });
 
-test("documents in the package link to files in the package", () => {
+test("packaged docs link only to packaged files", () => {
   const manifest = JSON.parse(files.find(({ path }) => path === "package.json")?.text ?? "{}") as { files: string[] };
   const packed = ["README.md", "LICENSE", ...manifest.files];
   const isPacked = (path: string): boolean => packed.some((entry) => path === entry || path.startsWith(`${entry}/`));
@@ -193,13 +193,13 @@ test("documents in the package link to files in the package", () => {
   assert.equal(dead, []);
 });
 
-test("relative links in documents lead to files", () => {
+test("relative links in docs resolve", () => {
   const documents = files.filter(({ path }) => path.endsWith(".md"));
   const broken = documents.flatMap((document) => linksOf(document).filter(({ target }) => !isPathOfRepository(target)));
   assert.equal(broken, []);
 });
 
-test("links to a section of a document lead to its heading", () => {
+test("anchor links in docs resolve to headings", () => {
   const documents = files.filter(({ path }) => path.endsWith(".md"));
   const headings = new Map(documents.map(({ path, text }) => [path, anchorsOf(text)]));
   const broken = documents.flatMap(({ path, text }) =>
@@ -215,7 +215,7 @@ test("links to a section of a document lead to its heading", () => {
 
 test.run();
 
-/** The names by which GitHub links to the headings of a document. */
+/** Returns the anchors that GitHub generates for a document's headings. */
 function anchorsOf(text: string): ReadonlySet<string> {
   const headings = text.matchAll(/^#+ (.*)$/gm);
   return new Set(
@@ -228,7 +228,7 @@ function anchorsOf(text: string): ReadonlySet<string> {
   );
 }
 
-/** The relative links of a document, as paths of the repository. */
+/** Returns a document's relative links, resolved against the repository root. */
 function linksOf({ path, text }: SourceFile): { readonly path: string; readonly target: string }[] {
   return [...text.matchAll(/\]\((?!\w+:|#)([^)#\s]+)/g)].map(([, link = ""]) => ({
     path,
@@ -236,7 +236,7 @@ function linksOf({ path, text }: SourceFile): { readonly path: string; readonly 
   }));
 }
 
-/** What `find` finds in each file, as `path:finding`. */
+/** Applies `find` to each file and formats the results as `path:finding`. */
 function violations(within: readonly SourceFile[], find: (text: string) => readonly (number | string)[]): string[] {
   return within.flatMap(({ path, text }) => find(text).map((finding) => `${path}:${finding}`));
 }
@@ -254,7 +254,7 @@ function undocumentedExports(text: string): number[] {
     );
   const isDocumented = (index: number): boolean => {
     const above = lines[index - 1]?.trimEnd() ?? "";
-    // One docstring may speak for a pair of one-line exports, such as a minimum and a maximum, or for overloads.
+    // One docstring can cover overloads, or consecutive one-line exports such as a minimum and a maximum.
     return above.endsWith("*/") || (isExport(index - 1) && above.endsWith(";") && isDocumented(index - 1));
   };
   return lines.flatMap((_, index) => (isExport(index) && !isDocumented(index) ? [index + 1] : []));
@@ -269,12 +269,12 @@ function ignoredReachableLines(text: string): number[] {
   );
 }
 
-/** The folder of a file in `src`; undefined for package entries and the program, which import any folder. */
+/** Returns a file's top-level directory in `src`, or undefined for entry points and the CLI, which may import anything. */
 function folderOf(path: string): string | undefined {
   return /^src\/([^/]+)\//.exec(path)?.[1];
 }
 
-/** The table of folders below "Layers" in CONTRIBUTING.md: what each may import, in the order of the table. */
+/** Parses the "Layers" table in CONTRIBUTING.md into each directory's allowed imports, in table order. */
 function foldersOf(text: string): ReadonlyMap<string, readonly string[]> {
   const section = /^## Layers\n(?:(?!## ).*\n)*/m.exec(text)?.[0] ?? "";
   const rows = [...section.matchAll(/^\| `([a-z]+)` +\| (.*) \|$/gm)];
@@ -283,7 +283,7 @@ function foldersOf(text: string): ReadonlyMap<string, readonly string[]> {
   );
 }
 
-/** Imports from one folder into another that its row does not list. All folders may import `src/ports.ts`. */
+/** Finds imports that the layers table doesn't allow. `src/ports.ts`, `primitives`, and `text` are always allowed. */
 function strayImports(within: readonly SourceFile[], allowed: ReadonlyMap<string, readonly string[]>): string[] {
   return within.flatMap(({ path, text }) => {
     const folder = folderOf(path);
@@ -301,7 +301,7 @@ function misplacedImports(within: readonly SourceFile[]): string[] {
   const users = new Map<string, string[]>();
   for (const { path, text } of within) {
     for (const name of importedModules(text)) {
-      // Of OpenTelemetry only types are used, which the build removes.
+      // OpenTelemetry is only imported for its types, which the build erases.
       if (
         /^(\.|node:)/.test(name) ||
         /^import type .* from "@opentelemetry\/api";$/m.exec(text)?.[0].includes(`"${name}"`)
@@ -328,7 +328,7 @@ function plain(path: string): string {
 
 function isPathOfRepository(target: string): boolean {
   const folder = target.endsWith("/") ? target : `${target}/`;
-  // `paths` has only text files.
+  // `paths` only includes text files.
   if (target.endsWith(".png")) return existsSync(repositoryPath(target));
   return paths.has(target) || [...paths].some((path) => path.startsWith(folder));
 }

@@ -4,7 +4,7 @@ import { parsedCommand } from "./command-tree.ts";
 
 const test = suite("command aliases");
 
-test("accepts the command names of Kron for Python", () => {
+test("accepts Kron for Python's command names", () => {
   const lines = ["job list", "job status a", "job history a", "log compact", "timer rm a", "top"];
   assert.equal(
     lines.map((line) => parsedCommand(line.split(" "))),

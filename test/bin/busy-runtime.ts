@@ -1,7 +1,8 @@
 /**
- * A runtime at full speed, for backups during writes: node busy-runtime.js <directory> <lmdb|file>. Checkpoints and segments are small, so
- * that journal and snapshot change all the time. It schedules `n-1`, `n-2`, … and sometimes prints the number of the last durable one.
- * `busy` keeps all of its history.
+ * A runtime that writes as fast as it can, for testing live backups: `node busy-runtime.js <directory> <lmdb|file>`.
+ *
+ * Checkpoints and segments are small, so the journal and snapshot change constantly. It schedules `n-1`, `n-2`, and so on, and periodically
+ * prints the highest durable number. The `busy` timer retains its entire history.
  */
 
 import { writeSync } from "node:fs";
@@ -28,6 +29,6 @@ await runtime.start();
 for (let n = 1; ; n++) {
   const id = `n-${((n - 1) % timersMax) + 1}`;
   await runtime.schedule(id, { every: "1h", payload: { n, text: "y".repeat(n % 500) } }, () => undefined);
-  // Seldom enough for what is not read yet to fit into the pipe.
+  // Print rarely enough that unread output fits in the pipe buffer.
   if (n % 50 === 0) writeSync(1, `${Math.min(n, timersMax)}\n`);
 }

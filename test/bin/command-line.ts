@@ -1,4 +1,4 @@
-/** Runs the built `kron` as its users do, over directories that a real runtime has written. */
+/** Helpers that run the built CLI against data directories written by a real runtime. */
 
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -17,18 +17,18 @@ import { KronBatch, type Result } from "./kron-batch.ts";
 
 const shippedPath = repositoryPath("dist/lib/kron.js");
 
-/** The program as it is shipped, or the one that a report of coverage can be made of. */
+/** The bundled CLI, or the build named by `TEST_KRON_PROGRAM` when collecting coverage. */
 export const programPath =
   process.env.TEST_KRON_PROGRAM === undefined ? shippedPath : repositoryPath(process.env.TEST_KRON_PROGRAM);
 
-/** The line of a shell script that stands in for the installed program. */
+/** The body of a shell script that stands in for an installed `kron`. */
 export const programLine = `exec "${process.execPath}" "${programPath}" "$@"`;
 
 let batch: KronBatch | undefined;
 
 /**
- * Runs `kron` with `args` and `input`; the environment has neither colours nor a data directory unless `env` gives
- * them. Commands without an input share one process, which is started for the first of them.
+ * Runs `kron` synchronously. `KRON_HOME` and the color variables are unset unless `env` sets them. Commands without `input` share one
+ * lazily started process.
  */
 export function kron(args: readonly string[], env: Readonly<Record<string, string>> = {}, input = ""): Result {
   if (input === "") {
@@ -49,8 +49,8 @@ export function kron(args: readonly string[], env: Readonly<Record<string, strin
 const watched = new Set<string>();
 
 /**
- * The program for a command, and variables for it. Of the commands that differ in no word or option coverage watches one, as
- * that doubles the time they take.
+ * Picks the build and environment for a command. Coverage doubles a command's run time, so only the first use of each combination of
+ * subcommands and flags is instrumented.
  */
 export function programFor(args: readonly string[]): { readonly path: string; readonly variables: NodeJS.ProcessEnv } {
   const kind = args.filter((arg) => /^[a-z-]+$/.test(arg)).join(" ");
@@ -59,7 +59,7 @@ export function programFor(args: readonly string[]): { readonly path: string; re
   return { path: programPath, variables: {} };
 }
 
-/** Runs `kron` with `--json`; the exit code must be as given and nothing may be said besides. */
+/** Runs `kron` with `--json`, asserts the exit code, and returns the parsed output. */
 export function kronJson(args: readonly string[], exitCode = 0): Record<string, unknown> {
   const result = kron([...args, "--json"]);
   assert.is(result.exitCode, exitCode, `${args.join(" ")}: ${result.stderr || result.stdout}`);
@@ -70,7 +70,7 @@ export function kronJson(args: readonly string[], exitCode = 0): Record<string, 
 
 const made: string[] = [];
 
-/** A fresh directory, removed when the process exits. */
+/** Creates a temporary directory that's removed when the process exits. */
 export function scratchDirectory(): string {
   if (made.length === 0) {
     process.on("exit", () => {
@@ -82,7 +82,7 @@ export function scratchDirectory(): string {
   return path;
 }
 
-/** Everything about a directory that a reader must not change. */
+/** Captures a directory's contents and metadata, to prove that a command didn't modify it. */
 export function fingerprint(directory: string): object {
   const files = filesBelow(directory).map((name) => {
     const path = join(directory, name);
@@ -100,7 +100,7 @@ export function fingerprint(directory: string): object {
   return { mtimeMs, ctimeMs, mode, files };
 }
 
-/** A disk whose syncs end within a few turns of the loop, for which virtual time waits. */
+/** A disk that completes syncs within a few event loop iterations, so the virtual clock waits for them. */
 export const promptDisk: Disk = {
   ...nodeDisk,
   syncData(file, done) {
@@ -109,10 +109,10 @@ export const promptDisk: Disk = {
   },
 };
 
-/** The instant at which the tests look at `exampleDirectory`, which was last written at 2026-03-30T01:30:00Z. */
+/** The `--now` value to use with `exampleDirectory`, whose last write is at 2026-03-30T01:30:00Z. */
 export const lookedAt = "2026-03-30T02:00:00Z";
 
-/** A day and a half in the life of six timers, over the spring change of clocks in Riga. */
+/** Creates a data directory with six timers and 27.5 hours of history, spanning Riga's spring DST transition. */
 export async function exampleDirectory(): Promise<string> {
   const dataDir = join(scratchDirectory(), "data");
   const clock = new VirtualClock("2026-03-28T22:00:00Z");

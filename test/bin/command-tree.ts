@@ -1,9 +1,9 @@
-/** The tree of commands for tests to walk, and command lines to be read by it without anything being done. */
+/** Helpers to walk the CLI's command tree, and to parse command lines without executing them. */
 
 import type { KronCommand } from "../../bin/command.ts";
 import { makeProgram } from "../../bin/program.ts";
 
-/** Every command by its whole path, the program first; hidden ones are left out. */
+/** Returns every visible command by its full path, starting with the root. */
 export function allCommands(program: KronCommand = makeProgram()): Map<string, KronCommand> {
   const found = new Map<string, KronCommand>();
   const visit = (command: KronCommand): void => {
@@ -14,13 +14,13 @@ export function allCommands(program: KronCommand = makeProgram()): Map<string, K
   return found;
 }
 
-/** What the tree makes of a command line: the command that it leads to. Throws as the program does. */
+/** Returns the path of the command that `words` resolves to. Throws the same usage errors as the CLI. */
 export function parsedCommand(words: readonly string[]): string {
   const program = makeProgram();
   let reached: KronCommand | undefined;
   for (const command of allCommands(program).values()) {
     command.configureOutput({ writeErr: () => undefined, outputError: () => undefined });
-    // A noun has nothing to do by itself: it stays one that asks for a command.
+    // Command groups get no action, so they still require a subcommand.
     const isNoun = command.commands.length > 0 && command.registeredArguments.length === 0;
     if (isNoun) continue;
     command.action((...given: unknown[]) => {
@@ -28,11 +28,11 @@ export function parsedCommand(words: readonly string[]): string {
     });
   }
   program.parse(words, { from: "user" });
-  if (reached === undefined) throw new Error(`Expected ${words.join(" ")} to lead to a command`);
+  if (reached === undefined) throw new Error(`"${words.join(" ")}" didn't resolve to a command`);
   return reached.path;
 }
 
-/** The commands of a line of shell, each as its words: pipes and redirections are taken apart, quotes taken off. */
+/** Splits a shell line into commands and their words. Splits on pipes, drops redirections, and removes quotes. */
 export function shellWords(line: string): string[][] {
   const commands: string[][] = [[]];
   for (const [token] of line

@@ -1,6 +1,6 @@
 /**
- * A runtime for tests to command: node commanded-runtime.js <directory> [<count of further timers>]. It prints `ready`, then a line for
- * each command. It ends after a shutdown, or when its standard input is closed.
+ * A runtime for CLI tests to control: `node commanded-runtime.js <directory> [<extra timer count>]`. Prints `ready`, and later a line each
+ * for shutdown and exit. Exits after a shutdown or when stdin closes.
  */
 
 import { quiet } from "../support/quiet.ts";
@@ -31,7 +31,7 @@ const more = Array.from({ length: Number(count) }, (_, i) => {
 await Promise.all(more);
 runtime.on("shutdown", ({ drainMs }) => {
   process.stdout.write(`shutdown ${drainMs}\n`);
-  // Nothing else holds the process: it ends when the runtime has.
+  // With stdin closed, only the runtime keeps the process alive.
   process.stdin.destroy();
 });
 process.on("exit", (code) => process.stdout.write(`exit ${code} ${runtime.state}\n`));

@@ -1,4 +1,4 @@
-/** The scripts of `kron completion` in the real shells: asked by their functions, and typed into at a terminal. */
+/** Tests the `kron completion` scripts in real shells, both by calling their functions and by typing into a terminal. */
 
 import { spawnSync } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
@@ -12,7 +12,7 @@ import { hasTmux, Terminal } from "../tui/tmux.ts";
 import { fingerprint, kron, programLine, programPath, scratchDirectory } from "./command-line.ts";
 import { type LiveProcess, startRuntime } from "./live-process.ts";
 
-const test = suite("completion");
+const test = suite("shell completion");
 
 const home = scratchDirectory();
 const dataDir = join(home, "a data dir");
@@ -55,7 +55,7 @@ function inShell(name: string, title: string, body: () => void | Promise<void>, 
   else test.skip(`${name} ${title}`, `${needs ? name : "tmux"} is not installed`);
 }
 
-/** What bash would offer for each line, in its own process once for all. */
+/** Returns bash's completions for each line, using a single bash process. */
 function bashOffers(lines: readonly string[]): string[][] {
   const script = `source "$HOME/kron.bash"
 for COMP_LINE in "$@"; do
@@ -76,10 +76,7 @@ done`;
 
 type Case = readonly [line: string, offers: readonly string[]];
 
-/**
- * Holds what `ask` finds offered for each line against what should be. An answer that takes `kron` more than two seconds is left out, so
- * it is asked for again, as people do.
- */
+/** Asserts the completions for each line. Completion gives up when `kron` takes more than two seconds, so mismatches are retried. */
 async function expectOffers(ask: (lines: readonly string[]) => string[][], expected: readonly Case[]): Promise<void> {
   const first = ask(expected.map(([line]) => line));
   const textOf = (offers: readonly string[]): string => [...offers].sort().join("\n");
@@ -89,7 +86,7 @@ async function expectOffers(ask: (lines: readonly string[]) => string[][], expec
       if (textOf(offers) !== textOf(wanted)) [offers = []] = ask([line]);
       return textOf(offers) === textOf(wanted);
     };
-    await until(look, () => `${line} offers ${wanted.join()}, it offers ${offers.join()}`);
+    await until(look, () => `${line} completes to ${wanted.join()} (got ${offers.join()})`);
   }
 }
 
@@ -113,16 +110,16 @@ const cases: readonly Case[] = [
   ["kron job frobnicate ", []],
 ];
 
-inShell("bash", "completes commands, options, their words, and ids", () =>
+inShell("bash", "completes commands, options, option values, and IDs", () =>
   expectOffers(bashOffers, [
     ...cases,
-    // bash has a word of its own behind the sign.
+    // bash starts a new word after the equals sign.
     ["kron timer list --state=dea", ["dead"]],
     ['kron --data-dir "a da', ["a data dir"]],
   ]),
 );
 
-inShell("bash", "quotes ids as the word is quoted, and finds those that were typed in quotes", () =>
+inShell("bash", "matches quoted IDs and keeps the word's quoting style", () =>
   expectOffers(bashOffers, [
     ["kron timer status it", ['it\\\'s\\ \\$HOME\\ \\"x\\"\\ \\`y\\`']],
     ["kron timer status 'it", ["it'\\''s $HOME \"x\" `y`"]],
@@ -139,7 +136,7 @@ inShell("bash", "quotes ids as the word is quoted, and finds those that were typ
   ]),
 );
 
-/** What fish would offer for each line. */
+/** Returns fish's completions for each line. */
 function fishOffers(lines: readonly string[]): string[][] {
   const script = `source $HOME/kron.fish\nfor line in $argv\ncomplete -C $line\necho .\nend`;
   const { status, stdout, stderr } = spawnSync("fish", ["--no-config", "-c", script, ...lines], {
@@ -157,7 +154,7 @@ function fishOffers(lines: readonly string[]): string[][] {
   );
 }
 
-inShell("fish", "completes commands, options, their words, and ids", () =>
+inShell("fish", "completes commands, options, option values, and IDs", () =>
   expectOffers(fishOffers, [
     ...cases,
     ["kron timer list --state=dea", ["--state=dead"]],
@@ -165,12 +162,12 @@ inShell("fish", "completes commands, options, their words, and ids", () =>
   ]),
 );
 
-/** Types into the shell at a real terminal, and waits for what it shows. */
+/** Types into the shell in a real terminal and checks the screen. */
 async function typeInto(shell: string, args: readonly string[], setup: string): Promise<void> {
   writeFileSync(join(home, ".zshrc"), setup);
   writeFileSync(join(home, ".kronrc"), setup);
   const terminal = new Terminal(args, { columns: 120, env: { ...env, ZDOTDIR: home }, program: [shell] });
-  /** An answer that takes `kron` more than two seconds is left out, so Tab is pressed again, as people do. */
+  /** Completion gives up when `kron` takes more than two seconds, so press Tab again if nothing appears. */
   const complete = async (text: string, pattern: RegExp): Promise<void> => {
     terminal.type(text);
     let pressedMs = Number.NEGATIVE_INFINITY;
@@ -182,7 +179,7 @@ async function typeInto(shell: string, args: readonly string[], setup: string): 
       }
       return false;
     };
-    await until(look, () => `there is ${pattern} in\n${terminal.screen}`);
+    await until(look, () => `${pattern} appears in\n${terminal.screen}`);
   };
   const enter = async (text: string, pattern: RegExp): Promise<void> => {
     await terminal.shows(/ready> *$/m);
@@ -221,7 +218,7 @@ async function typeInto(shell: string, args: readonly string[], setup: string): 
 
 inShell(
   "bash",
-  "completes at a terminal",
+  "completes in a terminal",
   () =>
     typeInto(
       "bash",
@@ -233,7 +230,7 @@ inShell(
 
 inShell(
   "zsh",
-  "completes at a terminal",
+  "completes in a terminal",
   () =>
     typeInto(
       "zsh",
@@ -245,7 +242,7 @@ inShell(
 
 inShell(
   "fish",
-  "completes at a terminal",
+  "completes in a terminal",
   () =>
     typeInto(
       "fish",
@@ -261,7 +258,7 @@ inShell(
   hasTmux(),
 );
 
-test("completion prints no errors and writes nothing, with any problem", () => {
+test("never prints errors or modifies the data directory, even for invalid input", () => {
   const before = fingerprint(dataDir);
   const offers = (...args: string[]): string[] => {
     const { exitCode, stdout, stderr } = kron(["__complete", "fish", "--", "kron", ...args]);
@@ -281,7 +278,7 @@ test("completion prints no errors and writes nothing, with any problem", () => {
   assert.equal(fingerprint(dataDir), before);
 });
 
-test("a runtime is asked, for timers and for runs", async () => {
+test("completes timer and run IDs from a live runtime", async () => {
   const live = join(scratchDirectory(), "data");
   runtime = await startRuntime(live);
   const asked = (...args: string[]): string =>

@@ -7,7 +7,7 @@ import { isKronError, Kron, type KronOptions } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { kron, scratchDirectory } from "./command-line.ts";
 
-const test = suite("foreign");
+const test = suite("files from another data directory");
 
 type SnapshotKind = "lmdb" | "file";
 
@@ -28,19 +28,19 @@ async function addTimers(kron_: Kron, prefix: string, count: number, mark = ""):
   }
 }
 
-/** A directory with both generations of a snapshot and segments before and behind the newest, as a crash leaves it. */
+/** Creates a directory as a crash would leave it, with both snapshot generations and segments before and after the latest one. */
 async function fullDirectory(kind: SnapshotKind, name: string): Promise<string> {
   const written = join(scratchDirectory(), "data");
   const dataDir = join(scratchDirectory(), "data");
   const first = runtime(written, { snapshot: kind });
   await first.start();
-  // Changes that make the journal longer and the snapshot no larger, until the older generation is worth its writes.
+  // Overwrite the same timers, growing the journal but not the snapshot, until Kron writes the older generation.
   for (let round = 0; round < 10 && !existsSync(join(written, `${names[kind]}.1`)); round++) {
     await addTimers(first, `${name}-one`, 300, String(round));
     await first.checkpoint();
   }
   await first.shutdown();
-  // No more checkpoints of its own: the segments behind the last one stay.
+  // Disable automatic checkpoints, so the segments after the last one are retained.
   const second = runtime(written, { snapshot: kind, checkpoint: { size: 2 ** 30 } });
   await second.start();
   await addTimers(second, `${name}-two`, 200);
@@ -62,14 +62,14 @@ function sealedOf(dataDir: string): string[] {
     .sort();
 }
 
-/** A copy of a directory of this kind that a test may spoil. */
+/** Returns a copy of a fixture directory that's safe to damage. */
 function copyOf(kind: SnapshotKind, which: "ours" | "theirs"): string {
   const dataDir = join(scratchDirectory(), "data");
   copyDirectory(directories.get(`${kind} ${which}`) ?? "", dataDir);
   return dataDir;
 }
 
-/** The code with which a start is refused, and what a runtime does is undone. */
+/** Returns the error code that `start()` rejects with. If it succeeds, shuts down again and returns "none". */
 async function startCode(dataDir: string): Promise<string> {
   const started = runtime(dataDir);
   try {
@@ -82,7 +82,7 @@ async function startCode(dataDir: string): Promise<string> {
   return "none";
 }
 
-/** Nothing may be gone; a snapshot that is damaged besides may have been set aside and replaced. */
+/** Lists the files that must survive a failed start. Ignores set-aside snapshots and the preallocated next segment. */
 function filesOf(dataDir: string): string[] {
   return readdirSync(dataDir)
     .filter((name) => !name.includes(".damaged-") && name !== "kron.aof.next")
@@ -101,7 +101,7 @@ async function assertRefused(dataDir: string, what: string, codes = refusals): P
 test.before(async () => {
   for (const kind of ["lmdb", "file"] as const) {
     for (const which of ["ours", "theirs"] as const) {
-      // The timers have the same names, so that only the ids of the journals differ.
+      // Use the same timer IDs in both, so only the journal IDs differ.
       directories.set(`${kind} ${which}`, await fullDirectory(kind, "same"));
     }
   }
@@ -110,30 +110,30 @@ test.before(async () => {
 for (const kind of ["lmdb", "file"] as const) {
   const name = names[kind];
 
-  test(`a ${kind} snapshot of another directory is refused`, async () => {
+  test(`rejects a foreign ${kind} snapshot`, async () => {
     const dataDir = copyOf(kind, "ours");
     copyFileSync(join(copyOf(kind, "theirs"), name), join(dataDir, name));
     await assertRefused(dataDir, name);
   });
 
-  test(`a ${kind} snapshot of another directory is refused in one without a snapshot`, async () => {
+  test(`rejects a foreign ${kind} snapshot in a directory that has none of its own`, async () => {
     const dataDir = copyOf(kind, "ours");
     for (const file of [name, `${name}.1`]) rmSync(join(dataDir, file));
     copyFileSync(join(copyOf(kind, "theirs"), name), join(dataDir, name));
     await assertRefused(dataDir, name);
   });
 
-  test(`a ${kind} snapshot of another directory beside one of the other kind is refused`, async () => {
+  test(`rejects or ignores a foreign snapshot from the other backend next to our ${kind} snapshot`, async () => {
     const other = kind === "lmdb" ? "file" : "lmdb";
     const dataDir = copyOf(kind, "ours");
     copyFileSync(join(copyOf(other, "theirs"), names[other]), join(dataDir, names[other]));
     const code = await startCode(dataDir);
-    // One that is not newer than ours is not used, and replaced with the next checkpoint.
+    // If it isn't newer than ours, it's ignored and then replaced at the next checkpoint.
     assert.ok([...refusals, "none"].includes(code), code);
     if (code === "none") assert.is(await timersOf(dataDir), 800);
   });
 
-  test(`an older generation of another directory is never used`, async () => {
+  test(`never falls back to a foreign older ${kind} snapshot`, async () => {
     const dataDir = copyOf(kind, "ours");
     copyFileSync(join(copyOf(kind, "theirs"), `${name}.1`), join(dataDir, `${name}.1`));
     const damaged = copyOf(kind, "ours");
@@ -156,37 +156,37 @@ async function timersOf(dataDir: string): Promise<number> {
   return count;
 }
 
-test("an active segment of another directory is refused", async () => {
+test("rejects a foreign active segment", async () => {
   const dataDir = copyOf("lmdb", "ours");
   copyFileSync(join(copyOf("lmdb", "theirs"), "kron.aof"), join(dataDir, "kron.aof"));
   await assertRefused(dataDir, "kron.aof");
 });
 
-test("a sealed segment of another directory is refused, by the start that reads it", async () => {
+test("rejects a foreign sealed segment if startup has to read it", async () => {
   const theirs = copyOf("lmdb", "theirs");
   const codes: string[] = [];
   for (const [position, name] of sealedOf(copyOf("lmdb", "ours")).entries()) {
     const dataDir = copyOf("lmdb", "ours");
     copyFileSync(join(theirs, sealedOf(theirs)[position] ?? ""), join(dataDir, name));
     assert.is(kron(["doctor", "--data-dir", dataDir]).exitCode, 6, name);
-    // One in front of the newest snapshot is read only when the older generation has to be used.
+    // Segments before the latest snapshot are only read when falling back to the older one.
     const older = copyOf("lmdb", "ours");
     copyDirectory(dataDir, older);
     writeFileSync(join(older, "kron.snapshot"), "not a snapshot at all");
-    await assertRefused(older, `${name} behind the older generation`);
+    await assertRefused(older, `${name} after the older snapshot`);
     codes.push(await startCode(dataDir));
   }
   assert.ok(refusals.includes(codes.at(-1) ?? ""), codes.join(" "));
   assert.is(codes[0], "none");
 });
 
-test("a sidecar of another directory is refused", async () => {
+test("rejects a foreign sync marker", async () => {
   const dataDir = copyOf("lmdb", "ours");
   copyFileSync(join(copyOf("lmdb", "theirs"), "kron.sync"), join(dataDir, "kron.sync"));
   await assertRefused(dataDir, "kron.sync");
 });
 
-test("a whole journal of another directory under our snapshot is refused", async () => {
+test("rejects an entire foreign journal paired with our snapshot", async () => {
   const dataDir = copyOf("lmdb", "ours");
   const theirs = copyOf("lmdb", "theirs");
   for (const file of ["kron.aof", "kron.sync", ...sealedOf(dataDir)]) rmSync(join(dataDir, file));
@@ -196,7 +196,7 @@ test("a whole journal of another directory under our snapshot is refused", async
   await assertRefused(dataDir, "journal");
 });
 
-test("a snapshot of another directory, without any journal, is refused", async () => {
+test("rejects a foreign snapshot with no journal", async () => {
   const theirs = copyOf("lmdb", "theirs");
   for (const file of readdirSync(theirs)) if (file !== "kron.snapshot") rmSync(join(theirs, file));
   assert.ok(existsSync(join(theirs, "kron.snapshot")));

@@ -5,10 +5,10 @@ import { suite } from "../support/suite.ts";
 import { kron } from "./command-line.ts";
 import { allCommands, parsedCommand, shellWords } from "./command-tree.ts";
 
-const test = suite("help");
+const test = suite("CLI help");
 const commands = allCommands();
 
-test("every command has a description, and its options have one too", () => {
+test("every command and option has a description", () => {
   assert.ok(commands.size > 40, "the tree was walked");
   for (const [path, command] of commands) {
     assert.ok(command.description().length > 5, path);
@@ -16,7 +16,7 @@ test("every command has a description, and its options have one too", () => {
   }
 });
 
-test("every command has at least one example, which is a command line of it", () => {
+test("every command has at least one example that invokes it", () => {
   for (const [path, { examples, commands: within }] of commands) {
     assert.ok(examples.length > 0, path);
     for (const { line, does } of examples) {
@@ -26,12 +26,12 @@ test("every command has at least one example, which is a command line of it", ()
         .map(([, ...words]) => parsedCommand(words));
       assert.ok(reached.length > 0, line);
       const isOwn = reached.some((one) => one === path || (within.length > 0 && one.startsWith(`${path} `)));
-      assert.ok(isOwn, `${line} is an example of ${path}, and leads to ${reached}`);
+      assert.ok(isOwn, `${line} is an example for ${path}, but resolves to ${reached}`);
     }
   }
 });
 
-test("a wrong example is found", () => {
+test("the example check catches invalid command lines", () => {
   assert.throws(() => parsedCommand(["timer", "lst"]), /Unknown command: kron timer lst/);
   assert.throws(() => parsedCommand(["timer", "list", "--stat", "dead"]), /Unknown option: --stat/);
   assert.throws(() => parsedCommand(["timer", "status"]), /Missing required argument/);
@@ -42,7 +42,7 @@ test("a wrong example is found", () => {
   ]);
 });
 
-test("help fits the width of the terminal, down to forty columns, and stays readable on a wide one", () => {
+test("help wraps to the terminal width, from 40 up to 100 columns", () => {
   for (const columns of [40, 60, 80, 132, 400]) {
     for (const [path, command] of allCommands()) {
       command.configureOutput({ getOutHelpWidth: () => columns });
@@ -58,12 +58,12 @@ test("help fits the width of the terminal, down to forty columns, and stays read
   }
 });
 
-/** What is quoted is one word of the shell, and cannot be broken. */
+/** A quoted shell word can't be wrapped. */
 function isQuoted(line: string): boolean {
   return /^\s*(--\S+ )?['"].*['"]( \\)?$/.test(line);
 }
 
-test("an example that was broken is the same command", () => {
+test("wrapping an example doesn't change the command", () => {
   for (const { examples } of commands.values()) {
     for (const { line } of examples) {
       for (const width of [30, 50, 80]) {
@@ -73,7 +73,7 @@ test("an example that was broken is the same command", () => {
   }
 });
 
-test("commands are in groups, and come before the options", () => {
+test("commands are grouped and listed before the options", () => {
   const help = makeProgram().helpInformation();
   const places = [
     "Get started:",
@@ -93,10 +93,10 @@ test("commands are in groups, and come before the options", () => {
     places,
     [...places].sort((a, b) => a - b),
   );
-  assert.not.match(help, /\nCommands:/, "none is left without a group");
+  assert.not.match(help, /\nCommands:/, "every command has a group");
 });
 
-test("kron help shows the help of any command", () => {
+test("kron help shows help for any command", () => {
   const expected = kron(["timer", "add", "--help"]).stdout;
   assert.match(expected, /^Usage: kron timer add \[options\] <timer> \[command\.\.\.\]\n/);
   assert.equal(kron(["help", "timer", "add"]), { exitCode: 0, stdout: expected, stderr: "" });

@@ -1,18 +1,18 @@
 /**
- * Does command lines one after another, each as the program does it in a process of its own: a command has ended when
- * nothing is left that would keep the process alive. See `kron-batch.ts`.
+ * The child process behind `kron-batch.ts`. Runs commands one at a time, and treats a command as finished when the event loop is empty,
+ * just as a separate process would.
  */
 
 import { readSync, writeSync } from "node:fs";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { answersFile, type BatchRequest, requestsFile } from "./kron-batch.ts";
 
-// As it ships, which takes half as long to load; but not for a report of coverage.
+// The bundle loads twice as fast, but coverage needs the unbundled build.
 const path = process.env.TEST_KRON_PROGRAM === undefined ? "dist/lib/main.js" : "dist/bin/main.js";
 const { main } = (await import(repositoryPath(path))) as typeof import("../../bin/main.ts");
 const usual = { ...process.env };
 let isWorking = false;
-// Some commands write down how they are started.
+// Some commands record the path that they were started with.
 process.argv[1] = repositoryPath("dist/lib/kron.js");
 
 process.on("beforeExit", () => {
@@ -24,12 +24,12 @@ process.on("beforeExit", () => {
   for (const name of Object.keys(process.env)) if (!(name in usual)) delete process.env[name];
   Object.assign(process.env, usual, request.env);
   isWorking = true;
-  // Keeps the event loop going when a command has nothing to wait for; only then is there another `beforeExit`.
+  // `beforeExit` only fires again if the event loop has work to do, so give it some in case the command is synchronous.
   setImmediate(() => undefined);
   void main(request.args);
 });
 
-// A command may end the process, and so does an uncaught error.
+// A command may exit the process, either explicitly or through an uncaught error.
 process.on("exit", (exitCode) => {
   if (isWorking) writeSync(answersFile, `${exitCode} ended`);
 });

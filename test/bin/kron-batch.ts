@@ -1,7 +1,7 @@
 /**
- * Commands that are executed one after another in one process. Most of the time of a command is the start of Node and the
- * loading of modules, which happen once here. Requests and answers go through named pipes, as a test can wait for those
- * without an event loop; what commands print goes to files.
+ * Runs CLI commands sequentially in one process, to pay for Node.js startup and module loading only once.
+ *
+ * Requests and responses use named pipes, which a test can wait on synchronously. Command output goes to files.
  */
 
 import { spawn, spawnSync } from "node:child_process";
@@ -21,26 +21,26 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { repositoryPath } from "../tooling/source-files.ts";
 
-/** What a command left behind. */
+/** A command's exit code and output. */
 export interface Result {
   readonly exitCode: number | null;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-/** One command, a line of JSON. */
+/** One command, sent as a line of JSON. */
 export interface BatchRequest {
   readonly args: readonly string[];
   readonly env: Readonly<Record<string, string>>;
 }
 
-/** Where the process reads requests, and where it writes exit codes. */
+/** The file descriptors on which the child reads requests and writes exit codes. */
 export const requestsFile = 3;
 export const answersFile = 4;
 
 const answerBytesMax = 16;
 
-/** Runs one command at a time, in a process that is started with the first. It ends with this process. */
+/** Runs one command at a time in a lazily started child process, which exits with this one. */
 export class KronBatch {
   readonly #directory = mkdtempSync(join(tmpdir(), "kron-batch-"));
   readonly #answer = Buffer.alloc(answerBytesMax);
@@ -48,30 +48,30 @@ export class KronBatch {
 
   constructor() {
     const made = spawnSync("mkfifo", [this.#path("requests"), this.#path("answers")]);
-    if (made.status !== 0) throw new Error(`No named pipes: ${made.error ?? made.stderr}`);
+    if (made.status !== 0) throw new Error(`Cannot create named pipes: ${made.error ?? made.stderr}`);
     process.once("exit", () => {
       this.end();
       rmSync(this.#directory, { recursive: true, force: true });
     });
   }
 
-  /** Runs a command while this process continues. */
+  /** Runs a command without blocking this process. */
   async run(args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Result> {
     const answers = this.#ask({ args, env });
     const { bytesRead } = await promisify(read)(answers, this.#answer, 0, answerBytesMax, null);
     return this.#result(bytesRead);
   }
 
-  /** Runs a command; until it has ended nothing else happens in this process. */
+  /** Runs a command, blocking this process until it finishes. */
   runNow(args: readonly string[], env: Readonly<Record<string, string>> = {}): Result {
     return this.#result(readSync(this.#ask({ args, env }), this.#answer));
   }
 
-  /** Ends the process, after which another command starts another one. */
+  /** Stops the child process. The next command starts a new one. */
   end(): void {
     if (this.#pipes === undefined) return;
     closeSync(this.#pipes.requests);
-    // Until the process is gone: it may have its coverage to write.
+    // Wait for the child to exit, since it may still be writing coverage data.
     while (readSync(this.#pipes.answers, this.#answer) > 0);
     closeSync(this.#pipes.answers);
     this.#pipes = undefined;
@@ -109,7 +109,7 @@ export class KronBatch {
     return { requests: requests.writer, answers: answers.reader };
   }
 
-  /** Both ends of a named pipe; each alone would wait for the other to be opened. */
+  /** Opens both ends of a named pipe. Opening either alone would block, so hold a read-write descriptor meanwhile. */
   #open(name: string): { readonly reader: number; readonly writer: number } {
     const both = openSync(this.#path(name), "r+");
     const ends = { reader: openSync(this.#path(name), "r"), writer: openSync(this.#path(name), "w") };

@@ -1,4 +1,4 @@
-/** The built `kron` as a process beside the test: run to its end, or kept running and listened to. */
+/** Runs the built CLI as a child process, either to completion or in the background. */
 
 import { type ChildProcessByStdio, spawn } from "node:child_process";
 import type { Readable } from "node:stream";
@@ -7,7 +7,7 @@ import type { Result } from "./kron-batch.ts";
 
 type Environment = Readonly<Record<string, string>>;
 
-/** A `kron` that runs until it gets a signal. */
+/** A background `kron` process whose output is captured. */
 export class KronProcess {
   readonly child: ChildProcessByStdio<null, Readable, Readable>;
   stdout = "";
@@ -15,7 +15,7 @@ export class KronProcess {
   readonly #ended: Promise<{ readonly exitCode: number | null; readonly signal: string | null }>;
   #notice: () => void = () => undefined;
 
-  /** What `launcher` names starts it, in its own place. */
+  /** `launcher` is a wrapper command, with its arguments, that execs `kron`. */
   constructor(
     args: readonly string[],
     {
@@ -49,12 +49,12 @@ export class KronProcess {
     void this.#ended.finally(() => running.delete(this.child)).catch(() => undefined);
   }
 
-  /** Resolves once standard error, from `from` on, has what `pattern` looks for. Rejects when the process ends first. */
+  /** Resolves once stderr matches `pattern`, starting at offset `from`. Rejects if the process exits first. */
   async said(pattern: RegExp, from = 0): Promise<void> {
     await this.#has(pattern, () => this.stderr.slice(from));
   }
 
-  /** The first group of `pattern` in standard output, once that has it. Rejects when the process ends first. */
+  /** Waits for stdout to match `pattern` and returns the first capture group. Rejects if the process exits first. */
   async printed(pattern: RegExp): Promise<string | undefined> {
     await this.#has(pattern, () => this.stdout);
     return pattern.exec(this.stdout)?.[1];
@@ -67,7 +67,7 @@ export class KronProcess {
       this.#notice();
     });
     while (!pattern.test(text())) {
-      if (hasEnded) throw new Error(`It ended before it said ${pattern}: ${this.stderr}`);
+      if (hasEnded) throw new Error(`The process exited before printing ${pattern}: ${this.stderr}`);
       await new Promise<void>((resolve) => {
         this.#notice = resolve;
       });
@@ -79,7 +79,7 @@ export class KronProcess {
   }
 }
 
-/** Runs `kron` to its end without blocking this process, which may be the runtime that it talks to. */
+/** Runs `kron` to completion without blocking this process, which may be hosting the runtime that it connects to. */
 export async function kronBeside(args: readonly string[], env: Environment = {}): Promise<Result> {
   const run = new KronProcess(args, { env });
   const { exitCode } = await run.ended();
@@ -89,7 +89,7 @@ export async function kronBeside(args: readonly string[], env: Environment = {})
 const running = new Set<ChildProcessByStdio<null, Readable, Readable>>();
 
 process.on("exit", () => {
-  // What a failed test has left behind.
+  // Clean up after failed tests.
   for (const child of running) child.kill("SIGKILL");
 });
 

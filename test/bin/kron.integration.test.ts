@@ -6,15 +6,15 @@ import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { exampleDirectory, kron } from "./command-line.ts";
 
-const test = suite("kron");
+const test = suite("CLI basics");
 
-test("--version prints the version of the package", () => {
+test("--version prints the package version", () => {
   const { version } = JSON.parse(readFileSync(repositoryPath("package.json"), "utf8")) as { version: string };
   assert.equal(kron(["--version"]), { exitCode: 0, stdout: `${version}\n`, stderr: "" });
   assert.equal(kron(["-V"]).stdout, `${version}\n`);
 });
 
-test("--help shows every command, the exit codes and examples", () => {
+test("--help lists commands, exit codes, and examples", () => {
   const { exitCode, stdout, stderr } = kron(["--help"]);
   assert.equal([exitCode, stderr], [0, ""]);
   for (const word of [
@@ -33,7 +33,7 @@ test("--help shows every command, the exit codes and examples", () => {
   assert.match(kron(["timer", "history", "--help"]).stdout, /--since <when>(.|\n)*Global options:(.|\n)*--tz <zone>/);
 });
 
-test("usage errors lead to exit code 2, with a suggestion", () => {
+test("usage errors exit with 2 and suggest a fix", () => {
   const cases: [string[], RegExp][] = [
     [["jbo"], /^kron: Unknown command: kron jbo\nhint: Did you mean job\?\n$/],
     [["timer", "lst"], /Unknown command: kron timer lst\nhint: Did you mean list\?/],
@@ -92,7 +92,7 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
   }
 });
 
-test("usage errors are JSON when that is asked for", () => {
+test("usage errors are JSON with --json", () => {
   for (const args of [["jbo"], ["timer", "list", "--sate", "dead"], ["job"], ["run", "list", "--state", "x"]]) {
     const { exitCode, stdout, stderr } = kron([...args, "--json"]);
     assert.equal([exitCode, stdout], [2, ""], args.join(" "));
@@ -102,7 +102,7 @@ test("usage errors are JSON when that is asked for", () => {
   }
 });
 
-test("colours come only where they are wanted", async () => {
+test("color respects the terminal, --no-color, NO_COLOR, and FORCE_COLOR", async () => {
   const dataDir = await exampleDirectory();
   const look = ["doctor", "--data-dir", dataDir];
   const hasColor = (args: string[], env: Record<string, string> = {}): boolean =>
@@ -114,13 +114,13 @@ test("colours come only where they are wanted", async () => {
   assert.not(hasColor(look, { FORCE_COLOR: "0" }));
 });
 
-test("hintOf() says what to do where a right is missing", () => {
+test("permission errors get a hint", () => {
   assert.is(hintOf(new CommandError(ExitCode.FAILURE, "x", "y")), "y");
   assert.match(hintOf(Object.assign(new Error("EACCES: permission denied"), { code: "EACCES" })) ?? "", "owner");
   assert.is(hintOf(new TypeError("x")), undefined);
 });
 
-test("exitCodeOf() gives each error its exit code", () => {
+test("maps each error to its exit code", () => {
   assert.is(exitCodeOf(new KronError("KRON_DIR_LOCKED", "x")), ExitCode.LOCKED);
   assert.is(exitCodeOf(new KronError("KRON_JOURNAL_CORRUPT", "x")), ExitCode.PROBLEMS);
   assert.is(exitCodeOf(new KronError("KRON_DATA_VERSION", "x")), ExitCode.FAILURE);

@@ -1,4 +1,4 @@
-/** Runtimes and commands as processes of their own that tests start, listen to and end. */
+/** Runs runtimes and CLI commands as child processes, and captures their output line by line. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -12,7 +12,7 @@ process.on("exit", () => {
   for (const child of started) child.kill("SIGKILL");
 });
 
-/** A process with what it has said. */
+/** A child process and its output so far. */
 export class LiveProcess {
   readonly child: ChildProcess;
   readonly lines: string[] = [];
@@ -35,30 +35,31 @@ export class LiveProcess {
     });
   }
 
-  /** Resolves with the first line that matches, among those said before too; rejects when the process ends without. */
+  /** Resolves with the first matching stdout line, including lines already printed. Rejects if the process exits without one. */
   async line(pattern: RegExp): Promise<string> {
     for (;;) {
       const line = this.lines.find((one) => pattern.test(one));
       if (line !== undefined) return line;
-      if (!started.has(this.child)) throw new Error(`Expected a line like ${pattern}, got ${this.lines.join(" | ")}`);
+      if (!started.has(this.child))
+        throw new Error(`The process exited before printing ${pattern}: ${this.lines.join(" | ")}`);
       await this.next();
     }
   }
 
-  /** Resolves when standard error matches; rejects when the process ends before. */
+  /** Resolves once stderr matches `pattern`. Rejects if the process exits first. */
   async said(pattern: RegExp): Promise<void> {
     while (!pattern.test(this.stderr)) {
-      if (!started.has(this.child)) throw new Error(`Expected ${pattern} to be said, got ${this.stderr}`);
+      if (!started.has(this.child)) throw new Error(`The process exited before printing ${pattern}: ${this.stderr}`);
       await this.next();
     }
   }
 
-  /** Resolves when something more has been said, or the process has ended. */
+  /** Resolves on the next output or on exit. */
   next(): Promise<void> {
     return new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
 
-  /** Resolves with the exit code; null when a signal ended it. */
+  /** Resolves with the exit code, or null if the process was killed by a signal. */
   end(): Promise<number | null> {
     return this.#ended;
   }
@@ -78,7 +79,7 @@ export class LiveProcess {
   }
 }
 
-/** Starts commanded-runtime.ts, and waits until it is ready. */
+/** Starts `commanded-runtime.ts` and waits until it's ready. */
 export async function startRuntime(dataDir: string, timers = 0): Promise<LiveProcess> {
   const path = repositoryPath("dist/test/bin/commanded-runtime.js");
   const child = spawn(process.execPath, [path, dataDir, String(timers)], { stdio: ["pipe", "pipe", "pipe"] });
@@ -87,7 +88,7 @@ export async function startRuntime(dataDir: string, timers = 0): Promise<LivePro
   return runtime;
 }
 
-/** Starts `kron` with `args`, and does not wait for it. */
+/** Starts `kron` in the background. */
 export function spawnKron(args: readonly string[]): LiveProcess {
   const { KRON_HOME: _home, FORCE_COLOR: _force, ...env } = process.env;
   const { path, variables } = programFor(args);
@@ -99,7 +100,7 @@ export function spawnKron(args: readonly string[]): LiveProcess {
   );
 }
 
-/** Runs `kron` with `args` while this process continues. */
+/** Runs `kron` to completion without blocking this process. */
 export async function kronAside(args: readonly string[]): Promise<Result> {
   const command = spawnKron(args);
   const exitCode = await command.end();

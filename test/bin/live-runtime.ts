@@ -1,7 +1,8 @@
 /**
- * A runtime for tests to look at from outside: node live-runtime.js <directory> [checkpoints]. It says `ready` once a
- * run is under way that never ends, keeps writing, and ends when it is killed or its standard input is closed. With
- * `checkpoints` it writes one after another and drops segments all the time.
+ * A runtime for tests to inspect from outside: `node live-runtime.js <directory> [checkpoints]`.
+ *
+ * Prints `ready` once a never-ending run has started, then keeps writing until it's killed or stdin closes. With `checkpoints`, it also
+ * checkpoints and deletes segments constantly.
  */
 
 import { quiet } from "../support/quiet.ts";

@@ -1,4 +1,4 @@
-/** The commands about a runtime as a whole, beside one in a process of its own, and without one. */
+/** Tests runtime-wide commands, first against a runtime in another process and then with Kron stopped. */
 
 import { spawn } from "node:child_process";
 import { renameSync } from "node:fs";
@@ -12,7 +12,7 @@ import { repositoryPath } from "../tooling/source-files.ts";
 import { kron, kronJson, scratchDirectory } from "./command-line.ts";
 import { kronAside, LiveProcess, spawnKron, startRuntime } from "./live-process.ts";
 
-const test = suite("live runtimes");
+const test = suite("runtime commands");
 const dataDir = join(scratchDirectory(), "data");
 const at = ["--data-dir", dataDir];
 let runtime: LiveProcess;
@@ -33,7 +33,7 @@ function timer(id: string): Record<string, unknown> {
   return json("timer", "status", id).timer as Record<string, unknown>;
 }
 
-test("runtime status and doctor show the figures of the runtime", () => {
+test("runtime status and doctor show the runtime's stats", () => {
   const { runtime: status } = json("runtime", "status") as { runtime: Record<string, unknown> };
   assert.equal(
     [status.state, status.pid, status.mode, status.isWritable],
@@ -49,13 +49,13 @@ test("runtime status and doctor show the figures of the runtime", () => {
   assert.is((json("doctor", "--offline").runtime as { own: unknown }).own, null);
 });
 
-test("doctor names a task without a process", () => {
+test("doctor names a task that no process handles", () => {
   json("timer", "add", "waits", "--after", "0s", "--task", "remind");
   assert.match(kron(["doctor", ...at]).stdout, /\n {2}waits .*no process handles task "remind"\n/);
   json("timer", "cancel", "waits");
 });
 
-test("lists are the same from the runtime and from the files", () => {
+test("the socket and the files return the same results", () => {
   for (const id of ["ticker", "endless", "quick"]) json("timer", "pause", id);
   const live = json("timer", "list") as { timers: object[]; runtime: object };
   const files = json("timer", "list", "--offline") as { timers: object[]; runtime: object };
@@ -75,7 +75,7 @@ test("lists are the same from the runtime and from the files", () => {
   assert.is((json("timer", "list", "--state", "paused").timers as unknown[]).length, 0);
 });
 
-test("lists come from the files if the directory was moved away from its runtime", async () => {
+test("falls back to the files if the directory was moved while Kron was running", async () => {
   const [before, now] = [join(scratchDirectory(), "before"), join(scratchDirectory(), "now")];
   const moved = await startRuntime(before);
   renameSync(before, now);
@@ -86,7 +86,7 @@ test("lists come from the files if the directory was moved away from its runtime
   await moved.kill();
 });
 
-test("journal compact is done by the runtime", () => {
+test("journal compact goes through the runtime", () => {
   const { via, asOfEntry, before, after } = json("journal", "compact") as Record<string, Record<string, number>>;
   assert.is(via as unknown, "socket");
   assert.ok(Number(asOfEntry) > 0);
@@ -95,9 +95,9 @@ test("journal compact is done by the runtime", () => {
   assert.equal([locked.exitCode, locked.stdout], [5, ""]);
 });
 
-test("events shows new events until it is interrupted", async () => {
+test("events -f streams new events until interrupted", async () => {
   const feed = spawnKron(["events", "-f", "--jsonl", "--timer", "quick", "--type", "RUN_SUCCEEDED,RUN_DUE", ...at]);
-  // The start of the feed is not visible, so events are produced until the first one arrives.
+  // We can't tell when the feed has subscribed, so keep triggering runs until an event arrives.
   let isTold = false;
   const told = feed.line(/RUN_SUCCEEDED/).finally(() => {
     isTold = true;
@@ -114,7 +114,7 @@ test("events shows new events until it is interrupted", async () => {
   assert.match(unknown.stderr, /Did you mean "quick"\?/);
 });
 
-test("several commands at once get their answers", async () => {
+test("handles concurrent commands", async () => {
   const commands = [
     ["timer", "list"],
     ["timer", "trigger", "quick", "--wait"],
@@ -128,7 +128,7 @@ test("several commands at once get their answers", async () => {
   );
 });
 
-test("shutdown names the runs that it cut short, and the process ends by itself", async () => {
+test("shutdown lists the interrupted runs, and the process exits cleanly", async () => {
   json("timer", "trigger", "endless");
   const { exitCode, stdout, stderr } = await kronAside(["runtime", "shutdown", "--drain", "100ms", ...at]);
   assert.is(exitCode, 7, stderr);
@@ -139,7 +139,7 @@ test("shutdown names the runs that it cut short, and the process ends by itself"
   assert.is((json("doctor").runtime as { state: string }).state, "stopped");
 });
 
-test("a socket with a client does not keep an idle process running", async () => {
+test("a connected client doesn't keep an idle process alive", async () => {
   const directory = join(scratchDirectory(), "data");
   const path = repositoryPath("dist/test/bin/unheld-runtime.js");
   const unheld = new LiveProcess(spawn(process.execPath, [path, directory], { stdio: ["pipe", "pipe", "inherit"] }));
@@ -156,7 +156,7 @@ test("a socket with a client does not keep an idle process running", async () =>
   assert.ok(isKronError(await fedUp, "KRON_DISCONNECTED"));
 });
 
-test("without a runtime, commands that need one say so and exit with 4", () => {
+test("commands that need a runtime exit with 4 when Kron is stopped", () => {
   for (const args of [
     ["timer", "retry", "quick"],
     ...[
@@ -175,7 +175,7 @@ test("without a runtime, commands that need one say so and exit with 4", () => {
   assert.is(kron(["timer", "trigger", "quick", "--offline", ...at]).exitCode, 2);
 });
 
-test("without a runtime, a job can be paused, resumed and cancelled before the next start", () => {
+test("timers can be paused, resumed, and cancelled while Kron is stopped", () => {
   json("timer", "add", "bad", "--every", "1h", "--http", "http://127.0.0.1:9/");
   const { changed, runtime } = json("timer", "pause", "bad") as { changed: boolean; runtime: Record<string, unknown> };
   assert.equal([changed, runtime.state, runtime.pid, runtime.via], [true, "stopped", null, "files"]);
@@ -189,7 +189,7 @@ test("without a runtime, a job can be paused, resumed and cancelled before the n
   assert.equal(json("doctor").problems, []);
 });
 
-test("without a runtime, add changes the directory under its lock", () => {
+test("timer add writes directly to the directory while Kron is stopped", () => {
   const added = json("timer", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/");
   assert.equal([added.action, added.via], ["created", "files"]);
   assert.is(json("timer", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/").action, "updated");
@@ -202,7 +202,7 @@ test("without a runtime, add changes the directory under its lock", () => {
   assert.equal(json("doctor").problems, []);
 });
 
-test("add with another payload keeps the due time of every schedule but after, with a runtime and without", async () => {
+test("changing only the payload preserves the due time for --at, --every, and --cron, online or offline", async () => {
   const directory = join(scratchDirectory(), "data");
   const nextRuns = (payload: number): unknown[] =>
     [

@@ -1,4 +1,4 @@
-/** A runtime with very many timers, and clients that do not behave: it continues running what is due. */
+/** Checks that a runtime keeps running due timers while it serves 30,000 timers to slow or misbehaving clients. */
 
 import { copyFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -14,7 +14,7 @@ import { suite } from "../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "./command-line.ts";
 import { kronAside, type LiveProcess, spawnKron, startRuntime } from "./live-process.ts";
 
-const test = suite("live scale");
+const test = suite("CLI at scale");
 const count = 30_000;
 const others = ["endless", "flaky", "quick", "ticker"];
 const dataDir = join(scratchDirectory(), "data");
@@ -33,18 +33,18 @@ function connect(): Promise<IpcClient> {
   return IpcClient.connect(dataDir, { clock: systemClock() });
 }
 
-/** Runs of the timer that is due all the time, so far. */
+/** Returns how many times the `ticker` timer has succeeded. */
 async function ticks(client: IpcClient): Promise<number> {
   return (await askTimer(client as Caller, "ticker")).timer.succeededCount;
 }
 
-/** Resolves once the timer has run another few times. */
+/** Resolves once `ticker` has run three more times. */
 async function ticksOn(client: IpcClient): Promise<void> {
   const before = await ticks(client);
   while ((await ticks(client)) < before + 3) await new Promise((resolve) => setTimeout(resolve, 10));
 }
 
-test("30,000 timers arrive whole, in pages, while jobs continue", async () => {
+test("streams 30,000 timers in pages while jobs keep running", async () => {
   const [lister, watcher] = await Promise.all([connect(), connect()]);
   const before = await ticks(watcher);
   const during: number[] = [];
@@ -59,11 +59,11 @@ test("30,000 timers arrive whole, in pages, while jobs continue", async () => {
   }
   assert.is(ids.size, count + others.length);
   assert.ok(pages >= (count + others.length) / 500, `${pages} pages`);
-  assert.ok((during.at(-1) ?? 0) > before, `it ran ${before} times before, then ${during.join(", ")}`);
+  assert.ok((during.at(-1) ?? 0) > before, `ticker had run ${before} times, then ${during.join(", ")}`);
   await Promise.all([lister.close(), watcher.close()]);
 });
 
-test("kron timer list shows all of them, once and sorted", async () => {
+test("timer list prints every timer once, in order", async () => {
   const { exitCode, stdout, stderr } = await kronAside(["timer", "list", "--json", ...at]);
   assert.equal([exitCode, stderr], [0, ""]);
   const { timers, runtime: seen } = JSON.parse(stdout) as { timers: { id: string }[]; runtime: { via: string } };
@@ -72,7 +72,7 @@ test("kron timer list shows all of them, once and sorted", async () => {
   assert.ok(timers.length === expected.length && timers.every(({ id }, i) => id === expected[i]), `${timers.length}`);
 });
 
-test("a client that stops reading delays no others", async () => {
+test("a stalled client doesn't delay other clients", async () => {
   const lazy = await connect();
   const stream = lazy.stream("timer.list", null, { window: 1 });
   const firstPage = (await stream.next()).value as { items: readonly TimerRow[] };
@@ -83,11 +83,11 @@ test("a client that stops reading delays no others", async () => {
   assert.is(((await busy.call("runtime.status")) as { state: string }).state, "running");
   let rest = firstPage.items.length;
   for await (const page of stream) rest += (page as { items: readonly TimerRow[] }).items.length;
-  assert.is(rest, count + others.length, "and gets the rest when it reads on");
+  assert.is(rest, count + others.length, "the stalled client gets the rest when it resumes");
   await Promise.all([lazy.close(), busy.close()]);
 });
 
-test("a client that disconnects in the middle of a list leaves no work behind", async () => {
+test("keeps running timers after clients disconnect mid-stream", async () => {
   const busy = await connect();
   for (let i = 0; i < 5; i++) {
     const gone = await connect();
@@ -99,7 +99,7 @@ test("a client that disconnects in the middle of a list leaves no work behind", 
   await busy.close();
 });
 
-test("the runtime of another directory is not asked", () => {
+test("doesn't query a runtime that belongs to another directory", () => {
   const copy = join(scratchDirectory(), "copy");
   copyDirectory(dataDir, copy);
   copyFileSync(join(dataDir, "kron.token"), join(copy, "kron.token"));
@@ -110,7 +110,7 @@ test("the runtime of another directory is not asked", () => {
   assert.is((seen as { via: string }).via, "files");
 });
 
-test("a runtime that hangs is distinguished from a stopped one, and its files are read", () => {
+test("tells an unresponsive runtime from a stopped one and falls back to the files", () => {
   runtime.child.kill("SIGSTOP");
   try {
     const status = kron(["runtime", "status", ...at]);
@@ -126,7 +126,7 @@ test("a runtime that hangs is distinguished from a stopped one, and its files ar
   }
 });
 
-test("a runtime that is killed in the midst of an answer is a clear error", async () => {
+test("a stream fails with KRON_DISCONNECTED if the runtime is killed mid-response", async () => {
   const client = await connect();
   const stream = client.stream("timer.list", null, { window: 1 });
   await stream.next();

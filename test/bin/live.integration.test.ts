@@ -6,7 +6,7 @@ import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { kron, kronJson, scratchDirectory } from "./command-line.ts";
 
-const test = suite("live");
+const test = suite("reading a live data directory");
 const dataDir = join(scratchDirectory(), "data");
 let runtime: ChildProcess | undefined;
 
@@ -21,14 +21,14 @@ test.after(() => {
   runtime?.kill("SIGKILL");
 });
 
-test("every command that reads files works beside a runtime that keeps writing", () => {
+test("offline commands work while a runtime is writing", () => {
   let entries = 0;
   for (let round = 0; round < 5; ) {
     const report = kronJson(["doctor", "--data-dir", dataDir]);
     assert.equal([report.verdict, report.problems], ["ok", []]);
     const { lastIndex } = report.journal as { lastIndex: number };
     assert.ok(lastIndex >= entries);
-    // Only rounds in which the log has grown count.
+    // Only count rounds in which the journal grew.
     if (lastIndex > entries) round++;
     entries = lastIndex;
     for (const args of [
@@ -45,7 +45,7 @@ test("every command that reads files works beside a runtime that keeps writing",
   }
 });
 
-test("the runtime is found, with its state", () => {
+test("doctor and timer status report the live runtime's state", () => {
   const { runtime: seen, pending } = kronJson(["doctor", "--data-dir", dataDir]);
   const { state, pid } = seen as { state: string; pid: number };
   assert.equal([state, pid], ["running", runtime?.pid]);
@@ -59,14 +59,14 @@ test("the runtime is found, with its state", () => {
   );
 });
 
-test("every command that reads files works beside a runtime that writes checkpoints and drops segments all the time", async () => {
+test("offline commands work while a runtime is checkpointing and deleting segments", async () => {
   const directory = join(scratchDirectory(), "data");
   const path = repositoryPath("dist/test/bin/live-runtime.js");
   const child = spawn(process.execPath, [path, directory, "checkpoints"], { stdio: ["pipe", "pipe", "inherit"] });
   try {
     await once(child.stdout as NodeJS.EventEmitter, "data");
     let firstIndex = 1;
-    // At least until segments were dropped.
+    // Keep going until at least one segment has been deleted.
     for (let round = 0; round < 3 || firstIndex === 1; round++) {
       for (const args of [
         ["doctor"],
@@ -87,13 +87,13 @@ test("every command that reads files works beside a runtime that writes checkpoi
   }
 });
 
-test("journal repair does not touch a directory that a runtime holds", () => {
+test("journal repair fails while a runtime holds the directory", () => {
   const { exitCode, stdout, stderr } = kron(["journal", "repair", "--accept-loss", "--data-dir", dataDir]);
   assert.equal([exitCode, stdout], [5, ""]);
   assert.match(stderr, new RegExp(`^kron: .* is already in use by process ${runtime?.pid}\nhint: `));
 });
 
-test("a killed runtime is recognised as ended", async () => {
+test("doctor detects that the runtime was killed", async () => {
   runtime?.kill("SIGKILL");
   await once(runtime as ChildProcess, "exit");
   const report = kronJson(["doctor", "--data-dir", dataDir]);

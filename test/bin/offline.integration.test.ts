@@ -1,4 +1,4 @@
-/** The command line on directories whose journal no longer holds its beginning. */
+/** Tests offline commands on directories whose earliest journal entries have been compacted away. */
 
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -12,11 +12,11 @@ import { suite } from "../support/suite.ts";
 import { fingerprint, kron, kronJson } from "./command-line.ts";
 import { busyRuns, copyOf, damageFile, sealedSegments, snapshotDirectory, snapshotName } from "./snapshot-directory.ts";
 
-const test = suite("offline");
+const test = suite("offline commands");
 const directories = [await snapshotDirectory("lmdb"), await snapshotDirectory("file")];
 const look = (directory: string, ...args: string[]): string[] => [...args, "--data-dir", directory];
 
-test("the directories of this test have both generations and lack entry 1", () => {
+test("the fixtures have both snapshot generations and no entry 1", () => {
   for (const directory of directories) {
     const names = nodeDisk.list(directory);
     assert.ok(names.includes(snapshotName(directory)) && names.includes(`${snapshotName(directory)}.1`));
@@ -24,7 +24,7 @@ test("the directories of this test have both generations and lack entry 1", () =
   }
 });
 
-test("timer list, status, history and next read the snapshot, and change nothing", () => {
+test("timer list, status, history, and next read the snapshot without modifying the directory", () => {
   for (const directory of directories) {
     const before = fingerprint(directory);
     const { timers } = kronJson(look(directory, "timer", "list"));
@@ -44,14 +44,14 @@ test("timer list, status, history and next read the snapshot, and change nothing
     assert.is((status.lastError as { message: string }).message, "boom");
     const rows = (id: string): number =>
       (kronJson(look(directory, "timer", "history", id, "--limit", "100000")).entries as unknown[]).length;
-    // The runtime keeps more than the default, which only its options say; `own` says itself what it keeps.
+    // `busy` exceeds the default retention, thanks to a runtime option that isn't on disk. `own` has its own limit.
     assert.equal([rows("busy"), rows("own"), rows("flaky")], [busyRuns, 5, 10]);
     assert.is(kron(look(directory, "timer", "next", "busy")).exitCode, 0);
     assert.equal(fingerprint(directory), before);
   }
 });
 
-test("with a damaged newest snapshot the older one and the journal give the same", async () => {
+test("rebuilds the same state from the older snapshot if the latest is damaged", async () => {
   for (const directory of directories) {
     const whole = await readDirectory(directory, nodeDisk, systemClock());
     const copy = copyOf(directory);
@@ -69,11 +69,11 @@ test("with a damaged newest snapshot the older one and the journal give the same
   }
 });
 
-test("without a usable snapshot the missing entries are named, and the exit code is 6", () => {
+test("lists the missing entries and exits with 6 if no snapshot is usable", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     rmSync(join(copy, snapshotName(copy)));
-    assert.is(kron(look(copy, "timer", "list")).exitCode, 0, "the older one does");
+    assert.is(kron(look(copy, "timer", "list")).exitCode, 0, "the older snapshot is enough");
     damageFile(join(copy, `${snapshotName(directory)}.1`));
     const { exitCode, stdout, stderr } = kron(look(copy, "timer", "list"));
     assert.equal([exitCode, stdout], [6, ""]);
@@ -81,7 +81,7 @@ test("without a usable snapshot the missing entries are named, and the exit code
   }
 });
 
-test("a snapshot of another journal is refused", () => {
+test("rejects another journal's snapshot", () => {
   const [lmdb, file] = directories as [string, string];
   const copy = copyOf(lmdb);
   for (const name of ["kron.snapshot", "kron.snapshot.1"]) rmSync(join(copy, name));
@@ -91,7 +91,7 @@ test("a snapshot of another journal is refused", () => {
   assert.match(stderr, /snapshot belongs to journal [0-9a-f]{32}, not to this directory's journal [0-9a-f]{32}/);
 });
 
-test("a snapshot with an empty journal is sufficient", async () => {
+test("reads a snapshot with an empty journal", async () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     const { snapshot, reading } = await readDirectory(copy, nodeDisk, systemClock());
@@ -103,7 +103,7 @@ test("a snapshot with an empty journal is sufficient", async () => {
   }
 });
 
-test("if the journal begins too late, the state of the snapshot is shown, with exit code 6", async () => {
+test("shows the snapshot's state and exits with 6 if there's a gap before the journal", async () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     const { snapshot, reading } = await readDirectory(copy, nodeDisk, systemClock());

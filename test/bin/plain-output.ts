@@ -1,8 +1,6 @@
-/** The options of an output that is no terminal: nothing is cut, coloured or shown in passing. */
-
 import type { OutputOptions } from "../../bin/format/output.ts";
 
-/** They, for people; for programs with `isJson` set. */
+/** Options for output that isn't a terminal: no truncation, color, or progress. Set `isJson` for JSON output. */
 export const plainOutput: OutputOptions = {
   isJson: false,
   isLines: false,

@@ -1,4 +1,4 @@
-/** Writes the golden tables again, and prints the differences: node dist/test/bin/regenerate-tables.js */
+/** Regenerates the golden tables and prints the diff: `node dist/test/bin/regenerate-tables.js`. */
 
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Directories with snapshots and dropped segments, as a runtime that writes them often leaves them. */
+/** Fixtures with snapshots and deleted segments, as left by a runtime that checkpoints often. */
 
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,12 +7,12 @@ import { quiet } from "../support/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 import { scratchDirectory } from "./command-line.ts";
 
-/** Rows of history that `busy` has in a directory of `snapshotDirectory`. */
+/** The number of history rows that `busy` has in a `snapshotDirectory`. */
 export const busyRuns = 1_500;
 
 /**
- * The directory of a runtime that was shut down properly. It has a newest snapshot at the end of its journal, an older snapshot, and a
- * journal without its first entries. `busy` has 1,500 rows, `own` keeps 5, `flaky` has failed.
+ * Creates a cleanly shut down data directory with an up-to-date snapshot, an older snapshot, and a journal whose first entries have been
+ * deleted. `busy` has 1,500 history rows, `own` retains 5, and `flaky` has failed.
  */
 export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<string> {
   const dataDir = join(scratchDirectory(), "data");
@@ -53,26 +53,26 @@ export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<stri
   return dataDir;
 }
 
-/** A copy of `directory`, to be damaged. */
+/** Returns a copy of `directory` that's safe to damage. */
 export function copyOf(directory: string): string {
   const copy = join(scratchDirectory(), "data");
   copyDirectory(directory, copy);
   return copy;
 }
 
-/** The name of the newest snapshot in `directory`; with `.1` it is that of the older generation. */
+/** Returns the latest snapshot's file name. Append `.1` for the older generation. */
 export function snapshotName(directory: string): string {
   return existsSync(join(directory, "kron.snapshot")) ? "kron.snapshot" : "kron.snapshot.pages";
 }
 
-/** Changes bytes all over the file at `path`, except at its beginning. */
+/** Corrupts bytes throughout a file, except in its first eighth. */
 export function damageFile(path: string): void {
   const bytes = readFileSync(path);
   for (let at = bytes.length >> 3; at < bytes.length; at += 97) bytes[at] = (bytes[at] ?? 0) ^ 0x55;
   writeFileSync(path, bytes);
 }
 
-/** The sealed segments of `directory`, oldest first. */
+/** Lists the sealed segments in `directory`, oldest first. */
 export function sealedSegments(directory: string): string[] {
   return readdirSync(directory)
     .filter((name) => /^kron\.aof\.[0-9a-f]{16}$/.test(name))

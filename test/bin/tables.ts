@@ -1,4 +1,4 @@
-/** The golden tables: what each shows, in which widths, and where it is kept. */
+/** Sample data and helpers for the golden table tests. */
 
 import { optionsTable, type ShownOption } from "../../bin/commands/config/config-print.ts";
 import { stepsTable } from "../../bin/commands/config/sync.ts";
@@ -15,7 +15,7 @@ import { systemZones } from "../../src/system/zone-source.ts";
 import { StateLab } from "../support/state-lab.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
-/** The widths in which each is kept; undefined for a pipe, which gets everything. */
+/** The terminal widths to render. Undefined means a pipe, where nothing is truncated. */
 export const widths: readonly (number | undefined)[] = [40, 60, 80, 120, 200, undefined];
 
 const zones = systemZones();
@@ -23,7 +23,7 @@ const recurrences = new Recurrences(zones);
 const zone = labelledZone(zones.get("Europe/Berlin"));
 const minute = 60_000;
 const hour = 60 * minute;
-/** An hour before clocks are set back in Berlin: what is due at 02:30 is due twice by its looks. */
+/** Shortly before clocks go back in Berlin, so that 02:30 is ambiguous. */
 const nowMs = Date.UTC(2026, 9, 24, 23, 30);
 
 function definitionOf(options: ScheduleOptions) {
@@ -184,7 +184,7 @@ const runtime = { state: "stopped", pid: undefined } as const;
 const lab = new StateLab();
 lab.create("backup:nightly", definitionOf({ every: "1h" }), nowMs);
 
-/** Every table by its name. */
+/** Every golden table, by name. */
 export const tables: Readonly<Record<string, Table>> = {
   "job-list": timersTable(timers, zone, nowMs),
   "job-history": historyTable(history, zone, nowMs),
@@ -194,15 +194,15 @@ export const tables: Readonly<Record<string, Table>> = {
   "doctor-pending": pendingTable(pending, { state: lab.state, zone, runtime }, nowMs).table,
 };
 
-/** Where a table is kept. */
+/** Returns the path of a table's golden file. */
 export function goldenPath(name: string): string {
   return repositoryPath(`test/golden/tables/${name}.txt`);
 }
 
-/** The table in all widths. */
+/** Renders a table at every width. */
 export function goldenText(name: string): string {
   const table = tables[name];
-  if (table === undefined) throw new Error(`Expected a table, got ${name}`);
+  if (table === undefined) throw new Error(`Unknown table: ${name}`);
   const parts = widths.map((width) => {
     const title = width === undefined ? "no terminal" : `${width} columns`;
     return [`── ${title}`, ...tableLines(table, width)].join("\n");

@@ -1,6 +1,6 @@
 /**
- * A runtime that keeps nothing running: node unheld-runtime.js <directory>. It says `ready`, and ends when its standard
- * input does, as nothing else holds the process.
+ * A runtime with `keepAlive: false`: `node unheld-runtime.js <directory>`. Prints `ready`, and exits when stdin closes because nothing else
+ * keeps the process alive.
  */
 
 import { quiet } from "../support/quiet.ts";

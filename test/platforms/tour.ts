@@ -1,6 +1,8 @@
 /**
- * What a developer does with Kron in the first hour, for Bun, Deno and Windows. `scripts/platforms.mjs` runs this in a folder where the
- * package is installed. It needs no shell. TEST_PLATFORM_PROGRAM has the words that start a script, as JSON (default: this Node).
+ * A smoke test of a developer's first hour with Kron, for Bun, Deno, and Windows.
+ *
+ * `scripts/platforms.mjs` runs it in a directory where the package is installed, and it doesn't need a shell. `TEST_PLATFORM_PROGRAM` is a
+ * JSON array with the command that runs a script. It defaults to the current Node.js.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -16,16 +18,16 @@ import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
-const test = suite("tour");
+const test = suite("platform smoke test");
 
 const [program = process.execPath, ...programArgs] = JSON.parse(process.env.TEST_PLATFORM_PROGRAM ?? "[]") as string[];
 const kronPath = resolve("node_modules/kron-scheduler/dist/lib/kron.js");
-/** The binary of LMDB for Windows crashes under Wine. */
+/** LMDB's Windows binary crashes under Wine. */
 const largeSnapshots = process.env.WINEPREFIX === undefined ? "lmdb" : "auto";
 let folder = "";
 const started: Started[] = [];
 
-/** A script that runs in the folder of the test. */
+/** A script running in the test's directory. */
 class Started {
   readonly child: ChildProcess;
   text = "";
@@ -44,18 +46,18 @@ class Started {
     started.push(this);
   }
 
-  /** Resolves when these lines have come, in this order. `…` stands for any text. */
+  /** Resolves once these lines have been printed, in order. `…` matches any text. */
   async prints(...lines: readonly string[]): Promise<void> {
     const what = (): string => `Expected\n${lines.join("\n")}\ngot\n${this.text}`;
     await until(() => this.#hasEnded || hasLines(lines, this.text), what);
     assert.ok(hasLines(lines, this.text), what());
   }
 
-  /** Resolves with the output when the process has ended by itself, with 0. */
+  /** Waits for the process to exit with 0 and returns its output. */
   async succeeds(): Promise<string> {
     await until(
       () => this.#hasEnded,
-      () => `the process ends; it printed\n${this.text}`,
+      () => `the process exits; its output so far:\n${this.text}`,
     );
     assert.is(this.child.exitCode, 0, this.text);
     return this.text;
@@ -75,7 +77,7 @@ function kron(...args: readonly string[]): Promise<string> {
   return new Started(kronPath, ...args).succeeds();
 }
 
-/** Starts `kron ui`, logs in with its link as a browser does, and returns the answer to `query`. */
+/** Starts `kron ui`, logs in with its link like a browser would, and returns the response to `query`. */
 async function askDashboard(query: string): Promise<string> {
   const ui = new Started(kronPath, "ui", "--no-open");
   await ui.prints("…#link=…");
@@ -84,7 +86,7 @@ async function askDashboard(query: string): Promise<string> {
   return post(`${url}?${query}`, {}, { authorization: `Bearer ${token}` });
 }
 
-/** Returns the body of the answer. `fetch` sets an option of sockets that Wine lacks. */
+/** Returns the response body. Avoids `fetch`, which sets a socket option that Wine doesn't support. */
 async function post(url: string, body: object, more = {}): Promise<string> {
   const headers = { "x-kron": "1", "content-type": "application/json", ...more };
   const [response] = await once(
@@ -120,7 +122,7 @@ test("the quick start works", async () => {
   await app?.succeeds();
 });
 
-test("tasks, modules, commands and requests run, time out, and are in the history and in a backup", async () => {
+test("tasks, modules, commands, and HTTP requests run, time out, appear in the history, and can be backed up", async () => {
   write("job.mjs", "export default ({ payload }) => { console.log('from a module'); return payload + 1; };");
   write("busy.mjs", "export default () => { for (;;); };");
   write("command.mjs", "console.log('from a command', process.env.KRON_TIMER_ID); process.stdin.pipe(process.stdout);");
@@ -170,7 +172,7 @@ test("tasks, modules, commands and requests run, time out, and are in the histor
   assert.match(await kron("doctor", "--data-dir", join(folder, "my copy")), "no problems found");
 });
 
-test("a kill during writes and checkpoints loses no job that was confirmed", async () => {
+test("a kill during writes and checkpoints loses no acknowledged jobs", async () => {
   const app = `
     import { Kron } from "kron-scheduler";
     const [, , snapshot] = process.argv;
@@ -199,12 +201,12 @@ test("a kill during writes and checkpoints loses no job that was confirmed", asy
 });
 
 if (process.platform === "win32") {
-  test("a start and a checkpoint wait for files that a virus scanner has open", async () => {
+  test("startup and checkpoints wait for files that a virus scanner has open", async () => {
     const app = `
       import { Kron } from "kron-scheduler";
       import { Worker } from "node:worker_threads";
       import { once } from "node:events";
-      // This flag shares the file with nobody. The thread closes it while the main thread waits.
+      // This flag opens the file exclusively. The thread closes it while the main thread waits.
       const scanner = \`
         import { closeSync, openSync } from "node:fs";
         import { parentPort, workerData } from "node:worker_threads";
@@ -231,7 +233,7 @@ if (process.platform === "win32") {
   });
 }
 
-test("a second process is refused, attaches, and takes over when the first is killed", async () => {
+test("a second process is locked out, attaches, and becomes leader when the first is killed", async () => {
   const app = `
     import { kron } from "kron-scheduler";
     const [, , task] = process.argv;
@@ -253,7 +255,7 @@ test("a second process is refused, attaches, and takes over when the first is ki
   await second.prints("second runs 2");
 });
 
-test("kron supervise starts a web application again after a crash, restarts it, and lets it end", async () => {
+test("kron supervise recovers a web app from a crash, restarts it, and shuts it down gracefully", async () => {
   const port = await freePort();
   const app = `
     import { createServer } from "node:http";

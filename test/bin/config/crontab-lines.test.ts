@@ -1,11 +1,11 @@
-/** The grammar of crontabs, against samples in the style of crontab(5) and of the files that Debian installs. */
+/** Tests the crontab parser with samples modeled on crontab(5) and the files that Debian installs. */
 
 import * as assert from "uvu/assert";
 import { lineCharactersMax, readCrontab, splitCommand } from "../../../bin/commands/config/crontab-lines.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("crontab lines");
+const test = suite("crontab parser");
 
 const manual = `# use /bin/bash to run commands, instead of the default /bin/sh
 SHELL=/bin/bash
@@ -32,7 +32,7 @@ PATH = "/usr/local/sbin:/usr/local/bin:/sbin:/bin:/usr/sbin:/usr/bin"
 @reboot www-data /usr/bin/warm-cache
 `;
 
-test("readCrontab() reads the example of the manual page", () => {
+test("parses the man page's example", () => {
   const { entries, variables, problems } = readCrontab(manual, false);
   assert.equal(problems, []);
   assert.equal(
@@ -57,7 +57,7 @@ test("readCrontab() reads the example of the manual page", () => {
   assert.is(entries[0]?.variables.get("SHELL"), "/bin/bash");
 });
 
-test("readCrontab() takes the user of the system's crontab, tabs and nicknames", () => {
+test("parses the system crontab's user field, tabs, and @ macros", () => {
   const { entries, problems, variables } = readCrontab(system, true);
   assert.equal(problems, []);
   assert.is(variables[1]?.value, "/usr/local/sbin:/usr/local/bin:/sbin:/bin:/usr/sbin:/usr/bin");
@@ -71,7 +71,7 @@ test("readCrontab() takes the user of the system's crontab, tabs and nicknames",
   );
 });
 
-test("readCrontab() lets a variable hold for the entries below it only", () => {
+test("applies a variable only to the entries below it", () => {
   const { entries } = readCrontab("@daily a\nX=1\n@daily b\nX='2 '\n@daily c\n\"Y\" = z z \n@daily d", false);
   assert.equal(
     entries.map(({ variables }) => Object.fromEntries(variables)),
@@ -79,7 +79,7 @@ test("readCrontab() lets a variable hold for the entries below it only", () => {
   );
 });
 
-test("readCrontab() takes a command that sets a variable for an entry", () => {
+test("doesn't mistake an assignment inside a command for a variable", () => {
   const { entries, variables } = readCrontab("*/5 * * * * A=b cmd\n  1 2 3 4 5 x=y", false);
   assert.is(variables.length, 0);
   assert.equal(
@@ -91,7 +91,7 @@ test("readCrontab() takes a command that sets a variable for an entry", () => {
   );
 });
 
-test("readCrontab() gathers all that is wrong, with line and column", () => {
+test("reports every problem with its line and column", () => {
   const lines = [
     "5 0 * *",
     "5 0 * * *",
@@ -120,7 +120,7 @@ test("readCrontab() gathers all that is wrong, with line and column", () => {
   assert.is(noCommand?.message, "Missing a command after * * * * *");
 });
 
-test("readCrontab() takes a carriage return off and says where", () => {
+test("strips carriage returns and reports their lines", () => {
   const { entries, returnLines } = readCrontab("@daily a\r\n\r\n# c\r\n@daily b\n", false);
   assert.equal(
     entries.map(({ command }) => command),
@@ -129,7 +129,7 @@ test("readCrontab() takes a carriage return off and says where", () => {
   assert.equal(returnLines, [1, 2, 3]);
 });
 
-test("readCrontab() reads every line in one way, with any content", () => {
+test("classifies each line of arbitrary input at most once", () => {
   fc.assert(
     fc.property(fc.string({ maxLength: 60, unit: "binary-ascii" }), (text) => {
       const { entries, variables, problems } = readCrontab(text, false);
@@ -137,7 +137,7 @@ test("readCrontab() reads every line in one way, with any content", () => {
       const meaningful = lines.filter((line) => /[^ \t\r]/.test(line) && !/^[ \t]*#/.test(line));
       assert.ok(entries.length + variables.length + problems.length >= meaningful.filter((l) => l.trim()).length - 1);
       const numbers = [...entries, ...variables, ...problems].map(({ line }) => line);
-      assert.is(new Set(numbers).size, numbers.length, "two meanings of a line");
+      assert.is(new Set(numbers).size, numbers.length, "a line was classified twice");
       for (const { line, column } of problems) assert.ok(column >= 1 && column <= (lines[line - 1] ?? "").length + 1);
       for (const { line, column, expression, command } of entries) {
         const source = lines[line - 1] ?? "";
@@ -149,7 +149,7 @@ test("readCrontab() reads every line in one way, with any content", () => {
   );
 });
 
-test("splitCommand() makes of % what Debian's cron does", () => {
+test("splitCommand() handles % like Debian's cron", () => {
   const sample: readonly (readonly [string, string, string | undefined])[] = [
     ["a", "a", undefined],
     ["a%", "a", undefined],
@@ -168,7 +168,7 @@ test("splitCommand() makes of % what Debian's cron does", () => {
   }
 });
 
-test("splitCommand() changes nothing but percent signs and double backslashes", () => {
+test("splitCommand() only unescapes percent signs and backslashes", () => {
   fc.assert(
     fc.property(fc.string({ maxLength: 40 }), (text) => {
       const escaped = text.replace(/[%\\]/g, "\\$&");

@@ -1,4 +1,4 @@
-/** The timers that crontab entries become, and the reported differences. */
+/** Tests how crontab entries are converted to timers, and which differences from cron are reported. */
 
 import * as assert from "uvu/assert";
 import { readCrontab } from "../../../bin/commands/config/crontab-lines.ts";
@@ -15,9 +15,9 @@ import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("crontab timers");
+const test = suite("crontab conversion");
 
-// What cron takes literally and Kron would take for a reference to a variable.
+// Cron treats this literally, but Kron would expand it as a variable reference.
 const reference = `\${env:HOME}`;
 
 const settings: CrontabSettings = {
@@ -47,7 +47,7 @@ function onlyOptions(text: string, more: Partial<CrontabSettings> = {}, isSystem
   return timer.options;
 }
 
-test("an entry becomes a command that runs as under cron", () => {
+test("converts an entry to a command timer with cron's semantics", () => {
   assert.equal(onlyOptions("*/5 1-3 * * mon  ./backup.sh --all"), {
     cron: "*/5 1-3 * * mon",
     timezone: "Europe/Riga",
@@ -60,7 +60,7 @@ test("an entry becomes a command that runs as under cron", () => {
   });
 });
 
-test("cronie's random ranges become hashed ranges, and its logging flags are dropped", () => {
+test("converts cronie's random ranges to hashed ranges and drops its logging flags", () => {
   for (const [line, cron] of [
     ["0~59 3 * * * job", "H(0-59) 3 * * *"],
     ["~ ~5 20~ * mon~fri job", "H(0-59) H(0-5) H(20-28) * H(mon-fri)"],
@@ -74,7 +74,7 @@ test("cronie's random ranges become hashed ranges, and its logging flags are dro
   assert.is(onlyOptions("-0 3 * * * ada -n job -n", {}, true).command, "job -n");
 });
 
-test("variables go along, those that speak to cron do not", () => {
+test("passes variables to the command, except those that configure cron", () => {
   const text = `MAILTO=x\nCRON_TZ=UTC\nPATH=/opt/bin:$PATH\nREF="${reference}"\nHOME=/srv\n@daily job%in`;
   const options = onlyOptions(text);
   assert.equal(options.env, { PATH: "/opt/bin:$PATH", REF: `$${reference}`, HOME: "/srv" });
@@ -84,14 +84,14 @@ test("variables go along, those that speak to cron do not", () => {
   assert.is(options.cron, "@daily");
 });
 
-test("another SHELL is executed as a program", () => {
+test("invokes a custom SHELL explicitly", () => {
   const { command, shell } = onlyOptions("SHELL=/bin/bash\n@daily echo $((1 + 2)) \\%");
   assert.equal(command, ["/bin/bash", "-c", "echo $((1 + 2)) %"]);
   assert.is(shell, undefined);
   assert.is(onlyOptions("SHELL=/bin/sh\n@daily x").shell, true);
 });
 
-test("users of the system's crontab are refused, ignored or obeyed, as is asked for", () => {
+test("rejects, ignores, or switches to a system crontab's users, depending on --users", () => {
   const text = "@daily ada own\n@daily www-data theirs\n@daily nobody-here x";
   const refused = make(text, {}, true);
   assert.is(refused.timers.length, 1);
@@ -105,7 +105,7 @@ test("users of the system's crontab are refused, ignored or obeyed, as is asked 
   assert.match(refused.problems[0]?.message ?? "", /runs as www-data, but Kron runs as ada/);
 
   const same = make(text, { users: "same" }, true);
-  assert.is(same.problems.length, 1, "who is no user is refused in any case: it may be a crontab without users");
+  assert.is(same.problems.length, 1, "unknown users are always rejected, since the crontab may have no user field");
   assert.is(same.timers[1]?.options.command, "theirs");
 
   const others = make(text, { users: "runuser" }, true);
@@ -120,7 +120,7 @@ test("users of the system's crontab are refused, ignored or obeyed, as is asked 
   assert.is(cwd, "/");
 });
 
-test("an entry continues with its timer when its time, its arguments or its line change", () => {
+test("an entry keeps its timer ID when its schedule, arguments, or position change", () => {
   type Known = NonNullable<Parameters<typeof crontabTimers>[3]>;
   const made = (text: string, known?: Known, taken?: ReadonlySet<string>): Known => {
     const { timers, problems } = crontabTimers(readCrontab(text, false).entries, settings, check, known, taken);
@@ -145,7 +145,7 @@ test("an entry continues with its timer when its time, its arguments or its line
   assert.equal(times(made("0 9 * * * /x/other", before)), ["cron:other 0 9 * * *"]);
 });
 
-test("what cron reads otherwise is read as cron does, or named", () => {
+test("matches cron where its parsing differs from Kron's, or reports the difference", () => {
   assert.is(onlyOptions("*/90 */30 * * * a").cron, "*/60 */24 * * *");
   assert.is(onlyOptions("5/15,7 * * * 1/2 a").cron, "5 * * * 1");
   assert.is(onlyOptions("* * * * * printf 'a\\\\nb' \\x \\% %c\\\\d").command, "printf 'a\\nb' \\x % ");
@@ -161,7 +161,7 @@ test("what cron reads otherwise is read as cron does, or named", () => {
   assert.equal(lines.writes, [7]);
 });
 
-test("a line with a field for seconds is refused, and a command that only begins like a field is not", () => {
+test("rejects a seconds field, but not a command that merely starts like a field", () => {
   for (const last of ["*", "?", "1-5", "*/2", "0,6", "MON-FRI"]) {
     for (const isSystem of [false, true]) {
       const { entries, problems } = readCrontab(`0 0 3 * * ${last} ada report`, isSystem);
@@ -172,25 +172,25 @@ test("a line with a field for seconds is refused, and a command that only begins
   for (const command of ["7z a x", "2>/dev/null x", "mon -d", "MONITOR=1 x"]) onlyOptions(`0 3 * * * ${command}`);
 });
 
-test("a crontab of the other kind is recognised by its users", () => {
+test("detects mixed-up user and system crontabs from the user field", () => {
   assert.match(make("@daily www-data run-parts /etc/x").problems[0]?.hint ?? "", /--system/);
-  assert.is(make("@daily mail -s hi ada").problems.length, 0, "a program, too");
+  assert.is(make("@daily mail -s hi ada").problems.length, 0, "mail is also a program");
   assert.match(
     make("@daily rsync -a /home /backup", { users: "same" }, true).problems[0]?.message ?? "",
     /User rsync doesn't exist/,
   );
 });
 
-test("a home that is missing stops no command", () => {
+test("falls back to / when the home directory is missing", () => {
   assert.is(onlyOptions("HOME=/absent\n@daily a").cwd, "/");
 });
 
-test("a background process continues after its command", () => {
+test("detaches background commands so they outlive the run", () => {
   assert.is(onlyOptions("@reboot it's &").command, "$(command -v setsid) /bin/sh -c 'it'\\''s &' >/dev/null 2>&1");
   assert.is(onlyOptions("@daily a && b").command, "a && b");
 });
 
-test("errors of Kron's grammar have their place in the file", () => {
+test("reports cron expression errors with their line and column", () => {
   const { problems, timers } = make("X=1\n  0 25 * * * a\n*/0 * * * * b\n0^59 * * * * c\n@dayly d\n@daily ok");
   assert.is(timers.length, 1);
   assert.equal(
@@ -205,18 +205,18 @@ test("errors of Kron's grammar have their place in the file", () => {
   assert.match(problems[3]?.hint ?? "", /@daily/);
 });
 
-test("a wrong time zone is reported with the variable that has it", () => {
+test("names the variable that holds an invalid time zone", () => {
   const { problems } = make("CRON_TZ=GMT+2\n@daily a");
   assert.is(problems[0]?.message, "Expected an IANA time zone, got CRON_TZ=GMT+2");
 });
 
-test("errors of schedule() are reported too", () => {
+test("reports schedule() validation errors", () => {
   const { problems } = make(`HOME=${"x".repeat(5_000)}\n@daily a`);
   assert.is(problems[0]?.line, 2);
   assert.match(problems[0]?.message ?? "", /cwd/);
 });
 
-test("other errors than those of options are passed on", () => {
+test("rethrows errors other than validation errors", () => {
   const boom = new TypeError("boom");
   assert.throws(
     () =>
@@ -227,7 +227,7 @@ test("other errors than those of options are passed on", () => {
   );
 });
 
-test("differences have the lines they concern", () => {
+test("lists the affected lines for each difference", () => {
   const text = [
     "MAILTO=ada",
     "PATH=/bin:$PATH",
@@ -255,7 +255,7 @@ test("differences have the lines they concern", () => {
   assert.is(lines.user, undefined);
 });
 
-test("the handling of other users is reported", () => {
+test("reports how other users' entries will run", () => {
   const crontab = readCrontab("@daily ada a\n@daily www-data b", true);
   for (const users of ["same", "runuser"] as const) {
     const asked = { ...settings, users };

@@ -1,5 +1,3 @@
-/** `kron import crontab` as its users run it. */
-
 import { chmodSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import * as assert from "uvu/assert";
@@ -31,7 +29,7 @@ const asked = ({ dataDir }: Place, ...more: string[]): string[] => [
   ...["import", "crontab", "--data-dir", dataDir, "--home", "/srv", "--tz", "Europe/Riga", ...more],
 ];
 
-test("entries become timers, with a report of differences, and a second import changes nothing", () => {
+test("imports entries as timers, reports differences from cron, and is idempotent", () => {
   const at = place(crontab);
   const dry = kron(asked(at, at.file, "--dry-run"));
   assert.is(dry.exitCode, 0, dry.stderr);
@@ -56,14 +54,14 @@ test("entries become timers, with a report of differences, and a second import c
   assert.is(kron(["doctor", "--data-dir", at.dataDir]).exitCode, 0);
 });
 
-test("a crontab that is imported again is the truth about its timers", () => {
+test("reimporting updates and prunes timers to match the crontab", () => {
   const at = place(crontab);
   kron(asked(at, at.file));
   writeFileSync(at.file, crontab.replace("*/7", "*/5").replace(/@reboot.*\n/, ""));
   const kept = kron(asked(at, at.file, "--no-prune", "--dry-run"));
   assert.match(kept.stdout, /keep\s+cron:echo /);
   const held = kron(asked(at, "-", "--dry-run"), {}, "@daily other\n");
-  assert.not.match(held.stdout, /prune/, "standard input may be another crontab each time");
+  assert.not.match(held.stdout, /prune/, "stdin may be a different crontab each time");
   const changed = kron(asked(at, at.file));
   assert.match(changed.stdout, /update\s+cron:poll\.sh\s+cron: "\*\/7 \* \* \* \*" → "\*\/5 \* \* \* \*"/);
   assert.match(changed.stdout, /prune\s+cron:echo$/m);
@@ -72,13 +70,13 @@ test("a crontab that is imported again is the truth about its timers", () => {
   assert.match(
     typo.stdout,
     /done: 2 kept\nskipped: 1 entry; no timers will be removed until it is fixed/,
-    "a typo ends nothing",
+    "a typo doesn't remove any timers",
   );
   writeFileSync(at.file, "# nothing\n");
   assert.match(kron(asked(at, at.file)).stdout, /done: 2 pruned/);
 });
 
-test("all errors are reported with line and column, and nothing is changed", () => {
+test("reports every error with its line and column, and changes nothing", () => {
   const at = place("0 25 * * * a\n@daily ok\n* * * *\n@dayly c\n");
   const refused = kron(asked(at, at.file));
   assert.is(refused.exitCode, 2);
@@ -86,7 +84,7 @@ test("all errors are reported with line and column, and nothing is changed", () 
   assert.match(refused.stdout, /^line 3, column 8: Expected 5 fields/m);
   assert.match(refused.stdout, /^line 4, column 1: .*Did you mean @daily/m);
   assert.match(refused.stderr, /3 problems .*nothing was changed\nhint: .*--skip-invalid/);
-  assert.is(kron(["timer", "list", "--data-dir", at.dataDir]).exitCode, 3, "no directory was made");
+  assert.is(kron(["timer", "list", "--data-dir", at.dataDir]).exitCode, 3, "no data directory was created");
   const json = kronJson(asked(at, at.file), 2);
   assert.equal((json.problems as object[]).length, 3);
   const rest = kron(asked(at, at.file, "--skip-invalid"));
@@ -95,7 +93,7 @@ test("all errors are reported with line and column, and nothing is changed", () 
   assert.match(rest.stdout, /skipped: 3 entries/);
 });
 
-test("standard input, `crontab -l` and the system's format are read", () => {
+test("reads from stdin, `crontab -l`, and system crontabs", () => {
   const at = place("");
   const piped = kron(asked(at, "-", "--dry-run"), {}, "@daily from-pipe\n");
   assert.match(piped.stdout, /create\s+cron:from-pipe /, piped.stderr);
@@ -120,7 +118,7 @@ test("standard input, `crontab -l` and the system's format are read", () => {
   assert.match(kron(asked(at, at.file, "--system", "--users", "same")).stdout, /cron:cron\.hourly /);
 });
 
-test("users that only getent knows, as those of LDAP, are found", () => {
+test("finds users known only to getent, such as LDAP users", () => {
   const tools = scratchDirectory();
   const answer = "kron-from-ldap:x:70001:70001::/home/kron-from-ldap:/bin/sh";
   writeFileSync(join(tools, "getent"), `#!/bin/sh\n[ "$1 $2" = "passwd kron-from-ldap" ] && echo "${answer}"\n`);
@@ -128,7 +126,7 @@ test("users that only getent knows, as those of LDAP, are found", () => {
   const at = place("17 * * * * kron-from-ldap sync.sh\n18 * * * * kron-no-such-user sync.sh\n");
   const path = { PATH: `${tools}${delimiter}${process.env.PATH ?? ""}` };
   const { stdout, stderr } = kron(asked(at, at.file, "--system", "--users", "runuser", "--as-config"), path);
-  assert.is(stdout, "", "problems do not end in the file of a configuration");
+  assert.is(stdout, "", "problems stay out of the generated config");
   assert.match(stderr, /User kron-no-such-user doesn't exist/);
   assert.not.match(stderr, /User kron-from-ldap/);
   const configured = kron(asked(at, at.file, "--system", "--users", "runuser", "--skip-invalid", "--as-config"), path);
@@ -136,20 +134,20 @@ test("users that only getent knows, as those of LDAP, are found", () => {
   assert.match(configured.stderr, /^skipped: line 2/);
 });
 
-test("the files of a directory are crontabs of their own", () => {
+test("treats each file in a directory as a separate crontab", () => {
   const at = place("");
   const directory = scratchDirectory();
   writeFileSync(join(directory, "a"), "@daily sync.sh\n");
   writeFileSync(join(directory, "b"), "0 5 * * * sync.sh\n");
   writeFileSync(join(directory, "b.bak"), "@daily old\n");
   const { timers } = JSON.parse(kron(asked(at, directory, "--as-config")).stdout);
-  assert.equal(Object.keys(timers), ["cron:sync.sh", "cron:sync.sh-2"], "one configuration has them all");
+  assert.equal(Object.keys(timers), ["cron:sync.sh", "cron:sync.sh-2"], "a single config holds them all");
   assert.match(kron(asked(at, directory)).stdout, /\/a:\n(.|\n)*cron:sync\.sh (.|\n)*\/b:\n(.|\n)*cron:sync\.sh-2 /);
   rmSync(join(directory, "a"));
   assert.match(kron(asked(at, directory)).stdout, /done: 1 unchanged(.|\n)*prune\s+cron:sync\.sh$/m);
 });
 
-test("a crontab can be printed as a configuration that says the same", () => {
+test("--as-config prints an equivalent config", () => {
   const at = place(crontab);
   const config = kron(asked(at, at.file, "--as-config"));
   assert.is(config.exitCode, 0, config.stderr);
@@ -160,7 +158,7 @@ test("a crontab can be printed as a configuration that says the same", () => {
   assert.match(synced.stdout, /done: 3 unchanged/, synced.stderr);
 });
 
-test("contradictory options are refused", () => {
+test("rejects conflicting or invalid options", () => {
   const at = place(crontab);
   for (const [args, told] of [
     [[], /either crontab files \(- .* or --user/],
@@ -179,7 +177,7 @@ test("contradictory options are refused", () => {
   assert.match(kron(asked(at, at.file)).stderr, /isn't valid UTF-8/);
 });
 
-test("a file of lines of JSON is still imported beside it", () => {
+test("kron import still accepts JSON Lines files", () => {
   const at = place('{"kind":"export","format":1}\n');
   const result = kron(["import", at.file, "--data-dir", at.dataDir, "--dry-run"]);
   assert.match(result.stdout, /would be imported: 0 created/, result.stderr);

@@ -1,4 +1,4 @@
-/** `kron install-service` as its users run it, and what systemd says of the unit. */
+/** Tests `kron install-service`, and verifies its units with `systemd-analyze`. */
 
 import { spawnSync } from "node:child_process";
 import {
@@ -20,7 +20,7 @@ import { KronProcess } from "../kron-process.ts";
 
 const test = suite("kron install-service");
 
-/** A place whose name holds all that systemd treats in a special way. */
+/** Creates a config in a directory whose name is full of characters that are special to systemd. */
 function oddPlace(): { readonly directory: string; readonly file: string } {
   const directory = join(scratchDirectory(), `a b%n $HOME "q" 'x' back\\slash;d`);
   mkdirSync(directory);
@@ -29,7 +29,7 @@ function oddPlace(): { readonly directory: string; readonly file: string } {
   return { directory, file };
 }
 
-test("--dry-run prints the unit of the system and writes nothing", () => {
+test("--dry-run prints a system unit without writing it", () => {
   const { file } = oddPlace();
   const printed = kron(["install-service", "--dry-run", "--config", file, "--run-as", "jobs"]);
   assert.is(printed.exitCode, 0, printed.stderr);
@@ -41,7 +41,7 @@ test("--dry-run prints the unit of the system and writes nothing", () => {
   assert.is(json.outcome, "would be written");
 });
 
-test("a unit is written once, and replaced only with --force", () => {
+test("doesn't overwrite an existing unit without --force", () => {
   const { file } = oddPlace();
   const env = { XDG_CONFIG_HOME: scratchDirectory() };
   const path = join(env.XDG_CONFIG_HOME, "systemd", "user", "kron.service");
@@ -58,7 +58,7 @@ test("a unit is written once, and replaced only with --force", () => {
   assert.match(readFileSync(path, "utf8"), /^ExecStart=/m);
 });
 
-test("what would not work is refused before anything is written", () => {
+test("rejects invalid options before writing anything", () => {
   const { directory, file } = oddPlace();
   for (const [args, told] of [
     [["--name", "a/b"], /--name to contain only letters/],
@@ -79,7 +79,7 @@ test("what would not work is refused before anything is written", () => {
   assert.match(kron(["install-service", "--dry-run", "--config", file]).stderr, /timers\.a/);
 });
 
-test("a directory with timers of a crontab has a unit that lets them write", () => {
+test("disables the sandbox for a data directory with imported crontab timers", () => {
   const { directory } = oddPlace();
   const crontab = join(directory, "crontab.txt");
   const dataDir = join(scratchDirectory(), "data");
@@ -91,7 +91,7 @@ test("a directory with timers of a crontab has a unit that lets them write", () 
   assert.not.match(unit(), /^ProtectSystem=/m);
 });
 
-test("the data directory of the configuration, and an application, are taken", () => {
+test("honors the config's data directory and --app", () => {
   const { directory, file } = oddPlace();
   writeFileSync(file, JSON.stringify({ dataDir: "data" }));
   const own = kron(["install-service", "--dry-run", "--config", file]).stdout;
@@ -103,7 +103,7 @@ test("the data directory of the configuration, and an application, are taken", (
   assert.match(supervised, /^ExecStart=.* supervise ".*app\.js"/m);
 });
 
-/** A project with its entry in `dist`. */
+/** Creates a project whose entry point is in `dist`. */
 function project(): { readonly folder: string; readonly app: string } {
   const folder = scratchDirectory();
   mkdirSync(join(folder, "dist"));
@@ -112,7 +112,7 @@ function project(): { readonly folder: string; readonly app: string } {
   return { folder, app: join(folder, "dist", "main.js") };
 }
 
-test("the service of an app can write in its folder, and gets the options and arguments of supervise", () => {
+test("an app's unit can write to the project directory and forwards supervise options and arguments", () => {
   const { folder, app } = project();
   const options = ["-i", "4", "--wait-ready", "--drain", "1m", "--node-arg=--a", "--node-arg=--b", "--watch-path", "."];
   const { stdout, stderr } = kron([
@@ -131,7 +131,7 @@ test("the service of an app can write in its folder, and gets the options and ar
   assert.match(own, `\nEnvironment=PATH=${dirname(process.execPath)}:${folder}:/usr/`);
 });
 
-test("the service of an app names the link to the current release, and can write in later releases", async () => {
+test("an app's unit keeps the current-release symlink and can write to future releases", async () => {
   const { folder } = project();
   const current = join(scratchDirectory(), "current");
   symlinkSync(folder, current);
@@ -144,7 +144,7 @@ test("the service of an app names the link to the current release, and can write
   }
 });
 
-test("an app runs as the owner of its folder, and as root only if that is asked for", () => {
+test("runs an app as its directory's owner, and as root only with --run-as root", () => {
   const { folder, app } = project();
   const unit = (...more: string[]) => kron(["install-service", "--dry-run", "--app", app, ...more]);
   if (statSync(folder).uid === 0) {
@@ -156,7 +156,7 @@ test("an app runs as the owner of its folder, and as root only if that is asked 
   assert.match(unit("--run-as", "root").stdout, /^User=root$/m);
 });
 
-test("commands use the directory of the installed service, and say so", async () => {
+test("commands default to the installed service's data directory and print a note", async () => {
   const { directory, file } = oddPlace();
   const env = { XDG_CONFIG_HOME: scratchDirectory(), XDG_STATE_HOME: directory };
   const dataDir = join(directory, "kron");
@@ -176,7 +176,7 @@ test("commands use the directory of the installed service, and say so", async ()
   assert.match(await run(elsewhere, ...add), /^note: using \S+\.kron; add --data-dir .* for the kron service$/m);
 });
 
-test("chooseService() takes the service of the folder, and guesses none of several", () => {
+test("chooseService() prefers the working directory's service and doesn't guess when ambiguous", () => {
   const service = (name: string, workingDirectory: string) => ({ name, workingDirectory, dataDir: "", user: "" });
   const [shop, mail, jobs] = [service("shop", "/srv/shop"), service("mail", "/srv/shop/mail"), service("kron", "/etc")];
   for (const [services, folder, hasOwnDirectory, chosen] of [
@@ -193,11 +193,11 @@ test("chooseService() takes the service of the folder, and guesses none of sever
 });
 
 const hasAnalyzer = spawnSync("systemd-analyze", ["--version"]).status === 0;
-if (!hasAnalyzer) test.skip("systemd finds nothing wrong with the units", "systemd-analyze is not there");
+if (!hasAnalyzer) test.skip("systemd accepts the units", "systemd-analyze is not installed");
 else {
-  test("systemd accepts the units, with any characters in their paths", () => {
+  test("systemd accepts units with special characters in their paths", () => {
     const { directory, file } = oddPlace();
-    // Systemd takes no program with quotes or backslashes in its path.
+    // systemd rejects executable paths that contain quotes or backslashes.
     const tools = join(scratchDirectory(), "a b%n $HOME;d");
     mkdirSync(tools);
     const exec = join(tools, "kron");
@@ -220,7 +220,7 @@ else {
     }
   });
 
-  test("systemd does find something wrong with a unit that is", () => {
+  test("systemd-analyze rejects a broken unit", () => {
     const unit = join(scratchDirectory(), "kron.service");
     writeFileSync(unit, "[Service]\nExecStart=/no/such/program %n\n");
     assert.is.not(spawnSync("systemd-analyze", ["verify", unit]).status, 0);

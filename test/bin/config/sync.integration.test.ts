@@ -1,4 +1,4 @@
-/** `kron config print` and `kron sync` as their users run them. */
+/** Tests `kron config print` and `kron sync`. */
 
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -35,7 +35,7 @@ const states = ({ dataDir }: Place): string[] =>
     ({ id, state }) => `${id} ${state}`,
   );
 
-test("config print shows the source of each option, and no secrets", () => {
+test("config print shows each option's source and redacts secrets", () => {
   const { file } = place({ concurrency: 5, drain: "1m", timers: { backup } });
   const shown = kron(["config", "print", "--config", file, "--drain", "10s"], { KRON_CONCURRENCY: "7" });
   assert.is(shown.exitCode, 0, shown.stderr);
@@ -52,7 +52,7 @@ test("config print shows the source of each option, and no secrets", () => {
   });
 });
 
-test("config print reports all errors, in words and as JSON", () => {
+test("config print reports every error, as text or JSON", () => {
   const { file } = place({ concurrensy: 5, timers: { a: { cron: "bad", command: ["x"] } } });
   const told = kron(["config", "print", "--config", file]);
   assert.is(told.exitCode, 2);
@@ -69,7 +69,7 @@ test("config print reports all errors, in words and as JSON", () => {
   );
 });
 
-test("timer add asks for another run of a one-shot, and a sync does not", () => {
+test("timer add reschedules a one-time timer, but sync doesn't", () => {
   const once = { after: "1h", http: "https://example.org/" };
   const at = place({ timers: { once } });
   const dueMs = (): number =>
@@ -84,7 +84,7 @@ test("timer add asks for another run of a one-shot, and a sync does not", () => 
   assert.ok(dueMs() > declaredMs);
 });
 
-test("a sync creates, changes and prunes timers, and doctor finds no problems", () => {
+test("creates, updates, and prunes timers", () => {
   const at = place({ timers: { backup, poll: { every: "5m", http: "https://example.org/" } } });
   const dry = sync(at, "--dry-run");
   assert.is(dry.exitCode, 0, dry.stderr);
@@ -109,7 +109,7 @@ test("a sync creates, changes and prunes timers, and doctor finds no problems", 
   assert.is(kron(["doctor", "--data-dir", at.dataDir]).exitCode, 0);
 });
 
-test("an empty configuration prunes only with --allow-empty", () => {
+test("an empty config prunes only with --allow-empty", () => {
   const at = place({ timers: { backup } });
   sync(at);
   writeFileSync(at.file, "{}");
@@ -117,14 +117,14 @@ test("an empty configuration prunes only with --allow-empty", () => {
   assert.is(refused.exitCode, 2);
   assert.match(refused.stderr, /--allow-empty/);
   writeFileSync(at.file, "{");
-  assert.is(sync(at, "--prune", "--allow-empty").exitCode, 2, "one that does not load prunes nothing");
+  assert.is(sync(at, "--prune", "--allow-empty").exitCode, 2, "an invalid config prunes nothing");
   assert.equal(states(at), ["backup scheduled"]);
   writeFileSync(at.file, "{}");
   assert.is(sync(at, "--prune", "--allow-empty").exitCode, 0);
   assert.equal(states(at), ["backup cancelled"]);
 });
 
-test("timers of an application are never touched, and a runtime that cannot be asked is not disturbed", async () => {
+test("never changes an app's timers, or a directory whose runtime is unreachable", async () => {
   const at = place({ timers: { mine: backup } });
   const runtime = new Kron({ dataDir: at.dataDir, logger: quiet, ipc: false });
   await runtime.schedule("code", { every: "1h" }, () => undefined);
@@ -141,7 +141,7 @@ test("timers of an application are never touched, and a runtime that cannot be a
   assert.equal(states(at), ["code paused", "mine scheduled"]);
 });
 
-test("a sync keeps a paused timer paused, and gives due occurrences of cancelled ones an outcome", async () => {
+test("leaves paused timers paused and accounts for a pruned timer's due occurrences", async () => {
   const at = place({ timers: { a: { every: "10ms", overlap: "skip", command: ["true"] }, b: backup } });
   sync(at);
   const runtime = new Kron({ dataDir: at.dataDir, logger: quiet });
@@ -156,7 +156,7 @@ test("a sync keeps a paused timer paused, and gives due occurrences of cancelled
   assert.is(doctor.exitCode, 0, doctor.stdout);
 });
 
-test("beside a runtime a sync goes through it", async () => {
+test("applies changes through a live runtime", async () => {
   const at = place({ timers: { backup, poll: { every: "1h", command: ["true"], payload: { n: 1 } } } });
   const runtime = new Kron({ dataDir: at.dataDir, logger: quiet });
   await runtime.start();
@@ -165,7 +165,7 @@ test("beside a runtime a sync goes through it", async () => {
       await kronBeside(["sync", "--config", at.file, "--data-dir", at.dataDir, ...more]);
     assert.match((await asked("--dry-run")).stdout, /nothing was changed: 2 to create/);
     assert.is((await runtime.list()).length, 0);
-    assert.is((await asked("--offline")).exitCode, 5, "the files are not changed behind its back");
+    assert.is((await asked("--offline")).exitCode, 5, "--offline can't bypass the runtime");
     const made = await asked();
     assert.match(made.stdout, /done: 2 created/, made.stderr);
     assert.match((await asked()).stdout, /done: 2 unchanged/);
@@ -178,7 +178,7 @@ test("beside a runtime a sync goes through it", async () => {
   }
 });
 
-test("the working directory is where a configuration is looked for", () => {
+test("looks for the config in the working directory", () => {
   const directory = scratchDirectory();
   mkdirSync(join(directory, "empty"));
   const none = kron(["sync", "--data-dir", join(directory, "data")], { KRON_HOME: "" });
@@ -186,7 +186,7 @@ test("the working directory is where a configuration is looked for", () => {
   assert.match(none.stderr, /No config file found in the working directory/);
 });
 
-test("a flag or a variable that is wrong is called by its name", () => {
+test("names the invalid flag or environment variable", () => {
   const at = ["config", "print", "--data-dir", scratchDirectory()];
   assert.match(kron([...at, "--drain", "soon"]).stderr, /^kron: Expected --drain to be a duration such as "30s"/);
   assert.match(kron(at, { KRON_TZ: "Europe/Rigga" }).stderr, /^kron: Expected KRON_TZ to be an IANA time zone, got/);

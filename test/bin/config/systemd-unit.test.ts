@@ -1,4 +1,4 @@
-/** Values of units, read back by a model of systemd's own reading: extract-word.c, unit-printf.c, exec-util. */
+/** Round-trips unit file values through a model of systemd's parser (extract-word.c, unit-printf.c, and exec-util). */
 
 import * as assert from "uvu/assert";
 import {
@@ -13,7 +13,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("systemd unit");
 
-/** Words as `extract_first_word` finds them; with `isC` escapes of C are undone, else a backslash is taken off. */
+/** Splits words like `extract_first_word`. With `isC`, decodes C escapes; otherwise a backslash just escapes the next character. */
 function words(text: string, isC: boolean): string[] {
   const found: string[] = [];
   let at = 0;
@@ -31,40 +31,40 @@ function words(text: string, isC: boolean): string[] {
           at += 3;
         } else {
           at += 1;
-          assert.ok(!isC || /[\\"]/.test(text[at] ?? ""), `an escape that systemd does not know in ${text}`);
+          assert.ok(!isC || /[\\"]/.test(text[at] ?? ""), `systemd doesn't support an escape in ${text}`);
           word += text[at] ?? "";
         }
       } else if (quote !== "" ? letter === quote : letter === '"' || letter === "'") quote = quote === "" ? letter : "";
       else if (quote === "" && /\s/.test(letter)) break;
       else word += letter;
     }
-    assert.is(quote, "", "an open quote");
+    assert.is(quote, "", "unterminated quote");
     found.push(word);
   }
   return found;
 }
 
-/** Specifiers put in: a doubled percent sign is one, and nothing else may be there. */
+/** Expands specifiers. Only `%%` is allowed. */
 function printed(text: string): string {
-  assert.not.match(text.replaceAll("%%", ""), /%/, "a specifier");
+  assert.not.match(text.replaceAll("%%", ""), /%/, "unescaped specifier");
   return text.replaceAll("%%", "%");
 }
 
-/** Variables put in, as in the arguments of a program. */
+/** Expands variables, as systemd does in command arguments. Only `$$` is allowed. */
 function expanded(text: string): string {
-  assert.not.match(text.replaceAll("$$", ""), /\$/, "a variable");
+  assert.not.match(text.replaceAll("$$", ""), /\$/, "unescaped variable");
   return text.replaceAll("$$", "$");
 }
 
 const text = fc.string({ maxLength: 30, unit: fc.constantFrom(..."ab/ .%$\"\\'\t\n;#-é".split("")) });
 
-test("words of a command are read back unchanged", () => {
+test("command arguments survive a round trip", () => {
   fc.assert(
     fc.property(fc.array(text, { maxLength: 5 }), text, (args, any) => {
       const program = any.replace(/[\p{Cc}"'\\]/gu, "_");
       const line = [execWord(`/${program}`, true), ...args.map((word) => execWord(word, false))].join(" ");
       assert.not.match(line, /[\n\r]/, "one line");
-      assert.not.match(line, /\\$/, "the next line is not joined to it");
+      assert.not.match(line, /\\$/, "no line continuation");
       const [first = "", ...rest] = words(line, true).map(printed);
       assert.is(first, `/${program}`);
       assert.equal(rest.map(expanded), args);
@@ -73,13 +73,13 @@ test("words of a command are read back unchanged", () => {
   );
 });
 
-test("a program that systemd would refuse is refused before", () => {
+test("rejects executable paths that systemd doesn't allow", () => {
   for (const letter of ['"', "'", "\\", "\n"]) {
     assert.throws(() => execWord(`/a${letter}b`, true), /Expected an executable path without quotes/);
   }
 });
 
-test("lists of paths and working directories are read back, or refused", () => {
+test("path lists and working directories either round-trip or are rejected", () => {
   const isRefused = (path: string, write: (path: string) => string): boolean => {
     try {
       write(path);
@@ -123,7 +123,7 @@ const options: UnitOptions = {
   hasCrontab: false,
 };
 
-test("a service of the system has a watchdog, a state directory, limits for a stop, and hardening", () => {
+test("a system unit has a watchdog, a state directory, a stop timeout, and hardening", () => {
   const unit = systemdUnit({ ...options, runAs: "jobs", drainMs: 90_500 });
   for (const line of [
     ...["Type=notify", "NotifyAccess=all", "WatchdogSec=30s", "User=jobs", "StateDirectory=kron", "KillMode=mixed"],
@@ -135,14 +135,14 @@ test("a service of the system has a watchdog, a state directory, limits for a st
     assert.ok(unit.split("\n").includes(line), `${line} in ${unit}`);
 });
 
-test("jobs of a crontab may do what cron let them do", () => {
+test("a unit with crontab timers is as permissive as cron", () => {
   const unit = systemdUnit({ ...options, hasCrontab: true });
   assert.match(unit, /^EnvironmentFile=-\/etc\/environment$/m);
   assert.match(unit, /^KillMode=process$/m);
   assert.not.match(unit, /^(Protect|Private|NoNew)/m);
 });
 
-test("a data directory of one's own may be written, and one of the user's services needs no sandbox", () => {
+test("a custom data directory is writable, and a user unit has no sandbox", () => {
   const own = systemdUnit({ ...options, dataDir: "/srv/my data" });
   assert.match(own, /--data-dir "\/srv\/my data"\n/);
   assert.match(own, /^ReadWritePaths="\/srv\/my data"$/m);

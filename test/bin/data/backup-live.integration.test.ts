@@ -1,4 +1,4 @@
-/** Backups made beside a runtime at full speed, each restored, examined and started. */
+/** Backs up a runtime under heavy write load, then restores, verifies, and starts each backup. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -11,12 +11,12 @@ import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";
 
-const test = suite("backup-live", 300_000);
+const test = suite("live backups", 300_000);
 
-/** The newest LMDB file changes under its readers, a plain one never does. */
+/** LMDB gets more rounds because its latest snapshot changes while it's being read. A file snapshot never does. */
 const roundsOf = { lmdb: 10, file: 4 } as const;
 
-/** A busy runtime, and the number of the timer that was acknowledged last. */
+/** Runs `busy-runtime.ts` and tracks the last timer number that it acknowledged. */
 class Busy {
   readonly dataDir = join(scratchDirectory(), "data");
   readonly process: ChildProcess;
@@ -31,14 +31,14 @@ class Busy {
     });
   }
 
-  /** Resolves once some more timers were acknowledged. */
+  /** Resolves once more timers have been acknowledged. */
   async stillRuns(): Promise<void> {
     const { stdout } = this.process;
     assert.ok(stdout);
     for (let told = 0; told < 3; told++) await once(stdout, "data");
   }
 
-  /** Leaves the machine to others until `resume`. */
+  /** Suspends the process to free up the CPU. */
   pause(): void {
     this.process.kill("SIGSTOP");
   }
@@ -52,7 +52,7 @@ class Busy {
   }
 }
 
-/** Opens the restored directory as an application does, and looks whether anything is missing. */
+/** Starts Kron on the restored directory and asserts that nothing is missing. */
 async function checkRestored(dataDir: string, acknowledged: number): Promise<void> {
   const restored = new Kron({ dataDir, logger: quiet, orphanAfter: 60_000 });
   await restored.start();
@@ -60,10 +60,10 @@ async function checkRestored(dataDir: string, acknowledged: number): Promise<voi
     .map(({ id }) => (id.startsWith("n-") ? Number(id.slice(2)) : 0))
     .filter((number) => number > 0)
     .sort((a, b) => a - b);
-  assert.ok(numbers.length >= acknowledged, `${numbers.length} timers, ${acknowledged} were acknowledged`);
+  assert.ok(numbers.length >= acknowledged, `${numbers.length} timers restored, but ${acknowledged} were acknowledged`);
   assert.ok(
     numbers.every((number, at) => number === at + 1),
-    "none is left out",
+    "timer numbers have no gaps",
   );
   for (const n of [1, Math.ceil(numbers.length / 2), numbers.length]) {
     const payload = (await restored.status(`n-${n}`))?.payload as { n: number; text: string } | undefined;
@@ -72,14 +72,14 @@ async function checkRestored(dataDir: string, acknowledged: number): Promise<voi
   const busy = await restored.status("busy");
   const rows = await restored.history("busy", { limit: 100_000 });
   const accounted = (busy?.succeededCount ?? 0) + (busy?.deadCount ?? 0);
-  assert.is(rows.filter(({ runId }) => runId !== undefined).length, accounted, "all history is there");
+  assert.is(rows.filter(({ runId }) => runId !== undefined).length, accounted, "the history is complete");
   assert.ok(rows.every(({ outcome, result }) => outcome !== "SUCCEEDED" || result === "x".repeat(500)));
   await restored.shutdown();
 }
 
 for (const snapshot of ["lmdb", "file"] as const) {
   const rounds = roundsOf[snapshot];
-  test(`${rounds} backups beside a runtime at full speed are whole (${snapshot})`, async () => {
+  test(`${rounds} backups taken under heavy write load are complete (${snapshot})`, async () => {
     using busy = new Busy(snapshot);
     const parent = scratchDirectory();
     const path = join(parent, "backup");
@@ -101,7 +101,7 @@ for (const snapshot of ["lmdb", "file"] as const) {
       firstIndex = Math.max(firstIndex, (verify.firstIndex as number) ?? 1);
       assert.ok(asOfEntry > 0);
     }
-    assert.ok(firstIndex > 1, "segments were dropped meanwhile");
+    assert.ok(firstIndex > 1, "segments were deleted during the test");
   });
 }
 

@@ -1,4 +1,4 @@
-/** `kron backup` and `kron restore`, on directories at rest. */
+/** Tests `kron backup` and `kron restore`. See `backup-live.integration.test.ts` for backups under load. */
 
 import { spawnSync } from "node:child_process";
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
@@ -18,7 +18,7 @@ import {
   scratchDirectory,
 } from "../command-line.ts";
 
-const test = suite("backup");
+const test = suite("backup and restore");
 
 let example = "";
 let backupPath = "";
@@ -26,7 +26,7 @@ let backupPath = "";
 const fresh = (): string => join(scratchDirectory(), "data");
 const noop = (): void => undefined;
 
-/** What a person sees of a directory. */
+/** Returns the CLI's timer list and every timer's history, for comparing directories. */
 function seen(dataDir: string): string {
   const look = ["--data-dir", dataDir, "--now", lookedAt, "--tz", "UTC"];
   const ids = (kronJson(["timer", "list", ...look]).timers as { id: string }[]).map(({ id }) => id);
@@ -52,7 +52,7 @@ test.before(async () => {
   backupPath = backUp(example);
 });
 
-test("backup writes one private file, prints its content, and leaves the directory unchanged", () => {
+test("backup writes one private file, prints a summary, and leaves the directory unchanged", () => {
   const before = fingerprint(example);
   const path = join(scratchDirectory(), "b");
   const json = kronJson(["backup", path, "--data-dir", example]);
@@ -65,7 +65,7 @@ test("backup writes one private file, prints its content, and leaves the directo
   assert.equal(fingerprint(example), before);
 });
 
-test("a restored directory shows the same timers and history, and doctor finds nothing wrong", () => {
+test("a restored directory has the same timers and history, and passes doctor", () => {
   const dataDir = fresh();
   const { exitCode, stdout, stderr } = kron(["restore", backupPath, "--data-dir", dataDir]);
   assert.is(exitCode, 0, stderr);
@@ -81,7 +81,7 @@ test("a restored directory shows the same timers and history, and doctor finds n
   for (const name of filesBelow(dataDir)) assert.is(statSync(join(dataDir, name)).mode & 0o777, 0o600, name);
 });
 
-test("restore names the timers whose folder is not on this machine", () => {
+test("restore warns about timers whose working directory is missing", () => {
   const source = fresh();
   for (const [id, cwd] of Object.entries({ here: "/", gone: "/no/such/folder" }))
     assert.is(
@@ -95,7 +95,7 @@ test("restore names the timers whose folder is not on this machine", () => {
   );
 });
 
-test("a restored directory is restored from a backup of itself", () => {
+test("a restored directory can be backed up and restored again", () => {
   const first = fresh();
   const second = fresh();
   assert.is(kron(["restore", backupPath, "--data-dir", first]).exitCode, 0);
@@ -103,11 +103,11 @@ test("a restored directory is restored from a backup of itself", () => {
   assert.is(seen(second), seen(example));
 });
 
-test("doctor says of a restored directory only that its runtime was running", async () => {
+test("after restoring a live backup, doctor only notes the unclean shutdown", async () => {
   const dataDir = fresh();
   const source = await runtime(dataDir);
   const payload = "x".repeat(250_000);
-  // More than 4 MiB, from where a runtime would use LMDB for its snapshots.
+  // Over 4 MiB, the size at which Kron switches to LMDB snapshots.
   await Promise.all(Array.from({ length: 20 }, (_, i) => source.schedule(`t${i}`, { every: "1h", payload }, noop)));
   const path = backUp(dataDir);
   await source.shutdown();
@@ -120,7 +120,7 @@ test("doctor says of a restored directory only that its runtime was running", as
   );
 });
 
-test("payloads, retries and runs that wait are restored; an attempt under way is found lost", async () => {
+test("restores an active run with its payload, marks the attempt lost, and retries it", async () => {
   const dataDir = fresh();
   const source = await runtime(dataDir, { orphanAfter: 60_000 });
   const payload = { big: 2n ** 60n, bytes: new Uint8Array([1, 2]), large: "x".repeat(100_000) };
@@ -141,7 +141,7 @@ test("payloads, retries and runs that wait are restored; an attempt under way is
   const context = await got;
   assert.is(context.attempt, 2);
   assert.equal(context.payload, payload);
-  // The original may have given out more tokens since the backup; none comes twice.
+  // The original may have issued more tokens since the backup, and none may be reused.
   assert.ok(context.fencingToken > 2 ** 40);
   await target.shutdown();
   const [entry] = (kronJson(["timer", "history", "endless", "--data-dir", restored]).entries ?? []) as {
@@ -152,7 +152,7 @@ test("payloads, retries and runs that wait are restored; an attempt under way is
   await source.shutdown({ drain: 0 }).catch(noop);
 });
 
-test("a backup has the snapshot of either kind, and the later journal", async () => {
+test("includes the snapshot and later journal entries, with either backend", async () => {
   for (const snapshot of ["lmdb", "file"] as const) {
     const dataDir = fresh();
     const source = await runtime(dataDir, { snapshot });
@@ -178,7 +178,7 @@ test("a backup has the snapshot of either kind, and the later journal", async ()
   }
 });
 
-test("backups, commands and doctor say that history is damaged, and journal compact restores it", async () => {
+test("backup, history, and doctor report damaged history, and journal compact rebuilds it", async () => {
   const dataDir = fresh();
   const source = await runtime(dataDir, { snapshot: "lmdb" });
   await source.schedule("t", { every: "1d" }, () => "needle");
@@ -211,7 +211,7 @@ test("backups, commands and doctor say that history is damaged, and journal comp
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
-test("backup refuses to replace other files", () => {
+test("backup rejects unsafe destinations and overwrites only with --force", () => {
   const before = fingerprint(example);
   const directory = scratchDirectory();
   const path = join(directory, "there");
@@ -238,11 +238,11 @@ test("backup refuses to replace other files", () => {
   assert.is(kron(["backup", join(directory, "b"), "--data-dir", join(directory, "nothing")]).exitCode, 3);
 });
 
-test("a backup that fails because the disk is full leaves no files", () => {
+test("backup leaves no files behind when the disk is full", () => {
   const directory = scratchDirectory();
   writeFileSync(join(directory, "old"), "precious");
   for (const name of ["b", "old"]) {
-    // A limit on the size of files stands for a disk that is full.
+    // Simulate a full disk with a file size limit.
     const command = `ulimit -f 1; exec "$0" "$@"`;
     const args = [programPath, "backup", join(directory, name), "--force", "--data-dir", example];
     const { status, stderr } = spawnSync("bash", ["-c", command, process.execPath, ...args], { encoding: "utf8" });
@@ -253,7 +253,7 @@ test("a backup that fails because the disk is full leaves no files", () => {
   assert.is(readFileSync(join(directory, "old"), "utf8"), "precious");
 });
 
-test("a directory with damage in its journal is not backed up", () => {
+test("backup fails if the journal is damaged", () => {
   const dataDir = fresh();
   copyDirectory(example, dataDir);
   for (const name of readdirSync(dataDir)) if (name.startsWith("kron.snapshot")) rmSync(join(dataDir, name));
@@ -268,7 +268,7 @@ test("a directory with damage in its journal is not backed up", () => {
   assert.equal(readdirSync(dirname(target)), []);
 });
 
-test("restore refuses a directory that holds anything, and takes an empty one", () => {
+test("restore accepts an empty directory, but not a nonempty one", () => {
   const before = fingerprint(example);
   const { exitCode, stderr } = kron(["restore", backupPath, "--data-dir", example]);
   assert.is(exitCode, 1);
@@ -284,7 +284,7 @@ test("restore refuses a directory that holds anything, and takes an empty one", 
   assert.is(seen(empty), seen(example));
 });
 
-test("restore refuses every incomplete backup, and leaves no files", () => {
+test("restore rejects truncated or corrupt backups and leaves no files behind", () => {
   const parent = scratchDirectory();
   const dataDir = join(parent, "data");
   const whole = readFileSync(backupPath);
@@ -312,7 +312,7 @@ test("restore refuses every incomplete backup, and leaves no files", () => {
   assert.equal(readdirSync(parent), []);
 });
 
-test("restore says what takes an export", () => {
+test("restore suggests kron import for an export file", () => {
   const path = join(scratchDirectory(), "timers.jsonl");
   writeFileSync(path, kron(["export", "--data-dir", example]).stdout);
   const { exitCode, stderr } = kron(["restore", path, "--data-dir", fresh()]);
@@ -320,7 +320,7 @@ test("restore says what takes an export", () => {
   assert.match(stderr, /^kron: .* is an export, not a backup\nhint: Use `kron import` to load it\n$/);
 });
 
-test("a restore that fails because the disk is full leaves no files", () => {
+test("restore leaves no files behind when the disk is full", () => {
   const parent = scratchDirectory();
   const args = [programPath, "restore", backupPath, "--data-dir", join(parent, "data")];
   const command = `ulimit -f 4; exec "$0" "$@"`;
@@ -329,7 +329,7 @@ test("a restore that fails because the disk is full leaves no files", () => {
   assert.equal(readdirSync(parent), []);
 });
 
-test("files of the original are foreign to a restored directory", async () => {
+test("a restored directory rejects journal files from the original", async () => {
   const dataDir = fresh();
   assert.is(kron(["restore", backupPath, "--data-dir", dataDir]).exitCode, 0);
   for (const name of ["kron.aof", "kron.sync"]) {

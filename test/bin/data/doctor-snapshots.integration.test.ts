@@ -1,4 +1,4 @@
-/** What the doctor says of snapshots: whole, damaged, missing, foreign, and those that say something else. */
+/** Tests how `kron doctor` reports healthy, damaged, missing, foreign, and inconsistent snapshots. */
 
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -22,7 +22,7 @@ import { suite } from "../../support/suite.ts";
 import { fingerprint, kronJson, scratchDirectory } from "../command-line.ts";
 import { copyOf, damageFile, snapshotDirectory, snapshotName } from "../snapshot-directory.ts";
 
-const test = suite("doctor-snapshots");
+const test = suite("kron doctor snapshot checks");
 const directories = [await snapshotDirectory("lmdb"), await snapshotDirectory("file")];
 
 interface Finding {
@@ -30,7 +30,7 @@ interface Finding {
   readonly message: string;
 }
 
-/** What the doctor found in a directory: the codes of problems, then the whole report. */
+/** Runs `kron doctor`, asserts the problem codes, and returns the report. */
 function examined(directory: string, problems: readonly string[]): Record<string, unknown> {
   const report = kronJson(["doctor", "--data-dir", directory], problems.length > 0 ? 6 : 0);
   const codes = (report.problems as Finding[]).map(({ code }) => code);
@@ -66,7 +66,7 @@ interface Change {
   readonly remove?: readonly Uint8Array[];
 }
 
-test("a directory that is well is proved from the older generation on, and the newest agrees", () => {
+test("replays a healthy directory from the older snapshot and confirms that the latest one matches", () => {
   for (const directory of directories) {
     const before = fingerprint(directory);
     const report = examined(directory, []);
@@ -95,7 +95,7 @@ interface Snapshot {
   readonly values: number;
 }
 
-test("a damaged newest snapshot is a problem that names the way out", () => {
+test("reports a damaged latest snapshot and explains the fallback", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     damageFile(join(copy, snapshotName(copy)));
@@ -105,7 +105,7 @@ test("a damaged newest snapshot is a problem that names the way out", () => {
   }
 });
 
-test("a damaged older generation is a problem, and no hindrance", () => {
+test("reports a damaged older snapshot, which doesn't prevent startup", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     damageFile(join(copy, `${snapshotName(copy)}.1`));
@@ -115,7 +115,7 @@ test("a damaged older generation is a problem, and no hindrance", () => {
   }
 });
 
-test("both snapshots damaged: the earlier entries are missing, and no start is possible", () => {
+test("reports missing entries and an impossible startup when both snapshots are damaged", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     for (const name of [snapshotName(copy), `${snapshotName(copy)}.1`]) damageFile(join(copy, name));
@@ -125,7 +125,7 @@ test("both snapshots damaged: the earlier entries are missing, and no start is p
   }
 });
 
-test("a missing newest snapshot is a problem once the journal needs it", () => {
+test("reports a missing latest snapshot that the journal depends on", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     rmSync(join(copy, snapshotName(copy)));
@@ -133,7 +133,7 @@ test("a missing newest snapshot is a problem once the journal needs it", () => {
   }
 });
 
-test("a snapshot of another journal, or of a newer format, is not reported as damage", async () => {
+test("reports another journal's snapshot as foreign rather than damaged", async () => {
   for (const directory of directories) {
     const foreign = copyOf(directory);
     await rewrite(foreign, (_store, meta) => ({
@@ -143,7 +143,7 @@ test("a snapshot of another journal, or of a newer format, is not reported as da
   }
 });
 
-test("a snapshot that differs from the state of the entries is found", async () => {
+test("detects a snapshot that disagrees with the replayed journal", async () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     await rewrite(copy, (_store, meta) => ({ put: [[metaKey, encodeMeta({ ...meta, boot: "another" })]] }));
@@ -152,7 +152,7 @@ test("a snapshot that differs from the state of the entries is found", async () 
   }
 });
 
-test("leftovers, renamed files, and a second kind of snapshot are notes", async () => {
+test("reports leftover files, set-aside files, and a second backend's snapshot as notes", async () => {
   const [lmdb] = directories as [string, string];
   const copy = copyOf(lmdb);
   for (const name of ["kron.snapshot.next", "kron.snapshot-lock", "kron.snapshot.damaged-17"]) {
@@ -174,7 +174,7 @@ test("leftovers, renamed files, and a second kind of snapshot are notes", async 
   assert.is((report.replay as { snapshotAgrees: boolean }).snapshotAgrees, true);
 });
 
-test("a journal that ends before the snapshot is a problem, and a start needs the sidecar", () => {
+test("reports a journal that ends before the snapshot, and needs the sync marker to start", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     rmSync(join(copy, "kron.aof"));
@@ -182,12 +182,12 @@ test("a journal that ends before the snapshot is a problem, and a start needs th
   }
   const [lmdb] = directories as [string, string];
   const copy = copyOf(lmdb);
-  // Neither the sidecar nor the active segment says how far the journal went.
+  // Remove both files that record where the journal ended.
   for (const name of ["kron.aof", "kron.sync"]) rmSync(join(copy, name));
   assert.is(startOf(examined(copy, ["journal-behind-snapshot"])), false);
 });
 
-test("an older snapshot without its following journal is no problem", () => {
+test("an older snapshot whose later entries are gone is only a note", () => {
   const [lmdb] = directories as [string, string];
   const copy = copyOf(lmdb);
   const last = (kronJson(["journal", "verify", "--data-dir", copy]) as { lastIndex: number; uuid: string }).lastIndex;
@@ -199,7 +199,7 @@ test("an older snapshot without its following journal is no problem", () => {
   assert.is(startOf(report), "snapshot");
 });
 
-test("a journal that loses its beginning while the doctor reads is read again", async () => {
+test("rereads a journal that's compacted while doctor is running", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const files = { snapshot: "file", segmentSize: 65_536, checkpoint: { size: 65_536 } } as const;
   const runtime = new Kron({ dataDir, ...files, logger: quiet, keepAlive: false });

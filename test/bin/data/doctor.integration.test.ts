@@ -15,10 +15,10 @@ import { boom, cronOf, definitionOf, onceOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 import { exampleDirectory, kron, kronJson, lookedAt, scratchDirectory } from "../command-line.ts";
 
-const test = suite("doctor");
+const test = suite("kron doctor");
 const minuteMs = 60_000;
 
-/** A directory with a journal of these entries, which no runtime has thought of. */
+/** Creates a data directory whose journal holds exactly these handwritten entries. */
 async function forged(...entries: Entry[]): Promise<string> {
   const directory = join(scratchDirectory(), "data");
   const options = { clock: systemClock(), random: systemRandom(), report: () => undefined };
@@ -36,7 +36,7 @@ const look = (directory: string, nowMs: number): string[] => [
   ...["doctor", "--data-dir", directory, "--tz", "UTC", "--now", new Date(nowMs).toISOString()],
 ];
 
-test("doctor accounts for everything in a directory that is well", async () => {
+test("accounts for every run and occurrence in a healthy directory", async () => {
   const directory = await exampleDirectory();
   const { exitCode, stdout } = kron(["doctor", "--data-dir", directory, "--now", lookedAt]);
   assert.is(exitCode, 0, stdout);
@@ -82,9 +82,9 @@ test("doctor accounts for everything in a directory that is well", async () => {
 
 const disk = mountDisk(16);
 
-if (disk === undefined) test.skip("a full disk", "only root can mount a small one");
+if (disk === undefined) test.skip("a full disk", "mounting a small disk requires root");
 else {
-  test("doctor says that the disk is full, or nearly full, but not of one that is read-only", async () => {
+  test("reports a full or nearly full disk, unless it's read-only", async () => {
     const directory = join(disk, "data");
     copyDirectory(await exampleDirectory(), directory);
     const found = () => {
@@ -107,7 +107,7 @@ else {
   });
 }
 
-test("doctor finds an occurrence that was left out", async () => {
+test("detects an unaccounted-for occurrence", async () => {
   const directory = await forged(
     [0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "evil\n\u001b[2J", everyMinute, 0, minuteMs, null]],
     [minuteMs, [Kind.RUN_DUE, 0, minuteMs, 3 * minuteMs, 0, 1], [Kind.RUN_SUCCEEDED, 3, 3, 9, 0, null, null]],
@@ -124,7 +124,7 @@ test("doctor finds an occurrence that was left out", async () => {
   assert.equal((problems as { code: string; index: number }[])[0]?.index, 2);
 });
 
-test("doctor names the task that a job waits for, also without a runtime", async () => {
+test("names the task that a job is waiting for while Kron is stopped", async () => {
   const mail = encodeDefinition(onceOf({ target: { kind: "task", task: "mail" } }));
   const directory = await forged([0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "job", mail, 5, 5, null]]);
   assert.match(
@@ -133,7 +133,7 @@ test("doctor names the task that a job waits for, also without a runtime", async
   );
 });
 
-test("doctor says why occurrences have no outcome", async () => {
+test("explains why each unfinished occurrence has no outcome yet", async () => {
   const at = encodeDefinition(onceOf());
   const directory = await forged(
     [0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "due", everyMinute, 0, minuteMs, null]],
@@ -179,7 +179,7 @@ test("doctor says why occurrences have no outcome", async () => {
   );
 });
 
-test("a timer that was paused during a run counts among those that were running when the process ended", async () => {
+test("a timer paused mid-run still counts as running when the process exited", async () => {
   const directory = await forged(
     [0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "t", everyMinute, 0, minuteMs, null]],
     [minuteMs, [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1], [Kind.TIMER_PAUSED, 0]],
@@ -189,7 +189,7 @@ test("a timer that was paused during a run counts among those that were running 
   assert.match(stdout, /state: +paused \(running when the process exited\)\n/);
 });
 
-test("doctor notes what this machine could not run", async () => {
+test("notes timers that can't run on this machine", async () => {
   const timer = (cwd: string): TimerDefinition =>
     definitionOf({ target: { kind: "command", command: ["x"], env: {}, shell: false, cwd } });
   const module = { kind: "module", path: "/no/such/mail.js", export: "default", isolate: "thread" } as const;
@@ -207,7 +207,7 @@ test("doctor notes what this machine could not run", async () => {
   assert.not.match(stdout, /Timer "here"/);
 });
 
-test("doctor limits the length of its lists", async () => {
+test("truncates long lists", async () => {
   const timers = Array.from(
     { length: 150 },
     (_, at) => [Kind.TIMER_CREATED, `t${at}`, everyMinute, 0, minuteMs, null] as const,
@@ -219,7 +219,7 @@ test("doctor limits the length of its lists", async () => {
   assert.is((kronJson(look(directory, minuteMs)).pending as { due: unknown[] }).due.length, 100);
 });
 
-test("doctor checks files: their modes, missing ones, and foreign ones", async () => {
+test("checks for loose permissions and for missing, tampered, or unexpected files", async () => {
   const directory = await forged([0, [Kind.RUNTIME_STARTED, "a"], [Kind.RUNTIME_STOPPED]]);
   const codes = (exitCode: number): string[] => {
     const { problems, notes } = kronJson(["doctor", "--data-dir", directory], exitCode);

@@ -1,5 +1,3 @@
-/** `kron export` and `kron import`. */
-
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
@@ -9,7 +7,7 @@ import { suite } from "../../support/suite.ts";
 import { exampleDirectory, fingerprint, kron, kronJson, lookedAt, scratchDirectory } from "../command-line.ts";
 import { kronBeside } from "../kron-process.ts";
 
-const test = suite("transfer");
+const test = suite("export and import");
 
 type Line = Record<string, unknown> & { readonly id: string; readonly kind: string };
 
@@ -50,7 +48,7 @@ test.before(async () => {
   exported = exportOf(example);
 });
 
-test("export prints a head and the timers sorted by id, and leaves the directory as it is", () => {
+test("export prints a header and the timers sorted by ID, without modifying the directory", () => {
   const before = fingerprint(example);
   const { exitCode, stdout, stderr } = kron(["export", "--jsonl", "--data-dir", example, "--now", lookedAt]);
   assert.equal([exitCode, stderr], [0, ""]);
@@ -105,7 +103,7 @@ test("export prints a head and the timers sorted by id, and leaves the directory
   assert.equal(fingerprint(example), before);
 });
 
-test("export --history prints the rows after the timers", () => {
+test("export --history appends history rows after the timers", () => {
   const lines = linesOf(exportOf(example, "--history"));
   const rows = lines
     .slice(7)
@@ -122,7 +120,7 @@ test("export --history prints the rows after the timers", () => {
   assert.is(rows[0]?.result, "ok");
 });
 
-test("import restores every unfinished timer, and doctor finds no problems", () => {
+test("import restores every pending timer and passes doctor", () => {
   const dataDir = fresh();
   const { exitCode, stdout, stderr } = importText(dataDir, exportOf(example, "--history"));
   assert.equal([exitCode, stdout], [0, "imported: 4 created, 0 replaced, 0 skipped\n"]);
@@ -136,7 +134,7 @@ test("import restores every unfinished timer, and doctor finds no problems", () 
   assert.is(verdict, "ok");
 });
 
-test("import takes standard input, and a runtime finds the timers unchanged", async () => {
+test("import reads stdin and preserves timer definitions exactly", async () => {
   const dataDir = fresh();
   const source = new Kron({ dataDir: fresh(), logger: quiet });
   const payload = { when: 2n ** 63n, bytes: new Uint8Array([0, 255]), text: "\u2028", $bytes: "no" };
@@ -174,7 +172,7 @@ test("import takes standard input, and a runtime finds the timers unchanged", as
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
-test("what became due while it travelled is judged by the misfire policy of the timer", async () => {
+test("applies the misfire policy to occurrences that came due before the import", async () => {
   const dataDir = fresh();
   const late = Date.now() - 65 * 60_000;
   const text = [
@@ -196,7 +194,7 @@ test("what became due while it travelled is judged by the misfire policy of the 
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
-test("a one-shot that was due long ago runs after an import, also in the place of another", async () => {
+test("runs long-overdue one-time timers after an import, including replacements", async () => {
   const dataDir = fresh();
   const at = Date.now() - 3 * 86_400_000;
   assert.is(importText(dataDir, [head(), timer("old", { after: "1h", task: "mail" })].join("\n")).exitCode, 0);
@@ -216,7 +214,7 @@ test("a one-shot that was due long ago runs after an import, also in the place o
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
-test("a payload that is null stays null in an import", () => {
+test("import preserves a null payload", () => {
   const dataDir = fresh();
   const text = [head(), timer("none", { every: "1h" }), timer("null", { every: "1h", payload: null })].join("\n");
   assert.is(importText(dataDir, text).exitCode, 0);
@@ -224,7 +222,7 @@ test("a payload that is null stays null in an import", () => {
   assert.equal(payloads, [undefined, null]);
 });
 
-test("all errors of an import are reported with their lines, and nothing is changed", () => {
+test("import reports every error with its line number and changes nothing", () => {
   const dataDir = fresh();
   const wrong: [string, RegExp][] = [
     ["{", /Invalid JSON: /],
@@ -262,14 +260,14 @@ test("all errors of an import are reported with their lines, and nothing is chan
   assert.equal([json.exitCode, report.problemCount, report.problems[0]?.line], [2, 18, 3]);
 });
 
-test("the first 20 problems are listed and the others counted", () => {
+test("import lists the first 20 problems and counts the rest", () => {
   const lines = Array.from({ length: 30 }, (_, n) => timer(`t${n}`, {}));
   const { stderr } = importText(fresh(), [head(), ...lines].join("\n"));
   assert.is(stderr.match(/^line \d+: /gm)?.length, 20);
   assert.match(stderr, /\n… and 10 more\nkron: 30 problems/);
 });
 
-test("an incomplete export is refused", () => {
+test("import rejects an incomplete or malformed export", () => {
   const dataDir = fresh();
   const cases: [string, RegExp][] = [
     ["", /The file is empty; expected a header line of kind "export"/],
@@ -291,7 +289,7 @@ test("an incomplete export is refused", () => {
   assert.not(existsSync(dataDir));
 });
 
-test("timers that are there already fail an import, are kept, or are replaced", () => {
+test("--on-conflict fails, skips, or replaces existing timers", () => {
   const dataDir = fresh();
   assert.is(importText(dataDir, exported).exitCode, 0);
   const before = exportOf(dataDir).split("\n").slice(1).join("\n");
@@ -318,7 +316,7 @@ test("timers that are there already fail an import, are kept, or are replaced", 
   const [fixed, , , nightly, paused] = timersOf(exportOf(dataDir));
   assert.equal((fixed?.options as ScheduleOptions | undefined)?.cron, "0 0 * * *");
   assert.ok((fixed?.nextAtMs as number) > Date.now());
-  // The rule is the same, so its due time is kept.
+  // The schedule hasn't changed, so the due time is preserved.
   assert.is((nightly?.options as ScheduleOptions | undefined)?.payload, "other");
   assert.is(nightly?.nextAtMs, Date.parse("2026-03-31T00:30:00Z"));
   assert.is(paused?.status, "active");
@@ -326,7 +324,7 @@ test("timers that are there already fail an import, are kept, or are replaced", 
   assert.is(importText(dataDir, more, "--on-conflict", "merge").exitCode, 2);
 });
 
-test("an occurrence that has run here does not run again because of an import", async () => {
+test("import doesn't rerun an occurrence that has already run", async () => {
   const dataDir = fresh();
   const source = new Kron({ dataDir, logger: quiet });
   let runs = 0;
@@ -355,7 +353,7 @@ test("an occurrence that has run here does not run again because of an import", 
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
-test("an import works beside a runtime, and a paused timer that is due does not run", async () => {
+test("imports into a live runtime without running paused timers that are due", async () => {
   const dataDir = fresh();
   const runtime = new Kron({ dataDir, logger: quiet });
   runtime.task("mail", noop);
@@ -373,7 +371,7 @@ test("an import works beside a runtime, and a paused timer that is due does not 
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
-test("a schedule that replaces another continues after the occurrences that have run here", async () => {
+test("a replacement schedule resumes after the occurrences that have already run", async () => {
   const dataDir = fresh();
   const runtime = new Kron({ dataDir, logger: quiet });
   runtime.task("mail", noop);
@@ -390,7 +388,7 @@ test("a schedule that replaces another continues after the occurrences that have
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
 
-test("a hundred thousand timers are imported, paused ones as paused", () => {
+test("imports 100,000 timers and preserves their paused state", () => {
   const dataDir = fresh();
   const lines = Array.from({ length: 100_000 }, (_, n) =>
     timer(`timer-${n}`, { every: "1h", payload: { n } }, { status: n % 10 === 0 ? "paused" : "active" }),
@@ -404,7 +402,7 @@ test("a hundred thousand timers are imported, paused ones as paused", () => {
   assert.ok(readFileSync(join(dataDir, "kron.aof")).length > 0);
 });
 
-test("secrets are left out of an export, which says so, and an import refuses the gaps", async () => {
+test("export redacts secrets with a note, and import rejects the placeholders", async () => {
   const dataDir = fresh();
   const runtime = new Kron({ dataDir, logger: quiet });
   const headers = { authorization: "Bearer hunter2", accept: "text/plain" };

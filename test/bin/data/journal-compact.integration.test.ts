@@ -1,4 +1,4 @@
-/** `kron journal compact`, and what the other log commands say of a directory that was compacted. */
+/** Tests `kron journal compact`, and the other journal commands on a compacted directory. */
 
 import { spawn } from "node:child_process";
 import { appendFileSync, rmSync } from "node:fs";
@@ -18,7 +18,7 @@ import {
   snapshotName,
 } from "../snapshot-directory.ts";
 
-const test = suite("log-compact");
+const test = suite("kron journal compact");
 const directories = [await snapshotDirectory("lmdb"), await snapshotDirectory("file")];
 
 interface Sizes {
@@ -33,7 +33,7 @@ const entriesOf = (directory: string): number[] =>
     .filter((line) => line !== "")
     .map((line) => (JSON.parse(line) as { index: number }).index);
 
-test("journal compact deletes unneeded segments, keeps every row, and adds no entry", () => {
+test("deletes unneeded segments, preserves the history, and appends no entries", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     const last = (kronJson(["journal", "verify", "--data-dir", copy]) as { lastIndex: number }).lastIndex;
@@ -42,7 +42,7 @@ test("journal compact deletes unneeded segments, keeps every row, and adds no en
     assert.is(asOfEntry, last);
     assert.ok(after.journalBytes <= before.journalBytes && after.segments <= before.segments);
     assert.equal([after.segments, sealedSegments(copy)], [1, []]);
-    assert.is(snapshotName(copy), snapshotName(directory), "the kind of store stays");
+    assert.is(snapshotName(copy), snapshotName(directory), "the snapshot backend is unchanged");
     const verified = kronJson(["journal", "verify", "--data-dir", copy]);
     assert.equal([verified.lastIndex, (verified.snapshots as unknown[]).length], [last, 2]);
     const rows = kronJson(["timer", "history", "busy", "--limit", "100000", "--data-dir", copy]).entries as unknown[];
@@ -55,7 +55,7 @@ test("journal compact deletes unneeded segments, keeps every row, and adds no en
   }
 });
 
-test("journal compact of a journal without a snapshot makes both generations, and a runtime continues from them", async () => {
+test("creates both snapshot generations if there are none, and Kron starts from them", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const runtime = new Kron({ dataDir, logger: quiet, keepAlive: false });
   await runtime.schedule("a", { every: "1d" }, () => undefined);
@@ -73,7 +73,7 @@ test("journal compact of a journal without a snapshot makes both generations, an
   await again.shutdown();
 });
 
-test("journal compact moves a torn tail to a file as a start does, and reports it", () => {
+test("moves a torn write to a separate file and reports it", () => {
   const copy = copyOf(directories[0] ?? "");
   appendFileSync(join(copy, "kron.aof"), new Uint8Array(600).fill(0xab));
   const { exitCode, stderr } = kron(["journal", "compact", "--data-dir", copy]);
@@ -85,7 +85,7 @@ test("journal compact moves a torn tail to a file as a start does, and reports i
   kronJson(["doctor", "--data-dir", copy]);
 });
 
-test("journal compact continues from the older generation, and says so", () => {
+test("rebuilds a damaged snapshot from the older generation and reports it", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     damageFile(join(copy, snapshotName(copy)));
@@ -100,7 +100,7 @@ test("journal compact continues from the older generation, and says so", () => {
   }
 });
 
-test("journal compact leaves a directory alone that a runtime holds which is not to be asked", async () => {
+test("--offline fails while a runtime holds the directory", async () => {
   const directory = join(scratchDirectory(), "data");
   const program = repositoryPath("dist/test/bin/live-runtime.js");
   const child = spawn(process.execPath, [program, directory], { stdio: ["pipe", "pipe", "inherit"] });
@@ -113,7 +113,7 @@ test("journal compact leaves a directory alone that a runtime holds which is not
   assert.match(stderr, /in use by process \d+\nhint: Kron compacts automatically/);
 });
 
-test("journal compact refuses a damaged directory, and one without a journal", () => {
+test("rejects a directory that's damaged or has no journal", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     for (const name of [snapshotName(copy), `${snapshotName(copy)}.1`]) damageFile(join(copy, name));
@@ -125,7 +125,7 @@ test("journal compact refuses a damaged directory, and one without a journal", (
   assert.equal(fingerprint(empty), before);
 });
 
-test("journal dump begins at the first entry, and reports requested ones that were dropped", () => {
+test("journal dump starts at the oldest remaining entry and reports requested entries that are gone", () => {
   for (const directory of directories) {
     const all = entriesOf(directory);
     const [first = 0] = all;
@@ -139,7 +139,7 @@ test("journal dump begins at the first entry, and reports requested ones that we
   }
 });
 
-test("journal verify finds a damaged snapshot, and a journal that lacks its snapshot", () => {
+test("journal verify detects damaged and missing snapshots", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     damageFile(join(copy, snapshotName(copy)));

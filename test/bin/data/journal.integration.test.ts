@@ -8,7 +8,7 @@ import { quiet } from "../../support/quiet.ts";
 import { suite } from "../../support/suite.ts";
 import { exampleDirectory, fingerprint, kron, kronJson, programPath, scratchDirectory } from "../command-line.ts";
 
-const test = suite("log");
+const test = suite("kron journal");
 
 interface DumpedEntry {
   readonly version: number;
@@ -26,11 +26,11 @@ test.before(async () => {
   example = await exampleDirectory();
 });
 
-/** A copy of the example, to be spoilt. */
+/** Returns a copy of the example directory that's safe to damage. */
 function copy(): string {
   const directory = join(scratchDirectory(), "data");
   copyDirectory(example, directory);
-  // Some versions of Node give the copy a mode of its own.
+  // Some Node.js versions don't preserve the mode when copying.
   chmodSync(directory, 0o700);
   return directory;
 }
@@ -43,7 +43,7 @@ function dump(directory: string, ...args: string[]): DumpedEntry[] {
     .map((line) => JSON.parse(line) as DumpedEntry);
 }
 
-/** Changes one byte of the entry in the middle of the log; returns its index and the index of the last. */
+/** Flips a bit in the journal's middle entry. Returns that entry's index and the last index. */
 function damage(directory: string): { index: number; last: number } {
   const entries = dump(directory);
   const entry = entries[Math.floor(entries.length / 2)] as DumpedEntry;
@@ -55,7 +55,7 @@ function damage(directory: string): { index: number; last: number } {
   return { index: entry.index, last: entries.length };
 }
 
-test("journal verify counts and says that all is well", () => {
+test("verify prints counts and a clean verdict for a healthy journal", () => {
   const { exitCode, stdout } = kron(["journal", "verify", "--data-dir", example]);
   assert.is(exitCode, 0);
   assert.match(
@@ -67,7 +67,7 @@ test("journal verify counts and says that all is well", () => {
   assert.match(uuid as string, /^[0-9a-f]{32}$/);
 });
 
-test("journal dump prints one line an entry, with named fields", () => {
+test("dump prints one line per entry, with named fields", () => {
   const entries = dump(example);
   assert.equal(
     entries.map(({ index }) => index),
@@ -91,7 +91,7 @@ test("journal dump prints one line an entry, with named fields", () => {
   assert.not.ok(raw.includes("\u001b"));
 });
 
-test("journal dump --from, --to and --limit choose entries", () => {
+test("dump selects entries with --from, --to, and --limit", () => {
   const indexes = (...args: string[]): number[] => dump(example, ...args).map(({ index }) => index);
   assert.equal(indexes("--from", "3", "--to", "5"), [3, 4, 5]);
   assert.equal(indexes("--from", "4", "--limit", "2"), [4, 5]);
@@ -99,7 +99,7 @@ test("journal dump --from, --to and --limit choose entries", () => {
   assert.is(kron(["journal", "dump", "--data-dir", example, "--from", "-1"]).exitCode, 2);
 });
 
-test("journal dump ends quietly when its reader goes away", async () => {
+test("dump exits quietly when stdout is closed", async () => {
   const child = spawn(process.execPath, [programPath, "journal", "dump", "--data-dir", example]);
   let stderr = "";
   child.stderr.on("data", (chunk) => {
@@ -110,7 +110,7 @@ test("journal dump ends quietly when its reader goes away", async () => {
   assert.equal([exitCode, stderr], [0, ""]);
 });
 
-test("a damaged journal is refused, and the entries before the damage are shown", () => {
+test("commands show the entries before the damage and exit with 6", () => {
   const directory = copy();
   rmSync(join(directory, "kron.snapshot.pages"));
   const { index, last } = damage(directory);
@@ -136,7 +136,7 @@ test("a damaged journal is refused, and the entries before the damage are shown"
   assert.equal(fingerprint(directory), before);
 });
 
-test("journal repair requires --accept-loss, then moves the damaged bytes to a file", () => {
+test("repair requires --accept-loss, then moves the damaged bytes to a separate file", () => {
   const directory = copy();
   rmSync(join(directory, "kron.snapshot.pages"));
   const { index, last } = damage(directory);
@@ -155,7 +155,7 @@ test("journal repair requires --accept-loss, then moves the damaged bytes to a f
   assert.equal([again.exitCode, again.stdout], [0, "nothing to repair: no acknowledged changes are missing\n"]);
 });
 
-test("all commands and a start skip damaged entries that the snapshot has, and say so", async () => {
+test("commands and startup skip damaged entries that the snapshot covers, with a warning", async () => {
   const directory = copy();
   const { last } = damage(directory);
   const said = /the journal is damaged at kron\.aof:\d+ \(.*\), but that part is no longer needed/;
@@ -185,12 +185,12 @@ test("all commands and a start skip damaged entries that the snapshot has, and s
   assert.is((await started.list()).length, 6);
   await started.shutdown();
   assert.match(String(warnings[0]), /^Skipped damaged bytes in the journal/);
-  // The start has made a new older snapshot, and dropped the damaged segment.
+  // Startup wrote a new fallback snapshot and deleted the damaged segment.
   assert.is(kron(["journal", "verify", "--data-dir", directory]).exitCode, 0);
   assert.ok(existsSync(join(directory, "kron.snapshot.pages.1")));
 });
 
-test("an unfinished write at the end is not damage", () => {
+test("a torn write at the end isn't treated as damage", () => {
   const directory = copy();
   const entry = dump(directory).at(-1) as DumpedEntry;
   const path = join(directory, entry.segment);

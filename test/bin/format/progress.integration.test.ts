@@ -9,7 +9,7 @@ import { suite } from "../../support/suite.ts";
 import { hasTmux, Terminal } from "../../tui/tmux.ts";
 import { exampleDirectory, kron, scratchDirectory } from "../command-line.ts";
 
-const test = suite("progress");
+const test = suite("progress indicator");
 
 const mebibyte = 1024 * 1024;
 const journal: WorkDone = {
@@ -20,7 +20,7 @@ const journal: WorkDone = {
   elapsedMs: 4_500,
 };
 
-test("the line shows the work, its share, amount, speed and remaining time, as space allows", () => {
+test("shows the label, percentage, amount, rate, and time remaining, as space allows", () => {
   assert.equal(
     [120, 79, 59, 58, 40, 20].map((width) => progressLine(journal, width, true)),
     [
@@ -34,14 +34,14 @@ test("the line shows the work, its share, amount, speed and remaining time, as s
   );
 });
 
-test("work of unknown length shows how much is done, how fast, and the elapsed time", () => {
+test("shows the amount, rate, and elapsed time when the total is unknown", () => {
   const work = { what: "writing timers", unit: "timers", done: 123_456, total: undefined, elapsedMs: 61_000 };
   assert.is(progressLine(work, 80, true), "writing timers  123,456 timers  2,024/s  1m 1s");
   assert.is(progressLine({ ...work, done: 0, elapsedMs: 0 }, 80, true), "writing timers  0 timers  0s");
   assert.is(progressLine({ ...work, unit: "", done: 0 }, 80, true), "writing timers  1m 1s");
 });
 
-test("a share is never more than all, nor all before it is, and bars are drawn in ASCII too", () => {
+test("caps at 100%, never rounds up to it, and supports ASCII bars", () => {
   assert.match(
     progressLine({ ...journal, done: 1_000 * mebibyte - 1 }, 60, false),
     / 99% {2}#+\. {2}\S+ MiB\/s {2}1s left$/,
@@ -50,7 +50,7 @@ test("a share is never more than all, nor all before it is, and bars are drawn i
   assert.match(progressLine({ ...journal, done: 0 }, 60, false), / {2}0% {2}\.+/);
 });
 
-test("no line is wider than its room", () => {
+test("never exceeds the available width", () => {
   for (let width = 1; width <= 200; width++) {
     for (const work of [journal, { ...journal, total: undefined }]) {
       assert.ok(displayWidth(progressLine(work, width, true)) <= width, String(width));
@@ -67,7 +67,7 @@ function onScreen(width: number | undefined) {
   return { clock, written, line: new ProgressLine({ width, isUnicode: false, write }, clock) };
 }
 
-test("a terminal shows nothing for short work, and otherwise a line that is updated and then removed", async () => {
+test("in a terminal, stays hidden for short work, and otherwise updates in place and clears", async () => {
   const { clock, written, line } = onScreen(40);
   line.begin("reading", "bytes", 100);
   await clock.advance(299);
@@ -80,16 +80,16 @@ test("a terminal shows nothing for short work, and otherwise a line that is upda
   await clock.advance(1_000);
   assert.ok(/^reading {3}50% /.test(written[0] ?? "") && written[0]?.endsWith("\u001b[K\n"), written[0]);
   assert.ok(written[1]?.startsWith("\u001b[1A\rreading   50%"), written[1]);
-  assert.ok(written.length <= 11, "at most ten a second");
+  assert.ok(written.length <= 11, "at most ten updates per second");
   line.clear();
   assert.is(written.at(-1), "\u001b[1A\r\u001b[J");
   const count = written.length;
   line.clear();
   await clock.advance(5_000);
-  assert.is(written.length, count, "nothing comes after that");
+  assert.is(written.length, count, "nothing is written after clear()");
 });
 
-test("no line comes after end(), also for new work", async () => {
+test("draws nothing after end(), even for new work", async () => {
   const { clock, written, line } = onScreen(40);
   line.begin("reading", "bytes", 100);
   await clock.advance(1_000);
@@ -99,7 +99,7 @@ test("no line comes after end(), also for new work", async () => {
   assert.is(written.at(-1), "\u001b[1A\r\u001b[J");
 });
 
-test("work that blocks the process is shown by its own steps", async () => {
+test("redraws from add() when the work blocks the event loop", async () => {
   const { clock, written, line } = onScreen(40);
   line.begin("reading", "bytes");
   line.clear();
@@ -109,7 +109,7 @@ test("work that blocks the process is shown by its own steps", async () => {
   assert.match(written[0] ?? "", /^reading {2}8 bytes/);
 });
 
-test("without a terminal a whole line is printed from time to time", async () => {
+test("prints a full line periodically when there's no terminal", async () => {
   const { clock, written, line } = onScreen(undefined);
   line.begin("reading", "bytes", 100);
   line.add(25, "bytes");
@@ -124,7 +124,7 @@ const timerLine = (id: string): string =>
   JSON.stringify({ kind: "timer", id, status: "active", options: { every: "1h" }, anchorMs: 0, nextAtMs: null });
 
 if (hasTmux()) {
-  test("a terminal shows how far an import is, and has its line back at the end, also after an error", async () => {
+  test("shows import progress in a terminal and clears it, even after an error", async () => {
     const pipe = join(scratchDirectory(), "lines");
     assert.is(spawnSync("mkfifo", [pipe]).status, 0);
     const terminal = new Terminal(["import", pipe, "--data-dir", join(scratchDirectory(), "data")], { columns: 100 });
@@ -141,7 +141,7 @@ if (hasTmux()) {
   });
 }
 
-test("a pipe gets no progress, and output as JSON never has any", async () => {
+test("shows no progress on a pipe or with --json", async () => {
   const dataDir = await exampleDirectory();
   for (const more of [[], ["--json", "--progress"]]) {
     assert.is(kron(["journal", "verify", "--data-dir", dataDir, ...more]).stderr, "");

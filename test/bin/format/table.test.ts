@@ -10,17 +10,17 @@ import { goldenPath, goldenText, tables } from "../tables.ts";
 const test = suite("tables");
 
 for (const name of Object.keys(tables)) {
-  test(`the table of ${name} looks as it did in all widths (node dist/test/bin/regenerate-tables.js)`, () => {
+  test(`${name} matches its golden file at every width (node dist/test/bin/regenerate-tables.js)`, () => {
     assert.fixture(goldenText(name), readFileSync(goldenPath(name), "utf8"));
   });
 }
 
-test("no golden table is left over", () => {
+test("has no unused golden files", () => {
   const there = readdirSync(repositoryPath("test/golden/tables")).map((name) => name.replace(/\.txt$/, ""));
   assert.equal(there.sort(), Object.keys(tables).sort());
 });
 
-test("no line is wider than the terminal, however narrow that is, but for an id, and none has anything a terminal acts on", () => {
+test("lines fit any terminal width, except for IDs, and contain no control characters", () => {
   for (const [name, table] of Object.entries(tables)) {
     for (let width = 1; width <= 220; width++) {
       const ids = table.rows.flatMap((row) => row.filter((_, at) => table.columns[at]?.isId));
@@ -33,7 +33,7 @@ test("no line is wider than the terminal, however narrow that is, but for an id,
   }
 });
 
-test("nothing is cut without a terminal", () => {
+test("doesn't truncate when there's no terminal", () => {
   const long = "x".repeat(500);
   assert.equal(
     [...tableLines({ columns: [{ heading: "A", widthMin: 1, priority: 9 }], rows: [[long]] }, undefined)],
@@ -51,7 +51,7 @@ const rows = [
   ["a", "10", ""],
 ];
 
-test("columns shrink, the widest first, before any is left out, and the least important goes first", () => {
+test("shrinks the widest columns first, then drops the least important ones", () => {
   const lines = (width: number): string[] => [...tableLines({ columns, rows }, width)];
   assert.equal(lines(22), ["A            N  B", "aaaaaaaaaa   1  bbbbbb", "a           10"]);
   assert.equal(lines(18), ["A        N  B", "aaaaa…   1  bbbbbb", "a       10"]);
@@ -61,7 +61,7 @@ test("columns shrink, the widest first, before any is left out, and the least im
   assert.equal(lines(2), ["A", "a…", "a"]);
 });
 
-test("an id is never cut: the rest of its row is on the next line", () => {
+test("wraps the rest of the row instead of truncating an ID", () => {
   const own: readonly Column[] = [{ heading: "DO" }, { heading: "ID", widthMin: 4, isId: true }, { heading: "N" }];
   const long = [
     ["add", "a-long-id", "1"],
@@ -74,7 +74,7 @@ test("an id is never cut: the rest of its row is on the next line", () => {
   );
 });
 
-test("tones are put around the text, and not around what fills a column", () => {
+test("colors the cell text but not the padding", () => {
   const table = { columns, rows: [[["a", "good"], "1", ["b", "plain"]] as const] };
   const paint = (tone: string, text: string): string => `<${tone}>${text}</>`;
   const [headings, first] = tableLines(table, undefined, paint);
@@ -82,7 +82,7 @@ test("tones are put around the text, and not around what fills a column", () => 
   assert.equal(headings, "<strong>A</>  <strong>N</>  <strong>B</>");
 });
 
-test("wrapped() breaks at spaces, keeps words whole, and keeps two spaces within a line", () => {
+test("wraps at spaces, keeps words intact, and preserves double spaces within a line", () => {
   assert.equal(wrapped("one two  three", 20), ["one two  three"]);
   assert.equal(wrapped("one two  three", 8), ["one two", "three"]);
   assert.equal(wrapped("a /very/long/path b", 6), ["a", "/very/long/path", "b"]);

@@ -1,4 +1,4 @@
-/** Commands that run until they are stopped, when their terminal or pipe takes no output, or is closed. */
+/** Tests long-running commands whose terminal or pipe is blocked or closed. */
 
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
@@ -13,9 +13,9 @@ import { suite } from "../../support/suite.ts";
 import { programPath, scratchDirectory } from "../command-line.ts";
 import { KronProcess, kronBeside } from "../kron-process.ts";
 
-const test = suite("the terminal of a command");
+const test = suite("blocked and closed terminals");
 
-test("OutputQueue passes everything on in order, as fast as the reader takes it", async () => {
+test("OutputQueue writes in order, as fast as the reader accepts data", async () => {
   const rig = new QueueRig();
   rig.room = 6;
   for (const line of ["one\n", "two\n", "three\n"]) rig.queue.add(Buffer.from(line));
@@ -26,7 +26,7 @@ test("OutputQueue passes everything on in order, as fast as the reader takes it"
   assert.equal([rig.text, rig.dropped], ["one\ntwo\nthree\n", []]);
 });
 
-test("OutputQueue drops the oldest whole lines above its limit, and tells how many", async () => {
+test("OutputQueue drops the oldest complete lines when full and reports the count", async () => {
   const rig = new QueueRig();
   const third = (letter: string): string => `${letter.repeat(queueBytesMax / 3)}\n`;
   rig.room = 2;
@@ -38,7 +38,7 @@ test("OutputQueue drops the oldest whole lines above its limit, and tells how ma
   assert.equal([rig.text.replace(/(.)\1+/g, "$1"), rig.dropped], ["begun\nd\ne\nreason\n", [3]]);
 });
 
-test("OutputQueue.finish() waits for a reader that reads, 5 s at most, and 1 s for one that does not", () => {
+test("OutputQueue.finish() waits up to 5 s for a slow reader and 1 s for a stalled one", () => {
   const finish = (bytes: number, bytesPerPause: number): number[] => {
     const rig = new QueueRig();
     let nowMs = 0;
@@ -55,7 +55,7 @@ test("OutputQueue.finish() waits for a reader that reads, 5 s at most, and 1 s f
   assert.equal(finish(30, 0), [0, 1_000]);
 });
 
-test("OutputQueue loses only the output for which a write fails", () => {
+test("OutputQueue loses only the output whose write failed", () => {
   const rig = new QueueRig();
   rig.room = Number.NaN;
   rig.queue.add(Buffer.from("lost\n"));
@@ -64,7 +64,7 @@ test("OutputQueue loses only the output for which a write fails", () => {
   assert.is(rig.text, "kept\n");
 });
 
-/** Prints 2 MB, and then its process id and whether it may use colours. */
+/** An app that prints 2 MB, followed by its PID and `FORCE_COLOR`. */
 const talker = `for (let i = 0; i < 2_000; i++) console.log("x".repeat(1_000));
 console.log("app", process.pid, "colours", process.env.FORCE_COLOR);
 setInterval(() => {}, 1_000);`;
@@ -73,10 +73,10 @@ const talked = (folder: string): Promise<RegExpExecArray> => {
   const log = join(folder, ".kron", "logs", "app.log");
   const look = () =>
     existsSync(log) ? (/app (\d+) colours (\w+)/.exec(readFileSync(log, "utf8")) ?? undefined) : undefined;
-  return until(look, "the log has the last line of the app");
+  return until(look, "the app's last line is in the log");
 };
 
-test("a pipe that nobody reads holds up neither the app, nor its log, nor the end of the supervisor", async () => {
+test("an unread pipe doesn't block the app, its log, or the supervisor's shutdown", async () => {
   const folder = scratchDirectory();
   writeFileSync(join(folder, "app.js"), talker);
   const run = new KronProcess(["supervise", "app.js"], { cwd: folder });
@@ -86,7 +86,7 @@ test("a pipe that nobody reads holds up neither the app, nor its log, nor the en
   assert.equal(await run.ended(), { exitCode: 0, signal: null });
 });
 
-test("the output right before process.exit() arrives, also of an app with a fork", async () => {
+test("captures output written just before process.exit(), even if the app has forked", async () => {
   const folder = scratchDirectory();
   writeFileSync(
     join(folder, "app.cjs"),
@@ -107,8 +107,8 @@ test("the output right before process.exit() arrives, also of an app with a fork
 });
 
 /**
- * Runs a command in a terminal that is stopped as by Ctrl-S. Prints its process id, and later its exit code. Closes the terminal at the end
- * of standard input. It is in Python, as Node cannot open a terminal.
+ * Runs a command in a terminal whose output is stopped, as with Ctrl-S. Prints the command's PID and later its exit code, and closes the
+ * terminal when stdin ends. Written in Python because Node.js can't open a pty.
  */
 const terminalProgram = `
 import os, pty, sys, termios, threading
@@ -121,7 +121,7 @@ threading.Thread(target=lambda: (os.read(0, 1), os.close(terminal)), daemon=True
 print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
 `;
 
-/** Closes the terminals that a failed test has left open. */
+/** Closes any terminals left open by a failed test. */
 const closers: (() => void)[] = [];
 test.after(() => {
   for (const close of closers) close();
@@ -143,9 +143,9 @@ function inStoppedTerminal(args: readonly string[], cwd: string) {
 
 const hasTerminals =
   process.platform !== "win32" && spawnSync("python3", ["-c", "from os import waitstatus_to_exitcode"]).status === 0;
-if (!hasTerminals) test.skip("commands in a terminal", "no python3 of 3.9 or later");
+if (!hasTerminals) test.skip("commands in a terminal", "Python 3.9 or later is not installed");
 else {
-  test("a supervisor continues in a stopped terminal, and ends with its app when that is closed", async () => {
+  test("a supervisor keeps running in a stopped terminal, and exits with its app when the terminal closes", async () => {
     const folder = scratchDirectory();
     writeFileSync(join(folder, "app.js"), talker);
     const terminal = inStoppedTerminal(["supervise", "app.js"], folder);
@@ -156,7 +156,7 @@ else {
     assert.not.ok(isAlive(Number(pid)));
   });
 
-  test("a runtime continues in a stopped terminal, and ends at SIGTERM", async () => {
+  test("a runtime keeps running in a stopped terminal and exits on SIGTERM", async () => {
     const folder = scratchDirectory();
     writeFileSync(
       join(folder, "kron.config.json"),
@@ -168,13 +168,13 @@ else {
     assert.is(await terminal.exitCode(), 0);
   });
 
-  test("a server and a worker whose task prints continue in stopped terminals, and end with them", async () => {
+  test("a server and a worker keep running in stopped terminals, and exit when they close", async () => {
     const folder = scratchDirectory();
     const dataDir = join(folder, ".kron");
     const task = `export const talk = () => { console.log("begun"); console.error("done"); writeFileSync("ran", ""); };`;
     writeFileSync(join(folder, "tasks.mjs"), `import { writeFileSync } from "node:fs"; ${task}`);
     const server = inStoppedTerminal(["server", "start", "--http", "127.0.0.1:0"], folder);
-    await until(() => existsSync(join(dataDir, httpFileName)), "the server listens");
+    await until(() => existsSync(join(dataDir, httpFileName)), "the server is listening");
     const worker = inStoppedTerminal(["worker", "start", "tasks.mjs"], folder);
     const { exitCode, stderr } = await kronBeside([
       "timer",
@@ -201,7 +201,7 @@ test.run();
 class QueueRig {
   readonly clock = new VirtualClock();
   readonly dropped: number[] = [];
-  /** The bytes that the reader takes; NaN makes writes fail. */
+  /** How many more bytes the reader will accept. NaN makes writes fail. */
   room = 0;
   text = "";
   readonly queue = new OutputQueue({

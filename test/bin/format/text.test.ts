@@ -15,10 +15,10 @@ import { systemZones } from "../../../src/system/zone-source.ts";
 import { bytesText, counted, durationText, tookText } from "../../../src/text/format.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("text");
+const test = suite("CLI text formatting");
 const zones = systemZones();
 
-test("printable() escapes all characters that a terminal would interpret", () => {
+test("escapes every character that a terminal would interpret", () => {
   assert.is(
     printable("a\n\r\t\u001b[0m\u009b1m\u007f\u202e\u2028\ud800ü😀"),
     "a\\n\\r\\t\\u001b[0m\\u009b1m\\u007f\\u202e\\u2028\\ud800ü😀",
@@ -27,12 +27,12 @@ test("printable() escapes all characters that a terminal would interpret", () =>
   assert.is(JSON.parse(printableJson(JSON.stringify("\u009b\u2066\u001b"))), "\u009b\u2066\u001b");
 });
 
-test("shortened() cuts to a number of characters", () => {
+test("truncates to a number of characters", () => {
   assert.is(shortened("abc", 3), "abc");
   assert.is(shortened("😀😀😀😀", 3), "😀😀…");
 });
 
-test("times are local, with what they are called there, and say how far away they are", () => {
+test("formats local times with a zone label and a relative time", () => {
   const riga = labelledZone(zones.get("Europe/Riga"));
   const ms = Date.UTC(2026, 5, 1, 9, 0, 0, 250);
   assert.is(localTime(ms, riga), "2026-06-01 12:00:00 EEST");
@@ -45,7 +45,7 @@ test("times are local, with what they are called there, and say how far away the
   assert.is(offsetText(1_000 * (5 * 3_600 + 53 * 60 + 28)), "+05:53:28");
 });
 
-test("a repeated local time has its zone, and a skipped one never appears", () => {
+test("disambiguates repeated local times and never shows skipped ones", () => {
   const berlin = labelledZone(zones.get("Europe/Berlin"));
   const autumn = Date.UTC(2026, 9, 25, 0, 30);
   const shown = [-3_600_000, 0, 3_600_000, 7_200_000].map((ms) => localTime(autumn + ms, berlin).slice(11));
@@ -55,11 +55,11 @@ test("a repeated local time has its zone, and a skipped one never appears", () =
     [0, 1_000].map((ms) => localTime(spring + ms, berlin).slice(11)),
     ["01:59:59 CET", "03:00:00 CEST"],
   );
-  // The distance is one of time, and not of clocks.
+  // The relative time is elapsed time, not the difference between wall clock readings.
   assert.is(fullTime(autumn + 3_600_000, berlin, autumn), "2026-10-25 02:30:00 CET  in 1h");
 });
 
-test("a zone has its name where people use one, and its offset elsewhere", () => {
+test("labels a zone with its common abbreviation, or else its offset", () => {
   const label = (zone: string, month: number): string => labelledZone(zones.get(zone)).label(Date.UTC(2026, month, 10));
   assert.equal(
     ["UTC", "Etc/UTC", "Europe/London", "America/New_York", "Asia/Kathmandu", "America/Sao_Paulo"].map((zone) =>
@@ -71,11 +71,11 @@ test("a zone has its name where people use one, and its offset elsewhere", () =>
   assert.is(label("Europe/Dublin", 6), "+01:00");
 });
 
-test("times are shown as of the answer, not of the start of the command", () => {
+test("computes relative times from when the response arrives, not when the command started", () => {
   const context = makeContext({});
   const realNow = Date.now;
   try {
-    // As on a board that takes 8 s to load the command and to get the answer.
+    // Simulate a slow board that takes 8 s to load the command and get a response.
     Date.now = () => realNow() + 8_000;
     assert.is(relativeTime(realNow() + 6_000, context.nowMs()), "2s ago");
   } finally {
@@ -84,7 +84,7 @@ test("times are shown as of the answer, not of the start of the command", () => 
   assert.is(makeContext({ now: "1970-01-01T00:00:05Z" }).nowMs(), 5_000);
 });
 
-test("relativeTime() and durationText() use the two largest units", () => {
+test("formats relative times and durations with the two largest units", () => {
   assert.is(relativeTime(0, 999), "now");
   assert.is(relativeTime(0, 1_000), "1s ago");
   assert.is(relativeTime(3 * 86_400_000 + 59_000, 0), "in 3d");
@@ -92,7 +92,7 @@ test("relativeTime() and durationText() use the two largest units", () => {
   assert.is(durationText(3_600_000), "1h");
 });
 
-test("tookText(), bytesText() and counted() are short", () => {
+test("formats run durations, sizes, and counts compactly", () => {
   assert.equal([0.04, 9.96, 12.4, 999, 1_500, 61_000].map(tookText), [
     "0.0ms",
     "10.0ms",
@@ -108,7 +108,7 @@ test("tookText(), bytesText() and counted() are short", () => {
   );
 });
 
-test("eventDetail() leaves out the duration of an interrupted attempt, which is unknown", () => {
+test("omits the unknown duration of an interrupted attempt from event details", () => {
   const members = { runId: "run_1", attempt: 1, error: { name: "Error", message: "gone" } };
   assert.is(eventDetail({ ...members, durationMs: 0 }), "run_1 attempt 1 Error: gone");
   assert.is(eventDetail({ ...members, durationMs: 5 }), "run_1 attempt 1 in 5.0ms Error: gone");

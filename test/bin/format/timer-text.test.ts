@@ -1,4 +1,4 @@
-/** What `kron timer status` and `kron top` say of a timer. */
+/** Tests how `kron timer status` and `kron top` describe a timer. */
 
 import * as assert from "uvu/assert";
 import { policyText, scheduleText, targetText } from "../../../bin/format/timer-text.ts";
@@ -7,21 +7,21 @@ import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("timer text");
+const test = suite("timer descriptions");
 const utc = labelledZone(systemZones().get("UTC"));
 
-test("targetText() names the task of a timer, and is empty for a callback", () => {
+test("names a task target and omits a callback target", () => {
   assert.is(targetText({ kind: "task", task: "remind" }), "task remind");
   assert.is(targetText({ kind: "callback" }), undefined);
 });
 
-test("scheduleText() of a job says that it runs at once", () => {
+test('describes a zero delay as "immediately"', () => {
   const text = (after: string) =>
     scheduleText(parseScheduleOptions("t", { after, task: "remind" }, () => undefined).definition, 0, utc);
   assert.equal([text("0ms"), text("1h")], ["immediately", "after 1h"]);
 });
 
-test("policyText() leaves out what has no effect", () => {
+test("omits policy settings that have no effect", () => {
   const text = (options: object) =>
     policyText(parseScheduleOptions("t", { task: "remind", ...options }, () => undefined).definition);
   assert.is(text({ after: "1h" }), "overlap delay; misfire once, no time limit; 3 attempts, exponential from 30s");

@@ -1,4 +1,4 @@
-/** A wrong clock, as seen through the public API and the CLI. */
+/** Tests an incorrect system clock through the public API and the CLI. */
 
 import * as assert from "uvu/assert";
 import { VirtualClock } from "../../../src/testing.ts";
@@ -7,12 +7,12 @@ import { skewedClock } from "../../support/skewed-clock.ts";
 import { suite } from "../../support/suite.ts";
 import { kronAside } from "../live-process.ts";
 
-const test = suite("a wrong clock");
+const test = suite("incorrect system clock");
 const dayMs = 86_400_000;
 
 test.after(removeDirectories);
 
-test("status and doctor report a clock that is earlier than the log, and trust-clock accepts it", async () => {
+test("status and doctor report a clock that's behind the log, and trust-clock accepts it", async () => {
   const dataDir = freshDirectory();
   const json = async (...args: string[]) =>
     JSON.parse((await kronAside([...args, "--json", "--data-dir", dataDir])).stdout);
@@ -36,7 +36,7 @@ test("status and doctor report a clock that is earlier than the log, and trust-c
   }
 });
 
-test("a delay keeps its length when the clock is corrected between schedule() and start()", async () => {
+test("a delay is preserved if the clock is corrected between schedule() and start()", async () => {
   const clock = new VirtualClock("1970-01-01T00:00:20Z");
   const kron = make({ clock });
   await kron.schedule("later", { after: "30d" }, silent);

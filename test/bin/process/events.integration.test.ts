@@ -1,4 +1,4 @@
-/** `kron events`: events of the journal, and new ones across restarts of the runtime. */
+/** Tests `kron events`, both reading past events and following new ones across restarts. */
 
 import { join } from "node:path";
 import * as assert from "uvu/assert";
@@ -33,7 +33,7 @@ async function told(...args: readonly string[]): Promise<Told[]> {
     .map((line) => JSON.parse(line) as Told);
 }
 
-test("events also come from the snapshot, by default the last twenty", async () => {
+test("shows the last 20 events by default, including those covered by the snapshot", async () => {
   const last = await told(...past);
   const all = await told("--after", "0", ...past);
   assert.is(last.length, 20);
@@ -42,7 +42,7 @@ test("events also come from the snapshot, by default the last twenty", async () 
   assert.equal(await told("-n", "3", "--after", "0", ...past), all.slice(-3));
 });
 
-test("events are chosen by type, by what kron.on() calls them, by timer, time and entry", async () => {
+test("filters by type, kron.on() event name, timer, time, and entry index", async () => {
   const all = await told("--after", "0", ...past);
   const chosen = async (...args: readonly string[]): Promise<Told[]> => await told("--after", "0", ...args, ...past);
   assert.equal(
@@ -69,7 +69,7 @@ test("events are chosen by type, by what kron.on() calls them, by timer, time an
   );
 });
 
-test("entries that the journal has dropped are reported", async () => {
+test("reports entries that have been pruned from the journal", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const at = ["--data-dir", dataDir];
   for (const id of ["a", "b"]) await batch.run(["timer", "add", id, "--every", "1h", ...at, "--", "true"]);
@@ -99,7 +99,7 @@ test("entries that the journal has dropped are reported", async () => {
   }
 });
 
-test("-f continues with the next runtime, with each event exactly once", async () => {
+test("-f resumes after a restart and prints each event exactly once", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const at = ["--data-dir", dataDir, "--timer", "ticker", "--type", "RUN_SUCCEEDED", "--jsonl"];
   const first = await startRuntime(dataDir);
@@ -119,7 +119,7 @@ test("-f continues with the next runtime, with each event exactly once", async (
   assert.match(feed.stderr, /^note: Kron is no longer reachable; waiting for it to restart\n/);
 });
 
-test("-f waits for a runtime, but not for a missing directory", async () => {
+test("-f waits for Kron to start, but fails if the directory is missing", async () => {
   const dataDir = join(scratchDirectory(), "data");
   await batch.run(["timer", "add", "a", "--every", "1h", "--data-dir", dataDir, "--", "true"]);
   const feed = spawnKron(["events", "-f", "--data-dir", dataDir]);

@@ -1,4 +1,4 @@
-/** `kron mcp`, asked by the official client. */
+/** Tests `kron mcp` with the official MCP client. */
 
 import { Client } from "@modelcontextprotocol/client";
 import { StdioClientTransport } from "@modelcontextprotocol/client/stdio";
@@ -27,7 +27,7 @@ async function agentOf(dataDir: string, ...flags: string[]) {
   return { call, tools: (await client.listTools()).tools, [Symbol.asyncDispose]: () => client.close() };
 }
 
-test("without --allow-changes an agent reads, and makes only dry runs", async () => {
+test("without --allow-changes, allows only reads and dry runs", async () => {
   const dataDir = freshDirectory();
   await using kron = make({ dataDir });
   await kron.start();
@@ -69,7 +69,7 @@ test("without --allow-changes an agent reads, and makes only dry runs", async ()
   is((await call("timer_get", { id: "b" })).options.task, "mail", "from the files");
 });
 
-test("with --allow-changes an agent plans work, also while no runtime is running, but no command", async () => {
+test("with --allow-changes, schedules timers even while Kron is stopped, but never commands", async () => {
   const dataDir = freshDirectory();
   await using agent = await agentOf(dataDir, "--allow-changes", "--allow", "http");
   const { call, tools } = agent;
@@ -110,7 +110,7 @@ test("with --allow-changes an agent plans work, also while no runtime is running
   is((await call("timer_trigger", { id: "ping", payload: 1 })).timerId, "ping");
 });
 
-test("results fit an agent's context, and cursors reach everything", async () => {
+test("caps result sizes and pages through everything with cursors", async () => {
   const dataDir = freshDirectory();
   await using kron = make({ dataDir, logger: quiet });
   kron.task("mail", { retry: false }, () => Promise.reject(new Error("550 no such mailbox")));

@@ -1,4 +1,4 @@
-/** `kron runtime start` as a process of its own: what it runs, what it hears, how it ends. */
+/** Tests `kron runtime start` as a real process: startup, signals, and shutdown. */
 
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -25,7 +25,7 @@ function place(config: object): Place {
   return { directory, file, dataDir: join(directory, ".kron") };
 }
 
-/** Started in the directory of its configuration. */
+/** Starts Kron in the directory that holds the config file. */
 function start({ directory }: Place, env: Readonly<Record<string, string>> = {}, ...more: string[]): KronProcess {
   return new KronProcess(["runtime", "start", ...more], { cwd: directory, env });
 }
@@ -33,11 +33,11 @@ function start({ directory }: Place, env: Readonly<Record<string, string>> = {},
 const often = { every: "50ms", overlap: "skip" };
 const ready = /Kron is ready/;
 
-test("it runs the timers of the configuration, reloads it, and stops properly", async () => {
+test("runs the config's timers, reloads on SIGHUP, and shuts down gracefully", async () => {
   const at = place({ timers: { say: { ...often, command: ["sh", "-c", "echo $NOTIFY_SOCKET > said"] } } });
   const run = start(at, { KRON_LOG_LEVEL: "debug", NOTIFY_SOCKET: "" });
   await run.said(/"timerId":"say".*"RUN_SUCCEEDED"/);
-  assert.is(readFileSync(join(at.directory, "said"), "utf8"), "\n", "jobs start in the directory of the file");
+  assert.is(readFileSync(join(at.directory, "said"), "utf8"), "\n", "commands run in the config file's directory");
   assert.match(run.stderr, ready);
 
   const other = { timers: { other: { ...often, command: ["true"] } }, concurrency: 3 };
@@ -61,8 +61,8 @@ test("it runs the timers of the configuration, reloads it, and stops properly", 
   assert.is((doctor.runtime as { state: string }).state, "stopped");
 });
 
-test("after an edit every overdue run uses the new configuration", async () => {
-  // More timers than are changed at a time; the last one is overdue.
+test("overdue runs use the edited config after a restart", async () => {
+  // More timers than fit in one batch of changes, with the overdue one last.
   const timersOf = (word: string) => ({
     ...Object.fromEntries(Array.from({ length: 5_000 }, (_, i) => [`t${i}`, { every: "1d", command: [word] }])),
     z: { ...often, command: ["sh", "-c", `echo ${word} >> said`] },
@@ -80,7 +80,7 @@ test("after an edit every overdue run uses the new configuration", async () => {
   }
 });
 
-test("it logs each warning once", async () => {
+test("logs each warning once", async () => {
   const run = start(place({ timers: { print: { every: "1h", task: "print" } } }));
   await run.said(/No process has a handler for task/);
   run.child.kill("SIGTERM");
@@ -88,7 +88,7 @@ test("it logs each warning once", async () => {
   assert.is(run.stderr.match(/No process has a handler for task/g)?.length, 1);
 });
 
-test("in the journal of systemd it writes short lines with priorities", async () => {
+test("logs compact lines with priorities for journald", async () => {
   const run = start(place({ timers: { bad: { after: "1ms", command: ["false"], retry: false } } }), {
     KRON_LOG_FORMAT: "journal",
   });
@@ -97,7 +97,7 @@ test("in the journal of systemd it writes short lines with priorities", async ()
   assert.is((await run.ended()).exitCode, 0);
 });
 
-test("a run under way is finished, or given up when it takes too long", async () => {
+test("shutdown waits for active runs until the drain timeout", async () => {
   const at = place({
     drain: "10s",
     timers: { slow: { after: "1ms", command: ["sh", "-c", "touch begun; while [ ! -e go ]; do sleep 0.02; done"] } },
@@ -119,7 +119,7 @@ test("a run under way is finished, or given up when it takes too long", async ()
   assert.match(second.stderr, /interrupting runs that exceeded the drain timeout/);
 });
 
-test("a shutdown by a command gives runs the drain with which the runtime was started", async () => {
+test("kron runtime shutdown defaults to the drain timeout that Kron was started with", async () => {
   const at = place({
     timers: { slow: { after: "1ms", command: ["sh", "-c", "until [ -e go ]; do sleep 0.02; done"] } },
   });
@@ -131,7 +131,7 @@ test("a shutdown by a command gives runs the drain with which the runtime was st
   assert.equal([(await shutdown.ended()).exitCode, (await run.ended()).exitCode], [0, 0]);
 });
 
-test("a second SIGINT ends it at once, and the next start finds its run lost", async () => {
+test("a second SIGINT exits immediately, and the next start marks the run as lost", async () => {
   const at = place({ timers: { long: { after: "1ms", command: ["sleep", "60"], retry: false } } });
   const run = start(at, { KRON_LOG_LEVEL: "debug" });
   await run.said(/RUN_STARTED/);
@@ -145,7 +145,7 @@ test("a second SIGINT ends it at once, and the next start finds its run lost", a
   assert.is((await next.ended()).exitCode, 0);
 });
 
-test("it says why it does not start: a wrong configuration, a directory in use", async () => {
+test("fails to start if the config is invalid or the directory is locked", async () => {
   const wrong = place({ timers: { a: { cron: "x", command: ["true"] }, b: {} } });
   const refused = start(wrong);
   assert.is((await refused.ended()).exitCode, 2);
@@ -160,7 +160,7 @@ test("it says why it does not start: a wrong configuration, a directory in use",
   await holder.shutdown();
 });
 
-test("without a configuration it runs the existing timers, and commands reach it", async () => {
+test("without a config, runs existing timers and accepts commands", async () => {
   const at = place({ timers: { made: { every: "1h", command: ["true"] } } });
   const made = kron(["sync", "--config", at.file, "--data-dir", at.dataDir]);
   assert.is(made.exitCode, 0, made.stderr);
@@ -174,7 +174,7 @@ test("without a configuration it runs the existing timers, and commands reach it
   assert.is((await run.ended()).exitCode, 0);
 });
 
-test("timers of other configurations and of applications are kept, and reported", async () => {
+test("reports an ID conflict with an app's timer instead of replacing it", async () => {
   const at = place({ timers: { taken: { every: "1h", command: ["true"] }, mine: { every: "1h", command: ["true"] } } });
   const app = new Kron({ dataDir: at.dataDir, logger: quiet });
   await app.schedule("taken", { every: "1h" }, () => undefined);
@@ -193,9 +193,9 @@ test("timers of other configurations and of applications are kept, and reported"
 });
 
 const obstacle = whyNoReceiver();
-if (obstacle !== undefined) test.skip("systemd is told how it is", obstacle);
+if (obstacle !== undefined) test.skip("notifies systemd of its state", obstacle);
 else {
-  test("systemd gets the state of the service, and jobs cannot send it", async () => {
+  test("notifies systemd of its state and hides the socket from jobs", async () => {
     const at = place({ timers: { env: { ...often, command: ["sh", "-c", "env > env.txt"] } } });
     const address = `@kron-start-${process.pid}`;
     const receiver = await NotifyReceiver.listen(address);

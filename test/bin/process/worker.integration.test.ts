@@ -1,4 +1,4 @@
-/** `kron worker start` as a process of its own, for a server that says what a test wants. */
+/** Tests `kron worker start` as a real process against a stub server. */
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -40,7 +40,7 @@ export default {
 export function other() {}
 `;
 
-test("it executes the tasks of a module, and finishes running ones at a stop", async () => {
+test("runs a module's tasks and drains active runs on SIGTERM", async () => {
   const directory = scratchDirectory();
   writeFileSync(join(directory, "tasks.mjs"), module);
   const runs = [run];
@@ -49,7 +49,7 @@ test("it executes the tasks of a module, and finishes running ones at a stop", a
     if (path !== "/v1/runs/complete") return { json: { ok: true } };
     return { json: { runs: (body as { runs: readonly unknown[] }).runs.map(() => ({ ok: true })) } };
   });
-  // The server of the data directory, and the token that lies beside it.
+  // The worker finds the server's address and token in the data directory.
   mkdirSync(join(directory, ".kron"), { mode: 0o700 });
   writeFileSync(join(directory, ".kron", "kron.http"), `${server.address}\n`);
   writeFileSync(join(directory, ".kron", "kron.cluster-token"), "secret\n", { mode: 0o600 });
@@ -68,7 +68,7 @@ test("it executes the tasks of a module, and finishes running ones at a stop", a
   await server.close();
 });
 
-test("each reason not to start has a message and an exit code", () => {
+test("each startup failure has a message and an exit code", () => {
   const directory = scratchDirectory();
   writeFileSync(join(directory, "empty.mjs"), "export const answer = 42;");
   const path = join(directory, "empty.mjs");

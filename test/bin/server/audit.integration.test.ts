@@ -1,4 +1,4 @@
-/** `kron audit …` over a golden log, and over one that grows. */
+/** Tests `kron audit` against a golden audit log, both as is and while it grows. */
 
 import { appendFileSync, copyFileSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -28,7 +28,7 @@ function logDirectory(): string {
   return directory;
 }
 
-test("verify reports a complete log, or the missing records", async () => {
+test("verify accepts an intact log and detects truncation and tampering", async () => {
   const directory = logDirectory();
   const verify = (...args: string[]) => batch.run(["audit", "verify", "--data-dir", directory, ...args]);
   assert.equal(await verify(), { exitCode: 0, stdout: "Audit chain verified: 4 records OK\n", stderr: "" });
@@ -50,7 +50,7 @@ test("verify reports a complete log, or the missing records", async () => {
   assert.equal([exitCode, stderr.split("\n")[0]], [6, "kron: TAMPERED: record seq=3 hash mismatch"]);
 });
 
-test("a missing or emptied log is an error", async () => {
+test("a missing or empty log is an error", async () => {
   const emptied = logDirectory();
   writeFileSync(join(emptied, "kron.audit.jsonl"), "");
   for (const directory of [scratchDirectory(), emptied]) {
@@ -60,7 +60,7 @@ test("a missing or emptied log is an error", async () => {
   }
 });
 
-test("verify prints the gaps that the server has left", async () => {
+test("verify lists the gaps that the server recorded", async () => {
   const directory = logDirectory();
   const event = { ...eventOf("7 records had no room"), action: "audit.lost" };
   const lost = nextRecord(JSON.parse(lines[3] ?? ""), event, "n1", Date.UTC(2026, 5, 11));
@@ -73,7 +73,7 @@ test("verify prints the gaps that the server has left", async () => {
   ]);
 });
 
-test("query prints what matches all that is asked for, within a time", async () => {
+test("query combines filters and time ranges", async () => {
   const directory = logDirectory();
   const cases: readonly (readonly [args: string, seqs: readonly number[]])[] = [
     ["", [1, 2, 3, 4]],
@@ -84,11 +84,11 @@ test("query prints what matches all that is asked for, within a time", async () 
     ["--since 2026-06-10 --before 2026-06-11", [1, 2, 3, 4]],
     ["--before 2026-06-10", []],
     ["--since 1s --now 2026-06-10T10:00:02Z", [3, 4]],
-    // A day is in the zone of shown times. In Kiritimati the 11th begins at 10:00 UTC.
+    // Dates use the display time zone. In Kiritimati, June 11 starts at 10:00 UTC on June 10.
     ["--since 2026-06-11 --tz Pacific/Kiritimati", [1, 2, 3, 4]],
     ["--since 2026-06-11 --tz Pacific/Auckland", []],
     ["--before 2026-06-11 --tz Pacific/Kiritimati", []],
-    // The names of Kron for Python, with their meaning there.
+    // Kron for Python's flags keep their original meaning.
     ["--from 2026-06-10T10:00:01.5Z", [3, 4]],
     ["--to 2026-06-10T12:00+02:00", [2]],
     ["--from 2026-06-10 --to 2026-06-10", [1, 2, 3, 4]],
@@ -103,7 +103,7 @@ test("query prints what matches all that is asked for, within a time", async () 
   assert.is((await batch.run(["audit", "query", "--since", "15", "--data-dir", directory])).exitCode, 2);
 });
 
-test("tail prints the last records, and new ones, also when a new file begins", async () => {
+test("tail prints the latest records and follows new ones across a rotation", async () => {
   const directory = logDirectory();
   const there = await batch.run(["audit", "tail", "-n", "2", "--no-follow", "--data-dir", directory]);
   assert.is(there.stdout, `${lines.slice(2).join("\n")}\n`);
@@ -137,7 +137,7 @@ test("tail prints the last records, and new ones, also when a new file begins", 
   await follow.ended();
 });
 
-test("tail includes records before the start of a new file", () => {
+test("tail doesn't miss records written just before a rotation", () => {
   const directory = logDirectory();
   const path = join(directory, "kron.audit.jsonl");
   let looks = 0;

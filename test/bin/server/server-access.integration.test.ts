@@ -1,4 +1,4 @@
-/** Tokens that are created, changed and revoked while `kron server start` runs, and the audit log of this. */
+/** Tests creating and revoking tokens while a server is running, and the resulting audit log. */
 
 import { readFileSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { scratchDirectory } from "../command-line.ts";
 import { KronBatch } from "../kron-batch.ts";
 import { KronProcess } from "../kron-process.ts";
 
-const test = suite("kron server, access");
+const test = suite("kron server access control");
 const batch = new KronBatch();
 test.after(() => batch.end());
 
@@ -29,9 +29,9 @@ async function statusOf(
   return (await ask(port, method, path, { token, body })).status;
 }
 
-/** Asks until the answer has this status: the server looks at its tokens once a second. */
+/** Polls until a request returns this status. The server reloads its tokens once a second. */
 async function untilStatus(token: string, wanted: number): Promise<void> {
-  await until(async () => (await statusOf(token)) === wanted, `the answer is ${wanted}`);
+  await until(async () => (await statusOf(token)) === wanted, `the status is ${wanted}`);
 }
 
 async function created(...args: string[]): Promise<string> {
@@ -40,7 +40,7 @@ async function created(...args: string[]): Promise<string> {
   return stdout.trim();
 }
 
-test("tokens are made, used and taken back while the server runs, and the audit log has it all", async () => {
+test("token changes take effect on a running server, and requests are audited", async () => {
   server = new KronProcess(["server", "start", "--http", "127.0.0.1:0", ...here]);
   while (!/token: .*\n/.test(server.stdout)) await new Promise((resolve) => server.child.stdout.once("data", resolve));
   port = Number(/http:\/\/127\.0\.0\.1:(\d+)/.exec(server.stdout)?.[1]);
@@ -51,7 +51,7 @@ test("tokens are made, used and taken back while the server runs, and the audit 
   const reader = await created("watcher", "--role", "reader");
   const operator = await created("shop", "--role", "operator", "--tenant", "shop");
   await untilStatus(reader, 200);
-  assert.is(await statusOf(cluster), 401, "the cluster token is that of a server without others");
+  assert.is(await statusOf(cluster), 401, "the cluster token stops working once other tokens exist");
   assert.is(await statusOf(reader, "POST", "/v1/timers", timer), 403);
   assert.is((await ask(port, "GET", "/v1/timers", { token: operator })).text, "[]");
   assert.is(await statusOf(operator, "POST", "/v1/timers", timer), 200);
@@ -61,7 +61,7 @@ test("tokens are made, used and taken back while the server runs, and the audit 
   const path = join(directory, "kron.tokens.json");
   const good = readFileSync(path);
   writeFileSync(path, "{");
-  // A file that has just changed may be half written, and is given five seconds.
+  // Backdate the file. A recently modified one may be half written, so it gets a five-second grace period.
   utimesSync(path, 0, 0);
   await untilStatus(operator, 401);
   writeFileSync(path, good);
@@ -92,7 +92,7 @@ test("tokens are made, used and taken back while the server runs, and the audit 
   );
   const refused = records.filter(({ outcome }) => outcome === "unauthorized");
   assert.ok(refused.some(({ reason }) => reason?.startsWith("invalid token file: not valid JSON")));
-  assert.ok(refused.length < 200, `${refused.length} records of strangers`);
+  assert.ok(refused.length < 200, `${refused.length} unauthorized requests were recorded`);
   assert.not.match(server.stdout + server.stderr + stdout, new RegExp([cluster, reader, operator].join("|")));
 });
 

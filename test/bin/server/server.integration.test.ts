@@ -1,4 +1,4 @@
-/** `kron server …` as processes: what is printed, which files are there, and how it ends. */
+/** Tests `kron server` as a real process: its output, files, and shutdown. */
 
 import { chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ interface Served {
   readonly port: number;
 }
 
-/** Starts a server on a free port; resolves when it can be asked. */
+/** Starts a server on a free port and resolves once it's listening. */
 async function serve(...more: string[]): Promise<Served> {
   return serveWith({}, ...more);
 }
@@ -30,7 +30,7 @@ async function serveWith(env: Readonly<Record<string, string>>, ...more: string[
   return { dataDir, run, port };
 }
 
-test("start says where it listens and where its token is; commands and clients reach it; shutdown ends it", async () => {
+test("start prints its address and token path, serves clients and commands, and stops on shutdown", async () => {
   const { dataDir, run, port } = await serve("--node-id", "n7");
   await run.printed(/token: (.+)\n/);
   const tokenPath = join(dataDir, "kron.cluster-token");
@@ -48,12 +48,12 @@ test("start says where it listens and where its token is; commands and clients r
   const shutdown = await kronBeside(["server", "shutdown", "--data-dir", dataDir]);
   assert.is(shutdown.exitCode, 0, shutdown.stderr);
   assert.is((await run.ended()).exitCode, 0);
-  assert.not.ok(existsSync(join(dataDir, "kron.http")), "nobody shall ask there any more");
+  assert.not.ok(existsSync(join(dataDir, "kron.http")), "the address file is removed");
   const audit = await kronBeside(["audit", "verify", "--data-dir", dataDir]);
   assert.match(audit.stdout, /1 record/);
 });
 
-test("a shutdown over the network, by an admin, is answered; the file with its token is out of sight", async () => {
+test("responds to an admin's HTTP shutdown request, and doesn't print a custom token path", async () => {
   const token = "0123456789abcdef";
   const path = join(scratchDirectory(), "cluster.token");
   writeFileSync(path, `${token}\n`, { mode: 0o600 });
@@ -66,8 +66,8 @@ test("a shutdown over the network, by an admin, is answered; the file with its t
   assert.is((await run.ended()).exitCode, 0);
 });
 
-test("a signal during a shutdown does not shorten the time for runs", async () => {
-  // A server that is not open yet ends 2 s after a signal; here after 0 s.
+test("a signal during shutdown doesn't shorten the drain timeout", async () => {
+  // A server that's still starting exits 2 s after a signal. Shorten that to zero.
   const script = "const wait = setTimeout; globalThis.setTimeout = (call, ms) => wait(call, ms === 2000 ? 0 : ms);";
   const env = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(script)}` };
   const { dataDir, run, port } = await serveWith(env, "--allow", "command");
@@ -76,7 +76,7 @@ test("a signal during a shutdown does not shorten the time for runs", async () =
   const command = ["sh", "-c", `touch ${begun}; until test -e ${end}; do sleep 0.1; done`];
   const made = await ask(port, "POST", "/v1/timers", { token, body: { name: "slow", command, after: "0s" } });
   assert.is(made.status, 200, made.text);
-  await until(() => existsSync(begun), "the run has begun");
+  await until(() => existsSync(begun), "the run has started");
   const shutdown = kronBeside(["server", "shutdown", "--drain", "20s", "--data-dir", dataDir]);
   await run.said(/Shutting down/);
   run.child.kill("SIGTERM");
@@ -85,7 +85,7 @@ test("a signal during a shutdown does not shorten the time for runs", async () =
   assert.match(run.stderr, /Server stopped/);
 });
 
-test("events() continues after a killed server with all events since the last one", async () => {
+test("the event stream resumes from Last-Event-ID after the server is killed", async () => {
   const { dataDir, run, port } = await serve();
   const authorization = `Bearer ${readFileSync(join(dataDir, "kron.cluster-token"), "utf8").trim()}`;
   const before = await follow(port, "/v1/events", { authorization });
@@ -107,7 +107,7 @@ test("events() continues after a killed server with all events since the last on
   assert.is((await next.ended()).exitCode, 0);
 });
 
-test("with a certificate it speaks TLS", async () => {
+test("serves TLS when given a certificate", async () => {
   const pem = (name: string): string => repositoryPath(`test/data/tls/${name}.pem`);
   const { run } = await serve("--tls-cert", pem("server"), "--tls-key", pem("server.key"));
   assert.match(run.stdout, /listening on https:/);
@@ -115,7 +115,7 @@ test("with a certificate it speaks TLS", async () => {
   assert.is((await run.ended()).exitCode, 0);
 });
 
-test("what cannot be, or should not, is refused before anything is opened", () => {
+test("rejects invalid or unsafe options before creating the data directory", () => {
   const dataDir = join(scratchDirectory(), ".kron");
   const refused = (...args: string[]): string => {
     const { exitCode, stderr } = kron(["server", "start", "--data-dir", dataDir, ...args]);

@@ -1,5 +1,3 @@
-/** `kron token …` as its users type it, two at a time included. */
-
 import { spawn, spawnSync } from "node:child_process";
 import { closeSync, openSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -16,7 +14,7 @@ test.after(() => batch.end());
 
 const tokenFileOf = (directory: string): string => join(directory, "kron.tokens.json");
 
-test("a token is made, listed and revoked, and its secret is shown once and kept nowhere", async () => {
+test("creates, lists, and revokes tokens, showing each secret once and never storing it", async () => {
   const directory = join(scratchDirectory(), "data");
   const made = await batch.run(["token", "create", "ci", "--role", "operator", "--data-dir", directory]);
   assert.is(made.exitCode, 0, made.stderr);
@@ -51,7 +49,7 @@ test("a token is made, listed and revoked, and its secret is shown once and kept
   assert.match(last.stderr, /^note: no tokens remain, so all requests will be rejected/);
 });
 
-test("a file that takes a new token is for its owner alone", () => {
+test("restricts a file to its owner when a new token is redirected into it", () => {
   const folder = scratchDirectory();
   const file = join(folder, "ci.token");
   const output = openSync(file, "w", 0o644);
@@ -61,7 +59,7 @@ test("a file that takes a new token is for its owner alone", () => {
   assert.equal([status, statSync(file).mode & 0o777], [0, 0o600]);
 });
 
-test("what cannot be a token is refused", () => {
+test("rejects invalid token options", () => {
   const nowMs = Date.UTC(2026, 0, 1);
   const refusal = (name: string, options: TokenCreateOptions): string => {
     try {
@@ -81,7 +79,7 @@ test("what cannot be a token is refused", () => {
   assert.match(refusal("ci", { role, expires: "soon" }), /--expires/);
 });
 
-test("several processes that create tokens at the same time keep each other's", async () => {
+test("concurrent creates don't overwrite each other", async () => {
   const directory = scratchDirectory();
   const names = ["a", "b", "c"];
   const ends = names.map((name) => {

@@ -12,9 +12,9 @@ import { localZoneName, systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
 import { plainOutput } from "../plain-output.ts";
 
-const test = suite("add options");
+const test = suite("timer add options");
 
-/** What `schedule()` makes of the words of a command line. */
+/** Parses command-line options the way `schedule()` would. */
 function read(options: AddOptions, ...words: readonly string[]) {
   return parseScheduleOptions("t", addedOptions(options, words), () => undefined, flagOf);
 }
@@ -26,16 +26,16 @@ function refusal(options: AddOptions, ...words: readonly string[]): string {
     assert.instance(error, Error);
     return (error as Error).message;
   }
-  throw new Error("Expected a refusal");
+  throw new Error("The options were accepted, but should have been rejected");
 }
 
-test("omitted options have the defaults of schedule()", () => {
+test("omitted options get schedule()'s defaults", () => {
   const { definition, payload } = read({ every: "1h" }, "true");
   const plain = parseScheduleOptions("t", { every: "1h", command: ["true"], cwd: resolve(".") }, () => undefined);
   assert.equal([definition, payload], [plain.definition, undefined]);
 });
 
-test("every option of the schedule and its policies finds its place", () => {
+test("maps every schedule and policy option", () => {
   const { definition, payload } = read(
     {
       cron: "0 9 * * *",
@@ -83,7 +83,7 @@ test("every option of the schedule and its policies finds its place", () => {
   assert.equal(read({ at: "2030-01-01T00:00:00Z" }, "true").atMs, Date.UTC(2030, 0));
 });
 
-test("a command keeps its words, and runs where it was added", () => {
+test("a command keeps its arguments and defaults to the current directory", () => {
   const { target } = read({ every: "1h", env: ["A=1", "B=x=y"] }, "sh", "-c", "echo  $A").definition;
   assert.equal(target, {
     kind: "command",
@@ -96,7 +96,7 @@ test("a command keeps its words, and runs where it was added", () => {
   assert.equal(shell, { kind: "command", command: ["echo a | b"], cwd: resolve("sub"), env: {}, shell: true });
 });
 
-test("a module is found from where it was added", () => {
+test("resolves a module path against the current directory", () => {
   const options = { every: "1h", module: "./jobs/a.js", export: "run", isolate: "process", maxHeap: "64MB" };
   const { target } = read({ ...options, maxRunsPerThread: "5", maxMemory: "1GB" }).definition;
   assert.equal(target, {
@@ -112,11 +112,11 @@ test("a module is found from where it was added", () => {
   assert.is(url.kind === "module" && url.path, "file:///jobs/a.js");
 });
 
-test("a task is a name", () => {
+test("--task sets a task target", () => {
   assert.equal(read({ every: "1h", task: "send-mail" }).definition.target, { kind: "task", task: "send-mail" });
 });
 
-test("a request has its method, headers, body and rule of success", () => {
+test("maps an HTTP target's method, headers, body, and success statuses", () => {
   const options = { every: "1h", http: "https://example.org/x", method: "PUT", success: "2xx, 404" };
   const { target } = read({ ...options, header: ["X-A: b: c", "accept:*/*"], body: '{"a":1}' }).definition;
   assert.ok(target.kind === "http");
@@ -130,7 +130,7 @@ test("a request has its method, headers, body and rule of success", () => {
   assert.equal(plain.kind === "http" && [plain.method, plain.body], ["POST", "5"]);
 });
 
-test("what cannot be is refused, and secrets are not repeated", () => {
+test("rejects invalid options without echoing secrets", () => {
   for (const [options, words, message] of [
     [{ every: "1h" }, [], /exactly one target: --module, --http, --task, or a command/],
     [{ every: "1h", module: "a" }, ["true"], /exactly one/],
@@ -153,7 +153,7 @@ test("what cannot be is refused, and secrets are not repeated", () => {
   assert.instance(catchError({ every: "1h" }), CommandError);
 });
 
-test("an event is one line, and one object", () => {
+test("formats an event as one line or one JSON object", () => {
   const zone = labelledZone(systemZones().get("UTC"));
   const output = new Output(plainOutput);
   const event = {
@@ -175,13 +175,13 @@ test("an event is one line, and one object", () => {
   assert.match(eventLine({ type: "LOG", event: line }, zone, output), /a {2}run_1 attempt 1 hello$/);
 });
 
-test("the zone of --tz is that of --cron", () => {
+test("--tz applies only to --cron", () => {
   const zoneOf = (options: AddOptions) => addedOptions(options, ["true"], "Europe/Berlin").timezone;
   assert.is(zoneOf({ cron: "0 9 * * 1-5" }), "Europe/Berlin");
   assert.is(zoneOf({ every: "1h" }), undefined);
 });
 
-test("without a usable TZ the zone of the machine is UTC", () => {
+test("the local time zone falls back to UTC when TZ is empty", () => {
   const { TZ } = process.env;
   process.env.TZ = "";
   assert.is(localZoneName(), "UTC");

@@ -2,11 +2,11 @@ import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";
 
-const test = suite("explain");
+const test = suite("kron explain");
 const now = ["--now", "2026-03-01T12:00:00Z"];
 const text = (...lines: string[]): string => `${lines.join("\n")}\n`;
 
-test("explain says when, lists fields and due times, and what clock changes do", () => {
+test("prints a description, the fields, the next runs, and DST effects", () => {
   const { exitCode, stdout, stderr } = kron([
     "explain",
     "30 2,3 * * MON-SUN",
@@ -42,12 +42,12 @@ test("explain says when, lists fields and due times, and what clock changes do",
   );
 });
 
-test("explain says what an interval counts from", () => {
+test("explains where an interval is measured from", () => {
   const told = 'Every 15m, measured from the end of each run (or from its due time, with overlap "skip").\n';
   assert.is(kron(["explain", "15m"]).stdout, told);
 });
 
-test("explain follows the policy for clock changes", () => {
+test("follows the --dst policy", () => {
   const changes = (...args: string[]): unknown =>
     (
       kronJson(["explain", ...args, "--tz", "Europe/Riga", "-n", "0", ...now]).clockChanges as {
@@ -65,13 +65,13 @@ test("explain follows the policy for clock changes", () => {
   assert.match(many, /: 4 due times starting at 03:00:00 occur twice; they run both times\n$/);
 });
 
-test("explain --json has a version, a zone and the due times", () => {
+test("--json includes the version, time zone, and due times", () => {
   const { command, timezone, next, dayMatch } = kronJson(["explain", "0 9 * * MON", "-n", "1", ...now]);
   assert.equal([command, timezone, dayMatch], ["explain", "UTC", "or"]);
   assert.equal(next, [{ atMs: Date.UTC(2026, 2, 2, 9), local: "2026-03-02 09:00:00 +00:00", inMs: 21 * 3_600_000 }]);
 });
 
-test("a command says that it read a cron expression in UTC, unless --tz or KRON_TZ names a zone", () => {
+test("notes that a cron expression is in UTC unless --tz or KRON_TZ is set", () => {
   const riga = { TZ: "Europe/Riga" };
   const note = "note: the expression is interpreted in UTC; add --tz Europe/Riga to use local time\n";
   assert.is(kron(["explain", "0 9 * * *"], riga).stderr, note);
@@ -85,7 +85,7 @@ test("a command says that it read a cron expression in UTC, unless --tz or KRON_
   assert.match(kron(add, { KRON_TZ: "Mars" }).stderr, /^kron: Expected KRON_TZ to be an IANA time zone, got "Mars"/);
 });
 
-test("explain shows the special days", () => {
+test("shows L, W, and # day expressions", () => {
   const { fields } = kronJson(["explain", "0 0 9 L-2,LW,15W 1-6 FRI#2,SUNL,MON-WED 2027-2031/2", ...now]);
   assert.equal(fields, {
     second: "0",
@@ -98,7 +98,7 @@ test("explain shows the special days", () => {
   });
 });
 
-test("explain knows @reboot and H", () => {
+test("supports @reboot and H", () => {
   assert.is(kron(["explain", "@reboot"]).stdout, "Once each time Kron starts.\n");
   const minute = (id: string): unknown =>
     (kronJson(["explain", "H H * * *", "--timer", id]).fields as { minute: string }).minute;
@@ -106,7 +106,7 @@ test("explain knows @reboot and H", () => {
   assert.is.not(minute("a"), minute("b"));
 });
 
-test("explain marks the error in the expression, and exits with 2", () => {
+test("underlines the error in an invalid expression and exits with 2", () => {
   const wrong = kron(["explain", "0 25 * * *"]);
   assert.equal([wrong.exitCode, wrong.stdout], [2, ""]);
   assert.is(
@@ -128,7 +128,7 @@ test("explain marks the error in the expression, and exits with 2", () => {
   assert.equal((error as { details: unknown }).details, { field: "hour", offset: 2, length: 2 });
 });
 
-test("explain refuses options that make no sense", () => {
+test("rejects invalid options", () => {
   for (const args of [
     ["--tz", "Europe/Rigga"],
     ["--dst", "never"],

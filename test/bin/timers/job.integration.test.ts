@@ -15,7 +15,7 @@ import {
   scratchDirectory,
 } from "../command-line.ts";
 
-const test = suite("job");
+const test = suite("timer inspection commands");
 
 let dataDir = "";
 const look = (...args: string[]): string[] => [
@@ -33,7 +33,7 @@ test.before(async () => {
   dataDir = await exampleDirectory();
 });
 
-test("timer list prints a table, sorted by id", () => {
+test("timer list prints a table sorted by ID", () => {
   const { exitCode, stdout, stderr } = kron(look("timer", "list"));
   assert.is(stderr, `note: Kron isn't running in ${dataDir}; timers won't run until it starts\n`);
   assert.is(kron(look("timer", "list", "--json")).stderr, "");
@@ -52,7 +52,7 @@ test("timer list prints a table, sorted by id", () => {
   );
 });
 
-test("timer list --state keeps only the timers in those states", () => {
+test("timer list --state filters by state", () => {
   assert.match(kron(look("timer", "list", "--state", "paused,Completed")).stdout, /^TIMER.*\nonce .*\npaused .*\n$/);
   assert.is(kron(look("timer", "list", "--state", "dead")).stdout, "(no timers in that state)\n");
   const wrong = kron(look("timer", "list", "--state", "payed"));
@@ -60,7 +60,7 @@ test("timer list --state keeps only the timers in those states", () => {
   assert.match(wrong.stderr, /^kron: Expected --state to be one of scheduled, .*, got "payed"\n$/);
 });
 
-test("timer list --json has every field of the timers", () => {
+test("timer list --json includes every field", () => {
   const { command, runtime, timers } = kronJson(look("timer", "list"));
   assert.is(command, "timer list");
   assert.is((runtime as { state: string }).state, "stopped");
@@ -77,7 +77,7 @@ test("timer list --json has every field of the timers", () => {
   assert.equal(kronJson(look("timer", "list", "--state", "dead")).timers, []);
 });
 
-test("timer status shows all fields, without escape codes from data", () => {
+test("timer status shows every field and escapes control characters", () => {
   const { exitCode, stdout } = kron(look("timer", "status", "flaky"));
   assert.is(exitCode, 0);
   assert.snapshot(
@@ -103,12 +103,12 @@ test("timer status shows all fields, without escape codes from data", () => {
   assert.equal(kronJson(look("timer", "status", "nightly")).runs, []);
 });
 
-test("kron job status has the labels of Kron for Python", () => {
+test("job status uses Kron for Python's labels", () => {
   const { stdout } = kron(look("job", "status", "flaky"));
   assert.match(stdout, /^timer: {7}flaky\nstatus: {6}scheduled\n.*\nlast_status: DEAD\n/s);
 });
 
-test("timer history shows how occurrences ended, the newest first", () => {
+test("timer history shows outcomes, newest first", () => {
   const { exitCode, stdout } = kron(look("timer", "history", "nightly"));
   assert.is(exitCode, 0);
   assert.snapshot(
@@ -128,7 +128,7 @@ test("timer history shows how occurrences ended, the newest first", () => {
   assert.is(kron(look("timer", "history", "paused")).stdout, "(no run history)\n");
 });
 
-test("timer history --since and --before take instants and how long ago", () => {
+test("timer history --since and --before accept instants and durations", () => {
   const count = (...args: string[]): number =>
     (kronJson(look("timer", "history", "nightly", ...args)).entries as unknown[]).length;
   assert.is(count("--since", "2h"), 1);
@@ -141,12 +141,12 @@ test("timer history --since and --before take instants and how long ago", () => 
   assert.is(kron(look("timer", "history", "nightly", "--limit", "0")).exitCode, 2);
 });
 
-test("timer next shows the due times of the schedule", () => {
+test("timer next shows upcoming due times", () => {
   assert.is(
     kron(look("timer", "next", "nightly", "-n", "2")).stdout,
     text("2026-03-31 03:30:00 EEST  in 22h 30m", "2026-04-01 03:30:00 EEST  in 1d 22h"),
   );
-  assert.equal(kronJson(look("timer", "next", "paused")).next, [], "it is not due while it is paused");
+  assert.equal(kronJson(look("timer", "next", "paused")).next, [], "a paused timer has no due times");
   assert.is((kronJson(look("timer", "next", "nightly")).next as unknown[]).length, 10);
   const nightly = (env: Record<string, string>, ...more: string[]): string => {
     const args = ["timer", "next", "nightly", "-n", "1", "--data-dir", dataDir, "--now", lookedAt, ...more];
@@ -162,7 +162,7 @@ test("timer next shows the due times of the schedule", () => {
   assert.is(kron(look("timer", "next", "gone", "-n", "x")).exitCode, 2);
 });
 
-test("an unknown id leads to exit code 3, with the closest existing one", () => {
+test("an unknown ID exits with 3 and suggests the closest match", () => {
   for (const verb of ["status", "history", "next"]) {
     const { exitCode, stdout, stderr } = kron(look("timer", verb, "nighly"));
     assert.equal([exitCode, stdout], [3, ""]);
@@ -172,7 +172,7 @@ test("an unknown id leads to exit code 3, with the closest existing one", () => 
   assert.is(far.stderr, text('kron: Timer "\\u001b[2J" not found', "hint: Run `kron timer list` to see all timer IDs"));
 });
 
-test("a directory that is not there, or holds no journal, leads to 3 and stays as it is", () => {
+test("a missing or empty directory exits with 3 and is left untouched", () => {
   const scratch = scratchDirectory();
   const missing = kron(["timer", "list", "--data-dir", join(scratch, "none")]);
   assert.is(missing.exitCode, 3);
@@ -194,7 +194,7 @@ test("a directory that is not there, or holds no journal, leads to 3 and stays a
   assert.equal(readdirSync(join(scratch, "empty")), []);
 });
 
-test("a journal without timers is said to be one", async () => {
+test("timer list says so when there are no timers", async () => {
   const runtime = new Kron({ dataDir: join(scratchDirectory(), "data"), logger: quiet, keepAlive: false });
   await runtime.start();
   await runtime.shutdown();
@@ -203,7 +203,7 @@ test("a journal without timers is said to be one", async () => {
   assert.is(kron(["timer", "list"], { KRON_HOME: empty }).stdout, "(no timers registered)\n");
 });
 
-test("no reading command changes a byte, a time or a mode", () => {
+test("read-only commands don't change any contents, timestamps, or permissions", () => {
   const before = fingerprint(dataDir);
   const commands = [
     ["timer", "list"],
@@ -221,7 +221,7 @@ test("no reading command changes a byte, a time or a mode", () => {
   assert.equal(fingerprint(dataDir), before);
 });
 
-test("timer history says how an attempt was ended that did not stop", async () => {
+test("timer history shows that an attempt was abandoned after ignoring its timeout", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const clock = new VirtualClock("2026-03-28T22:00:00Z");
   const runtime = new Kron({ dataDir, clock, disk: promptDisk, logger: quiet });

@@ -1,4 +1,4 @@
-/** The commands that change timers and runs, beside a runtime in a process of its own. */
+/** Tests the commands that change timers and runs, against a runtime in another process. */
 
 import { join } from "node:path";
 import * as assert from "uvu/assert";
@@ -11,7 +11,7 @@ import { kron, kronJson, scratchDirectory } from "../command-line.ts";
 import { KronProcess } from "../kron-process.ts";
 import { kronAside, type LiveProcess, startRuntime } from "../live-process.ts";
 
-const test = suite("live jobs");
+const test = suite("timer and job commands");
 const dataDir = join(scratchDirectory(), "data");
 const at = ["--data-dir", dataDir];
 let runtime: LiveProcess;
@@ -32,7 +32,7 @@ function timer(id: string): Record<string, unknown> {
   return json("timer", "status", id).timer as Record<string, unknown>;
 }
 
-test("pause and resume are durable, and idempotent", () => {
+test("pause and resume are durable and idempotent", () => {
   const { runtime: seen, dataDir: given, ...paused } = json("timer", "pause", "quick");
   assert.equal(paused, { version: 1, command: "timer pause", timerId: "quick", changed: true });
   assert.is(given, dataDir);
@@ -46,7 +46,7 @@ test("pause and resume are durable, and idempotent", () => {
   assert.is(timer("quick").state, "scheduled");
 });
 
-test("trigger starts a run, and with --wait prints its end", () => {
+test("trigger starts a run, and --wait prints its result", () => {
   const begun = json("timer", "trigger", "quick");
   assert.match(String(begun.runId), /^run_[0-9a-z]{10}$/);
   assert.equal([begun.timerId, begun.end], ["quick", null]);
@@ -57,7 +57,7 @@ test("trigger starts a run, and with --wait prints its end", () => {
   assert.match(said.stdout, /^quick: run_\w+ SUCCEEDED in .*: \{"payload":\{"own":true\}\}\n$/);
 });
 
-test("trigger refuses contradictory options before any change", () => {
+test("trigger rejects invalid options and unknown timers", () => {
   for (const [args, exitCode] of [
     [["quick", "--payload", "{"], 2],
     [["quick", "--wait-timeout", "5s"], 2],
@@ -70,18 +70,18 @@ test("trigger refuses contradictory options before any change", () => {
   assert.match(kron(["timer", "trigger", "quikc", ...at]).stderr, /Did you mean "quick"\?/);
 });
 
-test("a wait ends at its deadline, and the run continues", () => {
+test("--wait-timeout stops waiting without cancelling the run", () => {
   const { exitCode, stderr } = kron(["timer", "trigger", "endless", "--wait", "--wait-timeout", "50ms", ...at]);
   assert.is(exitCode, 1);
   assert.match(stderr, /run_\w+ didn't finish within 50ms\nhint: It hasn't been cancelled/);
   assert.is(timer("endless").state, "running");
 });
 
-test("--wait continues when the runtime was killed and started again", async () => {
+test("--wait survives a runtime crash and restart", async () => {
   const own = join(scratchDirectory(), "data");
   const first = await startRuntime(own);
   const waiting = new KronProcess(["enqueue", "nobody", "--id", "lonely", "--wait", "--data-dir", own]);
-  await until(() => kron(["timer", "status", "lonely", "--data-dir", own]).exitCode === 0, "the job is made");
+  await until(() => kron(["timer", "status", "lonely", "--data-dir", own]).exitCode === 0, "the job exists");
   await first.kill();
   const second = await startRuntime(own);
   assert.is(kronJson(["timer", "cancel", "lonely", "--data-dir", own]).changed, true);
@@ -90,12 +90,15 @@ test("--wait continues when the runtime was killed and started again", async () 
   await second.kill();
 });
 
-test("--wait tells of each failed attempt once, while it waits", async () => {
+test("--wait reports each failed attempt once", async () => {
   const add = ["timer", "add", "failing", "--every", "1h", "--max-attempts", "3", "--retry-base", "1h"];
   assert.is(kron([...add, ...at, "--", "false"]).exitCode, 0);
   const waiting = new KronProcess(["timer", "trigger", "failing", "--wait", ...at]);
   for (const attempt of [1, 2]) {
-    await until(() => waiting.stderr.includes(`failing: attempt ${attempt} failed, retrying in `), "it is told");
+    await until(
+      () => waiting.stderr.includes(`failing: attempt ${attempt} failed, retrying in `),
+      "the failure is reported",
+    );
     json("timer", "retry", "failing");
   }
   assert.is((await waiting.ended()).exitCode, 1);
@@ -103,7 +106,7 @@ test("--wait tells of each failed attempt once, while it waits", async () => {
   assert.match(waiting.stdout, /DEAD in .* on attempt 3/);
 });
 
-test("enqueue makes a job once, and with --wait prints its end", () => {
+test("enqueue deduplicates by ID, and --wait prints the result", () => {
   const { timerId, action, via, end } = json("enqueue", "double", "21", "--wait");
   assert.match(String(timerId), /^double:/);
   const { outcome, result } = end as Record<string, unknown>;
@@ -119,7 +122,7 @@ test("enqueue makes a job once, and with --wait prints its end", () => {
   assert.match(refused.stderr, /Expected the payload to be JSON, got "{to:1}".*\nhint: Quote it for the shell: '/);
 });
 
-test("enqueue accepts job options, and leaves the rest to the task", () => {
+test("enqueue stores only the given job options and leaves the rest to the task", () => {
   const flags = ["--id", "tuned", "--timeout", "1m", "--max-attempts", "5", "--tag", "a"];
   const elsewhere = ["--data-dir", scratchDirectory()];
   assert.is(kron(["enqueue", "double", "4", ...flags, ...elsewhere]).exitCode, 0);
@@ -127,14 +130,17 @@ test("enqueue accepts job options, and leaves the rest to the task", () => {
   assert.equal([options.timeout, options.retry.maxAttempts, options.tags, options.grace], ["1m", 5, ["a"], undefined]);
 });
 
-test("task list shows the processes of each task, and enqueue warns if there is none", async () => {
+test("task list shows each task's processes, and enqueue warns if there are none", async () => {
   const made = kron(["enqueue", "duoble", "4", ...at]);
   assert.is(made.exitCode, 0);
   const why = 'no process handles task "duoble"';
   assert.is(made.stderr, `note: the run can't start yet: ${why}. Did you mean "double"?\n`);
   assert.equal([json("enqueue", "duoble", "4").delayedBy, json("enqueue", "double", "4").delayedBy], [why, null]);
   const tasks = (): Record<string, unknown>[] => json("task", "list").tasks as Record<string, unknown>[];
-  await until(() => tasks().some(({ task, waitingCount }) => task === "duoble" && waitingCount === 2), "they wait");
+  await until(
+    () => tasks().some(({ task, waitingCount }) => task === "duoble" && waitingCount === 2),
+    "both jobs are waiting",
+  );
   assert.equal(
     tasks().map(({ task, pids }) => [task, pids]),
     [
@@ -148,11 +154,11 @@ test("task list shows the processes of each task, and enqueue warns if there is 
   assert.match(stdout, new RegExp(`^fail +pid ${runtime.child.pid} +0 +0 +0 +\\d+$`, "m"));
   assert.match(stdout, /^duoble +none +2 +0 +0 +0$/m);
   kron(["timer", "add", "later", "--after", "1h", "--task", "duoble", "--overlap", "allow", ...at]);
-  // For some seconds after its start, a runtime waits for processes with the task.
+  // For a few seconds after startup, Kron gives processes time to register the task.
   const status = (): string => kron(["timer", "status", "later", ...at]).stdout;
   await until(
     () => /^state: +orphaned \(no running process has registered its task\)$/m.test(status()),
-    "it is orphaned",
+    "the timer is orphaned",
   );
   assert.match(kron(["timer", "trigger", "later", ...at]).stderr, `note: the run can't start yet: ${why}. Did you`);
   assert.is(json("timer", "trigger", "later").delayedBy, why);
@@ -160,7 +166,7 @@ test("task list shows the processes of each task, and enqueue warns if there is 
   kron(["timer", "cancel", "later", ...at]);
 });
 
-test("trigger and enqueue succeed if the runtime stops right after the change", async () => {
+test("trigger and enqueue succeed if the runtime stops right after committing", async () => {
   const method = (call: () => unknown): IpcMethod => ({ kind: "unary", call });
   const stopped = method(() => {
     throw new KronError("KRON_STOPPED", "The runtime has been shut down");
@@ -182,7 +188,7 @@ test("trigger and enqueue succeed if the runtime stops right after the change", 
   await stop();
 });
 
-test("enqueue without a runtime writes the job to the files, but cannot wait for it", () => {
+test("enqueue works while Kron is stopped, but --wait doesn't", () => {
   const elsewhere = ["--data-dir", join(scratchDirectory(), "data")];
   const made = kron(["enqueue", "double", "4", "--id", "four", ...elsewhere]);
   assert.equal([made.exitCode, made.stdout], [0, "four: created\n"]);
@@ -195,7 +201,7 @@ test("enqueue without a runtime writes the job to the files, but cannot wait for
   assert.match(waiting.stderr, /Kron isn't running in .*\nhint: Start your app/);
 });
 
-test("run list shows unfinished runs, and run cancel ends them", async () => {
+test("run list shows unfinished runs, and run cancel cancels them", async () => {
   const { runs } = json("run", "list", "--timer", "endless") as { runs: Record<string, unknown>[] };
   assert.equal(
     runs.map(({ timerId, state, attempt, isManual }) => [timerId, state, attempt, isManual]),
@@ -212,32 +218,31 @@ test("run list shows unfinished runs, and run cancel ends them", async () => {
   const { state } = json("run", "cancel", runId);
   assert.is(state, "stopping");
   const newest = (): unknown => (json("timer", "history", "endless").entries as Record<string, unknown>[])[0];
-  const { runId: ended, outcome, reason } = (await until(newest, "it has stopped")) as Record<string, unknown>;
+  const { runId: ended, outcome, reason } = (await until(newest, "the run has stopped")) as Record<string, unknown>;
   assert.equal([ended, outcome, reason], [runId, "CANCELLED", "requested"]);
   const { exitCode, stderr } = kron(["run", "cancel", runId, ...at]);
   assert.is(exitCode, 3);
   assert.match(stderr, /doesn't exist or has already finished\nhint: /);
 });
 
-test("retry begins the next attempt of a failed run", async () => {
+test("retry starts a failed run's next attempt immediately", async () => {
   const failed = kron(["timer", "trigger", "flaky", "--wait", "--wait-timeout", "300ms", ...at]);
-  assert.is(failed.exitCode, 1, "it waits an hour for its second attempt");
+  assert.is(failed.exitCode, 1, "the second attempt is an hour away");
   assert.is(timer("flaky").state, "retrying");
   const { runId, isNewRun } = json("timer", "retry", "flaky");
   assert.is(isNewRun, false);
   const newest = (): unknown => (json("timer", "history", "flaky").entries as Record<string, unknown>[])[0];
-  const { runId: ended, outcome, attempts } = (await until(newest, "it has ended")) as Record<string, unknown>;
+  const { runId: ended, outcome, attempts } = (await until(newest, "the run has finished")) as Record<string, unknown>;
   assert.equal([ended, outcome, attempts], [runId, "SUCCEEDED", 2]);
   assert.is(kron(["timer", "retry", "flaky", ...at]).exitCode, 1);
 });
 
-test("add creates a timer that runs a command, leaves it alone, changes it; rm ends it", () => {
+test("add creates or updates a command timer idempotently, and rm cancels it", () => {
   const add = (...words: string[]) => json("timer", "add", "shell", ...words);
   const script = ["--", process.execPath, "-e", "process.stdout.write('hello')"];
   const created = kron(["timer", "add", "shell", "--every", "1h", "--max-attempts", "1", ...at, "--json", ...script]);
   const { action, via, nextRunAtMs } = JSON.parse(created.stdout) as Record<string, unknown>;
   assert.equal([action, via, typeof nextRunAtMs], ["created", "socket", "number"]);
-  // An earlier name of the default.
   const retry = ["--max-attempts", "1"];
   const again = kron(["timer", "add", "shell", "--every", "1h", ...retry, ...at, ...script]);
   assert.match(again.stdout, /^shell: unchanged, due /);
@@ -249,7 +254,7 @@ test("add creates a timer that runs a command, leaves it alone, changes it; rm e
   assert.is(timer("shell").state, "cancelled");
 });
 
-test("update changes only the given options, with and without a runtime", () => {
+test("update changes only the given options, online or offline", () => {
   for (const place of [at, ["--data-dir", join(scratchDirectory(), "data")]]) {
     const run = (...words: string[]) => kron(["timer", ...words.slice(0, 2), ...place, ...words.slice(2)]);
     const limits = ["--timeout", "1m", "--history-count", "7", "--misfire", "all", "--misfire-max", "3"];
@@ -280,7 +285,7 @@ test("update changes only the given options, with and without a runtime", () => 
   kron(["timer", "cancel", "kept", ...at]);
 });
 
-test("add says that a time is too long ago, with and without a runtime", () => {
+test("add reports a schedule that's entirely in the past, online or offline", () => {
   const once = ["timer", "add", "late", "--at", "2020-01-01T00:00:00Z", "--misfire", "skip"];
   for (const where of [at, ["--data-dir", scratchDirectory()]]) {
     const { stdout, stderr } = kron([...once, ...where, "--", process.execPath]);
@@ -291,7 +296,7 @@ test("add says that a time is too long ago, with and without a runtime", () => {
   }
 });
 
-test("add knows that a missed time is skipped", () => {
+test("add accounts for --misfire skip when the due time has just passed", () => {
   const hourAgo = new Date(Date.now() - 3_600_000).toISOString();
   const { stdout } = kron([
     "timer",
@@ -308,7 +313,7 @@ test("add knows that a missed time is skipped", () => {
   assert.is(stdout, "skipped: created, but its schedule is entirely in the past\n");
 });
 
-test("add says which option is wrong", () => {
+test("add names the invalid option", () => {
   for (const [args, message] of [
     [["x", "--every", "1h"], /exactly one target: --module, --http, --task, or a command/],
     [["x", "--", "true"], /exactly one schedule: --cron, --every, --after, or --at/],

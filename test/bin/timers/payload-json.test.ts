@@ -5,7 +5,7 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("payload-json");
+const test = suite("JSON payload encoding");
 
 const throughJson = (value: unknown): unknown => untaggedPayload(JSON.parse(JSON.stringify(taggedPayload(value))));
 
@@ -24,7 +24,7 @@ const payloads = fc.letrec<{ value: unknown }>((tie) => ({
   ),
 })).value;
 
-test("a payload is the same after it went through JSON", () => {
+test("any payload survives a JSON round trip", () => {
   fc.assert(
     fc.property(payloads, (payload) => {
       assert.ok(isEqualPayload(throughJson(payload), payload));
@@ -33,7 +33,7 @@ test("a payload is the same after it went through JSON", () => {
   );
 });
 
-test("what JSON lacks is tagged, and what looks like a tag is wrapped", () => {
+test("tags values that JSON can't represent and wraps objects that look like tags", () => {
   assert.equal(taggedPayload({ big: 2n ** 63n, bytes: Buffer.from("hi") }), {
     big: { $int64: "9223372036854775808" },
     bytes: { $bytes: "aGk=" },
@@ -42,7 +42,7 @@ test("what JSON lacks is tagged, and what looks like a tag is wrapped", () => {
   assert.equal(taggedPayload({ $bytes: 1, other: 2 }), { $bytes: 1, other: 2 });
 });
 
-test("a tag with the wrong content is refused", () => {
+test("rejects a tag with invalid content", () => {
   for (const wrong of [
     { $int64: 5 },
     { $int64: "five" },
@@ -64,7 +64,7 @@ test("a tag with the wrong content is refused", () => {
   }
 });
 
-test("nesting without end is refused, and members with special names stay what they are", () => {
+test("rejects excessive nesting and treats __proto__ as an ordinary key", () => {
   const deep: unknown = JSON.parse(`${"[".repeat(10_000)}${"]".repeat(10_000)}`);
   assert.throws(
     () => untaggedPayload(deep),

@@ -1,4 +1,4 @@
-/** `kron run logs`, over directories that real runtimes have written, and beside one that is at work. */
+/** Tests `kron run logs` against both stopped and live runtimes. */
 
 import { spawn } from "node:child_process";
 import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
@@ -15,12 +15,12 @@ import { suite } from "../../support/suite.ts";
 import { exampleDirectory, kron, programPath } from "../command-line.ts";
 import { plainOutput } from "../plain-output.ts";
 
-const test = suite("run logs");
+const test = suite("kron run logs");
 const attemptLine = /^--- run_[0-9a-z]{10}, attempt 1, 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d UTC$/;
 
 test.after(removeDirectories);
 
-/** A directory in which a command has run twice: the first run printed one line, the second nothing of its own. */
+/** Creates a data directory in which `command` has run twice. Run IDs are oldest first. */
 async function commandDirectory(command: string): Promise<{ dataDir: string; runIds: string[] }> {
   const dataDir = freshDirectory();
   const runtime = make({ dataDir });
@@ -36,7 +36,7 @@ async function commandDirectory(command: string): Promise<{ dataDir: string; run
   return { dataDir, runIds: history.map(({ runId = "" }) => runId).reverse() };
 }
 
-test("the newest run is shown, or the one asked for; output on one stream, the rest on the other", async () => {
+test("shows the latest or requested run, with output on stdout and markers on stderr", async () => {
   const { dataDir, runIds } = await commandDirectory('printf "%s\\000\\033[31mred" $KRON_RUN_ID');
   const newest = kron(["run", "logs", "Sends:mail", "--data-dir", dataDir]);
   assert.is(newest.stdout, `${runIds[1]}\u0000\u001b[31mred`);
@@ -50,7 +50,7 @@ test("the newest run is shown, or the one asked for; output on one stream, the r
   assert.equal([followed.stdout, followed.exitCode], [newest.stdout, 0]);
 });
 
-test("lines of JSON name the run and the attempt", async () => {
+test("--json lines include the run ID and attempt", async () => {
   const { dataDir, runIds } = await commandDirectory("echo one; printf '\\033two'");
   const { stdout } = kron(["run", "logs", "Sends:mail", "--json", "--data-dir", dataDir]);
   const lines = stdout
@@ -67,7 +67,7 @@ test("lines of JSON name the run and the attempt", async () => {
   ]);
 });
 
-test("a timer without output, an unknown one, and an unknown run", async () => {
+test("handles a timer with no output, an unknown timer, and an unknown run", async () => {
   const dataDir = await exampleDirectory();
   const none = kron(["run", "logs", "fixed", "--data-dir", dataDir]);
   assert.equal(
@@ -86,14 +86,14 @@ test("a timer without output, an unknown one, and an unknown run", async () => {
   assert.is(kron(["run", "logs", "fixed", "--data-dir", join(dataDir, "nowhere")]).exitCode, 3);
 });
 
-test("a command that prints nothing is not told about callbacks", async () => {
+test("omits the context.log hint for a command with no output", async () => {
   const { dataDir } = await commandDirectory("true");
   assert.is(kron(["run", "logs", "Sends:mail", "--data-dir", dataDir]).stdout, "(no runs have produced output)\n");
-  // Someone who has imported a crontab types the name of the program.
+  // After importing a crontab, users tend to type the program's name instead of the ID.
   assert.match(kron(["run", "logs", "mail", "--data-dir", dataDir]).stderr, /Did you mean "Sends:mail"\?/);
 });
 
-test("output of a removed timer is still shown", async () => {
+test("still shows a removed timer's output", async () => {
   const dataDir = await exampleDirectory();
   const path = runLogPath(dataDir, "forgotten", "run_0000000001");
   mkdirSync(dirname(path), { recursive: true });
@@ -102,7 +102,7 @@ test("output of a removed timer is still shown", async () => {
   rmSync(join(dataDir, "logs"), { recursive: true });
 });
 
-test("-f shows new output, of all attempts, until the run is over", async () => {
+test("-f follows every attempt until the run finishes", async () => {
   const dataDir = freshDirectory();
   const gate = join(dataDir, "..", "gate");
   const runtime = make({ dataDir });
@@ -120,10 +120,10 @@ test("-f shows new output, of all attempts, until the run is over", async () => 
     told += bytes.toString();
   });
   const closed = new Promise<number | null>((resolve) => follower.once("close", resolve));
-  await until(() => told.includes("waiting for a run"), "it waits");
+  await until(() => told.includes("waiting for a run"), "the follower is waiting");
   const ended = nextRun(runtime, "RUN_SUCCEEDED");
   await runtime.trigger("t");
-  await until(() => printed.includes("begun 1"), "it shows what is there");
+  await until(() => printed.includes("begun 1"), "the output so far is shown");
   assert.not.match(printed, /over/);
   writeFileSync(gate, "");
   await ended;
@@ -133,7 +133,7 @@ test("-f shows new output, of all attempts, until the run is over", async () => 
   await runtime.shutdown();
 });
 
-test("text for a terminal keeps colours, but no other escape codes", () => {
+test("terminal output keeps colors and escapes all other control sequences", () => {
   const cases: readonly (readonly [string, string])[] = [
     ["plain\ttext\nline\n", "plain\ttext\nline\n"],
     ["\u001b[1;31mred\u001b[0m\n", "\u001b[1;31mred\u001b[0m\n\u001b[0m"],
@@ -157,7 +157,7 @@ test("text for a terminal keeps colours, but no other escape codes", () => {
   assert.is(plain.push(Buffer.from("\u001b[31mred\u001b[0m\n")) + plain.end(), "red\n");
 });
 
-/** An output whose streams are texts. */
+/** An `Output` that captures both streams in one string. */
 class TextOutput extends Output {
   text = "";
 
@@ -174,7 +174,7 @@ class TextOutput extends Output {
   }
 
   override flush(): void {
-    // There is nothing to be written.
+    // Nothing is buffered.
   }
 }
 
@@ -184,7 +184,7 @@ const marks: readonly RunLogMark[] = [
   { kind: "lost", bytes: 7 },
 ];
 
-test("a terminal shows the start of attempts on separate lines", () => {
+test("prints each marker on its own line in a terminal", () => {
   const output = new TextOutput({
     isJson: false as const,
     isLines: false,
@@ -205,7 +205,7 @@ test("a terminal shows the start of attempts on separate lines", () => {
   assert.is(output.text, told.map((text) => `--- ${text}\n\u001b[31mx\u001b[0m\n`).join(""));
 });
 
-test("lines of JSON are printed without delay, and include all marks", () => {
+test("--json splits long lines instead of buffering them, and includes every marker", () => {
   const output = new TextOutput({ ...plainOutput, isJson: true });
   const renderer = logRenderer(output, { timerId: "t", runId: "run_1" });
   for (const mark of marks) renderer.show({ kind: "mark", mark });
@@ -229,7 +229,7 @@ test("lines of JSON are printed without delay, and include all marks", () => {
   assert.is(lines[2]?.bytes, 7);
 });
 
-test("a mark of a distant time is shown without it", async () => {
+test("shows a placeholder for a marker's out-of-range time", async () => {
   const dataDir = await exampleDirectory();
   const path = runLogPath(dataDir, "strange", "run_0000000001");
   mkdirSync(dirname(path), { recursive: true });

@@ -36,7 +36,7 @@ test.before(async () => {
   await app.shutdown();
 });
 
-test("one command shows why the job of a customer failed three weeks ago, without secrets", () => {
+test("shows why a customer's job failed three weeks ago, with secrets redacted", () => {
   const { stdout, exitCode } = kron(look("search", "4711"));
   is(exitCode, 0);
   match(stdout, /^timer: +old\nstate: +DEAD\nerror: +Error: 550 no such mailbox\ntask: +mail\ntags: +billing\n/);
@@ -45,7 +45,7 @@ test("one command shows why the job of a customer failed three weeks ago, withou
   not.match(stdout, "\u001b");
 });
 
-test("several results are a table, and a cursor continues after the limit", () => {
+test("prints multiple results as a table and pages with a cursor", () => {
   match(
     kron(look("search", "mail")).stdout,
     /^WHEN .*\n.* later +scheduled .*\n.* new +SUCCEEDED .*\n.* old +DEAD .*mailbox\n$/,
@@ -57,31 +57,31 @@ test("several results are a table, and a cursor continues after the limit", () =
   is(kron(look("search", "since:lately")).exitCode, 2);
 });
 
-test("history without a timer shows the ends of all timers", () => {
+test("history without an ID covers all timers", () => {
   equal(idsOf(kronJson(look("history")).entries), ["new", "old"]);
   equal(idsOf(kronJson(look("history", "--before", "7d")).entries), ["old"]);
   equal(idsOf(kronJson(look("history", "new")).entries), ["new"]);
 });
 
-test("job list selects by task and time, and shows the beginning of each payload", () => {
+test("job list filters by task and time, and previews each payload", () => {
   const { stdout, stderr } = kron(look("job", "list", "--task", "mail", "--since", "yesterday", "--limit", "1"));
   match(stdout, /^TIMER .* TASK +PAYLOAD\nlater .* mail +\{"customer":4713\}\n$/);
   match(stderr, "more timers match");
 });
 
-test("run logs prints the lines that a task has logged, by the id of its job or its run", () => {
+test("run logs prints a handler's log lines by job ID or run ID", () => {
   const [{ runId = "" } = {}] = kronJson(look("search", "id:old")).items as { runId?: string }[];
   for (const id of ["old", runId]) match(kron(look("run", "logs", id)).stdout, /UTC info rendered .* pages=2\n$/);
 });
 
-test("a dry run of a retry reads the files", () => {
+test("timer retry --dry-run works offline", () => {
   is(
     kron(look("timer", "retry", "--error", "mailbox", "--dry-run")).stdout,
     "old: would be retried\n1 timer would be retried\n",
   );
 });
 
-test("searches and histories say that everything is paused", () => {
+test("search and history note when everything is paused", () => {
   is(kron(["pause", "--all", "--reason", "move", "--data-dir", dataDir]).exitCode, 0);
   for (const args of [["search", "4711"], ["history"], ["history", "old"]]) {
     match(kron(look(...args)).stderr, /^note: everything is paused.*: move$/m);
