@@ -1,6 +1,7 @@
-/** Tests that `npm run test:windows` skips, as title substrings grouped by reason. */
-
-const lmdb = "the LMDB binary crashes under Wine";
+/**
+ * Tests that `npm run test:windows` skips, as title substrings grouped by reason. Under Wine, `scripts/platforms.mjs` also skips the
+ * test files that load LMDB.
+ */
 
 const skipped: Readonly<Record<string, readonly string[]>> = {
   "Windows lacks Unix owners, modes, and symlinks": [
@@ -54,7 +55,6 @@ const skipped: Readonly<Record<string, readonly string[]>> = {
     "a failure in any disk call leaves the write atomic",
     "closes the file to replace it",
   ],
-  [lmdb]: process.env.WINEPREFIX === undefined ? [] : ["lmdb: "],
 };
 
 /** Returns the reason this test can't run on Windows, or undefined if it can. */
