@@ -1,9 +1,9 @@
-# Alert rules for Kron, see operations/metrics.md. Every process reports all timers, so the rules take the maximum per job.
+# Alerting rules for Kron (see operations/metrics.md). Every process reports on all timers, so the rules take the maximum per job.
 # Kron's series disappear while it's down, which would resolve every alert. The lines with job:kron_ready:none keep them firing instead.
 groups:
   - name: kron
     rules:
-      # A job that has reported in the last week, or is still a scrape target since then, but has no ready process.
+      # Prometheus jobs with no ready Kron process. A job is tracked for a week after its last report, or for as long as it's still scraped.
       - record: job:kron_ready:none
         expr: |
           group by (job) (last_over_time(kron_ready[7d]) or job:kron_ready:none and on (job) up)
@@ -13,9 +13,9 @@ groups:
         expr: job:kron_ready:none or absent(kron_ready) unless on () job:kron_ready:none
         for: 5m
         annotations:
-          summary: No process of Kron is ready
+          summary: No Kron process is ready
 
-      # Write the ids of your daily timers here. A timer that has never succeeded counts from its creation.
+      # Replace import|backup with your daily timers' IDs. A timer that has never succeeded is measured from its creation.
       - alert: KronTimerHasNoSuccess
         expr: |
           time() - max by (job, tenant, timer) (
@@ -23,22 +23,22 @@ groups:
           ) > 26 * 3600
           or max by (job, tenant, timer) (ALERTS{alertname="KronTimerHasNoSuccess"}) and on (job) job:kron_ready:none
         annotations:
-          summary: "Timer {{ $labels.timer }} has not succeeded for 26 hours"
+          summary: "Timer {{ $labels.timer }} hasn't succeeded in 26 hours"
 
-      # Write the names of the tasks that run each day here.
+      # Replace mail with the tasks that should succeed every day.
       - alert: KronTaskHasNoSuccess
         expr: |
           time() - max by (job, task) (last_over_time(kron_task_last_success_timestamp_seconds{task=~"mail"}[7d])) > 26 * 3600
           or max by (job, task) (ALERTS{alertname="KronTaskHasNoSuccess"}) and on (job) job:kron_ready:none
         annotations:
-          summary: "Task {{ $labels.task }} has not succeeded for 26 hours"
+          summary: "Task {{ $labels.task }} hasn't succeeded in 26 hours"
 
       - alert: KronTimerIsFailing
         expr: |
           max by (job, tenant, timer) (kron_timer_failing) == 1
           or max by (job, tenant, timer) (ALERTS{alertname="KronTimerIsFailing"}) and on (job) job:kron_ready:none
         annotations:
-          summary: "The last run of timer {{ $labels.timer }} is dead"
+          summary: "Timer {{ $labels.timer }} is failing: its last run is dead"
 
       # A missed occurrence moves the due time forward, so this keeps firing until the timer succeeds.
       - alert: KronTimerIsOverdue
@@ -50,7 +50,7 @@ groups:
           ) unless max by (job, tenant, timer) (kron_timer_paused) == 1
           or max by (job, tenant, timer) (ALERTS{alertname="KronTimerIsOverdue"}) and on (job) job:kron_ready:none
         annotations:
-          summary: "Timer {{ $labels.timer }} was due more than 15 minutes ago"
+          summary: "Timer {{ $labels.timer }} is more than 15 minutes overdue"
 
       # Fires for at least 15 minutes, and until the task succeeds again. increase() would miss a counter that starts at 1.
       - alert: KronJobsDie
@@ -60,14 +60,14 @@ groups:
           or max by (job, task) (kron_task_last_dead_timestamp_seconds) > max by (job, task) (kron_task_last_success_timestamp_seconds)
           or max by (job, task) (ALERTS{alertname="KronJobsDie"}) and on (job) job:kron_ready:none
         annotations:
-          summary: "Runs of task {{ $labels.task }} have died"
+          summary: "Task {{ $labels.task }} has dead jobs"
 
       - alert: KronJobsWait
         expr: |
           max by (job, task) (kron_task_waiting_seconds) > 15 * 60 unless on (job) kron_paused == 1
           or max by (job, task) (ALERTS{alertname="KronJobsWait"}) and on (job) job:kron_ready:none
         annotations:
-          summary: "A run of task {{ $labels.task }} has waited for more than 15 minutes"
+          summary: "Task {{ $labels.task }} has a job that's been waiting for more than 15 minutes"
 
       - alert: KronNotificationsFail
         expr: |
@@ -82,11 +82,11 @@ groups:
           or max by (job) (ALERTS{alertname="KronIsPaused"}) and on (job) job:kron_ready:none
         for: 6h
         annotations:
-          summary: Everything has been paused for 6 hours
+          summary: Kron has been paused for 6 hours
 
       - alert: KronDiskIsFull
         expr: |
           max by (job, instance) (kron_journal_writable) == 0
           or max by (job, instance) (ALERTS{alertname="KronDiskIsFull"}) and on (job) job:kron_ready:none
         annotations:
-          summary: "The disk of {{ $labels.instance }} accepts no writes"
+          summary: "Kron can't write to disk on {{ $labels.instance }}"
