@@ -12,12 +12,12 @@ import type { Logger } from "../src/ports.ts";
 import type { AuditEvent } from "../src/server/audit/audit-record.ts";
 import { AuditWriter } from "../src/server/audit/audit-writer.ts";
 import { verifyAudit } from "../src/server/audit/read-audit.ts";
-import { digestOf, type TokenEntry } from "../src/server/auth/token-entries.ts";
-import { TokenBook } from "../src/server/auth/token-file.ts";
+import { hashToken, type TokenEntry } from "../src/server/auth/token-entries.ts";
+import { TokenIndex } from "../src/server/auth/token-file.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
-import { printTable, show } from "./support/figures.ts";
+import { formatNumber, printTable } from "./support/figures.ts";
 
-const forMs = Number(process.argv[2] ?? 2) * 1_000;
+const durationMs = Number(process.argv[2] ?? 2) * 1_000;
 const ignore = (): void => undefined;
 const logger: Logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
 const event: AuditEvent = {
@@ -35,7 +35,7 @@ async function recordRate(log: AuditWriter, callers: number): Promise<number> {
   const startMs = performance.now();
   let done = 0;
   const call = async (): Promise<void> => {
-    while (performance.now() - startMs < forMs) {
+    while (performance.now() - startMs < durationMs) {
       log.record(event);
       await log.flushed();
       done += 1;
@@ -50,18 +50,18 @@ function lookUpRate(tokens: number): number {
     const limits = { notBeforeMs: Number.NEGATIVE_INFINITY, expiresAtMs: Number.POSITIVE_INFINITY };
     return {
       name: `t${number}`,
-      digest: digestOf(`kron_${number}`),
+      digest: hashToken(`kron_${number}`),
       role: "reader",
       tenant: null,
       isPlain: false,
       ...limits,
     };
   });
-  const book = new TokenBook(entries, systemRandom());
+  const index = new TokenIndex(entries, systemRandom());
   const startMs = performance.now();
   let done = 0;
-  for (; performance.now() - startMs < forMs / 4; done += 1) {
-    if (book.find(`kron_${done % tokens}`, 0) === undefined) throw new Error("Token not found");
+  for (; performance.now() - startMs < durationMs / 4; done += 1) {
+    if (index.find(`kron_${done % tokens}`, 0) === undefined) throw new Error("Token not found");
   }
   return (done * 1_000) / (performance.now() - startMs);
 }
@@ -72,14 +72,14 @@ try {
   const log = new AuditWriter({
     directory,
     nodeId: "n1",
-    fileBytesMax: 2 ** 26,
-    bytesMax: 2 ** 30,
+    maxFileBytes: 2 ** 26,
+    maxBytes: 2 ** 30,
     disk: nodeDisk,
     clock,
     logger,
   });
   const rows: string[][] = [];
-  for (const callers of [1, 16, 256]) rows.push([String(callers), show(await recordRate(log, callers))]);
+  for (const callers of [1, 16, 256]) rows.push([String(callers), formatNumber(await recordRate(log, callers))]);
   await log.close();
   printTable("Durable audit records", ["callers", "records/s"], rows);
 
@@ -91,13 +91,13 @@ try {
   printTable(
     "Audit log verification",
     ["records", "records/s", "memory MB"],
-    [[show(records), show(records / seconds), show(grownMb)]],
+    [[formatNumber(records), formatNumber(records / seconds), formatNumber(grownMb)]],
   );
 
   printTable(
     "Token lookup",
     ["tokens", "requests/s"],
-    [10, 10_000].map((tokens) => [show(tokens), show(lookUpRate(tokens))]),
+    [10, 10_000].map((tokens) => [formatNumber(tokens), formatNumber(lookUpRate(tokens))]),
   );
 } finally {
   rmSync(directory, { recursive: true });

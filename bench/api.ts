@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Claim, Report } from "../src/api/contract/work-api.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 import { openServedApi, type ServedApi } from "./support/served-api.ts";
 
 const seconds = Number(process.argv[2] ?? 3);
@@ -18,7 +18,7 @@ const idleWorkers = 1_000;
 const never = new AbortController().signal;
 const tasks = ["job"];
 
-async function withStore<T>(use: (served: ServedApi) => Promise<T>): Promise<T> {
+async function withApi<T>(use: (served: ServedApi) => Promise<T>): Promise<T> {
   const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
   const served = await openServedApi(join(directory, "data"));
   try {
@@ -32,12 +32,12 @@ async function withStore<T>(use: (served: ServedApi) => Promise<T>): Promise<T> 
 const reportOf = ({ runId, fencingToken }: Claim): Report => ({ runId, fencingToken, outcome: "succeeded" });
 
 /** Measures throughput and CPU time per run. Each worker claims up to `max` runs, then reports them in one request. */
-async function cycles(workers: number, max: number): Promise<[runsPerSecond: number, cpuUs: number]> {
-  return await withStore(async ({ api }) => {
-    const made = Array.from({ length: timers }, (_, i) => {
-      return api.ask("timer.schedule", { id: `timer-${i}`, options: { every: 10, task: "job" } });
+async function measureThroughput(workers: number, max: number): Promise<[runsPerSecond: number, cpuUs: number]> {
+  return await withApi(async ({ api }) => {
+    const scheduled = Array.from({ length: timers }, (_, i) => {
+      return api.call("timer.schedule", { id: `timer-${i}`, options: { every: 10, task: "job" } });
     });
-    await Promise.all(made);
+    await Promise.all(scheduled);
     let count = 0;
     let isOver = false;
     const work = async (workerId: string): Promise<void> => {
@@ -61,8 +61,8 @@ async function cycles(workers: number, max: number): Promise<[runsPerSecond: num
 }
 
 /** Measures the delay from a run's due time until a polling worker gets it, and the cost of 1,000 idle workers polling for another task. */
-async function wakes(): Promise<{ late: number[]; idleBytes: number; idleCpu: number }> {
-  return await withStore(async ({ api }) => {
+async function measureLatency(): Promise<{ late: number[]; idleBytes: number; idleCpu: number }> {
+  return await withApi(async ({ api }) => {
     global.gc?.();
     const before = process.memoryUsage().heapUsed;
     const idle = Array.from({ length: idleWorkers }, (_, i) => {
@@ -74,7 +74,7 @@ async function wakes(): Promise<{ late: number[]; idleBytes: number; idleCpu: nu
     const cpuBefore = process.cpuUsage();
     await new Promise((resolve) => setTimeout(resolve, 1_000));
     const { user, system } = process.cpuUsage(cpuBefore);
-    await api.ask("timer.schedule", { id: "t", options: { every: 20, task: "job", overlap: "skip" } });
+    await api.call("timer.schedule", { id: "t", options: { every: 20, task: "job", overlap: "skip" } });
     const late: number[] = [];
     for (const endMs = Date.now() + seconds * 1_000; Date.now() < endMs; ) {
       const claims = await api.claim({ workerId: "w", tasks, max: 1, waitMs: 1_000, signal: never });
@@ -95,21 +95,26 @@ for (const [workers, max] of [
   [64, 64],
 ] as const) {
   const results: [number, number][] = [];
-  for (let round = 0; round < rounds; round++) results.push(await cycles(workers, max));
+  for (let round = 0; round < rounds; round++) results.push(await measureThroughput(workers, max));
   const rate = median(results.map(([runsPerSecond]) => runsPerSecond));
-  rows.push([show(workers), show(max), show(rate), `${show(median(results.map(([, cpuUs]) => cpuUs)), 1)} µs`]);
+  rows.push([
+    formatNumber(workers),
+    formatNumber(max),
+    formatNumber(rate),
+    `${formatNumber(median(results.map(([, cpuUs]) => cpuUs)), 1)} µs`,
+  ]);
 }
 printTable("Runs claimed and reported through the API", ["workers", "runs/claim", "runs/s", "CPU/run"], rows);
-const { late, idleBytes, idleCpu } = await wakes();
+const { late, idleBytes, idleCpu } = await measureLatency();
 printTable(
   "Delivery latency to a polling worker",
-  ["p50", "p99", "memory per idle worker", `CPU for ${show(idleWorkers)} idle workers`],
+  ["p50", "p99", "memory per idle worker", `CPU for ${formatNumber(idleWorkers)} idle workers`],
   [
     [
       `${quantile(late, 0.5)} ms`,
       `${quantile(late, 0.99)} ms`,
-      `${show(idleBytes)} bytes`,
-      `${show(100 * idleCpu, 1)} % of a core`,
+      `${formatNumber(idleBytes)} bytes`,
+      `${formatNumber(100 * idleCpu, 1)} % of a core`,
     ],
   ],
 );

@@ -18,19 +18,19 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { Client } from "../src/client.ts";
 import { scratchDirectory } from "../test/bin/command-line.ts";
-import { openPlace } from "../test/cluster/gate-network.ts";
-import { haveVotes, leaderOf, nodesOf, ServerProcess, token, waitMs } from "../test/cluster/server-cluster.ts";
+import { allocateEndpoints } from "../test/cluster/gate-network.ts";
+import { leaderOf, nodesOf, ServerProcess, token, waitForVoters, waitMs } from "../test/cluster/server-cluster.ts";
 import { repositoryPath } from "../test/tooling/source-files.ts";
-import { printTable, show } from "./support/figures.ts";
-import type { LoadFigures, Order } from "./support/log-load.ts";
+import { formatNumber, printTable } from "./support/figures.ts";
+import type { LoadCommand, LoadStats } from "./support/log-load.ts";
 
 const callers = 64;
 const inFlight = 10_000;
 const steadyMs = 10_000;
-const lookEveryMs = 200;
+const pollIntervalMs = 200;
 /** A follower whose lag is below this many entries counts as caught up. */
-const lagMax = 1_000;
-const giveUpMs = 180_000;
+const maxLag = 1_000;
+const phaseTimeoutMs = 180_000;
 
 interface Node {
   readonly server: ServerProcess;
@@ -40,7 +40,7 @@ interface Node {
 
 interface Phase {
   readonly name: string;
-  readonly load: LoadFigures;
+  readonly load: LoadStats;
   readonly leaderMb: number;
   readonly followerMb: number;
 }
@@ -51,17 +51,17 @@ async function startNode(members: readonly Node[]): Promise<Node> {
   const env = { NODE_OPTIONS: `--import=${preload}`, LOG_LOAD_PORT: String(port), KRON_LOG_LEVEL: "warn" };
   const dataDir = join(scratchDirectory(), ".kron");
   const places = members.map((node) => node.server.place);
-  const server = new ServerProcess({ dataDir, env, place: await openPlace(), members: places });
+  const server = new ServerProcess({ dataDir, env, place: await allocateEndpoints(), members: places });
   await server.listening();
   return { server, port };
 }
 
-async function tell({ port }: Node, order: Order): Promise<LoadFigures> {
+async function sendCommand({ port }: Node, command: LoadCommand): Promise<LoadStats> {
   const socket = connect(port, "127.0.0.1");
-  socket.write(`${JSON.stringify(order)}\n`);
+  socket.write(`${JSON.stringify(command)}\n`);
   const [line] = (await once(createInterface(socket), "line")) as [string];
   socket.destroy();
-  return JSON.parse(line) as LoadFigures;
+  return JSON.parse(line) as LoadStats;
 }
 
 function residentMb({ server }: Node): number {
@@ -73,19 +73,19 @@ function residentMb({ server }: Node): number {
 /** Samples memory use until `isOver` returns true, then collects the leader's stats for that phase. */
 async function watch(
   name: string,
-  [leader, away]: readonly [Node, Node],
+  [leader, lagging]: readonly [Node, Node],
   isOver: () => Promise<boolean>,
 ): Promise<Phase> {
   let [leaderMb, followerMb] = [0, 0];
-  await tell(leader, { figures: true });
-  for (const endMs = performance.now() + giveUpMs; ; ) {
+  await sendCommand(leader, { figures: true });
+  for (const endMs = performance.now() + phaseTimeoutMs; ; ) {
     leaderMb = Math.max(leaderMb, residentMb(leader));
-    followerMb = Math.max(followerMb, residentMb(away));
+    followerMb = Math.max(followerMb, residentMb(lagging));
     if (await isOver()) break;
-    if (performance.now() > endMs) throw new Error(`Phase "${name}" timed out after ${giveUpMs} ms`);
-    await waitMs(lookEveryMs);
+    if (performance.now() > endMs) throw new Error(`Phase "${name}" timed out after ${phaseTimeoutMs} ms`);
+    await waitMs(pollIntervalMs);
   }
-  return { name, load: await tell(leader, { figures: true }), leaderMb, followerMb };
+  return { name, load: await sendCommand(leader, { figures: true }), leaderMb, followerMb };
 }
 
 /** Returns a predicate for `watch` that turns true after `ms`. */
@@ -98,35 +98,35 @@ async function termOf({ server }: Node): Promise<number> {
   return ((await server.status()) as { readonly term?: number } | undefined)?.term ?? 0;
 }
 
-/** Whether the current leader reports `away` as healthy and caught up. */
-async function hasCaughtUp(nodes: readonly Node[], away: Node): Promise<boolean> {
+/** Whether the current leader reports `lagging` as healthy and caught up. */
+async function hasCaughtUp(nodes: readonly Node[], lagging: Node): Promise<boolean> {
   const seen = (await Promise.all(nodes.map(({ server }) => nodesOf(server)))).flat();
-  const found = seen.find(({ http, lag }) => away.server.url === `http://${http}` && lag !== null);
+  const found = seen.find(({ http, lag }) => lagging.server.url === `http://${http}` && lag !== null);
   if (process.env.BENCH_TELL !== undefined)
     console.log(found?.health, found?.lag, ...nodes.map(residentMb).map(Math.round));
-  return found?.health === "ok" && found.lag !== null && found.lag < lagMax;
+  return found?.health === "ok" && found.lag !== null && found.lag < maxLag;
 }
 
-async function startCluster(timers: number): Promise<readonly [leader: Node, other: Node, away: Node]> {
+async function startCluster(timers: number): Promise<readonly [leader: Node, other: Node, lagging: Node]> {
   const first = await startNode([]);
   const nodes = [first, await startNode([first]), await startNode([first])];
   const servers = nodes.map(({ server }) => server);
-  await haveVotes(servers);
+  await waitForVoters(servers);
   const leading = await leaderOf(servers);
-  const [other = first, away = first] = nodes.filter(({ server }) => server !== leading);
-  let made = 0;
+  const [other = first, lagging = first] = nodes.filter(({ server }) => server !== leading);
+  let created = 0;
   const client = new Client(leading.url, { token });
   const caller = async (): Promise<void> => {
-    while (made < timers) await client.schedule(`timer-${made++}`, { every: "5h", task: "none" });
+    while (created < timers) await client.schedule(`timer-${created++}`, { every: "5h", task: "none" });
   };
   await Promise.all(Array.from({ length: callers }, caller));
   client.close();
-  return [nodes.find(({ server }) => server === leading) ?? first, other, away];
+  return [nodes.find(({ server }) => server === leading) ?? first, other, lagging];
 }
 
 /** Kills or suspends a node. Returns a function that brings it back. */
-async function loseFor({ server }: Node, way: string): Promise<() => Promise<void>> {
-  if (way !== "frozen") {
+async function takeDown({ server }: Node, mode: string): Promise<() => Promise<void>> {
+  if (mode !== "frozen") {
     await server.kill();
     return () => server.restart();
   }
@@ -134,44 +134,44 @@ async function loseFor({ server }: Node, way: string): Promise<() => Promise<voi
   return async () => void server.process.child.kill("SIGCONT");
 }
 
-async function measure(way: string, missed: number, perSecond: number, timers: number): Promise<void> {
-  const [leader, other, away] = await startCluster(timers);
+async function measure(mode: string, missed: number, perSecond: number, timers: number): Promise<void> {
+  const [leader, other, lagging] = await startCluster(timers);
   const others = [leader, other];
   const term = await termOf(leader);
   const phases: Phase[] = [];
-  const note = async (name: string, isOver: () => Promise<boolean>): Promise<void> => {
-    phases.push(await watch(name, [leader, away], isOver));
+  const recordPhase = async (name: string, isOver: () => Promise<boolean>): Promise<void> => {
+    phases.push(await watch(name, [leader, lagging], isOver));
   };
   // Either node may end up leading. Only the leader generates load.
-  for (const node of others) await tell(node, { perSecond });
-  await note("all nodes up", after(steadyMs));
-  const comeBack = await loseFor(away, way);
-  const fill = await tell(leader, { count: missed, inFlight });
+  for (const node of others) await sendCommand(node, { perSecond });
+  await recordPhase("all nodes up", after(steadyMs));
+  const bringBack = await takeDown(lagging, mode);
+  const fill = await sendCommand(leader, { count: missed, inFlight });
   if (fill.committed < missed - inFlight)
     throw new Error("The leader changed: this machine is too busy for a reliable measurement");
-  if (way === "snapshot") for (const { server } of others) await server.command("journal", "compact");
-  await note("one node down", after(steadyMs));
+  if (mode === "snapshot") for (const { server } of others) await server.command("journal", "compact");
+  await recordPhase("one node down", after(steadyMs));
   const startMs = performance.now();
-  const listening = comeBack().then(() => performance.now() - startMs);
-  await note("catching up", () => hasCaughtUp(others, away));
+  const listening = bringBack().then(() => performance.now() - startMs);
+  await recordPhase("catching up", () => hasCaughtUp(others, lagging));
   const caughtUpMs = performance.now() - startMs;
-  await note("afterwards", after(steadyMs));
-  const isStill = await hasCaughtUp(others, away);
+  await recordPhase("afterwards", after(steadyMs));
+  const isStillCaughtUp = await hasCaughtUp(others, lagging);
   const elections = (await termOf(leader)) - term;
-  for (const { server } of [away, other, leader]) await server.kill();
+  for (const { server } of [lagging, other, leader]) await server.kill();
   printTable(
-    `Catch-up (${way}): ${show(missed)} entries behind, ${show(perSecond)} entries/s of load, ${show(timers)} timers`,
+    `Catch-up (${mode}): ${formatNumber(missed)} entries behind, ${formatNumber(perSecond)} entries/s of load, ${formatNumber(timers)} timers`,
     ["phase", "entries/s", "commit latency p50", "p99", "longest leader stall", "leader, MB", "follower, MB"],
     phases.map(({ name, load, leaderMb, followerMb }) => [
-      ...[name, show((load.committed * 1_000) / load.forMs)],
-      ...[load.p50Ms, load.p99Ms, load.stallMs].map((ms) => `${show(ms, 1)} ms`),
-      ...[show(leaderMb), show(followerMb)],
+      ...[name, formatNumber((load.committed * 1_000) / load.forMs)],
+      ...[load.p50Ms, load.p99Ms, load.stallMs].map((ms) => `${formatNumber(ms, 1)} ms`),
+      ...[formatNumber(leaderMb), formatNumber(followerMb)],
     ]),
   );
-  const seconds = (ms: number): string => `${show(ms / 1_000, 1)} s`;
+  const seconds = (ms: number): string => `${formatNumber(ms / 1_000, 1)} s`;
   console.log(`
-The other two nodes committed ${show((fill.committed * 1_000) / fill.forMs)} entries/s. The follower was listening ${seconds(await listening)} after it started,
-and caught up after ${seconds(caughtUpMs)}; ${seconds(steadyMs)} later it ${isStill ? "was still caught up" : "had fallen behind"}. Elections: ${elections}.`);
+The other two nodes committed ${formatNumber((fill.committed * 1_000) / fill.forMs)} entries/s. The follower was listening ${seconds(await listening)} after it started,
+and caught up after ${seconds(caughtUpMs)}; ${seconds(steadyMs)} later it ${isStillCaughtUp ? "was still caught up" : "had fallen behind"}. Elections: ${elections}.`);
 }
 
 const [way = "killed", missed = "1000000", perSecond = "5000", timers = "1000"] = process.argv.slice(2);

@@ -20,13 +20,13 @@ import type { Disk } from "../src/ports.ts";
 
 const timers = 100;
 const blockBytes = 4_096;
-const minutesADay = 1_440;
+const minutesPerDay = 1_440;
 /** Kron writes a checkpoint every ten minutes under light load. */
-const checkpointsADay = 144;
+const checkpointsPerDay = 144;
 
 const { values } = parseArgs({ options: { minutes: { type: "string", default: "10" }, role: { type: "string" } } });
 
-interface Measured {
+interface Measurement {
   readonly rssBytes: number;
   readonly minuteBytes: number;
   readonly checkpointBytes: number;
@@ -48,10 +48,10 @@ async function compare(): Promise<void> {
   // The processes are mostly idle, so they can run concurrently.
   const all = settings.map((_, role) => {
     const child = fork(fileURLToPath(import.meta.url), ["--role", String(role), "--minutes", values.minutes]);
-    return new Promise<Measured>((resolve) => child.once("message", resolve as (message: unknown) => void));
+    return new Promise<Measurement>((resolve) => child.once("message", resolve as (message: unknown) => void));
   });
   for (const [at, found] of (await Promise.all(all)).entries()) {
-    const dayBytes = found.minuteBytes * minutesADay + found.checkpointBytes * checkpointsADay;
+    const dayBytes = found.minuteBytes * minutesPerDay + found.checkpointBytes * checkpointsPerDay;
     console.log(
       `${settings[at]?.[0]}: ${megabytes(found.rssBytes - bareBytes)} over bare Node.js, ${megabytes(dayBytes)} written per day ` +
         `(${kilobytes(found.minuteBytes)} per minute, ${kilobytes(found.checkpointBytes)} per checkpoint)`,
@@ -59,7 +59,7 @@ async function compare(): Promise<void> {
   }
 }
 
-async function measure(options: KronOptions): Promise<Measured> {
+async function measure(options: KronOptions): Promise<Measurement> {
   // Avoid the temporary directory, which may be a RAM disk.
   mkdirSync(".bench", { recursive: true });
   const dataDir = mkdtempSync(join(".bench", "board-"));

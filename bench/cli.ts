@@ -12,13 +12,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Kron } from "../src/index.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 
 const program = fileURLToPath(new URL("../lib/kron.js", import.meta.url));
 const timers = 1_000;
 
 /** A preload module that writes the process's CPU time, in microseconds, to file descriptor 3 on exit. */
-const tellCpu = `data:text/javascript,${encodeURIComponent(`
+const cpuReporter = `data:text/javascript,${encodeURIComponent(`
   import { writeSync } from "node:fs";
   process.on("exit", () => {
     const { user, system } = process.cpuUsage();
@@ -26,25 +26,25 @@ const tellCpu = `data:text/javascript,${encodeURIComponent(`
   });
 `)}`;
 
-interface Measured {
+interface Benchmark {
   readonly name: string;
   readonly args: readonly string[];
-  readonly tookMs: number[];
+  readonly elapsedMs: number[];
   readonly cpuMs: number[];
 }
 
-function measured(name: string, ...args: string[]): Measured {
-  return { name, args, tookMs: [], cpuMs: [] };
+function benchmark(name: string, ...args: string[]): Benchmark {
+  return { name, args, elapsedMs: [], cpuMs: [] };
 }
 
-function run({ name, args, tookMs, cpuMs }: Measured): void {
+function run({ name, args, elapsedMs, cpuMs }: Benchmark): void {
   const startedAt = performance.now();
-  const { status, output } = spawnSync(process.execPath, ["--import", tellCpu, ...args], {
+  const { status, output } = spawnSync(process.execPath, ["--import", cpuReporter, ...args], {
     encoding: "utf8",
     stdio: ["ignore", "pipe", "pipe", "pipe"],
     maxBuffer: 2 ** 26,
   });
-  tookMs.push(performance.now() - startedAt);
+  elapsedMs.push(performance.now() - startedAt);
   if (status !== 0) throw new Error(`${name} exited with ${status}: ${output[2]}`);
   cpuMs.push(Number(output[3]) / 1_000);
 }
@@ -68,27 +68,33 @@ async function main(): Promise<void> {
   });
   await once(runtime.stderr, "data");
   const commands = [
-    measured("bare Node.js", "--eval", "0"),
-    measured("`kron --version`", program, "--version"),
-    measured("`kron --help`", program, "--help"),
-    measured("`kron help timer add`", program, "help", "timer", "add"),
-    measured('`kron explain "0 9 * * 1-5"`', program, "explain", "0 9 * * 1-5"),
-    measured("`kron timer status`, offline", program, "timer", "status", "timer-7", "--data-dir", closed),
-    measured("`kron timer status`, live", program, "timer", "status", "timer-7", "--data-dir", open),
-    measured("`kron timer list`, offline", program, "timer", "list", "--data-dir", closed),
-    measured("`kron timer list`, live", program, "timer", "list", "--data-dir", open),
+    benchmark("bare Node.js", "--eval", "0"),
+    benchmark("`kron --version`", program, "--version"),
+    benchmark("`kron --help`", program, "--help"),
+    benchmark("`kron help timer add`", program, "help", "timer", "add"),
+    benchmark('`kron explain "0 9 * * 1-5"`', program, "explain", "0 9 * * 1-5"),
+    benchmark("`kron timer status`, offline", program, "timer", "status", "timer-7", "--data-dir", closed),
+    benchmark("`kron timer status`, live", program, "timer", "status", "timer-7", "--data-dir", open),
+    benchmark("`kron timer list`, offline", program, "timer", "list", "--data-dir", closed),
+    benchmark("`kron timer list`, live", program, "timer", "list", "--data-dir", open),
   ];
   for (let round = 0; round < rounds; round++) for (const command of commands) run(command);
   runtime.kill();
   await once(runtime, "close");
   rmSync(root, { recursive: true });
-  const bareMs = median(commands[0]?.tookMs ?? []);
-  const rows = commands.map(({ name, tookMs, cpuMs }) => {
-    const p50Ms = median(tookMs);
-    return [name, show(p50Ms), show(quantile(tookMs, 0.9)), show(p50Ms - bareMs), show(median(cpuMs))];
+  const bareMs = median(commands[0]?.elapsedMs ?? []);
+  const rows = commands.map(({ name, elapsedMs, cpuMs }) => {
+    const p50Ms = median(elapsedMs);
+    return [
+      name,
+      formatNumber(p50Ms),
+      formatNumber(quantile(elapsedMs, 0.9)),
+      formatNumber(p50Ms - bareMs),
+      formatNumber(median(cpuMs)),
+    ];
   });
   const columns = ["ms", "p50", "p90", "over bare Node.js", "CPU"];
-  printTable(`CLI commands with ${show(timers)} timers, ${rounds} rounds`, columns, rows);
+  printTable(`CLI commands with ${formatNumber(timers)} timers, ${rounds} rounds`, columns, rows);
 }
 
 await main();

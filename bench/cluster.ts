@@ -16,23 +16,23 @@ import { fileURLToPath } from "node:url";
 import { Client, Worker } from "../src/client.ts";
 import { Kron } from "../src/index.ts";
 import { scratchDirectory } from "../test/bin/command-line.ts";
-import { openPlace } from "../test/cluster/gate-network.ts";
-import { haveVotes, leaderOf, ServerProcess, token, waitMs } from "../test/cluster/server-cluster.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import { allocateEndpoints } from "../test/cluster/gate-network.ts";
+import { leaderOf, ServerProcess, token, waitForVoters, waitMs } from "../test/cluster/server-cluster.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 
 const timers = 5_000;
 const callers = 64;
 const concurrency = 1_000;
 const kills = 20;
 /** Long enough for an idle process to return unused memory to the OS. */
-const restMs = 40_000;
-const quiet = (): void => undefined;
-const silent = { debug: quiet, info: quiet, warn: quiet, error: quiet };
+const cooldownMs = 40_000;
+const noop = (): void => undefined;
+const silentLogger = { debug: noop, info: noop, warn: noop, error: noop };
 
 /** Starts a server that joins `members`, or bootstraps a cluster if there are none. Nodes connect directly, without a test proxy. */
 async function startNode(members: readonly ServerProcess[]): Promise<ServerProcess> {
   const places = members.map(({ place }) => place);
-  const node = new ServerProcess({ dataDir: directory(), env: {}, place: await openPlace(), members: places });
+  const node = new ServerProcess({ dataDir: directory(), env: {}, place: await allocateEndpoints(), members: places });
   await node.listening();
   return node;
 }
@@ -55,7 +55,7 @@ async function fill({ url }: ServerProcess): Promise<void> {
 
 /** Returns one worker's throughput in runs per second. */
 async function rate(url: string, forMs: number): Promise<number> {
-  const worker = new Worker(url, { token, concurrency, logger: silent });
+  const worker = new Worker(url, { token, concurrency, logger: silentLogger });
   let count = 0;
   worker.task("work", () => {
     count += 1;
@@ -85,13 +85,13 @@ async function startEmbedded(forMs: number): Promise<ChildProcess> {
   return child;
 }
 
-async function beEmbedded(directory: string, forMs: number): Promise<void> {
-  const kron = new Kron({ dataDir: directory, logger: silent, concurrency });
+async function runEmbedded(directory: string, forMs: number): Promise<void> {
+  const kron = new Kron({ dataDir: directory, logger: silentLogger, concurrency });
   await kron.start();
   process.send?.("started");
   await once(process, "message");
   const ids = Array.from({ length: timers }, (_, number) => `timer-${number}`);
-  await Promise.all(ids.map((id) => kron.schedule(id, { every: 10 }, quiet)));
+  await Promise.all(ids.map((id) => kron.schedule(id, { every: 10 }, noop)));
   await waitMs(forMs);
   await Promise.all(ids.map((id) => kron.pause(id)));
   process.send?.("ran");
@@ -111,7 +111,7 @@ async function failover(nodes: readonly ServerProcess[]): Promise<number> {
 /** Samples the RSS of several processes over time. */
 class MemoryTable {
   readonly #processes: readonly (readonly [name: string, process: ChildProcess])[];
-  readonly #moments: string[] = [];
+  readonly #labels: string[] = [];
   readonly #rows: string[][];
 
   constructor(processes: readonly (readonly [name: string, process: ChildProcess])[]) {
@@ -119,17 +119,17 @@ class MemoryTable {
     this.#rows = processes.map(([name]) => [name]);
   }
 
-  note(moment: string): void {
-    this.#moments.push(moment);
+  sample(label: string): void {
+    this.#labels.push(label);
     for (const [at, [, process]] of this.#processes.entries()) {
-      this.#rows[at]?.push(show(memoryOf(process).allMb));
+      this.#rows[at]?.push(formatNumber(memoryOf(process).allMb));
     }
   }
 
   print(): void {
-    const files = this.#processes.map(([, process]) => show(memoryOf(process).filesMb));
+    const files = this.#processes.map(([, process]) => formatNumber(memoryOf(process).filesMb));
     const rows = this.#rows.map((row, at) => [...row, files[at] ?? ""]);
-    printTable("Resident memory, MB", ["process", ...this.#moments, "file-backed"], rows);
+    printTable("Resident memory, MB", ["process", ...this.#labels, "file-backed"], rows);
   }
 }
 
@@ -137,7 +137,7 @@ async function measure(forMs: number, rounds: number): Promise<void> {
   const alone = await startNode([]);
   const first = await startNode([]);
   const nodes = [first, await startNode([first]), await startNode([first])];
-  await haveVotes(nodes);
+  await waitForVoters(nodes);
   const runtime = await startEmbedded(forMs * rounds);
   await waitMs(1_000);
   const leader = await leaderOf(nodes);
@@ -146,7 +146,7 @@ async function measure(forMs: number, rounds: number): Promise<void> {
     ["single server", alone.process.child],
     ...nodes.map((node) => [node === leader ? "leader" : "follower", node.process.child] as const),
   ]);
-  memory.note("idle");
+  memory.sample("idle");
   runtime.send("run");
   await once(runtime, "message");
   const rates = { cluster: [] as number[], alone: [] as number[] };
@@ -155,14 +155,14 @@ async function measure(forMs: number, rounds: number): Promise<void> {
   for (let round = 1; round <= rounds; round += 1) {
     rates.alone.push(await rate(alone.url, forMs));
     rates.cluster.push(await rate(leader.url, forMs));
-    memory.note(`round ${round}`);
+    memory.sample(`round ${round}`);
   }
-  await waitMs(restMs);
-  memory.note(`${restMs / 1_000} s later`);
+  await waitMs(cooldownMs);
+  memory.sample(`${cooldownMs / 1_000} s later`);
   printTable(
     "Worker throughput, durable runs/s",
     ["three nodes", "single server"],
-    [[show(median(rates.cluster)), show(median(rates.alone))]],
+    [[formatNumber(median(rates.cluster)), formatNumber(median(rates.alone))]],
   );
   memory.print();
   runtime.kill("SIGKILL");
@@ -170,12 +170,12 @@ async function measure(forMs: number, rounds: number): Promise<void> {
   const times: number[] = [];
   for (let kill = 0; kill < kills; kill += 1) times.push(await failover(nodes));
   for (const node of nodes) await node.kill();
-  const [p50, p99] = [0.5, 0.99].map((share) => show(quantile(times, share)));
+  const [p50, p99] = [0.5, 0.99].map((share) => formatNumber(quantile(times, share)));
   console.log(`\nFailover after killing the leader: p50 ${p50} ms, p99 ${p99} ms (${kills} samples).`);
 }
 
 const [first, second, third] = process.argv.slice(2);
-if (first === "embedded" && second !== undefined) await beEmbedded(second, Number(third));
+if (first === "embedded" && second !== undefined) await runEmbedded(second, Number(third));
 else {
   await measure(Number(first ?? 2) * 1_000, Number(second ?? 3));
   process.exit(0);

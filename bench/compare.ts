@@ -11,8 +11,8 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import type { Figures } from "./support/build-load.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import type { Samples } from "./support/build-load.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 
 const warmLoads = ["callbacks", "callbacks-1", "callbacks-4096", "flow"];
 const coldLoads = ["jobs", "backlog", "one-shots", "triggers"];
@@ -27,12 +27,12 @@ const program = fileURLToPath(new URL("./support/build-load.js", import.meta.url
 const builds = [fileURLToPath(new URL("../..", import.meta.url)), ...others];
 
 /** A process that runs one workload on one build. It blocks between samples. */
-interface Loaded {
-  takeTurn(): Promise<Figures>;
+interface WorkloadProcess {
+  sample(): Promise<Samples>;
   end(): Promise<unknown>;
 }
 
-async function start(build: string, load: string): Promise<Loaded> {
+async function start(build: string, load: string): Promise<WorkloadProcess> {
   const child = spawn(process.execPath, [program, build, load], { stdio: ["pipe", "pipe", "inherit"] });
   const ended = once(child, "exit");
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
@@ -43,9 +43,9 @@ async function start(build: string, load: string): Promise<Loaded> {
   };
   await nextLine();
   return {
-    async takeTurn() {
+    async sample() {
       child.stdin.write("\n");
-      return JSON.parse(await nextLine()) as Figures;
+      return JSON.parse(await nextLine()) as Samples;
     },
     end() {
       child.stdin.end();
@@ -55,27 +55,27 @@ async function start(build: string, load: string): Promise<Loaded> {
 }
 
 /** Returns results indexed by build, then by round. */
-async function measure(load: string): Promise<Figures[][]> {
-  const kept: Loaded[] = [];
-  if (warmLoads.includes(load)) for (const build of builds) kept.push(await start(build, load));
-  const results = builds.map((): Figures[] => []);
+async function measure(load: string): Promise<Samples[][]> {
+  const warmProcesses: WorkloadProcess[] = [];
+  if (warmLoads.includes(load)) for (const build of builds) warmProcesses.push(await start(build, load));
+  const results = builds.map((): Samples[] => []);
   const untilMs = performance.now() + Number(values.seconds) * 1_000;
   for (let round = 0; performance.now() < untilMs; round++) {
     // Rotate which build goes first.
     for (let turn = round; turn < round + builds.length; turn++) {
       const at = turn % builds.length;
-      const loaded = kept[at] ?? (await start(builds[at] ?? "", load));
-      results[at]?.push(await loaded.takeTurn());
-      if (kept.length === 0) await loaded.end();
+      const loaded = warmProcesses[at] ?? (await start(builds[at] ?? "", load));
+      results[at]?.push(await loaded.sample());
+      if (warmProcesses.length === 0) await loaded.end();
     }
   }
-  for (const loaded of kept) await loaded.end();
+  for (const loaded of warmProcesses) await loaded.end();
   return results;
 }
 
 /** Formats the median and the interquartile range. */
-function spread(figures: readonly number[], digits = 0): string {
-  const [low, middle, high] = [0.25, 0.5, 0.75].map((share) => show(quantile(figures, share), digits));
+function formatSpread(samples: readonly number[], digits = 0): string {
+  const [low, middle, high] = [0.25, 0.5, 0.75].map((share) => formatNumber(quantile(samples, share), digits));
   return `${middle} (${low} to ${high})`;
 }
 
@@ -84,10 +84,16 @@ for (const load of values.load) {
   const [own = []] = results;
   const rows = Object.keys(own[0] ?? {}).flatMap((name) =>
     results.map((rounds, at) => {
-      const rates = rounds.map((figures) => figures[name]?.perSecond ?? Number.NaN);
+      const rates = rounds.map((samples) => samples[name]?.perSecond ?? Number.NaN);
       const ratios = rates.map((rate, round) => (own[round]?.[name]?.perSecond ?? Number.NaN) / rate);
-      const processorUs = median(rounds.map((figures) => figures[name]?.processorUs ?? Number.NaN));
-      return [name, others[at - 1] ?? "this", spread(rates), show(processorUs, 1), at === 0 ? "" : spread(ratios, 2)];
+      const cpuUs = median(rounds.map((samples) => samples[name]?.cpuUs ?? Number.NaN));
+      return [
+        name,
+        others[at - 1] ?? "this",
+        formatSpread(rates),
+        formatNumber(cpuUs, 1),
+        at === 0 ? "" : formatSpread(ratios, 2),
+      ];
     }),
   );
   printTable(

@@ -9,7 +9,7 @@
 
 import { CronExpressionParser } from "cron-parser";
 import { Cron as Croner } from "croner";
-import { Crons, compileCron } from "../src/core/time/cron.ts";
+import { CronCache, compileCron } from "../src/core/time/cron.ts";
 import { Zones } from "../src/core/time/zone.ts";
 import { intlOffsetSource, systemZones } from "../src/system/zone-source.ts";
 
@@ -31,20 +31,20 @@ const zone = zones.get(zoneName);
 const instants = Array.from({ length: 1024 }, (_, index) => Date.UTC(2026, 0, 1) + ((index * 389) % 1024) * 30_796_875);
 const dates = instants.map((instant) => new Date(instant));
 
-type Ask = (index: number) => unknown;
+type Operation = (index: number) => unknown;
 
-function ratePerSecond(ask: Ask): number {
-  for (let index = 0; index < 256; index += 1) ask(index);
+function ratePerSecond(operation: Operation): number {
+  for (let index = 0; index < 256; index += 1) operation(index);
   const rates: number[] = [];
   for (let round = 0; round < rounds; round += 1) {
     const startMs = performance.now();
-    let asked = 0;
+    let calls = 0;
     let elapsedMs = 0;
     do {
-      for (let batch = 0; batch < 16; batch += 1, asked += 1) ask(asked % 1024);
+      for (let batch = 0; batch < 16; batch += 1, calls += 1) operation(calls % 1024);
       elapsedMs = performance.now() - startMs;
     } while (elapsedMs < roundMs);
-    rates.push((asked / elapsedMs) * 1000);
+    rates.push((calls / elapsedMs) * 1000);
   }
   return median(rates);
 }
@@ -55,9 +55,9 @@ function median(values: readonly number[]): number {
 }
 
 /** Returns undefined if the library doesn't support the expression's syntax. */
-function rateOfPeer(make: () => Ask): number | undefined {
+function rateOfPeer(create: () => Operation): number | undefined {
   try {
-    return ratePerSecond(make());
+    return ratePerSecond(create());
   } catch {
     // The table shows a dash.
     return undefined;
@@ -71,7 +71,7 @@ function printRates(): void {
     const cron = compileCron(expression, { zone });
     const kron = ratePerSecond((index) => cron.next(instants[index] ?? 0));
     let at = 0;
-    const walking = ratePerSecond((index) => {
+    const sequential = ratePerSecond((index) => {
       at = (index === 0 ? undefined : cron.next(at)) ?? Date.UTC(2026, 0, 1);
     });
     const croner = rateOfPeer(() => {
@@ -85,7 +85,7 @@ function printRates(): void {
         return peer.next();
       };
     });
-    console.log(row(expression, ...[kron, croner, parser, walking].map(rounded)));
+    console.log(row(expression, ...[kron, croner, parser, sequential].map(rounded)));
   }
 }
 
@@ -108,20 +108,20 @@ function printCost(): void {
   console.log(`count() of an every-second schedule over ten years: ${(1e6 / perCount).toFixed(1)} µs`);
 }
 
-/** Returns the heap bytes retained per result of `make`. Only accurate with `--expose-gc`. */
-function bytesEach(timers: number, make: (index: number) => unknown): number {
+/** Returns the heap bytes retained per result of `create`. Only accurate with `--expose-gc`. */
+function bytesEach(timers: number, create: (index: number) => unknown): number {
   globalThis.gc?.();
   const before = process.memoryUsage().heapUsed;
-  const held = Array.from({ length: timers }, (_, index) => make(index));
+  const retained = Array.from({ length: timers }, (_, index) => create(index));
   globalThis.gc?.();
-  const bytes = (process.memoryUsage().heapUsed - before) / held.length;
+  const bytes = (process.memoryUsage().heapUsed - before) / retained.length;
   return Math.round(bytes);
 }
 
 function printMemory(): void {
   const hundred = Array.from({ length: 100 }, (_, index) => `${index % 60} ${index % 24} * * ${index % 7}`);
-  const crons = new Crons();
-  const each = (make: (expression: string) => unknown) => (index: number) => make(hundred[index % 100] ?? "");
+  const crons = new CronCache();
+  const each = (create: (expression: string) => unknown) => (index: number) => create(hundred[index % 100] ?? "");
   const kron = bytesEach(
     100_000,
     each((expression) => crons.get(expression, { zone })),
@@ -137,8 +137,8 @@ function printMemory(): void {
   const note = globalThis.gc === undefined ? " (inexact: run with --expose-gc)" : "";
   console.log(`\nheap bytes per timer, 100 distinct expressions${note}`);
   console.log(`kron ${kron} (100,000 timers), croner ${croner} (1,000), cron-parser ${parser} (1,000)`);
-  const alone = bytesEach(10_000, (index) => compileCron(hundred[index % 100] ?? "", { zone }));
-  console.log(`kron, without sharing compiled expressions: ${alone} (10,000)`);
+  const unshared = bytesEach(10_000, (index) => compileCron(hundred[index % 100] ?? "", { zone }));
+  console.log(`kron, without sharing compiled expressions: ${unshared} (10,000)`);
 }
 
 function row(...cells: readonly string[]): string {

@@ -8,18 +8,18 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:f
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Kron, type KronOptions } from "../src/index.ts";
-import { median, printTable, show } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/figures.ts";
 
-const runsWanted = Number(process.argv[2] ?? 10_000_000);
+const targetRuns = Number(process.argv[2] ?? 10_000_000);
 const rounds = Number(process.argv[3] ?? 3);
 /** `timers` is for the directory size measurement, and `busyTimers` for throughput. */
 const timers = 1_000;
 const busyTimers = [5_000, 20_000];
 const inFlight = 4_096;
 const rateSeconds = 12;
-const never = { checkpoint: { records: 2 ** 40, size: 2 ** 40, every: "30d" } } as const;
+const noCheckpoints = { checkpoint: { records: 2 ** 40, size: 2 ** 40, every: "30d" } } as const;
 
-interface Work {
+interface Workload {
   readonly kron: Kron;
   readonly directory: string;
   readonly done: () => number;
@@ -27,7 +27,7 @@ interface Work {
 }
 
 /** Starts a runtime whose timers are due again 10 ms after each run finishes. */
-async function begin(timers: number, options: KronOptions): Promise<Work> {
+async function startWorkload(timers: number, options: KronOptions): Promise<Workload> {
   const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
   const kron = new Kron({ dataDir: join(directory, "data"), concurrency: inFlight, ...options });
   await kron.start();
@@ -71,22 +71,22 @@ function wait(ms: number): Promise<void> {
 }
 
 async function steadyState(): Promise<void> {
-  const work = await begin(timers, {});
+  const workload = await startWorkload(timers, {});
   const rows: string[][] = [];
-  const beganMs = performance.now();
-  const step = runsWanted / 10;
+  const startedMs = performance.now();
+  const step = targetRuns / 10;
   let written = writtenBytes();
   let before = 0;
-  for (let goal = step; goal <= runsWanted; goal += step) {
-    while (work.done() < goal) await wait(20);
+  for (let goal = step; goal <= targetRuns; goal += step) {
+    while (workload.done() < goal) await wait(20);
     const bytes = writtenBytes();
-    const perRun = (bytes - written) / (work.done() - before);
-    rows.push([show(goal), show(directoryMb(join(work.directory, "data"))), show(perRun)]);
+    const perRun = (bytes - written) / (workload.done() - before);
+    rows.push([formatNumber(goal), formatNumber(directoryMb(join(workload.directory, "data"))), formatNumber(perRun)]);
     written = bytes;
-    before = work.done();
+    before = workload.done();
   }
-  await work.end();
-  console.log(`\n${show((runsWanted * 1_000) / (performance.now() - beganMs))} runs/s`);
+  await workload.end();
+  console.log(`\n${formatNumber((targetRuns * 1_000) / (performance.now() - startedMs))} runs/s`);
   printTable(`Data directory with ${timers} timers`, ["runs", "directory MB", "bytes written/run"], rows);
 }
 
@@ -97,16 +97,16 @@ interface Rate {
 }
 
 async function rate(timers: number, options: KronOptions): Promise<Rate> {
-  const work = await begin(timers, options);
+  const workload = await startWorkload(timers, options);
   await wait(1_000);
-  const before = work.done();
-  const beganMs = performance.now();
+  const before = workload.done();
+  const startedMs = performance.now();
   const cpu = process.cpuUsage();
   await wait(rateSeconds * 1_000);
   const { user, system } = process.cpuUsage(cpu);
-  const runs = work.done() - before;
-  const perSecond = (runs * 1_000) / (performance.now() - beganMs);
-  await work.end();
+  const runs = workload.done() - before;
+  const perSecond = (runs * 1_000) / (performance.now() - startedMs);
+  await workload.end();
   return { perSecond, cpuUsPerRun: (user + system) / runs };
 }
 
@@ -115,24 +115,24 @@ async function rates(timers: number): Promise<void> {
   const on: Rate[] = [];
   const off: Rate[] = [];
   for (let round = 0; round < rounds; round++) {
-    off.push(await rate(timers, never));
+    off.push(await rate(timers, noCheckpoints));
     on.push(await rate(timers, {}));
   }
   const row = (name: string, digits: number, of: (rate: Rate) => number): string[] => {
     const [offs, ons] = [median(off.map(of)), median(on.map(of))];
-    const shares = on.map((each, i) => (100 * of(each)) / of(off[i] as Rate));
-    const range = `${show(Math.min(...shares))} to ${show(Math.max(...shares))} %`;
+    const percentages = on.map((each, i) => (100 * of(each)) / of(off[i] as Rate));
+    const range = `${formatNumber(Math.min(...percentages))} to ${formatNumber(Math.max(...percentages))} %`;
     return [
       name,
-      show(offs, digits),
-      show(ons, digits),
-      `${show((100 * ons) / offs)} %`,
-      `${show(median(shares))} %`,
+      formatNumber(offs, digits),
+      formatNumber(ons, digits),
+      `${formatNumber((100 * ons) / offs)} %`,
+      `${formatNumber(median(percentages))} %`,
       range,
     ];
   };
   printTable(
-    `Checkpoint overhead with ${show(timers)} timers (goal: 90 % of the throughput without checkpoints)`,
+    `Checkpoint overhead with ${formatNumber(timers)} timers (goal: 90 % of the throughput without checkpoints)`,
     ["", "off", "on", "on ÷ off", "median of pairs", "range of pairs"],
     [row("runs/s", 0, ({ perSecond }) => perSecond), row("CPU µs/run", 2, ({ cpuUsPerRun }) => cpuUsPerRun)],
   );

@@ -10,7 +10,7 @@ const timers = Number(process.argv[2] ?? 1_000_000);
 const rounds = 5;
 
 /** A seeded xorshift generator of 32-bit integers, which makes rounds repeatable. */
-function makeRandom(seed: number): () => number {
+function createRandom(seed: number): () => number {
   let state = seed;
   return () => {
     state ^= state << 13;
@@ -31,7 +31,7 @@ function median(values: readonly number[]): number {
 }
 
 function round(seed: number): Record<string, number> {
-  const random = makeRandom(seed);
+  const random = createRandom(seed);
   const queue = new DueQueue();
   const results: Record<string, number> = {};
   results.insert = nanosecondsEach(timers, () => {

@@ -10,8 +10,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Kron } from "../src/index.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
-import { floorLatenciesUs } from "./support/floor.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
+import { measureSyncLatenciesUs } from "./support/floor.ts";
 
 const rounds = Number(process.argv[2] ?? 5);
 const burst = 10_000;
@@ -74,9 +74,9 @@ function wait(ms: number): Promise<void> {
 function row(name: string, bursts: readonly Burst[]): string[] {
   return [
     name,
-    `${show(median(bursts.map((one) => one.p50Ms)))} ms`,
-    `${show(median(bursts.map((one) => one.p99Ms)))} ms`,
-    `${show(median(bursts.map((one) => one.allDoneMs)))} ms`,
+    `${formatNumber(median(bursts.map((one) => one.p50Ms)))} ms`,
+    `${formatNumber(median(bursts.map((one) => one.p99Ms)))} ms`,
+    `${formatNumber(median(bursts.map((one) => one.allDoneMs)))} ms`,
     bursts.every((one) => one.ranOnce) ? "yes" : "NO",
   ];
 }
@@ -91,7 +91,7 @@ const spread: Burst[] = [];
 for (let round = 0; round < rounds; round++) spread.push(await measureBurst(kron, `spread-${round}`, spreadMs));
 await kron.shutdown();
 const single = await measureSingle(join(root, "single"));
-const floor = await floorLatenciesUs(root, 512, 2_000);
+const baseline = await measureSyncLatenciesUs(root, 512, 2_000);
 rmSync(root, { recursive: true });
 printTable(
   "Start latency with 10,000 timers and 10,000 slots",
@@ -107,10 +107,10 @@ printTable(
   ["p50", "p99", "baseline: write + fdatasync p50", "p99"],
   [
     [
-      `${show(quantile(single, 0.5), 1)} ms`,
-      `${show(quantile(single, 0.99), 1)} ms`,
-      `${show(quantile(floor, 0.5) / 1_000, 1)} ms`,
-      `${show(quantile(floor, 0.99) / 1_000, 1)} ms`,
+      `${formatNumber(quantile(single, 0.5), 1)} ms`,
+      `${formatNumber(quantile(single, 0.99), 1)} ms`,
+      `${formatNumber(quantile(baseline, 0.5) / 1_000, 1)} ms`,
+      `${formatNumber(quantile(baseline, 0.99) / 1_000, 1)} ms`,
     ],
   ],
 );

@@ -5,10 +5,10 @@
  */
 
 import { outcomeCode, Status } from "../src/core/model/outcome.ts";
-import { EndedIds, gatherGroups, type NamedEnd, type NumberedBytes } from "../src/core/state/tombstones.ts";
+import { buildGroups, type NamedTombstone, type NumberedBytes, Tombstones } from "../src/core/state/tombstones.ts";
 
 const count = Number(process.argv[2] ?? 1_000_000);
-const ids = new EndedIds();
+const ids = new Tombstones();
 const idOf = (n: number): string => `invoice:${n}`;
 
 async function usedBytes(): Promise<number> {
@@ -40,24 +40,24 @@ function printOnce(name: string, work: () => void): void {
 console.log(`${count} tombstones, node ${process.version}`);
 const before = await usedBytes();
 const [status, lastOutcome] = [Status.COMPLETED, outcomeCode("SUCCEEDED")];
-const ends: NamedEnd[] = [];
+const batch: NamedTombstone[] = [];
 // The engine evicts timers in batches of 1,000.
 printEach("add", (n) => {
-  ends.push({ id: idOf(n), lastRow: n, status, lastOutcome, rowCount: 1, taskCheck: 0 });
-  if (n % 1_000 === 0 || n === count) ids.add(ends.splice(0), "secret");
+  batch.push({ id: idOf(n), lastRow: n, status, lastOutcome, rowCount: 1, taskCheck: 0 });
+  if (n % 1_000 === 0 || n === count) ids.add(batch.splice(0), "secret");
 });
 console.log(`${"memory".padEnd(18)} ${(((await usedBytes()) - before) / 1e6).toFixed(1)} MB`);
 printEach("find", (n) => ids.get(idOf(n)));
 printEach("miss", (n) => ids.get(idOf(count + n)));
 let groups: NumberedBytes[] = [];
 printOnce("write all", () => {
-  const gathering = gatherGroups(ids.takeChanges());
+  const gathering = buildGroups(ids.takeChanges());
   let step = gathering.next();
   while (step.done !== true) step = gathering.next();
   groups = step.value;
 });
 printOnce("load all", () =>
-  new EndedIds().restore(ids.head, (take) => {
+  new Tombstones().restore(ids.head, (take) => {
     for (const group of groups) take(...group);
   }),
 );

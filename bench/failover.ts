@@ -4,16 +4,16 @@
  * We measure CPU use and wake-ups while idle, then failover time after the leader is killed or suspended. To its peers, a suspended leader
  * looks like a machine that has lost power.
  *
- * Usage: `node dist/bench/failover.js [samples] [idle seconds] [profile]`
+ * Usage: `node dist/bench/failover.js [samples] [measureIdle seconds] [profile]`
  */
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { scratchDirectory } from "../test/bin/command-line.ts";
-import { openPlace } from "../test/cluster/gate-network.ts";
-import { haveVotes, leaderOf, nodesOf, ServerProcess, waitMs } from "../test/cluster/server-cluster.ts";
+import { allocateEndpoints } from "../test/cluster/gate-network.ts";
+import { leaderOf, nodesOf, ServerProcess, waitForVoters, waitMs } from "../test/cluster/server-cluster.ts";
 import { until } from "../test/support/deadline.ts";
-import { printTable, quantile, show } from "./support/figures.ts";
+import { formatNumber, printTable, quantile } from "./support/figures.ts";
 
 type Profile = "standard" | "edge";
 type Nodes = readonly ServerProcess[];
@@ -29,7 +29,7 @@ async function startNode(members: Nodes, profile: Profile): Promise<ServerProces
   const node = new ServerProcess({
     dataDir,
     env: { KRON_PROFILE: profile },
-    place: await openPlace(),
+    place: await allocateEndpoints(),
     members: places,
   });
   await node.listening();
@@ -47,7 +47,7 @@ function usage({ process }: ServerProcess): { readonly cpuMs: number; readonly s
 }
 
 /** Returns CPU use and wake-ups per second for each node, leader first. */
-async function idle(nodes: Nodes, forMs: number): Promise<string[]> {
+async function measureIdle(nodes: Nodes, forMs: number): Promise<string[]> {
   const leader = await leaderOf(nodes);
   const inOrder = [leader, ...nodes.filter((node) => node !== leader)];
   await waitMs(settleMs);
@@ -56,20 +56,20 @@ async function idle(nodes: Nodes, forMs: number): Promise<string[]> {
   return inOrder.map((node, at) => {
     const [from, to] = [before[at], usage(node)];
     const [cpuMs, sleeps] = [to.cpuMs - (from?.cpuMs ?? 0), to.sleeps - (from?.sleeps ?? 0)];
-    return `${show((cpuMs * 100) / forMs, 2)} %, ${show((sleeps * 1_000) / forMs)}/s`;
+    return `${formatNumber((cpuMs * 100) / forMs, 2)} %, ${formatNumber((sleeps * 1_000) / forMs)}/s`;
   });
 }
 
 /** Returns the milliseconds from losing the leader until another node accepts writes. Restores the cluster before returning. */
-async function lose(nodes: Nodes, how: "killed" | "frozen"): Promise<number> {
+async function measureFailover(nodes: Nodes, fault: "killed" | "frozen"): Promise<number> {
   const leader = await leaderOf(nodes);
   const others = nodes.filter((node) => node !== leader);
   const startMs = performance.now();
-  if (how === "killed") await leader.kill();
+  if (fault === "killed") await leader.kill();
   else leader.process.child.kill("SIGSTOP");
   const next = await leaderOf(others);
   const tookMs = performance.now() - startMs;
-  if (how === "killed") await leader.restart();
+  if (fault === "killed") await leader.restart();
   else leader.process.child.kill("SIGCONT");
   await until(async () => {
     const seen = await nodesOf(next);
@@ -80,20 +80,24 @@ async function lose(nodes: Nodes, how: "killed" | "frozen"): Promise<number> {
 
 const [times = "20", idleSeconds = "30", only] = process.argv.slice(2);
 const idleRows: string[][] = [];
-const lossRows: string[][] = [];
+const failoverRows: string[][] = [];
 for (const profile of ["standard", "edge"] as const) {
   if (only !== undefined && only !== profile) continue;
   const first = await startNode([], profile);
   const nodes = [first, await startNode([first], profile), await startNode([first], profile)];
-  await haveVotes(nodes);
-  idleRows.push([profile, ...(await idle(nodes, Number(idleSeconds) * 1_000))]);
-  for (const how of ["killed", "frozen"] as const) {
+  await waitForVoters(nodes);
+  idleRows.push([profile, ...(await measureIdle(nodes, Number(idleSeconds) * 1_000))]);
+  for (const fault of ["killed", "frozen"] as const) {
     const tookMs: number[] = [];
-    for (let time = 0; time < Number(times); time += 1) tookMs.push(await lose(nodes, how));
-    lossRows.push([profile, how, ...[0.5, 0.99].map((share) => `${show(quantile(tookMs, share) / 1_000, 2)} s`)]);
+    for (let time = 0; time < Number(times); time += 1) tookMs.push(await measureFailover(nodes, fault));
+    failoverRows.push([
+      profile,
+      fault,
+      ...[0.5, 0.99].map((share) => `${formatNumber(quantile(tookMs, share) / 1_000, 2)} s`),
+    ]);
   }
   for (const node of nodes) await node.kill();
 }
 printTable("Idle nodes: CPU use and wake-ups", ["profile", "leader", "follower", "follower"], idleRows);
-printTable(`Failover time, ${times} samples`, ["profile", "leader", "p50", "p99"], lossRows);
+printTable(`Failover time, ${times} samples`, ["profile", "leader", "p50", "p99"], failoverRows);
 process.exit(0);

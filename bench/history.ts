@@ -11,23 +11,23 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Kron } from "../src/index.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 
 const runs = Number(process.argv[2] ?? 1_000_000);
 const inFlight = 4_000;
-const looks = 1_000;
+const queryCount = 1_000;
 
 /** Returns the latency of each query in microseconds. */
-async function look(kron: Kron, id: string): Promise<number[]> {
-  const tooksUs: number[] = [];
-  while (tooksUs.length < looks) {
-    const beganMs = performance.now();
+async function measureQueries(kron: Kron, id: string): Promise<number[]> {
+  const latenciesUs: number[] = [];
+  while (latenciesUs.length < queryCount) {
+    const startedMs = performance.now();
     const { length } = await kron.history(id, { limit: 10 });
-    const tookUs = (performance.now() - beganMs) * 1_000;
+    const tookUs = (performance.now() - startedMs) * 1_000;
     if (length !== 10) throw new Error(`Expected 10 rows, got ${length}`);
-    tooksUs.push(tookUs);
+    latenciesUs.push(tookUs);
   }
-  return tooksUs;
+  return latenciesUs;
 }
 
 async function runMany(kron: Kron, id: string, count: number): Promise<void> {
@@ -39,9 +39,9 @@ async function runMany(kron: Kron, id: string, count: number): Promise<void> {
 
 function commandMs(dataDir: string, id: string): number {
   const bin = fileURLToPath(new URL("../lib/kron.js", import.meta.url));
-  const beganMs = performance.now();
+  const startedMs = performance.now();
   execFileSync(process.execPath, [bin, "timer", "history", id, "--limit", "10", "--json", "--data-dir", dataDir]);
-  return performance.now() - beganMs;
+  return performance.now() - startedMs;
 }
 
 const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
@@ -61,12 +61,17 @@ const timers: readonly [string, number][] = [
   ["quiet", 10],
 ];
 const inRuntime: number[][] = [];
-for (const [id] of timers) inRuntime.push(await look(kron, id));
+for (const [id] of timers) inRuntime.push(await measureQueries(kron, id));
 await kron.shutdown();
 const rows = timers.map(([id, count], at) => {
   const tookUs = inRuntime[at] ?? [];
   const commands = [1, 2, 3].map(() => commandMs(dataDir, id));
-  return [show(count), show(median(tookUs)), show(quantile(tookUs, 0.99)), show(median(commands))];
+  return [
+    formatNumber(count),
+    formatNumber(median(tookUs)),
+    formatNumber(quantile(tookUs, 0.99)),
+    formatNumber(median(commands)),
+  ];
 });
 rmSync(directory, { recursive: true });
 printTable("Reading a timer's last 10 history entries", ["rows", "p50 µs", "p99 µs", "`kron timer history` ms"], rows);

@@ -14,7 +14,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { fastify } from "fastify";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 import { RawConnection } from "./support/raw-http.ts";
 
 const callers = 32;
@@ -22,7 +22,7 @@ const batch = 16;
 const rounds = 3;
 const waitingWorkers = 1_000;
 const token = "0123456789abcdef0123456789abcdef";
-const forMs = Number(process.argv[2] ?? 2) * 1_000;
+const durationMs = Number(process.argv[2] ?? 2) * 1_000;
 const program = fileURLToPath(new URL("../bin/kron.js", import.meta.url));
 
 interface Started {
@@ -53,7 +53,7 @@ async function rate(
   let done = 0;
   await Promise.all(
     connections.map(async (connection, caller) => {
-      while (performance.now() - startMs < forMs) {
+      while (performance.now() - startMs < durationMs) {
         const count = await work(connection, caller);
         done += count;
       }
@@ -63,10 +63,10 @@ async function rate(
   return (done * 1_000) / (performance.now() - startMs);
 }
 
-let names = 0;
+let timerCount = 0;
 async function create(connection: RawConnection): Promise<number> {
-  names += 1;
-  const timer = { id: `timer-${names}`, task: "later", after: "30d", payload: { customer: names } };
+  timerCount += 1;
+  const timer = { id: `timer-${timerCount}`, task: "later", after: "30d", payload: { customer: timerCount } };
   await connection.post("/v1/timers", JSON.stringify(timer));
   return 1;
 }
@@ -96,9 +96,9 @@ async function lateness(port: number, count: number): Promise<number[]> {
     const atMs = Date.now() + 20;
     const timer = { id: `soon-${index}`, task: "soon", at: new Date(atMs).toISOString() };
     await client.post("/v1/timers", JSON.stringify(timer));
-    const answer = await worker.post("/v1/workers/poll", JSON.stringify({ worker_id: "soon", tasks: ["soon"] }));
+    const response = await worker.post("/v1/workers/poll", JSON.stringify({ worker_id: "soon", tasks: ["soon"] }));
     const receivedMs = performance.timeOrigin + performance.now();
-    const { run_id, fencing_token } = JSON.parse(answer) as Claimed;
+    const { run_id, fencing_token } = JSON.parse(response) as Claimed;
     late.push(receivedMs - atMs);
     await worker.post(`/v1/runs/${run_id}/succeed`, JSON.stringify({ worker_id: "soon", fencing_token }));
   }
@@ -108,12 +108,12 @@ async function lateness(port: number, count: number): Promise<number[]> {
 }
 
 /** Reads one of the server's Prometheus metrics. */
-async function figure(
+async function readMetric(
   port: number,
   name: "process_resident_memory_bytes" | "process_cpu_seconds_total",
 ): Promise<number> {
-  const answer = await fetch(`http://127.0.0.1:${port}/metrics`, { headers: { authorization: `Bearer ${token}` } });
-  return Number(new RegExp(`^${name} (\\S+)$`, "m").exec(await answer.text())?.[1]);
+  const response = await fetch(`http://127.0.0.1:${port}/metrics`, { headers: { authorization: `Bearer ${token}` } });
+  return Number(new RegExp(`^${name} (\\S+)$`, "m").exec(await response.text())?.[1]);
 }
 
 interface Cost {
@@ -122,17 +122,17 @@ interface Cost {
 }
 
 /** Like `rate`, but also returns the server's CPU time per operation. */
-async function costed(port: number, work: typeof cycle): Promise<Cost> {
-  const before = await figure(port, "process_cpu_seconds_total");
+async function measureCost(port: number, work: typeof cycle): Promise<Cost> {
+  const before = await readMetric(port, "process_cpu_seconds_total");
   const startMs = performance.now();
   const perSecond = await rate(port, work);
   const count = (perSecond * (performance.now() - startMs)) / 1_000;
-  const cpuSeconds = (await figure(port, "process_cpu_seconds_total")) - before;
+  const cpuSeconds = (await readMetric(port, "process_cpu_seconds_total")) - before;
   return { perSecond, cpuUs: (cpuSeconds * 1e6) / count };
 }
 
 async function measureWaiting(port: number): Promise<string> {
-  const before = await figure(port, "process_resident_memory_bytes");
+  const before = await readMetric(port, "process_resident_memory_bytes");
   const connections = await Promise.all(Array.from({ length: waitingWorkers }, () => RawConnection.open(port, token)));
   for (const [index, connection] of connections.entries()) {
     void connection.post(
@@ -141,44 +141,44 @@ async function measureWaiting(port: number): Promise<string> {
     );
   }
   await lateness(port, 20);
-  const after = await figure(port, "process_resident_memory_bytes");
+  const after = await readMetric(port, "process_resident_memory_bytes");
   for (const connection of connections) connection.close();
-  return show((after - before) / waitingWorkers / 1_024, 1);
+  return formatNumber((after - before) / waitingWorkers / 1_024, 1);
 }
 
 async function measure(): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), "kron-http-"));
   const serve = ["server", "start", "--http", "127.0.0.1:0", "--cluster-token", token, "--data-dir", directory];
-  const [server, floor] = [await start([program, ...serve]), await start([fileURLToPath(import.meta.url), "bare"])];
-  const made = { server: [] as Cost[], floor: [] as number[] };
+  const [server, baseline] = [await start([program, ...serve]), await start([fileURLToPath(import.meta.url), "bare"])];
+  const creates = { server: [] as Cost[], floor: [] as number[] };
   const cycles: Cost[] = [];
   for (let round = 0; round < rounds; round += 1) {
-    made.floor.push(await rate(floor.port, create));
-    made.server.push(await costed(server.port, create));
+    creates.floor.push(await rate(baseline.port, create));
+    creates.server.push(await measureCost(server.port, create));
   }
   const client = await RawConnection.open(server.port, token);
   for (let index = 0; index < 2_000; index += 1)
     await client.post("/v1/timers", JSON.stringify({ id: `busy-${index}`, task: "busy", every: "10ms" }));
   client.close();
-  for (let round = 0; round < rounds; round += 1) cycles.push(await costed(server.port, cycle));
+  for (let round = 0; round < rounds; round += 1) cycles.push(await measureCost(server.port, cycle));
   const late = await lateness(server.port, 200);
   const kilobytes = await measureWaiting(server.port);
-  for (const { child } of [server, floor]) child.kill("SIGKILL");
+  for (const { child } of [server, baseline]) child.kill("SIGKILL");
   rmSync(directory, { recursive: true });
   const row = (what: string, costs: readonly Cost[], goal = ""): string[] => [
-    ...[what, show(median(costs.map(({ perSecond }) => perSecond))), goal],
-    show(median(costs.map(({ cpuUs }) => cpuUs))),
+    ...[what, formatNumber(median(costs.map(({ perSecond }) => perSecond))), goal],
+    formatNumber(median(costs.map(({ cpuUs }) => cpuUs))),
   ];
   printTable(
     `${callers} connections`,
     ["operation", "per second", "goal", "server CPU, µs/op"],
     [
-      ["requests to a bare handler", show(median(made.floor)), "", ""],
-      row("timers created", made.server),
+      ["requests to a bare handler", formatNumber(median(creates.floor)), "", ""],
+      row("timers created", creates.server),
       row(`runs claimed and completed, in batches of ${batch}`, cycles, "5,000"),
     ],
   );
-  const percentiles = [0.5, 0.99].map((share) => show(quantile(late, share), 1));
+  const percentiles = [0.5, 0.99].map((share) => formatNumber(quantile(late, share), 1));
   console.log(
     `\nDelivery latency to a polling worker: p50 ${percentiles[0]} ms, p99 ${percentiles[1]} ms (goal: 20 ms).`,
   );

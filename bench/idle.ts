@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Kron } from "../src/index.ts";
 import { systemClock } from "../src/system/system.ts";
-import { median, printTable, show } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/figures.ts";
 
 interface Idle {
   readonly cpuPercent: number;
@@ -23,7 +23,7 @@ interface Idle {
 async function idle(directory: string, timers: number, seconds: number): Promise<Idle> {
   const clock = systemClock();
   let wakeUps = 0;
-  const counted = {
+  const countingClock = {
     nowMs: () => clock.nowMs(),
     monotonicMs: () => clock.monotonicMs(),
     wakeAfter(delayMs: number, wake: () => void, keepAlive?: boolean) {
@@ -37,7 +37,7 @@ async function idle(directory: string, timers: number, seconds: number): Promise
       );
     },
   };
-  const kron = new Kron({ dataDir: directory, clock: counted });
+  const kron = new Kron({ dataDir: directory, clock: countingClock });
   await kron.start();
   const scheduled = [];
   for (let i = 0; i < timers; i++) scheduled.push(kron.schedule(`timer-${i}`, { every: "5h" }, () => undefined));
@@ -84,13 +84,24 @@ async function main(): Promise<void> {
   printTable(
     `Idle with 10,000 timers, ${seconds} s`,
     ["CPU", "wake-ups"],
-    [[`${show(median(busy.map((one) => one.cpuPercent)), 3)} %`, show(median(busy.map((one) => one.wakeUps)))]],
+    [
+      [
+        `${formatNumber(median(busy.map((one) => one.cpuPercent)), 3)} %`,
+        formatNumber(median(busy.map((one) => one.wakeUps))),
+      ],
+    ],
   );
   const rss = median(small.map((one) => one.rssMb));
   printTable(
     "Resident memory, 10 timers",
     ["Kron", "bare Node.js", "overhead"],
-    [[`${show(rss, 1)} MB`, `${show(median(bare), 1)} MB`, `${show(rss - median(bare), 1)} MB`]],
+    [
+      [
+        `${formatNumber(rss, 1)} MB`,
+        `${formatNumber(median(bare), 1)} MB`,
+        `${formatNumber(rss - median(bare), 1)} MB`,
+      ],
+    ],
   );
 }
 

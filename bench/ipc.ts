@@ -20,7 +20,7 @@ import { FrameWriter } from "../src/ipc/frames.ts";
 import { type IpcMethod, IpcServer } from "../src/ipc/server.ts";
 import { FRAME_KIND } from "../src/journal/format/frame.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 
 const inFlight = 256;
 const rounds = 5;
@@ -69,39 +69,39 @@ async function child(role: "serve" | "echo", directory: string): Promise<ChildPr
 }
 
 /** Returns requests per second, with `inFlight` callers each making calls back to back. */
-async function pipelined(client: IpcClient, method: string, forMs: number): Promise<number> {
-  const endMs = performance.now() + forMs;
-  let answers = 0;
+async function pipelined(client: IpcClient, method: string, durationMs: number): Promise<number> {
+  const endMs = performance.now() + durationMs;
+  let responses = 0;
   const caller = async (): Promise<void> => {
     while (performance.now() < endMs) {
       await client.call(method, params);
-      answers += 1;
+      responses += 1;
     }
   };
   const startMs = performance.now();
   await Promise.all(Array.from({ length: inFlight }, caller));
-  return (answers * 1_000) / (performance.now() - startMs);
+  return (responses * 1_000) / (performance.now() - startMs);
 }
 
-async function oneByOne(ask: () => Promise<unknown>, forMs: number): Promise<number[]> {
+async function measureSequential(call: () => Promise<unknown>, durationMs: number): Promise<number[]> {
   const latencies: number[] = [];
-  const endMs = performance.now() + forMs;
+  const endMs = performance.now() + durationMs;
   while (performance.now() < endMs) {
     const startMs = performance.now();
-    await ask();
+    await call();
     latencies.push((performance.now() - startMs) * 1_000);
   }
   return latencies;
 }
 
-async function linkMessages(client: IpcClient, forMs: number): Promise<number> {
+async function linkMessages(client: IpcClient, durationMs: number): Promise<number> {
   const { link } = await client.link("link");
   const startMs = performance.now();
   let messages = 0;
   return new Promise((resolve) => {
     link.onMessages((batch) => {
       messages += batch.length;
-      if (performance.now() - startMs < forMs) for (const message of batch) link.send(message);
+      if (performance.now() - startMs < durationMs) for (const message of batch) link.send(message);
       else {
         link.close();
         resolve((messages * 1_000) / (performance.now() - startMs));
@@ -121,11 +121,11 @@ function requestFrame(): Uint8Array {
 /**
  * The echo equivalent of `pipelined`. Keeps `count` frames in flight, resending the echoed ones at the end of each event loop iteration.
  */
-function echoed(socket: Socket, frame: Uint8Array, count: number, forMs: number): Promise<number> {
+function echoed(socket: Socket, frame: Uint8Array, count: number, durationMs: number): Promise<number> {
   const many = Buffer.concat(Array.from({ length: count }, () => frame));
   const startMs = performance.now();
   let bytes = 0;
-  let answered = 0;
+  let echoedFrames = 0;
   let due = 0;
   return new Promise((resolve) => {
     const send = (): void => {
@@ -134,14 +134,14 @@ function echoed(socket: Socket, frame: Uint8Array, count: number, forMs: number)
     };
     const received = (chunk: Buffer): void => {
       bytes += chunk.length;
-      const whole = Math.floor(bytes / frame.length);
+      const completeFrames = Math.floor(bytes / frame.length);
       if (due === 0) setImmediate(send);
-      due += whole - answered;
-      answered = whole;
-      if (performance.now() - startMs < forMs) return;
+      due += completeFrames - echoedFrames;
+      echoedFrames = completeFrames;
+      if (performance.now() - startMs < durationMs) return;
       due = 0;
       socket.off("data", received);
-      resolve((answered * 1_000) / (performance.now() - startMs));
+      resolve((echoedFrames * 1_000) / (performance.now() - startMs));
     };
     socket.on("data", received);
     socket.write(many);
@@ -168,30 +168,30 @@ async function echoSocket(directory: string): Promise<Socket> {
   return socket;
 }
 
-async function measure(directory: string, forMs: number): Promise<void> {
+async function measure(directory: string, durationMs: number): Promise<void> {
   const client = await IpcClient.connect(directory, { clock });
   const frame = requestFrame();
   const rates = { calls: [] as number[], later: [] as number[], echo: [] as number[], link: [] as number[] };
-  const waits = { calls: [] as number[], echo: [] as number[] };
+  const latencies = { calls: [] as number[], echo: [] as number[] };
   await pipelined(client, "echo", 500);
   for (let round = 0; round < rounds; round += 1) {
     // Use a new socket, so that frames still in flight from the last round aren't counted.
     const many = await echoSocket(directory);
-    rates.echo.push(await echoed(many, frame, inFlight, forMs));
+    rates.echo.push(await echoed(many, frame, inFlight, durationMs));
     many.destroy();
-    rates.calls.push(await pipelined(client, "echo", forMs));
-    rates.later.push(await pipelined(client, "later", forMs));
-    rates.link.push(await linkMessages(client, forMs));
+    rates.calls.push(await pipelined(client, "echo", durationMs));
+    rates.later.push(await pipelined(client, "later", durationMs));
+    rates.link.push(await linkMessages(client, durationMs));
     const one = await echoSocket(directory);
-    waits.echo.push(...(await oneByOne(() => echoOnce(one, frame), forMs)));
+    latencies.echo.push(...(await measureSequential(() => echoOnce(one, frame), durationMs)));
     one.destroy();
-    waits.calls.push(...(await oneByOne(() => client.call("echo", params), forMs)));
+    latencies.calls.push(...(await measureSequential(() => client.call("echo", params), durationMs)));
   }
-  const floor = median(rates.echo);
+  const baseline = median(rates.echo);
   const row = (name: string, values: readonly number[]): string[] => [
     name,
-    show(median(values)),
-    `${show((100 * median(values)) / floor)} %`,
+    formatNumber(median(values)),
+    `${formatNumber((100 * median(values)) / baseline)} %`,
   ];
   printTable(
     `Throughput with ${inFlight} in flight, ${frame.length} bytes per frame`,
@@ -205,12 +205,12 @@ async function measure(directory: string, forMs: number): Promise<void> {
   );
   const wait = (name: string, values: readonly number[]): string[] => [
     name,
-    ...[0.5, 0.99].map((share) => show(quantile(values, share))),
+    ...[0.5, 0.99].map((share) => formatNumber(quantile(values, share))),
   ];
   printTable(
     "Latency of sequential calls, µs",
     ["operation", "p50", "p99"],
-    [wait("echo", waits.echo), wait("call", waits.calls)],
+    [wait("echo", latencies.echo), wait("call", latencies.calls)],
   );
   await client.close();
 }

@@ -21,7 +21,7 @@ import type { Entry, LogRecord } from "../src/core/model/record.ts";
 import { packValue } from "../src/journal/format/codec.ts";
 import { frameBytes } from "../src/journal/format/frame.ts";
 import { nodeDisk } from "../src/journal/fs/node-disk.ts";
-import { type OpenedJournal, openJournal } from "../src/journal/journal.ts";
+import { type FileJournal, openJournal } from "../src/journal/journal.ts";
 import { readJournal } from "../src/journal/reader.ts";
 import type { Clock, LogSink } from "../src/ports.ts";
 import { openFilled } from "./support/filled-file.ts";
@@ -29,8 +29,8 @@ import { openFilled } from "./support/filled-file.ts";
 const rounds = 5;
 const runMs = 1000;
 const callerCounts = [1, 16, 256, 4096];
-const entryRecordsMax = 64;
-const floorFileBytes = 64 * 1024 * 1024;
+const maxEntryRecords = 64;
+const baselineFileBytes = 64 * 1024 * 1024;
 
 const root = resolve(process.argv[2] ?? ".bench");
 
@@ -65,14 +65,14 @@ function batchBytes(callers: number, perEntry: number): number {
 }
 
 /** Returns the bare loop's records per second. With `isPacking`, it also builds and encodes each batch's entries. */
-async function runFloor(callers: number, perEntry: number, isPacking: boolean): Promise<number> {
+async function runBaseline(callers: number, perEntry: number, isPacking: boolean): Promise<number> {
   const file = openSync(join(root, "floor"), "r+");
   const bytes = randomFillSync(Buffer.alloc(batchBytes(callers, perEntry)));
   let position = 0;
   let batches = 0;
   const startedMs = performance.now();
   while (performance.now() - startedMs < runMs) {
-    if (position + bytes.length > floorFileBytes) position = 0;
+    if (position + bytes.length > baselineFileBytes) position = 0;
     if (isPacking) packBatch(bytes, callers, perEntry);
     writeSync(file, bytes, 0, bytes.length, position);
     position += bytes.length;
@@ -95,7 +95,7 @@ function packBatch(into: Buffer, callers: number, perEntry: number): void {
   }
 }
 
-function open(directory: string): Promise<OpenedJournal> {
+function open(directory: string): Promise<FileJournal> {
   return openJournal(
     {
       directory,
@@ -138,7 +138,7 @@ async function runJournal(callers: number, perEntry: number): Promise<number> {
         if (performance.now() - startedMs < runMs) propose(again);
         else if (committed === proposed) done();
       },
-      refused: (_entries, error) => fail(error),
+      rejected: (_entries, error) => fail(error),
       failed: (error) => fail(error),
     };
     journal.start(sink);
@@ -169,7 +169,7 @@ async function runReplay(perEntry: number): Promise<number> {
         left -= entry.length - 1;
       },
       settled: () => (left <= 0 ? done() : more()),
-      refused: (_entries, error) => fail(error),
+      rejected: (_entries, error) => fail(error),
       failed: (error) => fail(error),
     });
     more();
@@ -193,30 +193,32 @@ function median(values: number[]): number {
 const perSecond = (value: number): string => Math.round(value).toLocaleString("en").padStart(11);
 
 mkdirSync(root, { recursive: true });
-closeSync(openFilled(join(root, "floor"), floorFileBytes));
+closeSync(openFilled(join(root, "floor"), baselineFileBytes));
 
 console.log(`node ${process.version}, medians of ${rounds} runs of ${runMs} ms, records/s`);
 console.log("entries   callers        disk    baseline     journal  vs. disk  vs. base");
 for (const [name, perEntry] of [
   ["single", 1],
-  ["batched", entryRecordsMax],
+  ["batched", maxEntryRecords],
 ] as const) {
   for (const callers of callerCounts) {
     const disks: number[] = [];
-    const floors: number[] = [];
+    const baselines: number[] = [];
     const journals: number[] = [];
     for (let round = 0; round < rounds; round += 1) {
-      disks.push(await runFloor(callers, perEntry, false));
-      floors.push(await runFloor(callers, perEntry, true));
+      disks.push(await runBaseline(callers, perEntry, false));
+      baselines.push(await runBaseline(callers, perEntry, true));
       journals.push(await runJournal(callers, perEntry));
     }
     const journal = median(journals);
-    const share = (of: number[]): string => `${((100 * journal) / median(of)).toFixed(0).padStart(7)} %`;
-    const columns = `${perSecond(median(disks))} ${perSecond(median(floors))} ${perSecond(journal)}`;
-    console.log(`${name.padEnd(9)}${String(callers).padStart(8)} ${columns} ${share(disks)} ${share(floors)}`);
+    const formatPercent = (of: number[]): string => `${((100 * journal) / median(of)).toFixed(0).padStart(7)} %`;
+    const columns = `${perSecond(median(disks))} ${perSecond(median(baselines))} ${perSecond(journal)}`;
+    console.log(
+      `${name.padEnd(9)}${String(callers).padStart(8)} ${columns} ${formatPercent(disks)} ${formatPercent(baselines)}`,
+    );
   }
 }
-for (const perEntry of [1, entryRecordsMax]) {
+for (const perEntry of [1, maxEntryRecords]) {
   const runs: number[] = [];
   for (let round = 0; round < rounds; round += 1) runs.push(await runReplay(perEntry));
   console.log(`replay, ${String(perEntry).padStart(2)} per frame ${perSecond(median(runs))}`);

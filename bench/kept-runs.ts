@@ -15,19 +15,19 @@ import { monitorEventLoopDelay } from "node:perf_hooks";
 import { fileURLToPath } from "node:url";
 import { Kron, type SearchQuery } from "../src/index.ts";
 import { VirtualClock } from "../src/testing.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 
 const dayMs = 86_400_000;
 const spanMs = 29 * dayMs;
-const jobsAtOnce = 1_000;
+const batchSize = 1_000;
 const customers = 50_000;
-const looks = 200;
+const queryCount = 200;
 const words = "order invoice refund welcome reminder shipped delayed account password receipt".split(" ");
-const silent = (): void => undefined;
-const options = { history: { size: 2 ** 34 }, logger: { debug: silent, info: silent, warn: silent, error: silent } };
+const noop = (): void => undefined;
+const options = { history: { size: 2 ** 34 }, logger: { debug: noop, info: noop, warn: noop, error: noop } };
 
 /** The child process's output. */
-interface Measured {
+interface Measurement {
   readonly startMs: number;
   readonly memoryBytes: number;
   /** Latencies in milliseconds, by query name. */
@@ -35,57 +35,63 @@ interface Measured {
   readonly longestPauseMs: number;
 }
 
-function draw(below: number): number {
+function randomBelow(below: number): number {
   return Math.floor(Math.random() * below);
 }
 
 function jobOf(number: number) {
-  const customer = draw(customers);
-  const text = Array.from({ length: 12 }, () => words[draw(words.length)]).join(" ");
-  const payload = { customer, to: `user${customer}@example.org`, order: draw(1e9), text, fails: draw(100) === 0 };
-  return { id: `job-${number}`, task: `task-${draw(20)}`, tags: [`customer:${customer}`], payload };
+  const customer = randomBelow(customers);
+  const text = Array.from({ length: 12 }, () => words[randomBelow(words.length)]).join(" ");
+  const payload = {
+    customer,
+    to: `user${customer}@example.org`,
+    order: randomBelow(1e9),
+    text,
+    fails: randomBelow(100) === 0,
+  };
+  return { id: `job-${number}`, task: `task-${randomBelow(20)}`, tags: [`customer:${customer}`], payload };
 }
 
 async function fill(dataDir: string, runs: number): Promise<void> {
   const clock = new VirtualClock(Date.now() - spanMs);
-  const kron = new Kron({ ...options, dataDir, clock, durability: "everysec", concurrency: jobsAtOnce });
+  const kron = new Kron({ ...options, dataDir, clock, durability: "everysec", concurrency: batchSize });
   for (let task = 0; task < 20; task++) {
     kron.task<{ fails: boolean }>(`task-${task}`, { retry: false }, ({ payload }) => {
       if (payload.fails) throw new Error("The mail server rejected the address");
     });
   }
   await kron.start();
-  for (let done = 0; done < runs; done += jobsAtOnce) {
-    await kron.enqueue(Array.from({ length: Math.min(jobsAtOnce, runs - done) }, (_, at) => jobOf(done + at)));
-    await clock.advance(Math.floor((spanMs * Math.min(jobsAtOnce, runs - done)) / runs));
+  for (let done = 0; done < runs; done += batchSize) {
+    await kron.enqueue(Array.from({ length: Math.min(batchSize, runs - done) }, (_, at) => jobOf(done + at)));
+    await clock.advance(Math.floor((spanMs * Math.min(batchSize, runs - done)) / runs));
   }
   await kron.shutdown();
 }
 
-async function measure(dataDir: string, runs: number): Promise<Measured> {
-  const beganMs = performance.now();
+async function measure(dataDir: string, runs: number): Promise<Measurement> {
+  const startedMs = performance.now();
   const kron = new Kron({ ...options, dataDir });
   await kron.start();
-  const startMs = performance.now() - beganMs;
-  const questions: Readonly<Record<string, () => SearchQuery>> = {
+  const startMs = performance.now() - startedMs;
+  const queries: Readonly<Record<string, () => SearchQuery>> = {
     "failures in the last day": () => ({ outcome: "DEAD", since: "24h" }),
-    "by tag": () => ({ tags: [`customer:${draw(customers)}`] }),
-    "by ID": () => ({ id: `job-${draw(runs)}` }),
+    "by tag": () => ({ tags: [`customer:${randomBelow(customers)}`] }),
+    "by ID": () => ({ id: `job-${randomBelow(runs)}` }),
   };
   const pauses = monitorEventLoopDelay({ resolution: 1 });
   pauses.enable();
   const searches: Record<string, number[]> = {};
-  for (const [name, query] of Object.entries(questions)) {
-    const tooksMs: number[] = [];
+  for (const [name, query] of Object.entries(queries)) {
+    const latenciesMs: number[] = [];
     let found = 0;
-    while (tooksMs.length < looks) {
-      const askedMs = performance.now();
+    while (latenciesMs.length < queryCount) {
+      const queryStartMs = performance.now();
       found += (await kron.search({ ...query(), limit: 100 })).items.length;
-      tooksMs.push(performance.now() - askedMs);
+      latenciesMs.push(performance.now() - queryStartMs);
       await new Promise((resolve) => setTimeout(resolve, 1));
     }
     if (found === 0) throw new Error(`No results for the query "${name}"`);
-    searches[name] = tooksMs;
+    searches[name] = latenciesMs;
   }
   pauses.disable();
   // Buffers are only freed some time after a collection.
@@ -110,15 +116,15 @@ async function report(counts: readonly number[]): Promise<void> {
       await fill(dataDir, runs);
       const [historyBytes, allBytes] = [bytesIn(join(dataDir, "history")), bytesIn(dataDir)];
       const args = ["--expose-gc", fileURLToPath(import.meta.url), "measure", dataDir, String(runs)];
-      const measured = JSON.parse(execFileSync(process.execPath, args, { encoding: "utf8" })) as Measured;
+      const measured = JSON.parse(execFileSync(process.execPath, args, { encoding: "utf8" })) as Measurement;
       const { startMs, memoryBytes, longestPauseMs } = measured;
-      const figures = [runs, historyBytes / 1e6, historyBytes / runs, allBytes / 1e6, startMs, memoryBytes / 1e6];
-      costs.push([...figures, longestPauseMs].map((figure) => show(figure)));
-      for (const [name, tooksMs] of Object.entries(measured.searches)) {
+      const values = [runs, historyBytes / 1e6, historyBytes / runs, allBytes / 1e6, startMs, memoryBytes / 1e6];
+      costs.push([...values, longestPauseMs].map((value) => formatNumber(value)));
+      for (const [name, latenciesMs] of Object.entries(measured.searches)) {
         searches.push([
-          show(runs),
+          formatNumber(runs),
           name,
-          ...[tooksMs[0] ?? 0, median(tooksMs), quantile(tooksMs, 0.99)].map((ms) => show(ms, 1)),
+          ...[latenciesMs[0] ?? 0, median(latenciesMs), quantile(latenciesMs, 0.99)].map((ms) => formatNumber(ms, 1)),
         ]);
       }
     } finally {

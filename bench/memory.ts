@@ -12,14 +12,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Kron } from "../src/index.ts";
-import { median, printTable, show } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/figures.ts";
 
 const schedules = 100;
 const callers = 4_096;
-const jobsMax = 1_000;
+const batchSize = 1_000;
 
 /** A child's report: RSS after garbage collection, the duration of one more collection, and Kron's startup time. */
-interface Held {
+interface Footprint {
   readonly rssBytes: number;
   readonly gcMs: number;
   readonly startMs?: number;
@@ -55,8 +55,10 @@ async function write(directory: string, timers: number, kind: Kind): Promise<voi
   const kron = new Kron({ dataDir: directory, concurrency: callers, durability: "everysec" });
   await kron.start();
   if (kind === "jobs") {
-    for (let made = 0; made < timers; made += jobsMax) {
-      const jobs = Array.from({ length: Math.min(jobsMax, timers - made) }, (_, number) => jobOf(made + number));
+    for (let enqueued = 0; enqueued < timers; enqueued += batchSize) {
+      const jobs = Array.from({ length: Math.min(batchSize, timers - enqueued) }, (_, number) =>
+        jobOf(enqueued + number),
+      );
       await kron.enqueue(jobs);
     }
     await kron.shutdown();
@@ -82,26 +84,26 @@ async function write(directory: string, timers: number, kind: Kind): Promise<voi
  * Starts Kron on the directory, and measures after `idleMs`. Due jobs are queued within seconds of startup, but V8 only releases the memory
  * that took after about 30 idle seconds.
  */
-async function load(directory: string, idleMs: number): Promise<Held> {
+async function load(directory: string, idleMs: number): Promise<Footprint> {
   const kron = new Kron({ dataDir: directory, orphanAfter: 0 });
   const startedMs = performance.now();
   await kron.start();
   const startMs = performance.now() - startedMs;
   await wait(idleMs);
-  const held = await settled();
+  const footprint = await measureAfterGc();
   await kron.shutdown();
-  return { ...held, startMs };
+  return { ...footprint, startMs };
 }
 
 function jobOf(number: number): { task: string; payload: object } {
   return { task: "welcome", payload: { to: `customer-${number}@example.com`, template: "welcome", number } };
 }
 
-async function hold(make: (timer: number) => unknown, timers: number): Promise<Held> {
+async function measureMap(create: (timer: number) => unknown, timers: number): Promise<Footprint> {
   const map = new Map<string, unknown>();
-  for (let timer = 0; timer < timers; timer++) map.set(idOf(timer), make(timer));
-  const held = await settled();
-  return map.size === timers ? held : { rssBytes: 0, gcMs: 0 };
+  for (let timer = 0; timer < timers; timer++) map.set(idOf(timer), create(timer));
+  const footprint = await measureAfterGc();
+  return map.size === timers ? footprint : { rssBytes: 0, gcMs: 0 };
 }
 
 function plainTimer(timer: number): object {
@@ -110,7 +112,7 @@ function plainTimer(timer: number): object {
   return { id: idOf(timer), definition: timer % schedules, revision: timer, status: 1, ...times };
 }
 
-async function settled(): Promise<Held> {
+async function measureAfterGc(): Promise<Footprint> {
   // Collect twice with a pause, because buffers are returned to the OS in the background.
   for (let i = 0; i < 2; i++) {
     collect();
@@ -131,14 +133,14 @@ function wait(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-function inChild(...args: readonly string[]): Held {
+function inChild(...args: readonly string[]): Footprint {
   const path = fileURLToPath(import.meta.url);
   const output = execFileSync(process.execPath, ["--expose-gc", path, "child", ...args], { encoding: "utf8" });
-  return JSON.parse(output) as Held;
+  return JSON.parse(output) as Footprint;
 }
 
 /** The child process's entry point. With an unknown `what`, it measures just Node.js and this file's imports. */
-async function beChild(what = "", timersOrDirectory = "", timers = "", kind = "fresh"): Promise<Held> {
+async function runChild(what = "", timersOrDirectory = "", timers = "", kind = "fresh"): Promise<Footprint> {
   switch (what) {
     case "write":
       await write(timersOrDirectory, Number(timers), kind as Kind);
@@ -146,28 +148,28 @@ async function beChild(what = "", timersOrDirectory = "", timers = "", kind = "f
     case "load":
       return load(timersOrDirectory, kind === "jobs" ? 45_000 : 5_000);
     case "numbers":
-      return hold((timer) => timer, Number(timersOrDirectory));
+      return measureMap((timer) => timer, Number(timersOrDirectory));
     case "objects":
-      return hold(plainTimer, Number(timersOrDirectory));
+      return measureMap(plainTimer, Number(timersOrDirectory));
     default:
-      return settled();
+      return measureAfterGc();
   }
 }
 
-function bareNode(): Held {
+function bareNode(): Footprint {
   const script = "setTimeout(() => { gc(); console.log(process.memoryUsage().rss); }, 500)";
   const args = ["--expose-gc", "--input-type=module", "-e", script];
   return { rssBytes: Number(execFileSync(process.execPath, args, { encoding: "utf8" })), gcMs: 0 };
 }
 
 function megabytes(bytes: number): string {
-  return `${show(bytes / 2 ** 20, 1)} MB`;
+  return `${formatNumber(bytes / 2 ** 20, 1)} MB`;
 }
 
 function main(): void {
   const sizes = process.argv[2] === undefined ? [10_000, 100_000, 1_000_000] : [Number(process.argv[2])];
   const rounds = Number(process.argv[3] ?? 3);
-  const times = (measure: () => Held): Held => {
+  const times = (measure: () => Footprint): Footprint => {
     const all = Array.from({ length: rounds }, measure);
     const [rssBytes, gcMs] = [median(all.map((one) => one.rssBytes)), median(all.map((one) => one.gcMs))];
     return { rssBytes, gcMs, startMs: median(all.map((one) => one.startMs ?? 0)) };
@@ -178,16 +180,16 @@ function main(): void {
   const idle = times(() => inChild("load", join(root, "idle"))).rssBytes;
   const rows: string[][] = [];
   for (const timers of sizes) {
-    const row = (name: string, { rssBytes, gcMs, startMs = 0 }: Held, without: number): void => {
-      const each = (from: number): string => `${show((rssBytes - from) / timers)} bytes`;
+    const row = (name: string, { rssBytes, gcMs, startMs = 0 }: Footprint, without: number): void => {
+      const each = (from: number): string => `${formatNumber((rssBytes - from) / timers)} bytes`;
       rows.push([
-        show(timers),
+        formatNumber(timers),
         name,
         megabytes(rssBytes),
         each(bare),
         each(without),
-        `${show(gcMs, 1)} ms`,
-        startMs === 0 ? "" : `${show(startMs)} ms`,
+        `${formatNumber(gcMs, 1)} ms`,
+        startMs === 0 ? "" : `${formatNumber(startMs)} ms`,
       ]);
     };
     for (const kind of Object.keys(titles) as Kind[]) {
@@ -212,9 +214,9 @@ function main(): void {
     );
   }
   rmSync(root, { recursive: true });
-  const beside = `bare Node.js ${megabytes(bare)}, with Kron's modules ${megabytes(modules)}, idle Kron ${megabytes(idle)}`;
+  const baselines = `bare Node.js ${megabytes(bare)}, with Kron's modules ${megabytes(modules)}, idle Kron ${megabytes(idle)}`;
   printTable(
-    `Resident memory (${beside})`,
+    `Resident memory (${baselines})`,
     [
       "timers",
       "stored in",
@@ -228,5 +230,5 @@ function main(): void {
   );
 }
 
-if (process.argv[2] === "child") console.log(JSON.stringify(await beChild(...process.argv.slice(3))));
+if (process.argv[2] === "child") console.log(JSON.stringify(await runChild(...process.argv.slice(3))));
 else main();

@@ -15,14 +15,14 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Flow, Lateness, Throughput } from "./peers/measure.ts";
 import { installPackages } from "./peers/packages.ts";
-import type { Setting } from "./peers/peer.ts";
+import type { Settings } from "./peers/peer.ts";
 import { startServices } from "./peers/services.ts";
-import { median, printTable, show } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/figures.ts";
 
 const jobs = Number(process.argv[2] ?? 30_000);
 const rounds = Number(process.argv[3] ?? 5);
 const concurrencies = (process.argv[4] ?? "64,4096").split(",").map(Number);
-const jobsAtOnce = 10_000;
+const burstSize = 10_000;
 
 const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
 const packages = installPackages();
@@ -46,20 +46,20 @@ const contestants = concurrencies.flatMap((concurrency) =>
   })),
 );
 
-let measured = 0;
+let measurementCount = 0;
 
 /** Runs one measurement in a fresh process. */
 function measure<T>(scenario: string, jobs: number, { peer, redisPort, concurrency }: (typeof contestants)[number]): T {
-  measured += 1;
-  const own = join(directory, `${measured}`);
-  mkdirSync(own);
-  const setting: Setting = { jobs, concurrency, directory: own, packages, redisPort, postgresUrl };
+  measurementCount += 1;
+  const workDirectory = join(directory, `${measurementCount}`);
+  mkdirSync(workDirectory);
+  const setting: Settings = { jobs, concurrency, directory: workDirectory, packages, redisPort, postgresUrl };
   const script = fileURLToPath(new URL("./peers/measure.js", import.meta.url));
   const output = execFileSync(process.execPath, [script, peer, scenario, JSON.stringify(setting)], {
     encoding: "utf8",
     stdio: ["ignore", "pipe", "inherit"],
   });
-  rmSync(own, { recursive: true });
+  rmSync(workDirectory, { recursive: true });
   return JSON.parse(output.trim().split("\n").at(-1) ?? "") as T;
 }
 
@@ -68,20 +68,20 @@ try {
     for (const contestant of contestants) {
       contestant.flow.push(measure("flow", contestant.concurrency, contestant));
       contestant.throughput.push(measure("throughput", jobs, contestant));
-      contestant.lateness.push(measure("lateness", jobsAtOnce, contestant));
+      contestant.lateness.push(measure("lateness", burstSize, contestant));
     }
   }
   printTable(
-    `${show(jobs)} jobs with a payload, and ${show(jobsAtOnce)} due at the same instant; medians of ${rounds} rounds`,
+    `${formatNumber(jobs)} jobs with a payload, and ${formatNumber(burstSize)} due at the same instant; medians of ${rounds} rounds`,
     ["", "concurrency", "end to end/s", "enqueued/s", "processed/s", "start delay p50", "start delay p99"],
     contestants.map(({ title, concurrency, flow, throughput, lateness }) => [
       title,
-      show(concurrency),
-      show(median(flow.map(({ runsPerSecond }) => runsPerSecond))),
-      show(median(throughput.map(({ addedPerSecond }) => addedPerSecond))),
-      show(median(throughput.map(({ executedPerSecond }) => executedPerSecond))),
-      `${show(median(lateness.map(({ p50Ms }) => p50Ms)))} ms`,
-      `${show(median(lateness.map(({ p99Ms }) => p99Ms)))} ms`,
+      formatNumber(concurrency),
+      formatNumber(median(flow.map(({ runsPerSecond }) => runsPerSecond))),
+      formatNumber(median(throughput.map(({ addedPerSecond }) => addedPerSecond))),
+      formatNumber(median(throughput.map(({ executedPerSecond }) => executedPerSecond))),
+      `${formatNumber(median(lateness.map(({ p50Ms }) => p50Ms)))} ms`,
+      `${formatNumber(median(lateness.map(({ p99Ms }) => p99Ms)))} ms`,
     ]),
   );
 } finally {

@@ -11,14 +11,14 @@ import { connect, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Kron } from "../src/index.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 
 const seconds = Number(process.argv[2] ?? 3);
 const rounds = Number(process.argv[3] ?? 3);
 const inFlight = 4_096;
 /** The timers are always due. */
 const timerCounts = [5_000, 20_000];
-const tries = 200;
+const sampleCount = 200;
 /** Roughly what a runtime and a host exchange per run: the attempt and its result. */
 const bytesPerRun = 200;
 
@@ -108,15 +108,15 @@ function dispatchMs(isolate: "thread" | "process"): Promise<number[]> {
   return withKron(1, async (kron) => {
     const delays: number[] = [];
     let startedMs = 0;
-    let ended: () => void = () => undefined;
+    let onSucceeded: () => void = () => undefined;
     kron.on("run", (event) => {
       if (event.type === "RUN_STARTED") startedMs = Number(process.hrtime.bigint()) / 1e6;
-      if (event.type === "RUN_SUCCEEDED") ended();
+      if (event.type === "RUN_SUCCEEDED") onSucceeded();
     });
     await kron.schedule("timer", { every: "1d", module: "clock.mjs", isolate });
-    for (let n = 0; n < tries; n++) {
+    for (let n = 0; n < sampleCount; n++) {
       const end = new Promise<void>((resolve) => {
-        ended = resolve;
+        onSucceeded = resolve;
       });
       await kron.trigger("timer");
       await end;
@@ -158,10 +158,10 @@ async function echo(): Promise<number> {
 async function connected(path: string, child: ChildProcess): Promise<Socket> {
   while (child.exitCode === null) {
     const socket = connect(path);
-    const isThere = await new Promise<boolean>((resolve) => {
+    const isConnected = await new Promise<boolean>((resolve) => {
       socket.once("connect", () => resolve(true)).once("error", () => resolve(false));
     });
-    if (isThere) return socket;
+    if (isConnected) return socket;
     await wait(20);
   }
   throw new Error("The echo server failed to start");
@@ -172,11 +172,11 @@ function wait(ms: number): Promise<void> {
 }
 
 async function medianRow(name: string, isolate: Isolate, timers: number): Promise<string[]> {
-  const figures: Rate[] = [];
-  for (let round = 0; round < rounds; round++) figures.push(await rate(isolate, timers));
-  const of = (field: keyof Rate): number => median(figures.map((figure) => figure[field]));
-  const host = isolate === "process" ? show(of("hostUs"), 1) : "";
-  return [name, show(timers), show(of("runsPerSecond")), show(of("ownUs"), 1), host];
+  const results: Rate[] = [];
+  for (let round = 0; round < rounds; round++) results.push(await rate(isolate, timers));
+  const of = (field: keyof Rate): number => median(results.map((result) => result[field]));
+  const host = isolate === "process" ? formatNumber(of("hostUs"), 1) : "";
+  return [name, formatNumber(timers), formatNumber(of("runsPerSecond")), formatNumber(of("ownUs"), 1), host];
 }
 
 const echoes: number[] = [];
@@ -187,16 +187,16 @@ for (const timers of timerCounts) {
   rateRows.push(await medianRow("thread in this process", "thread", timers));
   rateRows.push(await medianRow("thread in a host process", "process", timers));
 }
-rateRows.push([`Unix socket echo, ${bytesPerRun} bytes/run`, "", show(median(echoes)), "", ""]);
+rateRows.push([`Unix socket echo, ${bytesPerRun} bytes/run`, "", formatNumber(median(echoes)), "", ""]);
 printTable(
-  `Durable runs of a no-op module, ${show(inFlight)} in flight`,
+  `Durable runs of a no-op module, ${formatNumber(inFlight)} in flight`,
   ["runs in", "timers", "runs/s", "runtime CPU, µs/run", "host CPU, µs/run"],
   rateRows,
 );
 const rows: string[][] = [];
 for (const isolate of ["thread", "process"] as const) {
   const delays = await dispatchMs(isolate);
-  rows.push([isolate, `${show(quantile(delays, 0.5), 2)} ms`, `${show(quantile(delays, 0.99), 2)} ms`]);
+  rows.push([isolate, `${formatNumber(quantile(delays, 0.5), 2)} ms`, `${formatNumber(quantile(delays, 0.99), 2)} ms`]);
 }
 printTable("Dispatch latency, from the durable start to the module", ["isolate", "p50", "p99"], rows);
 rmSync(directory, { recursive: true });

@@ -9,21 +9,21 @@ import { NO_MEMBERS } from "../src/raft/core/membership.ts";
 import type { Message } from "../src/raft/core/message.ts";
 import { RawNode } from "../src/raft/core/raw-node.ts";
 import { MemoryStorage } from "../test/raft/memory-storage.ts";
-import { workOf } from "../test/raft/work.ts";
-import { printTable, show } from "./support/figures.ts";
+import { flattenReady } from "../test/raft/work.ts";
+import { formatNumber, printTable } from "./support/figures.ts";
 
-const forMs = Number(process.argv[2] ?? 2) * 1_000;
+const durationMs = Number(process.argv[2] ?? 2) * 1_000;
 const voters = [1, 2, 3];
 const payload = new Uint8Array(100);
 /** Logs are compacted at this interval, so a faster run doesn't use more memory. */
-const keptEntries = 100_000;
+const compactionInterval = 100_000;
 
 interface Member {
   readonly node: RawNode;
   readonly storage: MemoryStorage;
 }
 
-function makeGroup(): Member[] {
+function createGroup(): Member[] {
   return voters.map((id) => {
     const storage = MemoryStorage.of({ voters });
     return { node: new RawNode({ id, storage, electionTick: 10, heartbeatTick: 1, random: () => 0 }), storage };
@@ -38,7 +38,7 @@ function settle(members: readonly Member[]): number {
     for (const { node, storage } of members) {
       while (node.hasReady()) {
         isBusy = true;
-        const { hardState, entries, messages, own } = workOf(node.ready());
+        const { hardState, entries, messages, own } = flattenReady(node.ready());
         if (hardState !== undefined) storage.setHardState(hardState);
         storage.append(entries);
         steps += messages.length;
@@ -56,19 +56,20 @@ function deliver(members: readonly Member[], messages: readonly Message[]): void
 
 /** Returns entries and steps per second when proposing `batch` entries per call. */
 function measure(batch: number): readonly [entries: number, steps: number] {
-  const members = makeGroup();
+  const members = createGroup();
   members[0]?.node.campaign();
   settle(members);
-  const pieces = Array.from({ length: batch }, () => payload);
+  const payloads = Array.from({ length: batch }, () => payload);
   let entries = 0;
   let steps = 0;
   const started = process.cpuUsage();
   let spentMs = 0;
-  while (spentMs < forMs) {
-    members[0]?.node.propose(pieces);
+  while (spentMs < durationMs) {
+    members[0]?.node.propose(payloads);
     steps += settle(members);
     entries += batch;
-    if (entries % keptEntries < batch) for (const { node, storage } of members) compact(storage, node.status().applied);
+    if (entries % compactionInterval < batch)
+      for (const { node, storage } of members) compact(storage, node.status().applied);
     if (entries % (100 * batch) === 0) spentMs = millisecondsSince(started);
   }
   return [(entries * 1_000) / spentMs, (steps * 1_000) / spentMs];
@@ -87,6 +88,6 @@ function compact(storage: MemoryStorage, applied: number): void {
 measure(10);
 const rows = [1, 10, 100, 1_000].map((batch) => {
   const [entries, steps] = measure(batch);
-  return [show(batch), show(entries), show(steps)];
+  return [formatNumber(batch), formatNumber(entries), formatNumber(steps)];
 });
 printTable("Three nodes in one process, 100 bytes per entry", ["entries/proposal", "entries/s", "steps/s"], rows);

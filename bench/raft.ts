@@ -10,17 +10,17 @@ import { rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Log } from "../src/ports.ts";
 import { BareReplication } from "./support/bare-replication.ts";
-import { median, show } from "./support/figures.ts";
+import { formatNumber, median } from "./support/figures.ts";
 import { type Counter, entryOf, ThreeNodes, TimedLog } from "./support/raft-nodes.ts";
 
 const rounds = 3;
 const runMs = 1_000;
 const callerCounts = [16, 256, 4_096];
 /** Latency is measured in short interleaved rounds, so background noise affects every variant equally. */
-const turns = 15;
-const turnCount = 60;
+const latencyRounds = 15;
+const samplesPerRound = 60;
 /** Typical sync times on boards and small computers. */
-const ownSyncMs = [1, 3, 10];
+const simulatedSyncMs = [1, 3, 10];
 
 /** Returns entries per second with `callers` entries always in flight. */
 async function throughput(log: Log, sink: Counter, callers: number): Promise<number> {
@@ -39,18 +39,18 @@ async function throughput(log: Log, sink: Counter, callers: number): Promise<num
   return (committed * 1_000) / (performance.now() - startedMs);
 }
 
-async function compareThroughput(nodes: ThreeNodes, alone: TimedLog): Promise<void> {
-  const perSecond = (value: number): string => show(value).padStart(9);
+async function compareThroughput(nodes: ThreeNodes, standalone: TimedLog): Promise<void> {
+  const perSecond = (value: number): string => formatNumber(value).padStart(9);
   console.log("entries/s          3 nodes   journal only  CPU per entry, all nodes");
   for (const callers of callerCounts) {
     const [three, one]: [number[], number[]] = [[], []];
     const costs: number[] = [];
     for (let round = 0; round < rounds; round += 1) {
-      const [usBefore, entriesBefore] = [await nodes.processorUs(), nodes.commitIndex];
+      const [usBefore, entriesBefore] = [await nodes.cpuUs(), nodes.commitIndex];
       three.push(await throughput(nodes.leader.log, nodes.leader.sink, callers));
       const entries = nodes.commitIndex - entriesBefore;
-      costs.push(((await nodes.processorUs()) - usBefore) / entries);
-      one.push(await throughput(alone.log, alone.sink, callers));
+      costs.push(((await nodes.cpuUs()) - usBefore) / entries);
+      one.push(await throughput(standalone.log, standalone.sink, callers));
     }
     const rates = `${perSecond(median(three))}      ${perSecond(median(one))}`;
     console.log(`${callers.toString().padStart(5)} callers   ${rates}   ${median(costs).toFixed(1)} µs`);
@@ -60,7 +60,7 @@ async function compareThroughput(nodes: ThreeNodes, alone: TimedLog): Promise<vo
 /** Returns the median latency of sequential calls to `append`, in milliseconds. */
 async function latency(append: () => Promise<void>): Promise<number> {
   const times: number[] = [];
-  for (let count = 0; count < turnCount; count += 1) {
+  for (let count = 0; count < samplesPerRound; count += 1) {
     const startedMs = performance.now();
     await append();
     times.push(performance.now() - startedMs);
@@ -69,20 +69,20 @@ async function latency(append: () => Promise<void>): Promise<number> {
 }
 
 /** Prints each variant's latency, and its ratio to the last variant. */
-async function compareLatency(ways: Record<string, () => Promise<void>>): Promise<void> {
-  const names = Object.keys(ways);
+async function compareLatency(variants: Record<string, () => Promise<void>>): Promise<void> {
+  const names = Object.keys(variants);
   const times: number[][] = names.map(() => []);
-  for (let turn = 0; turn <= turns; turn += 1) {
-    for (const [place, append] of Object.values(ways).entries()) {
+  for (let turn = 0; turn <= latencyRounds; turn += 1) {
+    for (const [index, append] of Object.values(variants).entries()) {
       const took = await latency(append);
       // The first round is a warm-up.
-      if (turn > 0) times[place]?.push(took);
+      if (turn > 0) times[index]?.push(took);
     }
   }
   const last = times.at(-1) ?? [];
-  for (const [place, own] of times.entries()) {
+  for (const [index, own] of times.entries()) {
     const ratio = median(own.map((took, turn) => took / (last[turn] ?? Number.NaN)));
-    console.log(`  ${names[place]?.padEnd(20)} ${median(own).toFixed(2).padStart(6)} ms  ${ratio.toFixed(1)} times`);
+    console.log(`  ${names[index]?.padEnd(20)} ${median(own).toFixed(2).padStart(6)} ms  ${ratio.toFixed(1)} times`);
   }
 }
 
@@ -90,23 +90,26 @@ async function main(): Promise<void> {
   const root = join(resolve(process.argv[2] ?? ".bench"), "raft");
   rmSync(root, { recursive: true, force: true });
   const nodes = await ThreeNodes.start(join(root, "nodes"));
-  const alone = await TimedLog.alone(join(root, "alone"));
-  await compareThroughput(nodes, alone);
+  const standalone = await TimedLog.openStandalone(join(root, "alone"));
+  await compareThroughput(nodes, standalone);
   const bare = await BareReplication.open(join(root, "bare"));
   console.log("\ncommit latency p50, shared disk");
   await compareLatency({
     "three nodes": () => nodes.leader.commitOne(),
     "three bare processes": () => bare.append(),
-    "journal only": () => alone.commitOne(),
+    "journal only": () => standalone.commitOne(),
   });
   bare.close();
   nodes.close();
-  for (const syncMs of ownSyncMs) {
-    const apart = await ThreeNodes.start(join(root, `nodes-${syncMs}`), syncMs);
-    const own = await TimedLog.alone(join(root, `alone-${syncMs}`), syncMs);
+  for (const syncMs of simulatedSyncMs) {
+    const separateNodes = await ThreeNodes.start(join(root, `nodes-${syncMs}`), syncMs);
+    const own = await TimedLog.openStandalone(join(root, `alone-${syncMs}`), syncMs);
     console.log(`commit latency p50, separate disks with a simulated ${syncMs} ms sync`);
-    await compareLatency({ "three nodes": () => apart.leader.commitOne(), "journal only": () => own.commitOne() });
-    apart.close();
+    await compareLatency({
+      "three nodes": () => separateNodes.leader.commitOne(),
+      "journal only": () => own.commitOne(),
+    });
+    separateNodes.close();
   }
   process.exit(0);
 }

@@ -11,8 +11,8 @@ import { join } from "node:path";
 import { Kron } from "../src/index.ts";
 import { nodeDisk } from "../src/journal/fs/node-disk.ts";
 import type { Disk } from "../src/ports.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
-import { appendFloor, floorLatenciesUs } from "./support/floor.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
+import { measureBareLog, measureSyncLatenciesUs } from "./support/floor.ts";
 
 const seconds = Number(process.argv[2] ?? 2);
 const rounds = Number(process.argv[3] ?? 3);
@@ -22,15 +22,15 @@ interface Result {
   readonly bytesPerRun: number;
   /** Two baselines at two records per run: writing just the bytes, and encoding each record first. */
   readonly diskRunsPerSecond: number;
-  readonly floorRunsPerSecond: number;
+  readonly baselineRunsPerSecond: number;
   readonly cycleP50Us: number;
-  readonly floorP50Us: number;
+  readonly baselineP50Us: number;
 }
 
 async function measure(inFlight: number): Promise<Result> {
   const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
   const written = { bytes: 0 };
-  const kron = new Kron({ dataDir: join(directory, "data"), concurrency: inFlight, disk: counting(written) });
+  const kron = new Kron({ dataDir: join(directory, "data"), concurrency: inFlight, disk: countingDisk(written) });
   await kron.start();
   const timers = inFlight === 1 ? 64 : 20_000;
   let count = 0;
@@ -52,17 +52,17 @@ async function measure(inFlight: number): Promise<Result> {
   await kron.shutdown({ drain: 1_000 });
   // Each batch holds the starts of half the runs in flight and the results of the other half.
   const batchBytes = Math.max(64, Math.round((bytesPerRun / 2) * inFlight));
-  const floor = await floorLatenciesUs(directory, batchBytes, 1_000);
-  const floorRunsPerSecond = (await appendFloor(directory, inFlight, 1_000)) / 2;
+  const baseline = await measureSyncLatenciesUs(directory, batchBytes, 1_000);
+  const baselineRunsPerSecond = (await measureBareLog(directory, inFlight, 1_000)) / 2;
   rmSync(directory, { recursive: true });
-  const meanUs = floor.reduce((sum, us) => sum + us, 0) / floor.length;
+  const meanUs = baseline.reduce((sum, us) => sum + us, 0) / baseline.length;
   return {
     runsPerSecond,
     bytesPerRun,
     diskRunsPerSecond: (inFlight * 1e6) / meanUs / 2,
-    floorRunsPerSecond,
+    baselineRunsPerSecond,
     cycleP50Us: median(cycles),
-    floorP50Us: quantile(floor, 0.5),
+    baselineP50Us: quantile(baseline, 0.5),
   };
 }
 
@@ -85,7 +85,7 @@ async function cycleUs(kron: Kron): Promise<number[]> {
 }
 
 /** Wraps the real disk to count the bytes of journal batches. Skips the zeros written to preallocate segments. */
-function counting(written: { bytes: number }): Disk {
+function countingDisk(written: { bytes: number }): Disk {
   return {
     ...nodeDisk,
     write(file, from, position) {
@@ -105,17 +105,19 @@ for (const inFlight of [1, 64, 4_096]) {
   const results: Result[] = [];
   for (let round = 0; round < rounds; round++) results.push(await measure(inFlight));
   const rate = median(results.map((result) => result.runsPerSecond));
-  const floor = median(results.map((result) => result.floorRunsPerSecond));
+  const baseline = median(results.map((result) => result.baselineRunsPerSecond));
   const cycle = median(results.map((result) => result.cycleP50Us));
-  const floorUs = median(results.map((result) => result.floorP50Us));
+  const baselineUs = median(results.map((result) => result.baselineP50Us));
   rows.push([
-    show(inFlight),
-    show(rate),
-    show(median(results.map((result) => result.diskRunsPerSecond))),
-    show(floor),
-    `${show((100 * rate) / floor)} %`,
-    show(median(results.map((result) => result.bytesPerRun))),
-    inFlight === 1 ? `${show(cycle)} µs (${show(cycle / floorUs, 1)} × ${show(floorUs)} µs)` : "",
+    formatNumber(inFlight),
+    formatNumber(rate),
+    formatNumber(median(results.map((result) => result.diskRunsPerSecond))),
+    formatNumber(baseline),
+    `${formatNumber((100 * rate) / baseline)} %`,
+    formatNumber(median(results.map((result) => result.bytesPerRun))),
+    inFlight === 1
+      ? `${formatNumber(cycle)} µs (${formatNumber(cycle / baselineUs, 1)} × ${formatNumber(baselineUs)} µs)`
+      : "",
   ]);
 }
 printTable(

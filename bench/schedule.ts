@@ -8,8 +8,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Kron } from "../src/index.ts";
-import { median, printTable, show } from "./support/figures.ts";
-import { floorLatenciesUs } from "./support/floor.ts";
+import { formatNumber, median, printTable } from "./support/figures.ts";
+import { measureSyncLatenciesUs } from "./support/floor.ts";
 
 const timers = Number(process.argv[2] ?? 200_000);
 const rounds = Number(process.argv[3] ?? 5);
@@ -39,8 +39,8 @@ for (const inFlight of [1, 256, 4_096]) {
   const count = inFlight === 1 ? Math.min(timers, 10_000) : timers;
   const rates: number[] = [];
   for (let round = 0; round < rounds; round++) rates.push(await measure(inFlight, count, directory));
-  const floor = await floorLatenciesUs(directory, Math.max(512, inFlight * 40), 1_000);
-  rows.push([show(inFlight), show(median(rates)), show((inFlight * 1e6) / median(floor))]);
+  const baseline = await measureSyncLatenciesUs(directory, Math.max(512, inFlight * 40), 1_000);
+  rows.push([formatNumber(inFlight), formatNumber(median(rates)), formatNumber((inFlight * 1e6) / median(baseline))]);
 }
 rmSync(directory, { recursive: true });
 printTable(

@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { crc32 } from "node:zlib";
-import { median, printTable, show } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/figures.ts";
 
 /** We measure the bundled package. The `string` type stops the compiler from resolving its declarations, which are built later. */
 const shipped: string = "kron-scheduler";
@@ -23,10 +23,10 @@ const dirtyPercents = [0, 0.1, 1, 10, 100];
 const tailRecords = 1_000_000;
 const inFlight = 10_000;
 
-type Figures = Readonly<Record<string, number>>;
+type Stats = Readonly<Record<string, number>>;
 
 /** Disables automatic checkpoints. */
-const byHand = { checkpoint: { records: 2 ** 40, size: 2 ** 40, every: "30d" } } as const;
+const manualCheckpoints = { checkpoint: { records: 2 ** 40, size: 2 ** 40, every: "30d" } } as const;
 
 function idOf(index: number): string {
   return `timer-${String(index).padStart(14, "0")}`;
@@ -44,54 +44,54 @@ async function scheduleAll(kron: InstanceType<typeof Kron>, count: number): Prom
 }
 
 /** Creates a directory with `count` timers. The clean shutdown puts them all in a snapshot. */
-async function build(dataDir: string, count: number): Promise<Figures> {
-  const kron = new Kron({ dataDir, ...byHand });
+async function build(dataDir: string, count: number): Promise<Stats> {
+  const kron = new Kron({ dataDir, ...manualCheckpoints });
   await kron.start();
   await scheduleAll(kron, count);
-  const beganMs = performance.now();
+  const startedMs = performance.now();
   await kron.shutdown();
-  return { shutdownMs: performance.now() - beganMs };
+  return { shutdownMs: performance.now() - startedMs };
 }
 
 /** Writes a snapshot of 1,000 timers, appends `records` run records, and exits without a checkpoint. */
-async function buildTail(dataDir: string, records: number): Promise<Figures> {
-  const kron = new Kron({ dataDir, concurrency: 1_000, ...byHand });
+async function buildTail(dataDir: string, records: number): Promise<Stats> {
+  const kron = new Kron({ dataDir, concurrency: 1_000, ...manualCheckpoints });
   await kron.start();
   await scheduleAll(kron, 1_000);
   await kron.checkpoint();
   for (let done = 0; done < records; done += 2_000) {
     await Promise.all(Array.from({ length: 1_000 }, (_, i) => kron.trigger(idOf(i))));
-    while ((await kron.runtime()).running > 0) await turn();
+    while ((await kron.runtime()).running > 0) await nextIteration();
   }
   process.exit(0);
 }
 
 /** Measures from process start until `start()` resolves. */
-async function start(dataDir: string): Promise<Figures> {
-  const kron = new Kron({ dataDir, ...byHand });
+async function start(dataDir: string): Promise<Stats> {
+  const kron = new Kron({ dataDir, ...manualCheckpoints });
   await kron.start();
   const startMs = performance.now();
   return { startMs, timers: (await kron.runtime()).timers, rssMb: process.memoryUsage().rss / 2 ** 20 };
 }
 
 /** Measures the duration and longest stall of a checkpoint, for each of `dirtyPercents`. */
-async function stall(dataDir: string, count: number): Promise<Figures> {
-  const kron = new Kron({ dataDir, ...byHand });
+async function stall(dataDir: string, count: number): Promise<Stats> {
+  const kron = new Kron({ dataDir, ...manualCheckpoints });
   await kron.start();
   await kron.checkpoint();
-  const figures: Record<string, number> = {};
+  const stats: Record<string, number> = {};
   for (const percent of dirtyPercents) {
     const changed = Math.round((count * percent) / 100);
     await pauseOrResume(kron, count, changed);
-    await quiet();
+    await settle();
     const stalls = watchLoop();
-    const beganMs = performance.now();
+    const startedMs = performance.now();
     if (percent === 0) await new Promise((resolve) => setTimeout(resolve, 300));
     else await kron.checkpoint();
-    figures[`ms${percent}`] = performance.now() - beganMs;
-    figures[`stall${percent}`] = stalls();
+    stats[`ms${percent}`] = performance.now() - startedMs;
+    stats[`stall${percent}`] = stalls();
   }
-  return figures;
+  return stats;
 }
 
 let paused = new Set<number>();
@@ -116,37 +116,37 @@ function watchLoop(): () => number {
   let longest = 0;
   let last = performance.now();
   let isOn = true;
-  const look = (): void => {
+  const tick = (): void => {
     const now = performance.now();
     longest = Math.max(longest, now - last);
     last = now;
-    if (isOn) setImmediate(look);
+    if (isOn) setImmediate(tick);
   };
-  setImmediate(look);
+  setImmediate(tick);
   return () => {
     isOn = false;
     return longest;
   };
 }
 
-function turn(): Promise<void> {
+function nextIteration(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
 /** Collects garbage and lets earlier work finish, so it doesn't skew the next measurement. */
-async function quiet(): Promise<void> {
+async function settle(): Promise<void> {
   globalThis.gc?.();
-  for (let i = 0; i < 20; i++) await turn();
+  for (let i = 0; i < 20; i++) await nextIteration();
 }
 
 /** The cold start baseline: starting Node.js, then reading and checksumming the snapshot files. */
-async function floor(dataDir: string): Promise<Figures> {
+async function floor(dataDir: string): Promise<Stats> {
   const { readFileSync } = await import("node:fs");
   const nodeMs = performance.now();
   for (const name of readdirSync(dataDir)) {
     if (name.startsWith("kron.snapshot") && !name.endsWith("-lock")) crc32(readFileSync(join(dataDir, name)));
   }
-  return { nodeMs, readMs: performance.now() };
+  return { nodeMs, lastReadMs: performance.now() };
 }
 
 function snapshotMb(dataDir: string): number {
@@ -159,17 +159,17 @@ function snapshotMb(dataDir: string): number {
 
 const tasks = { build, buildTail, start, stall, floor } as const;
 
-function inChild(task: keyof typeof tasks, dataDir: string, count = 0): Figures {
+function inChild(task: keyof typeof tasks, dataDir: string, count = 0): Stats {
   const args = ["--expose-gc", fileURLToPath(import.meta.url), task, dataDir, String(count)];
   const output = execFileSync(process.execPath, args, { encoding: "utf8", stdio: ["ignore", "pipe", "ignore"] });
-  return output === "" ? {} : (JSON.parse(output) as Figures);
+  return output === "" ? {} : (JSON.parse(output) as Stats);
 }
 
-function times<T>(rounds: number, make: () => T): T[] {
-  return Array.from({ length: rounds }, make);
+function times<T>(rounds: number, create: () => T): T[] {
+  return Array.from({ length: rounds }, create);
 }
 
-function medianOf(runs: readonly Figures[], name: string): number {
+function medianOf(runs: readonly Stats[], name: string): number {
   return median(runs.map((run) => run[name] ?? Number.NaN));
 }
 
@@ -179,24 +179,24 @@ function main(rounds: number): void {
   for (const count of sizes) {
     const dataDir = join(mkdtempSync(join(tmpdir(), "kron-bench-")), "data");
     const { shutdownMs = Number.NaN } = inChild("build", dataDir, count);
-    const floors = times(rounds, () => inChild("floor", dataDir));
+    const baselines = times(rounds, () => inChild("floor", dataDir));
     const runs = times(rounds, () => inChild("start", dataDir));
     starts.push([
-      show(count),
-      show(medianOf(runs, "startMs")),
-      show(medianOf(floors, "nodeMs")),
-      show(medianOf(floors, "readMs")),
-      show(medianOf(runs, "rssMb")),
-      show(snapshotMb(dataDir), 1),
-      show(shutdownMs),
+      formatNumber(count),
+      formatNumber(medianOf(runs, "startMs")),
+      formatNumber(medianOf(baselines, "nodeMs")),
+      formatNumber(medianOf(baselines, "readMs")),
+      formatNumber(medianOf(runs, "rssMb")),
+      formatNumber(snapshotMb(dataDir), 1),
+      formatNumber(shutdownMs),
     ]);
     const stallRuns = times(rounds, () => inChild("stall", dataDir, count));
     for (const percent of dirtyPercents) {
       stalls.push([
-        show(count),
+        formatNumber(count),
         percent === 0 ? "no checkpoint" : `${percent} %`,
-        show(medianOf(stallRuns, `stall${percent}`), 1),
-        percent === 0 ? "" : show(medianOf(stallRuns, `ms${percent}`)),
+        formatNumber(medianOf(stallRuns, `stall${percent}`), 1),
+        percent === 0 ? "" : formatNumber(medianOf(stallRuns, `ms${percent}`)),
       ]);
     }
     rmSync(join(dataDir, ".."), { recursive: true });
@@ -228,14 +228,14 @@ function printTail(rounds: number): void {
   printTable(
     "Cold start with a journal tail to replay",
     ["records", "cold start ms", "without the tail ms"],
-    [[show(tailRecords), show(medianOf(runs, "startMs")), show(medianOf(runs, "withoutMs"))]],
+    [[formatNumber(tailRecords), formatNumber(medianOf(runs, "startMs")), formatNumber(medianOf(runs, "withoutMs"))]],
   );
 }
 
 const [task, dataDir = "", count = "0"] = process.argv.slice(2);
 if (task !== undefined && task in tasks) {
-  const figures = await tasks[task as keyof typeof tasks](dataDir, Number(count));
-  process.stdout.write(JSON.stringify(figures), () => process.exit(0));
+  const stats = await tasks[task as keyof typeof tasks](dataDir, Number(count));
+  process.stdout.write(JSON.stringify(stats), () => process.exit(0));
 } else {
   main(Number(task ?? 3));
 }

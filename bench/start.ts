@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
-import { median, printTable, show } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/figures.ts";
 
 /** An app with 20 timers, half of them cron. Its startup time is measured from process start. */
 const application = `
@@ -58,9 +58,12 @@ for (let round = 0; round < Number(values.rounds); round++) {
 
 const rows = (["first", "later"] as const).flatMap((kind) =>
   results.map(({ [kind]: starts }, index) => {
-    const cells = ([0, 1] as const).flatMap((figure) => {
-      const ratios = starts.map((one, round) => (results[0]?.[kind][round]?.[figure] ?? Number.NaN) / one[figure]);
-      return [show(median(starts.map((one) => one[figure])), 1), index === 0 ? "" : show(median(ratios), 3)];
+    const cells = ([0, 1] as const).flatMap((metric) => {
+      const ratios = starts.map((one, round) => (results[0]?.[kind][round]?.[metric] ?? Number.NaN) / one[metric]);
+      return [
+        formatNumber(median(starts.map((one) => one[metric])), 1),
+        index === 0 ? "" : formatNumber(median(ratios), 3),
+      ];
     });
     return [kind, others[index - 1] ?? "this", ...cells];
   }),

@@ -21,29 +21,29 @@ import { until } from "../test/support/deadline.ts";
 import { PostgresServer } from "../test/support/postgres-server.ts";
 import type { Flow } from "./peers/measure.ts";
 import { installPackages } from "./peers/packages.ts";
-import type { Setting } from "./peers/peer.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import type { Settings } from "./peers/peer.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 
 const rounds = Number(process.argv[2] ?? 5);
 const runs = Number(process.argv[3] ?? 1_000_000);
-const underWay = [1, 64, 4_096];
+const inFlightCounts = [1, 64, 4_096];
 const contestants = {
   "Kron on PostgreSQL": "kron-postgres",
   "Graphile Worker": "graphile-worker",
   "pg-boss": "pg-boss",
 };
-const takeOvers = 4 * rounds;
+const failovers = 4 * rounds;
 /** Must exceed a replica's number of timers. */
-const runsSeen = 200;
+const runsToObserve = 200;
 const batchJobs = 1_000;
 const sizeSteps = 10;
 
 /** Measures runs per second in a fresh process. */
 function flowOf(peer: string, jobs: number, postgresUrl: string, packages: string): number {
   const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
-  const setting: Setting = { jobs, concurrency: jobs, directory, packages, redisPort: 0, postgresUrl };
+  const settings: Settings = { jobs, concurrency: jobs, directory, packages, redisPort: 0, postgresUrl };
   const script = fileURLToPath(new URL("./peers/measure.js", import.meta.url));
-  const output = execFileSync(process.execPath, [script, peer, "flow", JSON.stringify(setting)], {
+  const output = execFileSync(process.execPath, [script, peer, "flow", JSON.stringify(settings)], {
     encoding: "utf8",
     stdio: ["ignore", "pipe", "inherit"],
   });
@@ -53,21 +53,21 @@ function flowOf(peer: string, jobs: number, postgresUrl: string, packages: strin
 
 async function measureFlow(url: string): Promise<void> {
   const packages = installPackages();
-  const figures = new Map<string, number[]>();
+  const results = new Map<string, number[]>();
   for (let round = 0; round < rounds; round += 1) {
     for (const peer of Object.values(contestants)) {
-      for (const jobs of underWay) {
+      for (const jobs of inFlightCounts) {
         const key = `${peer} ${jobs}`;
-        figures.set(key, [...(figures.get(key) ?? []), flowOf(peer, jobs, url, packages)]);
+        results.set(key, [...(results.get(key) ?? []), flowOf(peer, jobs, url, packages)]);
       }
     }
   }
   printTable(
     `End-to-end jobs/s on PostgreSQL; medians of ${rounds} rounds`,
-    ["", ...underWay.map((jobs) => `${show(jobs)} in flight`)],
+    ["", ...inFlightCounts.map((jobs) => `${formatNumber(jobs)} in flight`)],
     Object.entries(contestants).map(([title, peer]) => [
       title,
-      ...underWay.map((jobs) => show(median(figures.get(`${peer} ${jobs}`) ?? []))),
+      ...inFlightCounts.map((jobs) => formatNumber(median(results.get(`${peer} ${jobs}`) ?? []))),
     ]),
   );
 }
@@ -75,45 +75,45 @@ async function measureFlow(url: string): Promise<void> {
 interface Replica {
   readonly process: ChildProcess;
   /** The start time of each run. */
-  readonly begunMs: number[];
+  readonly startTimesMs: number[];
 }
 
 async function startReplica(url: string): Promise<Replica> {
   const script = fileURLToPath(new URL("./store-replica.js", import.meta.url));
   const child = spawn(process.execPath, [script, url], { stdio: ["ignore", "pipe", "ignore"] });
-  const begunMs: number[] = [];
+  const startTimesMs: number[] = [];
   let isReady = false;
   createInterface({ input: child.stdout }).on("line", (line) => {
     if (line === "ready") isReady = true;
-    else begunMs.push(Number(line));
+    else startTimesMs.push(Number(line));
   });
   await until(() => isReady, "the app is ready");
-  return { process: child, begunMs };
+  return { process: child, startTimesMs };
 }
 
-async function measureTakeOver(url: string): Promise<void> {
+async function measureFailover(url: string): Promise<void> {
   const pausesMs: number[] = [];
-  let owner = await startReplica(url);
-  for (let time = 0; time < takeOvers; time += 1) {
+  let leader = await startReplica(url);
+  for (let time = 0; time < failovers; time += 1) {
     const next = await startReplica(url);
-    const before = owner.begunMs.length;
-    await until(() => owner.begunMs.length > before, "the leader is running timers");
-    const exited = once(owner.process, "exit");
+    const before = leader.startTimesMs.length;
+    await until(() => leader.startTimesMs.length > before, "the leader is running timers");
+    const exited = once(leader.process, "exit");
     const killedMs = Date.now();
-    owner.process.kill("SIGKILL");
+    leader.process.kill("SIGKILL");
     await exited;
-    const later = (): number[] => next.begunMs.filter((atMs) => atMs >= killedMs);
-    await until(() => later().length > runsSeen, "the successor is running timers");
+    const later = (): number[] => next.startTimesMs.filter((atMs) => atMs >= killedMs);
+    await until(() => later().length > runsToObserve, "the successor is running timers");
     // Take the longest gap rather than the first, because the old leader may have dispatched runs just before it died.
     pausesMs.push(Math.max(...later().map((atMs, at, all) => atMs - (all[at - 1] ?? killedMs))));
-    owner = next;
+    leader = next;
   }
-  owner.process.kill("SIGKILL");
-  const figures = [0.5, 0.9, 1].map((share) => `${show(quantile(pausesMs, share))} ms`);
+  leader.process.kill("SIGKILL");
+  const results = [0.5, 0.9, 1].map((share) => `${formatNumber(quantile(pausesMs, share))} ms`);
   printTable(
-    `Failover time after \`kill -9\` of the leader, ${takeOvers} samples`,
+    `Failover time after \`kill -9\` of the leader, ${failovers} samples`,
     ["p50", "p90", "longest"],
-    [figures],
+    [results],
   );
 }
 
@@ -133,11 +133,11 @@ async function measureSize(url: string): Promise<void> {
       task: "job",
       payload: number,
     }));
-    const made = await kron.enqueue(jobs);
-    await Promise.all(made.map((job) => job.finished()));
+    const enqueued = await kron.enqueue(jobs);
+    await Promise.all(enqueued.map((job) => job.finished()));
     done += jobs.length;
     if (done * sizeSteps < (rows.length + 1) * runs) continue;
-    rows.push([show(done), `${show((await megabytes()) - emptyMegabytes)} MiB`]);
+    rows.push([formatNumber(done), `${formatNumber((await megabytes()) - emptyMegabytes)} MiB`]);
   }
   await kron.shutdown();
   await database.close();
@@ -146,7 +146,7 @@ async function measureSize(url: string): Promise<void> {
 
 const server = await PostgresServer.start();
 try {
-  await measureTakeOver(server.url);
+  await measureFailover(server.url);
   await measureSize(server.url);
   await measureFlow(server.url);
 } finally {

@@ -17,12 +17,12 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { Kron } from "../src/index.ts";
 import { hasTmux, Terminal } from "../test/tui/tmux.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 
 /** The unit of CPU times in /proc (USER_HZ). */
 const ticksPerSecond = 100;
-const silent = (): void => undefined;
-const logger = { debug: silent, info: silent, warn: silent, error: silent };
+const noop = (): void => undefined;
+const logger = { debug: noop, info: noop, warn: noop, error: noop };
 
 const wait = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
@@ -50,14 +50,14 @@ async function runtime(directory: string, timers: number, everyMs: number, idle:
 }
 
 /** A runtime's throughput over one sample. */
-interface Pace {
+interface Throughput {
   readonly runsPerSecond: number;
   /** CPU time. */
   readonly microsecondsPerRun: number;
 }
 
 /** Controls a child process that runs `runtime`. */
-class Busy {
+class BusyRuntime {
   readonly #child: ChildProcess;
   readonly #lines: AsyncIterator<string>;
 
@@ -76,7 +76,7 @@ class Busy {
   }
 
   /** Measures throughput for `seconds`. */
-  async pace(seconds: number): Promise<Pace> {
+  async measure(seconds: number): Promise<Throughput> {
     const [before, fromMs, fromUs] = await this.#count();
     await wait(seconds * 1_000);
     const [after, toMs, toUs] = await this.#count();
@@ -114,15 +114,19 @@ async function firstScreenMs(words: string, args: readonly string[], program?: r
   return tookMs;
 }
 
-async function cpuPercent(terminal: Terminal, busy: Busy, seconds: number): Promise<[cpu: number, runs: number]> {
+async function cpuPercent(
+  terminal: Terminal,
+  busy: BusyRuntime,
+  seconds: number,
+): Promise<[cpu: number, runs: number]> {
   const { pid } = terminal;
   const before = cpuSeconds(pid);
-  const { runsPerSecond } = await busy.pace(seconds);
+  const { runsPerSecond } = await busy.measure(seconds);
   return [((cpuSeconds(pid) - before) * 100) / seconds, runsPerSecond];
 }
 
 async function steady(directory: string, seconds: number): Promise<void> {
-  const busy = new Busy(directory, 1_000, 100, 100_000);
+  const busy = new BusyRuntime(directory, 1_000, 100, 100_000);
   await busy.ready();
   await wait(2_000);
   const bare: number[] = [];
@@ -134,7 +138,7 @@ async function steady(directory: string, seconds: number): Promise<void> {
   printTable(
     "Time to first render with 101,000 timers",
     ["bare Node.js, ms", "kron tui, ms"],
-    [[bare, first].map((ms) => show(median(ms)))],
+    [[bare, first].map((ms) => formatNumber(median(ms)))],
   );
   const terminal = new Terminal(["tui", "--data-dir", directory], { columns: 160, rows: 50 });
   await terminal.shows(/scheduled/);
@@ -150,7 +154,7 @@ async function steady(directory: string, seconds: number): Promise<void> {
     terminal.press(key);
     await wait(1_000);
     const [cpu, runs] = await cpuPercent(terminal, busy, seconds);
-    rows.push([`CPU, ${name}`, `${show(cpu, 1)} %`, `${show(runs)} runs/s`]);
+    rows.push([`CPU, ${name}`, `${formatNumber(cpu, 1)} %`, `${formatNumber(runs)} runs/s`]);
   }
   terminal.close();
   await busy.end();
@@ -161,33 +165,33 @@ async function steady(directory: string, seconds: number): Promise<void> {
  * Alternates between attached and detached. Machine speed drifts, so each attached sample is compared with the mean of its two neighbors.
  */
 async function pairs(directory: string, seconds: number, count: number): Promise<void> {
-  const busy = new Busy(directory, 20_000, 10, 0);
+  const busy = new BusyRuntime(directory, 20_000, 10, 0);
   await busy.ready();
   await wait(2_000);
   const rates: number[] = [];
   const rateRatios: number[] = [];
   const costRatios: number[] = [];
-  let before = await busy.pace(seconds);
+  let before = await busy.measure(seconds);
   for (let i = 0; i < count; i++) {
     const terminal = new Terminal(["tui", "--data-dir", directory], { columns: 160, rows: 50 });
     await terminal.shows(/scheduled/);
     await wait(500);
-    const watched = await busy.pace(seconds);
+    const attached = await busy.measure(seconds);
     terminal.close();
     await wait(500);
-    const after = await busy.pace(seconds);
-    rateRatios.push((2 * watched.runsPerSecond) / (before.runsPerSecond + after.runsPerSecond));
-    costRatios.push((2 * watched.microsecondsPerRun) / (before.microsecondsPerRun + after.microsecondsPerRun));
+    const after = await busy.measure(seconds);
+    rateRatios.push((2 * attached.runsPerSecond) / (before.runsPerSecond + after.runsPerSecond));
+    costRatios.push((2 * attached.microsecondsPerRun) / (before.microsecondsPerRun + after.microsecondsPerRun));
     rates.push(after.runsPerSecond);
     before = after;
   }
   await busy.end();
   const row = (name: string, ratios: readonly number[]): string[] => [
     name,
-    ...[0.5, 0.25, 0.75].map((share) => show(quantile(ratios, share), 3)),
+    ...[0.5, 0.25, 0.75].map((share) => formatNumber(quantile(ratios, share), 3)),
   ];
   printTable(
-    `Saturated runtime (${show(median(rates))} runs/s) with and without the terminal UI, ${count} pairs of ${seconds} s`,
+    `Saturated runtime (${formatNumber(median(rates))} runs/s) with and without the terminal UI, ${count} pairs of ${seconds} s`,
     ["attached ÷ detached", "median", "p25", "p75"],
     [row("runs/s", rateRatios), row("CPU/run", costRatios)],
   );

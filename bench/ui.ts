@@ -21,7 +21,7 @@ import { setTimeout as wait } from "node:timers/promises";
 import { Kron } from "../src/index.ts";
 import { dashboard } from "../src/ui.ts";
 import { chromiumPath, startChromium } from "../test/browser/chromium.ts";
-import { median, printTable, show } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/figures.ts";
 
 const [timers = 1_000_000, runs = 10_000_000, pairs = 5] = process.argv.slice(2, 5).map(Number);
 const busy = Array.from({ length: 2_000 }, (_, n) => `busy:${n}`);
@@ -30,19 +30,19 @@ const screens = { now: "overview", timeline: "timeline", timers: "timer.table", 
 const sliceMs = 5_000;
 
 /** The child process's response to every command. */
-interface Figures {
+interface Stats {
   readonly port: number;
   readonly count: number;
   readonly atMs: number;
   /** The longest event loop delay since the previous command. */
-  readonly turnMsMax: number;
+  readonly maxStallMs: number;
 }
 
 let count = 0;
 
 async function start(dataDir: string): Promise<Kron> {
-  const silent = (): void => undefined;
-  const logger = { debug: silent, info: silent, warn: silent, error: silent };
+  const noop = (): void => undefined;
+  const logger = { debug: noop, info: noop, warn: noop, error: noop };
   const kron = new Kron({ dataDir, logger, concurrency: 4_096, durability: "everysec", history: { size: 2 ** 33 } });
   kron.task("work", { retry: false }, () => {
     if (++count % 100 === 0) throw new Error(`Unknown order: ${count}`);
@@ -73,15 +73,15 @@ async function serve(dataDir: string): Promise<void> {
   const handler = dashboard(kron, { authorize: () => true });
   const server = createServer((request, response) => void handler(request, response)).listen(0, "127.0.0.1");
   await once(server, "listening");
-  const turns = monitorEventLoopDelay({ resolution: 1 });
-  turns.enable();
+  const loopDelay = monitorEventLoopDelay({ resolution: 1 });
+  loopDelay.enable();
   const report = (): void => {
     const { port } = server.address() as AddressInfo;
-    process.send?.({ port, count, atMs: performance.now(), turnMsMax: turns.max / 1e6 } satisfies Figures);
-    turns.reset();
+    process.send?.({ port, count, atMs: performance.now(), maxStallMs: loopDelay.max / 1e6 } satisfies Stats);
+    loopDelay.reset();
   };
-  process.on("message", async (order) => {
-    if (order === "resume" || order === "pause") await kron.changeSelection(order, { ids: busy });
+  process.on("message", async (command) => {
+    if (command === "resume" || command === "pause") await kron.changeSelection(command, { ids: busy });
     report();
   });
   process.on("disconnect", () => void kron.shutdown().then(() => process.exit(0)));
@@ -91,21 +91,21 @@ async function serve(dataDir: string): Promise<void> {
 /** A child process that serves the dashboard. */
 interface Served {
   readonly url: string;
-  order(what: "figures" | "resume" | "pause"): Promise<Figures>;
-  ask(name: string): Promise<{ readonly tookMs: number; readonly isWhole: boolean }>;
+  command(what: "figures" | "resume" | "pause"): Promise<Stats>;
+  query(name: string): Promise<{ readonly tookMs: number; readonly isWhole: boolean }>;
 }
 
 async function withRuntime<Result>(dataDir: string, use: (served: Served) => Promise<Result>): Promise<Result> {
   const child = fork(new URL(import.meta.url), { env: { ...process.env, KRON_BENCH_RUNTIME: dataDir } });
-  const [{ port }] = (await once(child, "message")) as [Figures];
+  const [{ port }] = (await once(child, "message")) as [Stats];
   const url = `http://127.0.0.1:${port}/`;
   const result = await use({
     url,
-    async order(what) {
+    async command(what) {
       child.send(what);
       return (await once(child, "message"))[0];
     },
-    async ask(name) {
+    async query(name) {
       const fromMs = performance.now();
       const body = JSON.stringify(name === screens.timers ? { sort: "attention", summary: true, lastRuns: true } : {});
       const response = await fetch(`${url}?call=${name}`, { method: "POST", headers: { "x-kron": "1" }, body });
@@ -136,43 +136,46 @@ async function measureViews(dataDir: string): Promise<void> {
       await page.goto(`${url}#/${screen}`);
       return page.evaluate<number>("firstViewMs").finally(() => page.close());
     });
-    rows.push([screen, show(tookMs)]);
+    rows.push([screen, formatNumber(tookMs)]);
   }
   await browser.close();
   printTable("Time to first render in Chromium", ["screen", "ms"], rows);
 }
 
-async function measureAnswers(name: string, { order, ask }: Served): Promise<string[]> {
-  await order("figures");
-  const answers = [await ask(name)];
-  while (answers.at(-1)?.isWhole === false) answers.push(await ask(name));
-  const wholeMs = answers.reduce((sum, { tookMs }) => sum + tookMs, 0);
-  const again = await ask(name);
-  const { turnMsMax } = await order("figures");
-  return [name, ...[answers[0]?.tookMs ?? 0, wholeMs, answers.length, again.tookMs, turnMsMax].map((n) => show(n))];
+async function measureQueries(name: string, { command, query }: Served): Promise<string[]> {
+  await command("figures");
+  const responses = [await query(name)];
+  while (responses.at(-1)?.isWhole === false) responses.push(await query(name));
+  const completeMs = responses.reduce((sum, { tookMs }) => sum + tookMs, 0);
+  const again = await query(name);
+  const { maxStallMs } = await command("figures");
+  return [
+    name,
+    ...[responses[0]?.tookMs ?? 0, completeMs, responses.length, again.tookMs, maxStallMs].map((n) => formatNumber(n)),
+  ];
 }
 
-async function measurePaces({ order, ask }: Served): Promise<void> {
-  await order("resume");
+async function measureThroughput({ command, query }: Served): Promise<void> {
+  await command("resume");
   const runsPerSecond = async (screen?: string): Promise<number> => {
     // Leave out the first query, which scans all timers.
-    if (screen !== undefined) await ask(screen);
-    const before = await order("figures");
+    if (screen !== undefined) await query(screen);
+    const before = await command("figures");
     for (const endMs = performance.now() + sliceMs; performance.now() < endMs; await wait(1_000)) {
-      if (screen !== undefined) await ask(screen);
+      if (screen !== undefined) await query(screen);
     }
-    const after = await order("figures");
+    const after = await command("figures");
     return ((after.count - before.count) / (after.atMs - before.atMs)) * 1_000;
   };
-  const paces = [];
+  const rows = [];
   for (const screen of [screens.now, screens.timeline]) {
     const all: (readonly [number, number])[] = [];
     while (all.length < pairs) all.push([await runsPerSecond(), await runsPerSecond(screen)]);
     const [without, open] = [median(all.map(([one]) => one)), median(all.map(([, other]) => other))];
-    paces.push([screen, show(without), show(open), show((100 * open) / without)]);
+    rows.push([screen, formatNumber(without), formatNumber(open), formatNumber((100 * open) / without)]);
   }
-  await order("pause");
-  printTable("Throughput of a saturated runtime, runs/s", ["screen", "closed", "open", "%"], paces);
+  await command("pause");
+  printTable("Throughput of a saturated runtime, runs/s", ["screen", "closed", "open", "%"], rows);
 }
 
 async function measure(dataDir: string): Promise<void> {
@@ -181,10 +184,10 @@ async function measure(dataDir: string): Promise<void> {
   else await measureViews(dataDir);
   const rows = [];
   for (const name of Object.values(screens))
-    rows.push(await withRuntime(dataDir, (served) => measureAnswers(name, served)));
-  const heads = ["screen", "first response ms", "complete ms", "requests", "cached ms", "longest stall ms"];
-  printTable(`${show(timers)} timers, ${show(runs)} finished runs`, heads, rows);
-  if (pairs > 0) await withRuntime(dataDir, measurePaces);
+    rows.push(await withRuntime(dataDir, (served) => measureQueries(name, served)));
+  const columns = ["screen", "first response ms", "complete ms", "requests", "cached ms", "longest stall ms"];
+  printTable(`${formatNumber(timers)} timers, ${formatNumber(runs)} finished runs`, columns, rows);
+  if (pairs > 0) await withRuntime(dataDir, measureThroughput);
 }
 
 const { KRON_BENCH_RUNTIME: served } = process.env;

@@ -16,27 +16,27 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Client, Worker } from "../src/client.ts";
-import { checkKronOptions } from "../src/config/kron-options.ts";
+import { parseKronOptions } from "../src/config/kron-options.ts";
 import { Kron } from "../src/index.ts";
-import { readNodeFlags } from "../src/runtime/modes/node-options.ts";
+import { parseNodeFlags } from "../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../src/runtime/modes/server-node.ts";
-import { median, printTable, quantile, show } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 
 const token = "token-of-the-bench";
 const timers = 20_000;
 const waitingWorkers = 1_000;
-const silent = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: console.error };
+const silentLogger = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: console.error };
 
 /** Starts a server on `directory` and returns its address. */
 async function serve(directory: string): Promise<string> {
   const node = await ServerNode.start({
     dataDir: directory,
-    runtime: checkKronOptions({ logger: silent }),
+    runtime: parseKronOptions({ logger: silentLogger }),
     drainMs: 0,
-    node: readNodeFlags({ http: "127.0.0.1:0", clusterToken: token }, {}),
+    node: parseNodeFlags({ http: "127.0.0.1:0", clusterToken: token }, {}),
     events: new EventEmitter(),
-    wantsUsualRuns: false,
-    onAskedToStop: () => undefined,
+    wantsRoutineRuns: false,
+    onStopRequested: () => undefined,
   });
   return node.url.slice("http://".length);
 }
@@ -44,7 +44,7 @@ async function serve(directory: string): Promise<string> {
 /** Starts a stub server that hands out unlimited runs and accepts every report, using the real request and response bodies. */
 async function echo(): Promise<string> {
   let number = 0;
-  const give = (): object => {
+  const nextRun = (): object => {
     number += 1;
     return {
       timer_id: "timer-1234",
@@ -71,7 +71,7 @@ async function echo(): Promise<string> {
       const { max = 0, runs = [] } = JSON.parse(Buffer.concat(chunks).toString()) as { max?: number; runs?: unknown[] };
       response.setHeader("content-type", "application/json");
       response.end(
-        JSON.stringify({ runs: max > 0 ? Array.from({ length: max }, give) : runs.map(() => ({ ok: true })) }),
+        JSON.stringify({ runs: max > 0 ? Array.from({ length: max }, nextRun) : runs.map(() => ({ ok: true })) }),
       );
     });
   });
@@ -94,8 +94,8 @@ async function child(role: "serve" | "echo", directory: string): Promise<Child> 
 }
 
 /** Returns one worker's throughput in runs per second. */
-async function rate(url: string, concurrency: number, forMs: number): Promise<number> {
-  const worker = new Worker(url, { token, concurrency, logger: silent });
+async function rate(url: string, concurrency: number, durationMs: number): Promise<number> {
+  const worker = new Worker(url, { token, concurrency, logger: silentLogger });
   let count = 0;
   worker.task("work", () => {
     count += 1;
@@ -104,7 +104,7 @@ async function rate(url: string, concurrency: number, forMs: number): Promise<nu
   // Warm up first. On a busy machine, the first runs take a while to arrive.
   while (count < 10 * concurrency) await wait(50);
   const [countBefore, startMs] = [count, performance.now()];
-  await wait(forMs);
+  await wait(durationMs);
   const result = ((count - countBefore) * 1_000) / (performance.now() - startMs);
   await worker.shutdown();
   await running;
@@ -113,7 +113,7 @@ async function rate(url: string, concurrency: number, forMs: number): Promise<nu
 
 /** Returns the delay, in milliseconds, from each run's due time until an idle worker starts it. */
 async function latenciesMs(address: string, count: number): Promise<number[]> {
-  const worker = new Worker(address, { token, logger: silent });
+  const worker = new Worker(address, { token, logger: silentLogger });
   const latencies: number[] = [];
   const all = new Promise<void>((resolve) => {
     worker.task("wait", ({ scheduledAtMs }) => {
@@ -138,7 +138,7 @@ function residentBytes({ process: { pid } }: Child): number {
 async function waiting(server: Child): Promise<{ readonly kibEach: number; readonly cpuShare: number }> {
   const before = residentBytes(server);
   const workers = Array.from({ length: waitingWorkers }, () => {
-    const worker = new Worker(server.address, { token, logger: silent });
+    const worker = new Worker(server.address, { token, logger: silentLogger });
     return { worker, running: worker.task("never", () => undefined).run() };
   });
   const client = new Client(server.address, { token });
@@ -159,7 +159,7 @@ function cpuMs({ process: { pid } }: Child): number {
 }
 
 async function fill(directory: string): Promise<void> {
-  const kron = new Kron({ dataDir: directory, ipc: false, logger: silent });
+  const kron = new Kron({ dataDir: directory, ipc: false, logger: silentLogger });
   await kron.start();
   await Promise.all(Array.from({ length: timers }, (_, i) => kron.schedule(`timer-${i}`, { every: 10, task: "work" })));
   await kron.shutdown();
@@ -169,7 +169,7 @@ function wait(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-async function measure(directory: string, forMs: number, rounds: number): Promise<void> {
+async function measure(directory: string, durationMs: number, rounds: number): Promise<void> {
   await fill(directory);
   const [server, echoing] = await Promise.all([child("serve", directory), child("echo", directory)]);
   try {
@@ -177,11 +177,16 @@ async function measure(directory: string, forMs: number, rounds: number): Promis
     for (const concurrency of [1_000, 64, 16]) {
       const rates = { server: [] as number[], echo: [] as number[] };
       for (let round = 0; round < rounds; round += 1) {
-        rates.echo.push(await rate(echoing.address, concurrency, forMs));
-        rates.server.push(await rate(server.address, concurrency, forMs));
+        rates.echo.push(await rate(echoing.address, concurrency, durationMs));
+        rates.server.push(await rate(server.address, concurrency, durationMs));
       }
-      const [own, floor] = [median(rates.server), median(rates.echo)];
-      rows.push([show(concurrency), show(own), show(floor), `${show((100 * own) / floor)} %`]);
+      const [own, baseline] = [median(rates.server), median(rates.echo)];
+      rows.push([
+        formatNumber(concurrency),
+        formatNumber(own),
+        formatNumber(baseline),
+        `${formatNumber((100 * own) / baseline)} %`,
+      ]);
     }
     printTable("Worker throughput, durable runs", ["concurrency", "runs/s", "echo", "vs. echo"], rows);
   } finally {
@@ -193,11 +198,15 @@ async function measureWaiting(directory: string): Promise<void> {
   const server = await child("serve", directory);
   try {
     const values = await latenciesMs(server.address, 300);
-    const latencies = [0.5, 0.99].map((share) => show(quantile(values, share), 1));
+    const latencies = [0.5, 0.99].map((share) => formatNumber(quantile(values, share), 1));
     const { kibEach, cpuShare } = await waiting(server);
     printTable("Start latency with an idle worker, ms", ["p50", "p99"], [latencies]);
-    const costs = [show(kibEach), `${show(100 * cpuShare, 1)} %`];
-    printTable(`${show(waitingWorkers)} idle workers`, ["server memory per worker, KiB", "server CPU"], [costs]);
+    const costs = [formatNumber(kibEach), `${formatNumber(100 * cpuShare, 1)} %`];
+    printTable(
+      `${formatNumber(waitingWorkers)} idle workers`,
+      ["server memory per worker, KiB", "server CPU"],
+      [costs],
+    );
   } finally {
     server.process.kill("SIGKILL");
   }

@@ -2,10 +2,10 @@
 
 import { Command, Option } from "commander";
 import { didYouMean } from "../src/primitives/suggest.ts";
-import { type CommandContext, makeContext, namesNoPlace, type SharedOptions } from "./context.ts";
+import { type CommandContext, createContext, type GlobalOptions, usesDefaultDirectory } from "./context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "./exit-codes.ts";
 import { OutputClosed } from "./format/output.ts";
-import { shortened } from "./format/printable.ts";
+import { truncateText } from "./format/printable.ts";
 
 /** A sample command line and its caption. */
 export interface Example {
@@ -14,12 +14,12 @@ export interface Example {
 }
 
 /** A command's handler. Receives the positional arguments, then the options. Resolving without an exit code means success. */
-export type Work = (context: CommandContext, ...given: never[]) => Promise<ExitCodeValue> | Promise<void>;
+export type CommandHandler = (context: CommandContext, ...args: never[]) => Promise<ExitCodeValue> | Promise<void>;
 
 type Words = readonly string[];
-type Parse = (text: string, option: Option, before?: Words) => string | Words;
+type ParseOption = (text: string, option: Option, previous?: Words) => string | Words;
 
-const gathered = (text: string, before: readonly string[] = []): readonly string[] => [...before, text];
+const collectValues = (text: string, previous: readonly string[] = []): readonly string[] => [...previous, text];
 
 /** A subcommand, or the root program. */
 export class KronCommand extends Command {
@@ -27,7 +27,7 @@ export class KronCommand extends Command {
   readonly notes: string[] = [];
   readonly #examples: Example[] = [];
   readonly #hiddenAliases: string[] = [];
-  #findsService = true;
+  #detectsService = true;
   #acceptsStore = true;
 
   override createCommand(name?: string): KronCommand {
@@ -42,11 +42,11 @@ export class KronCommand extends Command {
   /** A group with no examples of its own borrows the first example from each of its first two subcommands. */
   get examples(): readonly Example[] {
     if (this.#examples.length > 0) return this.#examples;
-    return this.commands.slice(0, 2).flatMap((one) => (one as KronCommand).examples.slice(0, 1));
+    return this.commands.slice(0, 2).flatMap((subcommand) => (subcommand as KronCommand).examples.slice(0, 1));
   }
 
   /** The name and the aliases that appear in help and hints. */
-  get shownNames(): string[] {
+  get visibleNames(): string[] {
     return [this.name(), ...this.aliases().filter((alias) => !this.#hiddenAliases.includes(alias))];
   }
 
@@ -67,8 +67,8 @@ export class KronCommand extends Command {
   }
 
   /** Skips the search for an installed service's data directory. For commands that start a runtime or don't use a directory. */
-  withoutService(): this {
-    this.#findsService = false;
+  withoutServiceDetection(): this {
+    this.#detectsService = false;
     return this;
   }
 
@@ -80,63 +80,67 @@ export class KronCommand extends Command {
 
   /** Adds an option whose value must be one of `words`, ignoring case. */
   choice(flags: string, description: string, words: readonly string[]): this {
-    return this.#withWords(flags, description, words, (text, option) => known(option, text, words));
+    return this.#optionWithChoices(flags, description, words, (text, option) => parseChoice(option, text, words));
   }
 
   /** Adds an option that takes a comma-separated list of `words`. */
   choices(flags: string, description: string, words: readonly string[]): this {
-    return this.#withWords(flags, description, words, (text, option) =>
-      text.split(",").map((word) => known(option, word, words)),
+    return this.#optionWithChoices(flags, description, words, (text, option) =>
+      text.split(",").map((word) => parseChoice(option, word, words)),
     );
   }
 
   /** Adds an option that suggests `words` in help and completion, but leaves validation to the handler. */
-  hinted(flags: string, description: string, words: readonly string[]): this {
-    return this.#withWords(flags, description, words, (text) => text);
+  optionWithSuggestions(flags: string, description: string, words: readonly string[]): this {
+    return this.#optionWithChoices(flags, description, words, (text) => text);
   }
 
   /** Adds a repeatable option. */
-  repeated(flags: string, description: string, words?: readonly string[]): this {
-    if (words === undefined) return this.option(flags, description, gathered);
-    return this.#withWords(flags, description, words, (text, _option, before) => gathered(text, before));
+  repeatableOption(flags: string, description: string, words?: readonly string[]): this {
+    if (words === undefined) return this.option(flags, description, collectValues);
+    return this.#optionWithChoices(flags, description, words, (text, _option, previous) =>
+      collectValues(text, previous),
+    );
   }
 
-  /** Adds `other` as a hidden alias for the option `own`, so that scripts written for Kron for Python or cron keep working. */
-  alsoAs(other: string, own: string): this {
-    const option = new Option(`${other} <value>`, `Same as ${own}`).hideHelp();
-    const name = new Option(own).attributeName();
+  /** Adds `aliasFlag` as a hidden alias for the option `flag`, so that scripts written for Kron for Python or cron keep working. */
+  optionAlias(aliasFlag: string, flag: string): this {
+    const option = new Option(`${aliasFlag} <value>`, `Same as ${flag}`).hideHelp();
+    const name = new Option(flag).attributeName();
     return this.addOption(option).on(`option:${option.name()}`, (value: string) => {
       this.setOptionValueWithSource(name, value, "cli");
     });
   }
 
   /**
-   * Sets the handler to the export `name` of a lazily loaded module. It's called with the context, then `first`, then the positional
+   * Sets the handler to the export `name` of a lazily loaded module. It's called with the context, then `boundArgs`, then the positional
    * arguments, then the options (including global ones).
    */
   does<Name extends string>(
-    load: () => Promise<{ readonly [Key in Name]: Work }>,
+    load: () => Promise<{ readonly [Key in Name]: CommandHandler }>,
     name: Name,
-    ...first: readonly unknown[]
+    ...boundArgs: readonly unknown[]
   ): this {
-    return this.action(async (...given: unknown[]) => {
+    return this.action(async (...args: unknown[]) => {
       // Commander appends the command's local options and the command itself to the arguments.
-      const all = [...first, ...given.slice(0, -2), this.optsWithGlobals()];
+      const all = [...boundArgs, ...args.slice(0, -2), this.optsWithGlobals()];
       // Commander has already validated the arguments.
       await this.#run(async (context) => (await load())[name](context, ...(all as never[])));
     });
   }
 
-  #withWords(flags: string, description: string, words: readonly string[], parse: Parse): this {
+  #optionWithChoices(flags: string, description: string, words: readonly string[], parse: ParseOption): this {
     const option = new Option(flags, description);
     option.argChoices = [...words];
     return this.addOption(
-      option.argParser<string | Words | undefined>((text, before) => parse(text, option, before as Words | undefined)),
+      option.argParser<string | Words | undefined>((text, previous) =>
+        parse(text, option, previous as Words | undefined),
+      ),
     );
   }
 
   /** Warns about durations such as `--every 60`. A bare number is in milliseconds, as in the API, but the user probably meant seconds. */
-  #unitNotes(): string[] {
+  #durationUnitNotes(): string[] {
     return this.options.flatMap((option) => {
       const text = String(this.getOptionValue(option.attributeName()));
       if (!option.flags.endsWith("<duration>") || !/^[1-9]\d{0,2}$/.test(text)) return [];
@@ -144,26 +148,29 @@ export class KronCommand extends Command {
     });
   }
 
-  /** Runs `work` and sets the process's exit code. Flushes buffered output even if `work` throws. */
-  async #run(work: (context: CommandContext) => Promise<unknown>): Promise<void> {
-    const options: SharedOptions = this.optsWithGlobals();
-    const isPython = this.parent?.parent?.args[0] === "job";
-    let context: CommandContext = { ...makeContext(options, this.path.replace(/^kron /, "")), isPython };
+  /** Runs `handler` and sets the process's exit code. Flushes buffered output even if `handler` throws. */
+  async #run(handler: (context: CommandContext) => Promise<unknown>): Promise<void> {
+    const options: GlobalOptions = this.optsWithGlobals();
+    const isPythonCompatible = this.parent?.parent?.args[0] === "job";
+    let context: CommandContext = { ...createContext(options, this.path.replace(/^kron /, "")), isPythonCompatible };
     const { output, store } = context;
     try {
       const { zoneName } = context;
       const zoneOption = options.tz === undefined ? "KRON_TZ" : "--tz";
       if (zoneName !== undefined) (await import("./format/times.ts")).checkZone(zoneName, zoneOption);
-      if (!output.options.isJson) for (const note of this.#unitNotes()) output.message(note);
-      if (store === undefined) await (await import("../src/admin/presence.ts")).whileWrittenAnew(context.dataDir);
-      if (this.#findsService && namesNoPlace(options)) {
+      if (!output.options.isJson) for (const note of this.#durationUnitNotes()) output.message(note);
+      if (store === undefined) await (await import("../src/admin/presence.ts")).waitForRecreation(context.dataDir);
+      if (this.#detectsService && usesDefaultDirectory(options)) {
         // Stay quiet during completion, since any note would land in the middle of the user's command line.
-        context = (await import("./connect/installed-services.ts")).atService(context, this.name() === "__complete");
+        context = (await import("./connect/installed-services.ts")).withServiceDirectory(
+          context,
+          this.name() === "__complete",
+        );
       }
       if (store !== undefined && !(this.#acceptsStore && (this.parent as KronCommand).#acceptsStore)) {
         throw new CommandError(ExitCode.USAGE, `${this.path} doesn't support --store`);
       }
-      const exitCode = await work(context);
+      const exitCode = await handler(context);
       process.exitCode = typeof exitCode === "number" ? exitCode : ExitCode.OK;
       output.flush();
     } catch (error) {
@@ -176,10 +183,10 @@ export class KronCommand extends Command {
   }
 }
 
-function known({ long }: Option, text: string, words: readonly string[]): string {
-  const wanted = text.trim().toLowerCase();
-  const word = words.find((one) => one.toLowerCase() === wanted);
+function parseChoice({ long }: Option, text: string, words: readonly string[]): string {
+  const normalized = text.trim().toLowerCase();
+  const word = words.find((subcommand) => subcommand.toLowerCase() === normalized);
   if (word !== undefined) return word;
-  const message = `Expected ${long} to be one of ${words.join(", ")}, got "${shortened(text, 60)}"`;
+  const message = `Expected ${long} to be one of ${words.join(", ")}, got "${truncateText(text, 60)}"`;
   throw new CommandError(ExitCode.USAGE, message, didYouMean(text, words));
 }

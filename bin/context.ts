@@ -1,15 +1,15 @@
 /** The context that every command receives: its data directory, output streams and clock. */
 
-import { numberIn, readCount as readWhole } from "../src/core/options/option-parser.ts";
+import { parseInteger as readWhole, toNumberIfNumeric } from "../src/core/options/option-parser.ts";
 import { parseInstant } from "../src/core/time/instant.ts";
 import { dataDirectory } from "../src/journal/fs/ownership.ts";
 import type { Progress } from "../src/ports.ts";
-import { backgroundOf, type ColourDepth, colourDepth, hasUnicode } from "../src/text/palette.ts";
+import { backgroundOf, type ColorDepth, colorDepth, hasUnicode } from "../src/text/palette.ts";
 import { CommandError, ExitCode } from "./exit-codes.ts";
 import { Output } from "./format/output.ts";
 
 /** The global options, as commander returns them. */
-export interface SharedOptions {
+export interface GlobalOptions {
   readonly dataDir?: string;
   readonly store?: string;
   readonly json?: boolean;
@@ -33,7 +33,7 @@ export interface CommandContext {
   /** The command path without `kron`, such as `timer add`. */
   readonly name: string;
   /** Whether it was invoked as `kron job`, in which case it prints Kron for Python's labels. */
-  readonly isPython?: boolean;
+  readonly isPythonCompatible?: boolean;
   /** Ignored if `store` is set. */
   readonly dataDir: string;
   /** The PostgreSQL URL from `--store`. */
@@ -50,70 +50,70 @@ export interface CommandContext {
 }
 
 /** For terminals that don't report their width, such as some serial consoles. */
-const widthUnknown = 80;
+const fallbackWidth = 80;
 
 /** The version of the JSON output format. Bump it when a field is renamed or removed. */
 export const jsonVersion = 1;
 
 /** Builds the context from the global options. Throws `KRON_OPTION_INVALID` or a `CommandError`. */
-export function makeContext(options: SharedOptions, name = ""): CommandContext {
-  const output = makeOutput(options);
+export function createContext(options: GlobalOptions, name = ""): CommandContext {
+  const output = createOutput(options);
   return {
     name,
     dataDir: dataDirectory(options.dataDir),
     store: options.store,
     output,
     progress: output.progress,
-    nowMs: clockOf(options),
-    zoneName: zoneNameOf(options),
+    nowMs: createClock(options),
+    zoneName: resolveZoneName(options),
     isOffline: options.offline === true,
   };
 }
 
 /** Whether the default data directory applies, because none of `--data-dir`, `--store` and `KRON_HOME` is set. */
-export function namesNoPlace({ dataDir, store }: SharedOptions): boolean {
+export function usesDefaultDirectory({ dataDir, store }: GlobalOptions): boolean {
   return dataDir === undefined && store === undefined && !process.env.KRON_HOME;
 }
 
-function clockOf({ now }: SharedOptions): () => number {
+function createClock({ now }: GlobalOptions): () => number {
   if (now === undefined) return () => Date.now();
   const nowMs = parseInstant(now, "--now");
   return () => nowMs;
 }
 
-function zoneNameOf({ tz, utc }: SharedOptions): string | undefined {
+function resolveZoneName({ tz, utc }: GlobalOptions): string | undefined {
   if (utc !== true) return tz ?? (process.env.KRON_TZ || undefined);
   if (tz === undefined) return "UTC";
   throw new CommandError(ExitCode.USAGE, "--utc can't be combined with --tz");
 }
 
 /** Creates the output streams. Safe to call before `options` have been validated. */
-export function makeOutput(options: SharedOptions): Output {
+export function createOutput(options: GlobalOptions): Output {
   const { stdout, stderr, env } = process;
-  const depth = (isTerminal: boolean): ColourDepth => colourDepth(env, isTerminal, options.color);
-  const isLines = options.jsonl === true;
-  const isJson = isLines || options.json === true;
+  const depth = (isTerminal: boolean): ColorDepth => colorDepth(env, isTerminal, options.color);
+  const isJsonLines = options.jsonl === true;
+  const isJson = isJsonLines || options.json === true;
   const canRedraw = stderr.isTTY === true && env.TERM !== "dumb";
   return new Output({
     isJson,
-    isLines,
+    isJsonLines,
     depth: depth(stdout.isTTY === true),
     messageDepth: depth(stderr.isTTY === true),
     background: backgroundOf(env),
-    width: stdout.isTTY === true ? stdout.columns || widthUnknown : undefined,
-    messageWidth: canRedraw ? stderr.columns || widthUnknown : undefined,
+    width: stdout.isTTY === true ? stdout.columns || fallbackWidth : undefined,
+    messageWidth: canRedraw ? stderr.columns || fallbackWidth : undefined,
     showsProgress: !isJson && (canRedraw || options.progress === true),
     isUnicode: hasUnicode(env),
   });
 }
 
 /** Parses an integer from `min` to `max`, or returns `fallback` if the option wasn't given. Throws `KRON_OPTION_INVALID`. */
-export function readCount(
+export function parseCountOption(
   text: string | undefined,
   option: string,
   fallback: number,
   min: number,
   max: number,
 ): number {
-  return text === undefined ? fallback : readWhole(numberIn(text), option, min, max);
+  return text === undefined ? fallback : readWhole(toNumberIfNumeric(text), option, min, max);
 }

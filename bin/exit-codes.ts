@@ -33,7 +33,7 @@ export const ExitCode = {
 export type ExitCodeValue = (typeof ExitCode)[keyof typeof ExitCode];
 
 /** Error codes that aren't listed here exit with `FAILURE`. */
-export const byErrorCode: Partial<Record<KronErrorCode, ExitCodeValue>> = {
+export const exitCodeByErrorCode: Partial<Record<KronErrorCode, ExitCodeValue>> = {
   KRON_AUDIT_TAMPERED: ExitCode.PROBLEMS,
   KRON_CONFIG_INVALID: ExitCode.USAGE,
   KRON_CRON_INVALID: ExitCode.USAGE,
@@ -79,5 +79,5 @@ export function hintOf(error: unknown): string | undefined {
 /** The exit code for `error`. */
 export function exitCodeOf(error: unknown): ExitCodeValue {
   if (error instanceof CommandError) return error.exitCode;
-  return (isKronError(error) ? byErrorCode[error.code] : undefined) ?? ExitCode.FAILURE;
+  return (isKronError(error) ? exitCodeByErrorCode[error.code] : undefined) ?? ExitCode.FAILURE;
 }

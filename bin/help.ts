@@ -2,21 +2,21 @@
 
 import { type Command, type CommanderError, Help, type HelpConfiguration, type Option } from "commander";
 import { didYouMean } from "../src/primitives/suggest.ts";
-import { wrapped } from "../src/text/format.ts";
+import { wrapText } from "../src/text/format.ts";
 import type { Example, KronCommand } from "./command.ts";
-import type { SharedOptions } from "./context.ts";
+import type { GlobalOptions } from "./context.ts";
 import { CommandError, ExitCode } from "./exit-codes.ts";
 import { printable } from "./format/printable.ts";
 
-const widthDefault = 80;
-const widthMax = 100;
+const defaultWidth = 80;
+const maxWidth = 100;
 /** Longer terms get their own line, so that one of them doesn't squeeze every description. */
-const termWidthMax = 30;
+const maxTermWidth = 30;
 /** With less room than this, descriptions go below their terms. */
-const besideWidthMin = 30;
+const minDescriptionWidth = 30;
 
 /** Suggestions for new users, at the top of `kron --help`. */
-const firstCommands: readonly Example[] = [
+const gettingStarted: readonly Example[] = [
   { line: "kron tui", does: "Watch timers and jobs live" },
   { line: "kron timer list", does: "List timers and their next run times" },
   { line: "kron history <timer>", does: "Show a timer's recent runs" },
@@ -39,7 +39,7 @@ const exitCodeSummaries = [
 export const helpLayout: HelpConfiguration = {
   showGlobalOptions: true,
   prepareContext({ helpWidth }): void {
-    this.helpWidth = Math.min(helpWidth ?? widthDefault, widthMax);
+    this.helpWidth = Math.min(helpWidth ?? defaultWidth, maxWidth);
   },
   visibleCommands(command: Command): Command[] {
     // `kron help …` covers every command, so don't list `help` in each group.
@@ -49,32 +49,32 @@ export const helpLayout: HelpConfiguration = {
   subcommandTerm(command: Command): string {
     // A custom usage that starts with a flag, as in `pause --all`, replaces the arguments.
     const requiredFlag = /^--\S+/.exec(command.usage());
-    const args = requiredFlag ?? command.registeredArguments.map(argumentText);
-    return [(command as KronCommand).shownNames.join(", "), ...args].join(" ");
+    const args = requiredFlag ?? command.registeredArguments.map(formatArgument);
+    return [(command as KronCommand).visibleNames.join(", "), ...args].join(" ");
   },
   commandUsage(command: Command): string {
     return `${(command as KronCommand).path} ${command.usage()}`;
   },
   optionDescription({ description, argChoices }: Option): string {
     // List the choices before the default, unless the description already mentions them all.
-    const namesChoices = argChoices === undefined || argChoices.every((word) => description.includes(word));
-    return namesChoices ? description : description.replace(/( \([^()]*\))?$/, `: ${orList(argChoices)}$1`);
+    const mentionsChoices = argChoices === undefined || argChoices.every((word) => description.includes(word));
+    return mentionsChoices ? description : description.replace(/( \([^()]*\))?$/, `: ${orList(argChoices)}$1`);
   },
   padWidth(command: Command, help: Help): number {
-    return Math.min(termWidthMax, Help.prototype.padWidth.call(this, command, help));
+    return Math.min(maxTermWidth, Help.prototype.padWidth.call(this, command, help));
   },
-  styleUsage(usage: string): string {
+  styleUsage(createUsageError: string): string {
     const indent = "Usage: ".length;
-    return indented(wrapped(usage, (this.helpWidth ?? widthDefault) - indent), indent);
+    return joinIndented(wrapText(createUsageError, (this.helpWidth ?? defaultWidth) - indent), indent);
   },
   formatItem(term: string, termWidth: number, description: string): string {
-    const width = this.helpWidth ?? widthDefault;
-    const beside = width - termWidth - 4;
+    const width = this.helpWidth ?? defaultWidth;
+    const descriptionWidth = width - termWidth - 4;
     if (description === "") return `  ${term}`;
-    if (beside < besideWidthMin) {
-      return `  ${indented(wrapped(term, width - 2), 4)}\n      ${indented(wrapped(description, width - 6), 6)}`;
+    if (descriptionWidth < minDescriptionWidth) {
+      return `  ${joinIndented(wrapText(term, width - 2), 4)}\n      ${joinIndented(wrapText(description, width - 6), 6)}`;
     }
-    const lines = indented(wrapped(description, beside), termWidth + 4);
+    const lines = joinIndented(wrapText(description, descriptionWidth), termWidth + 4);
     const head = `  ${term.padEnd(termWidth)}`;
     return term.length > termWidth ? `${head}\n${" ".repeat(termWidth + 4)}${lines}` : `${head}  ${lines}`;
   },
@@ -83,7 +83,7 @@ export const helpLayout: HelpConfiguration = {
     return rootOf(command).options.filter((option) => !option.hidden && option.long !== "--version");
   },
   formatHelp(command: Command, help: Help): string {
-    return helpText(command, help, this.helpWidth ?? widthDefault);
+    return renderHelp(command, help, this.helpWidth ?? defaultWidth);
   },
 };
 
@@ -93,7 +93,7 @@ function orList(words: readonly string[]): string {
 }
 
 /** Wraps a command line between words, with backslash continuations so that it can still be pasted into a shell. */
-export function wrappedCommand(line: string, width: number): string[] {
+export function wrapCommandLine(line: string, width: number): string[] {
   if (line.length <= width) return [line];
   const words = line.match(/(?:"[^"]*"|'[^']*'|[^ ])+/g) ?? [];
   const lines: string[] = [];
@@ -107,32 +107,32 @@ export function wrappedCommand(line: string, width: number): string[] {
   return [...lines, last];
 }
 
-function indented(lines: readonly string[], columns: number): string {
+function joinIndented(lines: readonly string[], columns: number): string {
   return lines.join(`\n${" ".repeat(columns)}`);
 }
 
-function argumentText(argument: Command["registeredArguments"][number]): string {
+function formatArgument(argument: Command["registeredArguments"][number]): string {
   const name = argument.name() + (argument.variadic ? "..." : "");
   return argument.required ? `<${name}>` : `[${name}]`;
 }
 
 /** Lists commands before options, since that's what new users look for. */
-function helpText(command: Command, help: Help, width: number): string {
+function renderHelp(command: Command, help: Help, width: number): string {
   const termWidth = help.padWidth(command, help);
   const item = (term: string, description: string): string => help.formatItem(term, termWidth, description, help);
   const options = (list: readonly Option[]): string[] =>
     list.map((one) => item(help.optionTerm(one), help.optionDescription(one)));
   const section = (title: string, items: readonly string[]): string[] =>
     items.length === 0 ? [] : [[title, ...items].join("\n")];
-  const commands = grouped(help.visibleCommands(command), (one) => one.helpGroup() || "Commands:");
-  const own = grouped(help.visibleOptions(command), (one) => one.helpGroupHeading ?? "Options:");
+  const commands = groupByTitle(help.visibleCommands(command), (one) => one.helpGroup() || "Commands:");
+  const own = groupByTitle(help.visibleOptions(command), (one) => one.helpGroupHeading ?? "Options:");
   const parts = [
     `Usage: ${help.styleUsage(help.commandUsage(command))}`,
-    wrapped(help.commandDescription(command), width).join("\n"),
+    wrapText(help.commandDescription(command), width).join("\n"),
     ...(command.parent === null
       ? section(
           "Get started:",
-          firstCommands.map(({ line, does }) => item(line, does)),
+          gettingStarted.map(({ line, does }) => item(line, does)),
         )
       : []),
     ...commands.flatMap(([title, list]) =>
@@ -143,13 +143,13 @@ function helpText(command: Command, help: Help, width: number): string {
     ),
     ...own.flatMap(([title, list]) => section(title, options(list))),
     ...section("Global options:", options(help.visibleGlobalOptions(command))),
-    ...tail(command as KronCommand, width),
+    ...renderFooter(command as KronCommand, width),
     ...(command.parent === null ? section("Exit codes:", exitCodeLines(width)) : []),
   ];
   return `${parts.join("\n\n")}\n`;
 }
 
-function grouped<Item>(items: readonly Item[], titleOf: (item: Item) => string): [title: string, items: Item[]][] {
+function groupByTitle<Item>(items: readonly Item[], titleOf: (item: Item) => string): [title: string, items: Item[]][] {
   const groups = new Map<string, Item[]>();
   for (const item of items) groups.set(titleOf(item), [...(groups.get(titleOf(item)) ?? []), item]);
   return [...groups];
@@ -159,9 +159,9 @@ function rootOf(command: Command): Command {
   return command.parent === null ? command : rootOf(command.parent);
 }
 
-function tail({ notes, examples }: KronCommand, width: number): string[] {
-  const shown = examples.map((one) => exampleText(one, width));
-  return [...notes.map((text) => wrapped(text, width).join("\n")), `Examples:\n${shown.join("\n\n")}`];
+function renderFooter({ notes, examples }: KronCommand, width: number): string[] {
+  const shown = examples.map((one) => formatExample(one, width));
+  return [...notes.map((text) => wrapText(text, width).join("\n")), `Examples:\n${shown.join("\n\n")}`];
 }
 
 /** Uses two columns if they fit. */
@@ -172,13 +172,13 @@ function exitCodeLines(width: number): string[] {
   return paired.every((line) => line.length <= width) ? paired : lines;
 }
 
-function exampleText({ line, does }: Example, width: number): string {
-  const comment = wrapped(does, width - 4).map((text) => `  # ${text}`);
-  return [...comment, ...wrappedCommand(line, width - 2).map((text) => `  ${text}`)].join("\n");
+function formatExample({ line, does }: Example, width: number): string {
+  const comment = wrapText(does, width - 4).map((text) => `  # ${text}`);
+  return [...comment, ...wrapCommandLine(line, width - 2).map((text) => `  ${text}`)].join("\n");
 }
 
 /** Maps command names from other tools to Kron's equivalents. */
-const otherNames: Readonly<Record<string, readonly string[]>> = {
+const commandSynonyms: Readonly<Record<string, readonly string[]>> = {
   show: ["status"],
   get: ["status"],
   info: ["status"],
@@ -197,7 +197,7 @@ const otherNames: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Maps commonly guessed flags to Kron's equivalents. We suggest the first one that the command has. */
-const otherFlags: Readonly<Record<string, readonly string[]>> = {
+const flagSynonyms: Readonly<Record<string, readonly string[]>> = {
   "--expect": ["--expect-within"],
   "--timezone": ["--tz"],
   "--zone": ["--tz"],
@@ -216,7 +216,7 @@ const otherFlags: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Hints for pm2 and nodemon options, on commands that take an app. */
-const otherOptions: Readonly<Record<string, string>> = {
+const processManagerHints: Readonly<Record<string, string>> = {
   "--name": "Apps are identified by their data directory, so use --data-dir .kron-api",
   "--env": "Set environment variables before the command: NODE_ENV=production kron …",
   "--max-memory-restart": "Use --max-memory",
@@ -231,14 +231,14 @@ const otherOptions: Readonly<Record<string, string>> = {
 };
 
 /** Timer options that people try to pass to `kron enqueue`. */
-const laterFlags = ["--after", "--at", "--every", "--cron", "--max-attempts"];
+const timerOnlyFlags = ["--after", "--at", "--every", "--cron", "--max-attempts"];
 
 /** Replaces commander's usage errors with our own, for `command` and all of its subcommands. */
-export function explainUsage(command: KronCommand): void {
+export function installUsageErrors(command: KronCommand): void {
   command.exitOverride((error) => {
     throw usageError(error, command);
   });
-  for (const one of command.commands) explainUsage(one as KronCommand);
+  for (const one of command.commands) installUsageErrors(one as KronCommand);
 }
 
 /** Converts a commander error. The ones that it throws after printing help or the version pass through unchanged. */
@@ -247,61 +247,65 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
   const { path } = command;
   // A group without a subcommand has already printed its help. With `--json`, we report an error instead.
   if (error.code === "commander.help") {
-    return isJsonAsked(command) ? usage(`${path} requires a subcommand`, undefined, path) : error;
+    return isJsonRequested(command) ? usage(`${path} requires a subcommand`, undefined, path) : error;
   }
   const name = /'([\s\S]*)'/.exec(error.message)?.[1] ?? "";
   switch (error.code) {
     case "commander.unknownCommand":
       return usage(
         `Unknown command: ${path} ${printable(name)}`,
-        startOfApp(command) ??
-          namesakes([name], command) ??
-          otherName(name, command) ??
+        suggestSupervise(command) ??
+          suggestNestedCommand([name], command) ??
+          suggestSynonym(name, command) ??
           didYouMean(name, commandNames(command)) ??
-          (command.parent === null ? undefined : namesakes([name], command.parent as KronCommand)),
+          (command.parent === null ? undefined : suggestNestedCommand([name], command.parent as KronCommand)),
         path,
       );
     case "commander.unknownOption":
-      return usage(`Unknown option: ${printable(name)}`, otherOption(name, command) ?? optionOfOther(command), path);
+      return usage(
+        `Unknown option: ${printable(name)}`,
+        suggestOption(name, command) ?? suggestDoubleDash(command),
+        path,
+      );
     case "commander.excessArguments": {
       // The shell may have split an unquoted cron expression or ID.
-      const what = command.registeredArguments.at(-1)?.name();
+      const argumentName = command.registeredArguments.at(-1)?.name();
       const hint =
-        what === "timer" || what === "run"
-          ? `This command takes one ${what} at a time. If the ID contains spaces, quote it`
-          : what && "Quote any argument that contains spaces";
-      return usage(parserText(error), hint, path);
+        argumentName === "timer" || argumentName === "run"
+          ? `This command takes one ${argumentName} at a time. If the ID contains spaces, quote it`
+          : argumentName && "Quote any argument that contains spaces";
+      return usage(formatCommanderMessage(error), hint, path);
     }
     default:
-      return usage(parserText(error), undefined, path);
+      return usage(formatCommanderMessage(error), undefined, path);
   }
 }
 
 /** The hint for pm2 users who type `kron start app.js`. */
-function startOfApp({ parent, args: [name, app] }: KronCommand): string | undefined {
+function suggestSupervise({ parent, args: [name, app] }: KronCommand): string | undefined {
   return parent === null && name === "start" && app?.includes(".")
     ? `Did you mean \`kron supervise ${printable(app)}\`?`
     : undefined;
 }
 
-function otherOption(name: string, command: KronCommand): string | undefined {
+function suggestOption(name: string, command: KronCommand): string | undefined {
   const flag = name.replace(/=.*/s, "");
   const names = optionNames(command);
-  const ofApp = names.includes("--instances") ? otherOptions[flag] : undefined;
-  if (command.name() === "enqueue" && laterFlags.includes(flag))
+  const appHint = names.includes("--instances") ? processManagerHints[flag] : undefined;
+  if (command.name() === "enqueue" && timerOnlyFlags.includes(flag))
     return `That option belongs to timers: kron timer add <id> --task <task> ${flag} …`;
-  const meant = otherFlags[flag]?.find((one) => names.includes(one));
-  return ofApp ?? (meant === undefined ? didYouMean(flag, names) : `Did you mean ${meant}?`);
+  const suggestion = flagSynonyms[flag]?.find((one) => names.includes(one));
+  return appHint ?? (suggestion === undefined ? didYouMean(flag, names) : `Did you mean ${suggestion}?`);
 }
 
 /** The hint for an unknown option that may be meant for the program that `command` runs. */
-function optionOfOther({ registeredArguments }: KronCommand): string | undefined {
+function suggestDoubleDash({ registeredArguments }: KronCommand): string | undefined {
   const program = registeredArguments[1]?.name();
   return program === "args" || program === "command" ? "Put the program's own options after --" : undefined;
 }
 
 /** Restyles a commander message to match our own errors. */
-function parserText({ message }: CommanderError): string {
+function formatCommanderMessage({ message }: CommanderError): string {
   const text = message
     .replace(/^error: /, "")
     .replaceAll("'", '"')
@@ -310,24 +314,24 @@ function parserText({ message }: CommanderError): string {
 }
 
 /** Suggests Kron's equivalent of another tool's command, looking in `command` and then in its groups. */
-function otherName(name: string, command: KronCommand): string | undefined {
-  const others = Object.hasOwn(otherNames, name) ? (otherNames[name] ?? []) : [];
+function suggestSynonym(name: string, command: KronCommand): string | undefined {
+  const others = Object.hasOwn(commandSynonyms, name) ? (commandSynonyms[name] ?? []) : [];
   const own = commandNames(command).filter((one) => others.includes(one));
-  return own.length > 0 ? `Did you mean ${orList(own)}?` : namesakes(others, command);
+  return own.length > 0 ? `Did you mean ${orList(own)}?` : suggestNestedCommand(others, command);
 }
 
 /** Suggests subcommands one level down, for users who left out the group. */
-function namesakes(names: readonly string[], command: KronCommand): string | undefined {
+function suggestNestedCommand(names: readonly string[], command: KronCommand): string | undefined {
   const found = command.commands
-    .flatMap((noun) => noun.commands)
+    .flatMap((group) => group.commands)
     .filter((one) => [one.name(), ...one.aliases()].some((own) => names.includes(own)));
   const paths = found.map((one) => `\`${(one as KronCommand).path}\``);
   return paths.length === 0 ? undefined : `Did you mean ${orList(paths)}?`;
 }
 
 /** Whether `--json` or `--jsonl` was given. */
-export function isJsonAsked(command: KronCommand): boolean {
-  const { json, jsonl } = command.optsWithGlobals<SharedOptions>();
+export function isJsonRequested(command: KronCommand): boolean {
+  const { json, jsonl } = command.optsWithGlobals<GlobalOptions>();
   return json === true || jsonl === true;
 }
 
@@ -340,7 +344,7 @@ function commandNames(command: KronCommand): string[] {
   return command
     .createHelp()
     .visibleCommands(command)
-    .flatMap((one) => (one as KronCommand).shownNames);
+    .flatMap((one) => (one as KronCommand).visibleNames);
 }
 
 function optionNames(command: KronCommand): string[] {

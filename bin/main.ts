@@ -2,31 +2,31 @@
 
 import { CommanderError } from "commander";
 import { isKronError, messageOf } from "../src/primitives/errors.ts";
-import { checkNode } from "../src/system/version.ts";
-import { jsonVersion, makeOutput, type SharedOptions } from "./context.ts";
+import { checkNodeVersion } from "../src/system/version.ts";
+import { createOutput, type GlobalOptions, jsonVersion } from "./context.ts";
 import { CommandError, ExitCode, type ExitCodeValue, exitCodeOf, hintOf } from "./exit-codes.ts";
 import { type Output, OutputClosed } from "./format/output.ts";
 import { printable, printableJson } from "./format/printable.ts";
-import { makeProgram } from "./program.ts";
+import { createProgram } from "./program.ts";
 
-/** Runs the CLI with `words`, the arguments after `kron`, and sets the process's exit code. */
-export async function main(words: readonly string[]): Promise<void> {
-  const program = makeProgram();
+/** Runs the CLI with `args`, the arguments after `kron`, and sets the process's exit code. */
+export async function main(args: readonly string[]): Promise<void> {
+  const program = createProgram();
   try {
-    checkNode();
-    await program.parseAsync(words, { from: "user" });
+    checkNodeVersion();
+    await program.parseAsync(args, { from: "user" });
   } catch (error) {
-    process.exitCode = endWith(error, program.optsWithGlobals());
+    process.exitCode = handleError(error, program.optsWithGlobals());
   }
 }
 
 /** Prints the error if it hasn't been printed already, and returns the exit code. */
-function endWith(error: unknown, options: SharedOptions): ExitCodeValue {
+function handleError(error: unknown, options: GlobalOptions): ExitCodeValue {
   // The reader closed the pipe, as `| head` does.
   if (error instanceof OutputClosed) return ExitCode.OK;
   // Commander has already printed the help or the version.
   if (error instanceof CommanderError) return error.exitCode === 0 ? ExitCode.OK : ExitCode.USAGE;
-  printError(makeOutput(options), error);
+  printError(createOutput(options), error);
   return exitCodeOf(error);
 }
 
@@ -38,8 +38,8 @@ function printError(output: Output, error: unknown): void {
   if (output.options.isJson) {
     const code = isKronError(error) ? error.code : null;
     const details = isKronError(error) ? error.details : undefined;
-    const shown = { code, message, hint: hint ?? null, details: details ?? null };
-    output.message(printableJson(JSON.stringify({ version: jsonVersion, exitCode, error: shown })));
+    const errorJson = { code, message, hint: hint ?? null, details: details ?? null };
+    output.message(printableJson(JSON.stringify({ version: jsonVersion, exitCode, error: errorJson })));
     return;
   }
   output.message(`kron: ${printable(message)}`);

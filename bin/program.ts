@@ -7,7 +7,7 @@ import { addDataCommands } from "./commands/data/group.ts";
 import { addRuntimeCommands } from "./commands/process/group.ts";
 import { addServerCommands } from "./commands/server/group.ts";
 import { addTimerCommands } from "./commands/timers/group.ts";
-import { explainUsage, helpLayout, isJsonAsked } from "./help.ts";
+import { helpLayout, installUsageErrors, isJsonRequested } from "./help.ts";
 
 /** The sections of the top-level help, in order. */
 const helpGroups: Readonly<Record<string, readonly string[]>> = {
@@ -21,7 +21,7 @@ const helpGroups: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Creates the command tree without loading any handlers. */
-export function makeProgram(): KronCommand {
+export function createProgram(): KronCommand {
   const program = new KronCommand("kron")
     .description("Durable cron and background jobs for Node.js.")
     .option("--data-dir <path>", "Data directory (default: $KRON_HOME, else .kron or an installed service's directory)")
@@ -52,7 +52,7 @@ export function makeProgram(): KronCommand {
     // `main` prints errors. Commander's only other stderr output is unrequested help, which would corrupt JSON errors.
     outputError: () => undefined,
     writeErr: (text) => {
-      if (!isJsonAsked(program)) process.stderr.write(text);
+      if (!isJsonRequested(program)) process.stderr.write(text);
     },
   });
   addTimerCommands(program);
@@ -62,7 +62,7 @@ export function makeProgram(): KronCommand {
   addDataCommands(program);
   addHelpCommands(program);
   groupCommands(program);
-  explainUsage(program);
+  installUsageErrors(program);
   return program;
 }
 
@@ -76,7 +76,7 @@ function groupCommands(program: KronCommand): void {
   }
 }
 
-const completion = () => import("./commands/complete.ts");
+const loadCompletion = () => import("./commands/complete.ts");
 
 /** For each shell: the command that loads completions, its caption, and the system-wide install path. */
 const shells = [
@@ -103,23 +103,23 @@ const shells = [
 ] as const;
 
 function addHelpCommands(program: KronCommand): void {
-  const noun = program
+  const group = program
     .command("completion")
     .description("Print a completion script for bash, zsh, or fish")
     .note("Completes commands, options, and option values, as well as the timer and run IDs in your data directory.");
-  for (const [shell, line, does, file] of shells) {
-    noun
+  for (const [shell, line, caption, file] of shells) {
+    group
       .command(shell)
       .description(`Print the ${shell} completion script`)
-      .example(line, does)
+      .example(line, caption)
       .example(`kron completion ${shell} > ${file}`, "Install completion for all users")
-      .withoutService()
-      .does(completion, "completionScript", shell);
+      .withoutServiceDetection()
+      .does(loadCompletion, "completionScript", shell);
   }
   program
     .command("__complete <shell> [words...]", { hidden: true })
     .description("Print completion candidates for a command line")
-    .does(completion, "complete", program);
+    .does(loadCompletion, "complete", program);
   program
     .helpCommand(false)
     .command("help [command...]")

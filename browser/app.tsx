@@ -8,13 +8,13 @@
 import type { VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { localZoneName } from "../src/system/zone-source.ts";
-import { refusalWords, type Shown } from "./components.tsx";
-import { connection, type Loss, type Refusal } from "./connection.ts";
-import { Head, tabs } from "./header.tsx";
-import { useEvent, useLive, useRedraw, useViewing, ViewingContext } from "./live.ts";
+import { formatApiError, type ScreenView } from "./components.tsx";
+import { type ApiError, connection, type Disconnection } from "./connection.ts";
+import { Header, tabs } from "./header.tsx";
+import { PageContext, useEvent, useForceUpdate, useLive, usePageState } from "./live.ts";
 import { PauseBanner } from "./pause-all.tsx";
-import { href, type Route, readRoute } from "./route.ts";
-import { knownZone } from "./schedule-text.ts";
+import { currentRoute, href, type Route } from "./route.ts";
+import { findZone } from "./schedule-text.ts";
 import { cronScreen } from "./screens/cron.tsx";
 import { failuresScreen } from "./screens/failures.tsx";
 import { LoginScreen } from "./screens/login.tsx";
@@ -24,12 +24,12 @@ import { runScreen } from "./screens/run.tsx";
 import { searchScreen } from "./screens/search.tsx";
 import { timerScreen } from "./screens/timer.tsx";
 import { timersScreen } from "./screens/timers.tsx";
-import { kept } from "./storage.ts";
-import { roughly, Times, zones } from "./text.ts";
-import { Hatches } from "./timeline/legend.tsx";
+import { readSetting } from "./storage.ts";
+import { formatRoughDuration, TimeFormatter, zones } from "./text.ts";
+import { HatchPatterns } from "./timeline/legend.tsx";
 import { timelineScreen } from "./timeline/screen.tsx";
 
-const screens = new Map<string, (route: Route, zoneName: string) => Promise<Shown>>([
+const screens = new Map<string, (route: Route, zoneName: string) => Promise<ScreenView>>([
   ["now", nowScreen],
   ["timeline", timelineScreen],
   ["timers", timersScreen],
@@ -43,70 +43,74 @@ const screens = new Map<string, (route: Route, zoneName: string) => Promise<Show
 
 /** The root component. */
 export function App(): VNode | null {
-  const redraw = useRedraw();
+  const redraw = useForceUpdate();
   useEvent(connection, "change", redraw);
   useEvent(window, "querychange", redraw);
   useEvent(window, "storage", redraw);
   useEvent(window, "hashchange", () => (location.hash.startsWith("#link=") ? connection.open() : redraw()));
-  const { session, pulse, loss, login } = connection;
-  const isLost = loss !== undefined;
+  const { session, pulse, disconnection, login } = connection;
+  const isOffline = disconnection !== undefined;
   useEffect(() => {
     // Pulses normally drive rendering, so tick locally while offline to keep the countdown moving.
-    const ticks = isLost ? setInterval(redraw, 1_000) : undefined;
-    return () => clearInterval(ticks);
-  }, [isLost]);
-  const route = readRoute();
+    const ticker = isOffline ? setInterval(redraw, 1_000) : undefined;
+    return () => clearInterval(ticker);
+  }, [isOffline]);
+  const route = currentRoute();
   const tenant = route.query.get("tenant");
-  const pulsedTenant = useRef(tenant);
+  const connectedTenant = useRef(tenant);
   useEffect(() => {
-    if (pulsedTenant.current !== tenant) connection.open();
-    pulsedTenant.current = tenant;
+    if (connectedTenant.current !== tenant) connection.open();
+    connectedTenant.current = tenant;
   }, [tenant]);
-  document.documentElement.dataset.theme = kept("theme");
+  document.documentElement.dataset.theme = readSetting("theme");
 
   if (login !== undefined) return <LoginScreen {...login} />;
   if (session === undefined || pulse === undefined) {
-    return loss === undefined ? <div class="loading" /> : <main>{problemScreen(loss.refusal).content}</main>;
+    return disconnection === undefined ? (
+      <div class="loading" />
+    ) : (
+      <main>{errorScreen(disconnection.apiError).content}</main>
+    );
   }
-  const zone = knownZone(route.query.get("zone")) ?? knownZone(localZoneName()) ?? zones.get("UTC");
+  const zone = findZone(route.query.get("zone")) ?? findZone(localZoneName()) ?? zones.get("UTC");
   // Use the last pulse's time, so relative times freeze along with the data while offline.
-  const times = new Times(zone, pulse.nowMs);
+  const times = new TimeFormatter(zone, pulse.nowMs);
   return (
-    <ViewingContext.Provider value={{ session, pulse, times, isLost }}>
+    <PageContext.Provider value={{ session, pulse, times, isOffline }}>
       <Page route={route} />
-    </ViewingContext.Provider>
+    </PageContext.Provider>
   );
 }
 
 function Page({ route }: { readonly route: Route }): VNode {
-  const { pulse, times } = useViewing();
+  const { pulse, times } = usePageState();
   const main = useRef<HTMLElement>(null);
   const address = location.hash;
   // Keys the screen, so its state (such as an open dialog) survives as long as it shows the same resource.
-  const thing = JSON.stringify([route.screen, route.id, route.query.get("run"), route.query.get("tenant")]);
+  const screenKey = JSON.stringify([route.screen, route.id, route.query.get("run"), route.query.get("tenant")]);
   const live = useLive(address, async () => ({
     ...(await (screens.get(route.screen) ?? nowScreen)(route, times.zone.name)),
-    thing,
+    thing: screenKey,
   }));
-  const refusal = live.error?.key === address ? live.error.refusal : undefined;
-  const isMissing = live.key !== address && refusal?.code !== undefined;
-  const shown = isMissing ? { ...problemScreen(refusal), thing: "" } : live.value;
-  const hasArrived = live.key === address || isMissing;
+  const apiError = live.error?.key === address ? live.error.apiError : undefined;
+  const isMissing = live.key !== address && apiError?.code !== undefined;
+  const shown = isMissing ? { ...errorScreen(apiError), thing: "" } : live.value;
+  const isLoaded = live.key === address || isMissing;
 
   useEffect(() => {
     document.title = shown === undefined ? "Kron" : `${shown.title} · Kron`;
   }, [shown?.title]);
-  useKeptPosition(main, shown?.thing, hasArrived ? address : undefined);
-  useEvent(window, "keydown", pressKey);
+  useScrollRestoration(main, shown?.thing, isLoaded ? address : undefined);
+  useEvent(window, "keydown", handleKey);
   return (
     <>
       <header>
         <button type="button" class="skip" onClick={() => main.current?.focus()}>
           Skip to content
         </button>
-        <Head route={route} mayAsk={shown !== undefined || refusal !== undefined} />
+        <Header route={route} canFetch={shown !== undefined || apiError !== undefined} />
         <div role="status">
-          {connection.loss !== undefined && <LossBanner loss={connection.loss} />}
+          {connection.disconnection !== undefined && <OfflineBanner loss={connection.disconnection} />}
           {!pulse.isLive && (
             <div class="banner">
               <p>
@@ -124,34 +128,34 @@ function Page({ route }: { readonly route: Route }): VNode {
             </div>
           )}
           {pulse.pause && <PauseBanner pause={pulse.pause} />}
-          {connection.loss === undefined && refusal !== undefined && !isMissing && (
+          {connection.disconnection === undefined && apiError !== undefined && !isMissing && (
             <div class="banner">
               <p>
-                <strong>Couldn't refresh this page.</strong> {refusalWords(refusal)}
+                <strong>Couldn't refresh this page.</strong> {formatApiError(apiError)}
               </p>
             </div>
           )}
         </div>
       </header>
-      {!hasArrived && refusal === undefined && <div class="loading" />}
-      <main ref={main} tabIndex={-1} class={shown?.isWide ? "" : "text"} aria-busy={!hasArrived}>
+      {!isLoaded && apiError === undefined && <div class="loading" />}
+      <main ref={main} tabIndex={-1} class={shown?.isWide ? "" : "text"} aria-busy={!isLoaded}>
         <div key={shown?.thing}>{shown?.content}</div>
       </main>
-      <Hatches />
+      <HatchPatterns />
     </>
   );
 }
 
-function LossBanner({ loss }: { readonly loss: Loss }): VNode {
-  const { times } = useViewing();
+function OfflineBanner({ loss }: { readonly loss: Disconnection }): VNode {
+  const { times } = usePageState();
   const nowMs = connection.nowMs();
-  const next = loss.retryAtMs > nowMs ? `Retrying in ${roughly(loss.retryAtMs - nowMs)}.` : "Retrying now.";
+  const next = loss.retryAtMs > nowMs ? `Retrying in ${formatRoughDuration(loss.retryAtMs - nowMs)}.` : "Retrying now.";
   return (
     <div class="banner">
       <p>
         <strong>Offline since {times.when(times.nowMs, true)}.</strong>{" "}
         <span aria-live="off">
-          Showing data from {roughly(nowMs - times.nowMs)} ago. {next}
+          Showing data from {formatRoughDuration(nowMs - times.nowMs)} ago. {next}
         </span>
       </p>
       <button type="button" onClick={() => connection.open()}>
@@ -161,17 +165,17 @@ function LossBanner({ loss }: { readonly loss: Loss }): VNode {
   );
 }
 
-function problemScreen(refusal: Refusal): Shown {
-  const isUnknown = refusal.code?.endsWith("_NOT_FOUND") === true;
-  const title = isUnknown
+function errorScreen(apiError: ApiError): ScreenView {
+  const isNotFound = apiError.code?.endsWith("_NOT_FOUND") === true;
+  const title = isNotFound
     ? "Not found"
-    : refusal.code === undefined
+    : apiError.code === undefined
       ? "Can't connect to Kron"
       : "Couldn't load this page";
   const content = (
     <div class="alone">
       <h1 class="lead">{title}.</h1>
-      <p class="soft">{refusalWords(refusal)}</p>
+      <p class="soft">{formatApiError(apiError)}</p>
       <p>
         <a href={href("now", { tenant: connection.session === undefined ? "" : undefined })}>Back to dashboard</a>
       </p>
@@ -181,36 +185,36 @@ function problemScreen(refusal: Refusal): Shown {
 }
 
 /** Scrolls to the top and moves focus on navigation. Going back restores the previous scroll position and the link that was clicked. */
-function useKeptPosition(
+function useScrollRestoration(
   main: { readonly current: HTMLElement | null },
-  thing: string | undefined,
+  screenKey: string | undefined,
   address: string | undefined,
 ): void {
-  const before = useRef(thing);
+  const previousKey = useRef(screenKey);
   const [positions] = useState(() => new Map<string, { readonly top: number; readonly link: string | null }>());
-  const remember = ({ target }: Event): void => {
+  const savePosition = ({ target }: Event): void => {
     if (address !== location.hash || history.state === null) return;
     const link = target instanceof Element ? (target.closest("main a")?.getAttribute("href") ?? null) : null;
     positions.set(history.state, { top: scrollY, link });
   };
-  useEvent(window, "scroll", remember);
-  useEvent(window, "click", remember);
+  useEvent(window, "scroll", savePosition);
+  useEvent(window, "click", savePosition);
   useLayoutEffect(() => {
     if (address === undefined) return;
-    const isNewStep = history.state === null;
-    if (isNewStep) history.replaceState(String(Math.random()), "");
-    const { top = isNewStep ? 0 : scrollY, link } = positions.get(history.state) ?? {};
-    if (before.current !== thing && before.current !== undefined) {
-      const left = link ? main.current?.querySelector<HTMLElement>(`a[href="${CSS.escape(link)}"]`) : undefined;
-      (left ?? main.current)?.focus({ preventScroll: true });
+    const isNewEntry = history.state === null;
+    if (isNewEntry) history.replaceState(String(Math.random()), "");
+    const { top = isNewEntry ? 0 : scrollY, link } = positions.get(history.state) ?? {};
+    if (previousKey.current !== screenKey && previousKey.current !== undefined) {
+      const clickedLink = link ? main.current?.querySelector<HTMLElement>(`a[href="${CSS.escape(link)}"]`) : undefined;
+      (clickedLink ?? main.current)?.focus({ preventScroll: true });
     }
     scrollTo(0, top);
-    before.current = thing;
-  }, [address, thing]);
+    previousKey.current = screenKey;
+  }, [address, screenKey]);
 }
 
 /** Keyboard shortcuts: `1` to `6` switch tabs, `/` focuses the search box, and `j` and `k` move to the next and previous row. */
-function pressKey(event: KeyboardEvent): void {
+function handleKey(event: KeyboardEvent): void {
   const { key, target } = event;
   const isTyping = target instanceof Element && target.closest("input, textarea, select, dialog") !== null;
   if (isTyping || event.metaKey || event.ctrlKey || event.altKey) return;

@@ -2,79 +2,87 @@
 
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { RunExplained } from "../src/api/dashboard/responses.ts";
-import { type Around, refusalWords } from "./components.tsx";
-import { ask, refusalOf } from "./connection.ts";
-import { ownChange, useLive, useViewing } from "./live.ts";
+import type { RunExplanation } from "../src/api/dashboard/responses.ts";
+import { formatApiError, type WithChildren } from "./components.tsx";
+import { callApi, toApiError } from "./connection.ts";
+import { refreshAfter, useLive, usePageState } from "./live.ts";
 import { runHref } from "./route.ts";
-import { duration, isolated, outcomeWords, sentence, sentences, shortId, type Times } from "./text.ts";
+import {
+  bidiIsolate,
+  formatDurationLabel,
+  outcomeLabels,
+  sentence,
+  sentences,
+  shortId,
+  type TimeFormatter,
+} from "./text.ts";
 
-interface ButtonProps extends Around {
-  readonly look?: "main" | "bare" | undefined;
+interface ButtonProps extends WithChildren {
+  readonly variant?: "main" | "bare" | undefined;
   readonly isBusy?: boolean;
 }
 
 /** An action button. While Kron is unreachable or stopped, it uses `aria-disabled` rather than `disabled`, so it keeps focus. */
-export function ChangeButton({
-  look,
+export function ActionButton({
+  variant,
   isBusy = false,
   onClick,
   children,
 }: ButtonProps & { readonly onClick: () => void }): VNode | null {
-  const { session, pulse, isLost } = useViewing();
+  const { session, pulse, isOffline } = usePageState();
   if (!session.canChange) return null;
-  const isDisabled = isBusy || isLost || !pulse.isLive;
+  const isDisabled = isBusy || isOffline || !pulse.isLive;
   return (
-    <button type="button" class={look} aria-disabled={isDisabled} onClick={isDisabled ? undefined : onClick}>
+    <button type="button" class={variant} aria-disabled={isDisabled} onClick={isDisabled ? undefined : onClick}>
       {children}
     </button>
   );
 }
 
-/** An action button that opens a `Question` dialog. */
-export function Asks({
-  question,
+/** An action button that opens a `ConfirmDialog` dialog. */
+export function DialogButton({
+  renderDialog,
   ...button
-}: ButtonProps & { readonly question: (close: () => void) => VNode }): VNode {
+}: ButtonProps & { readonly renderDialog: (close: () => void) => VNode }): VNode {
   const [isOpen, setOpen] = useState(false);
   return (
     <>
-      <ChangeButton {...button} onClick={() => setOpen(true)} />
-      {isOpen && question(() => setOpen(false))}
+      <ActionButton {...button} onClick={() => setOpen(true)} />
+      {isOpen && renderDialog(() => setOpen(false))}
     </>
   );
 }
 
 /** Props shared by all dialogs. */
-export interface Closing {
+export interface DialogProps {
   readonly close: () => void;
 }
 
 /** A confirmation dialog. If the action is rejected, the dialog stays open and shows the error. */
-export function Question(
-  props: Around &
-    Closing & {
+export function ConfirmDialog(
+  props: WithChildren &
+    DialogProps & {
       readonly title: string;
-      readonly says: ComponentChildren;
-      /** Label for the button that calls `change`. */
-      readonly yes: string;
-      readonly change: () => Promise<unknown>;
+      readonly description: ComponentChildren;
+      /** Label for the button that calls `onConfirm`. */
+      readonly confirmLabel: string;
+      readonly onConfirm: () => Promise<unknown>;
     },
 ): VNode {
-  const { isLost } = useViewing();
+  const { isOffline } = usePageState();
   const titleId = useId();
   const dialog = useRef<HTMLDialogElement>(null);
   const [isBusy, setBusy] = useState(false);
-  const [problem, setProblem] = useState("");
+  const [errorMessage, setErrorMessage] = useState("");
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const submit = (event: Event): void => {
     event.preventDefault();
-    if (isBusy || isLost) return;
+    if (isBusy || isOffline) return;
     setBusy(true);
-    ownChange(props.change()).then(
+    refreshAfter(props.onConfirm()).then(
       () => dialog.current?.close(),
       (error: unknown) => {
-        setProblem(error instanceof SyntaxError ? sentence(error.message) : refusalWords(refusalOf(error)));
+        setErrorMessage(error instanceof SyntaxError ? sentence(error.message) : formatApiError(toApiError(error)));
         setBusy(false);
       },
     );
@@ -86,20 +94,20 @@ export function Question(
           <h2 class="question" id={titleId}>
             {props.title}
           </h2>
-          <p class="says">{props.says}</p>
+          <p class="says">{props.description}</p>
         </div>
         {props.children}
-        {problem && (
+        {errorMessage && (
           <p class="bad" role="alert">
-            {problem}
+            {errorMessage}
           </p>
         )}
         <div class="actions">
           <button type="button" onClick={() => dialog.current?.close()}>
             Close
           </button>
-          <button type="submit" class="main" aria-disabled={isBusy || isLost}>
-            {props.yes}
+          <button type="submit" class="main" aria-disabled={isBusy || isOffline}>
+            {props.confirmLabel}
           </button>
         </div>
       </form>
@@ -108,7 +116,7 @@ export function Question(
 }
 
 /** The "Run again" button for work that didn't fail. It asks for confirmation, because a second run may repeat side effects. */
-export function AsksToRepeat({
+export function RunAgainButton({
   id,
   isBusy,
   run,
@@ -117,95 +125,95 @@ export function AsksToRepeat({
   readonly isBusy: boolean;
   readonly run: () => void;
 }): VNode {
-  const says = "The last run didn't fail, so this may repeat its side effects.";
-  const question = (close: () => void): VNode => (
-    <Question
+  const description = "The last run didn't fail, so this may repeat its side effects.";
+  const renderDialog = (close: () => void): VNode => (
+    <ConfirmDialog
       title={`Run ${shortId(id)} again?`}
-      says={says}
-      yes="Run again"
+      description={description}
+      confirmLabel="Run again"
       close={close}
-      change={async () => run()}
+      onConfirm={async () => run()}
     />
   );
   return (
-    <Asks isBusy={isBusy} question={question}>
+    <DialogButton isBusy={isBusy} renderDialog={renderDialog}>
       {isBusy ? "Running…" : "Run again…"}
-    </Asks>
+    </DialogButton>
   );
 }
 
 /** Tracks a run that the user triggered, so its status can be shown inline. */
-export interface Started {
+export interface TriggeredRun {
   /** True from the click until the run finishes. */
   readonly isBusy: boolean;
   readonly hasSucceeded: boolean;
   /** The status message, or undefined before the click. */
-  readonly words: VNode | undefined;
+  readonly message: VNode | undefined;
   /** Tracks a run that has already been triggered. */
-  follow(runId: string): void;
+  track(runId: string): void;
   /** Calls `call` and tracks the run it triggers. */
   start(call: () => Promise<{ readonly runId: string }>): void;
 }
 
-type Starting =
+type TriggerState =
   | { readonly kind: "sent" }
-  | { readonly kind: "refused"; readonly why: string }
+  | { readonly kind: "refused"; readonly reason: string }
   | { readonly kind: "begun"; readonly runId: string; readonly atMs: number };
 
 /** Triggers runs of timer `id` and tracks the most recent one. */
-export function useStarted(id: string): Started {
-  const { times } = useViewing();
-  const [state, setState] = useState<Starting>();
+export function useTriggeredRun(id: string): TriggeredRun {
+  const { times } = usePageState();
+  const [state, setState] = useState<TriggerState>();
   const runId = state?.kind === "begun" ? state.runId : undefined;
-  const live = useLive(runId, () => ask("run.explain", { id, ...(runId && { runId }) }));
-  const explained = runId !== undefined && live.key === runId ? live.value : undefined;
-  const follow = (runId: string): void => setState({ kind: "begun", runId, atMs: times.nowMs });
-  let words: VNode | undefined;
-  if (state?.kind === "refused") words = <span class="bad">{state.why}</span>;
+  const live = useLive(runId, () => callApi("run.explain", { id, ...(runId && { runId }) }));
+  const details = runId !== undefined && live.key === runId ? live.value : undefined;
+  const track = (runId: string): void => setState({ kind: "begun", runId, atMs: times.nowMs });
+  let message: VNode | undefined;
+  if (state?.kind === "refused") message = <span class="bad">{state.reason}</span>;
   if (state?.kind === "begun") {
-    const [tone, text] = startedWords(state.atMs, explained, times);
-    words = (
+    const [tone, text] = describeTriggeredRun(state.atMs, details, times);
+    message = (
       <span class={tone}>
         {text} <a href={runHref(id, runId)}>View run</a>
       </span>
     );
   }
   return {
-    isBusy: state !== undefined && state.kind !== "refused" && explained?.entry === undefined,
-    hasSucceeded: explained?.entry?.outcome === "SUCCEEDED",
-    words,
-    follow,
+    isBusy: state !== undefined && state.kind !== "refused" && details?.entry === undefined,
+    hasSucceeded: details?.entry?.outcome === "SUCCEEDED",
+    message,
+    track,
     start(call) {
       setState({ kind: "sent" });
-      ownChange(call()).then(
-        ({ runId }) => follow(runId),
-        (error: unknown) => setState({ kind: "refused", why: refusalWords(refusalOf(error)) }),
+      refreshAfter(call()).then(
+        ({ runId }) => track(runId),
+        (error: unknown) => setState({ kind: "refused", reason: formatApiError(toApiError(error)) }),
       );
     },
   };
 }
 
 /** Shows an action's result instead of `children`, in a live region so that screen readers announce it. */
-export function Result({ words, children }: Around & { readonly words: ComponentChildren }): VNode {
+export function ActionResult({ message, children }: WithChildren & { readonly message: ComponentChildren }): VNode {
   return (
     <>
-      {!words && children}
-      <span role="status">{words}</span>
+      {!message && children}
+      <span role="status">{message}</span>
     </>
   );
 }
 
-function startedWords(
+function describeTriggeredRun(
   atMs: number,
-  explained: RunExplained | undefined,
-  times: Times,
+  details: RunExplanation | undefined,
+  times: TimeFormatter,
 ): readonly [tone: string, text: string] {
-  const { entry, run, timer, usualMs } = explained ?? {};
-  const error = isolated((entry ?? run)?.failures.at(-1)?.error.message.slice(0, 200) ?? "");
+  const { entry, run, timer, typicalMs } = details ?? {};
+  const error = bidiIsolate((entry ?? run)?.failures.at(-1)?.error.message.slice(0, 200) ?? "");
   if (entry?.outcome === "SUCCEEDED")
-    return ["", `Succeeded ${times.at(entry.finishedAtMs)} in ${duration(entry.durationMs ?? 0)}.`];
+    return ["", `Succeeded ${times.at(entry.finishedAtMs)} in ${formatDurationLabel(entry.durationMs ?? 0)}.`];
   if (entry?.outcome === "DEAD") return ["bad", sentence(`Failed ${times.at(entry.finishedAtMs)}: ${error}`)];
-  if (entry !== undefined) return ["warn", `The run was ${outcomeWords[entry.outcome]}.`];
+  if (entry !== undefined) return ["warn", `The run was ${outcomeLabels[entry.outcome]}.`];
   const started = `Triggered by you ${times.at(atMs)}.`;
   if (run?.retryAtMs !== undefined) {
     return [
@@ -213,11 +221,11 @@ function startedWords(
       sentences(
         started,
         sentence(`Attempt ${run.attempt} failed: ${error}`),
-        `Next attempt ${times.away(run.retryAtMs)}.`,
+        `Next attempt ${times.relative(run.retryAtMs)}.`,
       ),
     ];
   }
   if (run?.state === "waiting")
     return ["warn", sentences(started, sentence(`Waiting${timer?.delayedBy ? `: ${timer.delayedBy}` : ""}`))];
-  return ["live", sentences(started, usualMs !== undefined && `Usually takes ${duration(usualMs)}.`)];
+  return ["live", sentences(started, typicalMs !== undefined && `Usually takes ${formatDurationLabel(typicalMs)}.`)];
 }

@@ -2,31 +2,31 @@
 
 import { type ComponentChildren, Fragment, type VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { groupedNumber } from "../src/text/format.ts";
-import type { Refusal } from "./connection.ts";
-import { useRedraw, useViewing } from "./live.ts";
-import { changedHref, readRoute, replaceQuery } from "./route.ts";
+import { formatCount } from "../src/text/format.ts";
+import type { ApiError } from "./connection.ts";
+import { useForceUpdate, usePageState } from "./live.ts";
+import { currentRoute, hrefWithQuery, replaceQuery } from "./route.ts";
 import { sentence, sentences } from "./text.ts";
 
 /**
  * A loaded screen. Each screen is an async function that fetches its data and returns this, so the previous screen stays up while it loads.
  */
-export interface Shown {
+export interface ScreenView {
   readonly title: string;
   /** Use the full window width. */
   readonly isWide?: boolean;
   /** False while the server is still aggregating, so the data may be partial. */
-  readonly isWhole?: boolean;
+  readonly isComplete?: boolean;
   readonly content: VNode;
 }
 
 /** Props for a component that accepts children. */
-export interface Around {
+export interface WithChildren {
   readonly children?: ComponentChildren;
 }
 
 const circle = "M2.5 8a5.5 5.5 0 1 0 11 0a5.5 5.5 0 1 0-11 0";
-const signs = {
+const icons = {
   failed: ["bad", "M4 4l8 8m0-8l-8 8"],
   missed: ["warn", "M2.5 6V4h2m2.5 0h2m2.5 0h2v2m0 4v2h-2M9 12H7m-2.5 0h-2v-2"],
   waits: ["warn", `${circle}M5.5 8h5`],
@@ -42,14 +42,14 @@ const signs = {
 } as const;
 
 /** The name of an icon. */
-export type SignName = keyof typeof signs;
+export type IconName = keyof typeof icons;
 
 /**
  * A status icon. Each status has its own shape, so it doesn't rely on color. Hidden from screen readers, since the adjacent text says the
  * same.
  */
-export function Sign({ name }: { readonly name: SignName }): VNode {
-  const [tone, path] = signs[name];
+export function Icon({ name }: { readonly name: IconName }): VNode {
+  const [tone, path] = icons[name];
   return (
     <svg class={`sign ${tone}`} viewBox="0 0 16 16" aria-hidden="true">
       <path d={path} />
@@ -58,13 +58,13 @@ export function Sign({ name }: { readonly name: SignName }): VNode {
 }
 
 /** Returns the CSS class for an icon's color. */
-export function toneOf(name: SignName): string {
-  return signs[name][0];
+export function iconTone(name: IconName): string {
+  return icons[name][0];
 }
 
 /** A timestamp, with the exact time in a tooltip. */
-export function Time({ atMs, children }: Around & { readonly atMs: number }): VNode {
-  const { times } = useViewing();
+export function Time({ atMs, children }: WithChildren & { readonly atMs: number }): VNode {
+  const { times } = usePageState();
   return (
     <time dateTime={new Date(atMs).toISOString()} title={times.exact(atMs)}>
       {children ?? times.when(atMs)}
@@ -75,14 +75,14 @@ export function Time({ atMs, children }: Around & { readonly atMs: number }): VN
 /** A screen's heading, summary line, and controls. */
 export function Title({
   name,
-  says,
+  description,
   children,
-}: Around & { readonly name: string; readonly says: ComponentChildren }): VNode {
+}: WithChildren & { readonly name: string; readonly description: ComponentChildren }): VNode {
   return (
     <div class="title">
       <div>
         <h1>{name}</h1>
-        <p class="says">{says}</p>
+        <p class="says">{description}</p>
       </div>
       {children}
     </div>
@@ -90,7 +90,7 @@ export function Title({
 }
 
 /** Breadcrumbs. The last item is the current page and has no link. */
-export function Crumbs({ steps }: { readonly steps: readonly (readonly [name: string, href?: string])[] }): VNode {
+export function Breadcrumbs({ steps }: { readonly steps: readonly (readonly [name: string, href?: string])[] }): VNode {
   return (
     <nav class="crumbs" aria-label="Breadcrumb">
       <ol>
@@ -107,7 +107,7 @@ export function Section({
   name,
   note,
   children,
-}: Around & { readonly name: string; readonly note?: ComponentChildren }): VNode {
+}: WithChildren & { readonly name: string; readonly note?: ComponentChildren }): VNode {
   return (
     <section>
       <header>
@@ -120,10 +120,14 @@ export function Section({
 }
 
 /** A description list. Entries with an empty value are omitted. */
-export function Facts({ facts }: { readonly facts: readonly (readonly [string, ComponentChildren])[] }): VNode {
+export function DescriptionList({
+  items,
+}: {
+  readonly items: readonly (readonly [string, ComponentChildren])[];
+}): VNode {
   return (
     <dl class="facts">
-      {facts
+      {items
         .filter(([, value]) => value)
         .map(([name, value]) => (
           <Fragment key={name}>
@@ -136,7 +140,7 @@ export function Facts({ facts }: { readonly facts: readonly (readonly [string, C
 }
 
 /** A preformatted block. It's focusable so that it can be scrolled with the keyboard. */
-export function Code({ wraps = false, children }: Around & { readonly wraps?: boolean }): VNode {
+export function Code({ wraps = false, children }: WithChildren & { readonly wraps?: boolean }): VNode {
   return (
     <pre class={wraps ? "box wraps" : "box"} tabIndex={0}>
       {children}
@@ -145,13 +149,13 @@ export function Code({ wraps = false, children }: Around & { readonly wraps?: bo
 }
 
 /** Pretty-prints a payload or result as JSON. */
-export function jsonText(value: unknown): string {
+export function formatJson(value: unknown): string {
   return JSON.stringify(value, undefined, 2) ?? "";
 }
 
 /** Shows the equivalent CLI command, shell-quoted, with a Copy button. */
-export function ShellCommand({ words }: { readonly words: readonly string[] }): VNode {
-  const command = words
+export function ShellCommand({ args }: { readonly args: readonly string[] }): VNode {
+  const command = args
     .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`))
     .join(" ");
   const element = useRef<HTMLElement>(null);
@@ -176,10 +180,10 @@ export function ShellCommand({ words }: { readonly words: readonly string[] }): 
 }
 
 /** A segmented control. Each option is a link that sets the query parameter `name`. */
-export function Choice(props: {
+export function SegmentedControl(props: {
   readonly label: string;
   readonly name: string;
-  readonly chosen: string;
+  readonly selected: string;
   readonly choices: readonly (readonly [value: string, text: string])[];
 }): VNode {
   return (
@@ -187,8 +191,8 @@ export function Choice(props: {
       {props.choices.map(([value, text]) => (
         <a
           key={value}
-          href={changedHref({ [props.name]: value, after: "" })}
-          aria-current={value === props.chosen || undefined}
+          href={hrefWithQuery({ [props.name]: value, after: "" })}
+          aria-current={value === props.selected || undefined}
         >
           {text}
         </a>
@@ -197,28 +201,28 @@ export function Choice(props: {
   );
 }
 
-const typingMs = 150;
+const debounceMs = 150;
 
 /** Binds a text input to the query parameter `name`. Returns the text and a setter that debounces URL updates. */
-export function useQueryText(name: string, otherwise = ""): readonly [string, (text: string) => void] {
+export function useQueryParam(name: string, defaultValue = ""): readonly [string, (text: string) => void] {
   const [typed, setTyped] = useState<string>();
-  const wait = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
-  const type = (text: string): void => {
-    const typedAt = location.hash;
+  const debounce = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
+  const setText = (text: string): void => {
+    const hashWhenTyped = location.hash;
     setTyped(text);
-    clearTimeout(wait.current);
-    wait.current = setTimeout(() => {
-      if (location.hash === typedAt) replaceQuery({ [name]: text || (otherwise && " "), after: "" });
+    clearTimeout(debounce.current);
+    debounce.current = setTimeout(() => {
+      if (location.hash === hashWhenTyped) replaceQuery({ [name]: text || (defaultValue && " "), after: "" });
       setTyped(undefined);
-    }, typingMs);
+    }, debounceMs);
   };
-  const kept = readRoute().query.get(name) ?? otherwise;
-  return [typed ?? (kept === " " ? "" : kept), type];
+  const stored = currentRoute().query.get(name) ?? defaultValue;
+  return [typed ?? (stored === " " ? "" : stored), setText];
 }
 
 /** A filter-as-you-type input, bound to the `q` query parameter. */
 export function Filter({ label }: { readonly label: string }): VNode {
-  const [text, type] = useQueryText("q");
+  const [text, setText] = useQueryParam("q");
   return (
     <input
       type="search"
@@ -226,7 +230,7 @@ export function Filter({ label }: { readonly label: string }): VNode {
       placeholder={label}
       maxLength={200}
       value={text}
-      onInput={({ currentTarget }) => type(currentTarget.value)}
+      onInput={({ currentTarget }) => setText(currentTarget.value)}
     />
   );
 }
@@ -235,7 +239,7 @@ export function Filter({ label }: { readonly label: string }): VNode {
  * Holds a list's rows in place while it's hovered or focused. Values still update, but removed rows stay and new rows are held behind a
  * button. Give it a `key` that changes with the filters.
  */
-export function Steady<Row>(props: {
+export function StableList<Row>(props: {
   readonly rows: readonly Row[];
   readonly keyOf: (row: Row) => string;
   readonly children: (rows: readonly Row[]) => ComponentChildren;
@@ -243,10 +247,10 @@ export function Steady<Row>(props: {
   const { rows, keyOf } = props;
   const element = useRef<HTMLDivElement>(null);
   const shown = useRef<readonly Row[]>([]);
-  const redraw = useRedraw();
+  const redraw = useForceUpdate();
   const latest = new Map(rows.map((row) => [keyOf(row), row]));
-  const isRead = shown.current.length > 0 && element.current?.matches(":hover, :focus-within") === true;
-  shown.current = isRead ? shown.current.map((row) => latest.get(keyOf(row)) ?? row) : rows;
+  const isFrozen = shown.current.length > 0 && element.current?.matches(":hover, :focus-within") === true;
+  shown.current = isFrozen ? shown.current.map((row) => latest.get(keyOf(row)) ?? row) : rows;
   const newCount = rows.length - shown.current.filter((row) => latest.has(keyOf(row))).length;
   const showAll = (): void => {
     shown.current = [];
@@ -256,7 +260,7 @@ export function Steady<Row>(props: {
     <div class="steady" ref={element} onPointerLeave={redraw}>
       {newCount > 0 && (
         <button type="button" class="new" onClick={showAll}>
-          {groupedNumber(newCount)} new
+          {formatCount(newCount)} new
         </button>
       )}
       {props.children(shown.current)}
@@ -265,6 +269,6 @@ export function Steady<Row>(props: {
 }
 
 /** Formats a server error and its hint. */
-export function refusalWords({ message, hint }: Pick<Refusal, "message" | "hint">): string {
+export function formatApiError({ message, hint }: Pick<ApiError, "message" | "hint">): string {
   return sentences(sentence(message), sentence(hint));
 }

@@ -1,20 +1,20 @@
 /** All communication with the server: login, API calls, and the pulse stream. The protocol is defined in `src/ui/browser-protocol.ts`. */
 
 import type { InputOf, MethodName, OutputOf } from "../src/api/contract/operations.ts";
-import type { Login, Pulse, Refused, Session } from "../src/ui/browser-protocol.ts";
+import type { ErrorBody, Login, Pulse, Session } from "../src/ui/browser-protocol.ts";
 import type { CallableName } from "../src/ui/handler.ts";
-import { readRoute } from "./route.ts";
-import { keep, kept } from "./storage.ts";
+import { currentRoute } from "./route.ts";
+import { readSetting, writeSetting } from "./storage.ts";
 
 /** A failed request. `code` is undefined if the response didn't come from Kron, or there was no response at all. */
-export class Refusal extends Error {
-  readonly code: Refused["error"]["code"] | undefined;
+export class ApiError extends Error {
+  readonly code: ErrorBody["error"]["code"] | undefined;
   readonly hint: string | undefined;
   readonly login: Login | undefined;
   /** The HTTP status, if the response came from a proxy or middleware rather than from Kron. */
   readonly proxyStatus: number | undefined;
 
-  constructor({ error, login }: Partial<Refused> = {}, proxyStatus?: number) {
+  constructor({ error, login }: Partial<ErrorBody> = {}, proxyStatus?: number) {
     const fallback = proxyStatus ? `A proxy or middleware responded with HTTP ${proxyStatus}` : "No response from Kron";
     super(error?.message ?? fallback);
     this.code = error?.code;
@@ -25,38 +25,38 @@ export class Refusal extends Error {
 }
 
 /** Describes a lost connection and the next reconnection attempt. */
-export interface Loss {
+export interface Disconnection {
   readonly retryAtMs: number;
-  readonly refusal: Refusal;
+  readonly apiError: ApiError;
 }
 
 /** Determines what the login screen shows. */
 export interface LoginPrompt {
   readonly kind: Login;
   /** The server rejected the stored token. */
-  readonly isRefused: boolean;
+  readonly isTokenRejected: boolean;
   /** Something in front of Kron responded with 403, which may be CSRF protection rather than a missing login. */
   readonly isBlocked: boolean;
 }
 
-type Answer<Name extends CallableName> =
+type CallResult<Name extends CallableName> =
   Name extends MethodName<"stream"> ? { readonly items: readonly OutputOf<Name>[] } : OutputOf<Name>;
 
-const callMsMax = 65_000;
+const maxCallMs = 65_000;
 /** The connection is considered lost after this long without a pulse. */
-const silenceMsMax = 8_000;
+const pulseTimeoutMs = 8_000;
 /** If the stream's first line takes longer than this, we assume that a proxy is buffering it, and poll instead. */
 const streamTimeoutMs = 3_000;
 const pollMs = 1_000;
 const retryDelaysMs = [1_000, 1_000, 2_000, 4_000, 8_000];
-const retryMsMax = 15_000;
+const maxRetryMs = 15_000;
 
-/** Emits `change` whenever a public field changes. `ownChange()` also dispatches `ownchange` on it. */
+/** Emits `change` whenever a public field changes. `refreshAfter()` also dispatches `ownchange` on it. */
 class Connection extends EventTarget {
   session: Session | undefined;
   /** The most recent pulse. Retained while offline. */
   pulse: Pulse | undefined;
-  loss: Loss | undefined;
+  disconnection: Disconnection | undefined;
   /** Set while the user needs to log in. */
   login: LoginPrompt | undefined;
   #clockOffsetMs = 0;
@@ -83,68 +83,72 @@ class Connection extends EventTarget {
     if (document.hidden) return;
     this.#stream = new AbortController();
     const { signal } = this.#stream;
-    this.#listen(signal).catch((error: unknown) => signal.aborted || this.#fail(refusalOf(error)));
+    this.#listen(signal).catch((error: unknown) => signal.aborted || this.#onError(toApiError(error)));
   }
 
   /** Switches to another token, or logs out if `token` is empty. Discards everything loaded with the old one. */
-  useToken(token: string): void {
-    keep("token", token);
+  setToken(token: string): void {
+    writeSetting("token", token);
     this.session = undefined;
     this.pulse = undefined;
     this.open();
   }
 
   async #listen(stopped: AbortSignal): Promise<never> {
-    const silence = new AbortController();
-    const signal = AbortSignal.any([stopped, silence.signal]);
-    const watch = () => setTimeout(() => silence.abort(), silenceMsMax);
-    let deadline = watch();
+    const idleTimeout = new AbortController();
+    const signal = AbortSignal.any([stopped, idleTimeout.signal]);
+    const startTimeout = () => setTimeout(() => idleTimeout.abort(), pulseTimeoutMs);
+    let deadline = startTimeout();
     try {
       await redeemLink(signal);
-      const about = post("session", {}, signal).then((response): Promise<Session> => response.json());
+      const sessionRequest = post("session", {}, signal).then((response): Promise<Session> => response.json());
       const pulses = receivePulses(signal);
-      const [session, first] = await Promise.all([about, pulses.next()]);
+      const [session, first] = await Promise.all([sessionRequest, pulses.next()]);
       for (let next = first; next.done !== true; next = await pulses.next()) {
-        const said = next.value;
-        if ("error" in said) throw new Refusal(said);
+        const message = next.value;
+        if ("error" in message) throw new ApiError(message);
         clearTimeout(deadline);
-        deadline = watch();
-        this.#hear(session, said);
+        deadline = startTimeout();
+        this.#onPulse(session, message);
       }
-      throw new Refusal();
+      throw new ApiError();
     } finally {
       clearTimeout(deadline);
-      silence.abort();
+      idleTimeout.abort();
     }
   }
 
-  #hear(session: Session, pulse: Pulse): void {
+  #onPulse(session: Session, pulse: Pulse): void {
     this.session = session;
     this.pulse = pulse;
-    this.loss = undefined;
+    this.disconnection = undefined;
     this.login = undefined;
     this.#clockOffsetMs = pulse.nowMs - Date.now();
     this.#failureCount = 0;
     this.dispatchEvent(new Event("change"));
   }
 
-  #fail(refusal: Refusal): void {
-    if (refusal.login === undefined && this.pulse !== undefined && this.#failureCount === 0) {
+  #onError(apiError: ApiError): void {
+    if (apiError.login === undefined && this.pulse !== undefined && this.#failureCount === 0) {
       // Proxies cut off long-lived requests, so reconnect once before showing the offline banner.
       this.#failureCount = 1;
       this.#retry = setTimeout(() => this.open(), 200);
       return;
     }
-    if (refusal.login === undefined) {
-      const delayMs = retryDelaysMs[this.#failureCount++] ?? retryMsMax;
-      this.loss = { retryAtMs: this.nowMs() + delayMs, refusal };
+    if (apiError.login === undefined) {
+      const delayMs = retryDelaysMs[this.#failureCount++] ?? maxRetryMs;
+      this.disconnection = { retryAtMs: this.nowMs() + delayMs, apiError };
       this.#retry = setTimeout(() => this.open(), delayMs);
     } else {
-      this.login = { kind: refusal.login, isRefused: kept("token") !== "", isBlocked: refusal.proxyStatus === 403 };
+      this.login = {
+        kind: apiError.login,
+        isTokenRejected: readSetting("token") !== "",
+        isBlocked: apiError.proxyStatus === 403,
+      };
       this.session = undefined;
       this.pulse = undefined;
-      this.loss = undefined;
-      keep("token", "");
+      this.disconnection = undefined;
+      writeSetting("token", "");
     }
     this.dispatchEvent(new Event("change"));
   }
@@ -153,35 +157,35 @@ class Connection extends EventTarget {
 /** The page's single connection. */
 export const connection = new Connection();
 
-const callsUnderWay = new Map<string, Promise<unknown>>();
+const inFlightCalls = new Map<string, Promise<unknown>>();
 
 /** Queries that aggregate incrementally, and accept a `wait` time budget. */
-const counting: ReadonlySet<CallableName> = new Set(["overview", "timeline", "timer.table", "failure.list"]);
+const incrementalQueries: ReadonlySet<CallableName> = new Set(["overview", "timeline", "timer.table", "failure.list"]);
 /** The first such query's budget ends this long after page load, so the first screen renders within a second. */
-const firstCountEndMs = 400;
-let hasCounted = false;
+const firstQueryDeadlineMs = 400;
+let hasSentFirstQuery = false;
 
 function withFirstWait(name: CallableName, input: object): object {
-  if (hasCounted || !counting.has(name)) return input;
-  hasCounted = true;
-  return { ...input, wait: Math.max(0, Math.round(firstCountEndMs - performance.now())) };
+  if (hasSentFirstQuery || !incrementalQueries.has(name)) return input;
+  hasSentFirstQuery = true;
+  return { ...input, wait: Math.max(0, Math.round(firstQueryDeadlineMs - performance.now())) };
 }
 
-/** Calls an API operation. Concurrent identical calls share one request. Rejects with a `Refusal`. */
-export function ask<Name extends CallableName>(name: Name, input: InputOf<Name>): Promise<Answer<Name>> {
-  const key = JSON.stringify([name, input, readRoute().query.get("tenant")]);
-  const answer =
-    callsUnderWay.get(key) ??
-    post(`call=${name}`, withFirstWait(name, input), AbortSignal.timeout(callMsMax))
+/** Calls an API operation. Concurrent identical calls share one request. Rejects with a `ApiError`. */
+export function callApi<Name extends CallableName>(name: Name, input: InputOf<Name>): Promise<CallResult<Name>> {
+  const key = JSON.stringify([name, input, currentRoute().query.get("tenant")]);
+  const pending =
+    inFlightCalls.get(key) ??
+    post(`call=${name}`, withFirstWait(name, input), AbortSignal.timeout(maxCallMs))
       .then((response) => response.json())
       .catch((error: unknown) => {
         // The host app checks the session only when the stream opens, so a stream can outlive its login. Reopen it to find out.
-        if (refusalOf(error).login !== undefined) connection.open();
-        throw refusalOf(error);
+        if (toApiError(error).login !== undefined) connection.open();
+        throw toApiError(error);
       })
-      .finally(() => callsUnderWay.delete(key));
-  callsUnderWay.set(key, answer);
-  return answer as Promise<Answer<Name>>;
+      .finally(() => inFlightCalls.delete(key));
+  inFlightCalls.set(key, pending);
+  return pending as Promise<CallResult<Name>>;
 }
 
 /** Returns a random request ID, which makes an action safe to retry. `crypto.randomUUID()` isn't available without HTTPS. */
@@ -189,9 +193,9 @@ export function newRequestId(): string {
   return crypto.getRandomValues(new Uint32Array(4)).join("-");
 }
 
-/** Converts any thrown value to a `Refusal`. */
-export function refusalOf(error: unknown): Refusal {
-  return error instanceof Refusal ? error : new Refusal();
+/** Converts any thrown value to a `ApiError`. */
+export function toApiError(error: unknown): ApiError {
+  return error instanceof ApiError ? error : new ApiError();
 }
 
 /** Exchanges the one-time link from `kron ui` for a token, and removes it from the URL. */
@@ -199,20 +203,20 @@ async function redeemLink(signal: AbortSignal): Promise<void> {
   const [, link] = /^#link=([^&]+)/.exec(location.hash) ?? [];
   if (link === undefined) return;
   try {
-    keep("token", (await (await post("login", { link }, signal)).json()).token);
+    writeSetting("token", (await (await post("login", { link }, signal)).json()).token);
   } catch (error) {
     // The link was already used, but this browser may still have the token it got then.
-    if (refusalOf(error).code === undefined) throw error;
+    if (toApiError(error).code === undefined) throw error;
   }
   location.replace("#/now");
 }
 
-async function post(what: string, body: unknown, signal: AbortSignal): Promise<Response> {
-  const tenant = readRoute().query.get("tenant");
-  const token = kept("token");
+async function post(action: string, body: unknown, signal: AbortSignal): Promise<Response> {
+  const tenant = currentRoute().query.get("tenant");
+  const token = readSetting("token");
   // fetch() rejects a relative URL if the page's own URL contains a user name and password.
   const response = await fetch(
-    `${location.origin}${location.pathname}?${what}${tenant ? `&tenant=${encodeURIComponent(tenant)}` : ""}`,
+    `${location.origin}${location.pathname}?${action}${tenant ? `&tenant=${encodeURIComponent(tenant)}` : ""}`,
     {
       method: "POST",
       headers: { "x-kron": "1", "content-type": "application/json", ...(token && { "x-kron-token": token }) },
@@ -223,18 +227,18 @@ async function post(what: string, body: unknown, signal: AbortSignal): Promise<R
   );
   if (response.ok) return response;
   // The host app may reject the request in its own format, or redirect to its login page.
-  const refused: Partial<Refused> | null = await response.json().catch(() => null);
-  if (refused?.error?.code !== undefined) throw new Refusal(refused);
-  const isStranger = response.type === "opaqueredirect" || response.status === 401 || response.status === 403;
-  throw new Refusal(isStranger ? { login: "application" } : {}, response.status);
+  const errorBody: Partial<ErrorBody> | null = await response.json().catch(() => null);
+  if (errorBody?.error?.code !== undefined) throw new ApiError(errorBody);
+  const needsLogin = response.type === "opaqueredirect" || response.status === 401 || response.status === 403;
+  throw new ApiError(needsLogin ? { login: "application" } : {}, response.status);
 }
 
 /** Yields pulses from the stream, or by polling if the stream stays empty for `streamTimeoutMs`. */
-async function* receivePulses(signal: AbortSignal): AsyncGenerator<Pulse | Refused, void> {
+async function* receivePulses(signal: AbortSignal): AsyncGenerator<Pulse | ErrorBody, void> {
   const stalled = new AbortController();
   const timeout = setTimeout(() => stalled.abort(), streamTimeoutMs);
   try {
-    for await (const line of linesOf(await post("pulse", {}, AbortSignal.any([signal, stalled.signal])))) {
+    for await (const line of readLines(await post("pulse", {}, AbortSignal.any([signal, stalled.signal])))) {
       clearTimeout(timeout);
       yield JSON.parse(line);
     }
@@ -250,7 +254,7 @@ async function* receivePulses(signal: AbortSignal): AsyncGenerator<Pulse | Refus
   }
 }
 
-async function* linesOf({ body }: Response): AsyncGenerator<string, void> {
+async function* readLines({ body }: Response): AsyncGenerator<string, void> {
   const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   for (let part = await reader?.read(); part?.value !== undefined; part = await reader?.read()) {

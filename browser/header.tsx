@@ -3,15 +3,15 @@
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { localZoneName } from "../src/system/zone-source.ts";
-import { Asks } from "./changes.tsx";
-import { Sign } from "./components.tsx";
-import { ask, connection } from "./connection.ts";
-import { useLive, useViewing } from "./live.ts";
-import { PauseQuestion } from "./pause-all.tsx";
+import { DialogButton } from "./changes.tsx";
+import { Icon } from "./components.tsx";
+import { callApi, connection } from "./connection.ts";
+import { useLive, usePageState } from "./live.ts";
+import { PauseAllDialog } from "./pause-all.tsx";
 import { href, type Route, replaceQuery, searchHref } from "./route.ts";
-import { knownZone } from "./schedule-text.ts";
-import { keep, kept, mutedKeys } from "./storage.ts";
-import { cityOf } from "./text.ts";
+import { findZone } from "./schedule-text.ts";
+import { mutedKeys, readSetting, writeSetting } from "./storage.ts";
+import { zoneCity } from "./text.ts";
 
 /** The tabs, in the order of their number-key shortcuts. */
 export const tabs = [
@@ -23,13 +23,13 @@ export const tabs = [
   ["cron", "Cron"],
 ] as const;
 
-/** The header. It doesn't fetch its own data until `mayAsk` is true, to avoid delaying the first screen. */
-export function Head({ route, mayAsk }: { readonly route: Route; readonly mayAsk: boolean }): VNode {
-  const { session, pulse, times, isLost } = useViewing();
+/** The header. It doesn't fetch its own data until `canFetch` is true, to avoid delaying the first screen. */
+export function Header({ route, canFetch }: { readonly route: Route; readonly canFetch: boolean }): VNode {
+  const { session, pulse, times, isOffline } = usePageState();
   const tenant = route.query.get("tenant") ?? "";
   const overview = useLive(
-    mayAsk ? `${route.screen === "now"} ${tenant}` : undefined,
-    () => ask("overview", {}),
+    canFetch ? `${route.screen === "now"} ${tenant}` : undefined,
+    () => callApi("overview", {}),
     route.screen === "now" ? 0 : 5_000,
   ).value;
   const muted = mutedKeys();
@@ -41,7 +41,7 @@ export function Head({ route, mayAsk }: { readonly route: Route; readonly mayAsk
     "UTC",
     ...(overview?.zones ?? []).map(({ timezone }) => timezone),
   ];
-  const state = isLost ? "Offline" : pulse.isLive ? "Live" : "Snapshot";
+  const state = isOffline ? "Offline" : pulse.isLive ? "Live" : "Snapshot";
   return (
     <div class="top">
       <a class="brand" href={href("now")}>
@@ -60,30 +60,30 @@ export function Head({ route, mayAsk }: { readonly route: Route; readonly mayAsk
           </a>
         ))}
       </nav>
-      <SearchField words={route.screen === "search" ? (route.query.get("q") ?? "") : ""} />
+      <SearchField query={route.screen === "search" ? (route.query.get("q") ?? "") : ""} />
       <div class="tools">
-        {session.tenant === null && mayAsk && <TenantSwitch tenant={tenant} />}
+        {session.tenant === null && canFetch && <TenantSelect tenant={tenant} />}
         <select
           aria-label="Time zone"
           value={times.zone.name}
           onChange={({ currentTarget }) => replaceQuery({ zone: currentTarget.value })}
         >
-          {[...new Set(zoneNames.flatMap((name) => knownZone(name)?.name ?? []))].map((name) => (
+          {[...new Set(zoneNames.flatMap((name) => findZone(name)?.name ?? []))].map((name) => (
             <option key={name} value={name}>
-              {cityOf(name)}
+              {zoneCity(name)}
             </option>
           ))}
         </select>
-        <button type="button" class="bare medium" aria-label="Toggle theme" title="Toggle theme" onClick={switchTheme}>
-          <Sign name="theme" />
+        <button type="button" class="bare medium" aria-label="Toggle theme" title="Toggle theme" onClick={toggleTheme}>
+          <Icon name="theme" />
         </button>
         {!pulse.pause && (
-          <Asks look="bare" question={(close) => <PauseQuestion close={close} />}>
+          <DialogButton variant="bare" renderDialog={(close) => <PauseAllDialog close={close} />}>
             Pause all…
-          </Asks>
+          </DialogButton>
         )}
         {session.login === "token" && (
-          <button type="button" class="bare" title={session.name ?? ""} onClick={() => connection.useToken("")}>
+          <button type="button" class="bare" title={session.name ?? ""} onClick={() => connection.setToken("")}>
             Log out
           </button>
         )}
@@ -95,9 +95,9 @@ export function Head({ route, mayAsk }: { readonly route: Route; readonly mayAsk
   );
 }
 
-function SearchField({ words }: { readonly words: string }): VNode {
-  const [text, setText] = useState(words);
-  useEffect(() => setText(words), [words]);
+function SearchField({ query }: { readonly query: string }): VNode {
+  const [text, setText] = useState(query);
+  useEffect(() => setText(query), [query]);
   const submit = (event: Event): void => {
     event.preventDefault();
     location.hash = searchHref(text.trim());
@@ -121,8 +121,8 @@ function SearchField({ words }: { readonly words: string }): VNode {
 }
 
 /** Renders nothing if there are no tenants. */
-function TenantSwitch({ tenant }: { readonly tenant: string }): VNode | null {
-  const tenants = new Set([...(useLive("", () => ask("tenant.list", {}), 60_000).value ?? []), tenant]);
+function TenantSelect({ tenant }: { readonly tenant: string }): VNode | null {
+  const tenants = new Set([...(useLive("", () => callApi("tenant.list", {}), 60_000).value ?? []), tenant]);
   tenants.delete("");
   if (tenants.size === 0) return null;
   return (
@@ -140,7 +140,9 @@ function TenantSwitch({ tenant }: { readonly tenant: string }): VNode | null {
 }
 
 /** Toggling back to the system's theme clears the override, so the page follows the system again. */
-function switchTheme(): void {
-  const [ofSystem, other] = matchMedia("(prefers-color-scheme: dark)").matches ? ["dark", "light"] : ["light", "dark"];
-  keep("theme", (kept("theme") || ofSystem) === ofSystem ? other : "");
+function toggleTheme(): void {
+  const [systemTheme, oppositeTheme] = matchMedia("(prefers-color-scheme: dark)").matches
+    ? ["dark", "light"]
+    : ["light", "dark"];
+  writeSetting("theme", (readSetting("theme") || systemTheme) === systemTheme ? oppositeTheme : "");
 }

@@ -5,52 +5,52 @@ import { useState } from "preact/hooks";
 import type { PauseResult } from "../src/api/contract/results.ts";
 import type { Pause } from "../src/core/state/pauses.ts";
 import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
-import { groupedNumber } from "../src/text/format.ts";
-import { Asks, type Closing, Question } from "./changes.tsx";
-import { refusalWords } from "./components.tsx";
-import { ask } from "./connection.ts";
-import { type Live, useLive, useViewing } from "./live.ts";
-import { readRoute } from "./route.ts";
-import { counted, isolated, sentence, sentences, type Times } from "./text.ts";
+import { formatCount } from "../src/text/format.ts";
+import { ConfirmDialog, DialogButton, type DialogProps } from "./changes.tsx";
+import { formatApiError } from "./components.tsx";
+import { callApi } from "./connection.ts";
+import { type Live, useLive, usePageState } from "./live.ts";
+import { currentRoute } from "./route.ts";
+import { bidiIsolate, pluralize, sentence, sentences, type TimeFormatter } from "./text.ts";
 
 /** Shown on every screen while everything is paused. */
 export function PauseBanner({ pause }: { readonly pause: Pause }): VNode {
-  const { times, session } = useViewing();
+  const { times, session } = usePageState();
   const { tenant, untilMs, reason, sinceMs } = pause;
-  const what = tenant === null ? "Everything" : `Tenant ${isolated(tenant)}`;
+  const scope = tenant === null ? "Everything" : `Tenant ${bidiIsolate(tenant)}`;
   return (
     <div class="banner">
       <p>
-        <strong>{`${what} is paused${untilMs === undefined ? "" : ` until ${times.when(untilMs)}`}.`}</strong>{" "}
-        {sentences(sentence(reason && isolated(reason)), `Paused ${times.at(sinceMs)}.`)}
+        <strong>{`${scope} is paused${untilMs === undefined ? "" : ` until ${times.when(untilMs)}`}.`}</strong>{" "}
+        {sentences(sentence(reason && bidiIsolate(reason)), `Paused ${times.at(sinceMs)}.`)}
       </p>
-      {tenant === (session.tenant ?? readRoute().query.get("tenant")) && (
-        <Asks question={(close) => <ResumeQuestion close={close} pause={pause} />}>Resume…</Asks>
+      {tenant === (session.tenant ?? currentRoute().query.get("tenant")) && (
+        <DialogButton renderDialog={(close) => <ResumeAllDialog close={close} pause={pause} />}>Resume…</DialogButton>
       )}
     </div>
   );
 }
 
 /** Prompts for a reason and an end time. */
-export function PauseQuestion({ close }: Closing): VNode {
-  const { times } = useViewing();
-  const [ends] = useState(() => endsOfPause(times));
-  const [untilMs, setUntilMs] = useState(ends[0]);
+export function PauseAllDialog({ close }: DialogProps): VNode {
+  const { times } = usePageState();
+  const [endTimes] = useState(() => pauseEndChoices(times));
+  const [untilMs, setUntilMs] = useState(endTimes[0]);
   const [reason, setReason] = useState("");
   const end = untilMs === undefined ? {} : { until: untilMs };
-  const effect = useLive(String(untilMs), () => ask("all.pause", { ...end, dryRun: true }));
-  const { runningCount = 0 } = effect.value ?? {};
-  const says = sentences(
+  const preview = useLive(String(untilMs), () => callApi("all.pause", { ...end, dryRun: true }));
+  const { runningCount = 0 } = preview.value ?? {};
+  const description = sentences(
     "Nothing new will start while paused.",
-    runningCount > 0 && `${counted(runningCount, "active run")} will finish.`,
+    runningCount > 0 && `${pluralize(runningCount, "active run")} will finish.`,
   );
   return (
-    <Question
+    <ConfirmDialog
       title="Pause everything?"
-      says={says}
-      yes="Pause all"
+      description={description}
+      confirmLabel="Pause all"
       close={close}
-      change={() => ask("all.pause", { ...end, reason })}
+      onConfirm={() => callApi("all.pause", { ...end, reason })}
     >
       <label class="field">
         <span>Reason (visible to everyone)</span>
@@ -65,7 +65,7 @@ export function PauseQuestion({ close }: Closing): VNode {
       <fieldset>
         <legend>Duration</legend>
         <div class="options">
-          {ends.map((endMs) => (
+          {endTimes.map((endMs) => (
             <label key={endMs}>
               <input type="radio" name="until" checked={endMs === untilMs} onChange={() => setUntilMs(endMs)} />
               <span>{endMs === undefined ? "Until resumed" : `Until ${times.when(endMs)}`}</span>
@@ -74,51 +74,51 @@ export function PauseQuestion({ close }: Closing): VNode {
         </div>
       </fieldset>
       <p class="box soft" role="status">
-        {effectWords(
-          effect,
-          ({ asOfMs, passedCount }) => `${counted(passedCount, "run")} will come due before ${times.when(asOfMs)}.`,
+        {describePreview(
+          preview,
+          ({ asOfMs, passedCount }) => `${pluralize(passedCount, "run")} will come due before ${times.when(asOfMs)}.`,
           "afterward",
         )}
       </p>
-    </Question>
+    </ConfirmDialog>
   );
 }
 
-function ResumeQuestion({ close, pause }: Closing & { readonly pause: Pause }): VNode {
-  const { times } = useViewing();
-  const effect = useLive("", () => ask("all.resume", { dryRun: true }));
-  const passed = ({ passedCount }: PauseResult): string =>
-    `${counted(passedCount, "run has", "runs have")} come due since ${times.when(pause.sinceMs)}.`;
+function ResumeAllDialog({ close, pause }: DialogProps & { readonly pause: Pause }): VNode {
+  const { times } = usePageState();
+  const preview = useLive("", () => callApi("all.resume", { dryRun: true }));
+  const describeDue = ({ passedCount }: PauseResult): string =>
+    `${pluralize(passedCount, "run has", "runs have")} come due since ${times.when(pause.sinceMs)}.`;
   return (
-    <Question
+    <ConfirmDialog
       title="Resume everything?"
-      says={effectWords(effect, passed, "now")}
-      yes="Resume"
+      description={describePreview(preview, describeDue, "now")}
+      confirmLabel="Resume"
       close={close}
-      change={() => ask("all.resume", {})}
+      onConfirm={() => callApi("all.resume", {})}
     />
   );
 }
 
-function effectWords(
+function describePreview(
   { value, error }: Live<PauseResult>,
-  passed: (result: PauseResult) => string,
-  then: string,
+  describeDue: (result: PauseResult) => string,
+  when: string,
 ): string {
-  if (error !== undefined) return refusalWords(error.refusal);
+  if (error !== undefined) return formatApiError(error.apiError);
   if (value === undefined) return "Calculating…";
   const { passedCount, runCount, missedCount, waitingCount, pausedCount } = value;
-  const missed = missedCount === 0 ? "none" : groupedNumber(missedCount);
+  const missed = missedCount === 0 ? "none" : formatCount(missedCount);
   return sentences(
-    passed(value),
-    passedCount > 0 && `${groupedNumber(runCount)} will run ${then}, and ${missed} will be missed.`,
-    waitingCount > 0 && `${counted(waitingCount, "waiting run")} will start.`,
-    pausedCount > 0 && `${counted(pausedCount, "individually paused timer")} will stay paused.`,
+    describeDue(value),
+    passedCount > 0 && `${formatCount(runCount)} will run ${when}, and ${missed} will be missed.`,
+    waitingCount > 0 && `${pluralize(waitingCount, "waiting run")} will start.`,
+    pausedCount > 0 && `${pluralize(pausedCount, "individually paused timer")} will stay paused.`,
   );
 }
 
 /** Returns the end times to offer: in one hour, in two hours, the first 08:00 at least three hours away, and none. */
-function endsOfPause(times: Times): readonly (number | undefined)[] {
+function pauseEndChoices(times: TimeFormatter): readonly (number | undefined)[] {
   const minuteAtMs = Math.floor(times.nowMs / minuteMs) * minuteMs;
   const localMs = Math.ceil((times.localMs(minuteAtMs + 3 * hourMs) - 8 * hourMs) / dayMs) * dayMs + 8 * hourMs;
   const morningMs = localMs - times.zone.offsetMs(localMs - times.zone.offsetMs(minuteAtMs));

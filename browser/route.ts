@@ -1,6 +1,6 @@
 /** Hash-based routing. The URL fragment fully determines what a screen shows, so links are shareable and work under any mount path. */
 
-import type { Subject } from "../src/api/dashboard/responses.ts";
+import type { GroupKey } from "../src/api/dashboard/responses.ts";
 
 /** A parsed URL fragment. `#/timer/report?zone=UTC` has the screen `timer`, the ID `report`, and one query parameter. */
 export interface Route {
@@ -13,7 +13,7 @@ export interface Route {
 export type Query = Readonly<Record<string, string | undefined>>;
 
 /** Parses the current URL. */
-export function readRoute(): Route {
+export function currentRoute(): Route {
   const [, screen = "", id = "", query] = /^#\/([^/?]*)\/?([^?]*)\??(.*)$/.exec(location.hash) ?? [];
   // Unlike `decodeURIComponent()`, this tolerates a URL that was truncated in the middle of an escape sequence.
   const decoded = new URLSearchParams(`id=${id.replaceAll("+", "%2B").replaceAll("&", "%26")}`).get("id") ?? "";
@@ -22,21 +22,21 @@ export function readRoute(): Route {
 
 /** Builds a link to a screen, preserving the current time zone and tenant. */
 export function href(screen: string, query: Query = {}, id = ""): string {
-  const present = readRoute().query;
-  const all = { ...query, zone: query.zone ?? present.get("zone"), tenant: query.tenant ?? present.get("tenant") };
-  const members = Object.entries(all).flatMap(([name, value]) => (value ? [`${name}=${encoded(value)}`] : []));
-  return `#/${screen}${id && `/${encoded(id)}`}${members.length === 0 ? "" : `?${members.join("&")}`}`;
+  const current = currentRoute().query;
+  const all = { ...query, zone: query.zone ?? current.get("zone"), tenant: query.tenant ?? current.get("tenant") };
+  const params = Object.entries(all).flatMap(([name, value]) => (value ? [`${name}=${encode(value)}`] : []));
+  return `#/${screen}${id && `/${encode(id)}`}${params.length === 0 ? "" : `?${params.join("&")}`}`;
 }
 
 /** Returns the current URL with `changes` merged into its query. */
-export function changedHref(changes: Query): string {
-  const { screen, id, query } = readRoute();
+export function hrefWithQuery(changes: Query): string {
+  const { screen, id, query } = currentRoute();
   return href(screen, { ...Object.fromEntries(query), ...changes }, id);
 }
 
 /** Updates the query without adding a history entry, such as while the user is typing. */
 export function replaceQuery(changes: Query): void {
-  history.replaceState(history.state, "", changedHref(changes));
+  history.replaceState(history.state, "", hrefWithQuery(changes));
   dispatchEvent(new Event("querychange"));
 }
 
@@ -51,27 +51,27 @@ export function runHref(id: string, runId?: string): string {
 }
 
 /** Links to the search results for the given terms. */
-export function searchHref(...words: readonly string[]): string {
-  return href("search", { q: words.filter((word) => word !== "").join(" ") });
+export function searchHref(...terms: readonly string[]): string {
+  return href("search", { q: terms.filter((term) => term !== "").join(" ") });
 }
 
 /** Links to the best page for a timer, task, or group of timers. */
-export function subjectHref(subject: Subject): string {
+export function subjectHref(subject: GroupKey): string {
   if (subject.kind === "timer") return timerHref(subject.id);
-  return subject.kind === "task" ? searchHref(subjectWord(subject)) : href("timers", { q: subject.id });
+  return subject.kind === "task" ? searchHref(subjectSearchTerm(subject)) : href("timers", { q: subject.id });
 }
 
 /** Returns the search term that matches only this subject's runs. */
-export function subjectWord({ kind, id }: Subject): string {
+export function subjectSearchTerm({ kind, id }: GroupKey): string {
   if (kind === "others") return "";
-  return searchWord(kind === "task" ? "task" : "id", kind === "prefix" ? `${id}*` : id);
+  return searchTerm(kind === "task" ? "task" : "id", kind === "prefix" ? `${id}*` : id);
 }
 
 /** Formats a search term, such as `error:"timed out"`. The value can't contain quotes. */
-export function searchWord(name: string, value: string): string {
+export function searchTerm(name: string, value: string): string {
   return `${name}:${/\s/.test(value) ? `"${value}"` : value}`;
 }
 
-function encoded(text: string): string {
+function encode(text: string): string {
   return encodeURIComponent(text).replaceAll("%3A", ":");
 }

@@ -2,24 +2,30 @@
 
 import type { CronSpec, ScheduleSpec, TimerDefinition } from "../src/core/model/definition.ts";
 import { delayMs } from "../src/core/model/retry.ts";
-import { type ClockChange, effectOf, ruleOf, type ZoneChange, zoneChanges } from "../src/core/time/clock-changes.ts";
-import { type Cron, Crons } from "../src/core/time/cron.ts";
-import { durationMsMax, formatDuration } from "../src/core/time/duration.ts";
+import {
+  type ClockChange,
+  effectOf,
+  resolveDstPolicy,
+  type ZoneChange,
+  zoneChanges,
+} from "../src/core/time/clock-changes.ts";
+import { type Cron, CronCache } from "../src/core/time/cron.ts";
+import { formatDuration, maxDurationMs } from "../src/core/time/duration.ts";
 import { hourMs, minuteMs } from "../src/core/time/units.ts";
 import type { Zone } from "../src/core/time/zone.ts";
 import { stableHash } from "../src/primitives/hash.ts";
 import { dependsOnZone } from "../src/system/zone-source.ts";
-import { cityOf, clockOfLocal, counted, duration, listed, zones } from "./text.ts";
+import { formatDurationLabel, formatList, formatLocalClock, pluralize, zoneCity, zones } from "./text.ts";
 
-const crons = new Crons();
+const crons = new CronCache();
 
 /** Parses a cron schedule. The timer's `id` seeds `H` fields. Throws `KRON_CRON_INVALID` or `KRON_ZONE_INVALID`. */
-export function cronOf({ expression, timezone, dst, dayMatch }: CronSpec, id: string): Cron {
+export function parseSchedule({ expression, timezone, dst, dayMatch }: CronSpec, id: string): Cron {
   return crons.get(expression, { zone: zones.get(timezone), dst, dayMatch, hashSeed: id === "" ? 0 : stableHash(id) });
 }
 
 /** Looks up a time zone. Returns undefined if the browser doesn't support it. */
-export function knownZone(name: string | null | undefined): Zone | undefined {
+export function findZone(name: string | null | undefined): Zone | undefined {
   try {
     return name ? zones.get(name) : undefined;
   } catch {
@@ -28,7 +34,7 @@ export function knownZone(name: string | null | undefined): Zone | undefined {
 }
 
 /** The descriptions from `kron explain` are precise but wordy. These replacements shorten the common ones. */
-const shorter: readonly (readonly [RegExp, string])[] = [
+const abbreviations: readonly (readonly [RegExp, string])[] = [
   [/(, in time zone .*|\.)$/, ""],
   [/Monday, Tuesday, Wednesday, Thursday(?: or (Friday)|, Friday or (Saturday))/, "Monday to $1$2"],
   [/^At minute 0 of every/, "Every"],
@@ -40,37 +46,40 @@ const shorter: readonly (readonly [RegExp, string])[] = [
   [/^At (\d[^a-z]*) on (\w+day)$/, "Every $2 at $1"],
 ];
 
-/** Returns text like `Every day at 02:00`. Appends the schedule's time zone if it matters and differs from `viewedZone`. */
-export function scheduleWords(schedule: ScheduleSpec, id: string, viewedZone = ""): string {
-  if (schedule.kind === "every") return `Every ${exactDuration(schedule.everyMs).replace(/^1 /, "")}`;
+/** Returns text like `Every day at 02:00`. Appends the schedule's time zone if it matters and differs from `displayZone`. */
+export function describeSchedule(schedule: ScheduleSpec, id: string, displayZone = ""): string {
+  if (schedule.kind === "every") return `Every ${formatExactDuration(schedule.everyMs).replace(/^1 /, "")}`;
   if (schedule.kind !== "cron") return "Once";
   const { expression, timezone } = schedule;
-  if (knownZone(timezone) === undefined) return `${expression}, ${timezone}`;
-  const words = shorter.reduce((text, [long, short]) => text.replace(long, short), cronOf(schedule, id).describe());
-  if (timezone === viewedZone || !dependsOnZone(expression)) return words;
-  return `${words}, ${timezone === "UTC" ? "UTC" : `${cityOf(timezone)} time`}`;
+  if (findZone(timezone) === undefined) return `${expression}, ${timezone}`;
+  const description = abbreviations.reduce(
+    (text, [long, short]) => text.replace(long, short),
+    parseSchedule(schedule, id).describe(),
+  );
+  if (timezone === displayZone || !dependsOnZone(expression)) return description;
+  return `${description}, ${timezone === "UTC" ? "UTC" : `${zoneCity(timezone)} time`}`;
 }
 
 /** Returns the DST changes in (fromMs, untilMs] that affect a timer's due times. */
-export function changesOf(
+export function clockChangesFor(
   schedule: ScheduleSpec | undefined,
   id: string,
   fromMs: number,
   untilMs: number,
 ): ClockChange[] {
-  const zone = schedule?.kind === "cron" ? knownZone(schedule.timezone) : undefined;
+  const zone = schedule?.kind === "cron" ? findZone(schedule.timezone) : undefined;
   if (schedule?.kind !== "cron" || zone === undefined) return [];
   const inUtc = { ...schedule, zone: zones.get("UTC"), hashSeed: id === "" ? 0 : stableHash(id) };
   return zoneChanges(zone, fromMs, untilMs).flatMap((change) => effectOf(change, schedule.expression, inUtc) ?? []);
 }
 
 /** Returns text like `go back from 03:00 to 02:00`, in the affected zone's local time. */
-export function changeWords({ kind, atMs, offsetBeforeMs, offsetAfterMs }: ZoneChange): string {
-  const [before, after] = [offsetBeforeMs, offsetAfterMs].map((offsetMs) => clockOfLocal(atMs + offsetMs));
+export function describeZoneChange({ kind, atMs, offsetBeforeMs, offsetAfterMs }: ZoneChange): string {
+  const [before, after] = [offsetBeforeMs, offsetAfterMs].map((offsetMs) => formatLocalClock(atMs + offsetMs));
   return `go ${kind === "gap" ? "forward" : "back"} from ${before} to ${after}`;
 }
 
-const overlapWords = {
+const overlapLabels = {
   delay: "wait for the current run to finish",
   skip: "skip the new run",
   allow: "run concurrently",
@@ -79,45 +88,47 @@ const overlapWords = {
 } as const;
 
 /** Returns a label and description for each of a timer's policies. The description is false if the policy doesn't apply. */
-export function policyWords(definition: TimerDefinition): (readonly [string, string | false])[] {
+export function describePolicies(definition: TimerDefinition): (readonly [string, string | false])[] {
   const { schedule, timeoutMs, overlap } = definition;
-  const isRepeated = schedule.kind === "cron" || schedule.kind === "every";
+  const isRecurring = schedule.kind === "cron" || schedule.kind === "every";
   return [
-    ["Retries", retryWords(definition)],
-    ["Timeout", timeoutMs === 0 ? "none" : exactDuration(timeoutMs)],
-    ["After downtime", misfireWords(definition)],
-    ["On overlap", isRepeated && overlapWords[overlap]],
-    ["On DST change", schedule.kind === "cron" && clockChangeWords(schedule)],
+    ["Retries", describeRetry(definition)],
+    ["Timeout", timeoutMs === 0 ? "none" : formatExactDuration(timeoutMs)],
+    ["After downtime", describeMisfire(definition)],
+    ["On overlap", isRecurring && overlapLabels[overlap]],
+    ["On DST change", schedule.kind === "cron" && describeDstPolicy(schedule)],
   ];
 }
 
-function retryWords({ retry }: TimerDefinition): string {
+function describeRetry({ retry }: TimerDefinition): string {
   const { maxAttempts, jitter } = retry;
   if (maxAttempts === 1) return "none";
   const attempts = maxAttempts <= 4 ? [2, 3, 4].slice(0, maxAttempts - 1) : [2, maxAttempts];
-  const delays = [...new Set(attempts.map((attempt) => duration(delayMs({ ...retry, jitter: false }, attempt, 0))))];
-  const waits = maxAttempts <= 4 ? listed(delays) : delays.join(" to ");
-  return `${counted(maxAttempts, "attempt")}, ${jitter ? "up to " : ""}${waits} apart`;
+  const delays = [
+    ...new Set(attempts.map((attempt) => formatDurationLabel(delayMs({ ...retry, jitter: false }, attempt, 0)))),
+  ];
+  const waits = maxAttempts <= 4 ? formatList(delays) : delays.join(" to ");
+  return `${pluralize(maxAttempts, "attempt")}, ${jitter ? "up to " : ""}${waits} apart`;
 }
 
-function misfireWords({ misfire: { mode, withinMs, max } }: TimerDefinition): string {
+function describeMisfire({ misfire: { mode, withinMs, max } }: TimerDefinition): string {
   if (mode === "skip") return "skip missed runs";
-  const late = withinMs >= durationMsMax ? "no matter how late" : `up to ${exactDuration(withinMs)} late`;
+  const late = withinMs >= maxDurationMs ? "no matter how late" : `up to ${formatExactDuration(withinMs)} late`;
   return mode === "once" ? `run once, ${late}` : `run each missed occurrence (at most ${max}), ${late}`;
 }
 
-const dstWords = {
+const dstLabels = {
   fixed: "run once, never twice",
   wildcard: "follow the clock, even in a repeated hour",
   skip: "never run twice; skip times that don't exist",
 } as const;
 
-function clockChangeWords({ expression, timezone, dst }: CronSpec): string | false {
-  return timezone !== "UTC" && dstWords[ruleOf(expression, dst)];
+function describeDstPolicy({ expression, timezone, dst }: CronSpec): string | false {
+  return timezone !== "UTC" && dstLabels[resolveDstPolicy(expression, dst)];
 }
 
 /** Formats a configured duration without rounding it. */
-function exactDuration(ms: number): string {
+function formatExactDuration(ms: number): string {
   const units = [
     [24 * hourMs, "day"],
     [hourMs, "hour"],
@@ -125,5 +136,5 @@ function exactDuration(ms: number): string {
     [1_000, "second"],
   ] as const;
   const unit = units.find(([unitMs]) => ms % unitMs === 0);
-  return unit === undefined ? formatDuration(ms) : counted(ms / unit[0], unit[1]);
+  return unit === undefined ? formatDuration(ms) : pluralize(ms / unit[0], unit[1]);
 }

@@ -5,9 +5,9 @@ import type { LastRun } from "../src/api/dashboard/responses.ts";
 import type { AttemptOutcome } from "../src/core/model/outcome.ts";
 import { dayMs, minuteMs } from "../src/core/time/units.ts";
 import type { HistoryEntry } from "../src/core/views/views.ts";
-import { useViewing, useWidth } from "./live.ts";
+import { usePageState, useWidth } from "./live.ts";
 import { runHref } from "./route.ts";
-import { counted, duration, listed, outcomeWords, sentence } from "./text.ts";
+import { formatDurationLabel, formatList, outcomeLabels, pluralize, sentence } from "./text.ts";
 import { textWidth } from "./timeline/shapes.tsx";
 
 /** A sparkline of the last 20 runs. Color shows the outcome, and height shows a successful run's duration. */
@@ -22,7 +22,7 @@ export function LastRuns({
   if (all.length === 0) return null;
   const longestMs = Math.max(1, ...runs.map(({ durationMs = 0 }) => durationMs));
   return (
-    <svg class="chart small" width={120} height={16} role="img" aria-label={outcomesWords(all)}>
+    <svg class="chart small" width={120} height={16} role="img" aria-label={describeOutcomes(all)}>
       {all.map(({ outcome, durationMs = 0 }, index) => {
         const height =
           outcome === "SUCCEEDED"
@@ -31,7 +31,9 @@ export function LastRuns({
               ? 2
               : 14;
         const x = (20 - all.length + index) * 6;
-        return <rect key={x} class={lookOf(outcome)} x={x + 0.5} y={15.5 - height} width={4} height={height} rx={1} />;
+        return (
+          <rect key={x} class={outcomeClass(outcome)} x={x + 0.5} y={15.5 - height} width={4} height={height} rx={1} />
+        );
       })}
     </svg>
   );
@@ -40,21 +42,21 @@ export function LastRuns({
 /** A histogram of when an error occurred. */
 export function FailureCounts({
   counts,
-  isCalm,
+  isQuiet,
 }: {
   readonly counts: readonly number[];
-  readonly isCalm: boolean;
+  readonly isQuiet: boolean;
 }): VNode {
-  const countMax = Math.max(3, ...counts);
+  const maxCount = Math.max(3, ...counts);
   return (
     <svg class="chart medium" width={168} height={28} aria-hidden="true">
       {counts.map((count, index) => {
-        const height = count === 0 ? 1 : Math.max(4, Math.round(28 * Math.sqrt(count / countMax)));
+        const height = count === 0 ? 1 : Math.max(4, Math.round(28 * Math.sqrt(count / maxCount)));
         const x = index * 6;
         return (
           <rect
             key={x}
-            class={count === 0 ? "none" : isCalm ? "calm" : "failed"}
+            class={count === 0 ? "none" : isQuiet ? "calm" : "failed"}
             x={x}
             y={28 - height}
             width={5}
@@ -69,7 +71,7 @@ export function FailureCounts({
 
 /** A bar chart of a timer's run durations and outcomes. Each bar links to its run. `entries` must be oldest first. */
 export function RunHistory({ entries }: { readonly entries: readonly HistoryEntry[] }): VNode {
-  const { times } = useViewing();
+  const { times } = usePageState();
   const [element, width] = useWidth();
   const step = width / entries.length;
   const longestMs = Math.max(1, ...entries.map(({ durationMs = 0 }) => durationMs));
@@ -77,7 +79,7 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
   const labelEvery = Math.ceil(84 / Math.max(1, step));
   return (
     <div ref={element}>
-      <svg class="chart" width={width} height={80} role="img" aria-label={outcomesWords(entries)}>
+      <svg class="chart" width={width} height={80} role="img" aria-label={describeOutcomes(entries)}>
         {entries.map(({ timerId, runId, outcome, scheduledAtMs, durationMs }, index) => {
           const left = index * step;
           const fromEnd = entries.length - 1 - index;
@@ -86,20 +88,20 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
             (44 * (durationMs ?? 0)) / longestMs,
           );
           const barWidth = Math.min(10, step - 3);
-          const isLabelled = fromEnd % labelEvery === 0 && left + step / 2 > 24;
+          const hasLabel = fromEnd % labelEvery === 0 && left + step / 2 > 24;
           return (
             <g key={`${scheduledAtMs} ${runId}`}>
               <g class={runId && "opens"} onPointerUp={() => runId && location.assign(runHref(timerId, runId))}>
                 <title>
                   {sentence(
                     times.when(scheduledAtMs, true),
-                    outcomeWords[outcome],
-                    durationMs !== undefined && duration(durationMs),
+                    outcomeLabels[outcome],
+                    durationMs !== undefined && formatDurationLabel(durationMs),
                   )}
                 </title>
                 <rect class="target" x={left} width={step} height={52} rx={3} />
                 <rect
-                  class={lookOf(outcome)}
+                  class={outcomeClass(outcome)}
                   x={left + (step - barWidth) / 2}
                   y={48 - height}
                   width={Math.max(0, barWidth)}
@@ -107,10 +109,10 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
                   rx={2}
                 />
               </g>
-              {isLabelled && (
+              {hasLabel && (
                 <text class="faint" x={Math.min(left + step / 2, width - 24)} y={66} text-anchor="middle">
                   {spanMs > 3 * dayMs
-                    ? times.dayAndMonth(scheduledAtMs)
+                    ? times.monthAndDay(scheduledAtMs)
                     : times.clock(scheduledAtMs, spanMs < 10 * minuteMs)}
                 </text>
               )}
@@ -130,19 +132,19 @@ export interface Attempt {
   readonly toMs: number;
 }
 
-const attemptWidthMin = 20;
+const minAttemptWidth = 20;
 
 /** A run's attempts on a time axis, drawn to scale but with a minimum width. The backoff between attempts is hatched. */
 export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }): VNode {
-  const { times } = useViewing();
+  const { times } = usePageState();
   const [element, width] = useWidth();
   const fromMs = attempts[0]?.fromMs ?? 0;
   const spanMs = Math.max(1, (attempts.at(-1)?.toMs ?? 0) - fromMs);
-  const ownWidth = Math.min(attemptWidthMin, width / attempts.length - 2);
-  const pixels = (ms: number): number => (Math.max(0, ms) / spanMs) * (width - attempts.length * (ownWidth + 2));
-  const leftOf = (index: number): number => pixels((attempts[index]?.fromMs ?? 0) - fromMs) + index * (ownWidth + 2);
+  const baseWidth = Math.min(minAttemptWidth, width / attempts.length - 2);
+  const pixels = (ms: number): number => (Math.max(0, ms) / spanMs) * (width - attempts.length * (baseWidth + 2));
+  const leftOf = (index: number): number => pixels((attempts[index]?.fromMs ?? 0) - fromMs) + index * (baseWidth + 2);
   const clock = (atMs: number): string => times.clock(atMs, spanMs < 5 * minuteMs);
-  const label = `${counted(attempts.length, "attempt")}: ${listed(attempts.map(({ fromMs }) => clock(fromMs)))}`;
+  const label = `${pluralize(attempts.length, "attempt")}: ${formatList(attempts.map(({ fromMs }) => clock(fromMs)))}`;
   const lastLeft = leftOf(attempts.length - 1);
   let freeFrom = 0;
   return (
@@ -152,32 +154,32 @@ export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }
           attempts.map(({ attempt, outcome, fromMs, toMs }, index) => {
             const next = attempts[index + 1];
             const left = leftOf(index);
-            const right = left + ownWidth + pixels(toMs - fromMs);
-            const isLabelled = next === undefined || (left >= freeFrom && left + 70 < Math.min(lastLeft, width - 64));
-            if (isLabelled) freeFrom = left + 70;
+            const right = left + baseWidth + pixels(toMs - fromMs);
+            const hasLabel = next === undefined || (left >= freeFrom && left + 70 < Math.min(lastLeft, width - 64));
+            if (hasLabel) freeFrom = left + 70;
             const at = left + 64 > width ? ({ x: width, "text-anchor": "end" } as const) : { x: left };
-            const waits = `waited ${duration((next?.fromMs ?? 0) - toMs)}`;
+            const waitLabel = `waited ${formatDurationLabel((next?.fromMs ?? 0) - toMs)}`;
             const waitWidth = next === undefined ? 0 : leftOf(index + 1) - right;
-            const look =
+            const className =
               outcome === "SUCCEEDED" || outcome === "RUNNING" || outcome === "CANCELLED"
-                ? outcomeWords[outcome]
+                ? outcomeLabels[outcome]
                 : "failed";
             return (
               <g key={attempt}>
-                <rect class={look} x={left} y={20} width={right - left} height={20} rx={4} />
-                {look === "failed" && <path class="cross" d={`M${(left + right) / 2 - 3} 27l6 6m0-6l-6 6`} />}
+                <rect class={className} x={left} y={20} width={right - left} height={20} rx={4} />
+                {className === "failed" && <path class="cross" d={`M${(left + right) / 2 - 3} 27l6 6m0-6l-6 6`} />}
                 {waitWidth > 4 && <rect class="waited" x={right + 2} y={24} width={waitWidth - 4} height={12} />}
-                {waitWidth > textWidth(waits) + 100 && (
+                {waitWidth > textWidth(waitLabel) + 100 && (
                   <text class="faint" x={right + waitWidth / 2} y={57} text-anchor="middle">
-                    {waits}
+                    {waitLabel}
                   </text>
                 )}
-                {isLabelled && (
+                {hasLabel && (
                   <text class="faint" y={12} {...at}>
                     Attempt {attempt}
                   </text>
                 )}
-                {isLabelled && (
+                {hasLabel && (
                   <text class="faint" y={57} {...at}>
                     {clock(fromMs)}
                   </text>
@@ -190,12 +192,12 @@ export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }
   );
 }
 
-function lookOf(outcome: keyof typeof outcomeWords): string {
-  return outcome === "SKIPPED_OVERLAP" ? "calm" : outcomeWords[outcome];
+function outcomeClass(outcome: keyof typeof outcomeLabels): string {
+  return outcome === "SKIPPED_OVERLAP" ? "calm" : outcomeLabels[outcome];
 }
 
-function outcomesWords(runs: readonly { readonly outcome: keyof typeof outcomeWords }[]): string {
-  const counts = Object.entries(outcomeWords).map(
+function describeOutcomes(runs: readonly { readonly outcome: keyof typeof outcomeLabels }[]): string {
+  const counts = Object.entries(outcomeLabels).map(
     ([name, word]) => [runs.filter(({ outcome }) => outcome === name).length, word] as const,
   );
   return sentence(...counts.map(([count, word]) => count > 0 && `${count} ${word}`));

@@ -1,24 +1,24 @@
 /** Per-dashboard settings in `localStorage`: the token, the theme, and muted errors. */
 
-type Name = "token" | "theme" | "muted";
+type SettingName = "token" | "theme" | "muted";
 
 /** Fallback for browsers that block `localStorage`. These values last until the page is closed. */
-const inMemory = new Map<Name, string>();
+const inMemory = new Map<SettingName, string>();
 
 /** Returns the stored value, or an empty string if there is none. */
-export function kept(name: Name): string {
+export function readSetting(name: SettingName): string {
   try {
-    return localStorage.getItem(keyOf(name)) ?? "";
+    return localStorage.getItem(storageKey(name)) ?? "";
   } catch {
     return inMemory.get(name) ?? "";
   }
 }
 
 /** Stores `value`, or removes the entry if `value` is empty. */
-export function keep(name: Name, value: string): void {
+export function writeSetting(name: SettingName, value: string): void {
   try {
-    if (value === "") localStorage.removeItem(keyOf(name));
-    else localStorage.setItem(keyOf(name), value);
+    if (value === "") localStorage.removeItem(storageKey(name));
+    else localStorage.setItem(storageKey(name), value);
   } catch {
     inMemory.set(name, value);
   }
@@ -26,19 +26,19 @@ export function keep(name: Name, value: string): void {
   dispatchEvent(new Event("storage"));
 }
 
-const mutedMax = 200;
+const maxMutedKeys = 200;
 
 /** Returns the keys of the muted failure groups. */
 export function mutedKeys(): readonly string[] {
-  return kept("muted").split(" ").filter(Boolean).map(decodeURIComponent);
+  return readSetting("muted").split(" ").filter(Boolean).map(decodeURIComponent);
 }
 
 /** Mutes or unmutes a failure group. */
 export function setMuted(key: string, isMuted: boolean): void {
   const keys = [...mutedKeys().filter((other) => other !== key), ...(isMuted ? [key] : [])];
-  keep("muted", keys.slice(-mutedMax).map(encodeURIComponent).join(" "));
+  writeSetting("muted", keys.slice(-maxMutedKeys).map(encodeURIComponent).join(" "));
 }
 
-function keyOf(name: Name): string {
+function storageKey(name: SettingName): string {
   return `kron ${name} ${location.pathname.replace(/\/$/, "")}`;
 }

@@ -1,40 +1,40 @@
 /** Formatting for numbers, durations, times, and sentences. */
 
-import type { Start, Subject } from "../src/api/dashboard/responses.ts";
+import type { GroupKey, ProcessStart } from "../src/api/dashboard/responses.ts";
 import type { RunOutcome } from "../src/core/model/outcome.ts";
 import { dateOfDay, weekdayOfDay } from "../src/core/time/instant.ts";
 import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
 import type { Zone } from "../src/core/time/zone.ts";
 import { systemZones } from "../src/system/zone-source.ts";
-import { groupedNumber } from "../src/text/format.ts";
+import { formatCount } from "../src/text/format.ts";
 
 /** The time zones this browser supports. */
 export const zones = systemZones();
 
 /** Formats a count with a singular or plural noun: `1 timer`, `1,284 timers`. Also works for phrases: `1 is running`, `2 are running`. */
-export function counted(count: number, one: string, several = `${one}s`): string {
-  return `${groupedNumber(count)} ${count === 1 ? one : several}`;
+export function pluralize(count: number, singular: string, plural = `${singular}s`): string {
+  return `${formatCount(count)} ${count === 1 ? singular : plural}`;
 }
 
 /** Formats a duration: `310 ms`, `2.1 s`, `14 min`, `1 h 7 min`, `3 days`. */
-export function duration(ms: number): string {
+export function formatDurationLabel(ms: number): string {
   if (ms < 999.5) return ms > 0 && ms < 0.5 ? "<1 ms" : `${Math.max(0, Math.round(ms))} ms`;
   if (ms < 59_500) return `${Number((ms / 1_000).toFixed(ms < 10_000 ? 1 : 0))} s`;
   const minutes = Math.round(ms / minuteMs);
   if (minutes < 60) return `${minutes} min`;
-  if (ms % dayMs === 0 || ms > 2 * dayMs) return counted(Math.round(ms / dayMs), "day");
+  if (ms % dayMs === 0 || ms > 2 * dayMs) return pluralize(Math.round(ms / dayMs), "day");
   return `${Math.floor(minutes / 60)} h${minutes % 60 === 0 ? "" : ` ${minutes % 60} min`}`;
 }
 
 /** Formats a relative time, dropping units that would only flicker: `12 s`, `16 h`. */
-export function roughly(ms: number): string {
+export function formatRoughDuration(ms: number): string {
   const unitMs = ms > 36 * hourMs ? dayMs : ms > 5 * hourMs ? hourMs : 1_000;
-  return duration(Math.max(1, Math.round(ms / unitMs)) * unitMs);
+  return formatDurationLabel(Math.max(1, Math.round(ms / unitMs)) * unitMs);
 }
 
 /** Joins a list: `a and b`, or `a, b, and c`. */
-export function listed(words: readonly string[]): string {
-  return words.length < 3 ? words.join(" and ") : `${words.slice(0, -1).join(", ")}, and ${words.at(-1)}`;
+export function formatList(items: readonly string[]): string {
+  return items.length < 3 ? items.join(" and ") : `${items.slice(0, -1).join(", ")}, and ${items.at(-1)}`;
 }
 
 /** A text fragment. Falsy values are skipped. */
@@ -52,48 +52,48 @@ export function sentences(...parts: readonly Part[]): string {
 }
 
 /** Capitalizes the first letter. */
-export function capital(text: string): string {
+export function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
 /** Wraps right-to-left user text in Unicode bidi isolates, so it can't reorder the sentence around it. */
-export function isolated(text: string): string {
+export function bidiIsolate(text: string): string {
   return /[\u0590-\u08ff\u200e-\u202e\u2066-\u2069\ufb1d-\ufefc]/.test(text) ? `\u2068${text}\u2069` : text;
 }
 
 /** Shortens a long ID for use in a sentence. Elides the middle, since IDs usually differ at the start or the end. */
 export function shortId(id: string): string {
   const characters = [...id];
-  return isolated(
+  return bidiIsolate(
     characters.length <= 64 ? id : `${characters.slice(0, 32).join("")}…${characters.slice(-16).join("")}`,
   );
 }
 
 /** Returns `New York` for `America/New_York`. */
-export function cityOf(zoneName: string): string {
+export function zoneCity(zoneName: string): string {
   return zoneName.slice(zoneName.lastIndexOf("/") + 1).replaceAll("_", " ");
 }
 
 /** Returns a subject's display name, such as `report` or `renew:*`. */
-export function subjectName({ kind, id }: Subject): string {
+export function subjectName({ kind, id }: GroupKey): string {
   if (kind === "others") return "all others";
   return shortId(kind === "prefix" ? `${id}*` : id);
 }
 
 /** Returns `report` for a single timer, or text like `4 mail jobs` for a group. */
-export function someOf(subject: Subject, count: number): string {
+export function describeSubject(subject: GroupKey, count: number): string {
   if (subject.kind === "timer") return subjectName(subject);
-  if (subject.kind === "others") return counted(count, "other timer");
-  return counted(count, `${subjectName(subject)} ${subject.kind === "task" ? "job" : "timer"}`);
+  if (subject.kind === "others") return pluralize(count, "other timer");
+  return pluralize(count, `${subjectName(subject)} ${subject.kind === "task" ? "job" : "timer"}`);
 }
 
 /** Returns text like `shop-web started`. */
-export function startWords({ kind, name }: Start): string {
-  return `${kind === "runtime" ? "Kron" : isolated(name ?? "an app")} started`;
+export function describeStart({ kind, name }: ProcessStart): string {
+  return `${kind === "runtime" ? "Kron" : bidiIsolate(name ?? "an app")} started`;
 }
 
 /** Labels for outcomes, which double as CSS classes and icon names. The dashboard says "failed" where the API says dead. */
-export const outcomeWords = {
+export const outcomeLabels = {
   SUCCEEDED: "succeeded",
   DEAD: "failed",
   CANCELLED: "cancelled",
@@ -107,7 +107,7 @@ const months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "
 const nearDays = ["yesterday", "today", "tomorrow"];
 
 /** Formats timestamps in a given time zone, relative to a given "now". */
-export class Times {
+export class TimeFormatter {
   readonly zone: Zone;
   readonly nowMs: number;
 
@@ -123,7 +123,7 @@ export class Times {
 
   /** Returns `02:00`, or `02:00:07` with seconds. */
   clock(atMs: number, hasSeconds = false): string {
-    return clockOfLocal(this.localMs(atMs), hasSeconds);
+    return formatLocalClock(this.localMs(atMs), hasSeconds);
   }
 
   /** Returns the day's name, such as `Monday`. */
@@ -132,14 +132,14 @@ export class Times {
   }
 
   /** Returns `Oct 26`, or `Oct 26, 2027` outside the current year. */
-  dayAndMonth(atMs: number): string {
+  monthAndDay(atMs: number): string {
     const { year, month, day } = dateOfDay(this.#day(atMs));
     return `${months[month - 1]} ${day}${this.#isThisYear(atMs) ? "" : `, ${year}`}`;
   }
 
   /** Returns text like `Mon, Oct 26`. */
   date(atMs: number): string {
-    return `${this.weekday(atMs).slice(0, 3)}, ${this.dayAndMonth(atMs)}`;
+    return `${this.weekday(atMs).slice(0, 3)}, ${this.monthAndDay(atMs)}`;
   }
 
   /** Returns `02:00`, `tomorrow 02:00`, or `Mon, Oct 26, 02:00`. */
@@ -148,7 +148,7 @@ export class Times {
     const clock = this.clock(atMs, hasSeconds);
     if (near === "today") return clock;
     if (near !== undefined) return `${near} ${clock}`;
-    return `${this.#isThisYear(atMs) ? this.date(atMs) : this.dayAndMonth(atMs)}, ${clock}`;
+    return `${this.#isThisYear(atMs) ? this.date(atMs) : this.monthAndDay(atMs)}, ${clock}`;
   }
 
   /** Returns `at 02:00`, `tomorrow at 02:00`, or `on Mon, Oct 26 at 02:00`. */
@@ -166,8 +166,10 @@ export class Times {
   }
 
   /** Returns a relative time: `in 16 h`, `3 min ago`. */
-  away(atMs: number): string {
-    return atMs < this.nowMs ? `${roughly(this.nowMs - atMs)} ago` : `in ${roughly(atMs - this.nowMs)}`;
+  relative(atMs: number): string {
+    return atMs < this.nowMs
+      ? `${formatRoughDuration(this.nowMs - atMs)} ago`
+      : `in ${formatRoughDuration(atMs - this.nowMs)}`;
   }
 
   /** Returns text like `Mon, Oct 26, 02:00:07, Europe/Berlin`. */
@@ -189,6 +191,6 @@ export class Times {
 }
 
 /** Formats a local time (a timestamp with its UTC offset already added) as `02:00`. */
-export function clockOfLocal(localMs: number, hasSeconds = false): string {
+export function formatLocalClock(localMs: number, hasSeconds = false): string {
   return new Date(localMs).toISOString().slice(-13, hasSeconds ? -5 : -8);
 }

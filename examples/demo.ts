@@ -8,35 +8,35 @@ import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { styleText } from "node:util";
 import { isKronError, Kron, type RunEvent } from "../src/index.ts";
-import { watch } from "../src/kron.ts";
+import { dashboardContextOf } from "../src/kron.ts";
 import { listenOnLoopback } from "../src/ui/on-loopback.ts";
-import { openShop, playLastWeek } from "./shop.ts";
+import { openShop, simulateLastWeek } from "./shop.ts";
 
 type Style = Parameters<typeof styleText>[0];
 
 const isTerminal = process.stdout.isTTY === true && process.env.NO_COLOR === undefined;
 const barCells = 24;
-let hasGreeted = false;
+let hasPrintedBanner = false;
 let bar = "";
 
 if (!existsSync(process.env.KRON_HOME || ".kron")) {
   console.log(`\n  ${paint("dim", "First run: simulating a week of activity for a sample shop…")}`);
-  await playLastWeek();
+  await simulateLastWeek();
 }
 
 const kron = new Kron();
 await openShop(kron, {
   work: (ms, signal) => sleep(Math.min(ms, 3_000), undefined, { signal }),
-  isSupplierAway: () => false,
+  isSupplierDown: () => false,
 });
 // This is the server behind `kron ui --allow-changes`. In your own app, use `dashboard()` from `kron-scheduler/ui`.
 const dashboard = await listenOnLoopback({
   port: 0,
   name: null,
   canChange: true,
-  logger: watch(kron).logger,
-  about: () => ({ title: "demo", source: watch(kron).source ?? null }),
-  ask: (name, input) => watch(kron).ask(name, input as never),
+  logger: dashboardContextOf(kron).logger,
+  about: () => ({ title: "demo", source: dashboardContextOf(kron).source ?? null }),
+  ask: (name, input) => dashboardContextOf(kron).execute(name, input as never),
   onLink: (link) => print("cyan", "·", "dashboard", `new link for another browser: ${link}`),
 });
 kron.on("run", (event) => void showRun(event));
@@ -71,7 +71,7 @@ try {
   process.exit(1);
 }
 
-greet();
+printBanner();
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => void stop());
 
 async function stop(): Promise<void> {
@@ -82,9 +82,9 @@ async function stop(): Promise<void> {
 }
 
 /** Prints the banner once. `print` calls this too, because a run can produce output before `start()` resolves. */
-function greet(): void {
-  if (hasGreeted) return;
-  hasGreeted = true;
+function printBanner(): void {
+  if (hasPrintedBanner) return;
+  hasPrintedBanner = true;
   console.log(`
   ${paint("bold", "Kron")} is running in process ${process.pid}. Dashboard: ${paint("cyan", dashboard.link)}
 
@@ -119,21 +119,21 @@ function showProgress(timerId: string, fraction: number): void {
   const cells = Math.round(fraction * barCells);
   const text = `${"█".repeat(cells)}${"░".repeat(barCells - cells)} ${Math.round(fraction * 100)}%`;
   if (isTerminal) {
-    bar = lineOf("blue", "▶", timerId, text);
+    bar = formatLine("blue", "▶", timerId, text);
     process.stdout.write(`\r\x1b[K${bar}`);
   } else if (fraction < 1 && (fraction * 100) % 25 === 0) {
     print("blue", "▶", timerId, text);
   }
 }
 
-function print(style: Style, sign: string, subject: string, text: string): void {
-  greet();
-  process.stdout.write(`${isTerminal ? "\r\x1b[K" : ""}${lineOf(style, sign, subject, text)}\n${bar}`);
+function print(style: Style, icon: string, subject: string, text: string): void {
+  printBanner();
+  process.stdout.write(`${isTerminal ? "\r\x1b[K" : ""}${formatLine(style, icon, subject, text)}\n${bar}`);
 }
 
-function lineOf(style: Style, sign: string, subject: string, text: string): string {
+function formatLine(style: Style, icon: string, subject: string, text: string): string {
   const time = new Date().toTimeString().slice(0, 8);
-  return `  ${paint("dim", time)}  ${paint(style, `${sign} ${subject.padEnd(10)}`)}  ${text}`;
+  return `  ${paint("dim", time)}  ${paint(style, `${icon} ${subject.padEnd(10)}`)}  ${text}`;
 }
 
 function paint(style: Style, text: string): string {

@@ -10,7 +10,7 @@ const timezone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 export interface Shop {
   /** Simulates `ms` of work. */
   work(ms: number, signal: AbortSignal): Promise<unknown>;
-  isSupplierAway(): boolean;
+  isSupplierDown(): boolean;
 }
 
 const timers = [
@@ -37,7 +37,7 @@ async function addTimers(kron: Kron, shop: Shop): Promise<void> {
     await kron.schedule(id, { cron, timezone, tags: [tag], retry }, async ({ log, signal }) => {
       if (needsSupplier) log.info("connecting to 10.20.0.14:22");
       await shop.work(ms, signal);
-      if (needsSupplier && shop.isSupplierAway()) throw new Error("connect ETIMEDOUT 10.20.0.14:22");
+      if (needsSupplier && shop.isSupplierDown()) throw new Error("connect ETIMEDOUT 10.20.0.14:22");
     });
   }
   for (let customer = 4_700; customer < 4_760; customer++) {
@@ -58,20 +58,20 @@ function addTasks(kron: Kron): void {
  * Simulates the past week on a virtual clock, so a new data directory starts with some history. It includes a supplier outage last night,
  * and invoices that have been failing since a deploy.
  */
-export async function playLastWeek(): Promise<void> {
+export async function simulateLastWeek(): Promise<void> {
   const nowMs = Date.now();
   const clock = new VirtualClock(nowMs - 7 * dayMs, { quietTurns: 2 });
-  const twoOClockMs = new Date(nowMs - 150 * minuteMs).setHours(2, 0, 0, 0);
+  const twoAmMs = new Date(nowMs - 150 * minuteMs).setHours(2, 0, 0, 0);
   const shop: Shop = {
     work: (ms, signal) =>
       new Promise((resolve) => {
         clock.wakeAfter(ms, () => resolve(undefined));
         signal.addEventListener("abort", resolve);
       }),
-    isSupplierAway: () => Math.abs(clock.nowMs() - twoOClockMs - 20 * minuteMs) < 50 * minuteMs,
+    isSupplierDown: () => Math.abs(clock.nowMs() - twoAmMs - 20 * minuteMs) < 50 * minuteMs,
   };
-  const silent = (): void => undefined;
-  const logger = { debug: silent, info: silent, warn: silent, error: silent };
+  const noop = (): void => undefined;
+  const logger = { debug: noop, info: noop, warn: noop, error: noop };
   const options = { clock, logger, durability: "everysec", ipc: false, checkpoint: { every: "30d" } } as const;
   let order = 88_000;
   const sell = (kron: Kron, count: number, company?: string): Promise<unknown> =>

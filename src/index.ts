@@ -8,7 +8,7 @@
  */
 
 import { Kron } from "./kron.ts";
-import { checkNode } from "./system/version.ts";
+import { checkNodeVersion } from "./system/version.ts";
 
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
 export type {
@@ -105,7 +105,7 @@ export type { ShutdownOptions, StartOptions } from "./runtime/call-arguments.ts"
 export type { Transaction, WithinTransaction } from "./runtime/modes/outbox.ts";
 export type { Task, TaskTimerOptions } from "./runtime/tasks.ts";
 
-checkNode();
+checkNodeVersion();
 
 /** A ready-made `Kron` with default options, for apps that need only one. It opens nothing until you call `start()`. */
 export const kron: Kron = new Kron();

@@ -6,51 +6,51 @@
 import { EventEmitter } from "node:events";
 import {
   type EnqueuedJob,
-  enqueued,
   type FinishedOptions,
+  parseFinishedOptions,
   type RunResult,
-  readFinished,
-  readRunId,
   type TriggeredRun,
-  triggered,
+  toEnqueuedJobs,
+  toTriggeredRun,
+  validateRunId,
   withFinished,
 } from "./api/contract/finished.ts";
 import { type InputOf, type TimerChange, timerChanges } from "./api/contract/operations.ts";
 import {
   type HistoryQuery,
   type PauseAllOptions,
-  plainOptions,
+  parseFilter,
+  parseHistoryQuery,
+  parseInput,
+  parsePauseOptions,
+  parseSelection,
+  parseTimerChange,
   type ResumeAllOptions,
   type RunsFilter,
-  readCall,
-  readFilter,
-  readHistoryQuery,
-  readInput,
-  readPauseCall,
-  readSelection,
   type Selection,
   type SelectionAction,
   type SelectionOptions,
   type SelectionResult,
   type TimerChanges,
   type TimersFilter,
+  toPlainOptions,
 } from "./api/contract/params.ts";
 import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
-import { fillPage, readSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
-import { checkKronOptions, type KronOptions, type KronSettings } from "./config/kron-options.ts";
-import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.ts";
-import { lookupId, ofTenant, parseTimerId, splitScopedId, type Tenant, withName } from "./core/model/ids.ts";
+import { fillPage, parseSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
+import { type KronOptions, type KronSettings, parseKronOptions } from "./config/kron-options.ts";
+import { extractCallback, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
+import { lookupId, parseTimerId, scopeToTenant, splitScopedId, type Tenant, withoutTenant } from "./core/model/ids.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload.ts";
 import { hasNoIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
-import { optionError, type RawOptions, readOptions } from "./core/options/option-parser.ts";
+import { optionError, type RawOptions, validateOptions } from "./core/options/option-parser.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
 import type { Pause } from "./core/state/pauses.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerRow, TimerView } from "./core/views/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands/commands.ts";
-import { type Registration, readRegistration } from "./engine/commands/registration.ts";
+import { parseRegistration, type Registration } from "./engine/commands/registration.ts";
 import type { RetryResult, RunCancelResult } from "./engine/commands/run-commands.ts";
 import { EventHub } from "./engine/events/event-hub.ts";
-import { checkEventName } from "./engine/events/event-types.ts";
+import { validateEventName } from "./engine/events/event-types.ts";
 import type { KronEvents } from "./engine/events/events.ts";
 import { withActiveTrace } from "./engine/execution/tracing.ts";
 import { Recurrences } from "./engine/scheduling/recurrences.ts";
@@ -60,20 +60,20 @@ import { isKronError } from "./primitives/errors.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import {
   checkCallback,
-  readId,
-  readShutdown,
-  readTrigger,
+  parseId,
+  parseShutdownOptions,
+  parseTrigger,
   type ShutdownOptions,
   type StartOptions,
-  stopped,
+  stoppedError,
 } from "./runtime/call-arguments.ts";
 import { Lifecycle } from "./runtime/lifecycle.ts";
 import { Outbox, type Transaction, type WithinTransaction } from "./runtime/modes/outbox.ts";
 import type { Runtime } from "./runtime/runtime.ts";
 import { type Task, Tasks } from "./runtime/tasks.ts";
-import { FailureLog, ScheduleNotes } from "./runtime/warnings.ts";
-import { outsideRequests } from "./system/async-context.ts";
-import { withCallerStacks, withStackOfCall } from "./system/caller-stack.ts";
+import { FailureLog, ScheduleWarnings } from "./runtime/warnings.ts";
+import { runInRootContext } from "./system/async-context.ts";
+import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
 import { lazily } from "./system/process/package-files.ts";
 import { toDate } from "./system/system.ts";
 import { systemZones } from "./system/zone-source.ts";
@@ -106,25 +106,25 @@ export type TenantTimers = {
   readonly [Name in keyof Kron & ((typeof timerMethods)[number] | OtherMethod)]: Kron[Name];
 };
 
-const metricsCode = lazily(() => import("./api/telemetry/metrics.ts"));
+const loadMetrics = lazily(() => import("./api/telemetry/metrics.ts"));
 
 /**
  * Like `start()`, but no run starts until you call the result's `ready`. `kron runtime start` uses that window to sync its timers with the
  * config file. `drainMs` returns the drain timeout for a shutdown requested through the CLI.
  */
-export let startPaused: (kron: Kron, drainMs: () => number) => Promise<Pick<Runtime, "ready" | "ask">>;
+export let startPaused: (kron: Kron, drainMs: () => number) => Promise<Pick<Runtime, "ready" | "execute">>;
 
 /** What the dashboard needs from a `Kron`: a way to call operations, and a description of where its data is stored. */
-type Watched = Pick<Runtime, "ask"> & { readonly source: string | undefined; readonly logger: Logger };
+type DashboardContext = Pick<Runtime, "execute"> & { readonly source: string | undefined; readonly logger: Logger };
 
 /**
- * The key of the method that returns `Watched`. It's a global symbol so that it works across copies of this package, which Next.js creates.
+ * The key of the method that returns `DashboardContext`. It's a global symbol so that it works across copies of this package, which Next.js creates.
  */
-const watchKey = Symbol.for("kron.watch");
+const dashboardContextKey = Symbol.for("kron.watch");
 
 /** Returns the dashboard's view of `kron`. Throws `KRON_OPTION_INVALID` if it isn't a `Kron`. */
-export function watch(kron: Kron): Watched {
-  const method: unknown = Object(kron)[watchKey];
+export function dashboardContextOf(kron: Kron): DashboardContext {
+  const method: unknown = Object(kron)[dashboardContextKey];
   if (typeof method !== "function") throw optionError("kron", `Expected a Kron instance, got ${describe(kron)}`);
   return method.call(kron);
 }
@@ -147,10 +147,10 @@ export function watch(kron: Kron): Watched {
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   static {
     withCallerStacks(Kron.prototype);
-    Object.defineProperty(Kron.prototype, watchKey, {
-      value(this: Kron): Watched {
+    Object.defineProperty(Kron.prototype, dashboardContextKey, {
+      value(this: Kron): DashboardContext {
         return {
-          ask: (name, input) => this.#lifecycle.call((runtime) => runtime.ask(name, input)),
+          execute: (name, input) => this.#lifecycle.call((runtime) => runtime.execute(name, input)),
           source: this.#settings.store === undefined ? this.#lifecycle.dataDir : "PostgreSQL",
           logger: this.#settings.logger,
         };
@@ -161,7 +161,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       await kron.start();
       return {
         ready: () => kron.#lifecycle.requireRuntime().ready(),
-        ask: (name, input) => kron.#lifecycle.call((runtime) => runtime.ask(name, input)),
+        execute: (name, input) => kron.#lifecycle.call((runtime) => runtime.execute(name, input)),
       };
     };
   }
@@ -169,27 +169,27 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   readonly #lifecycle: Lifecycle;
   readonly #recurrences = new Recurrences(systemZones());
   readonly #events = new EventHub({
-    has: (name, isUsual) => this.listenerCount(name) > 0 || (name === "run" && isUsual === false),
+    has: (name, isRoutine) => this.listenerCount(name) > 0 || (name === "run" && isRoutine === false),
     emit: (name, event) => this.#emit(name, event),
   });
   readonly #tasks: Tasks;
   readonly #outbox: Outbox | undefined;
   readonly #failures: FailureLog;
-  readonly #notes: ScheduleNotes;
+  readonly #notes: ScheduleWarnings;
 
   constructor(options: KronOptions = {}) {
     super();
-    EventEmitter.prototype.on.call(this, "newListener", checkEventName);
+    EventEmitter.prototype.on.call(this, "newListener", validateEventName);
     let settings: KronSettings;
     try {
-      settings = checkKronOptions(options);
+      settings = parseKronOptions(options);
     } catch (error) {
-      throw withStackOfCall(error, Kron);
+      throw withCallerStack(error, Kron);
     }
     this.#tasks = new Tasks(settings, this.#recurrences);
     this.#outbox = this.#createOutbox(settings);
     this.#failures = new FailureLog(settings.logger);
-    this.#notes = new ScheduleNotes(settings);
+    this.#notes = new ScheduleWarnings(settings);
     this.#lifecycle = new Lifecycle(settings, {
       owner: this,
       recurrences: this.#recurrences,
@@ -236,18 +236,18 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     options: ScheduleOptions<Payload> & WorkChoice<Payload>,
   ): Promise<ScheduleResult>;
   schedule(id: string, options: object, callback?: Callback): Promise<ScheduleResult> {
-    return this.#scheduleOf(null, id, options, callback);
+    return this.#scheduleFor(null, id, options, callback);
   }
 
-  #scheduleOf(tenant: Tenant, id: string, options: object, callback?: Callback): Promise<ScheduleResult> {
+  #scheduleFor(tenant: Tenant, id: string, options: object, callback?: Callback): Promise<ScheduleResult> {
     try {
-      const given = takeCallback(options, callback, this.#settings.middleware);
-      const completed = withZone(given.options, this.#settings.timezone);
-      this.#notes.noteZone(id, completed);
+      const given = extractCallback(options, callback, this.#settings.middleware);
+      const completed = withDefaultZone(given.options, this.#settings.timezone);
+      this.#notes.checkZone(id, completed);
       const isDeclared = this.#lifecycle.isDeclaring;
       const { clock } = this.#settings;
-      const read = readRegistration(id, completed, this.#recurrences, clock.nowMs(), isDeclared, clock.monotonicMs());
-      const registration = withActiveTrace(ofTenant(tenant, read));
+      const read = parseRegistration(id, completed, this.#recurrences, clock.nowMs(), isDeclared, clock.monotonicMs());
+      const registration = withActiveTrace(scopeToTenant(tenant, read));
       const checked = checkCallback(registration, given.callback);
       const checking = this.#tasks.check(registration);
       return checking === undefined
@@ -260,9 +260,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   #schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { state } = this.#lifecycle;
-    if (state === "stopped") throw stopped();
-    if (callback === undefined) this.#notes.noteTarget(registration);
-    else if (state === "open") this.#notes.noteCallback(registration);
+    if (state === "stopped") throw stoppedError();
+    if (callback === undefined) this.#notes.checkTarget(registration);
+    else if (state === "open") this.#notes.checkCallback(registration);
     return this.#lifecycle.schedule(registration, callback);
   }
 
@@ -333,38 +333,38 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   ): Promise<EnqueuedJob<Result>>;
   enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
   enqueue(first: string | readonly Job[], ...more: unknown[]): Promise<Enqueued> {
-    return this.#enqueueOf(null, first, more);
+    return this.#enqueueFor(null, first, more);
   }
 
   /**
    * Inlines `Lifecycle.call` to avoid being async. Thousands of calls may be pending, and every garbage collection would copy their frames.
    */
-  #enqueueOf(tenant: Tenant, first: string | readonly Job[], more: readonly unknown[]): Promise<Enqueued> {
+  #enqueueFor(tenant: Tenant, first: string | readonly Job[], more: readonly unknown[]): Promise<Enqueued> {
     try {
-      const jobs = this.#tasks.readJobs(first, more).map((job) => withActiveTrace(ofTenant(tenant, job)));
+      const jobs = this.#tasks.parseJobs(first, more).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
       const areIdsNew = hasNoIds(first, more[1]);
-      const make = (): Promise<Enqueued> => {
-        const making = this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
+      const submit = (): Promise<Enqueued> => {
+        const submitted = this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
         this.#lifecycle.calls.begin();
-        return making.then<Enqueued, never>(
-          typeof first === "string" ? this.#endOfJob : this.#endOfJobs,
-          this.#endOfNone,
+        return submitted.then<Enqueued, never>(
+          typeof first === "string" ? this.#onJobEnqueued : this.#onJobsEnqueued,
+          this.#onEnqueueFailed,
         );
       };
       const ready = this.#tasks.checkAll(jobs)?.then(() => this.#lifecycle.starting) ?? this.#lifecycle.starting;
-      return ready === undefined ? make() : ready.then(make);
+      return ready === undefined ? submit() : ready.then(submit);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  // These complete an `#enqueueOf` call. They're fields so that each call doesn't have to allocate closures.
-  readonly #endOfJob = (results: readonly ScheduleResult[]) => this.#endOfJobs(results)[0] as EnqueuedJob;
-  readonly #endOfJobs = (results: readonly ScheduleResult[]): readonly EnqueuedJob[] => {
+  // These complete an `#enqueueFor` call. They're fields so that each call doesn't have to allocate closures.
+  readonly #onJobEnqueued = (results: readonly ScheduleResult[]) => this.#onJobsEnqueued(results)[0] as EnqueuedJob;
+  readonly #onJobsEnqueued = (results: readonly ScheduleResult[]): readonly EnqueuedJob[] => {
     this.#lifecycle.calls.end();
-    return enqueued(results, (id, options) => this.finished(id, options));
+    return toEnqueuedJobs(results, (id, options) => this.finished(id, options));
   };
-  readonly #endOfNone = (error: unknown): never => {
+  readonly #onEnqueueFailed = (error: unknown): never => {
     this.#lifecycle.calls.end();
     throw error;
   };
@@ -381,28 +381,30 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   tenant(name: string): TenantTimers {
     const tenant = parseTimerId(name);
     // In the log, an ID combines the tenant and the name. The empty ID never matches a timer.
-    const idOf = (id: unknown): string => lookupId(tenant, readId(id)) ?? "";
-    const ofTimer = timerMethods.map((method) => [
+    const idOf = (id: unknown): string => lookupId(tenant, parseId(id)) ?? "";
+    const timerEntries = timerMethods.map((method) => [
       method,
-      async (id: unknown, ...more: unknown[]) => named(await Reflect.apply(this[method], this, [idOf(id), ...more])),
+      async (id: unknown, ...more: unknown[]) =>
+        withUnscopedIds(await Reflect.apply(this[method], this, [idOf(id), ...more])),
     ]);
     const others: Record<OtherMethod, unknown> = {
       schedule: async (id: string, options: object, callback?: Callback) =>
-        withName(await this.#scheduleOf(tenant, id, options, callback)),
-      enqueue: async (first: string, ...more: unknown[]) => named(await this.#enqueueOf(tenant, first, more)),
-      within: (transaction: Transaction) => this.#withinOf(tenant, transaction),
-      list: (filter: TimersFilter = {}) => this.#listOf(tenant, filter),
-      search: (query: string | SearchQuery = {}) => this.#searchOf(tenant, query),
-      runs: (filter: RunsFilter = {}) => this.#runsOf(tenant, filter),
-      changeSelection: (...asked: [unknown, unknown, unknown]) => this.#changeSelectionOf(tenant, ...asked),
-      run: (runId: string) => this.#runOf(tenant, runId),
+        withoutTenant(await this.#scheduleFor(tenant, id, options, callback)),
+      enqueue: async (first: string, ...more: unknown[]) =>
+        withUnscopedIds(await this.#enqueueFor(tenant, first, more)),
+      within: (transaction: Transaction) => this.#withinFor(tenant, transaction),
+      list: (filter: TimersFilter = {}) => this.#listFor(tenant, filter),
+      search: (query: string | SearchQuery = {}) => this.#searchFor(tenant, query),
+      runs: (filter: RunsFilter = {}) => this.#runsFor(tenant, filter),
+      changeSelection: (...args: [unknown, unknown, unknown]) => this.#changeSelectionFor(tenant, ...args),
+      run: (runId: string) => this.#runFor(tenant, runId),
       pauseAll: (options: PauseAllOptions = {}) => this.#changePause("all.pause", tenant, options),
       resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
       pauses: () => this.#lifecycle.read("pause.list", { tenant }),
       cancelRun: (runId: string) => this.#changeRun("run.cancel", tenant, runId),
       retryRun: (runId: string) => this.#changeRun("run.retry", tenant, runId),
     };
-    return withCallerStacks({ ...Object.fromEntries(ofTimer), ...others }) as TenantTimers;
+    return withCallerStacks({ ...Object.fromEntries(timerEntries), ...others }) as TenantTimers;
   }
 
   /**
@@ -419,10 +421,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * ```
    */
   within(transaction: Transaction): WithinTransaction {
-    return this.#withinOf(null, transaction);
+    return this.#withinFor(null, transaction);
   }
 
-  #withinOf(tenant: Tenant, transaction: Transaction): WithinTransaction {
+  #withinFor(tenant: Tenant, transaction: Transaction): WithinTransaction {
     if (this.#outbox !== undefined) return withCallerStacks(this.#outbox.within(transaction, tenant));
     const hint = "Use new Kron({ outbox: process.env.DATABASE_URL }), with the same database as the transaction";
     throw optionError("outbox", "within() requires the outbox or store option", hint);
@@ -436,7 +438,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       settings,
       tasks: this.#tasks,
       recurrences: this.#recurrences,
-      ask: (question) => this.#lifecycle.call(question),
+      call: (request) => this.#lifecycle.call(request),
       finished: (id, options) => this.finished(id, options),
       starting: () => this.#lifecycle.starting,
       isResponsible: () => store === undefined || this.#lifecycle.runtime?.hasEngine === true,
@@ -455,16 +457,16 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * ```
    */
   async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
-    const input = { id: readId(id), options: plainOptions(options), timezone: this.#settings.timezone };
-    const mayBeRefused = this.#tasks.haveSchemas && (options.task !== undefined || options.payload !== undefined);
-    if (mayBeRefused) await this.#checkPayload(id, input.options);
-    await this.#lifecycle.change((runtime) => runtime.ask("timer.update", input), { kind: "one", id: input.id });
+    const input = { id: parseId(id), options: toPlainOptions(options), timezone: this.#settings.timezone };
+    const needsValidation = this.#tasks.hasSchemas && (options.task !== undefined || options.payload !== undefined);
+    if (needsValidation) await this.#validatePayload(id, input.options);
+    await this.#lifecycle.change((runtime) => runtime.execute("timer.update", input), { kind: "one", id: input.id });
     return ((await this.#lifecycle.read("timer.get", { id })) as TimerRow).timer;
   }
 
   /** Validates the payload that the timer would have after applying `options` against its task's schema. */
-  async #checkPayload(id: string, options: RawOptions): Promise<void> {
-    const row = await this.#lifecycle.read("timer.get", { id: readId(id), orNull: true });
+  async #validatePayload(id: string, options: RawOptions): Promise<void> {
+    const row = await this.#lifecycle.read("timer.get", { id: parseId(id), orNull: true });
     if (row === null) return;
     const { task = row.timer.options.task, payload = row.timer.payload } = options;
     if (typeof task !== "string") return;
@@ -523,8 +525,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   async #changePause(name: "all.pause" | "all.resume", tenant: string | undefined, options: PauseAllOptions) {
-    const input = { ...readPauseCall(name, options), tenant };
-    return this.#lifecycle.change((runtime) => runtime.ask(name, input), { kind: "many" });
+    const input = { ...parsePauseOptions(name, options), tenant };
+    return this.#lifecycle.change((runtime) => runtime.execute(name, input), { kind: "many" });
   }
 
   /** Returns the `pauseAll` pauses that are in effect, both global and per tenant. */
@@ -548,12 +550,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     options: { readonly payload?: (Payload & PlainData<Payload>) | undefined; readonly by?: string | undefined } = {},
   ): Promise<TriggeredRun<Result>> {
     // Parse up front. During startup the call waits, and the caller might mutate the options in the meantime.
-    const { payload, by } = readTrigger(options);
-    if (payload !== undefined && this.#tasks.haveSchemas) await this.#checkPayload(id, { payload });
+    const { payload, by } = parseTrigger(options);
+    if (payload !== undefined && this.#tasks.hasSchemas) await this.#validatePayload(id, { payload });
     const run = await this.#lifecycle.call((runtime) =>
-      runtime.ask("timer.trigger", withActiveTrace({ id: readId(id), payload, by })),
+      runtime.execute("timer.trigger", withActiveTrace({ id: parseId(id), payload, by })),
     );
-    return triggered(run, (...asked) => this.finished(...asked)) as TriggeredRun<Result>;
+    return toTriggeredRun(run, (...args) => this.finished(...args)) as TriggeredRun<Result>;
   }
 
   /**
@@ -568,8 +570,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
     // A shutdown doesn't wait for this call, because the run might not start until after a restart.
-    const end = await this.#lifecycle.call((runtime) => runtime.finished(readId(id), readFinished(options)), null);
-    return end as RunResult<Result>;
+    const result = await this.#lifecycle.call(
+      (runtime) => runtime.finished(parseId(id), parseFinishedOptions(options)),
+      null,
+    );
+    return result as RunResult<Result>;
   }
 
   /**
@@ -589,7 +594,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
   async retry(id: string): Promise<RetryResult> {
-    return this.#lifecycle.call((runtime) => runtime.ask("timer.retry", { id: readId(id) }));
+    return this.#lifecycle.call((runtime) => runtime.execute("timer.retry", { id: parseId(id) }));
   }
 
   /**
@@ -602,15 +607,15 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     selection: Selection,
     options: SelectionOptions = {},
   ): Promise<SelectionResult> {
-    return this.#changeSelectionOf(null, action, selection, options);
+    return this.#changeSelectionFor(null, action, selection, options);
   }
 
-  async #changeSelectionOf(tenant: Tenant, action: unknown, selection: unknown, options: unknown = {}) {
-    const input = { ...readSelection(action, selection, options), tenant: tenant ?? "" };
+  async #changeSelectionFor(tenant: Tenant, action: unknown, selection: unknown, options: unknown = {}) {
+    const input = { ...parseSelection(action, selection, options), tenant: tenant ?? "" };
     // As with a single timer, runs can only be created after `start()`.
     if (this.#lifecycle.state === "new" && action !== "trigger" && action !== "retry")
       return this.#lifecycle.beforeStart.changeSelection(input);
-    return this.#lifecycle.call((runtime) => runtime.ask("selection.change", input));
+    return this.#lifecycle.call((runtime) => runtime.execute("selection.change", input));
   }
 
   /**
@@ -623,8 +628,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   async #changeRun<Name extends "run.cancel" | "run.retry">(name: Name, tenant: string | undefined, runId: string) {
-    const input = { runId: readRunId(runId), tenant } as InputOf<Name>;
-    return withName(await this.#lifecycle.call((runtime) => runtime.ask(name, input)));
+    const input = { runId: validateRunId(runId), tenant } as InputOf<Name>;
+    return withoutTenant(await this.#lifecycle.call((runtime) => runtime.execute(name, input)));
   }
 
   /**
@@ -633,31 +638,31 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_OPTION_INVALID`
    */
   async runs(filter: RunsFilter = {}): Promise<RunView[]> {
-    return this.#runsOf(null, filter);
+    return this.#runsFor(null, filter);
   }
 
-  async #runsOf(tenant: Tenant, filter: RunsFilter): Promise<RunView[]> {
-    const { timerId, state } = readFilter("run.list", filter);
+  async #runsFor(tenant: Tenant, filter: RunsFilter): Promise<RunView[]> {
+    const { timerId, state } = parseFilter("run.list", filter);
     const id = timerId && (lookupId(tenant, timerId) ?? "");
     return this.#lifecycle.read("run.list", { timerId: id, state, tenant: tenant ?? "" });
   }
 
   /** Returns an unfinished run, or undefined if it's unknown or has finished. */
   async run(runId: string): Promise<RunView | undefined> {
-    return this.#runOf(undefined, runId);
+    return this.#runFor(undefined, runId);
   }
 
-  async #runOf(tenant: string | undefined, runId: string): Promise<RunView | undefined> {
-    return (await this.#lifecycle.read("run.status", { runId: readRunId(runId), tenant })) ?? undefined;
+  async #runFor(tenant: string | undefined, runId: string): Promise<RunView | undefined> {
+    return (await this.#lifecycle.read("run.status", { runId: validateRunId(runId), tenant })) ?? undefined;
   }
 
   /** Returns the current state of a timer or job, or undefined if the ID doesn't exist. */
   async status(id: string): Promise<TimerView | undefined> {
-    const read = () => this.#lifecycle.read("timer.get", { id: readId(id), orNull: true });
+    const read = () => this.#lifecycle.read("timer.get", { id: parseId(id), orNull: true });
     const found = await read();
     if (found !== null || this.#outbox === undefined) return found?.timer;
     // The timer may still be in the outbox. See `Lifecycle.call`.
-    const failure = await this.#outbox.takeOver();
+    const failure = await this.#outbox.flush();
     const row = await read();
     if (row === null && isKronError(failure)) throw failure;
     return row?.timer;
@@ -665,12 +670,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /** Lists timers and jobs, sorted by ID. Excludes tenants' timers: use `tenant(name).list()` for those. */
   async list(filter: TimersFilter = {}): Promise<TimerView[]> {
-    return this.#listOf(null, filter);
+    return this.#listFor(null, filter);
   }
 
-  async #listOf(tenant: Tenant, filter: TimersFilter): Promise<TimerView[]> {
+  async #listFor(tenant: Tenant, filter: TimersFilter): Promise<TimerView[]> {
     const rows = await this.#lifecycle.read("timer.list", {
-      ...readFilter("timer.list", filter),
+      ...parseFilter("timer.list", filter),
       tenant: tenant ?? "",
     });
     return rows.map(({ timer }) => timer);
@@ -687,11 +692,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * ```
    */
   async search(query: string | SearchQuery = {}): Promise<SearchPage> {
-    return this.#searchOf(null, query);
+    return this.#searchFor(null, query);
   }
 
-  async #searchOf(tenant: Tenant, query: string | SearchQuery): Promise<SearchPage> {
-    const input = { ...readSearchQuery(query, this.#settings.timezone), tenant: tenant ?? "" };
+  async #searchFor(tenant: Tenant, query: string | SearchQuery): Promise<SearchPage> {
+    const input = { ...parseSearchQuery(query, this.#settings.timezone), tenant: tenant ?? "" };
     return fillPage((part) => this.#lifecycle.read("search", part), input);
   }
 
@@ -701,7 +706,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * @throws `KRON_TIMER_NOT_FOUND`
    */
   async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
-    return this.#lifecycle.read("timer.history", readHistoryQuery(readId(id), query));
+    return this.#lifecycle.read("timer.history", parseHistoryQuery(parseId(id), query));
   }
 
   /**
@@ -718,7 +723,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * @throws `KRON_TIMER_NOT_FOUND`
    */
   async nextRuns(id: string, count = 10): Promise<ReturnType<ToDate>[]> {
-    return (await this.#lifecycle.read("timer.next", { id: readId(id), count })).map(toDate);
+    return (await this.#lifecycle.read("timer.next", { id: parseId(id), count })).map(toDate);
   }
 
   /** The scheduler's current lifecycle state. */
@@ -733,7 +738,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async runtime(): Promise<RuntimeView> {
     const { concurrency } = this.#settings;
-    const none = {
+    const idleStats = {
       timers: this.#lifecycle.beforeStart.timerCount,
       running: 0,
       concurrency,
@@ -741,8 +746,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       due: 0,
       abandoned: 0,
     };
-    const figures = (await this.#lifecycle.runtime?.figures()) ?? { ...none, isWritable: false };
-    return { state: this.state, dataDir: this.#lifecycle.dataDir, ...figures };
+    const stats = (await this.#lifecycle.runtime?.stats()) ?? { ...idleStats, isWritable: false };
+    return { state: this.state, dataDir: this.#lifecycle.dataDir, ...stats };
   }
 
   /**
@@ -750,16 +755,16 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * (default 1,000) limits how many recurring timers get their own series.
    */
   async metrics(options: { readonly maxTimers?: number | undefined } = {}): Promise<string> {
-    const input = readInput(
+    const input = parseInput(
       "runtime.metrics",
-      readOptions(options, "the metrics() options", "", new Set(["maxTimers"])),
+      validateOptions(options, "the metrics() options", "", new Set(["maxTimers"])),
     );
-    const { metricsText, roleMetrics } = await metricsCode();
-    const metrics = await this.#lifecycle.call((runtime) => runtime.ask("runtime.metrics", input));
+    const { formatMetrics, roleMetrics } = await loadMetrics();
+    const metrics = await this.#lifecycle.call((runtime) => runtime.execute("runtime.metrics", input));
     const isWritable = metrics.every(
       ({ name, samples }) => name !== "kron_journal_writable" || samples[0]?.value === 1,
     );
-    return metricsText([
+    return formatMetrics([
       ...roleMetrics(this.state === "running" && isWritable, this.#lifecycle.requireRuntime().hasEngine),
       ...metrics,
     ]);
@@ -797,7 +802,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * ```
    */
   async shutdown(options: ShutdownOptions = {}): Promise<void> {
-    await this.#lifecycle.shutdown(readShutdown(options));
+    await this.#lifecycle.shutdown(parseShutdownOptions(options));
   }
 
   /** Calls `shutdown()` at the end of an `await using` block. */
@@ -807,15 +812,15 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /** Changes one timer. Also works before `start()`. */
   #change(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
-    const input = readCall(name, readId(id), options);
-    return this.#lifecycle.change((runtime) => runtime.ask(name, input), { kind: "one", id: readId(id) });
+    const input = parseTimerChange(name, parseId(id), options);
+    return this.#lifecycle.change((runtime) => runtime.execute(name, input), { kind: "one", id: parseId(id) });
   }
 
   /** Emits an event. If there's no listener, errors and failures are logged, and other events are dropped. */
   #emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
     try {
-      if (this.listenerCount(name) === 0) this.#failures.unheard(name, event);
-      else outsideRequests(emitFrom, this, name, withTenant(event));
+      if (this.listenerCount(name) === 0) this.#failures.onUnhandledEvent(name, event);
+      else runInRootContext(emitFrom, this, name, withTenant(event));
     } catch (error) {
       // A listener's exception must not propagate into the journal's commit callback, which the runtime depends on.
       this.#settings.logger.error({ err: error, event: name }, "An event listener threw an error");
@@ -826,10 +831,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 type Enqueued = EnqueuedJob | readonly EnqueuedJob[];
 
 /** Strips the tenant prefix from the timer IDs in a call's result. */
-function named(result: unknown): unknown {
-  if (Array.isArray(result)) return result.map(named);
+function withUnscopedIds(result: unknown): unknown {
+  if (Array.isArray(result)) return result.map(withUnscopedIds);
   const { finished } = (result ?? {}) as Partial<EnqueuedJob>;
-  return finished === undefined ? withName(result) : withFinished(withName(result as object), finished);
+  return finished === undefined ? withoutTenant(result) : withFinished(withoutTenant(result as object), finished);
 }
 
 /** Splits a tenant-scoped `timerId` in an event into `tenant` and `timerId`. */

@@ -98,7 +98,7 @@ export interface Disk {
   list(path: string): string[];
   exists(path: string): boolean;
   /** Creates a directory (mode 0700) and any missing parents. Does nothing if it exists. */
-  makeDirectory(path: string): void;
+  createDirectory(path: string): void;
   /** Returns a file's type and attributes, or undefined if it doesn't exist. Doesn't follow symbolic links. */
   stat(path: string):
     | {
@@ -113,7 +113,7 @@ export interface Disk {
 /** Receives progress updates from a long-running operation. Calls are cheap, so report as often as you like. Must not throw. */
 export interface Progress {
   /** Starts a phase, with its name, its unit (`bytes`, `pages`, `timers`), and the total if known. */
-  begin(what: string, unit: string, total?: number): void;
+  begin(phase: string, unit: string, total?: number): void;
   /** Reports `count` more units completed. Ignored if the current phase uses a different unit. */
   add(count: number, unit: string): void;
 }
@@ -134,7 +134,7 @@ export interface LogSink {
   /** Marks the end of a batch of `committed` calls. */
   settled(): void;
   /** These entries weren't written and never will be, for example because of `KRON_DISK_FULL`. Later entries may still succeed. */
-  refused(entries: readonly Entry[], error: KronError): void;
+  rejected(entries: readonly Entry[], error: KronError): void;
   /** The log has failed. The outcome of every uncommitted entry is unknown. */
   failed(error: KronError): void;
 }
@@ -179,17 +179,17 @@ export interface ReplicaJournal {
   /** Returns an entry's term, for indexes from `firstIndex - 1` on. Entries written before the cluster was formed have term 0. */
   term(index: number): number;
   /**
-   * Returns entries in `[from, to)`: at least one, and otherwise at most `bytesMax`, counting each as its data plus 24 bytes. Throws
+   * Returns entries in `[from, to)`: at least one, and otherwise at most `maxBytes`, counting each as its data plus 24 bytes. Throws
    * `KRON_JOURNAL_CORRUPT` or a disk error.
    */
-  read(from: number, to: number, bytesMax: number): ReplicaEntry[];
+  read(from: number, to: number, maxBytes: number): ReplicaEntry[];
   /**
    * Writes `state` and `entries`, replacing any existing entries from the first one's index onward. Calls `done` after the fsync, never
    * synchronously. Only one write may be in flight. If the disk is full, it retries until it succeeds.
    */
   write(state: ReplicaState, entries: readonly ReplicaEntry[], done: () => void): void;
   /** Whether the current write is blocked by a full disk. */
-  readonly isRefused: boolean;
+  readonly isDiskFull: boolean;
 }
 
 /** The result of a SQL statement. 64-bit integers are strings, and binary values are `Buffer`s. */
@@ -228,7 +228,7 @@ export interface SnapshotRange {
  * Stores the state as of a log index: a sorted key-value store with per-value checksums and atomic writes. Only one process may write at a
  * time.
  */
-export interface SnapshotStore {
+export interface SnapshotBackend {
   readonly kind: "lmdb" | "file";
   /** The size of the backing file. */
   readonly bytes: number;
@@ -266,9 +266,9 @@ export interface CheckpointTriggers {
 }
 
 /** Everything a runner needs to execute an attempt. Times are in epoch milliseconds. */
-export interface AttemptOrder {
+export interface AttemptSpec {
   /** The timer's index, which is used to look up its callback. */
-  readonly slot: number;
+  readonly timerIndex: number;
   readonly timerId: string;
   readonly target: TargetSpec;
   /** The run ID, `run_…`. */
@@ -316,7 +316,7 @@ export interface Heartbeat {
 }
 
 /** The result of an attempt. `ending` is set if it was forcibly terminated. */
-export type AttemptEnd =
+export type AttemptResult =
   /** `note` explains why a returned value was discarded. */
   | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
   | { readonly kind: "failed"; readonly error: unknown; readonly ending?: Ending }
@@ -344,27 +344,27 @@ export interface AttemptHandle {
 export interface Runner {
   /**
    * Whether this runner can execute the timer's target. When that changes, notify the engine in the same event loop iteration
-   * (`noteCallback`, `noteRunners`).
+   * (`noteCallback`, `onRunnersChanged`).
    */
-  canRun(slot: number): boolean;
+  canRun(timerIndex: number): boolean;
   /** The tasks it can currently execute, if any. Notify the engine (`wakeSoon`) when one is added. */
   readonly tasks?: readonly string[];
-  /** Returns its tasks' limits. Notify the engine (`noteTasks`) when they change. */
+  /** Returns its tasks' limits. Notify the engine (`onTasksChanged`) when they change. */
   taskLimits?(): readonly TaskLimit[];
   /** Returns how many more of a task's runs it can take, or Infinity if there's no limit. */
-  roomFor?(task: string): number;
+  capacityFor?(task: string): number;
   /**
    * Executes an attempt whose start is already committed. Must call `done` exactly once, synchronously or later. That includes an attempt
    * that can't start because its process or thread is gone, whose result is `lost`.
    */
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle;
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle;
   /** Releases a finished timer's callback. */
-  free?(slot: number, reference: number): void;
+  free?(timerIndex: number, reference: number): void;
 }
 
 /** A runner for targets that the definition fully describes: modules, commands, and HTTP requests. */
 export interface TargetRunner {
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle;
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle;
   /** Stops all of its attempts, forcibly if necessary, and shuts down its threads and processes. */
   close(): Promise<void>;
 }
@@ -374,13 +374,13 @@ export interface OutputFile {
   /** The process that executes the attempt appends to this path. The file and its directory are created on demand. */
   readonly path: string;
   /** The maximum file size. Further output is dropped, and a marker in the file records that. */
-  readonly bytesMax: number;
+  readonly maxBytes: number;
 }
 
 /** Locates run output files. */
 export interface OutputFiles {
   /** Returns a run's file, which all of its attempts share. */
-  fileOf(timerId: string, runId: string): OutputFile;
+  fileFor(timerId: string, runId: string): OutputFile;
 }
 
 /** A message channel between two processes. Each message is a `[type, …fields]` tuple of plain data. */

@@ -16,14 +16,14 @@
 
 import { AsyncResource, asyncWrapProviders, createHook, executionAsyncResource } from "node:async_hooks";
 import { Socket } from "node:net";
-import { readCount, readOptions } from "./core/options/option-parser.ts";
+import { parseInteger, validateOptions } from "./core/options/option-parser.ts";
 import { type DurationInput, parseDuration } from "./core/time/duration.ts";
 import { formatInstant, parseInstant } from "./core/time/instant.ts";
 import type { CancelWait, Clock } from "./ports.ts";
 import { assert } from "./primitives/assert.ts";
 import { KronError } from "./primitives/errors.ts";
-import { withCallerStacks, withStackOfCall } from "./system/caller-stack.ts";
-import { nextTurn, systemClock, waitMsMax } from "./system/system.ts";
+import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
+import { maxWaitMs, nextTurn, systemClock } from "./system/system.ts";
 
 /**
  * Reports whether the program is idle. Return `true` if it is, `false` to be polled again on the next event loop iteration, or a promise to
@@ -47,9 +47,9 @@ interface Wait {
 }
 
 /** More timeouts than this at a single instant means that the program is stuck in a loop. */
-const wakesPerInstantMax = 100_000;
+const maxWakesPerInstant = 100_000;
 /** After this many busy iterations, assume that the disk is slow and poll once per millisecond instead. */
-const busyTurnsMax = 20;
+const maxBusyTurns = 20;
 const optionNames: ReadonlySet<string> = new Set(["quietTurns", "timeout", "workTimeout"]);
 const defaultStart = "2026-01-01T00:00:00Z";
 
@@ -66,7 +66,7 @@ export class VirtualClock implements Clock {
 
   readonly #workMs: number;
   readonly #quietTurns: number;
-  readonly #realWork: RealWork;
+  readonly #realWork: RealWorkTracker;
   readonly #fetchers = new Set<() => Promise<boolean>>();
   readonly #timeoutMs: number;
   readonly #real = systemClock();
@@ -76,7 +76,7 @@ export class VirtualClock implements Clock {
   readonly #waits: Wait[] = [];
   #monotonicMs = 0;
   /** Wall time minus monotonic time. */
-  #wallAheadMs: number;
+  #wallOffsetMs: number;
   /** Counts timeouts added and cancelled, to detect when the program is idle. */
   #changes = 0;
   #isAdvancing = false;
@@ -84,14 +84,19 @@ export class VirtualClock implements Clock {
   /** Creates a clock set to `start`: an ISO 8601 string, epoch milliseconds, or a `Date`. Default: 2026-01-01T00:00Z. */
   constructor(start: string | number | { getTime(): number } = defaultStart, options: VirtualClockOptions = {}) {
     try {
-      this.#wallAheadMs = parseInstant(start, "start");
-      const { quietTurns, timeout, workTimeout } = readOptions(options, "the VirtualClock options", "", optionNames);
-      this.#quietTurns = readCount(quietTurns ?? 8, "quietTurns", 1, 1_000_000);
-      this.#timeoutMs = parseDuration(timeout ?? 60_000, "timeout", { maxMs: waitMsMax });
-      this.#workMs = parseDuration(workTimeout ?? 10_000, "workTimeout", { maxMs: waitMsMax });
-      this.#realWork = new RealWork(this.#workMs);
+      this.#wallOffsetMs = parseInstant(start, "start");
+      const { quietTurns, timeout, workTimeout } = validateOptions(
+        options,
+        "the VirtualClock options",
+        "",
+        optionNames,
+      );
+      this.#quietTurns = parseInteger(quietTurns ?? 8, "quietTurns", 1, 1_000_000);
+      this.#timeoutMs = parseDuration(timeout ?? 60_000, "timeout", { maxMs: maxWaitMs });
+      this.#workMs = parseDuration(workTimeout ?? 10_000, "workTimeout", { maxMs: maxWaitMs });
+      this.#realWork = new RealWorkTracker(this.#workMs);
     } catch (error) {
-      throw withStackOfCall(error, VirtualClock);
+      throw withCallerStack(error, VirtualClock);
     }
   }
 
@@ -107,7 +112,7 @@ export class VirtualClock implements Clock {
 
   /** Returns the virtual wall-clock time, in integer milliseconds since the Unix epoch. */
   nowMs(): number {
-    return this.#wallAheadMs + this.#monotonicMs;
+    return this.#wallOffsetMs + this.#monotonicMs;
   }
 
   /** Returns the virtual milliseconds elapsed since the clock was created. */
@@ -120,7 +125,7 @@ export class VirtualClock implements Clock {
    * fire in the order they were created.
    */
   wakeAfter(delayMs: number, wake: () => void): CancelWait {
-    assert(delayMs >= 0 && delayMs <= waitMsMax, "the delay is between 0 and 2^31 - 1 ms");
+    assert(delayMs >= 0 && delayMs <= maxWaitMs, "the delay is between 0 and 2^31 - 1 ms");
     const wait: Wait = { dueMs: this.#monotonicMs + Math.ceil(delayMs), wake };
     // Insert before any with the same due time, because the array is consumed from the end.
     const index = this.#waits.findIndex((other) => other.dueMs <= wait.dueMs);
@@ -212,7 +217,7 @@ export class VirtualClock implements Clock {
 
   /** Sets the wall clock to `instant`, as an administrator might. Doesn't affect monotonic time or pending timeouts. */
   set(instant: string | number | { getTime(): number }): void {
-    this.#wallAheadMs = parseInstant(instant, "instant") - this.#monotonicMs;
+    this.#wallOffsetMs = parseInstant(instant, "instant") - this.#monotonicMs;
     for (const listener of this.#jumpListeners) listener();
   }
 
@@ -246,12 +251,12 @@ export class VirtualClock implements Clock {
     let busyTurns = 0;
     for (let quiet = 0; quiet < this.#quietTurns; ) {
       const before = this.#changes;
-      if (busyTurns < busyTurnsMax) await nextTurn();
+      if (busyTurns < maxBusyTurns) await nextTurn();
       else await new Promise<void>((resolve) => void this.#real.wakeAfter(1, resolve));
       const isIdle = await this.#isIdle(startedMs);
       busyTurns = isIdle ? 0 : busyTurns + 1;
       quiet = isIdle && before === this.#changes ? quiet + 1 : 0;
-      if (this.#real.monotonicMs() - startedMs > this.#timeoutMs) throw this.#stuck();
+      if (this.#real.monotonicMs() - startedMs > this.#timeoutMs) throw this.#stuckError();
     }
   }
 
@@ -260,7 +265,7 @@ export class VirtualClock implements Clock {
     let wakes = 0;
     for (let wait = this.#takeDue(targetMs); wait !== undefined; wait = this.#takeDue(targetMs)) {
       wakes = wait.dueMs > this.#monotonicMs ? 1 : wakes + 1;
-      if (wakes > wakesPerInstantMax)
+      if (wakes > maxWakesPerInstant)
         throw new Error(
           `Virtual time is stuck at ${formatInstant(this.nowMs())}: ${wakes} timeouts fired at this instant`,
         );
@@ -279,19 +284,19 @@ export class VirtualClock implements Clock {
   async #isIdle(startedMs: number): Promise<boolean> {
     let isIdle = true;
     for (const check of this.#idleChecks) {
-      const answer = check();
-      if (typeof answer === "boolean") isIdle &&= answer;
-      else await this.#withinTimeout(answer, startedMs);
+      const result = check();
+      if (typeof result === "boolean") isIdle &&= result;
+      else await this.#withinTimeout(result, startedMs);
     }
     return isIdle;
   }
 
   /** Waits for `work`, or rejects when `timeout` expires. */
   async #withinTimeout(work: Promise<void>, startedMs: number): Promise<void> {
-    const leftMs = Math.max(0, startedMs + this.#timeoutMs - this.#real.monotonicMs());
+    const remainingMs = Math.max(0, startedMs + this.#timeoutMs - this.#real.monotonicMs());
     let cancel: CancelWait = () => undefined;
     const expired = new Promise<never>((_, reject) => {
-      cancel = this.#real.wakeAfter(leftMs, () => reject(this.#stuck()));
+      cancel = this.#real.wakeAfter(remainingMs, () => reject(this.#stuckError()));
     });
     try {
       await Promise.race([work, expired]);
@@ -300,7 +305,7 @@ export class VirtualClock implements Clock {
     }
   }
 
-  #stuck(): Error {
+  #stuckError(): Error {
     return new Error(
       `Still busy after ${this.#timeoutMs} ms of real time (virtual time: ${formatInstant(this.nowMs())}). Is the work itself waiting on virtual time?`,
     );
@@ -320,7 +325,7 @@ interface Resource {
 }
 
 /** The resources that one handler has created and that may still be active, with their types. */
-type Begun = Map<Resource, string>;
+type ResourceTypes = Map<Resource, string>;
 
 /**
  * Detects whether a handler is waiting on something that takes real time. The virtual clock should wait for such a handler, but not for one
@@ -330,54 +335,55 @@ type Begun = Map<Resource, string>;
  * over an existing connection creates nothing that the hook can see, so a connection also counts if it has sent bytes since the handler
  * started and hasn't received any since.
  */
-class RealWork {
-  readonly #timeoutMsMax: number;
-  readonly #owners = new WeakMap<object, Begun>();
+class RealWorkTracker {
+  readonly #maxTimeoutMs: number;
+  readonly #owners = new WeakMap<object, ResourceTypes>();
   /** Each connection's `bytesWritten` as of the last time it received data. */
-  readonly #answered = new WeakMap<Resource, number>();
-  #starting: Begun | undefined;
+  readonly #bytesWrittenAtLastRead = new WeakMap<Resource, number>();
+  #starting: ResourceTypes | undefined;
   readonly #hook = createHook({
     init: (_id, type, _triggerId, resource) => {
-      const begun = this.#starting ?? this.#owners.get(executionAsyncResource());
-      if (begun === undefined) return;
-      this.#owners.set(resource, begun);
-      if (type !== "PROMISE" && !(resource instanceof AsyncResource)) begun.set(resource, type);
+      const resources = this.#starting ?? this.#owners.get(executionAsyncResource());
+      if (resources === undefined) return;
+      this.#owners.set(resource, resources);
+      if (type !== "PROMISE" && !(resource instanceof AsyncResource)) resources.set(resource, type);
     },
     before: () => {
       const resource: Resource = executionAsyncResource();
       // A request is complete once its callback is called. Timeouts and handles expose their own state.
       if (resource.hasRef === undefined) this.#owners.get(resource)?.delete(resource);
       for (const handle of [resource, resource._parent]) {
-        if (handle?.bytesWritten !== undefined) this.#answered.set(handle, handle.bytesWritten);
+        if (handle?.bytesWritten !== undefined) this.#bytesWrittenAtLastRead.set(handle, handle.bytesWritten);
       }
     },
   });
 
-  /** Timeouts of `timeoutMsMax` or longer are ignored, since they aren't meant to fire during a test. */
-  constructor(timeoutMsMax: number) {
-    this.#timeoutMsMax = timeoutMsMax;
+  /** Timeouts of `maxTimeoutMs` or longer are ignored, since they aren't meant to fire during a test. */
+  constructor(maxTimeoutMs: number) {
+    this.#maxTimeoutMs = maxTimeoutMs;
   }
 
   /** Calls `start`, and returns a function that reports whether anything it started, directly or indirectly, is waiting on real time. */
   watch(start: () => void): () => boolean {
-    const begun: Begun = new Map();
+    const resources: ResourceTypes = new Map();
     const sentBefore = new Map(connections().map((connection) => [connection, connection.bytesWritten ?? 0]));
     const outer = this.#starting;
     this.#hook.enable();
-    this.#starting = begun;
+    this.#starting = resources;
     try {
       start();
     } finally {
       this.#starting = outer;
     }
-    const awaitsAnswer = (connection: Resource): boolean =>
-      (connection.bytesWritten ?? 0) > Math.max(sentBefore.get(connection) ?? 0, this.#answered.get(connection) ?? 0);
+    const isAwaitingResponse = (connection: Resource): boolean =>
+      (connection.bytesWritten ?? 0) >
+      Math.max(sentBefore.get(connection) ?? 0, this.#bytesWrittenAtLastRead.get(connection) ?? 0);
     return () => {
-      for (const [resource, type] of begun) {
-        if (this.#isAtWork(resource, type)) return true;
-        begun.delete(resource);
+      for (const [resource, type] of resources) {
+        if (this.#isActive(resource, type)) return true;
+        resources.delete(resource);
       }
-      return connections().some(awaitsAnswer);
+      return connections().some(isAwaitingResponse);
     };
   }
 
@@ -386,8 +392,8 @@ class RealWork {
     this.#hook.disable();
   }
 
-  #isAtWork(resource: Resource, type: string): boolean {
-    if (type === "Timeout" && (resource._idleTimeout ?? 0) >= this.#timeoutMsMax) return false;
+  #isActive(resource: Resource, type: string): boolean {
+    if (type === "Timeout" && (resource._idleTimeout ?? 0) >= this.#maxTimeoutMs) return false;
     if (["Timeout", "Immediate", "PROCESSWRAP"].includes(type)) {
       return resource._destroyed !== true && resource.hasRef?.() === true;
     }

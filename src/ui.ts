@@ -2,13 +2,19 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { parseTimerId } from "./core/model/ids.ts";
-import { isPlainObject, optionError, readChoice, readOptions, readText } from "./core/options/option-parser.ts";
-import { type Kron, watch } from "./kron.ts";
+import {
+  isPlainObject,
+  optionError,
+  parseChoice,
+  parseNonEmptyString,
+  validateOptions,
+} from "./core/options/option-parser.ts";
+import { dashboardContextOf, type Kron } from "./kron.ts";
 import { describe } from "./primitives/describe.ts";
 import { KronError, messageOf } from "./primitives/errors.ts";
-import { withStackOfCall } from "./system/caller-stack.ts";
+import { withCallerStack } from "./system/caller-stack.ts";
 import { systemClock } from "./system/system.ts";
-import { answerFetch, answerNode } from "./ui/adapters.ts";
+import { handleFetchRequest, handleNodeRequest } from "./ui/adapters.ts";
 import { Handler, type Viewer } from "./ui/handler.ts";
 
 /** A `reader` has read-only access. An `operator` can also pause, resume, cancel, and trigger timers. */
@@ -61,23 +67,23 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
   options: DashboardOptions<FrameworkRequest>,
 ): Dashboard {
   try {
-    checkDashboardOptions(options);
+    validateDashboardOptions(options);
   } catch (error) {
-    throw withStackOfCall(error, dashboard);
+    throw withCallerStack(error, dashboard);
   }
-  const { logger } = watch(kron);
+  const { logger } = dashboardContextOf(kron);
   const { authorize, hostNames = [], title = "" } = options;
   const handler = new Handler<unknown>({
     login: "application",
     hostNames: new Set(hostNames.map((name) => name.toLowerCase())),
     clock: systemClock(),
     logger,
-    about: () => ({ title, source: watch(kron).source ?? null }),
-    admit: async ({ native }) => viewerOf(await authorize(native as FrameworkRequest)),
+    about: () => ({ title, source: dashboardContextOf(kron).source ?? null }),
+    authenticate: async ({ native }) => toViewer(await authorize(native as FrameworkRequest)),
     async ask(name, input) {
       // A shutdown waits for in-flight requests, so an open page's event stream has to end.
       if (name === "pulse" && kron.state === "draining") throw new KronError("KRON_STOPPED", "Kron is shutting down");
-      return watch(kron).ask(name, input as never);
+      return dashboardContextOf(kron).execute(name, input as never);
     },
   });
   const handle = (...[native, reply]: Parameters<Dashboard>): Promise<void> => {
@@ -85,14 +91,23 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
     (reply as { readonly hijack?: () => unknown }).hijack?.();
     const request = "raw" in native ? native.raw : native;
     const response = "raw" in reply ? reply.raw : reply;
-    return answerNode(handler, { native, request, response, parsed: (native as { readonly body?: unknown }).body });
+    return handleNodeRequest(handler, {
+      native,
+      request,
+      response,
+      parsed: (native as { readonly body?: unknown }).body,
+    });
   };
-  return Object.assign(handle, { fetch: (request: Request) => answerFetch(handler, request) });
+  return Object.assign(handle, { fetch: (request: Request) => handleFetchRequest(handler, request) });
 }
 
-function checkDashboardOptions(options: unknown): void {
+function validateDashboardOptions(options: unknown): void {
   const names = new Set(["authorize", "hostNames", "title"]);
-  const { authorize, hostNames = [], title = "" } = readOptions(options ?? {}, "the dashboard() options", "", names);
+  const {
+    authorize,
+    hostNames = [],
+    title = "",
+  } = validateOptions(options ?? {}, "the dashboard() options", "", names);
   if (typeof authorize !== "function") {
     const hint = 'Decide who gets access, for example: authorize: (request) => request.user?.isAdmin && "operator"';
     throw optionError("authorize", `Expected authorize to be a function, got ${describe(authorize)}`, hint);
@@ -104,19 +119,19 @@ function checkDashboardOptions(options: unknown): void {
 }
 
 /** Fails closed on anything unexpected. A bug in `authorize` must not grant access or expose other tenants. */
-function viewerOf(access: DashboardAccess): Viewer {
+function toViewer(access: DashboardAccess): Viewer {
   if (!access)
     throw new KronError("KRON_UNAUTHORIZED", "You don't have access to this dashboard", {
       hint: "Log in to the application first",
     });
   try {
     const given = isPlainObject(access) ? access : { role: access === true ? "reader" : access };
-    const user = readOptions(given, "the result", "", new Set(["role", "name", "tenant"]));
+    const user = validateOptions(given, "the result", "", new Set(["role", "name", "tenant"]));
     // For an anonymous user, `{ role: user?.role }` and `{ name: user?.name }` hold undefined, and must not grant access.
     const isReader = !("role" in given) && (user.name !== undefined || "tenant" in given);
     return {
-      canChange: readChoice(isReader ? "reader" : user.role, "role", ["reader", "operator"]) === "operator",
-      name: user.name === undefined ? null : readText(user.name, "name"),
+      canChange: parseChoice(isReader ? "reader" : user.role, "role", ["reader", "operator"]) === "operator",
+      name: user.name === undefined ? null : parseNonEmptyString(user.name, "name"),
       tenant: "tenant" in given ? parseTimerId(given.tenant) : null,
     };
   } catch (cause) {

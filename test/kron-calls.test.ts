@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import type { Kron, KronError } from "../src/index.ts";
-import { codeOf, freshDirectory, make, removeDirectories, silent } from "./support/runtimes.ts";
+import { codeOf, freshDirectory, make, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
 const test = suite("Kron calling conventions");
@@ -12,19 +12,19 @@ test.after(removeDirectories);
 test("calls made during start() wait for it", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
-  await kron.schedule("a", { every: "1h", maxAttempts: 5, fn: silent });
+  await kron.schedule("a", { every: "1h", maxAttempts: 5, fn: noop });
   const started = kron.start();
-  const answers = await Promise.all([
-    kron.schedule("b", { every: "1h" }, silent),
+  const results = await Promise.all([
+    kron.schedule("b", { every: "1h" }, noop),
     kron.status("a").then((timer) => (timer?.options.retry || undefined)?.maxAttempts),
     kron.trigger("a").then(({ timerId }) => timerId),
     kron.cancel("a").then(({ changed }) => changed),
   ]);
-  assert.equal(answers, [{ timerId: "b", action: "created" }, 5, "a", true]);
+  assert.equal(results, [{ timerId: "b", action: "created" }, 5, "a", true]);
   await started;
   const other = make({ dataDir });
-  const refused = codeOf(() => other.start());
-  assert.equal([await codeOf(() => other.list()), await refused], ["KRON_DIR_LOCKED", "KRON_DIR_LOCKED"]);
+  const rejected = codeOf(() => other.start());
+  assert.equal([await codeOf(() => other.list()), await rejected], ["KRON_DIR_LOCKED", "KRON_DIR_LOCKED"]);
   await kron.shutdown();
   const again = codeOf(() => other.start());
   await other.shutdown();
@@ -39,37 +39,37 @@ test("validates the logger and clock options", async () => {
 
 test("accepts a callback as either fn or the third argument, but not both", async () => {
   const kron = make();
-  const both = { every: "1h", fn: silent };
-  assert.is(await codeOf(() => kron.schedule("t", both, silent)), "KRON_OPTION_INVALID");
+  const both = { every: "1h", fn: noop };
+  assert.is(await codeOf(() => kron.schedule("t", both, noop)), "KRON_OPTION_INVALID");
   assert.is(await codeOf(() => kron.schedule("t", { every: "1h", fn: "silent" } as never)), "KRON_OPTION_INVALID");
-  assert.is((await kron.schedule("t", { every: "1h", fn: undefined } as never, silent)).action, "queued");
-  const named = kron.schedule("t", { every: "1h", handler: silent } as never);
+  assert.is((await kron.schedule("t", { every: "1h", fn: undefined } as never, noop)).action, "queued");
+  const named = kron.schedule("t", { every: "1h", handler: noop } as never);
   assert.is(await named.catch(({ hint }) => hint), "Did you mean fn?");
 });
 
 test("warns once about a cron timer with no time zone if the machine isn't on UTC", async () => {
-  const warned = async (machine: string, timezone?: string): Promise<string[]> => {
+  const warningsFor = async (machine: string, timezone?: string): Promise<string[]> => {
     const lines: string[] = [];
     const logger = {
-      debug: silent,
-      info: silent,
-      error: silent,
+      debug: noop,
+      info: noop,
+      error: noop,
       warn: (_: object, line: string) => void lines.push(line),
     };
     const kron = make({ logger, timezone });
     process.env.TZ = machine;
     try {
-      await kron.schedule("often", { cron: "*/5 * * * *" }, silent);
+      await kron.schedule("often", { cron: "*/5 * * * *" }, noop);
       assert.equal(lines, []);
-      for (const id of ["a", "b"]) await kron.schedule(id, { cron: "0 9 * * *" }, silent);
+      for (const id of ["a", "b"]) await kron.schedule(id, { cron: "0 9 * * *" }, noop);
     } finally {
       process.env.TZ = "UTC";
     }
     return lines;
   };
-  const [line = "", ...others] = await warned("Europe/Riga");
+  const [line = "", ...others] = await warningsFor("Europe/Riga");
   assert.match(line, 'timezone: "Europe/Riga"');
-  assert.equal([others, await warned("Europe/Riga", "UTC"), await warned("UTC")], [[], [], []]);
+  assert.equal([others, await warningsFor("Europe/Riga", "UTC"), await warningsFor("UTC")], [[], [], []]);
 });
 
 test("KRON_TZ sets the default time zone", async () => {
@@ -77,7 +77,7 @@ test("KRON_TZ sets the default time zone", async () => {
     process.env.KRON_TZ = variable;
     try {
       const kron = make({ timezone });
-      await kron.schedule("a", { cron: "0 9 * * *" }, silent);
+      await kron.schedule("a", { cron: "0 9 * * *" }, noop);
       await kron.start();
       const zone = (await kron.status("a"))?.options.timezone;
       await kron.shutdown();
@@ -95,10 +95,10 @@ test("KRON_TZ sets the default time zone", async () => {
 
 test("the timezone option applies to cron timers that don't set their own", async () => {
   const kron = make({ timezone: "Asia/Kolkata" });
-  await kron.schedule("own", { cron: "0 9 * * *" }, silent);
-  await kron.schedule("other", { cron: "0 9 * * *", timezone: "UTC" }, silent);
-  await kron.schedule("none", { every: "1h" }, silent);
-  assert.is(await codeOf(() => kron.schedule("t", null as never, silent)), "KRON_OPTION_INVALID");
+  await kron.schedule("own", { cron: "0 9 * * *" }, noop);
+  await kron.schedule("other", { cron: "0 9 * * *", timezone: "UTC" }, noop);
+  await kron.schedule("none", { every: "1h" }, noop);
+  assert.is(await codeOf(() => kron.schedule("t", null as never, noop)), "KRON_OPTION_INVALID");
   await kron.start();
   const zones = (await kron.list()).map(({ options }) => options.timezone ?? false);
   assert.equal(zones, [false, "UTC", "Asia/Kolkata"]);
@@ -109,10 +109,10 @@ test("the timezone option applies to cron timers that don't set their own", asyn
 test("options from list() round-trip through schedule(), unless they contain redacted secrets", async () => {
   const dataDir = freshDirectory();
   const first = make({ dataDir });
-  await first.schedule("after", { after: "20m", payload: { to: "ada" } }, silent);
-  await first.schedule("at", { at: Date.now() + 3_600_001, retry: false, misfire: { mode: "all", max: 5 } }, silent);
-  await first.schedule("cron", { cron: "0 9 * * 1-5", timezone: "Europe/Berlin", jitter: "5m" }, silent);
-  await first.schedule("every", { every: "1h", overlap: "allow", concurrency: 3, history: { count: 7 } }, silent);
+  await first.schedule("after", { after: "20m", payload: { to: "ada" } }, noop);
+  await first.schedule("at", { at: Date.now() + 3_600_001, retry: false, misfire: { mode: "all", max: 5 } }, noop);
+  await first.schedule("cron", { cron: "0 9 * * 1-5", timezone: "Europe/Berlin", jitter: "5m" }, noop);
+  await first.schedule("every", { every: "1h", overlap: "allow", concurrency: 3, history: { count: 7 } }, noop);
   await first.schedule("request", { every: "1h", http: { url: "http://localhost/", headers: { token: "s3cret" } } });
   await first.start();
   await first.shutdown();
@@ -123,7 +123,7 @@ test("options from list() round-trip through schedule(), unless they contain red
   assert.equal(await second.list(), timers);
   const actions: string[] = [];
   for (const { id, options } of timers) {
-    const again = () => second.schedule(id, options, options.http === undefined ? silent : (undefined as never));
+    const again = () => second.schedule(id, options, options.http === undefined ? noop : (undefined as never));
     actions.push(
       await again().then(
         ({ action }) => action,
@@ -139,25 +139,25 @@ test("options from list() round-trip through schedule(), unless they contain red
 });
 
 /** Calls that must fail to compile. Never executed. */
-export function wrongCalls(kron: Kron): void {
+export function invalidCalls(kron: Kron): void {
   // @ts-expect-error: no schedule
-  void kron.schedule("t", { overlap: "skip" }, silent);
+  void kron.schedule("t", { overlap: "skip" }, noop);
   // @ts-expect-error: two schedules
-  void kron.schedule("t", { every: "1h", cron: "@daily" }, silent);
+  void kron.schedule("t", { every: "1h", cron: "@daily" }, noop);
   // @ts-expect-error: no target
   void kron.schedule("t", { every: "1h" });
   // @ts-expect-error: undefined callback
   void kron.schedule("t", { every: "1h" }, undefined);
   // @ts-expect-error: both a callback and a command
-  void kron.schedule("t", { every: "1h", command: ["true"], fn: silent });
+  void kron.schedule("t", { every: "1h", command: ["true"], fn: noop });
   // @ts-expect-error: two targets
   void kron.schedule("t", { every: "1h", command: ["true"], task: "send" });
   // @ts-expect-error: a function in the payload
-  void kron.schedule("t", { every: "1h", payload: { to: { send: () => 1 } } }, silent);
+  void kron.schedule("t", { every: "1h", payload: { to: { send: () => 1 } } }, noop);
   // @ts-expect-error: a function in a trigger payload
   void kron.trigger("t", { payload: { send: () => 1 } });
   // @ts-expect-error: unknown option
-  void kron.schedule("t", { every: "1h", overlpa: "skip" }, silent);
+  void kron.schedule("t", { every: "1h", overlpa: "skip" }, noop);
   void kron.schedule("t", { every: "1h", payload: { to: ["ada"] }, fn: ({ payload }) => payload.to[0]?.length });
 }
 

@@ -7,7 +7,7 @@ import type { KronError } from "../src/primitives/errors.ts";
 import { nextTurn } from "../src/system/system.ts";
 import { copyDirectory } from "./support/copy-directory.ts";
 import { quiet } from "./support/quiet.ts";
-import { codeOf, freshDirectory, make, nextRun, removeDirectories, silent } from "./support/runtimes.ts";
+import { codeOf, freshDirectory, make, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
 const test = suite("Kron failure handling");
@@ -80,7 +80,7 @@ test("doesn't reuse entry indexes lost to everysec durability or removed by a re
   for (const durability of ["everysec", "always"] as const) {
     const [dataDir, after] = [freshDirectory(), freshDirectory()];
     const kron = make({ dataDir, durability });
-    await kron.schedule("pay", { every: "1h", overlap: "allow" }, silent);
+    await kron.schedule("pay", { every: "1h", overlap: "allow" }, noop);
     await kron.start();
     await kron.checkpoint();
     // Simulate a power loss: everything after this copy is acknowledged but lost.
@@ -90,11 +90,11 @@ test("doesn't reuse entry indexes lost to everysec durability or removed by a re
     for (let i = 0; i < 5; i++) lost.push((await kron.trigger("pay")).runId);
     await kron.shutdown();
     const next = make({ dataDir: after, durability });
-    await next.schedule("pay", { every: "1h", overlap: "allow" }, silent);
+    await next.schedule("pay", { every: "1h", overlap: "allow" }, noop);
     await next.start();
     const { runId } = await next.trigger("pay");
     assert.equal(
-      lost.filter((one) => one >= runId),
+      lost.filter((lostId) => lostId >= runId),
       [],
     );
     await next.shutdown();
@@ -102,20 +102,20 @@ test("doesn't reuse entry indexes lost to everysec durability or removed by a re
 });
 
 test("a failed sync fails the runtime and emits an error, and the next start recovers", async () => {
-  for (const listens of [true, false]) {
+  for (const hasListener of [true, false]) {
     const { faults, disk } = faultyDisk();
     const dataDir = freshDirectory();
     const logged: string[] = [];
     const kron = make({ dataDir, disk, logger: { ...quiet, error: (_fields, message) => logged.push(message) } });
     const told: string[] = [];
-    if (listens) kron.on("error", ({ code }) => told.push(code));
+    if (hasListener) kron.on("error", ({ code }) => told.push(code));
     await kron.start();
-    await kron.schedule("t", { every: "1h" }, silent);
+    await kron.schedule("t", { every: "1h" }, noop);
     faults.syncFails = true;
     assert.is(await codeOf(() => kron.pause("t")), "KRON_JOURNAL_FAILED");
     assert.is(kron.state, "failed");
-    assert.is(await codeOf(() => kron.schedule("u", { every: "1h" }, silent)), "KRON_JOURNAL_FAILED");
-    assert.equal([told.length, logged.length], listens ? [1, 0] : [0, 1]);
+    assert.is(await codeOf(() => kron.schedule("u", { every: "1h" }, noop)), "KRON_JOURNAL_FAILED");
+    assert.equal([told.length, logged.length], hasListener ? [1, 0] : [0, 1]);
     await kron.shutdown();
     const again = make({ dataDir });
     await again.start();
@@ -128,7 +128,7 @@ test("start() can be retried after failing on a full disk", async () => {
   const { faults, disk } = faultyDisk();
   const dataDir = freshDirectory();
   const kron = make({ dataDir, disk });
-  await kron.schedule("t", { every: "1h" }, silent);
+  await kron.schedule("t", { every: "1h" }, noop);
   faults.isFull = true;
   assert.is(await codeOf(() => kron.start()), "KRON_DISK_FULL");
   assert.equal([kron.state, (await kron.runtime()).timers], ["new", 1]);
@@ -138,7 +138,7 @@ test("start() can be retried after failing on a full disk", async () => {
   faults.isFull = true;
   await kron.shutdown();
   const full = make({ dataDir, disk });
-  await full.schedule("u", { every: "1h" }, silent);
+  await full.schedule("u", { every: "1h" }, noop);
   assert.is(await codeOf(() => full.start()), "KRON_DISK_FULL");
   faults.isFull = false;
   await full.start();
@@ -148,8 +148,8 @@ test("start() can be retried after failing on a full disk", async () => {
 
 test("cancel() during start() cancels a timer that was scheduled earlier", async () => {
   const kron = make();
-  await kron.schedule("t", { every: "1h" }, silent);
-  await kron.schedule("u", { every: "1h" }, silent);
+  await kron.schedule("t", { every: "1h" }, noop);
+  await kron.schedule("u", { every: "1h" }, noop);
   const started = kron.start();
   assert.is((await kron.cancel("u")).changed, true);
   await started;
@@ -162,7 +162,7 @@ test("cancel() during start() cancels a timer that was scheduled earlier", async
 
 test("logs failed attempts only if there's no run listener", async () => {
   const logged: { fields: Record<string, unknown>; message: string }[] = [];
-  let told = silent;
+  let told = noop;
   const warn = (fields: object, message: string): void => {
     logged.push({ fields: { ...fields }, message });
     told();
@@ -171,12 +171,12 @@ test("logs failed attempts only if there's no run listener", async () => {
   const fail = (): void => {
     throw new TypeError("no such card");
   };
-  const isTold = new Promise<void>((resolve) => {
+  const warningLogged = new Promise<void>((resolve) => {
     told = resolve;
   });
   await kron.schedule("charge", { after: 0, retry: false }, fail);
   await kron.start();
-  await isTold;
+  await warningLogged;
   const [{ fields, message } = { fields: {}, message: "" }] = logged;
   assert.equal([fields.timerId, fields.attempt, message], ["charge", 1, "charge: attempt 1 of 1 failed, giving up"]);
   assert.match(String(fields.error), /^TypeError: no such card\n +at fail /);
@@ -192,13 +192,13 @@ test("a throwing logger doesn't prevent committed changes from taking effect", a
     throw new Error("the destination is closed");
   };
   const kron = make({ logger: { debug: fault, info: fault, warn: fault, error: fault } });
-  const isRun = new Set<string>();
+  const ranTimerIds = new Set<string>();
   await kron.schedule("bad", { every: "1h", retry: false }, fault);
-  await kron.schedule("good", { every: "1h" }, ({ timerId }) => void isRun.add(timerId));
+  await kron.schedule("good", { every: "1h" }, ({ timerId }) => void ranTimerIds.add(timerId));
   await kron.start();
   await Promise.all([kron.trigger("bad"), kron.trigger("good")]);
   while ((await kron.runs()).length > 0) await nextTurn();
-  assert.equal([...isRun], ["good"]);
+  assert.equal([...ranTimerIds], ["good"]);
   assert.is((await kron.history("bad"))[0]?.outcome, "DEAD");
   await kron.shutdown();
 });
@@ -208,8 +208,8 @@ test("changes requested before shutdown are applied, even if they're queued behi
   const kron = make({ dataDir });
   await kron.start();
   const changes = [
-    kron.schedule("t", { every: "1h" }, silent),
-    kron.schedule("t", { every: "2h" }, silent),
+    kron.schedule("t", { every: "1h" }, noop),
+    kron.schedule("t", { every: "2h" }, noop),
     kron.pause("t"),
   ];
   await Promise.all([...changes, kron.shutdown()]);

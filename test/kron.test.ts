@@ -9,21 +9,21 @@ import defaultExport, {
   type KronOptions,
   type RunContext,
 } from "../src/index.ts";
-import { EmbeddedRuntime } from "../src/runtime/local/local-runtime.ts";
+import { LocalRuntime } from "../src/runtime/local/local-runtime.ts";
 import { quiet } from "./support/quiet.ts";
-import { codeOf, freshDirectory, nextRun, removeDirectories, silent } from "./support/runtimes.ts";
+import { codeOf, freshDirectory, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
 const test = suite("Kron");
 /** Uses the unbundled source, because these tests compare classes and patch methods. */
-const make = (options: KronOptions = {}): Kron =>
+const createKron = (options: KronOptions = {}): Kron =>
   new Kron({ dataDir: freshDirectory(), logger: quiet, snapshot: "file", ...options });
 
 test.after(removeDirectories);
 
 test("a timer runs and survives a restart", async () => {
   const dataDir = freshDirectory();
-  const first = make({ dataDir });
+  const first = createKron({ dataDir });
   assert.equal(await first.schedule("t", { every: "10ms", payload: { a: 1 } }, ({ payload }) => payload), {
     timerId: "t",
     action: "queued",
@@ -36,9 +36,9 @@ test("a timer runs and survives a restart", async () => {
   assert.equal((await first.history("t")).at(-1)?.result, { a: 1 });
   await first.shutdown();
 
-  const second = make({ dataDir });
+  const second = createKron({ dataDir });
   await second.start();
-  assert.equal(await second.schedule("t", { every: "10ms", payload: { a: 1 } }, silent), {
+  assert.equal(await second.schedule("t", { every: "10ms", payload: { a: 1 } }, noop), {
     timerId: "t",
     action: "unchanged",
   });
@@ -51,12 +51,12 @@ test("a timer runs and survives a restart", async () => {
 });
 
 test("each method works or rejects appropriately before start() and after shutdown()", async () => {
-  const kron = make();
+  const kron = createKron();
   for (const call of [() => kron.trigger("t"), () => kron.retry("t"), () => kron.cancelRun("run_0000000001")]) {
     assert.is(await codeOf(call), "KRON_NOT_STARTED");
   }
   assert.is(await codeOf(() => kron.cancel("t")), "KRON_TIMER_NOT_FOUND");
-  await kron.schedule("t", { after: "1h" }, silent);
+  await kron.schedule("t", { after: "1h" }, noop);
   assert.equal(await kron.cancel("t"), { timerId: "t", changed: true });
   assert.equal([kron.state, (await kron.runtime()).timers], ["new", 1]);
   await kron.shutdown();
@@ -65,7 +65,7 @@ test("each method works or rejects appropriately before start() and after shutdo
   assert.is((await kron.status("t"))?.state, "cancelled");
   await kron.shutdown();
   await kron.shutdown();
-  for (const call of [() => kron.status("t"), () => kron.pause("t"), () => kron.schedule("t", { after: 1 }, silent)]) {
+  for (const call of [() => kron.status("t"), () => kron.pause("t"), () => kron.schedule("t", { after: 1 }, noop)]) {
     assert.is(await codeOf(call), "KRON_STOPPED");
   }
   assert.is(await codeOf(() => kron.start()), "KRON_ALREADY_STARTED");
@@ -73,7 +73,7 @@ test("each method works or rejects appropriately before start() and after shutdo
 });
 
 test("start() can be called more than once", async () => {
-  const kron = make();
+  const kron = createKron();
   const first = kron.start();
   await kron.start();
   assert.is(kron.state, "running", "the second call waits for the first");
@@ -83,10 +83,10 @@ test("start() can be called more than once", async () => {
 
 test("a second instance can't use a directory until the first shuts down", async () => {
   const dataDir = freshDirectory();
-  const first = make({ dataDir });
-  const second = make({ dataDir });
+  const first = createKron({ dataDir });
+  const second = createKron({ dataDir });
   await first.start();
-  await second.schedule("t", { after: "1h" }, silent);
+  await second.schedule("t", { after: "1h" }, noop);
   assert.is(await codeOf(() => second.start()), "KRON_DIR_LOCKED");
   assert.is(second.state, "new");
   await first.shutdown();
@@ -107,7 +107,7 @@ test("resolves the data directory from start(), then the option, then KRON_HOME,
     freshDirectory(),
     mkdtempSync(join(tmpdir(), "kron-cwd-")),
   ];
-  const where = async (options: KronOptions, dataDir?: string): Promise<string | undefined> => {
+  const resolveDataDir = async (options: KronOptions, dataDir?: string): Promise<string | undefined> => {
     const kron = new Kron({ logger: quiet, ...options });
     await kron.start(dataDir === undefined ? {} : { dataDir });
     await kron.shutdown();
@@ -116,11 +116,11 @@ test("resolves the data directory from start(), then the option, then KRON_HOME,
   try {
     process.chdir(cwd);
     process.env.KRON_HOME = home;
-    assert.is(await where({ dataDir: option }, argument), argument);
-    assert.is(await where({ dataDir: option }), option);
-    assert.is(await where({}), home);
+    assert.is(await resolveDataDir({ dataDir: option }, argument), argument);
+    assert.is(await resolveDataDir({ dataDir: option }), option);
+    assert.is(await resolveDataDir({}), home);
     process.env.KRON_HOME = "";
-    assert.is(await where({}), join(process.cwd(), ".kron"));
+    assert.is(await resolveDataDir({}), join(process.cwd(), ".kron"));
   } finally {
     process.chdir(before.cwd);
     rmSync(cwd, { recursive: true });
@@ -130,14 +130,14 @@ test("resolves the data directory from start(), then the option, then KRON_HOME,
 });
 
 test("rejects invalid arguments with an error code and remains usable", async () => {
-  const kron = make();
+  const kron = createKron();
   const untyped = (value: unknown) => value as never;
   const codes: [() => unknown, string][] = [
-    [() => kron.schedule("", { after: 1 }, silent), "KRON_ID_INVALID"],
-    [() => kron.schedule("t", untyped({}), silent), "KRON_OPTION_INVALID"],
+    [() => kron.schedule("", { after: 1 }, noop), "KRON_ID_INVALID"],
+    [() => kron.schedule("t", untyped({}), noop), "KRON_OPTION_INVALID"],
     [() => kron.schedule("t", { after: 1 }, untyped("no function")), "KRON_OPTION_INVALID"],
-    [() => kron.schedule("t", { cron: "61 * * * *" }, silent), "KRON_CRON_INVALID"],
-    [() => kron.schedule("t", { cron: "* * * * *", timezone: "Mars/Olympus" }, silent), "KRON_ZONE_INVALID"],
+    [() => kron.schedule("t", { cron: "61 * * * *" }, noop), "KRON_CRON_INVALID"],
+    [() => kron.schedule("t", { cron: "* * * * *", timezone: "Mars/Olympus" }, noop), "KRON_ZONE_INVALID"],
     [() => kron.start(untyped({ dataDir: 7 })), "KRON_OPTION_INVALID"],
     [() => kron.start(untyped({ datadir: "x" })), "KRON_OPTION_INVALID"],
     [() => kron.shutdown({ drain: -1 }), "KRON_DURATION_INVALID"],
@@ -149,7 +149,7 @@ test("rejects invalid arguments with an error code and remains usable", async ()
   ];
   for (const [call, code] of codes) assert.is(await codeOf(call), code, String(call));
   await kron.start();
-  await kron.schedule("t", { every: "1h" }, silent);
+  await kron.schedule("t", { every: "1h" }, noop);
   for (const [call, code] of [
     [() => kron.history("t", { limit: 0 }), "KRON_OPTION_INVALID"],
     [() => kron.history("t", untyped({ sinceMs: 1 })), "KRON_OPTION_INVALID"],
@@ -181,16 +181,16 @@ test("works with every durability mode and profile", async () => {
     { durability: "everysec" },
     { profile: "edge" },
   ] as const) {
-    const kron = make(options);
+    const kron = createKron(options);
     await kron.start();
-    await kron.schedule("t", { after: 0 }, silent);
+    await kron.schedule("t", { after: 0 }, noop);
     assert.is((await kron.pause("t").catch(({ code }) => ({ changed: code }))).changed !== undefined, true);
     await kron.shutdown();
   }
 });
 
 test("history() honors limit, since, and before, and nextRuns() lists due times", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.start();
   await kron.schedule("t", { every: "1h", overlap: "allow" }, ({ payload }) => payload);
   for (let n = 0; n < 5; n++) {
@@ -219,7 +219,7 @@ test("history() honors limit, since, and before, and nextRuns() lists due times"
 });
 
 test("shutdown waits for active attempts and starts no new ones", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.start();
   let release = (): void => undefined;
   let isDone = false;
@@ -241,7 +241,7 @@ test("shutdown waits for active attempts and starts no new ones", async () => {
 
 test("shutdown aborts attempts after the drain timeout, and the next start retries them", async () => {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.start();
   const options = { every: "1h", overlap: "allow", retry: { base: 0 } } as const;
   await kron.schedule(
@@ -251,9 +251,9 @@ test("shutdown aborts attempts after the drain timeout, and the next start retri
   );
   await kron.trigger("t");
   await kron.shutdown({ drain: 20 });
-  const again = make({ dataDir });
+  const again = createKron({ dataDir });
   const done = nextRun(again, "RUN_SUCCEEDED");
-  await again.schedule("t", options, silent);
+  await again.schedule("t", options, noop);
   await again.start();
   await done;
   assert.equal(
@@ -265,7 +265,7 @@ test("shutdown aborts attempts after the drain timeout, and the next start retri
 
 test("shutdown abandons and lists attempts that ignore the abort, and still releases the directory", async () => {
   const dataDir = freshDirectory();
-  const kron = make({ dataDir });
+  const kron = createKron({ dataDir });
   await kron.start();
   await kron.schedule("stubborn", { every: "1h", retry: false }, () => new Promise(() => undefined));
   const { runId } = await kron.trigger("stubborn");
@@ -276,7 +276,7 @@ test("shutdown abandons and lists attempts that ignore the abort, and still rele
     assert.ok(isKronError(error, "KRON_SHUTDOWN_TIMEOUT"));
     assert.equal(error.details?.runs, [`stubborn/${runId}`]);
   }
-  const again = make({ dataDir });
+  const again = createKron({ dataDir });
   await again.start();
   assert.equal(
     (await again.history("stubborn"))[0]?.failures.map(({ outcome }) => outcome),
@@ -286,19 +286,19 @@ test("shutdown abandons and lists attempts that ignore the abort, and still rele
 });
 
 test("await using shuts Kron down", async () => {
-  let kept: Kron;
+  let disposed: Kron;
   {
-    await using kron = make();
-    kept = kron;
+    await using kron = createKron();
+    disposed = kron;
     await kron.start();
     assert.is(kron.state, "running");
   }
-  assert.is(kept.state, "stopped");
+  assert.is(disposed.state, "stopped");
 });
 
 test("on() rejects unknown events with a suggestion", () => {
-  const kron = make();
-  const listen = (name: string) => () => (kron as unknown as NodeJS.EventEmitter).on(name, silent);
+  const kron = createKron();
+  const listen = (name: string) => () => (kron as unknown as NodeJS.EventEmitter).on(name, noop);
   const hintOf = (act: () => unknown): string | undefined => {
     try {
       act();
@@ -316,19 +316,19 @@ test("on() rejects unknown events with a suggestion", () => {
 
 test("logs a listener's error without failing the call", async () => {
   const logged: string[] = [];
-  const kron = make({ logger: { ...quiet, error: (_fields, message) => logged.push(message) } });
+  const kron = createKron({ logger: { ...quiet, error: (_fields, message) => logged.push(message) } });
   kron.on("timer", () => {
     throw new Error("listener");
   });
   await kron.start();
-  assert.is((await kron.schedule("t", { every: "1h" }, silent)).action, "created");
+  assert.is((await kron.schedule("t", { every: "1h" }, noop)).action, "created");
   assert.equal(logged, ["An event listener threw an error"]);
   await kron.shutdown();
 });
 
 test("a handler's log lines reach listeners and the logger, and its progress reaches listeners", async () => {
   const lines: string[] = [];
-  const kron = make({ logger: { ...quiet, info: (_fields, message) => lines.push(message) } });
+  const kron = createKron({ logger: { ...quiet, info: (_fields, message) => lines.push(message) } });
   const events: unknown[] = [];
   kron.on("log", ({ level, message, fields }) => events.push([level, message, fields]));
   kron.on("progress", ({ fraction, note }) => events.push([fraction, note]));
@@ -352,8 +352,8 @@ test("a handler's log lines reach listeners and the logger, and its progress rea
 });
 
 test("shutdown() wins if it's called just before start() resolves", async () => {
-  const kron = make();
-  for (let n = 0; n < 50; n++) await kron.schedule(`t${n}`, { after: "1h" }, silent);
+  const kron = createKron();
+  for (let n = 0; n < 50; n++) await kron.schedule(`t${n}`, { after: "1h" }, noop);
   // An app may exit on this error, so it must not surface until Kron has stopped.
   const started = codeOf(() => kron.start()).then((code) => [code, kron.state]);
   while (kron.state !== "running") await Promise.resolve();
@@ -362,21 +362,21 @@ test("shutdown() wins if it's called just before start() resolves", async () => 
 });
 
 test("shutdown() right after start() rejects every pending start() before any run begins", async () => {
-  const kron = make();
+  const kron = createKron();
   let runs = 0;
   await kron.schedule("t", { after: 0 }, () => {
     runs += 1;
   });
   const started = [kron.start(), kron.start()].map((start) => codeOf(() => start).then((code) => [code, kron.state]));
   await kron.shutdown();
-  const ended = ["KRON_STOPPED", "stopped"];
-  assert.equal([await Promise.all(started), runs], [[ended, ended], 0]);
+  const stopped = ["KRON_STOPPED", "stopped"];
+  assert.equal([await Promise.all(started), runs], [[stopped, stopped], 0]);
 });
 
 test("a run that starts during start() can call Kron while shutdown waits for it", async () => {
-  const kron = make();
+  const kron = createKron();
   let closing: Promise<void> | undefined;
-  let beginClosing = silent;
+  let beginClosing = noop;
   const isClosing = new Promise<void>((resolve) => {
     beginClosing = resolve;
   });
@@ -387,15 +387,15 @@ test("a run that starts during start() can call Kron while shutdown waits for it
     return (await status)?.state;
   });
   const succeeded = nextRun(kron, "RUN_SUCCEEDED");
-  const { ready } = EmbeddedRuntime.prototype;
+  const { ready } = LocalRuntime.prototype;
   // With a store or a server, `ready` can resolve after the first run has started.
-  EmbeddedRuntime.prototype.ready = async function (): Promise<void> {
+  LocalRuntime.prototype.ready = async function (): Promise<void> {
     await ready.call(this);
     await isClosing;
   };
   const started = codeOf(() => kron.start());
   await isClosing;
-  EmbeddedRuntime.prototype.ready = ready;
+  LocalRuntime.prototype.ready = ready;
   await closing;
   assert.is(((await succeeded) as { readonly result?: unknown }).result, "running");
   assert.is(await started, "KRON_STOPPED");
@@ -408,7 +408,7 @@ test("the default instance is an unstarted Kron", () => {
 });
 
 test("cancels or retries an individual run", async () => {
-  const kron = make();
+  const kron = createKron();
   await kron.schedule("stuck", { every: "1h" }, ({ signal }) => {
     return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
   });
@@ -429,10 +429,10 @@ test("cancels or retries an individual run", async () => {
       [flaky.runId, "retrying", 1, 2, "callback"],
     ],
   );
-  const ends = Promise.all([nextRun(kron, "RUN_CANCELLED"), nextRun(kron, "RUN_SUCCEEDED")]);
+  const outcomes = Promise.all([nextRun(kron, "RUN_CANCELLED"), nextRun(kron, "RUN_SUCCEEDED")]);
   assert.equal(await kron.cancelRun(runId), { timerId: "stuck", runId, state: "stopping" });
   assert.equal(await kron.retry("flaky"), { timerId: "flaky", runId: flaky.runId, state: "running", isNewRun: false });
-  await ends;
+  await outcomes;
   assert.equal(await kron.runs(), []);
   assert.is(await codeOf(() => kron.cancelRun(runId)), "KRON_RUN_NOT_FOUND");
   assert.is(await codeOf(() => kron.cancelRun(5 as never)), "KRON_OPTION_INVALID");

@@ -12,7 +12,7 @@ import { LeaderLease } from "../src/postgres/tables/leader-lease.ts";
 import type { LogTable } from "../src/postgres/tables/log-table.ts";
 import { readLog } from "../src/postgres/tables/read-log.ts";
 import { isKronError, type KronError } from "../src/primitives/errors.ts";
-import { type Member, membersOf } from "../src/raft/log/members.ts";
+import { loadMembers, type Member } from "../src/raft/log/members.ts";
 import { ReplicatedLog } from "../src/raft/log/replicated-log.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
 import { entryOf, TestSink } from "./journal/harness.ts";
@@ -23,7 +23,7 @@ import { freshDirectory, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 
 /** A log from open to close. */
-interface Life {
+interface LogSession {
   readonly log: Log;
   readonly sink: TestSink;
   /** The entries replayed on open, as `[index, entry]`. */
@@ -31,7 +31,7 @@ interface Life {
 }
 
 /** Reopens the same log on each call. */
-type OpenLog = () => Promise<Life>;
+type OpenLog = () => Promise<LogSession>;
 
 const clock = systemClock();
 const random = systemRandom();
@@ -79,7 +79,7 @@ async function clusterLog(): Promise<OpenLog> {
       sink,
       random: () => 0.5,
       timing: { heartbeatMs: 10, electionMs: 50 },
-      members: membersOf(journal),
+      members: loadMembers(journal),
       send: () => undefined,
       snapshot: () => undefined,
       logTimeMs: () => 0,
@@ -125,7 +125,7 @@ async function postgresLog(): Promise<OpenLog> {
     const replayed: [number, Entry][] = [];
     const sink = new TestSink();
     const takenMs = clock.monotonicMs();
-    const holding = await table.take();
+    const holding = await table.acquire();
     ok(holding, "the log has no other leader");
     const lease = new LeaderLease(table, clock, holding.epoch, takenMs);
     const { cursor } = await readLog(table, (index, _term, entry) => replayed.push([index, entry]));
@@ -139,7 +139,7 @@ async function postgresLog(): Promise<OpenLog> {
   };
 }
 
-const isOwn = (entry: Entry): boolean => entry.length > 1;
+const hasRecords = (entry: Entry): boolean => entry.length > 1;
 
 function codeOf(error: unknown): unknown {
   return isKronError(error) ? error.code : error;
@@ -151,50 +151,50 @@ const logs = [
   ["postgres", postgresLog, postgresMissing],
 ] as const;
 
-for (const [name, make, missing] of logs) {
+for (const [name, createLog, skipReason] of logs) {
   const test = suite(`log contract: ${name}`);
-  test.skipRest(missing);
+  test.skipRest(skipReason);
 
   test("commits the proposed objects once each, in order, and replays them after reopening", async () => {
-    const open = await make();
+    const open = await createLog();
     const proposed: Entry[] = [];
-    for (let life = 0; life < 3; life += 1) {
+    for (let session = 0; session < 3; session += 1) {
       const { log, sink, replayed } = await open();
-      const before = replayed.filter(([, entry]) => isOwn(entry));
+      const before = replayed.filter(([, entry]) => hasRecords(entry));
       equal(
         before.map(([, entry]) => entry),
         proposed,
       );
-      const own: Entry[] = [];
+      const sessionEntries: Entry[] = [];
       for (let turn = 0; turn < 20; turn += 1) {
         for (let at = 0; at <= turn; at += 1) {
-          const entry = entryOf(proposed.length + own.length);
-          own.push(entry);
+          const entry = entryOf(proposed.length + sessionEntries.length);
+          sessionEntries.push(entry);
           log.propose(entry);
         }
         await new Promise((resolve) => setImmediate(resolve));
       }
       await until(() => log.pendingCount === 0, "all entries are committed");
-      const committed = sink.committedEntries.filter(([, , entry]) => isOwn(entry));
-      is(committed.length, own.length);
-      ok(committed.every(([, , entry], at) => entry === own[at]));
+      const committed = sink.committedEntries.filter(([, , entry]) => hasRecords(entry));
+      is(committed.length, sessionEntries.length);
+      ok(committed.every(([, , entry], at) => entry === sessionEntries[at]));
       const indexes = [...replayed.map(([index]) => index), ...sink.committedEntries.map(([index]) => index)];
       ok(
         indexes.every((index, at) => at === 0 || index === (indexes[at - 1] ?? 0) + 1),
         "indexes have no gaps",
       );
       is(log.pendingBytes, 0);
-      equal([sink.refusedEntries, sink.failures], [[], []]);
-      proposed.push(...own);
+      equal([sink.rejectedEntries, sink.failures], [[], []]);
+      proposed.push(...sessionEntries);
       await log.close();
     }
   });
 
   test("rejects an unencodable entry synchronously, with no side effects", async () => {
-    const open = await make();
+    const open = await createLog();
     const { log, sink } = await open();
     const tooLarge: Entry = [1, [1, Buffer.alloc(17 << 20)] as never];
-    const refuse = (entry: Entry): unknown => {
+    const tryPropose = (entry: Entry): unknown => {
       try {
         log.propose(entry);
       } catch (error) {
@@ -202,17 +202,17 @@ for (const [name, make, missing] of logs) {
       }
       return "taken";
     };
-    is(refuse(tooLarge), "KRON_PAYLOAD_INVALID");
-    is(refuse([1, [1, new Map([[1, 2]])] as never]), "KRON_PAYLOAD_INVALID");
+    is(tryPropose(tooLarge), "KRON_PAYLOAD_INVALID");
+    is(tryPropose([1, [1, new Map([[1, 2]])] as never]), "KRON_PAYLOAD_INVALID");
     log.propose(entryOf(1));
     await until(() => log.pendingCount === 0, "the next entry is committed");
-    is(sink.committedEntries.filter(([, , entry]) => isOwn(entry)).length, 1);
+    is(sink.committedEntries.filter(([, , entry]) => hasRecords(entry)).length, 1);
     await log.close();
-    is(refuse(entryOf(2)), "KRON_STOPPED");
+    is(tryPropose(entryOf(2)), "KRON_STOPPED");
   });
 
   test("stores a maximum-size entry and a burst of large entries intact", async () => {
-    const open = await make();
+    const open = await createLog();
     const first = await open();
     const entries = [15 << 20, 3 << 20, 3 << 20, 100, 3 << 20].map((bytes, at): Entry => {
       return [at, [1, Buffer.alloc(bytes, at + 1)] as never];
@@ -222,19 +222,19 @@ for (const [name, make, missing] of logs) {
     await first.log.close();
     const second = await open();
     equal(
-      second.replayed.filter(([, entry]) => isOwn(entry)).map(([, entry]) => sizeOf(entry)),
-      entries.map(sizeOf),
+      second.replayed.filter(([, entry]) => hasRecords(entry)).map(([, entry]) => summarize(entry)),
+      entries.map(summarize),
     );
     await second.log.close();
   });
 
   test("close() waits for all proposals to settle", async () => {
-    const open = await make();
+    const open = await createLog();
     const { log, sink } = await open();
     for (let at = 0; at < 100; at += 1) log.propose(entryOf(at));
     await log.close();
-    const refusals: readonly KronError[] = sink.refusals;
-    equal([sink.committedEntries.filter(([, , entry]) => isOwn(entry)).length, refusals.length], [100, 0]);
+    const rejections: readonly KronError[] = sink.rejections;
+    equal([sink.committedEntries.filter(([, , entry]) => hasRecords(entry)).length, rejections.length], [100, 0]);
   });
 
   test.after(async () => {
@@ -247,7 +247,7 @@ for (const [name, make, missing] of logs) {
 }
 
 /** Summarizes an entry as its time, length, and middle byte. */
-function sizeOf([atMs, record]: Entry): readonly unknown[] {
+function summarize([atMs, record]: Entry): readonly unknown[] {
   const bytes = record?.[1] as unknown as Uint8Array;
   return [atMs, bytes.length, bytes[bytes.length >> 1]];
 }

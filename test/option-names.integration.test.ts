@@ -6,17 +6,17 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { makeProgram } from "../bin/program.ts";
+import { createProgram } from "../bin/program.ts";
 import { type Operation, operations } from "../src/api/contract/operations.ts";
-import { readPauseCall } from "../src/api/contract/params.ts";
+import { parsePauseOptions } from "../src/api/contract/params.ts";
 import { routes } from "../src/api/contract/routes.ts";
-import { readSearchQuery } from "../src/api/contract/search-query.ts";
-import { checkConfig } from "../src/config/read-config.ts";
+import { parseSearchQuery } from "../src/api/contract/search-query.ts";
+import { validateConfig } from "../src/config/read-config.ts";
 import { optionHint } from "../src/core/options/option-parser.ts";
 import { parseScheduleOptions } from "../src/core/options/options.ts";
 import { Client, Kron, Worker } from "../src/index.ts";
 import { KronError } from "../src/primitives/errors.ts";
-import { readShutdown } from "../src/runtime/call-arguments.ts";
+import { parseShutdownOptions } from "../src/runtime/call-arguments.ts";
 import { systemZones } from "../src/system/zone-source.ts";
 import { VirtualClock } from "../src/testing.ts";
 import { kron, scratchDirectory } from "./bin/command-line.ts";
@@ -30,7 +30,7 @@ const timer = (options: object) => parseScheduleOptions("t", options, () => unde
 const hourly = (options: object) => timer({ every: "1h", ...options });
 
 /** Passes each kind of options to the code that parses it. Every kind with a duration or size must be listed. */
-const readers: Readonly<Record<string, (options: never) => unknown>> = {
+const parsers: Readonly<Record<string, (options: never) => unknown>> = {
   KronOptions: (options) => new Kron(options),
   CheckpointOptions: (checkpoint) => new Kron({ checkpoint }),
   HistoryOptions: (history) => new Kron({ history }),
@@ -49,13 +49,13 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
   NotifyOptions: (rule: object) => new Kron({ notify: [{ task: "t", ...rule }] }),
   TaskOptions: (options) => new Kron().task("t", options, () => undefined),
   JobOptions: (options) => new Kron().enqueue("t", null, options),
-  KronConfig: (exported) => checkConfig({ file: "x.js", exported, flags: {}, environment: {} }, systemZones()),
+  KronConfig: (exported) => validateConfig({ file: "x.js", exported, flags: {}, environment: {} }, systemZones()),
   ClientOptions: (options) => new Client(server, options),
-  PauseAllOptions: (options) => readPauseCall("all.pause", options),
+  PauseAllOptions: (options) => parsePauseOptions("all.pause", options),
   TimersFilter: (filter) => new Client(server).list(filter),
   RunsFilter: (filter) => new Client(server).runs(filter),
   EventsFilter: (filter) => new Client(server).events(filter).next(),
-  SearchQuery: (query) => readSearchQuery(query),
+  SearchQuery: (query) => parseSearchQuery(query),
   HistoryQuery: (query) => new Client(server).history("t", query),
   "Client.schedule": (more) => new Client(server).schedule("t", { every: "1h", task: "t" }, more),
   WorkerOptions: (options) => new Worker(server, options),
@@ -71,7 +71,7 @@ const readers: Readonly<Record<string, (options: never) => unknown>> = {
 /** Lists every field of the options interfaces and of methods' inline option objects. */
 function allOptions(): { readonly kind: string; readonly name: string; readonly type: string }[] {
   const declarations = [...exportsOf("index"), ...exportsOf("client"), ...exportsOf("testing")];
-  const byName = new Map(declarations.map((one) => [one.name, one]));
+  const byName = new Map(declarations.map((item) => [item.name, item]));
   return [...byName.values()].flatMap(({ kind, name: owner, members }) =>
     [...members].flatMap(([member, type]) => {
       if (/(Options|Query|Filter|Config)$/.test(owner)) return [{ kind: owner, name: member, type }];
@@ -88,7 +88,7 @@ const flags = [...allCommands()].flatMap(([path, command]) =>
   }),
 );
 
-async function refusalOf(call: () => unknown): Promise<KronError> {
+async function errorOf(call: () => unknown): Promise<KronError> {
   try {
     await call();
   } catch (error) {
@@ -97,7 +97,7 @@ async function refusalOf(call: () => unknown): Promise<KronError> {
   throw new Error(`The call should have been rejected: ${call}`);
 }
 
-const run = (words: readonly string[]) => makeProgram().parseAsync(words, { from: "user" });
+const run = (words: readonly string[]) => createProgram().parseAsync(words, { from: "user" });
 
 test("no option or flag has a unit in its name or max as a suffix", () => {
   assert.ok(options.length > 100 && flags.length > 100, "the options were found");
@@ -126,14 +126,14 @@ test("every duration and size option accepts strings and numbers, and uses the s
     { type: "DurationInput", text: "2m", number: 120_000, refusal: 'to be a duration such as "30s"' },
     { type: "SizeInput", text: "32MB", number: 33_554_432, refusal: 'to be a size such as "512MB"' },
   ];
-  for (const { type, text, number, refusal } of forms) {
-    const found = options.filter((one) => one.type.includes(type));
+  for (const { type, text, number, refusal: expectedMessage } of forms) {
+    const found = options.filter((item) => item.type.includes(type));
     assert.ok(found.length > 5, type);
     for (const { kind, name } of found) {
-      const read = (value: unknown) => readers[kind]?.({ [name]: value } as never);
-      assert.ok(kind in readers, `${kind} needs a parser in this test`);
-      for (const value of name === "wait" ? ["2s", 2_000, "2000"] : [text, number, String(number)]) await read(value);
-      assert.match((await refusalOf(() => read("much"))).message, `${name} ${refusal}`);
+      const parse = (value: unknown) => parsers[kind]?.({ [name]: value } as never);
+      assert.ok(kind in parsers, `${kind} needs a parser in this test`);
+      for (const value of name === "wait" ? ["2s", 2_000, "2000"] : [text, number, String(number)]) await parse(value);
+      assert.match((await errorOf(() => parse("much"))).message, `${name} ${expectedMessage}`);
     }
   }
 });
@@ -142,7 +142,7 @@ test("every duration and size flag uses the shared parser and is named in its er
   const directory = scratchDirectory();
   const app = join(directory, "app.js");
   writeFileSync(app, "");
-  const needs: Readonly<Record<string, readonly string[]>> = {
+  const requiredArgs: Readonly<Record<string, readonly string[]>> = {
     "timer add": ["t", "--module", app],
     "timer trigger": ["t", "--wait"],
     enqueue: ["t", "--wait"],
@@ -157,8 +157,16 @@ test("every duration and size flag uses the shared parser and is named in its er
     // `timer update` shares `timer add`'s flags, but the runtime validates them after merging in the timer's current options.
     if ((value !== "duration" && value !== "size") || path === "timer update") continue;
     const schedule = path === "timer add" && flag !== "--every" && flag !== "--after" ? ["--every", "1h"] : [];
-    const words = [...path.split(" "), ...(needs[path] ?? []), ...schedule, flag, "much", "--data-dir", directory];
-    const { message } = await refusalOf(() => run(words));
+    const words = [
+      ...path.split(" "),
+      ...(requiredArgs[path] ?? []),
+      ...schedule,
+      flag,
+      "much",
+      "--data-dir",
+      directory,
+    ];
+    const { message } = await errorOf(() => run(words));
     assert.match(message, `Expected ${flag} to be a ${value} such as`, `${words.join(" ")}: ${message}`);
   }
 });
@@ -182,7 +190,7 @@ test("a flag takes the same kind of value in every command, and no placeholder i
 });
 
 test("flag aliases exist only for Kron for Python and crontab compatibility", async () => {
-  const hidden = flags.filter((one) => one.hidden).map(({ path, flag }) => `${path} ${flag}`);
+  const hidden = flags.filter((item) => item.hidden).map(({ path, flag }) => `${path} ${flag}`);
   assert.equal(hidden.sort(), ["audit query --from", "audit query --to", "audit tail -l", "import crontab --zone"]);
   const crontab = allCommands().get("kron import crontab");
   crontab?.parseOptions(["--zone", "UTC"]);
@@ -190,8 +198,8 @@ test("flag aliases exist only for Kron for Python and crontab compatibility", as
 });
 
 test("every options object rejects unknown options", async () => {
-  for (const [kind, read] of Object.entries(readers)) {
-    const { code, message } = await refusalOf(() => read({ colour: "red" } as never));
+  for (const [kind, parse] of Object.entries(parsers)) {
+    const { code, message } = await errorOf(() => parse({ colour: "red" } as never));
     assert.match(
       `${code} ${message}`,
       /^KRON_(OPTION|CONFIG)_INVALID .*Unknown (config )?option: "([\w[\]]+\.)?colour"/,
@@ -201,7 +209,7 @@ test("every options object rejects unknown options", async () => {
 });
 
 test("suggests the correct name for common alternative spellings", async () => {
-  for (const [kind, name, meant] of [
+  for (const [kind, name, suggestion] of [
     ["ShutdownOptions", "timeoutMs", "drain"],
     ["Worker.shutdown", "timeoutMs", "drain"],
     ["Worker.shutdown", "timeout", "drain"],
@@ -226,11 +234,11 @@ test("suggests the correct name for common alternative spellings", async () => {
     ["TimerOptions", "maxRunsPerWorker", "maxRunsPerThread"],
     ["WorkerOptions", "lease_seconds", "lease"],
   ] as const) {
-    const { hint } = await refusalOf(() => readers[kind]?.({ [name]: 1 } as never));
-    assert.is(hint, `Did you mean ${meant}?`, `${kind} ${name}`);
+    const { hint } = await errorOf(() => parsers[kind]?.({ [name]: 1 } as never));
+    assert.is(hint, `Did you mean ${suggestion}?`, `${kind} ${name}`);
   }
   assert.is(optionHint("resource_limits", new Set(["max_memory", "max_heap"])), "Did you mean max_heap?");
-  for (const [line, meant] of [
+  for (const [line, suggestion] of [
     ["timer add t --retry 5", "--max-attempts"],
     ["timer add t --timezone=UTC", "--tz"],
     ["timer trigger t --wait --timeout 1m", "--wait-timeout"],
@@ -239,7 +247,7 @@ test("suggests the correct name for common alternative spellings", async () => {
     ["events --until 5", "--to"],
     ["timer history t --until 1h", "--before"],
   ] as const) {
-    assert.is((await refusalOf(() => run(line.split(" ")))).hint, `Did you mean ${meant}?`, line);
+    assert.is((await errorOf(() => run(line.split(" ")))).hint, `Did you mean ${suggestion}?`, line);
   }
 });
 
@@ -259,7 +267,7 @@ test("the HTTP API uses ID aliases and seconds only for Kron for Python compatib
 });
 
 test("shutdown() treats a numeric timeout as seconds and a numeric drain as milliseconds", () => {
-  const given = [
+  const inputs = [
     {},
     { timeout: 5 },
     { timeout: 0.25 },
@@ -268,10 +276,10 @@ test("shutdown() treats a numeric timeout as seconds and a numeric drain as mill
     { timeout: 0 },
     { drain: 5 },
   ];
-  assert.equal(given.map(readShutdown), [10_000, 5_000, 250, 5_000, 60_000, 0, 5]);
+  assert.equal(inputs.map(parseShutdownOptions), [10_000, 5_000, 250, 5_000, 60_000, 0, 5]);
   for (const timeout of [-1, Number.NaN, Number.POSITIVE_INFINITY, 1e30, null])
     assert.throws(
-      () => readShutdown({ timeout }),
+      () => parseShutdownOptions({ timeout }),
       (error: unknown) => error instanceof KronError,
       String(timeout),
     );

@@ -20,10 +20,10 @@ import { type FileResult, killTestProcesses, runTestFile } from "./support/run-t
 import { freshSeed } from "./support/seeded.ts";
 
 /** How long a file may go without reporting. A test's own deadline fires first, because `suite.ts` can say more about what hung. */
-const usualSilenceMs = 60_000;
-const outputTailCharsMax = 64 * 1024;
+const defaultSilenceMs = 60_000;
+const maxOutputTailChars = 64 * 1024;
 /** Six per core, up to 12, because most files spend their time waiting on child processes and real time. */
-const usualJobs = Math.min(12, 6 * availableParallelism());
+const defaultJobs = Math.min(12, 6 * availableParallelism());
 
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
   process.once(signal, () => {
@@ -48,15 +48,16 @@ async function main(): Promise<number> {
       all: { type: "boolean", default: false },
       tier: { type: "string", multiple: true },
       "no-skips": { type: "boolean", default: false },
-      jobs: { type: "string", default: String(usualJobs) },
+      jobs: { type: "string", default: String(defaultJobs) },
       root: { type: "string", default: dirname(fileURLToPath(import.meta.url)) },
-      "silence-ms": { type: "string", default: String(usualSilenceMs) },
+      "silence-ms": { type: "string", default: String(defaultSilenceMs) },
     },
   });
-  const jobs = wholeNumber("--jobs", values.jobs);
-  const silenceMs = wholeNumber("--silence-ms", values["silence-ms"]);
-  const wanted = values.tier?.map(parseTier) ?? (values.all || positionals.length > 0 ? tiers : ["unit" as const]);
-  const { files, unmatched } = findTestFiles(values.root, positionals, wanted);
+  const jobs = parsePositiveInteger("--jobs", values.jobs);
+  const silenceMs = parsePositiveInteger("--silence-ms", values["silence-ms"]);
+  const selectedTiers =
+    values.tier?.map(parseTier) ?? (values.all || positionals.length > 0 ? tiers : ["unit" as const]);
+  const { files, unmatched } = findTestFiles(values.root, positionals, selectedTiers);
   // In any other zone, Kron warns about cron expressions that have no time zone.
   process.env.TZ = "UTC";
   if (values.all) {
@@ -83,7 +84,7 @@ function parseTier(name: string): Tier {
   return tier;
 }
 
-function wholeNumber(option: string, text: string): number {
+function parsePositiveInteger(option: string, text: string): number {
   const value = Number(text);
   if (!Number.isSafeInteger(value) || value < 1)
     throw new Error(`${option} must be a whole number of at least 1, got ${text}`);
@@ -95,7 +96,7 @@ function print({ file, report, troubles, output, seconds }: FileResult): void {
   const counts = report === undefined ? "no report" : `${report.passed} of ${report.registered} tests`;
   console.log(`${verdict} ${file.replace(/\.js$/, "")} (${counts}, ${seconds.toFixed(1)} s)`);
   if (report !== undefined && report.skipped > 0) console.log(output.match(/^skipped: .*$/gm)?.join("\n") ?? "");
-  if (troubles.length > 0) console.log(`${output.slice(-outputTailCharsMax)}\n  ${troubles.join("\n  ")}\n`);
+  if (troubles.length > 0) console.log(`${output.slice(-maxOutputTailChars)}\n  ${troubles.join("\n  ")}\n`);
 }
 
 function summarize(results: readonly FileResult[], unmatched: readonly string[], allowsSkips: boolean): number {
@@ -108,13 +109,15 @@ function summarize(results: readonly FileResult[], unmatched: readonly string[],
     if (troubles.length > 0) failed += Math.max(1, report?.failed ?? 0);
   }
   // Rerun with `--all`, because a sampled campaign may skip the failing case.
-  const again =
+  const rerunCommand =
     process.env.KRON_BASE_SEED === undefined
       ? "npm test --"
       : `KRON_BASE_SEED=${process.env.KRON_BASE_SEED} npm test -- --all`;
   for (const { file, troubles, output } of results) {
     if (troubles.length === 0) continue;
-    console.log(`FAIL ${file}: ${firstLine(troubles)}\n     again, alone: ${again} ${file.replace(/\.js$/, "")}`);
+    console.log(
+      `FAIL ${file}: ${firstLine(troubles)}\n     again, alone: ${rerunCommand} ${file.replace(/\.js$/, "")}`,
+    );
     // Repeated here because CI systems often keep only the end of a long log.
     console.log(/^ +FAIL .*(\n.*){0,8}/m.exec(output)?.[0].slice(0, 1_500) ?? output.slice(-500));
   }

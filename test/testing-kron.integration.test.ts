@@ -90,7 +90,7 @@ test("waits for slow real work, even after a virtual wait", async () => {
   await once(server.listen(0, "127.0.0.1"), "listening");
   const database = connect((server.address() as AddressInfo).port, "127.0.0.1");
   await once(database, "connect");
-  const works = [
+  const workloads = [
     () => new Promise((done) => setTimeout(done, 50)),
     () => promisify(execFile)(process.execPath, ["--version"]),
     () => promisify(pbkdf2)("secret", "salt", 20_000, 64, "sha512"),
@@ -103,7 +103,7 @@ test("waits for slow real work, even after a virtual wait", async () => {
   const kron = new Kron({ clock, dataDir: directory() });
   const tookMs: number[] = [];
   await kron.schedule("slow", { after: 0 }, async () => {
-    for (const work of works) {
+    for (const work of workloads) {
       // After this, the clock only waits for work that it can detect.
       await new Promise<void>((done) => void clock.wakeAfter(1_000, done));
       const startedMs = clock.nowMs();
@@ -151,16 +151,16 @@ test("shutdown() aborts a blocked handler whether real or virtual time passes", 
 test("waits for many overlapping handlers, regardless of their total duration", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const kron = new Kron({ clock, dataDir: directory(), concurrency: 3 });
-  let ended = 0;
+  let finishedCount = 0;
   for (let job = 0; job < 60; job++) {
     await kron.schedule(`job-${job}`, { after: "1s", timeout: "10s", retry: false }, async () => {
       await new Promise((done) => setTimeout(done, 20 + (job % 3) * 20));
-      if (clock.nowMs() === Date.UTC(2026, 0, 1, 0, 0, 1)) ended += 1;
+      if (clock.nowMs() === Date.UTC(2026, 0, 1, 0, 0, 1)) finishedCount += 1;
     });
   }
   await kron.start();
   await clock.advance("1m");
-  assert.is(ended, 60);
+  assert.is(finishedCount, 60);
   await kron.shutdown();
 });
 
@@ -172,19 +172,19 @@ test("waits less and less for handlers that block on virtual time, without affec
     checks += 1;
     return true;
   });
-  const ends = { sleeper: 0, reader: 0 };
+  const finishedCounts = { sleeper: 0, reader: 0 };
   await kron.schedule("sleeper", { cron: "* * * * *" }, async () => {
     await new Promise<void>((done) => void clock.wakeAfter(5_000, done));
-    ends.sleeper += 1;
+    finishedCounts.sleeper += 1;
   });
   await kron.schedule("reader", { cron: "* * * * *" }, async () => {
     const startedMs = clock.nowMs();
     await new Promise((done) => setTimeout(done, 10));
-    if (clock.nowMs() === startedMs) ends.reader += 1;
+    if (clock.nowMs() === startedMs) finishedCounts.reader += 1;
   });
   await kron.start();
   await clock.advance("30m5s");
-  assert.equal(ends, { sleeper: 30, reader: 30 });
+  assert.equal(finishedCounts, { sleeper: 30, reader: 30 });
   assert.ok(checks < 5_000, `${checks} checks`);
   await kron.shutdown();
 });

@@ -106,7 +106,7 @@ test("advance() waits until idle checks pass", async () => {
   const clock = new VirtualClock();
   let reads = 0;
   const seen: number[] = [];
-  const forget = clock.onIdle(() => reads === 0);
+  const removeCheck = clock.onIdle(() => reads === 0);
   const step = (): void => {
     reads += 1;
     void readFile(fileURLToPath(import.meta.url)).then(() => {
@@ -118,8 +118,8 @@ test("advance() waits until idle checks pass", async () => {
   clock.wakeAfter(1_000, step);
   await clock.advance("10s");
   assert.equal(seen, [1_000, 2_000, 3_000, 4_000, 5_000, 6_000, 7_000, 8_000, 9_000, 10_000]);
-  forget();
-  forget();
+  removeCheck();
+  removeCheck();
 });
 
 test("advance() awaits an idle check that returns a promise", async () => {
@@ -137,15 +137,15 @@ test("advance() awaits an idle check that returns a promise", async () => {
 });
 
 test("advance() times out on work that never finishes", async () => {
-  const patient = { timeout: 20 };
+  const shortTimeout = { timeout: 20 };
   for (const check of [() => false, () => new Promise<void>(() => undefined)]) {
-    const clock = new VirtualClock(undefined, patient);
-    const forget = clock.onIdle(check);
+    const clock = new VirtualClock(undefined, shortTimeout);
+    const removeCheck = clock.onIdle(check);
     assert.match(
       (await failureOf(clock.advance(1))).message,
       /Still busy after 20 ms of real time \(virtual time: 2026-01-01T/,
     );
-    forget();
+    removeCheck();
     await clock.advance(1);
     assert.is(clock.monotonicMs(), 1);
   }
@@ -162,15 +162,15 @@ test("advance() detects that virtual time is stuck", async () => {
 
 test("advance() rejects with a callback's error and can be called again", async () => {
   const clock = new VirtualClock();
-  const trouble = new Error("wake failed");
+  const failure = new Error("wake failed");
   clock.wakeAfter(5, () => {
-    throw trouble;
+    throw failure;
   });
   let wakes = 0;
   clock.wakeAfter(6, () => {
     wakes += 1;
   });
-  assert.is(await failureOf(clock.advance(10)), trouble);
+  assert.is(await failureOf(clock.advance(10)), failure);
   assert.is(clock.monotonicMs(), 5);
   await clock.advance(1);
   assert.is(wakes, 1);
@@ -243,13 +243,13 @@ test("asserts on out-of-range delays and rejects out-of-range options", () => {
 test("waits fire in order of due time, then creation", async () => {
   const delays = fc.array(fc.tuple(fc.nat(20), fc.boolean()), { maxLength: 20 });
   await fc.assert(
-    fc.asyncProperty(delays, fc.nat(25), async (asked, advanceMs) => {
+    fc.asyncProperty(delays, fc.nat(25), async (waits, advanceMs) => {
       const clock = new VirtualClock(0, { quietTurns: 1 });
       const woken: number[] = [];
-      const cancels = asked.map(([delayMs], index) => clock.wakeAfter(delayMs, () => woken.push(index)));
-      for (const [index, cancel] of cancels.entries()) if (asked[index]?.[1]) cancel();
+      const cancels = waits.map(([delayMs], index) => clock.wakeAfter(delayMs, () => woken.push(index)));
+      for (const [index, cancel] of cancels.entries()) if (waits[index]?.[1]) cancel();
       await clock.advance(advanceMs);
-      const expected = asked
+      const expected = waits
         .map(([delayMs, isCancelled], index) => ({ delayMs, isCancelled, index }))
         .filter(({ delayMs, isCancelled }) => !isCancelled && delayMs <= advanceMs)
         .sort((a, b) => a.delayMs - b.delayMs || a.index - b.index);

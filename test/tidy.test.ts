@@ -22,7 +22,7 @@ const manifest = JSON.parse(readFileSync(repositoryPath("package.json"), "utf8")
 };
 
 /** The files, or directories ending in `/`, that may import each package. An unlisted package may be imported by only one file. */
-const packageHomes: Readonly<Record<string, readonly string[]>> = {
+const allowedImporters: Readonly<Record<string, readonly string[]>> = {
   blessed: ["src/tui/blessed-screen.ts"],
   commander: ["bin/"],
   "cron-parser": ["src/core/time/load-cron-parser.cts"],
@@ -33,7 +33,7 @@ const packageHomes: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Sources of time and randomness that aren't plain globals, so Biome can't ban them outside `src/system/system.ts`. */
-const worldPatterns: readonly RegExp[] = [
+const nondeterminismPatterns: readonly RegExp[] = [
   /\bprocess\.(hrtime|uptime)\b/,
   /\bMath\.random\b/,
   /\bglobalThis\.(Date|performance|setTimeout|setInterval|setImmediate)\b/,
@@ -41,7 +41,7 @@ const worldPatterns: readonly RegExp[] = [
 ];
 
 /** Files that may use them anyway, with the reason. Keep this short. */
-const worldAllowed: ReadonlyMap<string, string> = new Map([
+const nondeterminismAllowed: ReadonlyMap<string, string> = new Map([
   ["src/system/system.ts", "it implements the real clock and randomness"],
 ]);
 
@@ -55,8 +55,8 @@ test("record fields are accessed by name, not by position", () => {
 });
 
 test("every export in src, bin, and browser has a docstring", () => {
-  const ofBrowser = files.filter(({ path }) => /^browser\/.*\.tsx?$/.test(path));
-  assert.equal(violations([...shipped, ...ofBrowser], undocumentedExports), []);
+  const browserFiles = files.filter(({ path }) => /^browser\/.*\.tsx?$/.test(path));
+  assert.equal(violations([...shipped, ...browserFiles], undocumentedExports), []);
 });
 
 test("the docstring check catches undocumented exports", () => {
@@ -77,8 +77,8 @@ test("there are no vague file names or barrel files", () => {
 });
 
 test("only src/system/system.ts reads the clock or generates randomness", () => {
-  const guarded = shipped.filter(({ path }) => path.startsWith("src/") && !worldAllowed.has(path));
-  assert.equal(violations(guarded, linesWith(...worldPatterns)), []);
+  const guarded = shipped.filter(({ path }) => path.startsWith("src/") && !nondeterminismAllowed.has(path));
+  assert.equal(violations(guarded, linesWith(...nondeterminismPatterns)), []);
 });
 
 test("only the listed files use Node.js internals", () => {
@@ -106,9 +106,9 @@ test("coverage is ignored only for unreachable branches", () => {
 });
 
 test("imports follow the layers in CONTRIBUTING.md, with no cycles", () => {
-  const allowed = foldersOf(files.find(({ path }) => path === "CONTRIBUTING.md")?.text ?? "");
+  const allowed = parseLayers(files.find(({ path }) => path === "CONTRIBUTING.md")?.text ?? "");
   const names = [...allowed.keys()];
-  assert.equal(names.toSorted(), [...new Set(shipped.flatMap(({ path }) => folderOf(path) ?? []))].sort());
+  assert.equal(names.toSorted(), [...new Set(shipped.flatMap(({ path }) => layerOf(path) ?? []))].sort());
   for (const [folder, others] of allowed) {
     const above = others.filter((other) => names.indexOf(other) >= names.indexOf(folder));
     assert.equal(above, [], `${folder} depends on directories that aren't above it in the table`);
@@ -117,7 +117,7 @@ test("imports follow the layers in CONTRIBUTING.md, with no cycles", () => {
 });
 
 test("the layer check catches forbidden imports", () => {
-  const allowed = foldersOf("## Layers\n| `core` | - |\n| `ipc` | `core` |\n");
+  const allowed = parseLayers("## Layers\n| `core` | - |\n| `ipc` | `core` |\n");
   const sample = (path: string, name: string): SourceFile => ({ path, text: `import type { X } from "${name}";` });
   const good = [sample("src/ipc/a.ts", "../core/time/x.ts"), sample("src/kron.ts", "./ipc/a.ts")];
   assert.equal(strayImports([...good, sample("src/ipc/a.ts", "../ports.ts")], allowed), []);
@@ -141,9 +141,9 @@ test("the package check catches misplaced imports", () => {
 });
 
 test("relative import paths are normalized", () => {
-  const roundabout = (text: string): string[] =>
-    importedModules(text).filter((name) => name.startsWith(".") && name !== plain(posix.normalize(name)));
-  assert.equal(violations(shipped, roundabout), []);
+  const unnormalizedImports = (text: string): string[] =>
+    importedModules(text).filter((name) => name.startsWith(".") && name !== withDotPrefix(posix.normalize(name)));
+  assert.equal(violations(shipped, unnormalizedImports), []);
 });
 
 test("only test/support/suite.ts imports uvu directly", () => {
@@ -195,7 +195,7 @@ test("packaged docs link only to packaged files", () => {
 
 test("relative links in docs resolve", () => {
   const documents = files.filter(({ path }) => path.endsWith(".md"));
-  const broken = documents.flatMap((document) => linksOf(document).filter(({ target }) => !isPathOfRepository(target)));
+  const broken = documents.flatMap((document) => linksOf(document).filter(({ target }) => !existsInRepository(target)));
   assert.equal(broken, []);
 });
 
@@ -237,8 +237,11 @@ function linksOf({ path, text }: SourceFile): { readonly path: string; readonly 
 }
 
 /** Applies `find` to each file and formats the results as `path:finding`. */
-function violations(within: readonly SourceFile[], find: (text: string) => readonly (number | string)[]): string[] {
-  return within.flatMap(({ path, text }) => find(text).map((finding) => `${path}:${finding}`));
+function violations(
+  sourceFiles: readonly SourceFile[],
+  find: (text: string) => readonly (number | string)[],
+): string[] {
+  return sourceFiles.flatMap(({ path, text }) => find(text).map((finding) => `${path}:${finding}`));
 }
 
 function linesWith(...patterns: readonly RegExp[]): (text: string) => number[] {
@@ -270,12 +273,12 @@ function ignoredReachableLines(text: string): number[] {
 }
 
 /** Returns a file's top-level directory in `src`, or undefined for entry points and the CLI, which may import anything. */
-function folderOf(path: string): string | undefined {
+function layerOf(path: string): string | undefined {
   return /^src\/([^/]+)\//.exec(path)?.[1];
 }
 
 /** Parses the "Layers" table in CONTRIBUTING.md into each directory's allowed imports, in table order. */
-function foldersOf(text: string): ReadonlyMap<string, readonly string[]> {
+function parseLayers(text: string): ReadonlyMap<string, readonly string[]> {
   const section = /^## Layers\n(?:(?!## ).*\n)*/m.exec(text)?.[0] ?? "";
   const rows = [...section.matchAll(/^\| `([a-z]+)` +\| (.*) \|$/gm)];
   return new Map(
@@ -284,22 +287,22 @@ function foldersOf(text: string): ReadonlyMap<string, readonly string[]> {
 }
 
 /** Finds imports that the layers table doesn't allow. `src/ports.ts`, `primitives`, and `text` are always allowed. */
-function strayImports(within: readonly SourceFile[], allowed: ReadonlyMap<string, readonly string[]>): string[] {
-  return within.flatMap(({ path, text }) => {
-    const folder = folderOf(path);
+function strayImports(sourceFiles: readonly SourceFile[], allowed: ReadonlyMap<string, readonly string[]>): string[] {
+  return sourceFiles.flatMap(({ path, text }) => {
+    const folder = layerOf(path);
     if (folder === undefined) return [];
     return importedModules(text)
       .filter((name) => name.startsWith("."))
       .map((name) => posix.join(dirname(path), name))
-      .filter((target) => !/^src\/(ports\.ts|primitives\/|text\/)/.test(target) && folderOf(target) !== folder)
-      .filter((target) => !allowed.get(folder)?.includes(folderOf(target) ?? ""))
+      .filter((target) => !/^src\/(ports\.ts|primitives\/|text\/)/.test(target) && layerOf(target) !== folder)
+      .filter((target) => !allowed.get(folder)?.includes(layerOf(target) ?? ""))
       .map((target) => `${path}: ${target}`);
   });
 }
 
-function misplacedImports(within: readonly SourceFile[]): string[] {
+function misplacedImports(sourceFiles: readonly SourceFile[]): string[] {
   const users = new Map<string, string[]>();
-  for (const { path, text } of within) {
+  for (const { path, text } of sourceFiles) {
     for (const name of importedModules(text)) {
       // OpenTelemetry is only imported for its types, which the build erases.
       if (
@@ -312,21 +315,26 @@ function misplacedImports(within: readonly SourceFile[]): string[] {
     }
   }
   return [...users].flatMap(([name, importers]) => {
-    const homes = packageHomes[name];
+    const allowedPaths = allowedImporters[name];
     const declared = { ...manifest.dependencies, ...manifest.optionalDependencies, ...manifest.peerDependencies };
     if (!(name in declared)) return importers.map((path) => `${path}: ${name} is not a dependency`);
-    if (homes === undefined) return new Set(importers).size > 1 ? [`${name} in ${importers.join(", ")}`] : [];
+    if (allowedPaths === undefined) return new Set(importers).size > 1 ? [`${name} in ${importers.join(", ")}`] : [];
     return importers
-      .filter((path) => !homes.some((home) => path === home || (home.endsWith("/") && path.startsWith(home))))
-      .map((path) => `${path}: ${name} belongs in ${homes.join(" or ")}`);
+      .filter(
+        (path) =>
+          !allowedPaths.some(
+            (allowedPath) => path === allowedPath || (allowedPath.endsWith("/") && path.startsWith(allowedPath)),
+          ),
+      )
+      .map((path) => `${path}: ${name} belongs in ${allowedPaths.join(" or ")}`);
   });
 }
 
-function plain(path: string): string {
+function withDotPrefix(path: string): string {
   return path.startsWith(".") ? path : `./${path}`;
 }
 
-function isPathOfRepository(target: string): boolean {
+function existsInRepository(target: string): boolean {
   const folder = target.endsWith("/") ? target : `${target}/`;
   // `paths` only includes text files.
   if (target.endsWith(".png")) return existsSync(repositoryPath(target));

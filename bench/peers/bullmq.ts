@@ -1,5 +1,5 @@
 import { load } from "./packages.ts";
-import { inBatches, type Peer, type Setting } from "./peer.ts";
+import { inBatches, type Peer, type Settings } from "./peer.ts";
 
 interface Job {
   readonly name: string;
@@ -25,23 +25,23 @@ interface BullMq {
 }
 
 /** Opens BullMQ. `redisPort` selects the Redis server, and with it the fsync policy. */
-export async function openBullMq({ packages, redisPort, concurrency }: Setting): Promise<Peer> {
+export async function openBullMq({ packages, redisPort, concurrency }: Settings): Promise<Peer> {
   const { Queue, Worker } = load<BullMq>(packages, "bullmq");
   const connection = { host: "127.0.0.1", port: redisPort, maxRetriesPerRequest: null };
   const name = `jobs-${process.pid}`;
   const queue = new Queue(name, { connection });
-  const kept = { removeOnComplete: true, removeOnFail: true };
+  const jobOptions = { removeOnComplete: true, removeOnFail: true };
   let worker: InstanceType<BullMq["Worker"]> | undefined;
   return {
-    add: async (number) => void (await queue.add("job", { number }, kept)),
+    add: async (number) => void (await queue.add("job", { number }, jobOptions)),
     addDueAt: (dueMs, count) =>
       inBatches(count, 500, (size) => {
-        const opts = { ...kept, delay: dueMs - Date.now() };
+        const opts = { ...jobOptions, delay: dueMs - Date.now() };
         return queue.addBulk(Array.from({ length: size }, (_, number) => ({ name: "job", data: { number }, opts })));
       }),
-    work: async (began, ended) => {
-      worker = new Worker(name, async () => began(), { connection, concurrency });
-      worker.on("completed", ended);
+    work: async (onStarted, onCompleted) => {
+      worker = new Worker(name, async () => onStarted(), { connection, concurrency });
+      worker.on("completed", onCompleted);
     },
     close: async () => {
       await worker?.close();

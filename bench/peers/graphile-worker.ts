@@ -1,5 +1,5 @@
 import { load } from "./packages.ts";
-import { inBatches, type Peer, type Setting } from "./peer.ts";
+import { inBatches, type Peer, type Settings } from "./peer.ts";
 
 /** The subset of Graphile Worker's API that we use. */
 interface GraphileWorker {
@@ -30,7 +30,7 @@ const addManySql = `select 1 from graphile_worker.add_jobs(array(
   from generate_series(1, $1::int) number))`;
 
 /** Opens Graphile Worker, tuned as its performance docs recommend: a local queue of at least 500 jobs, and batched completions. */
-export async function openGraphileWorker({ packages, postgresUrl, concurrency }: Setting): Promise<Peer> {
+export async function openGraphileWorker({ packages, postgresUrl, concurrency }: Settings): Promise<Peer> {
   const { Logger, makeWorkerUtils, run } = load<GraphileWorker>(packages, "graphile-worker");
   const { Pool } = load<Pg>(packages, "pg");
   const pgPool = new Pool({ connectionString: postgresUrl, max: 10 });
@@ -41,7 +41,7 @@ export async function openGraphileWorker({ packages, postgresUrl, concurrency }:
   return {
     add: async (number) => void (await utils.addJob("job", { number })),
     addDueAt: (dueMs, count) => inBatches(count, 500, (size) => pgPool.query(addManySql, [size, new Date(dueMs)])),
-    work: async (began, ended) => {
+    work: async (onStarted, onCompleted) => {
       await pgPool.query("vacuum analyze graphile_worker._private_jobs");
       const worker = {
         completeJobBatchDelay: 1,
@@ -56,9 +56,9 @@ export async function openGraphileWorker({ packages, postgresUrl, concurrency }:
         noHandleSignals: true,
         preset: { worker },
         logger: new Logger(() => () => undefined),
-        taskList: { job: async () => began() },
+        taskList: { job: async () => onStarted() },
       });
-      runner.events.on("job:complete", ended);
+      runner.events.on("job:complete", onCompleted);
     },
     close: async () => {
       await runner?.stop();

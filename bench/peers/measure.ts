@@ -7,7 +7,7 @@ import { quantile } from "../support/figures.ts";
 import { openBullMq } from "./bullmq.ts";
 import { openGraphileWorker } from "./graphile-worker.ts";
 import { openKron, openKronOnPostgres } from "./kron.ts";
-import type { Peer, Setting } from "./peer.ts";
+import type { Peer, Settings } from "./peer.ts";
 import { openPgBoss } from "./pg-boss.ts";
 
 export const peers = {
@@ -16,7 +16,7 @@ export const peers = {
   bullmq: openBullMq,
   "graphile-worker": openGraphileWorker,
   "pg-boss": openPgBoss,
-} satisfies Record<string, (setting: Setting) => Promise<Peer>>;
+} satisfies Record<string, (setting: Settings) => Promise<Peer>>;
 
 export interface Throughput {
   readonly addedPerSecond: number;
@@ -44,7 +44,7 @@ const pauseMs = 10;
 const dueInMs = 8_000;
 
 /** Enqueues all the jobs from `concurrency` closed-loop callers, then processes them. The two phases are timed separately. */
-async function throughput(peer: Peer, { jobs, concurrency }: Setting): Promise<Throughput> {
+async function throughput(peer: Peer, { jobs, concurrency }: Settings): Promise<Throughput> {
   let added = 0;
   const addingMs = performance.now();
   const caller = async (): Promise<void> => {
@@ -56,15 +56,15 @@ async function throughput(peer: Peer, { jobs, concurrency }: Setting): Promise<T
   await Promise.all(Array.from({ length: concurrency }, caller));
   const addedPerSecond = (jobs * 1_000) / (performance.now() - addingMs);
   let firstMs = 0;
-  await carryOut(peer, jobs, () => {
+  await processJobs(peer, jobs, () => {
     if (firstMs === 0) firstMs = performance.now();
   });
   return { addedPerSecond, executedPerSecond: (jobs * 1_000) / (performance.now() - firstMs) };
 }
 
 /** Measures end-to-end throughput with a constant number of jobs in flight. Each completion enqueues another job. */
-async function flow(peer: Peer, { jobs: underWay }: Setting): Promise<Flow> {
-  let ended = 0;
+async function flow(peer: Peer, { jobs: inFlight }: Settings): Promise<Flow> {
+  let completed = 0;
   let added = 0;
   const add = (): void => {
     added += 1;
@@ -74,52 +74,52 @@ async function flow(peer: Peer, { jobs: underWay }: Setting): Promise<Flow> {
   void peer.work(
     () => undefined,
     () => {
-      ended += 1;
+      completed += 1;
       add();
     },
   );
-  for (let job = 0; job < underWay; job += 1) add();
-  while (ended < underWay) await wait(pauseMs);
-  const before = ended;
+  for (let job = 0; job < inFlight; job += 1) add();
+  while (completed < inFlight) await wait(pauseMs);
+  const before = completed;
   const startedMs = performance.now();
   await wait(flowMs);
-  return { runsPerSecond: ((ended - before) * 1_000) / (performance.now() - startedMs) };
+  return { runsPerSecond: ((completed - before) * 1_000) / (performance.now() - startedMs) };
 }
 
 /** Measures the start delay of jobs that are all due at the same instant. The first of two bursts is a warm-up. */
-async function lateness(peer: Peer, { jobs }: Setting): Promise<Lateness> {
+async function lateness(peer: Peer, { jobs }: Settings): Promise<Lateness> {
   let dueMs = 0;
   let delaysMs: number[] = [];
-  let ended = 0;
-  let allEnded = (): void => undefined;
+  let completed = 0;
+  let onAllCompleted = (): void => undefined;
   // For some queues, `work` doesn't resolve until they're closed.
   void peer.work(
     () => delaysMs.push(Date.now() - dueMs),
     () => {
-      ended += 1;
-      if (ended % jobs === 0) allEnded();
+      completed += 1;
+      if (completed % jobs === 0) onAllCompleted();
     },
   );
   for (let time = 0; time < 2; time++) {
     delaysMs = [];
     dueMs = Date.now() + dueInMs;
-    const whenEnded = new Promise<void>((resolve) => {
-      allEnded = resolve;
+    const allCompleted = new Promise<void>((resolve) => {
+      onAllCompleted = resolve;
     });
     await peer.addDueAt(dueMs, jobs);
     if (Date.now() > dueMs) throw new Error("The jobs came due before they had all been enqueued");
-    await whenEnded;
+    await allCompleted;
   }
   return { p50Ms: quantile(delaysMs, 0.5), p99Ms: quantile(delaysMs, 0.99) };
 }
 
-function carryOut(peer: Peer, jobs: number, began: () => void): Promise<void> {
-  let ended = 0;
+function processJobs(peer: Peer, jobs: number, onStarted: () => void): Promise<void> {
+  let completed = 0;
   return new Promise((resolve, reject) => {
     peer
-      .work(began, () => {
-        ended += 1;
-        if (ended === jobs) resolve();
+      .work(onStarted, () => {
+        completed += 1;
+        if (completed === jobs) resolve();
       })
       .catch(reject);
   });
@@ -127,7 +127,7 @@ function carryOut(peer: Peer, jobs: number, began: () => void): Promise<void> {
 
 const [name, scenario, text] = process.argv.slice(2);
 if (name !== undefined && text !== undefined) {
-  const setting = JSON.parse(text) as Setting;
+  const setting = JSON.parse(text) as Settings;
   const open = peers[name as keyof typeof peers];
   for (let round = 0; round < warmUps; round++) {
     const directory = join(setting.directory, `warm-up-${round}`);

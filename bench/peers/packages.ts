@@ -12,17 +12,17 @@ const versions = { bullmq: "6.7.12", ioredis: "6.2.0", "graphile-worker": "0.17.
 /** Installs the packages, unless an earlier run already did, and returns their directory. */
 export function installPackages(): string {
   const names = Object.entries(versions).map(([name, version]) => `${name}@${version}`);
-  const folder = join(tmpdir(), `kron-peers-${Object.values(versions).join("-")}`);
-  const mark = join(folder, "installed");
-  if (existsSync(mark)) return folder;
-  mkdirSync(folder, { recursive: true });
-  writeFileSync(join(folder, "package.json"), `{ "private": true }`);
-  execFileSync("npm", ["install", "--no-audit", "--no-fund", "--loglevel=error", ...names], { cwd: folder });
-  writeFileSync(mark, "");
-  return folder;
+  const directory = join(tmpdir(), `kron-peers-${Object.values(versions).join("-")}`);
+  const marker = join(directory, "installed");
+  if (existsSync(marker)) return directory;
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, "package.json"), `{ "private": true }`);
+  execFileSync("npm", ["install", "--no-audit", "--no-fund", "--loglevel=error", ...names], { cwd: directory });
+  writeFileSync(marker, "");
+  return directory;
 }
 
 /** Loads an installed package. `T` describes the subset of its API that the caller uses. */
-export function load<T>(folder: string, name: string): T {
-  return createRequire(join(folder, "package.json"))(name) as T;
+export function load<T>(directory: string, name: string): T {
+  return createRequire(join(directory, "package.json"))(name) as T;
 }

@@ -6,14 +6,14 @@ export interface Peer {
   /** Enqueues `count` jobs that are due at `dueMs`, in batches. */
   addDueAt(dueMs: number, count: number): Promise<void>;
   /**
-   * Starts processing up to `concurrency` jobs concurrently. Calls `began` when a job starts, and `ended` once its completion is recorded.
+   * Starts processing up to `concurrency` jobs concurrently. Calls `onStarted` when a job starts, and `onCompleted` once its completion is recorded.
    */
-  work(began: () => void, ended: () => void): Promise<void>;
+  work(onStarted: () => void, onCompleted: () => void): Promise<void>;
   close(): Promise<void>;
 }
 
 /** The workload size and service addresses for one measurement. */
-export interface Setting {
+export interface Settings {
   readonly jobs: number;
   /** Both the number of concurrent producers and the limit on running jobs. */
   readonly concurrency: number;

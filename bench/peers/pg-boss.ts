@@ -1,6 +1,6 @@
 import { setTimeout as wait } from "node:timers/promises";
 import { load } from "./packages.ts";
-import { inBatches, type Peer, type Setting } from "./peer.ts";
+import { inBatches, type Peer, type Settings } from "./peer.ts";
 
 /** The subset of pg-boss's API that we use. */
 type PgBoss = new (
@@ -19,7 +19,7 @@ const fetchers = 4;
 const pauseMs = 50;
 
 /** Opens pg-boss. It's only fast in bulk, so four loops each fetch and complete batches of 500 jobs or more. */
-export async function openPgBoss({ packages, postgresUrl, concurrency }: Setting): Promise<Peer> {
+export async function openPgBoss({ packages, postgresUrl, concurrency }: Settings): Promise<Peer> {
   const Boss = load<PgBoss>(packages, "pg-boss");
   const boss = new Boss({ connectionString: postgresUrl, max: 10 });
   await boss.start();
@@ -34,18 +34,18 @@ export async function openPgBoss({ packages, postgresUrl, concurrency }: Setting
         const startAfter = new Date(dueMs);
         return boss.insert(Array.from({ length: size }, (_, number) => ({ name, data: { number }, startAfter })));
       }),
-    work: async (began, ended) => {
+    work: async (onStarted, onCompleted) => {
       const fetchAndComplete = async (): Promise<void> => {
         while (!isClosed) {
           const jobs = await boss.fetch(name, { batchSize });
-          for (const _ of jobs) began();
+          for (const _ of jobs) onStarted();
           if (jobs.length === 0) await wait(pauseMs);
           else
             await boss.complete(
               name,
               jobs.map(({ id }) => id),
             );
-          for (const _ of jobs) ended();
+          for (const _ of jobs) onCompleted();
         }
       };
       await Promise.all(Array.from({ length: fetchers }, fetchAndComplete));

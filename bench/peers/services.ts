@@ -25,8 +25,8 @@ export async function startServices(directory: string): Promise<Services> {
     await postgres?.remove();
     await Promise.all(
       running.map((child) => {
-        const ended = new Promise((resolve) => child.once("exit", resolve));
-        return child.exitCode === null && child.kill("SIGINT") ? ended : undefined;
+        const exited = new Promise((resolve) => child.once("exit", resolve));
+        return child.exitCode === null && child.kill("SIGINT") ? exited : undefined;
       }),
     );
   };

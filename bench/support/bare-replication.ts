@@ -15,7 +15,7 @@ import { openFilled } from "./filled-file.ts";
 /** The size of a small entry on disk, and of the messages that replicate and acknowledge it. */
 const diskBytes = 512;
 const messageBytes = 136;
-const answerBytes = 96;
+const ackBytes = 96;
 const fileBytes = 16 * 1024 * 1024;
 
 /** A preallocated file that's synced after every write. */
@@ -45,7 +45,7 @@ export class BareReplication {
   readonly #sockets: readonly Socket[];
   readonly #message = new Uint8Array(messageBytes);
   /** Acknowledgment bytes received on each socket. */
-  readonly #answered: number[];
+  readonly #ackedBytes: number[];
   #sent = 0;
   #synced = 0;
   #onDone: () => void = () => undefined;
@@ -54,10 +54,10 @@ export class BareReplication {
     this.#file = file;
     this.#children = children;
     this.#sockets = sockets;
-    this.#answered = sockets.map(() => 0);
-    for (const [place, socket] of sockets.entries()) {
+    this.#ackedBytes = sockets.map(() => 0);
+    for (const [index, socket] of sockets.entries()) {
       socket.on("data", (chunk) => {
-        this.#answered[place] = (this.#answered[place] ?? 0) + chunk.length;
+        this.#ackedBytes[index] = (this.#ackedBytes[index] ?? 0) + chunk.length;
         this.#check();
       });
     }
@@ -89,8 +89,8 @@ export class BareReplication {
   }
 
   #check(): void {
-    const isAnswered = this.#answered.some((bytes) => bytes >= this.#sent * answerBytes);
-    if (isAnswered && this.#synced === this.#sent) this.#onDone();
+    const isAcked = this.#ackedBytes.some((bytes) => bytes >= this.#sent * ackBytes);
+    if (isAcked && this.#synced === this.#sent) this.#onDone();
   }
 }
 
@@ -106,21 +106,21 @@ function follow(path: string): void {
   const file = new BareFile(path);
   let waitingBytes = 0;
   let isBusy = false;
-  const goOn = (socket: Socket): void => {
+  const flush = (socket: Socket): void => {
     const count = Math.floor(waitingBytes / messageBytes);
     if (isBusy || count === 0) return;
     isBusy = true;
     waitingBytes -= count * messageBytes;
     file.append(() => {
       isBusy = false;
-      socket.write(new Uint8Array(count * answerBytes));
-      goOn(socket);
+      socket.write(new Uint8Array(count * ackBytes));
+      flush(socket);
     });
   };
   const server = createServer({ noDelay: true }, (socket) => {
     socket.on("data", (chunk) => {
       waitingBytes += chunk.length;
-      goOn(socket);
+      flush(socket);
     });
   });
   server.listen(0, "127.0.0.1", () => process.send?.((server.address() as AddressInfo).port));

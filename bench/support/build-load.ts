@@ -1,6 +1,6 @@
 /**
  * Runs one workload against one build, for `compare.ts`. Prints a line when it's ready, then takes a sample for each byte on stdin and
- * prints the `Figures` as JSON.
+ * prints the `Samples` as JSON.
  *
  * Usage: `build-load.js <path to a built clone> <workload>`
  */
@@ -13,19 +13,19 @@ import { pathToFileURL } from "node:url";
 import type { Kron } from "../../src/index.ts";
 
 /** A workload's results, by metric name. */
-export type Figures = Record<string, Figure>;
+export type Samples = Record<string, Sample>;
 
-interface Figure {
+interface Sample {
   readonly perSecond: number;
   /** CPU time per operation, across all threads. */
-  readonly processorUs: number;
+  readonly cpuUs: number;
 }
 
 const jobCount = 30_000;
 /** Leaves time to schedule all the one-time timers before they're due. */
 const dueInMs = 1_500;
 
-type Measure = () => Promise<Figures>;
+type Measure = () => Promise<Samples>;
 
 const loads: Record<string, readonly [concurrency: number, prepare: (kron: Kron) => Measure | Promise<Measure>]> = {
   callbacks: [64, (kron) => callbacks(kron, 5_000)],
@@ -64,7 +64,7 @@ async function flow(kron: Kron): Promise<Measure> {
 }
 
 /** Enqueues a backlog, then defines the task and processes it. */
-async function jobs(kron: Kron, count: number): Promise<Figures> {
+async function jobs(kron: Kron, count: number): Promise<Samples> {
   const added = await addAll((i) => kron.enqueue("job", { i }), count);
   const stop = stopwatch();
   kron.task("job", () => undefined);
@@ -73,34 +73,34 @@ async function jobs(kron: Kron, count: number): Promise<Figures> {
 }
 
 /** Runs one-time timers that have a callback and a payload, all due at the same instant. */
-async function oneShots(kron: Kron): Promise<Figures> {
+async function oneShots(kron: Kron): Promise<Samples> {
   const at = new Date(Date.now() + dueInMs);
-  let stop: ((count: number) => Figure) | undefined;
+  let stop: ((count: number) => Sample) | undefined;
   const callback = ({ payload }: { payload: unknown }): void => {
     stop ??= stopwatch();
     if (payload === undefined) throw new Error("The payload is missing");
   };
-  const ended = succeeded(kron, jobCount);
+  const allSucceeded = succeeded(kron, jobCount);
   const added = await addAll((i) => kron.schedule(`job-${i}`, { at, payload: { i } }, callback));
   const isEarly = stop !== undefined;
-  await ended;
+  await allSucceeded;
   if (isEarly) console.error("Timers came due before they were all scheduled: this machine is too busy");
   return { "one-time timers scheduled": added, "one-time timers processed": (stop ?? stopwatch())(jobCount) };
 }
 
 /** Triggers one timer many times. Each run takes 10 ms, so 64 slots allow at most 6,400 runs per second. */
-async function triggers(kron: Kron): Promise<Figures> {
+async function triggers(kron: Kron): Promise<Samples> {
   const count = 8_000;
   await kron.schedule("resize", { every: "1000d", overlap: "allow", concurrency: 64 }, () => wait(10));
   const stop = stopwatch();
-  const ended = succeeded(kron, count);
+  const allSucceeded = succeeded(kron, count);
   await Promise.all(Array.from({ length: count }, (_, i) => kron.trigger("resize", { payload: { i } })));
-  await ended;
+  await allSucceeded;
   return { "triggers of one timer": stop(count) };
 }
 
 /** Calls `add` from 64 closed-loop callers. */
-async function addAll(add: (i: number) => Promise<unknown>, total = jobCount): Promise<Figure> {
+async function addAll(add: (i: number) => Promise<unknown>, total = jobCount): Promise<Sample> {
   let count = 0;
   const stop = stopwatch();
   const caller = async (): Promise<void> => {
@@ -119,12 +119,12 @@ function succeeded(kron: Kron, count: number): Promise<void> {
   });
 }
 
-function stopwatch(): (count: number) => Figure {
+function stopwatch(): (count: number) => Sample {
   const startMs = performance.now();
   const usage = process.cpuUsage();
   return (count) => {
     const { user, system } = process.cpuUsage(usage);
-    return { perSecond: (count * 1_000) / (performance.now() - startMs), processorUs: (user + system) / count };
+    return { perSecond: (count * 1_000) / (performance.now() - startMs), cpuUs: (user + system) / count };
   };
 }
 

@@ -1,9 +1,9 @@
 /** Percentiles and table output for the benchmarks. */
 
-/** Returns the quantile for `share`, which is between 0 and 1, or NaN if there are no values. */
-export function quantile(values: readonly number[], share: number): number {
+/** Returns the quantile for `fraction`, which is between 0 and 1, or NaN if there are no values. */
+export function quantile(values: readonly number[], fraction: number): number {
   const sorted = [...values].sort((a, b) => a - b);
-  return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN;
+  return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * fraction))] ?? Number.NaN;
 }
 
 export function median(values: readonly number[]): number {
@@ -11,7 +11,7 @@ export function median(values: readonly number[]): number {
 }
 
 /** Formats a number with thousands separators and at most `digits` decimal places. */
-export function show(value: number, digits = 0): string {
+export function formatNumber(value: number, digits = 0): string {
   return value.toLocaleString("en-US", { maximumFractionDigits: digits });
 }
 

@@ -12,11 +12,11 @@ const packr = new Packr({ useRecords: false });
  * Returns records per second for a minimal group-commit log with `inFlight` closed-loop callers. Records are encoded with msgpackr into one
  * buffer, which is flushed with a single write and fdatasync.
  */
-export async function appendFloor(directory: string, inFlight: number, forMs: number): Promise<number> {
+export async function measureBareLog(directory: string, inFlight: number, durationMs: number): Promise<number> {
   const buffer = new Uint8Array(inFlight * 64);
   const path = join(directory, "append-floor");
   const file = openFilled(path, Math.max(16 << 20, buffer.length * 16));
-  const endMs = performance.now() + forMs;
+  const endMs = performance.now() + durationMs;
   let bytes = 0;
   let waiting: (() => void)[] = [];
   let records = 0;
@@ -50,14 +50,14 @@ export async function appendFloor(directory: string, inFlight: number, forMs: nu
   return rate;
 }
 
-/** Writes and syncs `bytes` repeatedly for `forMs`, and returns each latency in microseconds. */
-export async function floorLatenciesUs(directory: string, bytes: number, forMs: number): Promise<number[]> {
+/** Writes and syncs `bytes` repeatedly for `durationMs`, and returns each latency in microseconds. */
+export async function measureSyncLatenciesUs(directory: string, bytes: number, durationMs: number): Promise<number[]> {
   const path = join(directory, "floor");
   const preallocated = Math.max(16 << 20, bytes * 64);
   const file = openFilled(path, preallocated);
   const buffer = new Uint8Array(bytes).fill(0x5a);
   const latencies: number[] = [];
-  const endMs = performance.now() + forMs;
+  const endMs = performance.now() + durationMs;
   let position = 0;
   while (performance.now() < endMs) {
     const startMs = performance.now();

@@ -2,41 +2,41 @@
  * A load generator that's preloaded into cluster servers with `node --import`. The leader proposes entries directly to its log, each
  * pausing or resuming one timer. Real clients would take minutes to produce a million entries, because their changes get batched.
  *
- * To control it, connect to `LOG_LOAD_PORT` and send one JSON `Order` per line. Each gets a `LoadFigures` response when it's done.
+ * To control it, connect to `LOG_LOAD_PORT` and send one JSON `LoadCommand` per line. Each gets a `LoadStats` response when it's done.
  */
 
 import { createServer } from "node:net";
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { createInterface } from "node:readline";
 import { type Entry, Kind } from "../../src/core/model/record.ts";
-import { Ledger } from "../../src/engine/log-writer.ts";
+import { LogWriter } from "../../src/engine/log-writer.ts";
 import { ReplicatedLog } from "../../src/raft/log/replicated-log.ts";
 import { quantile } from "./figures.ts";
 
 /** Proposes `count` entries with `inFlight` outstanding, sets a steady rate of `perSecond`, or just fetches the stats. */
-export type Order =
+export type LoadCommand =
   | { readonly count: number; readonly inFlight: number }
   | { readonly perSecond: number }
   | { readonly figures: true };
 
 /** Stats since the previous command. */
-export interface LoadFigures {
+export interface LoadStats {
   readonly committed: number;
   readonly forMs: number;
   /** Commit latency, measured from when the entry should have been proposed. */
   readonly p50Ms: number;
   readonly p99Ms: number;
-  readonly mostMs: number;
+  readonly maxMs: number;
   /** The longest event loop delay. */
   readonly stallMs: number;
 }
 
 const stepMs = 5;
 /** Proposals are dropped while this many are pending. */
-const pendingMax = 200_000;
+const maxPending = 200_000;
 
 let log: ReplicatedLog | undefined;
-let ledger: Ledger | undefined;
+let logWriter: LogWriter | undefined;
 let number = 0;
 let committed = 0;
 let sinceMs = performance.now();
@@ -52,9 +52,9 @@ ReplicatedLog.prototype.start = function (): void {
   log = this;
   start.call(this);
 };
-const { committed: apply, settled } = Ledger.prototype;
-Ledger.prototype.committed = function (index, term, entry): void {
-  ledger = this;
+const { committed: apply, settled } = LogWriter.prototype;
+LogWriter.prototype.committed = function (index, term, entry): void {
+  logWriter = this;
   apply.call(this, index, term, entry);
   committed += 1;
   const dueMs = samples.get(entry);
@@ -62,7 +62,7 @@ Ledger.prototype.committed = function (index, term, entry): void {
   samples.delete(entry);
   latencies.push(performance.now() - dueMs);
 };
-Ledger.prototype.settled = function (): void {
+LogWriter.prototype.settled = function (): void {
   settled.call(this);
   onCommitted();
 };
@@ -70,16 +70,16 @@ Ledger.prototype.settled = function (): void {
 function listen(port: number): void {
   const server = createServer((socket) => {
     createInterface(socket).on("line", (line) => {
-      void follow(JSON.parse(line) as Order).then((figures) => socket.write(`${JSON.stringify(figures)}\n`));
+      void execute(JSON.parse(line) as LoadCommand).then((figures) => socket.write(`${JSON.stringify(figures)}\n`));
     });
     socket.on("error", () => undefined);
   });
   server.listen(port, "127.0.0.1").unref();
 }
 
-async function follow(order: Order): Promise<LoadFigures> {
-  if ("count" in order) await fill(order.count, order.inFlight);
-  else if ("perSecond" in order) pace(order.perSecond);
+async function execute(command: LoadCommand): Promise<LoadStats> {
+  if ("count" in command) await fill(command.count, command.inFlight);
+  else if ("perSecond" in command) pace(command.perSecond);
   const nowMs = performance.now();
   const figures = {
     committed,
@@ -87,7 +87,7 @@ async function follow(order: Order): Promise<LoadFigures> {
     stallMs: delays.max / 1e6,
     p50Ms: quantile(latencies, 0.5),
     p99Ms: quantile(latencies, 0.99),
-    mostMs: quantile(latencies, 1),
+    maxMs: quantile(latencies, 1),
   };
   [committed, sinceMs, latencies] = [0, nowMs, []];
   delays.reset();
@@ -98,7 +98,7 @@ async function follow(order: Order): Promise<LoadFigures> {
 async function fill(count: number, inFlight: number): Promise<void> {
   let left = count;
   await new Promise<void>((done) => {
-    const goOn = (): void => {
+    const refill = (): void => {
       const isLeading = log?.node.isLeading === true;
       while (isLeading && left > 0 && (log?.pendingCount ?? 0) < inFlight) {
         left -= 1;
@@ -110,9 +110,9 @@ async function fill(count: number, inFlight: number): Promise<void> {
       done();
     };
     // Poll too, because we aren't notified of losing leadership.
-    const watch = setInterval(goOn, 1_000);
-    onCommitted = goOn;
-    goOn();
+    const watch = setInterval(refill, 1_000);
+    onCommitted = refill;
+    refill();
   });
 }
 
@@ -128,7 +128,7 @@ function pace(perSecond: number): void {
     if (log?.node.isLeading !== true) dueMs = nowMs;
     // Sample only the first entry of each tick, which has waited longest. Sorting more samples would stall the server.
     for (let isFirst = true; dueMs < nowMs; dueMs += everyMs) {
-      if ((log?.pendingCount ?? 0) >= pendingMax) continue;
+      if ((log?.pendingCount ?? 0) >= maxPending) continue;
       const entry = propose();
       if (isFirst) samples.set(entry, dueMs);
       isFirst = false;
@@ -137,8 +137,8 @@ function pace(perSecond: number): void {
 }
 
 function propose(): Entry {
-  const timers = ledger?.state.timers;
-  const count = timers?.slotCount ?? 0;
+  const timers = logWriter?.state.timers;
+  const count = timers?.indexCount ?? 0;
   const kind = Math.floor(number / count) % 2 === 0 ? Kind.TIMER_PAUSED : Kind.TIMER_RESUMED;
   const entry: Entry = [Date.now(), [kind, timers?.reference(number % count) ?? 0]];
   number += 1;

@@ -11,24 +11,24 @@ import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { openJournal } from "../../src/journal/journal.ts";
 import { openReplica } from "../../src/journal/replica/replica.ts";
 import type { Disk, Log, LogSink } from "../../src/ports.ts";
-import { founderId, membersOf } from "../../src/raft/log/members.ts";
+import { bootstrapNodeId, loadMembers } from "../../src/raft/log/members.ts";
 import { timings } from "../../src/raft/log/node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 
 const clock = systemClock();
 const random = systemRandom();
-const quiet = (): void => undefined;
+const noop = (): void => undefined;
 const fail = (error: Error): void => {
   throw error;
 };
-const logger = { debug: quiet, info: quiet, warn: quiet, error: quiet };
+const logger = { debug: noop, info: noop, warn: noop, error: noop };
 const key = new Uint8Array(32).fill(7);
 /** Each cluster gets its own port range. */
 let nextPort = 20_000 + (process.pid % 20_000);
 
 /** Counts committed entries and reports each batch to `onSettled`. */
 export class Counter implements LogSink {
-  onSettled: (count: number) => void = quiet;
+  onSettled: (count: number) => void = noop;
   #count = 0;
 
   committed(_index: number, _term: number, entry: Entry): void {
@@ -41,7 +41,7 @@ export class Counter implements LogSink {
     this.onSettled(count);
   }
 
-  refused(_entries: readonly Entry[], error: Error): void {
+  rejected(_entries: readonly Entry[], error: Error): void {
     throw error;
   }
 
@@ -66,11 +66,11 @@ export class TimedLog<Kind extends Log = Log> {
   }
 
   /** Opens a standalone journal. See `diskOf` for `syncMs`. */
-  static async alone(directory: string, syncMs?: number): Promise<TimedLog> {
+  static async openStandalone(directory: string, syncMs?: number): Promise<TimedLog> {
     const durability = { kind: "always" } as const;
     const journal = await openJournal(
-      { directory, disk: diskOf(syncMs), clock, random, profile: "standard", durability, report: quiet },
-      quiet,
+      { directory, disk: diskOf(syncMs), clock, random, profile: "standard", durability, report: noop },
+      noop,
     );
     const sink = new Counter();
     journal.start(sink);
@@ -91,11 +91,11 @@ export class TimedLog<Kind extends Log = Log> {
 /** A three-node cluster. This process is the leader, and the followers are child processes. */
 export class ThreeNodes {
   readonly leader: TimedLog<ClusterLog>;
-  readonly #others: readonly ChildProcess[];
+  readonly #followers: readonly ChildProcess[];
 
   private constructor(leader: TimedLog<ClusterLog>, others: readonly ChildProcess[]) {
     this.leader = leader;
-    this.#others = others;
+    this.#followers = others;
   }
 
   /** Creates `directory` and starts the nodes there. Resolves once all three are voters. See `diskOf` for `syncMs`. */
@@ -119,19 +119,19 @@ export class ThreeNodes {
   }
 
   /** Returns the total CPU time of all nodes, in microseconds. */
-  async processorUs(): Promise<number> {
-    const times = this.#others.map((other) => {
+  async cpuUs(): Promise<number> {
+    const times = this.#followers.map((other) => {
       return new Promise<number>((resolve) => {
         other.once("message", (us) => resolve(us as number));
         other.send("time");
       });
     });
-    return ownUs() + (await Promise.all(times)).reduce((sum, us) => sum + us, 0);
+    return ownCpuUs() + (await Promise.all(times)).reduce((sum, us) => sum + us, 0);
   }
 
   /** Stops the followers and closes the leader's log. */
   close(): void {
-    for (const other of this.#others) other.disconnect();
+    for (const other of this.#followers) other.disconnect();
     void this.leader.log.close();
   }
 }
@@ -158,24 +158,24 @@ async function startNode(
   const join = leader === undefined ? [] : [leader];
   const settings = { listen: address, address, http: "", join, key, tls: undefined, timing: timings.standard, logger };
   if (leader !== undefined) await prepareNode(directory, settings, { disk, clock, random });
-  const founder = leader === undefined ? { id: founderId, incarnation: random.bytes(16) } : undefined;
+  const founder = leader === undefined ? { id: bootstrapNodeId, incarnation: random.bytes(16) } : undefined;
   const journal = await openReplica(
-    { directory, disk, clock, random, founder, profile: "standard", report: quiet, onFailed: fail },
-    quiet,
+    { directory, disk, clock, random, founder, profile: "standard", report: noop, onFailed: fail },
+    noop,
   );
   const log = await ClusterLog.open({
     format: () => 1,
     logTimeMs: () => 0,
     settings,
     journal,
-    members: membersOf(journal),
+    members: loadMembers(journal),
     clock,
     random,
     sink,
-    roles: { leading: quiet, following: quiet, replaced: quiet },
+    roles: { leading: noop, following: noop, replaced: noop },
     snapshots: undefined,
-    onBehind: quiet,
-    onMembers: quiet,
+    onBehind: noop,
+    onMembers: noop,
     onReplaced: fail,
     onFailed: fail,
   });
@@ -187,7 +187,7 @@ async function waitUntil(isTrue: () => boolean): Promise<void> {
   while (!isTrue()) await new Promise<void>((done) => clock.wakeAfter(20, done));
 }
 
-function ownUs(): number {
+function ownCpuUs(): number {
   const { user, system } = process.cpuUsage();
   return user + system;
 }
@@ -195,6 +195,6 @@ function ownUs(): number {
 const [, , role, ownDirectory = "", ownPort, leaderAddress, ownSyncMs] = process.argv;
 if (role === "node") {
   await startNode(ownDirectory, Number(ownPort), leaderAddress, ownSyncMs === "" ? undefined : Number(ownSyncMs));
-  process.on("message", () => process.send?.(ownUs()));
+  process.on("message", () => process.send?.(ownCpuUs()));
   process.on("disconnect", () => process.exit(0));
 }

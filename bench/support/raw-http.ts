@@ -7,12 +7,12 @@ export class RawConnection {
   readonly #socket: Socket;
   readonly #head: string;
   #buffered = "";
-  #answered: (body: string) => void = () => undefined;
+  #onResponse: (body: string) => void = () => undefined;
 
   private constructor(socket: Socket, head: string) {
     this.#socket = socket;
     this.#head = head;
-    socket.setEncoding("latin1").on("data", (text: string) => this.#take(text));
+    socket.setEncoding("latin1").on("data", (text: string) => this.#onData(text));
   }
 
   /** Connects to localhost. `token` is sent with every request. */
@@ -27,7 +27,7 @@ export class RawConnection {
     const headers = `${this.#head}Content-Type: application/json\r\nContent-Length: ${body.length}\r\n`;
     this.#socket.write(`POST ${path} HTTP/1.1\r\n${headers}\r\n${body}`);
     return await new Promise((resolve) => {
-      this.#answered = resolve;
+      this.#onResponse = resolve;
     });
   }
 
@@ -35,15 +35,15 @@ export class RawConnection {
     this.#socket.destroy();
   }
 
-  #take(text: string): void {
+  #onData(text: string): void {
     this.#buffered += text;
     const bodyAt = this.#buffered.indexOf("\r\n\r\n") + 4;
     if (bodyAt < 4) return;
     const length = Number(/content-length: (\d+)/i.exec(this.#buffered.slice(0, bodyAt))?.[1]);
     if (this.#buffered.length < bodyAt + length) return;
-    const [whole, body] = [this.#buffered, this.#buffered.slice(bodyAt, bodyAt + length)];
+    const [response, body] = [this.#buffered, this.#buffered.slice(bodyAt, bodyAt + length)];
     this.#buffered = "";
-    if (!whole.startsWith("HTTP/1.1 200")) throw new Error(`Request failed: ${whole}`);
-    this.#answered(body);
+    if (!response.startsWith("HTTP/1.1 200")) throw new Error(`Request failed: ${response}`);
+    this.#onResponse(body);
   }
 }

@@ -1,12 +1,12 @@
 /** Opens the server API on a real data directory, without HTTP. */
 
 import { openApi, type ServerApi } from "../../src/api/handlers/engine-api.ts";
-import { checkKronOptions } from "../../src/config/kron-options.ts";
+import { parseKronOptions } from "../../src/config/kron-options.ts";
 import { EventHub } from "../../src/engine/events/event-hub.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
-import { Embedded } from "../../src/runtime/local/engine-host.ts";
-import { embeddedService, outputEvents } from "../../src/runtime/local/local-service.ts";
+import { EngineHost } from "../../src/runtime/local/engine-host.ts";
+import { createLocalService, createOutputEmitter } from "../../src/runtime/local/local-service.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 
 const ignore = (): void => undefined;
@@ -19,12 +19,12 @@ export interface ServedApi {
 /** Opens `dataDir` with `durability: "always"`. */
 export async function openServedApi(dataDir: string): Promise<ServedApi> {
   const logger = { debug: ignore, info: ignore, warn: ignore, error: console.error };
-  const settings = checkKronOptions({ dataDir, logger });
+  const settings = parseKronOptions({ dataDir, logger });
   const events = new EventHub({ has: () => false, emit: ignore });
-  const output = outputEvents(events, logger);
+  const output = createOutputEmitter(events, logger);
   const recurrences = new Recurrences(systemZones());
-  const embedded = await Embedded.open(dataDir, { settings, recurrences, events, output });
-  const runtime = embeddedService(embedded, {
+  const embedded = await EngineHost.open(dataDir, { settings, recurrences, events, output });
+  const runtime = createLocalService(embedded, {
     dataDir,
     mode: "embedded",
     events,

@@ -18,14 +18,14 @@ import { type RuntimeConnection, withConnection } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode } from "../exit-codes.ts";
 
-type Offer = readonly [word: string, description: string];
+type Candidate = readonly [word: string, description: string];
 
-const offersMax = 200;
+const maxCandidates = 200;
 /** Lookups that take longer than this are abandoned. */
-const answerMsMax = 2_000;
+const lookupTimeoutMs = 2_000;
 /** Larger snapshots (about 200,000 timers) take too long to read. */
-const snapshotBytesMax = 32 * 1024 * 1024;
-const readMsMax = 1_000;
+const maxSnapshotBytes = 32 * 1024 * 1024;
+const readTimeoutMs = 1_000;
 
 /** Prints the completion script for `shell`. */
 export async function completionScript({ output }: CommandContext, shell: string): Promise<void> {
@@ -33,28 +33,28 @@ export async function completionScript({ output }: CommandContext, shell: string
 }
 
 /**
- * Prints completion candidates for the scripts below. For zsh and fish, `given` holds every word up to the cursor. For bash, it holds the
+ * Prints completion candidates for the scripts below. For zsh and fish, `args` holds every word up to the cursor. For bash, it holds the
  * line and the word-break characters.
  */
 export async function complete(
   context: CommandContext,
   program: KronCommand,
   shell: string,
-  given: readonly string[],
+  args: readonly string[],
 ): Promise<void> {
   try {
-    const [line = "", breaks = ""] = given;
-    const words = given.slice(0, -1);
-    const { typed, reply, ...before } =
-      shell === "bash" ? bashLine(line, breaks) : { words, typed: given.at(-1) ?? "", reply: undefined };
-    const expected = expectedAt(program, before.words, typed);
+    const [line = "", breaks = ""] = args;
+    const words = args.slice(0, -1);
+    const { typed, formatCandidate, ...before } =
+      shell === "bash" ? parseBashLine(line, breaks) : { words, typed: args.at(-1) ?? "", reply: undefined };
+    const expected = analyzeLine(program, before.words, typed);
     const { output } = context;
     const { kind } = expected.value;
     const isList = expected.value.kind === "words" && expected.value.isList;
     output.line(isList ? "more" : kind);
     if (shell === "bash") output.line(typed.slice(expected.before.length));
-    for (const [word, description] of await matching(context, expected, typed)) {
-      output.line(reply === undefined ? `${word}\t${description}` : reply(word));
+    for (const [word, description] of await findCandidates(context, expected, typed)) {
+      output.line(formatCandidate === undefined ? `${word}\t${description}` : formatCandidate(word));
     }
     output.flush();
   } catch {
@@ -64,38 +64,45 @@ export async function complete(
 }
 
 /** Returns the candidates that start with the typed text. */
-async function matching(context: CommandContext, expected: Expected, typed: string): Promise<readonly Offer[]> {
-  const { names, value, first, dataDir } = expected;
-  const late = new AbortController();
+async function findCandidates(
+  context: CommandContext,
+  expected: CompletionContext,
+  typed: string,
+): Promise<readonly Candidate[]> {
+  const { names, value, firstArgument, dataDir } = expected;
+  const timeout = new AbortController();
   // In a comma-separated list, only the last item is being completed.
-  const listed = value.kind === "words" && value.isList ? typed.lastIndexOf(",") + 1 : 0;
-  const before = typed.slice(0, Math.max(expected.before.length, listed));
-  const there =
+  const lastItemOffset = value.kind === "words" && value.isList ? typed.lastIndexOf(",") + 1 : 0;
+  const before = typed.slice(0, Math.max(expected.before.length, lastItemOffset));
+  const targetContext =
     dataDir === undefined ? context : { ...context, dataDir: dataDirectory(dataDir.replace(/^~(?=\/)/, homedir())) };
-  const offers = await Promise.race([
+  const candidates = await Promise.race([
     // If the lookup fails, offer nothing.
-    offersOf(there, value, typed.slice(before.length), first).catch(() => [] as Offer[]),
-    wait(answerMsMax, [] as Offer[], { signal: late.signal, ref: false }),
+    lookUpCandidates(targetContext, value, typed.slice(before.length), firstArgument).catch(() => [] as Candidate[]),
+    wait(lookupTimeoutMs, [] as Candidate[], { signal: timeout.signal, ref: false }),
   ]);
-  late.abort();
-  return [...names, ...offers.map(([word, description]): Offer => [before + word, description])]
+  timeout.abort();
+  return [...names, ...candidates.map(([word, description]): Candidate => [before + word, description])]
     .filter(([word]) => word.startsWith(typed))
-    .slice(0, offersMax);
+    .slice(0, maxCandidates);
 }
 
-async function offersOf(
+async function lookUpCandidates(
   context: CommandContext,
-  value: Value,
+  value: ValueSpec,
   prefix: string,
   timerId: string,
-): Promise<readonly Offer[]> {
+): Promise<readonly Candidate[]> {
   switch (value.kind) {
     case "words":
       return value.words.map((word) => [word, ""]);
     case "timers":
-      return (await askQuietly(context, (live) => liveTimers(live, prefix))) ?? (await filedTimers(context));
+      return (
+        (await tryQueryRuntime(context, (connection) => liveTimers(connection, prefix))) ??
+        (await storedTimers(context))
+      );
     case "runs":
-      return (await askQuietly(context, liveRuns)) ?? (await filedRuns(context));
+      return (await tryQueryRuntime(context, liveRuns)) ?? (await storedRuns(context));
     case "logs": {
       const { listRunLogs } = await import("../../src/logs/run-log-reader.ts");
       return listRunLogs(context.dataDir, timerId).map(({ runId, modifiedMs }) => [
@@ -111,9 +118,9 @@ async function offersOf(
 }
 
 /** Queries the runtime. Resolves to undefined if it isn't running or the query fails. */
-async function askQuietly<T>(
+async function tryQueryRuntime<T>(
   context: CommandContext,
-  ask: (live: RuntimeConnection) => Promise<T>,
+  ask: (connection: RuntimeConnection) => Promise<T>,
 ): Promise<T | undefined> {
   if (!hasEndpoint(context.dataDir)) return undefined;
   try {
@@ -124,54 +131,62 @@ async function askQuietly<T>(
   }
 }
 
-async function liveTimers({ client }: RuntimeConnection, prefix: string): Promise<Offer[]> {
+async function liveTimers({ client }: RuntimeConnection, prefix: string): Promise<Candidate[]> {
   // In ID order, the timers with this prefix immediately follow the prefix itself.
-  const { rows } = await client.call("timer.table", { sort: "id", cursor: `0,${prefix}`, limit: offersMax });
+  const { rows } = await client.call("timer.table", { sort: "id", cursor: `0,${prefix}`, limit: maxCandidates });
   return rows.map(({ id, state }) => [id, state]);
 }
 
-async function liveRuns({ client }: RuntimeConnection): Promise<Offer[]> {
-  const { ask } = await import("../../src/api/contract/call-operation.ts");
-  return (await ask(client, "run.list", { limit: offersMax })).map(runOffer);
+async function liveRuns({ client }: RuntimeConnection): Promise<Candidate[]> {
+  const { callOperation } = await import("../../src/api/contract/call-operation.ts");
+  return (await callOperation(client, "run.list", { limit: maxCandidates })).map(runCandidate);
 }
 
-async function filedTimers(context: CommandContext): Promise<Offer[]> {
-  const { state } = await readQuickly(context);
+async function storedTimers(context: CommandContext): Promise<Candidate[]> {
+  const { state } = await readWithDeadline(context);
   const { stateOf } = await import("../../src/engine/views.ts");
-  const offers: Offer[] = [];
-  for (let slot = 0; slot < state.timers.slotCount; slot++) {
-    const id = state.timers.idOf(slot);
-    if (id !== undefined) offers.push([id, stateOf(state, slot, undefined)]);
+  const candidates: Candidate[] = [];
+  for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) {
+    const id = state.timers.idOf(timerIndex);
+    if (id !== undefined) candidates.push([id, stateOf(state, timerIndex, undefined)]);
   }
-  return offers.sort(([one], [other]) => (one < other ? -1 : 1));
+  return candidates.sort(([one], [other]) => (one < other ? -1 : 1));
 }
 
-async function filedRuns(context: CommandContext): Promise<Offer[]> {
-  const { state } = await readQuickly(context);
+async function storedRuns(context: CommandContext): Promise<Candidate[]> {
+  const { state } = await readWithDeadline(context);
   return Array.from(state.runs.values(), (run) =>
-    runOffer({ runId: formatRunId(run.id), timerId: state.timers.idOf(run.slot) ?? "", state: run.state }),
+    runCandidate({ runId: formatRunId(run.id), timerId: state.timers.idOf(run.timerIndex) ?? "", state: run.state }),
   );
 }
 
-function runOffer({ runId, timerId, state }: { readonly runId: string; timerId: string; state: string }): Offer {
+function runCandidate({
+  runId,
+  timerId,
+  state,
+}: {
+  readonly runId: string;
+  timerId: string;
+  state: string;
+}): Candidate {
   return [runId, `${state} (${timerId})`];
 }
 
-async function readQuickly({ dataDir }: CommandContext) {
+async function readWithDeadline({ dataDir }: CommandContext) {
   const { readDirectory } = await import("../../src/runtime/storage/read-directory.ts");
   const { nodeDisk } = await import("../../src/journal/fs/node-disk.ts");
   const { systemClock } = await import("../../src/system/system.ts");
-  const { snapshotPath, storeKinds } = await import("../../src/snapshot/backends/snapshot-files.ts");
-  for (const kind of storeKinds) {
+  const { snapshotPath, backendKinds } = await import("../../src/snapshot/backends/snapshot-files.ts");
+  for (const kind of backendKinds) {
     const bytes = statSync(snapshotPath(dataDir, kind), { throwIfNoEntry: false })?.size ?? 0;
-    if (bytes > snapshotBytesMax) throw new Error("The snapshot is too large to read for completion");
+    if (bytes > maxSnapshotBytes) throw new Error("The snapshot is too large to read for completion");
   }
   const clock = systemClock();
-  const endMs = clock.monotonicMs() + readMsMax;
-  const requireTime = (): void => {
-    if (clock.monotonicMs() > endMs) throw new Error("Timed out reading the data directory");
+  const deadlineMs = clock.monotonicMs() + readTimeoutMs;
+  const checkDeadline = (): void => {
+    if (clock.monotonicMs() > deadlineMs) throw new Error("Timed out reading the data directory");
   };
-  const directory = await readDirectory(dataDir, nodeDisk, clock, { begin: () => requireTime });
+  const directory = await readDirectory(dataDir, nodeDisk, clock, { begin: () => checkDeadline });
   await directory.snapshot.file?.store.close();
   return directory;
 }
@@ -181,13 +196,13 @@ interface BashLine {
   readonly words: readonly string[];
   readonly typed: string;
   /** Formats a candidate for bash, which replaces only the text after the last word break or opening quote. */
-  readonly reply: (word: string) => string;
+  readonly formatCandidate: (word: string) => string;
 }
 
 /** Splits `line` into words. `breaks` is bash's `COMP_WORDBREAKS`: the characters at which it splits a word for completion. */
-function bashLine(line: string, breaks: string): BashLine {
+function parseBashLine(line: string, breaks: string): BashLine {
   const words: string[] = [];
-  let [word, quote, headLength, isBegun] = ["", "", 0, false];
+  let [word, quote, headLength, isInWord] = ["", "", 0, false];
   for (let at = 0; at < line.length; at++) {
     const char = line[at] as string;
     const next = line[at + 1] ?? "";
@@ -197,8 +212,8 @@ function bashLine(line: string, breaks: string): BashLine {
       at += 1;
     } else if (quote !== "") word += char;
     else if (/\s/.test(char)) {
-      if (isBegun) words.push(word);
-      [word, headLength, isBegun] = ["", 0, false];
+      if (isInWord) words.push(word);
+      [word, headLength, isInWord] = ["", 0, false];
       continue;
     } else if (char === "'" || char === '"') {
       quote = char;
@@ -207,22 +222,22 @@ function bashLine(line: string, breaks: string): BashLine {
       word += char;
       if (breaks.includes(char)) headLength = word.length;
     }
-    isBegun = true;
+    isInWord = true;
   }
-  return { words, typed: word, reply: (offer) => quotedAs(quote, offer.slice(headLength)) };
+  return { words, typed: word, formatCandidate: (candidate) => quoteForBash(quote, candidate.slice(headLength)) };
 }
 
-function quotedAs(quote: string, text: string): string {
+function quoteForBash(quote: string, text: string): string {
   if (quote === "'") return text.replaceAll("'", "'\\''");
   if (quote === '"') return text.replace(/[\\"$`]/g, "\\$&");
   return text.replace(/[^\w@%+=:,./\u0080-\uffff-]/g, "\\$&");
 }
 
 /** The kind of value to complete. IDs and time zones are looked up on demand. */
-type Value =
+type ValueSpec =
   | { readonly kind: "words"; readonly words: readonly string[]; readonly isList: boolean }
   | { readonly kind: "timers" | "runs" | "logs" | "zones" | "files" | "directories" | "anything" };
-type ValueKind = Exclude<Value["kind"], "words">;
+type ValueKind = Exclude<ValueSpec["kind"], "words">;
 
 /** Keyed by the placeholder in the usage, or by the flag where the placeholder is ambiguous. */
 const valueKinds: Readonly<Record<string, ValueKind>> = {
@@ -238,33 +253,33 @@ const valueKinds: Readonly<Record<string, ValueKind>> = {
   "--timer": "timers",
   "--run": "logs",
 };
-const anything: Value = { kind: "anything" };
+const anyValue: ValueSpec = { kind: "anything" };
 
-function valueFor({ flags, long, argChoices }: Option): Value {
+function valueFor({ flags, long, argChoices }: Option): ValueSpec {
   const placeholder = /[<[]([^>\]]*)[>\]]/.exec(flags)?.[1] ?? "";
   // A plural placeholder, as in `--state <states>`, takes a comma-separated list.
   if (argChoices !== undefined) return { kind: "words", words: argChoices, isList: placeholder.endsWith("s") };
   return { kind: valueKinds[long ?? ""] ?? valueKinds[placeholder] ?? "anything" };
 }
 
-interface Expected {
+interface CompletionContext {
   /** Candidate subcommands or options, with their descriptions. */
-  readonly names: readonly Offer[];
-  readonly value: Value;
+  readonly names: readonly Candidate[];
+  readonly value: ValueSpec;
   /** The part of the typed word that precedes the value, such as `--state=`. */
   readonly before: string;
   /** The first positional argument. When completing `--run`, this is the timer ID. */
-  readonly first: string;
+  readonly firstArgument: string;
   readonly dataDir: string | undefined;
 }
 
 /** Works out what can appear at the cursor. `words` are the words before `typed`, including the program name. */
-function expectedAt(program: KronCommand, words: readonly string[], typed: string): Expected {
+function analyzeLine(program: KronCommand, words: readonly string[], typed: string): CompletionContext {
   const help = program.createHelp();
   let command: Command = program;
-  let [option, first, count]: [Option | undefined, string, number] = [undefined, "", 0];
+  let [option, firstArgument, count]: [Option | undefined, string, number] = [undefined, "", 0];
   let dataDir: string | undefined;
-  const optionCalled = (name: string): Option | undefined =>
+  const findOption = (name: string): Option | undefined =>
     [...command.options, ...program.options].find(({ long, short }) => name === long || name === short);
   for (const word of words.slice(1)) {
     const next = command.commands.find((one) => one.name() === word || one.aliases().includes(word));
@@ -273,32 +288,32 @@ function expectedAt(program: KronCommand, words: readonly string[], typed: strin
       option = undefined;
     } else if (word === "--") {
       // Everything after `--` belongs to another program.
-      return { names: [], value: { kind: "files" }, before: "", first, dataDir };
+      return { names: [], value: { kind: "files" }, before: "", firstArgument, dataDir };
     } else if (word.startsWith("-")) {
-      const found = optionCalled(word);
+      const found = findOption(word);
       if (found?.required === true) option = found;
       else if (word.startsWith("--data-dir=")) dataDir = word.slice("--data-dir=".length);
     } else if (count === 0 && next !== undefined) {
       // `kron help` takes a command path, so keep completing from the same command.
       if (word !== "help") command = next;
     } else {
-      if (count === 0) first = word;
+      if (count === 0) firstArgument = word;
       count += 1;
     }
   }
-  const found = { names: [], before: "", first, dataDir };
+  const found = { names: [], before: "", firstArgument, dataDir };
   if (option !== undefined) return { ...found, value: valueFor(option) };
   const [before, name] = /^(--[^=]+)=/.exec(typed) ?? [];
   if (before !== undefined && name !== undefined) {
-    const given = optionCalled(name);
-    return { ...found, value: given === undefined ? anything : valueFor(given), before };
+    const args = findOption(name);
+    return { ...found, value: args === undefined ? anyValue : valueFor(args), before };
   }
   if (typed.startsWith("-")) {
     const options = [...help.visibleOptions(command), ...help.visibleGlobalOptions(command)];
     const names = options.flatMap(({ long, short, description }) =>
-      [long, short].flatMap((one): Offer[] => (one ? [[one, description]] : [])),
+      [long, short].flatMap((one): Candidate[] => (one ? [[one, description]] : [])),
     );
-    return { ...found, names, value: anything };
+    return { ...found, names, value: anyValue };
   }
   const commands = count === 0 ? help.visibleCommands(command) : [];
   const argument = command.registeredArguments[count]?.name() ?? "";

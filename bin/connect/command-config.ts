@@ -4,7 +4,7 @@ import type { ConfigProblem } from "../../src/config/config-timers.ts";
 import { ambientOptions, type Config, type ConfigRequest, readConfig } from "../../src/config/read-config.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { counted } from "../../src/text/format.ts";
+import { pluralize } from "../../src/text/format.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../format/printable.ts";
@@ -15,18 +15,18 @@ export type ConfigOptions = Options<
   "utc"
 >;
 
-const problemsShown = 50;
+const maxListedProblems = 50;
 
 /** Builds the input to `readConfig` from a command's options. */
 export function configRequest(options: ConfigOptions): ConfigRequest {
   const { config: path, utc, tz = utc === true ? "UTC" : undefined } = options;
-  const texts: Readonly<Record<string, unknown>> = { ...options, timezone: tz };
-  const flags = Object.fromEntries(ambientOptions.map(({ option }) => [option, texts[option] as string | undefined]));
+  const values: Readonly<Record<string, unknown>> = { ...options, timezone: tz };
+  const flags = Object.fromEntries(ambientOptions.map(({ option }) => [option, values[option] as string | undefined]));
   return { path, flags, environment: process.env, directory: process.cwd(), clock: systemClock() };
 }
 
 /** Loads the configuration. Rejects with `KRON_CONFIG_INVALID`, or with a `CommandError` after printing the problems. */
-export async function commandConfig({ output }: CommandContext, options: ConfigOptions): Promise<Config> {
+export async function loadCommandConfig({ output }: CommandContext, options: ConfigOptions): Promise<Config> {
   try {
     return await readConfig(configRequest(options));
   } catch (error) {
@@ -34,19 +34,19 @@ export async function commandConfig({ output }: CommandContext, options: ConfigO
     const { file, problems } = error.details as { file?: string; problems: readonly ConfigProblem[] };
     const [first, ...others] = problems;
     if (others.length === 0 && first?.path === "") throw error;
-    if (others.length === 0 && first !== undefined && isAmbient(first.path)) {
+    if (others.length === 0 && first !== undefined && isFlagOrVariable(first.path)) {
       throw new CommandError(ExitCode.USAGE, first.message, first.hint);
     }
-    for (const { path, message, hint } of problems.slice(0, problemsShown)) {
+    for (const { path, message, hint } of problems.slice(0, maxListedProblems)) {
       output.message(`${printable(path)}: ${printable(message)}${hint === undefined ? "" : ` (${printable(hint)})`}`);
     }
-    if (problems.length > problemsShown) output.message(`… and ${problems.length - problemsShown} more`);
+    if (problems.length > maxListedProblems) output.message(`… and ${problems.length - maxListedProblems} more`);
     const where = file === undefined ? "the flags and environment" : printable(file);
-    throw new CommandError(ExitCode.USAGE, `${counted(problems.length, "problem")} in ${where}`);
+    throw new CommandError(ExitCode.USAGE, `${pluralize(problems.length, "problem")} in ${where}`);
   }
 }
 
 /** Whether the problem is in a flag or environment variable rather than in the file. */
-function isAmbient(path: string): boolean {
+function isFlagOrVariable(path: string): boolean {
   return ambientOptions.some(({ flag, variable }) => path === flag || path === variable);
 }

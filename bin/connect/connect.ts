@@ -13,11 +13,11 @@ import type { Pause } from "../../src/core/state/pauses.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { pause } from "../../src/system/waiting.ts";
+import { sleep } from "../../src/system/waiting.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../format/printable.ts";
-import { locationText, lockOptions, reportReading } from "./notes.ts";
+import { formatLocation, lockOptions, reportDamage } from "./notes.ts";
 
 /**
  * What a command needs. `runtime` fails without one. Otherwise, `read` loads the stored data without a lock, and `write` locks it to make
@@ -100,7 +100,7 @@ export async function withConnection<A extends Access, T>(
       return await work(connection).finally(() => connection.client.close());
     } catch (error) {
       const isStaleRead = access === "read" && via !== "socket" && isKronError(error, "KRON_SNAPSHOT_FAILED");
-      if (access !== "runtime" && via === "socket" && isGone(error)) noteFallback(context, "has exited", error);
+      if (access !== "runtime" && via === "socket" && isGone(error)) warnOfFallback(context, "has exited", error);
       else if (!isStaleRead || attempt === maxReadAttempts) throw error;
       isOffline = true;
     }
@@ -118,7 +118,7 @@ export interface Provenance {
 }
 
 /** The result of a query. */
-export type QueryResult<T> = T & { readonly seen: Provenance };
+export type QueryResult<T> = T & { readonly provenance: Provenance };
 
 /** Runs `read` against the runtime or the stored data, and adds where its result came from. */
 export function query<T extends object>(
@@ -127,7 +127,7 @@ export function query<T extends object>(
 ): Promise<QueryResult<T>> {
   return withConnection(context, "read", async (connection) => {
     const report = connection.via === "files" ? connection.report : () => ExitCode.OK;
-    return { seen: { runtime: sourceOf(connection), report }, ...(await read(connection.client)) };
+    return { provenance: { runtime: describeSource(connection), report }, ...(await read(connection.client)) };
   });
 }
 
@@ -147,7 +147,7 @@ export async function tryRuntime<T>(
     return await work(runtime);
   } catch (error) {
     if (!isGone(error)) throw error;
-    noteFallback(context, "has exited", error);
+    warnOfFallback(context, "has exited", error);
     return undefined;
   } finally {
     await runtime.client.close();
@@ -174,7 +174,7 @@ export async function waitForRuntime(
       if (clock.monotonicMs() >= deadlineMs)
         throw new KronError("KRON_DEADLINE", "Timed out waiting for Kron to start");
       onAbsent?.();
-      await pause(clock, pollMs);
+      await sleep(clock, pollMs);
     }
   } finally {
     await storage?.close();
@@ -194,7 +194,7 @@ export async function withStorage<T>(context: CommandContext, work: (storage: St
 }
 
 /** Describes the runtime as of the time of connecting, or the stored data as it is now. */
-export function sourceOf(
+export function describeSource(
   connection: Pick<RuntimeConnection, "status"> | Pick<OfflineConnection, "runtime" | "state">,
 ): DataSource {
   if ("status" in connection) {
@@ -221,7 +221,7 @@ async function findRuntimeIn(context: CommandContext, storage: Storage): Promise
     return runtime && { via: "socket", ...runtime };
   } catch (error) {
     if (!isKronError(error)) throw error;
-    noteFallback(context, "isn't responding", error);
+    warnOfFallback(context, "isn't responding", error);
     return undefined;
   }
 }
@@ -244,14 +244,14 @@ async function connectOffline(
   const runtime: RuntimePresence = "openLog" in data ? { state: "stopped", pid: undefined } : data.runtime;
   return {
     via: "files",
-    client: createOfflineClient({ ...data, runtime, close }, locationText(context)),
+    client: createOfflineClient({ ...data, runtime, close }, formatLocation(context)),
     state: data.state,
     runtime,
-    report: () => ("openLog" in data ? ExitCode.OK : reportReading(context, data)),
+    report: () => ("openLog" in data ? ExitCode.OK : reportDamage(context, data)),
   };
 }
 
-function noteFallback({ output, store }: CommandContext, what: string, { message }: KronError): void {
+function warnOfFallback({ output, store }: CommandContext, problem: string, { message }: KronError): void {
   const where = store === undefined ? "from disk" : "from the database";
-  output.message(`note: Kron ${what} (${printable(message)}); using saved data ${where}`);
+  output.message(`note: Kron ${problem} (${printable(message)}); using saved data ${where}`);
 }

@@ -7,12 +7,12 @@ import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync } from "
 import { homedir } from "node:os";
 import { join, sep } from "node:path";
 import { hasEndpoint } from "../../src/admin/presence.ts";
-import { dataDirectory, userOfProcess } from "../../src/journal/fs/ownership.ts";
+import { currentUid, dataDirectory } from "../../src/journal/fs/ownership.ts";
 import type { CommandContext } from "../context.ts";
-import { printable, shellWord } from "../format/printable.ts";
+import { printable, shellQuote } from "../format/printable.ts";
 
 /** The first line of every unit that we write starts with this. */
-export const unitMark = "# Written by kron install-service.";
+export const unitHeader = "# Written by kron install-service.";
 
 /** A service, as described by its unit file. */
 export interface InstalledService {
@@ -30,14 +30,15 @@ export function unitDirectory(isUser: boolean): string {
 }
 
 /** Switches `context` from the default data directory to a service's, if `chooseService` finds one. Prints which directory is in use. */
-export function atService(context: CommandContext, isQuiet = false): CommandContext {
+export function withServiceDirectory(context: CommandContext, isQuiet = false): CommandContext {
   const { dataDir, output } = context;
   if (hasEndpoint(dataDir)) return context;
   const services = [true, false].flatMap(readServices);
   if (services.length === 0 || services.some((one) => one.dataDir === dataDir)) return context;
   const service = chooseService(services, process.cwd(), existsSync(dataDir));
-  const others = services.map((one) => `--data-dir ${shellWord(one.dataDir)} for the ${one.name} service`);
-  const note = service === undefined ? `using ${dataDir}; add ${others.join(", or ")}` : usingText(service);
+  const suggestions = services.map((one) => `--data-dir ${shellQuote(one.dataDir)} for the ${one.name} service`);
+  const note =
+    service === undefined ? `using ${dataDir}; add ${suggestions.join(", or ")}` : formatServiceNote(service);
   if (!isQuiet && !output.options.isJson) output.message(`note: ${printable(note)}`);
   if (service === undefined) return context;
   // Resolve the path as the service's user, who may not be the current one.
@@ -46,28 +47,28 @@ export function atService(context: CommandContext, isQuiet = false): CommandCont
 }
 
 /**
- * Picks the service whose working directory is `folder`. If `folder` has no data directory of its own, falls back to the service in the
+ * Picks the service whose working directory is `directory`. If `directory` has no data directory of its own, falls back to the service in the
  * nearest ancestor, and then to any service. A tie goes to the one named `kron`. Returns undefined if it's still ambiguous.
  */
 export function chooseService(
   services: readonly InstalledService[],
-  folder: string,
+  directory: string,
   hasOwnDirectory: boolean,
 ): InstalledService | undefined {
-  const isAbove = ({ workingDirectory }: InstalledService): boolean =>
-    folder === workingDirectory || (!hasOwnDirectory && folder.startsWith(workingDirectory + sep));
-  const above = services.filter(isAbove);
-  const longest = Math.max(...above.map(({ workingDirectory }) => workingDirectory.length));
-  const nearest = above.filter(({ workingDirectory }) => workingDirectory.length === longest);
-  const fitting = nearest.length > 0 || hasOwnDirectory ? nearest : services;
-  return fitting.length === 1 ? fitting[0] : fitting.find(({ name }) => name === "kron");
+  const containsDirectory = ({ workingDirectory }: InstalledService): boolean =>
+    directory === workingDirectory || (!hasOwnDirectory && directory.startsWith(workingDirectory + sep));
+  const ancestors = services.filter(containsDirectory);
+  const longest = Math.max(...ancestors.map(({ workingDirectory }) => workingDirectory.length));
+  const nearest = ancestors.filter(({ workingDirectory }) => workingDirectory.length === longest);
+  const candidates = nearest.length > 0 || hasOwnDirectory ? nearest : services;
+  return candidates.length === 1 ? candidates[0] : candidates.find(({ name }) => name === "kron");
 }
 
-function usingText(service: InstalledService): string {
+function formatServiceNote(service: InstalledService): string {
   const { name, dataDir, user } = service;
-  const isOthers = user !== undefined && (ownerOf(service) ?? userOfProcess()) !== userOfProcess();
-  const how = isOthers ? `; only its user can connect: sudo -u ${shellWord(user)} kron …` : "";
-  return `using ${dataDir}, the data directory of the ${name} service${how}`;
+  const belongsToOtherUser = user !== undefined && (ownerOf(service) ?? currentUid()) !== currentUid();
+  const sudoHint = belongsToOtherUser ? `; only its user can connect: sudo -u ${shellQuote(user)} kron …` : "";
+  return `using ${dataDir}, the data directory of the ${name} service${sudoHint}`;
 }
 
 function ownerOf({ dataDir }: InstalledService): number | undefined {
@@ -81,29 +82,29 @@ function ownerOf({ dataDir }: InstalledService): number | undefined {
 
 function readServices(isUser: boolean): InstalledService[] {
   try {
-    const folder = unitDirectory(isUser);
+    const directory = unitDirectory(isUser);
     // Symlinks point to other programs' units.
-    const files = readdirSync(folder, { withFileTypes: true }).filter(
+    const files = readdirSync(directory, { withFileTypes: true }).filter(
       (one) => one.isFile() && one.name.endsWith(".service"),
     );
-    return files.flatMap(({ name }) => readService(folder, name, isUser) ?? []);
+    return files.flatMap(({ name }) => readService(directory, name, isUser) ?? []);
   } catch {
     // There is no systemd on this machine, or the user has no home directory.
     return [];
   }
 }
 
-/** Parses a unit written by `systemdUnit`. The data directory comes from `ExecStart=` itself, since users may edit that line. */
-function readService(folder: string, file: string, isUser: boolean): InstalledService | undefined {
+/** Parses a unit written by `renderSystemdUnit`. The data directory comes from `ExecStart=` itself, since users may edit that line. */
+function readService(directory: string, file: string, isUser: boolean): InstalledService | undefined {
   try {
-    const text = readFileSync(join(folder, file), "utf8").replaceAll("%%", "%");
-    if (!text.startsWith(unitMark)) return undefined;
+    const text = readFileSync(join(directory, file), "utf8").replaceAll("%%", "%");
+    if (!text.startsWith(unitHeader)) return undefined;
     const value = (key: string): string | undefined => new RegExp(`^${key}=(.*)$`, "m").exec(text)?.[1];
-    const words = (value("ExecStart")?.match(/"(?:\\.|[^"\\])*"|\S+/g) ?? []).map(unquoted);
+    const words = (value("ExecStart")?.match(/"(?:\\.|[^"\\])*"|\S+/g) ?? []).map(unquote);
     const dataDir = words.includes("--data-dir") ? words[words.indexOf("--data-dir") + 1] : undefined;
     if (dataDir === undefined) return undefined;
-    const given = value("WorkingDirectory") ?? "/";
-    const workingDirectory = existsSync(given) ? realpathSync(given) : given;
+    const configured = value("WorkingDirectory") ?? "/";
+    const workingDirectory = existsSync(configured) ? realpathSync(configured) : configured;
     const user = isUser ? undefined : (value("User") ?? "root");
     return { name: file.slice(0, -".service".length), dataDir, workingDirectory, user };
   } catch {
@@ -112,9 +113,9 @@ function readService(folder: string, file: string, isUser: boolean): InstalledSe
   }
 }
 
-function unquoted(word: string): string {
-  const unescaped = (_: string, hex: string | undefined, letter: string): string =>
-    hex === undefined ? letter : String.fromCharCode(Number.parseInt(hex, 16));
+function unquote(word: string): string {
+  const unescaped = (_: string, hex: string | undefined, character: string): string =>
+    hex === undefined ? character : String.fromCharCode(Number.parseInt(hex, 16));
   return word
     .replace(/^"(.*)"$/, "$1")
     .replace(/\\(?:x([0-9a-f]{2})|(.))/g, unescaped)

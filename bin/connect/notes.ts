@@ -1,24 +1,24 @@
 /** Notes on stderr about where a result came from, and about damage that was found on the way. */
 
-import { skippedText } from "../../src/admin/doctor/next-start.ts";
+import { formatSkipped } from "../../src/admin/doctor/next-start.ts";
 import type { DirectoryNotice, LockOptions } from "../../src/admin/locked-directory.ts";
 import type { Offline } from "../../src/admin/offline.ts";
 import { messageOf } from "../../src/primitives/errors.ts";
-import { bytesText } from "../../src/text/format.ts";
+import { formatBytes } from "../../src/text/format.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../format/printable.ts";
 import { warnOfDamagedHistory } from "../format/times.ts";
 
 /** Warns on standard error about any damage that may affect the result, and returns the exit code for it. */
-export function reportReading(context: CommandContext, { reading, state, snapshot, history }: Offline): ExitCodeValue {
+export function reportDamage(context: CommandContext, { reading, state, snapshot, history }: Offline): ExitCodeValue {
   const { verdict, skipped } = reading;
-  if (skipped !== undefined) context.output.message(`note: ${skippedText(skipped)}`);
+  if (skipped !== undefined) context.output.message(`note: ${formatSkipped(skipped)}`);
   if (snapshot.cause !== undefined) {
     const generation = snapshot.file?.generation;
     const source = generation === undefined ? "the journal" : "the previous snapshot and the journal";
-    const why = printable(messageOf(snapshot.cause));
-    const message = `the latest snapshot is unusable (${why}); using ${source} instead`;
+    const reason = printable(messageOf(snapshot.cause));
+    const message = `the latest snapshot is unusable (${reason}); using ${source} instead`;
     context.output.message(`kron: ${message}\nhint: run \`kron doctor\``);
   }
   if (history.isDamaged) warnOfDamagedHistory(context);
@@ -33,27 +33,27 @@ export function reportReading(context: CommandContext, { reading, state, snapsho
 
 /** Options for locking the command's data directory. Notices are printed as notes. */
 export function lockOptions({ dataDir, progress, output }: CommandContext): LockOptions {
-  return { dataDir, progress, onNotice: (notice) => output.message(`note: ${noticeText(notice)}`) };
+  return { dataDir, progress, onNotice: (notice) => output.message(`note: ${formatNotice(notice)}`) };
 }
 
-function noticeText(notice: DirectoryNotice): string {
-  const why = "cause" in notice ? printable(messageOf(notice.cause)) : "";
+function formatNotice(notice: DirectoryNotice): string {
+  const reason = "cause" in notice ? printable(messageOf(notice.cause)) : "";
   switch (notice.kind) {
     case "torn-tail-cut": {
       const saved = notice.savedAs === undefined ? "" : `, saved as ${printable(notice.savedAs)}`;
-      return `removed a torn write (${bytesText(notice.bytes)}) from the end of the journal${saved}`;
+      return `removed a torn write (${formatBytes(notice.bytes)}) from the end of the journal${saved}`;
     }
     case "damage-skipped":
-      return skippedText(notice);
+      return formatSkipped(notice);
     case "modes-not-kept":
       return `${printable(notice.directory)} is on a file system without permissions, so its mount options decide who can read it`;
     case "sidecar-rebuilt":
       return `${printable(notice.path)} was rebuilt`;
     case "drop-failed":
-      return `couldn't remove ${printable(notice.file)}: ${why}`;
+      return `couldn't remove ${printable(notice.file)}: ${reason}`;
     case "snapshot-set-aside": {
       const source = notice.rebuiltFrom === "journal" ? "the journal" : "the previous snapshot and the journal";
-      return `the latest snapshot was unusable, so it was moved to ${printable(notice.path)} and rebuilt from ${source} (${why})`;
+      return `the latest snapshot was unusable, so it was moved to ${printable(notice.path)} and rebuilt from ${source} (${reason})`;
     }
     case "history-damaged":
       return "some history is damaged";
@@ -62,18 +62,18 @@ function noticeText(notice: DirectoryNotice): string {
     case "snapshot-in-plain-file":
       return `storing the snapshot in a plain file: ${printable(notice.reason)}`;
     case "checkpoint-failed":
-      return `a checkpoint failed: ${why}`;
+      return `a checkpoint failed: ${reason}`;
     default:
       return `the journal reports ${notice.kind}`;
   }
 }
 
 /** Notes that no runtime is running. Includes the location, in case the user meant a different one. */
-export function sayNoRuntime(context: CommandContext, more: string): void {
-  context.output.message(`note: Kron isn't running ${printable(locationText(context))}; ${more}`);
+export function warnNotRunning(context: CommandContext, detail: string): void {
+  context.output.message(`note: Kron isn't running ${printable(formatLocation(context))}; ${detail}`);
 }
 
 /** "in /var/lib/kron", or "on this store". */
-export function locationText({ dataDir, store }: CommandContext): string {
+export function formatLocation({ dataDir, store }: CommandContext): string {
   return store === undefined ? `in ${dataDir}` : "on this store";
 }

@@ -7,6 +7,6 @@ import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 
 /** Creates a `Recurrences` that uses the system's time zones. */
-export function makeRecurrences(): Recurrences {
+export function createRecurrences(): Recurrences {
   return new Recurrences(systemZones());
 }

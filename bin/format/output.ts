@@ -6,9 +6,9 @@
  */
 
 import { type StandardFile, writeStandard } from "../../src/system/process/standard-streams.ts";
-import { type Background, type ColourDepth, type Tone, toneCode, withAsciiSigns } from "../../src/text/palette.ts";
+import { type Background, type ColorDepth, type Tone, toAsciiSymbols, toneCode } from "../../src/text/palette.ts";
 import { printableJson } from "./printable.ts";
-import { noProgress, ProgressLine, type ShownProgress } from "./progress.ts";
+import { noProgress, type ProgressDisplay, ProgressLine } from "./progress.ts";
 
 /** Thrown when the reader has closed standard output. */
 export class OutputClosed extends Error {}
@@ -17,10 +17,10 @@ export class OutputClosed extends Error {}
 export interface OutputOptions {
   readonly isJson: boolean;
   /** With `isJson`, prints JSON Lines: one line per list item, or a single line for anything else. */
-  readonly isLines: boolean;
+  readonly isJsonLines: boolean;
   /** The color depth of standard output. `messageDepth` is that of standard error. */
-  readonly depth: ColourDepth;
-  readonly messageDepth: ColourDepth;
+  readonly depth: ColorDepth;
+  readonly messageDepth: ColorDepth;
   readonly background?: Background;
   /** The terminal's width, or undefined if standard output isn't a terminal. */
   readonly width: number | undefined;
@@ -30,14 +30,14 @@ export interface OutputOptions {
   readonly isUnicode: boolean;
 }
 
-const gatheredBytes = 64 * 1024;
+const flushThresholdBytes = 64 * 1024;
 
 /** A command's standard output and standard error. */
 export class Output {
   readonly options: OutputOptions;
   /** The progress bar. Other output clears it first. */
-  readonly progress: ShownProgress;
-  #gathered: string[] = [];
+  readonly progress: ProgressDisplay;
+  #buffer: string[] = [];
   #size = 0;
 
   constructor(options: OutputOptions) {
@@ -49,38 +49,38 @@ export class Output {
 
   /** Buffers a line of data. Throws `OutputClosed`. */
   line(text = ""): void {
-    this.#gathered.push(text, "\n");
+    this.#buffer.push(text, "\n");
     this.#size += text.length + 1;
-    if (this.#size >= gatheredBytes) this.flush();
+    if (this.#size >= flushThresholdBytes) this.flush();
   }
 
   /** Buffers a value as one line of JSON. Throws `OutputClosed`. */
   jsonLine(value: object): void {
-    this.line(jsonText(value));
+    this.line(formatJson(value));
   }
 
-  /** Buffers a value as indented JSON, or as a single line with `isLines`. Throws `OutputClosed`. */
+  /** Buffers a value as indented JSON, or as a single line with `isJsonLines`. Throws `OutputClosed`. */
   json(value: object): void {
-    if (this.options.isLines) this.jsonLine(value);
-    else this.line(printableJson(JSON.stringify(value, jsonValue, 2)));
+    if (this.options.isJsonLines) this.jsonLine(value);
+    else this.line(printableJson(JSON.stringify(value, jsonReplacer, 2)));
   }
 
-  /** Buffers `head` with a final field that lists one item per line. With `isLines`, prints only the items. Throws `OutputClosed`. */
+  /** Buffers `head` with a final field that lists one item per line. With `isJsonLines`, prints only the items. Throws `OutputClosed`. */
   jsonList(
     head: { readonly version: number; readonly [name: string]: unknown },
     name: string,
     items: Iterable<object>,
   ): void {
-    if (this.options.isLines) {
+    if (this.options.isJsonLines) {
       for (const item of items) this.jsonLine({ version: head.version, ...item });
       return;
     }
-    const start = printableJson(JSON.stringify(head, jsonValue, 2)).slice(0, -2);
+    const start = printableJson(JSON.stringify(head, jsonReplacer, 2)).slice(0, -2);
     this.line(`${start},\n  ${JSON.stringify(name)}: [`);
     let previous: string | undefined;
     for (const item of items) {
       if (previous !== undefined) this.line(`${previous},`);
-      previous = `    ${jsonText(item)}`;
+      previous = `    ${formatJson(item)}`;
     }
     if (previous !== undefined) this.line(previous);
     this.line("  ]\n}");
@@ -98,8 +98,8 @@ export class Output {
     if (this.#size === 0) return;
     // Output to a file or pipe doesn't disturb the progress bar.
     if (this.options.width !== undefined) this.progress.clear();
-    const bytes = Buffer.from(this.#fitted(this.#gathered.join(""), this.options.width), "utf8");
-    this.#gathered = [];
+    const bytes = Buffer.from(this.#forTerminal(this.#buffer.join(""), this.options.width), "utf8");
+    this.#buffer = [];
     this.#size = 0;
     writeFully(1, bytes);
   }
@@ -108,23 +108,23 @@ export class Output {
   message(text: string): void {
     this.flush();
     this.progress.clear();
-    writeMessage(`${this.#fitted(text, this.options.messageWidth)}\n`);
+    writeMessage(`${this.#forTerminal(text, this.options.messageWidth)}\n`);
   }
 
   /** Colors `text` for standard output, if color is enabled. */
-  toned(tone: Tone, text: string): string {
-    return painted(tone, text, this.options.depth, this.options.background);
+  colored(tone: Tone, text: string): string {
+    return colorize(tone, text, this.options.depth, this.options.background);
   }
 
   /** Colors `text` for standard error, if color is enabled. */
-  tonedMessage(tone: Tone, text: string): string {
-    return painted(tone, text, this.options.messageDepth, this.options.background);
+  coloredMessage(tone: Tone, text: string): string {
+    return colorize(tone, text, this.options.messageDepth, this.options.background);
   }
 
   /** Replaces Unicode symbols with ASCII on terminals that can't display them. Files, pipes and JSON are left alone. */
-  #fitted(text: string, width: number | undefined): string {
+  #forTerminal(text: string, width: number | undefined): string {
     const { isUnicode, isJson } = this.options;
-    return isUnicode || isJson || width === undefined ? text : withAsciiSigns(text);
+    return isUnicode || isJson || width === undefined ? text : toAsciiSymbols(text);
   }
 }
 
@@ -137,14 +137,14 @@ function writeMessage(text: string): void {
   }
 }
 
-function painted(tone: Tone, text: string, depth: ColourDepth, background: Background = "unknown"): string {
+function colorize(tone: Tone, text: string, depth: ColorDepth, background: Background = "unknown"): string {
   const code = depth === "none" ? "" : toneCode(tone, depth, background);
   return code === "" ? text : `\u001b[${code}m${text}\u001b[0m`;
 }
 
 /** Serializes a value as one line of JSON that is safe to print. */
-export function jsonText(value: unknown): string {
-  return printableJson(JSON.stringify(value, jsonValue));
+export function formatJson(value: unknown): string {
+  return printableJson(JSON.stringify(value, jsonReplacer));
 }
 
 function writeFully(file: StandardFile, bytes: Uint8Array): void {
@@ -157,10 +157,10 @@ function writeFully(file: StandardFile, bytes: Uint8Array): void {
 }
 
 /** A replacer for values that JSON can't represent: undefined, and the bigints and bytes in payloads. */
-function jsonValue(this: unknown, key: string, value: unknown): unknown {
+function jsonReplacer(this: unknown, key: string, value: unknown): unknown {
   if (value === undefined) return null;
   if (typeof value === "bigint") return value.toString();
   // `value` has already been through Buffer's `toJSON`, so get the original from its parent.
-  const given = (this as Readonly<Record<string, unknown>>)[key];
-  return given instanceof Uint8Array ? { base64: Buffer.from(given).toString("base64") } : value;
+  const original = (this as Readonly<Record<string, unknown>>)[key];
+  return original instanceof Uint8Array ? { base64: Buffer.from(original).toString("base64") } : value;
 }

@@ -3,27 +3,27 @@
 import { type CommandContext, jsonVersion } from "../context.ts";
 import { printTable, type Table } from "./table.ts";
 
-/** Prints `facts` as JSON with `--json` or `--jsonl`, and calls `print` otherwise. */
-export function answer(context: CommandContext, facts: object, print: () => void): void {
+/** Prints `fields` as JSON with `--json` or `--jsonl`, and calls `printText` otherwise. */
+export function printResult(context: CommandContext, fields: object, printText: () => void): void {
   const { output } = context;
-  if (output.options.isJson) output.json({ ...jsonHeader(context), ...facts });
-  else print();
+  if (output.options.isJson) output.json({ ...jsonHeader(context), ...fields });
+  else printText();
 }
 
 /**
- * Like `answer`, for a list. In JSON, the items follow `facts` under the key `field`. As text, they're a table, or `none` if there are no
+ * Like `printResult`, for a list. In JSON, the items follow `fields` under the key `field`. As text, they're a table, or `emptyMessage` if there are no
  * items.
  */
-export function answerList(
+export function printList(
   context: CommandContext,
-  facts: object,
+  fields: object,
   [field, items]: readonly [field: string, items: readonly object[]],
-  none: string,
+  emptyMessage: string,
   table: () => Table,
 ): void {
   const { output } = context;
-  if (output.options.isJson) output.jsonList({ ...jsonHeader(context), ...facts }, field, items);
-  else if (items.length === 0) output.line(none);
+  if (output.options.isJson) output.jsonList({ ...jsonHeader(context), ...fields }, field, items);
+  else if (items.length === 0) output.line(emptyMessage);
   else printTable(output, table());
 }
 

@@ -7,7 +7,7 @@ const unsafeInJson = /[\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069
 
 /** Escapes control characters as `\n`, `\u001b` and so on. */
 export function printable(text: string): string {
-  return text.replace(unsafeOnTerminal, escaped);
+  return text.replace(unsafeOnTerminal, escapeControl);
 }
 
 /** Escapes the control characters that `JSON.stringify` leaves in place. The result parses to the same value. */
@@ -15,16 +15,16 @@ export function printableJson(json: string): string {
   return json.replace(unsafeInJson, escapeCharacter);
 }
 
-/** Sanitizes `text` and truncates it to `charactersMax` characters, ending with an ellipsis if it was too long. */
-export function shortened(text: string, charactersMax: number): string {
+/** Sanitizes `text` and truncates it to `maxLength` characters, ending with an ellipsis if it was too long. */
+export function truncateText(text: string, maxLength: number): string {
   const characters = [...printable(text)];
-  if (characters.length <= charactersMax) return characters.join("");
-  return `${characters.slice(0, charactersMax - 1).join("")}…`;
+  if (characters.length <= maxLength) return characters.join("");
+  return `${characters.slice(0, maxLength - 1).join("")}…`;
 }
 
 const shortEscapes: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
-function escaped(character: string): string {
+function escapeControl(character: string): string {
   return shortEscapes[character] ?? escapeCharacter(character);
 }
 
@@ -34,59 +34,59 @@ export function capitalize(text: string): string {
 }
 
 /** Quotes a string as a single POSIX shell word, if it needs quoting. */
-export function shellWord(text: string): string {
+export function shellQuote(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
 // `ESC [ … m` (SGR in ECMA-48) only sets colors and text styles, so it's safe to pass through.
-const colourStart = "\u001b\\[[0-9;:]{0,64}";
-const colourPattern = new RegExp(`(${colourStart}m)`, "u");
+const colorStart = "\u001b\\[[0-9;:]{0,64}";
+const colorPattern = new RegExp(`(${colorStart}m)`, "u");
 /** Matches a trailing partial color sequence, or a carriage return that may be followed by a newline. */
-const unfinishedPattern = new RegExp(`(${colourStart}|\u001b|\r)$`, "u");
-const colourEnd = "\u001b[0m";
+const unfinishedPattern = new RegExp(`(${colorStart}|\u001b|\r)$`, "u");
+const colorReset = "\u001b[0m";
 
 /** Sanitizes a program's output for a terminal, chunk by chunk. Colors can be kept, and all other control characters are escaped. */
-export class TerminalText {
-  readonly #keepsColours: boolean;
+export class TerminalSanitizer {
+  readonly #keepsColors: boolean;
   readonly #decoder = new StringDecoder("utf8");
   #pending = "";
-  #isColoured = false;
+  #isColored = false;
   #isAtLineStart = true;
 
-  constructor(keepsColours: boolean) {
-    this.#keepsColours = keepsColours;
+  constructor(keepsColors: boolean) {
+    this.#keepsColors = keepsColors;
   }
 
   /** Sanitizes the next chunk. Holds back an incomplete character or color sequence until the rest arrives. */
   push(bytes: Uint8Array): string {
     const text = this.#pending + this.#decoder.write(Buffer.from(bytes));
     this.#pending = unfinishedPattern.exec(text)?.[0] ?? "";
-    return this.#safe(text.slice(0, text.length - this.#pending.length));
+    return this.#sanitize(text.slice(0, text.length - this.#pending.length));
   }
 
   /** Returns any remaining text, resets the colors, and terminates the last line. */
   end(): string {
-    const text = this.#safe(this.#pending + this.#decoder.end());
+    const text = this.#sanitize(this.#pending + this.#decoder.end());
     this.#pending = "";
-    const end = this.#isColoured ? colourEnd : "";
-    this.#isColoured = false;
+    const end = this.#isColored ? colorReset : "";
+    this.#isColored = false;
     const lineEnd = this.#isAtLineStart ? "" : "\n";
     this.#isAtLineStart = true;
     return text + end + lineEnd;
   }
 
-  #safe(text: string): string {
+  #sanitize(text: string): string {
     if (text !== "") this.#isAtLineStart = text.endsWith("\n");
     return text
       .replaceAll("\r\n", "\n")
-      .split(colourPattern)
-      .map((part, index) => (index % 2 === 1 ? this.#colour(part) : printableLines(part)))
+      .split(colorPattern)
+      .map((part, index) => (index % 2 === 1 ? this.#color(part) : printableLines(part)))
       .join("");
   }
 
-  #colour(sequence: string): string {
-    if (!this.#keepsColours) return "";
-    this.#isColoured = true;
+  #color(sequence: string): string {
+    if (!this.#keepsColors) return "";
+    this.#isColored = true;
     return sequence;
   }
 }

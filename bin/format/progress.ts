@@ -7,7 +7,7 @@
  */
 
 import type { CancelWait, Clock, Progress } from "../../src/ports.ts";
-import { bytesText, displayWidth, durationText, fitted, groupedNumber } from "../../src/text/format.ts";
+import { displayWidth, formatBytes, formatCount, formatShortDuration, truncateToWidth } from "../../src/text/format.ts";
 
 /** Where progress is drawn. */
 export interface ProgressScreen {
@@ -31,15 +31,15 @@ const realClock: ProgressClock = {
   },
 };
 
-const quietMs = 300;
-const drawEveryMs = 100;
-const lineEveryMs = 2_000;
+const initialDelayMs = 300;
+const redrawIntervalMs = 100;
+const logIntervalMs = 2_000;
 /** How many `add` calls to let pass between clock reads. */
 const stepsPerUpdate = 8;
 const lineWidth = 100;
 
 /** A progress reporter that does nothing. */
-export const noProgress: ShownProgress = {
+export const noProgress: ProgressDisplay = {
   begin: () => undefined,
   add: () => undefined,
   clear: () => undefined,
@@ -47,7 +47,7 @@ export const noProgress: ShownProgress = {
 };
 
 /** A progress reporter that can be erased from the screen. */
-export interface ShownProgress extends Progress {
+export interface ProgressDisplay extends Progress {
   /** Erases the line to make room for other output. It reappears on the next update. */
   clear(): void;
   /** Erases the line permanently. */
@@ -55,31 +55,31 @@ export interface ShownProgress extends Progress {
 }
 
 /** Shows a command's progress, one phase at a time. */
-export class ProgressLine implements ShownProgress {
+export class ProgressLine implements ProgressDisplay {
   readonly #screen: ProgressScreen;
   readonly #clock: ProgressClock;
-  #part = { what: "", unit: "", total: undefined as number | undefined, beganMs: 0 };
+  #phase = { what: "", unit: "", total: undefined as number | undefined, beganMs: 0 };
   #done = 0;
   #steps = 0;
-  #dueMs: number;
-  #isShown = false;
+  #nextDrawAtMs: number;
+  #isVisible = false;
   #cancelWake: CancelWait | undefined;
 
   constructor(screen: ProgressScreen, clock: ProgressClock = realClock) {
     this.#screen = screen;
     this.#clock = clock;
-    this.#dueMs = clock.monotonicMs() + (screen.width === undefined ? lineEveryMs : quietMs);
+    this.#nextDrawAtMs = clock.monotonicMs() + (screen.width === undefined ? logIntervalMs : initialDelayMs);
   }
 
   begin(what: string, unit: string, total?: number): void {
-    this.#part = { what, unit, total, beganMs: this.#clock.monotonicMs() };
+    this.#phase = { what, unit, total, beganMs: this.#clock.monotonicMs() };
     this.#done = 0;
     this.#update();
-    if (Number.isFinite(this.#dueMs)) this.#cancelWake ??= this.#wakeLater();
+    if (Number.isFinite(this.#nextDrawAtMs)) this.#cancelWake ??= this.#scheduleRedraw();
   }
 
   add(count: number, unit: string): void {
-    if (unit !== this.#part.unit) return;
+    if (unit !== this.#phase.unit) return;
     this.#done += count;
     this.#steps += 1;
     if (this.#steps % stepsPerUpdate === 0) this.#update();
@@ -88,24 +88,24 @@ export class ProgressLine implements ShownProgress {
   clear(): void {
     this.#cancelWake?.();
     this.#cancelWake = undefined;
-    if (!this.#isShown) return;
-    this.#isShown = false;
+    if (!this.#isVisible) return;
+    this.#isVisible = false;
     // CUU, then ED: move up to the progress line and erase to the end of the screen.
     this.#screen.write("\u001b[1A\r\u001b[J");
   }
 
   end(): void {
     this.clear();
-    this.#dueMs = Number.POSITIVE_INFINITY;
+    this.#nextDrawAtMs = Number.POSITIVE_INFINITY;
   }
 
   /** Keeps the line updating while the operation is waiting on I/O. */
-  #wakeLater(): CancelWait {
+  #scheduleRedraw(): CancelWait {
     return this.#clock.wakeAfter(
-      drawEveryMs,
+      redrawIntervalMs,
       () => {
         this.#update();
-        this.#cancelWake = this.#wakeLater();
+        this.#cancelWake = this.#scheduleRedraw();
       },
       false,
     );
@@ -113,25 +113,25 @@ export class ProgressLine implements ShownProgress {
 
   #update(): void {
     const nowMs = this.#clock.monotonicMs();
-    if (nowMs < this.#dueMs) return;
+    if (nowMs < this.#nextDrawAtMs) return;
     const { width, isUnicode, write } = this.#screen;
-    const { beganMs, ...part } = this.#part;
-    const work = { ...part, done: this.#done, elapsedMs: nowMs - beganMs };
-    this.#dueMs = nowMs + (width === undefined ? lineEveryMs : drawEveryMs);
+    const { beganMs: startedAtMs, ...part } = this.#phase;
+    const work = { ...part, done: this.#done, elapsedMs: nowMs - startedAtMs };
+    this.#nextDrawAtMs = nowMs + (width === undefined ? logIntervalMs : redrawIntervalMs);
     if (width === undefined) {
-      write(`${progressLine(work, lineWidth, false)}\n`);
+      write(`${formatProgressLine(work, lineWidth, false)}\n`);
       return;
     }
     // Leave the last column empty, since some terminals wrap a full line.
-    const line = progressLine(work, width - 1, isUnicode);
+    const line = formatProgressLine(work, width - 1, isUnicode);
     // EL: erase what's left of a longer previous line.
-    write(`${this.#isShown ? "\u001b[1A\r" : ""}${line}\u001b[K\n`);
-    this.#isShown = true;
+    write(`${this.#isVisible ? "\u001b[1A\r" : ""}${line}\u001b[K\n`);
+    this.#isVisible = true;
   }
 }
 
 /** A snapshot of the current phase. */
-export interface WorkDone {
+export interface ProgressState {
   /** The phase's label, such as `reading the journal`. */
   readonly what: string;
   readonly unit: string;
@@ -142,58 +142,57 @@ export interface WorkDone {
 }
 
 const gap = "  ";
-const barWidthMin = 10;
-const barWidthMax = 40;
+const minBarWidth = 10;
+const maxBarWidth = 40;
 
 /** Formats a progress line to fit in `width` columns. To make room, it drops the amount, then the bar, then the rate. */
-export function progressLine(work: WorkDone, width: number, isUnicode: boolean): string {
-  const start = [work.what, shareText(work)].filter((part) => part !== "");
-  const [amount, rate, left] = [amountText(work), rateText(work), leftText(work)];
-  const ends = [[amount, rate, left], [rate, left], [left], []].map((parts) => parts.filter((part) => part !== ""));
+export function formatProgressLine(work: ProgressState, width: number, isUnicode: boolean): string {
+  const start = [work.what, formatPercent(work)].filter((part) => part !== "");
+  const [amount, rate, eta] = [formatAmount(work), formatRate(work), formatEta(work)];
+  const ends = [[amount, rate, eta], [rate, eta], [eta], []].map((parts) => parts.filter((part) => part !== ""));
   const fraction = fractionOf(work);
   if (fraction !== undefined) {
     for (const end of ends.slice(0, 2)) {
-      const room = width - displayWidth([...start, "", ...end].join(gap));
-      if (room >= barWidthMin)
-        return [...start, bar(fraction, Math.min(barWidthMax, room), isUnicode), ...end].join(gap);
+      const available = width - displayWidth([...start, "", ...end].join(gap));
+      if (available >= minBarWidth)
+        return [...start, bar(fraction, Math.min(maxBarWidth, available), isUnicode), ...end].join(gap);
     }
   }
   for (const end of ends) {
     const line = [...start, ...end].join(gap);
     if (displayWidth(line) <= width) return line;
   }
-  return fitted(start.join(gap), width);
+  return truncateToWidth(start.join(gap), width);
 }
 
-function fractionOf({ done, total }: WorkDone): number | undefined {
+function fractionOf({ done, total }: ProgressState): number | undefined {
   return total === undefined || total <= 0 ? undefined : Math.min(1, done / total);
 }
 
 /** Rounds down, so it only shows 100% when the work is done. */
-function shareText(work: WorkDone): string {
+function formatPercent(work: ProgressState): string {
   const fraction = fractionOf(work);
   return fraction === undefined ? "" : `${String(Math.floor(fraction * 100)).padStart(3)}%`;
 }
 
-function amountText({ done, total, unit }: WorkDone): string {
+function formatAmount({ done, total, unit }: ProgressState): string {
   if (unit === "") return "";
-  if (unit === "bytes") return total === undefined ? bytesText(done) : `${bytesText(done)} of ${bytesText(total)}`;
-  return total === undefined
-    ? `${groupedNumber(done)} ${unit}`
-    : `${groupedNumber(done)} of ${groupedNumber(total)} ${unit}`;
+  if (unit === "bytes")
+    return total === undefined ? formatBytes(done) : `${formatBytes(done)} of ${formatBytes(total)}`;
+  return total === undefined ? `${formatCount(done)} ${unit}` : `${formatCount(done)} of ${formatCount(total)} ${unit}`;
 }
 
-function rateText({ done, unit, elapsedMs }: WorkDone): string {
+function formatRate({ done, unit, elapsedMs }: ProgressState): string {
   if (done === 0 || elapsedMs <= 0) return "";
   const perSecond = Math.round((done * 1_000) / elapsedMs);
-  return unit === "bytes" ? `${bytesText(perSecond)}/s` : `${groupedNumber(perSecond)}/s`;
+  return unit === "bytes" ? `${formatBytes(perSecond)}/s` : `${formatCount(perSecond)}/s`;
 }
 
-function leftText(work: WorkDone): string {
+function formatEta(work: ProgressState): string {
   const fraction = fractionOf(work);
-  if (fraction === undefined) return durationText(work.elapsedMs);
+  if (fraction === undefined) return formatShortDuration(work.elapsedMs);
   if (fraction === 0) return "";
-  return `${durationText(Math.max(1_000, (work.elapsedMs * (1 - fraction)) / fraction))} left`;
+  return `${formatShortDuration(Math.max(1_000, (work.elapsedMs * (1 - fraction)) / fraction))} left`;
 }
 
 function bar(fraction: number, width: number, isUnicode: boolean): string {

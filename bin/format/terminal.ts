@@ -11,46 +11,52 @@ import { formatInstant, parseInstant } from "../../src/core/time/instant.ts";
 import type { KronEvents, RunEventType } from "../../src/engine/events/events.ts";
 import type { Clock, Logger } from "../../src/ports.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
-import { defaultLogger, journalPriorities, type LogLine, logFormat, stderrLogger } from "../../src/system/logger.ts";
 import {
-  divertStandard,
+  createDefaultLogger,
+  createStderrLogger,
+  journalPriorities,
+  type LogLine,
+  logFormat,
+} from "../../src/system/logger.ts";
+import {
+  redirectStandard,
   type StandardFile,
   waitForReader,
   writeSome,
 } from "../../src/system/process/standard-streams.ts";
-import { listenToSignals, type SignalActions } from "../../src/system/process/stop-signals.ts";
+import { listenForSignals, type SignalActions } from "../../src/system/process/stop-signals.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { jsonText } from "./output.ts";
+import { formatJson } from "./output.ts";
 import { printable } from "./printable.ts";
-import { type DisplayZone, localTime } from "./times.ts";
+import { type DisplayZone, formatLocalTime } from "./times.ts";
 
 /** Terminal, pipe and socket streams have a handle. File streams don't. */
 type Stream = NodeJS.WriteStream & { readonly _handle?: { setBlocking?(isBlocking: boolean): void } };
 
 /**
- * Makes all later writes to standard output and standard error non-blocking, including a handler's `console.log()`. `dropped` is called
+ * Makes all later writes to standard output and standard error non-blocking, including a handler's `console.log()`. `onDropped` is called
  * with the number of lines that a slow reader missed. Writes still block on Windows.
  */
-export function neverWaitForOutput(dropped: (lineCount: number) => void): void {
+export function enableNonBlockingOutput(onDropped: (lineCount: number) => void): void {
   // Keep running if the reader goes away.
   for (const stream of [process.stdout, process.stderr]) stream.on("error", () => undefined);
   if (process.platform === "win32") return;
   const queueOf = (file: StandardFile, stream: Stream): OutputQueue =>
-    new OutputQueue({ write: (bytes) => writeAtOnce(file, stream, bytes), clock: systemClock(), dropped });
+    new OutputQueue({ write: (bytes) => writeNonBlocking(file, stream, bytes), clock: systemClock(), onDropped });
   const output = queueOf(1, process.stdout);
   const [first, second] = [fstatSync(1), fstatSync(2)];
   // If both streams go to the same place, share a queue so that lines stay intact and in order.
   const messages = first.dev === second.dev && first.ino === second.ino ? output : queueOf(2, process.stderr);
-  divertStandard((file, bytes) => (file === 1 ? output : messages).add(bytes));
-  divertStream(process.stdout, output);
-  divertStream(process.stderr, messages);
+  redirectStandard((file, bytes) => (file === 1 ? output : messages).add(bytes));
+  redirectStream(process.stdout, output);
+  redirectStream(process.stderr, messages);
   process.on("exit", () => {
     for (const queue of new Set([output, messages])) queue.finish(waitForReader);
   });
 }
 
-/** The handlers for `listenToSignals`, extended for SIGHUP. */
+/** The handlers for `listenForSignals`, extended for SIGHUP. */
 export interface CommandSignalActions extends Omit<SignalActions, "stop"> {
   readonly stop: (signal: NodeJS.Signals) => void;
   /** Called on SIGHUP when there is no terminal. If omitted, the signal kills the process as usual. */
@@ -58,7 +64,7 @@ export interface CommandSignalActions extends Omit<SignalActions, "stop"> {
 }
 
 /**
- * Like `listenToSignals`, but in a terminal, SIGHUP means that it was closed and stops the command. Returns a function that removes the
+ * Like `listenForSignals`, but in a terminal, SIGHUP means that it was closed and stops the command. Returns a function that removes the
  * handlers.
  */
 export function listenToCommandSignals({ reload, ...actions }: CommandSignalActions): () => void {
@@ -72,23 +78,23 @@ export function listenToCommandSignals({ reload, ...actions }: CommandSignalActi
   const terminals = [0, 1, 2].filter((file) => isatty(file));
   // Only Linux's `nohup` also redirects standard input, so elsewhere a terminal on stdin proves nothing.
   const isInTerminal = terminals.some((file) => file !== 0 || process.platform === "linux");
-  const hangUp = isInTerminal ? stop : reload;
-  if (hangUp !== undefined) process.on("SIGHUP", hangUp);
+  const onHangup = isInTerminal ? stop : reload;
+  if (onHangup !== undefined) process.on("SIGHUP", onHangup);
   // Node.js restores terminal settings on exit, and aborts if the terminal has been closed.
   process.on("exit", () => {
     for (const file of terminals) if (!isatty(file)) closeSync(file);
   });
-  const silence = listenToSignals({ ...actions, stop });
+  const removeHandlers = listenForSignals({ ...actions, stop });
   return () => {
-    silence();
-    if (hangUp !== undefined) process.off("SIGHUP", hangUp);
+    removeHandlers();
+    if (onHangup !== undefined) process.off("SIGHUP", onHangup);
   };
 }
 
 /**
  * Other processes may share this file and its blocking mode, so we set the mode before each write and restore it afterward for terminals.
  */
-function writeAtOnce(file: StandardFile, stream: Stream, bytes: Uint8Array): number {
+function writeNonBlocking(file: StandardFile, stream: Stream, bytes: Uint8Array): number {
   stream._handle?.setBlocking?.(false);
   try {
     return writeSome(file, bytes);
@@ -97,7 +103,7 @@ function writeAtOnce(file: StandardFile, stream: Stream, bytes: Uint8Array): num
   }
 }
 
-function divertStream(stream: Stream, queue: OutputQueue): void {
+function redirectStream(stream: Stream, queue: OutputQueue): void {
   stream._write = (chunk: string | Uint8Array, encoding, done) => {
     queue.add(typeof chunk === "string" ? Buffer.from(chunk, encoding) : Buffer.from(chunk));
     done();
@@ -107,110 +113,115 @@ function divertStream(stream: Stream, queue: OutputQueue): void {
 }
 
 /** The dependencies of an `OutputQueue`. */
-export interface OutputQueueParts {
+export interface OutputQueueDeps {
   /** Writes as much as possible without blocking, and returns the byte count. Throws if the write fails, as it does on a closed pipe. */
   readonly write: (bytes: Uint8Array) => number;
   readonly clock: Clock;
   /** Called when the reader has caught up after lines were dropped. */
-  readonly dropped: (lineCount: number) => void;
+  readonly onDropped: (lineCount: number) => void;
 }
 
 /** Beyond this, the oldest output is dropped. We keep the newest because it explains a crash. */
-export const queueBytesMax = 8 * 1024 * 1024;
+export const maxQueueBytes = 8 * 1024 * 1024;
 /** The estimated memory overhead of each chunk. */
-const pieceBytes = 256;
-const retryMsMax = 100;
-/** On exit, we wait this long for a stalled reader, and at most `finishMsMax` in total. */
-const finishIdleMs = 1_000;
-const finishMsMax = 5_000;
+const chunkOverheadBytes = 256;
+const maxRetryMs = 100;
+/** On exit, we wait this long for a stalled reader, and at most `exitTimeoutMs` in total. */
+const exitIdleTimeoutMs = 1_000;
+const exitTimeoutMs = 5_000;
 const lineFeed = 0x0a;
 
 /** A bounded queue that writes output in order without blocking. */
 export class OutputQueue {
-  readonly #parts: OutputQueueParts;
+  readonly #deps: OutputQueueDeps;
   /** The remainder of a partially written chunk. It's never dropped, so lines aren't cut in half. */
   #current: Uint8Array | undefined;
-  readonly #waiting: Uint8Array[] = [];
-  #waitingBytes = 0;
+  readonly #queued: Uint8Array[] = [];
+  #queuedBytes = 0;
   #droppedLines = 0;
   #cancelRetry: (() => void) | undefined;
 
-  constructor(parts: OutputQueueParts) {
-    this.#parts = parts;
+  constructor(deps: OutputQueueDeps) {
+    this.#deps = deps;
   }
 
   /** Writes `bytes` now or queues them. The caller must not modify them afterward. */
   add(bytes: Uint8Array): void {
     if (bytes.length === 0) return;
-    while (this.#waiting.length > 0 && this.#waitingBytes + bytes.length > queueBytesMax) this.#dropOldest();
-    this.#waiting.push(bytes);
-    this.#waitingBytes += bytes.length + pieceBytes;
+    while (this.#queued.length > 0 && this.#queuedBytes + bytes.length > maxQueueBytes) this.#dropOldest();
+    this.#queued.push(bytes);
+    this.#queuedBytes += bytes.length + chunkOverheadBytes;
     this.#flush(1);
   }
 
   /** Drains the queue synchronously before exit, unless the reader is too slow. `pause` blocks the thread briefly. */
   finish(pause: () => void): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const startMs = clock.monotonicMs();
-    for (let takenMs = startMs; ; pause()) {
-      const hasTaken = this.#writeAvailable();
+    for (let lastProgressMs = startMs; ; pause()) {
+      const madeProgress = this.#writeAvailable();
       const nowMs = clock.monotonicMs();
-      if (hasTaken) takenMs = nowMs;
-      if (this.#current === undefined || nowMs - takenMs >= finishIdleMs || nowMs - startMs >= finishMsMax) return;
+      if (madeProgress) lastProgressMs = nowMs;
+      if (
+        this.#current === undefined ||
+        nowMs - lastProgressMs >= exitIdleTimeoutMs ||
+        nowMs - startMs >= exitTimeoutMs
+      )
+        return;
     }
   }
 
   #flush(retryMs: number): void {
-    const hasTaken = this.#writeAvailable();
-    if (this.#current === undefined || (this.#cancelRetry !== undefined && !hasTaken)) return;
-    const delayMs = hasTaken ? 1 : retryMs;
+    const madeProgress = this.#writeAvailable();
+    if (this.#current === undefined || (this.#cancelRetry !== undefined && !madeProgress)) return;
+    const delayMs = madeProgress ? 1 : retryMs;
     const retry = (): void => {
       this.#cancelRetry = undefined;
-      this.#flush(Math.min(2 * delayMs, retryMsMax));
+      this.#flush(Math.min(2 * delayMs, maxRetryMs));
     };
     this.#cancelRetry?.();
-    this.#cancelRetry = this.#parts.clock.wakeAfter(delayMs, retry, false);
+    this.#cancelRetry = this.#deps.clock.wakeAfter(delayMs, retry, false);
   }
 
   /** Writes until the queue is empty or the write would block. Returns whether anything was written. */
   #writeAvailable(): boolean {
-    let hasTaken = false;
-    for (let piece = this.#current ?? this.#next(); piece !== undefined; piece = this.#current ?? this.#next()) {
-      const count = this.#write(piece);
-      this.#current = count < piece.length ? piece.subarray(count) : undefined;
-      if (count === 0) return hasTaken;
-      hasTaken = true;
+    let madeProgress = false;
+    for (let chunk = this.#current ?? this.#next(); chunk !== undefined; chunk = this.#current ?? this.#next()) {
+      const count = this.#write(chunk);
+      this.#current = count < chunk.length ? chunk.subarray(count) : undefined;
+      if (count === 0) return madeProgress;
+      madeProgress = true;
     }
     const lineCount = this.#droppedLines;
     this.#droppedLines = 0;
-    if (lineCount > 0) this.#parts.dropped(lineCount);
-    return hasTaken;
+    if (lineCount > 0) this.#deps.onDropped(lineCount);
+    return madeProgress;
   }
 
-  #write(piece: Uint8Array): number {
+  #write(chunk: Uint8Array): number {
     try {
-      return this.#parts.write(piece);
+      return this.#deps.write(chunk);
     } catch {
       // The reader is gone or the disk is full. Discard the output and keep running.
-      return piece.length;
+      return chunk.length;
     }
   }
 
   #next(): Uint8Array | undefined {
-    const piece = this.#waiting.shift();
-    if (piece !== undefined) this.#waitingBytes -= piece.length + pieceBytes;
-    return piece;
+    const chunk = this.#queued.shift();
+    if (chunk !== undefined) this.#queuedBytes -= chunk.length + chunkOverheadBytes;
+    return chunk;
   }
 
   #dropOldest(): void {
-    const piece = this.#next() ?? Buffer.alloc(0);
-    for (let at = piece.indexOf(lineFeed); at !== -1; at = piece.indexOf(lineFeed, at + 1)) this.#droppedLines += 1;
+    const chunk = this.#next() ?? Buffer.alloc(0);
+    for (let at = chunk.indexOf(lineFeed); at !== -1; at = chunk.indexOf(lineFeed, at + 1)) this.#droppedLines += 1;
   }
 }
 
 // Logging to standard error: JSON Lines for machines, or compact text for a terminal or journald.
 
-const fieldCharactersMax = 300;
+const maxFieldLength = 300;
 /** Matches the output of `formatInstant`. */
 const instantPattern = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
 
@@ -230,36 +241,36 @@ const runLevels: Readonly<Record<RunEventType, LogLine["level"]>> = {
 };
 
 /** Creates the logger for a runtime, server or worker, and makes output non-blocking. `zone` applies to the timestamps in text logs. */
-export function runtimeLogger(level: LogLevel, zone: DisplayZone): Logger {
-  const logger = formattingLogger(level, zone);
-  neverWaitForOutput((lines) => logger.warn({ lines }, "Dropped output that wasn't read fast enough"));
+export function createServiceLogger(level: LogLevel, zone: DisplayZone): Logger {
+  const logger = createFormattedLogger(level, zone);
+  enableNonBlockingOutput((lines) => logger.warn({ lines }, "Dropped output that wasn't read fast enough"));
   return logger;
 }
 
-function formattingLogger(level: LogLevel, zone: DisplayZone): Logger {
+function createFormattedLogger(level: LogLevel, zone: DisplayZone): Logger {
   const format = logFormat(process.env);
-  if (format === "json") return defaultLogger({ KRON_LOG_LEVEL: level, KRON_LOG_FORMAT: format });
+  if (format === "json") return createDefaultLogger({ KRON_LOG_LEVEL: level, KRON_LOG_FORMAT: format });
   // journald adds the time and level to each line.
-  const beginning = (line: LogLine): string =>
+  const prefix = (line: LogLine): string =>
     format === "journal"
       ? journalPriorities[line.level]
-      : `${localTime(line.atMs, zone, true)} ${line.level.toUpperCase().padEnd(5)} `;
-  return stderrLogger(level, (line) => beginning(line) + lineForPeople(line, zone));
+      : `${formatLocalTime(line.atMs, zone, true)} ${line.level.toUpperCase().padEnd(5)} `;
+  return createStderrLogger(level, (line) => prefix(line) + formatTextLine(line, zone));
 }
 
 /** Formats a log line as text, without a trailing newline. */
-function lineForPeople({ fields, message }: LogLine, zone: DisplayZone): string {
-  const parts = Object.entries(fields)
+function formatTextLine({ fields, message }: LogLine, zone: DisplayZone): string {
+  const deps = Object.entries(fields)
     .filter(([, value]) => value !== undefined)
-    .map(([name, value]) => `${name}=${fieldText(value, zone)}`);
-  return [printable(message), ...parts].join(" ");
+    .map(([name, value]) => `${name}=${formatField(value, zone)}`);
+  return [printable(message), ...deps].join(" ");
 }
 
 /** Logs the runtime's events. */
 export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void {
   kron.on("run", ({ type, timerId, runId, attempt, durationMs, error, reason }) => {
     const fields = { timerId, runId, attempt, durationMs, error: error?.message, code: error?.code, reason };
-    logger[runLevels[type]](present(fields), type);
+    logger[runLevels[type]](omitUndefined(fields), type);
   });
   kron.on("missed", ({ type, timerId, count, reason, firstAtMs, lastAtMs }) => {
     const times = { first: formatInstant(firstAtMs), last: formatInstant(lastAtMs) };
@@ -267,7 +278,7 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
   });
   kron.on("timer", ({ type, timerId }) => logger.info({ timerId }, type));
   kron.on("pause", ({ type, tenant, untilMs, reason }) => {
-    logger.warn(present({ tenant, until: untilMs && formatInstant(untilMs), reason }), type);
+    logger.warn(omitUndefined({ tenant, until: untilMs && formatInstant(untilMs), reason }), type);
   });
   kron.on("clock", ({ deltaMs }) => logger.warn({ deltaMs }, "The system clock changed, or the machine was suspended"));
   kron.on("writable", (isWritable) => {
@@ -277,30 +288,30 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
 }
 
 /** Waits for `shutdown`, which resolves to the number of interrupted attempts. Logs the result and returns the exit code. */
-export async function logShutdown(logger: Logger, what: string, shutdown: Promise<number>): Promise<ExitCodeValue> {
-  const again = "they'll be retried on the next start";
+export async function logShutdown(logger: Logger, name: string, shutdown: Promise<number>): Promise<ExitCodeValue> {
+  const retryNote = "they'll be retried on the next start";
   try {
     const attempts = await shutdown;
-    if (attempts === 0) logger.info({}, `${what} stopped`);
-    else logger.warn({ attempts }, `${what} stopped, interrupting runs that exceeded the drain timeout; ${again}`);
+    if (attempts === 0) logger.info({}, `${name} stopped`);
+    else logger.warn({ attempts }, `${name} stopped, interrupting runs that exceeded the drain timeout; ${retryNote}`);
     return attempts === 0 ? ExitCode.OK : ExitCode.INCOMPLETE;
   } catch (error) {
     if (!isKronError(error, "KRON_SHUTDOWN_TIMEOUT")) throw error;
-    logger.warn({ ...error.details }, `Some runs didn't stop in time; ${again}`);
+    logger.warn({ ...error.details }, `Some runs didn't stop in time; ${retryNote}`);
     return ExitCode.INCOMPLETE;
   }
 }
 
 /** Returns `fields` without its undefined values. */
-export function present(fields: Readonly<Record<string, unknown>>): object {
+export function omitUndefined(fields: Readonly<Record<string, unknown>>): object {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
 }
 
-function fieldText(value: unknown, zone: DisplayZone): string {
+function formatField(value: unknown, zone: DisplayZone): string {
   if (typeof value === "string" && instantPattern.test(value)) {
-    return `"${localTime(parseInstant(value, "a field"), zone, true)}"`;
+    return `"${formatLocalTime(parseInstant(value, "a field"), zone, true)}"`;
   }
-  const text = value instanceof Error ? value.message : typeof value === "string" ? value : jsonText(value);
-  const shown = printable(text).slice(0, fieldCharactersMax);
-  return /^[\w.:@/+-]+$/.test(shown) ? shown : JSON.stringify(shown);
+  const text = value instanceof Error ? value.message : typeof value === "string" ? value : formatJson(value);
+  const sanitized = printable(text).slice(0, maxFieldLength);
+  return /^[\w.:@/+-]+$/.test(sanitized) ? sanitized : JSON.stringify(sanitized);
 }

@@ -8,27 +8,27 @@ import { formatPolicy } from "../../src/core/options/definition-options.ts";
 import { isPlainObject } from "../../src/core/options/option-parser.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
-import { redacted } from "../../src/core/views/redact.ts";
+import { redactValue } from "../../src/core/views/redact.ts";
 import {
   type ErrorInfo,
   type HistoryEntry,
   type LogLine,
-  lateMsMin,
+  minLateMs,
   type ProcessName,
   type RunFacts,
   type SearchItem,
 } from "../../src/core/views/views.ts";
 import type { EventType } from "../../src/engine/events/event-types.ts";
 import { dependsOnZone } from "../../src/system/zone-source.ts";
-import { counted, tookText } from "../../src/text/format.ts";
+import { formatElapsed, pluralize } from "../../src/text/format.ts";
 import { jsonVersion } from "../context.ts";
-import { jsonText, type Output } from "./output.ts";
-import { printable, shortened } from "./printable.ts";
-import type { LabelledText } from "./table.ts";
-import { type DisplayZone, localTime } from "./times.ts";
+import { formatJson, type Output } from "./output.ts";
+import { printable, truncateText } from "./printable.ts";
+import type { LabeledValue } from "./table.ts";
+import { type DisplayZone, formatLocalTime } from "./times.ts";
 
 /** For example: `0 9 * * MON-FRI Europe/Rome`, `every 10s`, `after 1h`, `immediately` or `at 2026-11-24 07:00:00 CET`. */
-export function scheduleText(
+export function formatSchedule(
   { schedule }: Pick<TimerDefinition, "schedule">,
   anchorMs: number,
   zone: DisplayZone,
@@ -36,24 +36,24 @@ export function scheduleText(
   switch (schedule.kind) {
     case "cron": {
       const { expression, timezone } = schedule;
-      const isClear = timezone === "UTC" && (zone.name === "UTC" || !dependsOnZone(expression));
-      return printable(isClear ? expression : `${expression} ${timezone}`);
+      const canOmitZone = timezone === "UTC" && (zone.name === "UTC" || !dependsOnZone(expression));
+      return printable(canOmitZone ? expression : `${expression} ${timezone}`);
     }
     case "every":
       return `every ${formatDuration(schedule.everyMs)}`;
     case "after":
       return schedule.afterMs === 0 ? "immediately" : `after ${formatDuration(schedule.afterMs)}`;
     default:
-      return `at ${localTime(anchorMs, zone, true)}`;
+      return `at ${formatLocalTime(anchorMs, zone, true)}`;
   }
 }
 
 /** Formats a timer's policies on one line. */
-export function policyText(definition: TimerDefinition): string {
+export function formatPolicies(definition: TimerDefinition): string {
   const { overlap, misfire, retry, timeoutMs, jitterMs, concurrency } = definition;
   const parts = [
     `overlap ${overlap}`,
-    `misfire ${misfire.mode}${misfire.mode === "skip" ? "" : withinText(misfire.withinMs)}`,
+    `misfire ${misfire.mode}${misfire.mode === "skip" ? "" : formatMisfireWindow(misfire.withinMs)}`,
     retry.maxAttempts === 1
       ? "1 attempt"
       : `${retry.maxAttempts} attempts, ${retry.backoff} from ${formatDuration(retry.baseMs)}`,
@@ -72,7 +72,7 @@ export function policyText(definition: TimerDefinition): string {
   return parts.join("; ");
 }
 
-function withinText(withinMs: number): string {
+function formatMisfireWindow(withinMs: number): string {
   return withinMs < oneShotMisfire.withinMs ? ` within ${formatDuration(withinMs)}` : ", no time limit";
 }
 
@@ -85,21 +85,21 @@ const reasons: Readonly<Record<string, string>> = {
 } satisfies Record<MissReason | CancelReason | "overlap", string>;
 
 /** Explains why an occurrence was missed, skipped or cancelled. */
-export function reasonText(reason: string): string {
+export function formatReason(reason: string): string {
   return reasons[reason] ?? printable(reason);
 }
 
 /** For example: `module ./report.js (export run, process)`, `command pg_dump "a b"` or `POST https://…`. Undefined for a callback. */
-export function targetText(target: TargetSpec): string | undefined {
+export function formatTarget(target: TargetSpec): string | undefined {
   switch (target.kind) {
     case "module": {
       const { path, export: exportName, isolate } = target;
-      const more = [exportName === "default" ? "" : `export ${exportName}`, isolate === "thread" ? "" : isolate];
-      const text = more.filter((part) => part !== "").join(", ");
+      const extras = [exportName === "default" ? "" : `export ${exportName}`, isolate === "thread" ? "" : isolate];
+      const text = extras.filter((part) => part !== "").join(", ");
       return printable(`module ${path}${text === "" ? "" : ` (${text})`}`);
     }
     case "command":
-      return `command ${commandText(target)}`;
+      return `command ${formatCommand(target)}`;
     case "http":
       return printable(`${target.method} ${target.url}`);
     case "task":
@@ -110,85 +110,86 @@ export function targetText(target: TargetSpec): string | undefined {
 }
 
 /** Formats a command target the way the user typed it, omitting any shell wrapper. Undefined for other targets. */
-export function commandText(target: TargetSpec): string | undefined {
+export function formatCommand(target: TargetSpec): string | undefined {
   if (target.kind !== "command") return undefined;
   const { command, shell } = target;
-  return printable(shell || command.at(-2) === "-c" ? (command.at(-1) ?? "") : command.map(word).join(" "));
+  return printable(shell || command.at(-2) === "-c" ? (command.at(-1) ?? "") : command.map(quoteArgument).join(" "));
 }
 
 /** Quotes an argument that a shell wouldn't read as a single word. */
-function word(text: string): string {
+function quoteArgument(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : JSON.stringify(text);
 }
 
 /** An event to print. `DROPPED` stands in for events that the reader missed. */
-export interface ShownEvent {
+export interface PrintableEvent {
   readonly type: EventType | "DROPPED";
   readonly event: unknown;
   /** The event's log index. Undefined for events that aren't logged. */
   readonly index?: number | undefined;
 }
 
-const eventCharactersMax = 200;
+const maxEventDetailLength = 200;
 const typeWidth = 19;
 /** The width of a timestamp with milliseconds and a three-letter zone. */
 const timeWidth = 27;
 
 /** Converts an event to its JSON output format. */
-export function eventJson({ type, event, index }: ShownEvent): object {
-  return { version: jsonVersion, ...(index !== undefined && { index }), type, ...membersOf(event) };
+export function eventJson({ type, event, index }: PrintableEvent): object {
+  return { version: jsonVersion, ...(index !== undefined && { index }), type, ...eventFields(event) };
 }
 
 /** For example: `2026-11-24 07:00:00.250 UTC  RUN_FAILED  nightly  run_… attempt 1 in 25ms: Error: boom`. */
-export function eventLine({ type, event }: ShownEvent, zone: DisplayZone, output: Output): string {
-  const members = membersOf(event);
-  const { atMs, timerId } = members;
-  const time = typeof atMs === "number" ? localTime(atMs, zone, true) : "";
+export function formatEventLine({ type, event }: PrintableEvent, zone: DisplayZone, output: Output): string {
+  const fields = eventFields(event);
+  const { atMs, timerId } = fields;
+  const time = typeof atMs === "number" ? formatLocalTime(atMs, zone, true) : "";
   const tone = /FAILED|DEAD|LOST|TIMED_OUT|ERROR|WARNING|DROPPED/.test(type) ? "bad" : "strong";
-  const parts = [time.padEnd(timeWidth), output.toned(tone, type.padEnd(typeWidth))];
+  const parts = [time.padEnd(timeWidth), output.colored(tone, type.padEnd(typeWidth))];
   if (typeof timerId === "string") parts.push(printable(timerId));
-  parts.push(eventDetail(members));
+  parts.push(formatEventDetail(fields));
   return parts.join("  ").trimEnd();
 }
 
-function membersOf(event: unknown): Readonly<Record<string, unknown>> {
-  const { type: _type, ...members } = isPlainObject(event) ? event : {};
-  return members;
+function eventFields(event: unknown): Readonly<Record<string, unknown>> {
+  const { type: _type, ...fields } = isPlainObject(event) ? event : {};
+  return fields;
 }
 
 /** Formats everything about an event except its type, time and timer. */
-export function eventDetail(members: Readonly<Record<string, unknown>>): string {
-  const { runId, attempt, durationMs, error, reason, result, message, count, fraction, note, deltaMs } = members;
+export function formatEventDetail(fields: Readonly<Record<string, unknown>>): string {
+  const { runId, attempt, durationMs, error, reason, result, message, count, fraction, note, deltaMs } = fields;
   const parts: string[] = [];
   const run = typeof runId === "string" ? [runId] : [];
   if (typeof attempt === "number" && attempt > 0) run.push(`attempt ${attempt}`);
   if (run.length > 0) parts.push(run.join(" "));
-  if (typeof durationMs === "number" && durationMs > 0) parts.push(`in ${tookText(durationMs)}`);
-  if (typeof count === "number") parts.push(counted(count, "timerId" in members ? "occurrence" : "event"));
-  if (typeof reason === "string") parts.push(`(${reasonText(reason)})`);
+  if (typeof durationMs === "number" && durationMs > 0) parts.push(`in ${formatElapsed(durationMs)}`);
+  if (typeof count === "number") parts.push(pluralize(count, "timerId" in fields ? "occurrence" : "event"));
+  if (typeof reason === "string") parts.push(`(${formatReason(reason)})`);
   if (typeof deltaMs === "number") parts.push(`by ${deltaMs} ms`);
   if (typeof fraction === "number") parts.push(`${Math.round(fraction * 100)}%`);
-  for (const text of [message, note]) if (typeof text === "string") parts.push(shortened(text, eventCharactersMax));
+  for (const text of [message, note])
+    if (typeof text === "string") parts.push(truncateText(text, maxEventDetailLength));
   if (isPlainObject(error)) {
-    parts.push(shortened(`${String(error.name)}: ${String(error.message)}`, eventCharactersMax));
-  } else if (result !== undefined) parts.push(resultText(result, eventCharactersMax));
+    parts.push(truncateText(`${String(error.name)}: ${String(error.message)}`, maxEventDetailLength));
+  } else if (result !== undefined) parts.push(formatResult(result, maxEventDetailLength));
   return parts.join(" ");
 }
 
 /** Formats a run's result as JSON or, for a command, as its exit code and last line of output: `exit code 0: 118 files copied`. */
-export function resultText(result: unknown, charactersMax: number): string {
+export function formatResult(result: unknown, maxLength: number): string {
   if (!isPlainObject(result) || typeof result.exitCode !== "number" || typeof result.stdout !== "string") {
-    return shortened(jsonText(result), charactersMax);
+    return truncateText(formatJson(result), maxLength);
   }
   const last = result.stdout.trimEnd().split("\n").at(-1)?.trim() ?? "";
-  return shortened(`exit code ${result.exitCode}${last === "" ? "" : `: ${last}`}`, charactersMax);
+  return truncateText(`exit code ${result.exitCode}${last === "" ? "" : `: ${last}`}`, maxLength);
 }
 
 // Run formatting for `kron search`, the history commands and the dashboard. Payload fields that may be secrets are redacted.
 
-const headCharactersMax = 80;
-const detailCharactersMax = 120;
-const valueCharactersMax = 2_000;
+const maxPreviewLength = 80;
+const maxDetailLength = 120;
+const maxValueLength = 2_000;
 
 /** Returns the item's tenant-qualified timer ID, in the form that commands accept. */
 export function scopedIdOf({ tenant, timerId }: SearchItem): string {
@@ -196,111 +197,113 @@ export function scopedIdOf({ tenant, timerId }: SearchItem): string {
 }
 
 /** Returns a redacted, truncated JSON preview of a payload, or undefined if there is no payload. */
-export function payloadHead(payload: unknown, charactersMax = headCharactersMax): string | undefined {
-  return payload === undefined ? undefined : shortened(jsonText(redacted(payload)), charactersMax);
+export function payloadPreview(payload: unknown, maxLength = maxPreviewLength): string | undefined {
+  return payload === undefined ? undefined : truncateText(formatJson(redactValue(payload)), maxLength);
 }
 
 /** Formats an error on one line. */
-export function errorHead({ name, message }: ErrorInfo, charactersMax = detailCharactersMax): string {
-  return shortened(`${name}: ${message}`, charactersMax);
+export function errorSummary({ name, message }: ErrorInfo, maxLength = maxDetailLength): string {
+  return truncateText(`${name}: ${message}`, maxLength);
 }
 
 /** Summarizes anything notable about a history entry on one line. May be empty. */
 export function entryDetail(entry: HistoryEntry): string {
   const parts: string[] = [];
-  if (entry.isManual) parts.push(byHand(entry));
+  if (entry.isManual) parts.push(formatManualTrigger(entry));
   if (entry.count > 1) parts.push(`${entry.count} occurrences`);
   if (entry.missedCount > 0) parts.push(`after ${entry.missedCount} missed`);
-  if (entry.reason !== undefined) parts.push(reasonText(entry.reason));
+  if (entry.reason !== undefined) parts.push(formatReason(entry.reason));
   const failure = entry.failures.at(-1);
   if (failure !== undefined) {
     const { outcome, error } = failure;
-    parts.push(shortened(`${outcome}: ${error.name}: ${error.message}`, detailCharactersMax));
-    if (error.details !== undefined) parts.push(shortened(membersText(error.details), detailCharactersMax));
+    parts.push(truncateText(`${outcome}: ${error.name}: ${error.message}`, maxDetailLength));
+    if (error.details !== undefined) parts.push(truncateText(formatFields(error.details), maxDetailLength));
   }
   const ending = entry.ending ?? failure?.ending;
   if (ending !== undefined) parts.push(ending);
-  if (entry.resultNote !== undefined) parts.push(shortened(entry.resultNote, detailCharactersMax));
-  if (entry.waitedFor !== undefined) parts.push(lateText(entry));
+  if (entry.resultNote !== undefined) parts.push(truncateText(entry.resultNote, maxDetailLength));
+  if (entry.waitedFor !== undefined) parts.push(formatStartDelay(entry));
   return parts.join(", ");
 }
 
 /** Summarizes a search result on one line, preferring its error. */
 export function itemDetail({ entry, run, error, delayedBy }: SearchItem): string {
-  if (error !== undefined) return errorHead(error);
+  if (error !== undefined) return errorSummary(error);
   if (entry !== undefined) return entryDetail(entry);
-  return printable(delayedBy ?? progressText(run?.progress) ?? "");
+  return printable(delayedBy ?? formatProgress(run?.progress) ?? "");
 }
 
 /** Lists every detail of a search result as labeled lines. `time` formats a timestamp. */
-export function itemLines(item: SearchItem, time: (ms: number) => string): LabelledText[] {
+export function itemLines(item: SearchItem, time: (ms: number) => string): LabeledValue[] {
   const { entry, run, task, tags, error, delayedBy } = item;
-  const known = entry ?? run;
-  const { startedAtMs, process, workerId, failures = [], log = [], droppedLineCount } = known ?? {};
+  const details = entry ?? run;
+  const { startedAtMs, process, workerId, failures = [], log = [], droppedLineCount } = details ?? {};
   const attempts = entry?.attempts ?? run?.attempt ?? 0;
   const lines: readonly (readonly [label: string, text: string | undefined])[] = [
     ["timer:", printable(scopedIdOf(item))],
     ["state:", `${item.outcome ?? item.state}${attempts > 1 ? `, ${attempts} attempts` : ""}`],
-    ["error:", error && errorHead(error, valueCharactersMax)],
-    ["", error?.details && shortened(membersText(error.details), valueCharactersMax)],
-    ["reason:", entry?.reason && reasonText(entry.reason)],
-    ["count:", entry !== undefined && entry.count > 1 ? counted(entry.count, "occurrence") : undefined],
+    ["error:", error && errorSummary(error, maxValueLength)],
+    ["", error?.details && truncateText(formatFields(error.details), maxValueLength)],
+    ["reason:", entry?.reason && formatReason(entry.reason)],
+    ["count:", entry !== undefined && entry.count > 1 ? pluralize(entry.count, "occurrence") : undefined],
     ["delayed:", delayedBy && printable(delayedBy)],
     ["task:", task && printable(task)],
     ["tags:", tags.length === 0 ? undefined : printable(tags.join(", "))],
-    ["payload:", payloadHead(item.payload, valueCharactersMax)],
-    ["run:", item.runId && `${item.runId}${known?.isManual ? `, ${byHand(known)}` : ""}`],
-    ["due:", time(known?.scheduledAtMs ?? item.atMs)],
-    ["started:", known?.lateMs === undefined ? undefined : lateText(known)],
+    ["payload:", payloadPreview(item.payload, maxValueLength)],
+    ["run:", item.runId && `${item.runId}${details?.isManual ? `, ${formatManualTrigger(details)}` : ""}`],
+    ["due:", time(details?.scheduledAtMs ?? item.atMs)],
+    ["started:", details?.lateMs === undefined ? undefined : formatStartDelay(details)],
     ["running:", run?.state === "running" && startedAtMs !== undefined ? `since ${time(startedAtMs)}` : undefined],
     ["retry:", run?.retryAtMs === undefined ? undefined : time(run.retryAtMs)],
     ["finished:", entry && time(entry.finishedAtMs)],
-    ["duration:", entry?.durationMs === undefined ? undefined : tookText(entry.durationMs)],
-    ["process:", process && processLine(process)],
+    ["duration:", entry?.durationMs === undefined ? undefined : formatElapsed(entry.durationMs)],
+    ["process:", process && formatProcessName(process)],
     ["worker:", workerId && printable(workerId)],
-    ["progress:", progressText(known?.progress)],
-    ["result:", entry?.result === undefined ? entry?.resultNote : resultText(entry.result, valueCharactersMax)],
-    ...failures.map(({ attempt, outcome, endedAtMs, process: own, error: failed }) => {
-      const where = own === undefined ? "" : ` in ${processLine(own)}`;
-      return [`attempt ${attempt}:`, `${outcome} at ${time(endedAtMs)}${where}: ${errorHead(failed)}`] as const;
+    ["progress:", formatProgress(details?.progress)],
+    ["result:", entry?.result === undefined ? entry?.resultNote : formatResult(entry.result, maxValueLength)],
+    ...failures.map(({ attempt, outcome, endedAtMs, process: attemptProcess, error: failed }) => {
+      const where = attemptProcess === undefined ? "" : ` in ${formatProcessName(attemptProcess)}`;
+      return [`attempt ${attempt}:`, `${outcome} at ${time(endedAtMs)}${where}: ${errorSummary(failed)}`] as const;
     }),
-    ...log.map((line, at) => [at === 0 ? "log:" : "", printable(logLineText(line, time))] as const),
+    ...log.map((line, at) => [at === 0 ? "log:" : "", printable(formatLogLine(line, time))] as const),
     [
       "",
-      droppedLineCount === undefined ? undefined : `(${counted(droppedLineCount, "line")} dropped after the first 10)`,
+      droppedLineCount === undefined
+        ? undefined
+        : `(${pluralize(droppedLineCount, "line")} dropped after the first 10)`,
     ],
   ];
   return lines.flatMap(([label, text]) => (text === undefined ? [] : [[label, text] as const]));
 }
 
 /** For example: `2026-11-24 07:00:00 CET warn skipped a line customer="ada"`. The result isn't sanitized. */
-export function logLineText({ atMs, level, message, fields }: LogLine, time: (ms: number) => string): string {
-  return `${time(atMs)} ${level} ${message} ${membersText(fields ?? {})}`.trimEnd();
+export function formatLogLine({ atMs, level, message, fields }: LogLine, time: (ms: number) => string): string {
+  return `${time(atMs)} ${level} ${message} ${formatFields(fields ?? {})}`.trimEnd();
 }
 
 /** Quotes strings to keep them on one line: `exitCode=2 stderr="…"`. */
-function membersText(members: Readonly<Record<string, unknown>>): string {
-  return Object.entries(members)
-    .map(([name, value]) => `${name}=${jsonText(value)}`)
+function formatFields(fields: Readonly<Record<string, unknown>>): string {
+  return Object.entries(fields)
+    .map(([name, value]) => `${name}=${formatJson(value)}`)
     .join(" ");
 }
 
-function byHand({ startedBy }: RunFacts): string {
+function formatManualTrigger({ startedBy }: RunFacts): string {
   return startedBy === undefined ? "triggered manually" : `triggered manually (${printable(startedBy)})`;
 }
 
-function lateText({ lateMs = 0, waitedFor }: RunFacts): string {
-  if (lateMs < lateMsMin) return "on time";
-  return `${tookText(lateMs)} late${waitedFor === undefined ? "" : `: waited for ${waitReasons[waitedFor]}`}`;
+function formatStartDelay({ lateMs = 0, waitedFor }: RunFacts): string {
+  if (lateMs < minLateMs) return "on time";
+  return `${formatElapsed(lateMs)} late${waitedFor === undefined ? "" : `: waited for ${waitReasons[waitedFor]}`}`;
 }
 
-function processLine({ name, host, pid }: ProcessName): string {
+function formatProcessName({ name, host, pid }: ProcessName): string {
   return printable(`${name} on ${host} (pid ${pid})`);
 }
 
 /** For example, `50%, half of the files`. Progress from workers in other languages can have any shape, and is shown as JSON. */
-function progressText(progress: unknown): string | undefined {
+function formatProgress(progress: unknown): string | undefined {
   const { fraction, note } = (progress ?? {}) as { readonly fraction?: unknown; readonly note?: unknown };
-  if (typeof fraction !== "number") return payloadHead(progress);
-  return shortened(`${Math.round(fraction * 100)}%${note === undefined ? "" : `, ${note}`}`, detailCharactersMax);
+  if (typeof fraction !== "number") return payloadPreview(progress);
+  return truncateText(`${Math.round(fraction * 100)}%${note === undefined ? "" : `, ${note}`}`, maxDetailLength);
 }

@@ -1,13 +1,13 @@
 /** Formats and parses times in the CLI's display time zone. */
 
 import type { HistoryGaps } from "../../src/core/model/history.ts";
-import { pauseText } from "../../src/core/state/pauses.ts";
+import { formatPause } from "../../src/core/state/pauses.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
-import { type Present, parseMoment } from "../../src/core/time/moment.ts";
+import { parseMoment, type TimeContext } from "../../src/core/time/moment.ts";
 import type { Zone, Zones } from "../../src/core/time/zone.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { dependsOnZone, localZoneName, systemZones } from "../../src/system/zone-source.ts";
-import { durationText } from "../../src/text/format.ts";
+import { formatShortDuration } from "../../src/text/format.ts";
 import type { Provenance } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
 import { printable } from "./printable.ts";
@@ -19,13 +19,13 @@ export interface DisplayZone extends Zone {
 }
 
 /** For example, `2026-11-24 07:00:00 CET`. With `precise`, includes nonzero milliseconds. */
-export function localTime(ms: number, zone: DisplayZone, precise = false): string {
+export function formatLocalTime(ms: number, zone: DisplayZone, precise = false): string {
   return `${clockTime(ms, zone, precise)} ${zone.label(ms)}`;
 }
 
-/** Like `localTime`, but with a numeric offset for JSON output: `2026-11-24 07:00:00 +01:00`. */
-export function localTimeJson(ms: number, zone: Zone, precise = false): string {
-  return `${clockTime(ms, zone, precise)} ${offsetText(zone.offsetMs(ms))}`;
+/** Like `formatLocalTime`, but with a numeric offset for JSON output: `2026-11-24 07:00:00 +01:00`. */
+export function formatLocalTimeWithOffset(ms: number, zone: Zone, precise = false): string {
+  return `${clockTime(ms, zone, precise)} ${formatOffset(zone.offsetMs(ms))}`;
 }
 
 function clockTime(ms: number, zone: Zone, precise: boolean): string {
@@ -35,7 +35,7 @@ function clockTime(ms: number, zone: Zone, precise: boolean): string {
 }
 
 /** For example, `+01:00`. Includes seconds only for historical offsets that have them. */
-export function offsetText(offsetMs: number): string {
+export function formatOffset(offsetMs: number): string {
   const seconds = Math.round(Math.abs(offsetMs) / 1_000);
   const parts = [Math.floor(seconds / 3_600), Math.floor(seconds / 60) % 60];
   if (seconds % 60 !== 0) parts.push(seconds % 60);
@@ -43,29 +43,29 @@ export function offsetText(offsetMs: number): string {
 }
 
 /** Formats a time relative to `nowMs` in its two largest units: `in 3h 12m`, `5m ago` or `now`. */
-export function relativeTime(ms: number, nowMs: number, { ahead = "in ", past = " ago" } = {}): string {
-  const distance = durationText(Math.abs(ms - nowMs));
+export function formatRelativeTime(ms: number, nowMs: number, { ahead = "in ", past = " ago" } = {}): string {
+  const distance = formatShortDuration(Math.abs(ms - nowMs));
   if (distance === "0s") return "now";
   return ms > nowMs ? ahead + distance : distance + past;
 }
 
 /** Formats both the local and relative time: `2026-11-24 07:00:00 CET  in 3h 12m`. */
-export function fullTime(ms: number, zone: DisplayZone, nowMs: number, precise = false): string {
-  return `${localTime(ms, zone, precise)}  ${relativeTime(ms, nowMs)}`;
+export function formatFullTime(ms: number, zone: DisplayZone, nowMs: number, precise = false): string {
+  return `${formatLocalTime(ms, zone, precise)}  ${formatRelativeTime(ms, nowMs)}`;
 }
 
-/** Like `fullTime`, for use in a sentence: `2026-11-24 07:00:00 CET (in 3h 12m)`. */
-export function timeInText(ms: number, zone: DisplayZone, nowMs: number): string {
-  return `${localTime(ms, zone)} (${relativeTime(ms, nowMs)})`;
+/** Like `formatFullTime`, for use in a sentence: `2026-11-24 07:00:00 CET (in 3h 12m)`. */
+export function formatTimeInline(ms: number, zone: DisplayZone, nowMs: number): string {
+  return `${formatLocalTime(ms, zone)} (${formatRelativeTime(ms, nowMs)})`;
 }
 
-/** Throws `KRON_ZONE_INVALID` if `name` isn't a time zone. `what` names the flag or environment variable in the error. */
-export function checkZone(name: string, what: string): void {
-  systemZones().get(name, what);
+/** Throws `KRON_ZONE_INVALID` if `name` isn't a time zone. `source` names the flag or environment variable in the error. */
+export function checkZone(name: string, source: string): void {
+  systemZones().get(name, source);
 }
 
 /** Warns that `expression` is interpreted in UTC, if no zone was given and the machine isn't on UTC. */
-export function noteUtc({ zoneName, output }: CommandContext, expression: string): void {
+export function warnIfUtc({ zoneName, output }: CommandContext, expression: string): void {
   if (zoneName !== undefined || output.options.isJson || !dependsOnZone(expression)) return;
   const local = localZoneName();
   if (local !== "UTC")
@@ -78,7 +78,7 @@ const namePattern = /^[A-Z]{3,5}$/;
 
 /** Returns the zone to display times in: the requested one, or else the machine's. Throws `KRON_ZONE_INVALID`. */
 export function displayZone(context: CommandContext, zones = systemZones()): DisplayZone {
-  return labelledZone(zoneOf(context, zones));
+  return withZoneLabels(zoneOf(context, zones));
 }
 
 function zoneOf({ zoneName }: CommandContext, zones: Zones): Zone {
@@ -93,7 +93,7 @@ function zoneOf({ zoneName }: CommandContext, zones: Zones): Zone {
 }
 
 /** Adds abbreviations to `zone`, cached for each period between clock changes. */
-export function labelledZone(zone: Zone): DisplayZone {
+export function withZoneLabels(zone: Zone): DisplayZone {
   const labels = new Map<number, string>();
   return {
     name: zone.name,
@@ -101,8 +101,8 @@ export function labelledZone(zone: Zone): DisplayZone {
     spanAt: (second) => zone.spanAt(second),
     label(ms) {
       const { start } = zone.spanAt(Math.floor(ms / 1_000));
-      const known = labels.get(start);
-      if (known !== undefined) return known;
+      const cached = labels.get(start);
+      if (cached !== undefined) return cached;
       const label = labelOf(zone, ms);
       labels.set(start, label);
       return label;
@@ -118,31 +118,31 @@ function labelOf(zone: Zone, ms: number): string {
     const name = format.formatToParts(ms).find(({ type }) => type === "timeZoneName")?.value ?? "";
     if (namePattern.test(name)) return name;
   }
-  return offsetText(offsetMs);
+  return formatOffset(offsetMs);
 }
 
 /** Like `parseMoment`, with dates interpreted in the display zone. */
-export function readMoment(text: string, option: string, context: CommandContext, isAfter = false): number {
-  return parseMoment(text, option, presentOf(context), isAfter);
+export function parseTimeOption(text: string, option: string, context: CommandContext, isAfter = false): number {
+  return parseMoment(text, option, timeParsingContext(context), isAfter);
 }
 
 /** The current time and zone for parsing user input. The zone is loaded lazily, since only dates need it. */
-export function presentOf(context: CommandContext): Present {
+export function timeParsingContext(context: CommandContext): TimeContext {
   return { nowMs: context.nowMs(), zone: { offsetMs: (atMs) => displayZone(context).offsetMs(atMs) } };
 }
 
 /** Prints a note for each active pause, to explain why nothing is starting. */
-export function notePauses(context: CommandContext, { runtime: { pauses = [] } }: Provenance): void {
+export function reportPauses(context: CommandContext, { runtime: { pauses = [] } }: Provenance): void {
   if (context.output.options.isJson) return;
-  const time = (ms: number): string => timeInText(ms, displayZone(context), context.nowMs());
-  for (const pause of pauses) context.output.message(`note: ${printable(pauseText(pause, time))}`);
+  const time = (ms: number): string => formatTimeInline(ms, displayZone(context), context.nowMs());
+  for (const pause of pauses) context.output.message(`note: ${printable(formatPause(pause, time))}`);
 }
 
 /** Explains on standard error why a query may not have found every run. */
-export function noteHistoryGaps(context: CommandContext, { runtime }: Provenance, gaps: HistoryGaps): void {
+export function reportHistoryGaps(context: CommandContext, { runtime }: Provenance, gaps: HistoryGaps): void {
   // For files, `Provenance.report` does this.
   if (gaps.isDamaged && runtime.via === "socket") warnOfDamagedHistory(context);
-  if (!context.output.options.isJson) notePrunedHistory(context, gaps);
+  if (!context.output.options.isJson) reportPrunedHistory(context, gaps);
 }
 
 /** Also prints with `--json`, since not every command has a field for this. */
@@ -151,9 +151,9 @@ export function warnOfDamagedHistory({ output }: CommandContext): void {
 }
 
 /** Prints nothing unless the query reached into pruned history. */
-export function notePrunedHistory(context: CommandContext, { prunedUntilMs }: HistoryGaps): void {
+export function reportPrunedHistory(context: CommandContext, { prunedUntilMs }: HistoryGaps): void {
   if (prunedUntilMs === undefined) return;
-  const time = localTime(prunedUntilMs, displayZone(context));
+  const time = formatLocalTime(prunedUntilMs, displayZone(context));
   context.output.message(`note: runs that finished up to ${time} may have been pruned; see the \`history\` option`);
 }
 

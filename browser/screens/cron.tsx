@@ -2,42 +2,52 @@
 
 import type { VNode } from "preact";
 import { type CronSpec, dstPolicies } from "../../src/core/model/definition.ts";
-import { effectWords } from "../../src/core/time/clock-changes.ts";
+import { describeEffect } from "../../src/core/time/clock-changes.ts";
 import type { Cron } from "../../src/core/time/cron.ts";
-import { refuseOpenWeek } from "../../src/core/time/cron-parse.ts";
+import { rejectOpenWeekdayStep } from "../../src/core/time/cron-parse.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
-import { Code, Facts, refusalWords, Section, type Shown, Time, Title, useQueryText } from "../components.tsx";
-import { useViewing } from "../live.ts";
+import {
+  Code,
+  DescriptionList,
+  formatApiError,
+  type ScreenView,
+  Section,
+  Time,
+  Title,
+  useQueryParam,
+} from "../components.tsx";
+import { usePageState } from "../live.ts";
 import { href, type Route, replaceQuery } from "../route.ts";
-import { changesOf, changeWords, cronOf, knownZone, scheduleWords } from "../schedule-text.ts";
-import { cityOf, Times, zones } from "../text.ts";
+import { clockChangesFor, describeSchedule, describeZoneChange, findZone, parseSchedule } from "../schedule-text.ts";
+import { TimeFormatter, zoneCity, zones } from "../text.ts";
 
-const firstExpression = "30 2 * * *";
+const defaultExpression = "30 2 * * *";
 const examples = ["*/15 * * * *", "0 9 * * MON-FRI", "0 0 L * *", "0 8 * * MON#1", "H 3 * * *"];
 
 /** Route: `#/cron?cron=0 2 * * *&in=Europe/Rome&dst=skip`. Makes no server requests. */
-export async function cronScreen({ query }: Route, zoneName: string): Promise<Shown> {
-  const timezone = knownZone(query.get("in"))?.name ?? zoneName;
+export async function cronScreen({ query }: Route, zoneName: string): Promise<ScreenView> {
+  const timezone = findZone(query.get("in"))?.name ?? zoneName;
   const dst = dstPolicies.find((name) => name === query.get("dst")) ?? "vixie";
-  return { title: "Cron", content: <Workbench timezone={timezone} dst={dst} /> };
+  return { title: "Cron", content: <CronTester timezone={timezone} dst={dst} /> };
 }
 
-function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode {
-  const { times } = useViewing();
-  const [expression, type] = useQueryText("cron", firstExpression);
+function CronTester({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode {
+  const { times } = usePageState();
+  const [expression, setExpression] = useQueryParam("cron", defaultExpression);
   const schedule: CronSpec = { kind: "cron", expression, timezone, dst, dayMatch: "or" };
-  const tried = tryCron(schedule, "");
-  const local = new Times(zones.get(timezone), times.nowMs);
-  const changes = tried.cron === undefined ? [] : changesOf(schedule, "", times.nowMs, times.nowMs + 731 * dayMs);
+  const parsed = tryParseCron(schedule, "");
+  const local = new TimeFormatter(zones.get(timezone), times.nowMs);
+  const changes =
+    parsed.cron === undefined ? [] : clockChangesFor(schedule, "", times.nowMs, times.nowMs + 731 * dayMs);
   const options = `cron: ${JSON.stringify(expression.trim())},\n  timezone: ${JSON.stringify(timezone)},${dst === "vixie" ? "" : `\n  dst: "${dst}",`}`;
   return (
     <>
-      <Title name="Cron" says="Enter an expression to see when it runs. This doesn't change any timers." />
+      <Title name="Cron" description="Enter an expression to see when it runs. This doesn't change any timers." />
       <div class="columns">
         <div>
           <div class="try large">
-            <CronField expression={expression} type={type} isWrong={tried.cron === undefined} />
+            <CronField expression={expression} setExpression={setExpression} isInvalid={parsed.cron === undefined} />
             <select
               aria-label="Time zone for the expression"
               value={timezone}
@@ -49,12 +59,12 @@ function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode
             </select>
           </div>
           <div class="verdict below" role="status">
-            {tried.cron === undefined ? tried.problem : <h2>{scheduleWords(schedule, "")}</h2>}
+            {parsed.cron === undefined ? parsed.problem : <h2>{describeSchedule(schedule, "")}</h2>}
           </div>
-          {tried.cron?.isReboot === false && (
+          {parsed.cron?.isReboot === false && (
             <>
-              <Section name="Next runs" note={`in ${cityOf(timezone)}`}>
-                <NextRuns dueMs={nextOf(tried.cron, times.nowMs, 10)} schedule={schedule} id="" times={local} />
+              <Section name="Next runs" note={`in ${zoneCity(timezone)}`}>
+                <NextRuns dueMs={nextDueTimes(parsed.cron, times.nowMs, 10)} schedule={schedule} id="" times={local} />
               </Section>
               <Section name="DST changes in the next two years">
                 {changes.length === 0 && <p class="soft">No DST changes affect this schedule.</p>}
@@ -63,7 +73,7 @@ function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode
                     <li key={change.atMs}>
                       <span class="nowrap day long">{local.date(change.atMs)}</span>
                       <span class="rest soft">
-                        Clocks {changeWords(change)}. {effectWords(change).replace(/(\d\d:\d\d):00/g, "$1")}.
+                        Clocks {describeZoneChange(change)}. {describeEffect(change).replace(/(\d\d:\d\d):00/g, "$1")}.
                       </span>
                     </li>
                   ))}
@@ -74,8 +84,8 @@ function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode
         </div>
         <div>
           <Section name="Fields">
-            <Facts
-              facts={[
+            <DescriptionList
+              items={[
                 ["Minute", "0 to 59"],
                 ["Hour", "0 to 23"],
                 ["Day", "1 to 31, or L for the last day"],
@@ -98,7 +108,7 @@ function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode
               ))}
             </div>
           </Section>
-          {tried.cron !== undefined && (
+          {parsed.cron !== undefined && (
             <Section name="In your code">
               <Code wraps>{`await kron.schedule("id", {\n  ${options}\n}, callback);`}</Code>
             </Section>
@@ -112,34 +122,34 @@ function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode
 /** A text input for a cron expression. */
 export function CronField({
   expression,
-  type,
-  isWrong,
+  setExpression,
+  isInvalid,
 }: {
   readonly expression: string;
-  readonly type: (text: string) => void;
-  readonly isWrong: boolean;
+  readonly setExpression: (text: string) => void;
+  readonly isInvalid: boolean;
 }): VNode {
   return (
     <input
       class="mono"
       aria-label="Cron expression"
-      aria-invalid={isWrong}
+      aria-invalid={isInvalid}
       spellcheck={false}
       autocapitalize="off"
       autocomplete="off"
       maxLength={1_000}
       value={expression}
-      onInput={({ currentTarget }) => type(currentTarget.value)}
+      onInput={({ currentTarget }) => setExpression(currentTarget.value)}
     />
   );
 }
 
 /** Parses a schedule, or returns an error message with the invalid part underlined. */
-export function tryCron(schedule: CronSpec, id: string): { readonly cron?: Cron; readonly problem?: VNode } {
+export function tryParseCron(schedule: CronSpec, id: string): { readonly cron?: Cron; readonly problem?: VNode } {
   const { expression } = schedule;
   try {
-    refuseOpenWeek(expression);
-    return { cron: cronOf(schedule, id) };
+    rejectOpenWeekdayStep(expression);
+    return { cron: parseSchedule(schedule, id) };
   } catch (error) {
     if (!isKronError(error)) throw error;
     const from = Number(error.details?.offset ?? 0);
@@ -151,7 +161,7 @@ export function tryCron(schedule: CronSpec, id: string): { readonly cron?: Cron;
           <mark class="wrong">{expression.slice(from, to)}</mark>
           {expression.slice(to)}
         </code>
-        <span class="bad block">{refusalWords(error)}</span>
+        <span class="bad block">{formatApiError(error)}</span>
       </p>
     );
     return { problem };
@@ -159,14 +169,14 @@ export function tryCron(schedule: CronSpec, id: string): { readonly cron?: Cron;
 }
 
 /** Returns up to `count` due times after `afterMs`. */
-export function nextOf(cron: Cron, afterMs: number, count: number): number[] {
+export function nextDueTimes(cron: Cron, afterMs: number, count: number): number[] {
   const dueMs: number[] = [];
   for (let atMs = cron.next(afterMs); atMs !== undefined && dueMs.length < count; atMs = cron.next(atMs))
     dueMs.push(atMs);
   return dueMs;
 }
 
-const notes = {
+const dstNotes = {
   "run once": "repeated hour (DST), runs once",
   "run twice": "repeated hour (DST), runs twice",
   "made up": "skipped hour (DST), runs right after the change",
@@ -175,22 +185,22 @@ const notes = {
 /** Lists due times, flagging those affected by a DST change. */
 export function NextRuns(props: {
   readonly dueMs: readonly number[];
-  readonly schedule: Parameters<typeof changesOf>[0];
+  readonly schedule: Parameters<typeof clockChangesFor>[0];
   readonly id: string;
-  readonly times: Times;
+  readonly times: TimeFormatter;
 }): VNode {
   const { dueMs, schedule, id, times } = props;
   const [firstMs, lastMs = 0] = [dueMs[0], dueMs.at(-1)];
   if (firstMs === undefined) return <p class="soft">No upcoming runs.</p>;
-  const changes = changesOf(schedule, id, firstMs - dayMs, Math.min(lastMs, firstMs + 3_660 * dayMs) + dayMs);
+  const changes = clockChangesFor(schedule, id, firstMs - dayMs, Math.min(lastMs, firstMs + 3_660 * dayMs) + dayMs);
   const hasSeconds = dueMs.some((atMs) => atMs % minuteMs >= 1_000);
-  const noteOf = (dueAtMs: number): string | undefined => {
+  const dstNoteFor = (dueAtMs: number): string | undefined => {
     const { effect } =
       changes.find(({ kind, atMs, offsetBeforeMs, offsetAfterMs }) => {
         const lengthMs = offsetBeforeMs - offsetAfterMs;
         return kind === "gap" ? dueAtMs === atMs : dueAtMs >= atMs - lengthMs && dueAtMs < atMs + lengthMs;
       }) ?? {};
-    return effect === undefined || effect === "left out" ? undefined : notes[effect];
+    return effect === undefined || effect === "left out" ? undefined : dstNotes[effect];
   };
   const isLong = dueMs.some((atMs) => times.date(atMs).length > 11);
   return (
@@ -199,8 +209,8 @@ export function NextRuns(props: {
         <li key={atMs}>
           <span class={isLong ? "day long" : "day"}>{times.date(atMs)}</span>
           <Time atMs={atMs}>{times.clock(atMs, hasSeconds)}</Time>
-          {noteOf(atMs) && <span class="rest soft">{noteOf(atMs)}</span>}
-          <span class="end faint">{times.away(atMs)}</span>
+          {dstNoteFor(atMs) && <span class="rest soft">{dstNoteFor(atMs)}</span>}
+          <span class="end faint">{times.relative(atMs)}</span>
         </li>
       ))}
     </ol>

@@ -6,12 +6,12 @@ import { Code } from "../components.tsx";
 import { connection, type LoginPrompt } from "../connection.ts";
 
 /** Explains how to log in. Leaves the URL alone, so a shared link opens the right screen after login. */
-export function LoginScreen({ kind, isRefused, isBlocked }: LoginPrompt): VNode {
+export function LoginScreen({ kind, isTokenRejected, isBlocked }: LoginPrompt): VNode {
   const [token, setToken] = useState("");
   const submit = (event: Event): void => {
     event.preventDefault();
     // The token goes in an HTTP header, which allows only printable ASCII.
-    connection.useToken(token.trim().replace(/[^!-~]/g, "?"));
+    connection.setToken(token.trim().replace(/[^!-~]/g, "?"));
   };
   return (
     <main>
@@ -30,7 +30,7 @@ export function LoginScreen({ kind, isRefused, isBlocked }: LoginPrompt): VNode 
                   onInput={({ currentTarget }) => setToken(currentTarget.value)}
                 />
               </label>
-              {isRefused && (
+              {isTokenRejected && (
                 <p class="bad" role="alert">
                   Invalid token.
                 </p>

@@ -1,62 +1,71 @@
 /** The Now screen: a one-line verdict, then any issues, then current activity. */
 
 import type { ComponentChildren, VNode } from "preact";
-import type { Need, Overview, RunningSubject } from "../../src/api/dashboard/responses.ts";
-import { cutText } from "../../src/core/apply/error-pattern.ts";
+import type { Issue, Overview, RunningTimerGroup } from "../../src/api/dashboard/responses.ts";
+import { truncateWithEllipsis } from "../../src/core/apply/error-pattern.ts";
 import { zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { dayMs } from "../../src/core/time/units.ts";
-import { groupedNumber } from "../../src/text/format.ts";
-import { afterStartWords, processState, sameErrorWords } from "../causes.ts";
-import { ChangeButton, Result, useStarted } from "../changes.tsx";
-import { type Around, Code, Section, type Shown, Sign, type SignName, Steady, Time } from "../components.tsx";
-import { ask, newRequestId } from "../connection.ts";
-import { useViewing } from "../live.ts";
-import { href, runHref, searchHref, subjectHref, subjectWord } from "../route.ts";
-import { changesOf, changeWords, knownZone } from "../schedule-text.ts";
+import { formatCount } from "../../src/text/format.ts";
+import { describeAfterStart, describeSameError, formatProcessState } from "../causes.ts";
+import { ActionButton, ActionResult, useTriggeredRun } from "../changes.tsx";
+import {
+  Code,
+  Icon,
+  type IconName,
+  type ScreenView,
+  Section,
+  StableList,
+  Time,
+  type WithChildren,
+} from "../components.tsx";
+import { callApi, newRequestId } from "../connection.ts";
+import { usePageState } from "../live.ts";
+import { href, runHref, searchHref, subjectHref, subjectSearchTerm } from "../route.ts";
+import { clockChangesFor, describeZoneChange, findZone } from "../schedule-text.ts";
 import { mutedKeys } from "../storage.ts";
 import {
-  cityOf,
-  clockOfLocal,
-  counted,
-  duration,
-  isolated,
-  listed,
-  roughly,
+  bidiIsolate,
+  describeSubject,
+  formatDurationLabel,
+  formatList,
+  formatLocalClock,
+  formatRoughDuration,
+  pluralize,
   sentence,
   sentences,
   shortId,
-  someOf,
   subjectName,
-  type Times,
+  type TimeFormatter,
+  zoneCity,
 } from "../text.ts";
 
 /** Route: `#/now`. */
-export async function nowScreen(): Promise<Shown> {
-  const overview = await ask("overview", {});
+export async function nowScreen(): Promise<ScreenView> {
+  const overview = await callApi("overview", {});
   return {
     title: "Now",
-    isWhole: overview.isWhole,
-    content: overview.isEmpty ? <Empty /> : <Now overview={overview} />,
+    isComplete: overview.isComplete,
+    content: overview.isEmpty ? <EmptyState /> : <Now overview={overview} />,
   };
 }
 
 function Now({ overview }: { readonly overview: Overview }): VNode {
-  const { times, pulse } = useViewing();
+  const { times, pulse } = usePageState();
   const muted = mutedKeys();
-  const needs = overview.needs.filter((need) => need.kind !== "dead" || !muted.includes(need.group.key));
-  const unlistedCount = overview.needCount - overview.needs.length;
-  const needCount = needs.length + unlistedCount;
+  const issues = overview.issues.filter((issue) => issue.kind !== "dead" || !muted.includes(issue.group.key));
+  const unlistedCount = overview.issueCount - overview.issues.length;
+  const issueCount = issues.length + unlistedCount;
   const untilMs = pulse.pause?.untilMs;
   const [first, second] = [
     !pulse.isLive && "Kron isn't running.",
     pulse.pause && (untilMs === undefined ? "Everything is paused." : `Paused until ${times.when(untilMs)}.`),
-    needCount > 0 && `${counted(needCount, "issue needs", "issues need")} attention.`,
-    pulse.isLive && !pulse.pause && onTimeWords(overview),
-    overview.jobCount > 0 && `${counted(overview.jobCount, "job is", "jobs are")} pending.`,
-    !overview.isWhole && "Checking…",
+    issueCount > 0 && `${pluralize(issueCount, "issue needs", "issues need")} attention.`,
+    pulse.isLive && !pulse.pause && describeTimerHealth(overview),
+    overview.jobCount > 0 && `${pluralize(overview.jobCount, "job is", "jobs are")} pending.`,
+    !overview.isComplete && "Checking…",
   ].filter(Boolean);
-  const lacksTimers = !overview.isWhole && overview.timerCount + overview.jobCount === 0;
-  const upcoming = upcomingOf(overview, times);
+  const isScanPending = !overview.isComplete && overview.timerCount + overview.jobCount === 0;
+  const upcoming = upcomingEvents(overview, times);
   return (
     <>
       <h1 class="lead">
@@ -64,38 +73,40 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
       </h1>
       <div class="columns">
         <div>
-          <Steady rows={needs} keyOf={keyOf}>
+          <StableList rows={issues} keyOf={keyOf}>
             {(shown) =>
               shown.length === 0 ? (
                 <p class="soft">
-                  {overview.isWhole ? "No issues." : "No issues found so far."} The{" "}
+                  {overview.isComplete ? "No issues." : "No issues found so far."} The{" "}
                   <a href={href("timeline")}>timeline</a> shows past and upcoming runs.
                 </p>
               ) : (
                 <ul class="items needs" aria-label="Issues">
-                  {shown.map((need) => (
-                    <NeedItem key={keyOf(need)} need={need} />
+                  {shown.map((issue) => (
+                    <IssueItem key={keyOf(issue)} issue={issue} />
                   ))}
                 </ul>
               )
             }
-          </Steady>
-          {!overview.isWhole && needs.length > 0 && <p class="soft below">Still checking, so this list may change.</p>}
+          </StableList>
+          {!overview.isComplete && issues.length > 0 && (
+            <p class="soft below">Still checking, so this list may change.</p>
+          )}
           {unlistedCount > 0 && (
             <p class="soft below">
-              <a href={href("timeline")}>{groupedNumber(unlistedCount)} more in the timeline</a>
+              <a href={href("timeline")}>{formatCount(unlistedCount)} more in the timeline</a>
             </p>
           )}
           {upcoming.length > 0 && (
             <Section name="Next 24 hours">
               <ul class="lines">
-                {upcoming.map(({ atMs, text, link, address }) => (
+                {upcoming.map(({ atMs, text, link, url }) => (
                   <li key={text}>
                     <span class="soft nowrap">
-                      <Time atMs={atMs}>{clockOfLocal(times.localMs(atMs - 1) + 1)}</Time>
+                      <Time atMs={atMs}>{formatLocalClock(times.localMs(atMs - 1) + 1)}</Time>
                     </span>
                     <span class="rest">{text}</span>
-                    <a class="link nowrap" href={address}>
+                    <a class="link nowrap" href={url}>
                       {link}
                     </a>
                   </li>
@@ -106,7 +117,7 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
         </div>
         <div>
           <Section name="Last hour">
-            <p class="soft">{lastHourWords(overview)}</p>
+            <p class="soft">{describeLastHour(overview)}</p>
           </Section>
           {overview.processes.length > 0 && (
             <Section
@@ -114,7 +125,7 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
               note={
                 overview.processCount > overview.processes.length && (
                   <a class="link" href={href("processes")}>
-                    All {groupedNumber(overview.processCount)}
+                    All {formatCount(overview.processCount)}
                   </a>
                 )
               }
@@ -124,10 +135,10 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
                   <li key={`${process.kind} ${process.name} ${process.pid}`}>
                     <span class="cut">{process.name}</span>
                     <span class={process.state === "silent" ? "end warn" : "end soft"}>
-                      {processState(process, times)}
+                      {formatProcessState(process, times)}
                       {process.state === "ready" &&
                         process.tasks.length > 0 &&
-                        `, ${counted(process.tasks.length, "task")}`}
+                        `, ${pluralize(process.tasks.length, "task")}`}
                     </span>
                   </li>
                 ))}
@@ -138,27 +149,27 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
             name="Running"
             note={
               overview.concurrency > 0 &&
-              !lacksTimers &&
-              `${groupedNumber(overview.runningCount)} of ${groupedNumber(overview.concurrency)}`
+              !isScanPending &&
+              `${formatCount(overview.runningCount)} of ${formatCount(overview.concurrency)}`
             }
           >
-            <Steady rows={overview.running} keyOf={({ kind, id }) => `${kind} ${id}`}>
+            <StableList rows={overview.running} keyOf={({ kind, id }) => `${kind} ${id}`}>
               {(shown) =>
                 shown.length === 0 ? (
-                  <p class="soft">{lacksTimers ? "Checking…" : "Nothing is running."}</p>
+                  <p class="soft">{isScanPending ? "Checking…" : "Nothing is running."}</p>
                 ) : (
                   <ul class="lines">
                     {shown.map((one) => (
                       <RunningLine
                         key={`${one.kind} ${one.id}`}
                         running={one}
-                        hasEnded={!overview.running.includes(one)}
+                        isFinished={!overview.running.includes(one)}
                       />
                     ))}
                   </ul>
                 )
               }
-            </Steady>
+            </StableList>
           </Section>
         </div>
       </div>
@@ -167,38 +178,38 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
 }
 
 function Item(
-  props: Around & { readonly sign: SignName; readonly name: string; readonly says: ComponentChildren },
+  props: WithChildren & { readonly sign: IconName; readonly name: string; readonly description: ComponentChildren },
 ): VNode {
   return (
     <li>
-      <Sign name={props.sign} />
+      <Icon name={props.sign} />
       <div>
         <h2>{props.name}</h2>
-        <p class="says">{props.says}</p>
+        <p class="says">{props.description}</p>
       </div>
       <div class="actions">{props.children}</div>
     </li>
   );
 }
 
-function NeedItem({ need }: { readonly need: Need }): VNode {
-  const { times } = useViewing();
-  if (need.kind === "dead") return <FailedItem need={need} />;
-  if (need.kind === "disk-full") {
+function IssueItem({ issue }: { readonly issue: Issue }): VNode {
+  const { times } = usePageState();
+  if (issue.kind === "dead") return <FailedItem issue={issue} />;
+  if (issue.kind === "disk-full") {
     return (
       <Item
         sign="failed"
         name="The disk is full"
-        says="Kron can't start runs or save changes. It will resume automatically once you free up space."
+        description="Kron can't start runs or save changes. It will resume automatically once you free up space."
       />
     );
   }
-  if (need.kind === "notification") {
+  if (issue.kind === "notification") {
     return (
       <Item
         sign="failed"
-        name={`Notifications for rule ${need.rule} aren't being delivered`}
-        says={`The first failure was ${times.recently(need.sinceMs)}. Run "kron notify test" to check the channel.`}
+        name={`Notifications for rule ${issue.rule} aren't being delivered`}
+        description={`The first failure was ${times.recently(issue.sinceMs)}. Run "kron notify test" to check the channel.`}
       >
         <a class="button" href={searchHref("prefix:kron:notify:")}>
           View deliveries
@@ -206,20 +217,20 @@ function NeedItem({ need }: { readonly need: Need }): VNode {
       </Item>
     );
   }
-  const { subject, count } = need;
-  const isOne = subject.kind === "timer" || count === 1;
-  if (need.kind === "missed") {
+  const { subject, count } = issue;
+  const isSingle = subject.kind === "timer" || count === 1;
+  if (issue.kind === "missed") {
     return (
       <Item
         sign="missed"
-        name={`${someOf(subject, count)} missed a run ${times.recently(need.atMs)}`}
-        says={`It won't be made up, and ${isOne ? "the timer hasn't" : "the timers haven't"} run since.`}
+        name={`${describeSubject(subject, count)} missed a run ${times.recently(issue.atMs)}`}
+        description={`It won't be made up, and ${isSingle ? "the timer hasn't" : "the timers haven't"} run since.`}
       >
         <a
           class="button"
-          href={subject.kind === "timer" ? subjectHref(subject) : searchHref(subjectWord(subject), "is:missed")}
+          href={subject.kind === "timer" ? subjectHref(subject) : searchHref(subjectSearchTerm(subject), "is:missed")}
         >
-          {isOne ? "View details" : "View all"}
+          {isSingle ? "View details" : "View all"}
         </a>
       </Item>
     );
@@ -227,52 +238,52 @@ function NeedItem({ need }: { readonly need: Need }): VNode {
   return (
     <Item
       sign="waits"
-      name={`${someOf(subject, count)} ${isOne ? "is waiting" : "are waiting"}`}
-      says={waitingWords(need, times)}
+      name={`${describeSubject(subject, count)} ${isSingle ? "is waiting" : "are waiting"}`}
+      description={describeWaiting(issue, times)}
     >
       <a
         class="button"
-        href={subject.kind === "timer" ? subjectHref(subject) : searchHref(subjectWord(subject), "is:waiting")}
+        href={subject.kind === "timer" ? subjectHref(subject) : searchHref(subjectSearchTerm(subject), "is:waiting")}
       >
-        {isOne ? "View details" : "View all"}
+        {isSingle ? "View details" : "View all"}
       </a>
     </Item>
   );
 }
 
-function FailedItem({ need: { subject, group } }: { readonly need: Extract<Need, { kind: "dead" }> }): VNode {
-  const { times } = useViewing();
+function FailedItem({ issue: { subject, group } }: { readonly issue: Extract<Issue, { kind: "dead" }> }): VNode {
+  const { times } = usePageState();
   const { timerId, runId, atMs, attempts, message } = subject.lastOpen ?? subject.last;
-  const started = useStarted(timerId);
+  const triggered = useTriggeredRun(timerId);
   const isTimer = subject.kind === "timer";
-  const says = sentences(
+  const description = sentences(
     sentence(
-      isolated(cutText(message, 160)),
+      bidiIsolate(truncateWithEllipsis(message, 160)),
       isTimer && attempts > 1 && `gave up ${times.at(atMs)} after ${attempts} attempts`,
     ),
     isTimer &&
       subject.count > 1 &&
-      `${counted(subject.count, "run has", "runs have")} failed with this error since ${times.when(subject.firstAtMs)}.`,
-    afterStartWords(group, times),
-    sameErrorWords(group, subject, times),
+      `${pluralize(subject.count, "run has", "runs have")} failed with this error since ${times.when(subject.firstAtMs)}.`,
+    describeAfterStart(group, times),
+    describeSameError(group, subject, times),
   );
   return (
     <Item
-      sign={started.hasSucceeded ? "succeeded" : "failed"}
-      name={`${someOf(subject, subject.openCount)} failed${isTimer ? ` ${times.recently(atMs)}` : ""}`}
-      says={<Result words={started.words}>{says}</Result>}
+      sign={triggered.hasSucceeded ? "succeeded" : "failed"}
+      name={`${describeSubject(subject, subject.openCount)} failed${isTimer ? ` ${times.recently(atMs)}` : ""}`}
+      description={<ActionResult message={triggered.message}>{description}</ActionResult>}
     >
       <a class="button" href={runHref(timerId, runId)}>
         View error
       </a>
       {isTimer ? (
-        <ChangeButton
-          look="main"
-          isBusy={started.isBusy || started.hasSucceeded}
-          onClick={() => started.start(() => ask("timer.retry", { id: timerId, requestId: newRequestId() }))}
+        <ActionButton
+          variant="main"
+          isBusy={triggered.isBusy || triggered.hasSucceeded}
+          onClick={() => triggered.start(() => callApi("timer.retry", { id: timerId, requestId: newRequestId() }))}
         >
-          {started.isBusy ? "Running…" : "Retry"}
-        </ChangeButton>
+          {triggered.isBusy ? "Running…" : "Retry"}
+        </ActionButton>
       ) : (
         <a class="button" href={href("failures")}>
           View failures
@@ -282,31 +293,42 @@ function FailedItem({ need: { subject, group } }: { readonly need: Extract<Need,
   );
 }
 
-function RunningLine({ running, hasEnded }: { readonly running: RunningSubject; readonly hasEnded: boolean }): VNode {
-  const { times } = useViewing();
-  const { kind, count, timerId, runId, startedAtMs, fraction, usualMs = 0 } = running;
-  const tookMs = times.nowMs - startedAtMs;
-  const isLong = count === 1 && usualMs > Math.max(tookMs, 10_000);
-  const done = count > 1 ? undefined : (fraction ?? (isLong ? tookMs / usualMs : undefined));
-  let words = roughly(tookMs);
-  if (count > 1) words = counted(count, kind === "task" ? "job" : "run");
-  else if (fraction !== undefined) words = `${Math.floor(fraction * 100)}%`;
-  else if (isLong) words = `about ${roughly(usualMs - tookMs)} left`;
+function RunningLine({
+  running,
+  isFinished,
+}: {
+  readonly running: RunningTimerGroup;
+  readonly isFinished: boolean;
+}): VNode {
+  const { times } = usePageState();
+  const { kind, count, timerId, runId, startedAtMs, fraction, typicalMs = 0 } = running;
+  const elapsedMs = times.nowMs - startedAtMs;
+  const isLong = count === 1 && typicalMs > Math.max(elapsedMs, 10_000);
+  const doneFraction = count > 1 ? undefined : (fraction ?? (isLong ? elapsedMs / typicalMs : undefined));
+  let label = formatRoughDuration(elapsedMs);
+  if (count > 1) label = pluralize(count, kind === "task" ? "job" : "run");
+  else if (fraction !== undefined) label = `${Math.floor(fraction * 100)}%`;
+  else if (isLong) label = `about ${formatRoughDuration(typicalMs - elapsedMs)} left`;
   return (
     <li>
-      <a class="link cut" href={count === 1 ? runHref(timerId, runId) : searchHref(subjectWord(running), "is:running")}>
+      <a
+        class="link cut"
+        href={count === 1 ? runHref(timerId, runId) : searchHref(subjectSearchTerm(running), "is:running")}
+      >
         {subjectName(running)}
       </a>
       <span class="end soft nowrap">
-        {done !== undefined && !hasEnded && <progress value={done} aria-label={subjectName(running)} />}
-        {hasEnded ? "finished" : words}
+        {doneFraction !== undefined && !isFinished && (
+          <progress value={doneFraction} aria-label={subjectName(running)} />
+        )}
+        {isFinished ? "finished" : label}
       </span>
     </li>
   );
 }
 
-function Empty(): VNode {
-  const { source } = useViewing().session;
+function EmptyState(): VNode {
+  const { source } = usePageState().session;
   return (
     <div class="alone">
       <h1 class="lead">
@@ -325,23 +347,23 @@ function Empty(): VNode {
   );
 }
 
-function keyOf(need: Need): string {
-  if (need.kind === "disk-full") return need.kind;
-  if (need.kind === "notification") return `${need.kind} ${need.rule}`;
-  return `${need.kind} ${need.subject.kind} ${need.subject.id} ${need.kind === "dead" ? need.group.key : ""}`;
+function keyOf(issue: Issue): string {
+  if (issue.kind === "disk-full") return issue.kind;
+  if (issue.kind === "notification") return `${issue.kind} ${issue.rule}`;
+  return `${issue.kind} ${issue.subject.kind} ${issue.subject.id} ${issue.kind === "dead" ? issue.group.key : ""}`;
 }
 
-function onTimeWords({ isWhole, timerCount, troubledCount, needCount }: Overview): string | false {
-  if (timerCount === 0) return isWhole && needCount === 0 && "No issues.";
-  if (timerCount === 1) return troubledCount === 0 && "Your timer is on schedule.";
-  if (troubledCount === 0) return `All ${groupedNumber(timerCount)} timers are on schedule.`;
-  const count = timerCount - troubledCount;
-  return `${groupedNumber(count)} of ${groupedNumber(timerCount)} timers ${count === 1 ? "is" : "are"} on schedule.`;
+function describeTimerHealth({ isComplete, timerCount, unhealthyCount, issueCount }: Overview): string | false {
+  if (timerCount === 0) return isComplete && issueCount === 0 && "No issues.";
+  if (timerCount === 1) return unhealthyCount === 0 && "Your timer is on schedule.";
+  if (unhealthyCount === 0) return `All ${formatCount(timerCount)} timers are on schedule.`;
+  const count = timerCount - unhealthyCount;
+  return `${formatCount(count)} of ${formatCount(timerCount)} timers ${count === 1 ? "is" : "are"} on schedule.`;
 }
 
-function waitingWords(
-  { silent, isOrphaned, delayedBy, sinceMs }: Extract<Need, { kind: "waiting" }>,
-  times: Times,
+function describeWaiting(
+  { silent, isOrphaned, delayedBy, sinceMs }: Extract<Issue, { kind: "waiting" }>,
+  times: TimeFormatter,
 ): string {
   const [first] = silent;
   const since = `Waiting since ${times.when(sinceMs)}`;
@@ -351,27 +373,27 @@ function waitingWords(
       : `${since}${delayedBy ? ` (${delayedBy})` : ""}.`;
   const who =
     silent.length === 1
-      ? `${isolated(first.name)}, the only process that registers this task,`
+      ? `${bidiIsolate(first.name)}, the only process that registers this task,`
       : `All ${silent.length} processes that register this task`;
   const lastMs = Math.max(...silent.map(({ silentSinceMs = sinceMs }) => silentSinceMs));
   return `${who} stopped responding ${times.at(lastMs)}. The jobs will run once ${silent.length === 1 ? "it's" : "one is"} back.`;
 }
 
-function lastHourWords({ isWhole, lastHour: { count, p50Ms, p99Ms } }: Overview): string {
-  if (!isWhole) return `${counted(count, "run")} so far. Still counting…`;
+function describeLastHour({ isComplete, lastHour: { count, p50Ms, p99Ms } }: Overview): string {
+  if (!isComplete) return `${pluralize(count, "run")} so far. Still counting…`;
   if (count === 0) return "No finished runs.";
-  const within = (ms: number): string => duration(Math.max(1, ms));
-  if (count === 1 || p50Ms === null || p99Ms === null) return `${counted(count, "run")}.`;
+  const formatDelay = (ms: number): string => formatDurationLabel(Math.max(1, ms));
+  if (count === 1 || p50Ms === null || p99Ms === null) return `${pluralize(count, "run")}.`;
   if (count < 100 || p99Ms <= 1)
-    return `${counted(count, "run")}. Start delay: ${count < 100 ? "max" : "p99"} ${within(p99Ms)}.`;
-  return `${counted(count, "run")}. Start delay: p50 ${within(p50Ms)}, p99 ${within(p99Ms)}.`;
+    return `${pluralize(count, "run")}. Start delay: ${count < 100 ? "max" : "p99"} ${formatDelay(p99Ms)}.`;
+  return `${pluralize(count, "run")}. Start delay: p50 ${formatDelay(p50Ms)}, p99 ${formatDelay(p99Ms)}.`;
 }
 
 interface Upcoming {
   readonly atMs: number;
   readonly text: string;
   readonly link: string;
-  readonly address: string;
+  readonly url: string;
 }
 
 const effects = {
@@ -379,33 +401,33 @@ const effects = {
   "made up": ["runs right after", "run right after"],
 } as const;
 
-function upcomingOf({ crowd, zones }: Overview, times: Times): Upcoming[] {
+function upcomingEvents({ peak, zones }: Overview, times: TimeFormatter): Upcoming[] {
   const all: Upcoming[] = [];
-  if (crowd !== undefined) {
-    const text = `${groupedNumber(crowd.count)} ${crowd.prefix ? `${isolated(crowd.prefix)}* ` : ""}timers are due in the same minute. Add jitter to spread them out.`;
-    all.push({ atMs: crowd.atMs, text, link: "View timers", address: href("timers", { q: crowd.prefix }) });
+  if (peak !== undefined) {
+    const text = `${formatCount(peak.count)} ${peak.prefix ? `${bidiIsolate(peak.prefix)}* ` : ""}timers are due in the same minute. Add jitter to spread them out.`;
+    all.push({ atMs: peak.atMs, text, link: "View timers", url: href("timers", { q: peak.prefix }) });
   }
   for (const { timezone, timers } of zones) {
-    const zone = knownZone(timezone);
+    const zone = findZone(timezone);
     const [change] = zone === undefined ? [] : zoneChanges(zone, times.nowMs, times.nowMs + dayMs);
     if (change === undefined) continue;
-    const touched = timers.map(({ id, schedule }) => ({
+    const affected = timers.map(({ id, schedule }) => ({
       id,
-      effect: changesOf(schedule, id, change.atMs - 1, change.atMs)[0]?.effect,
+      effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs)[0]?.effect,
     }));
     // Timers that run throughout the day aren't worth mentioning.
-    const words = (["run once", "made up"] as const).map((effect) => {
-      const ids = touched.filter((timer) => timer.effect === effect).map(({ id }) => shortId(id));
+    const label = (["run once", "made up"] as const).map((effect) => {
+      const ids = affected.filter((timer) => timer.effect === effect).map(({ id }) => shortId(id));
       return (
         ids.length > 0 &&
-        `${listed(ids.length > 3 ? [...ids.slice(0, 2), "others"] : ids)} ${effects[effect][ids.length === 1 ? 0 : 1]}.`
+        `${formatList(ids.length > 3 ? [...ids.slice(0, 2), "others"] : ids)} ${effects[effect][ids.length === 1 ? 0 : 1]}.`
       );
     });
     const text = sentences(
-      `Clocks${timezone === times.zone.name ? "" : ` in ${cityOf(timezone)}`} ${changeWords(change)}.`,
-      ...words,
+      `Clocks${timezone === times.zone.name ? "" : ` in ${zoneCity(timezone)}`} ${describeZoneChange(change)}.`,
+      ...label,
     );
-    all.push({ atMs: change.atMs, text, link: "Timeline", address: href("timeline") });
+    all.push({ atMs: change.atMs, text, link: "Timeline", url: href("timeline") });
   }
   return all.sort((one, other) => one.atMs - other.atMs);
 }

@@ -3,41 +3,45 @@
 import type { VNode } from "preact";
 import type { ProcessList, ProcessRow } from "../../src/api/dashboard/responses.ts";
 import type { ClusterView, NodeView } from "../../src/core/views/cluster-view.ts";
-import { groupedNumber } from "../../src/text/format.ts";
-import { processState } from "../causes.ts";
-import { Section, type Shown, Sign, Steady, Time, Title } from "../components.tsx";
-import { ask } from "../connection.ts";
-import { useViewing } from "../live.ts";
-import { readRoute } from "../route.ts";
-import { capital, counted, duration, sentences, startWords } from "../text.ts";
+import { formatCount } from "../../src/text/format.ts";
+import { formatProcessState } from "../causes.ts";
+import { Icon, type ScreenView, Section, StableList, Time, Title } from "../components.tsx";
+import { callApi } from "../connection.ts";
+import { usePageState } from "../live.ts";
+import { currentRoute } from "../route.ts";
+import { capitalize, describeStart, formatDurationLabel, pluralize, sentences } from "../text.ts";
 
 /** Route: `#/processes`. */
-export async function processesScreen(): Promise<Shown> {
-  return { title: "Processes", content: <Processes list={await ask("process.list", {})} /> };
+export async function processesScreen(): Promise<ScreenView> {
+  return { title: "Processes", content: <Processes list={await callApi("process.list", {})} /> };
 }
 
-const kinds = { runtime: "scheduler", application: "app", host: "module host", worker: "worker" } as const;
+const kindLabels = { runtime: "scheduler", application: "app", host: "module host", worker: "worker" } as const;
 
 function Processes({ list: { processes, processCount, cluster, starts } }: { readonly list: ProcessList }): VNode {
-  const { times, session } = useViewing();
+  const { times, session } = usePageState();
   // App processes serve every tenant, so they're hidden from a tenant's view.
-  const isTenant = Boolean(session.tenant ?? readRoute().query.get("tenant"));
-  const none = isTenant ? "This tenant has no workers." : "No processes are running.";
-  const silentCount = processes.filter(({ state }) => state === "silent").length;
-  const unwellCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
+  const isTenant = Boolean(session.tenant ?? currentRoute().query.get("tenant"));
+  const emptyText = isTenant ? "This tenant has no workers." : "No processes are running.";
+  const unresponsiveCount = processes.filter(({ state }) => state === "silent").length;
+  const unhealthyCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
   const health =
-    silentCount > 0 ? `${groupedNumber(silentCount)} unresponsive` : processCount === 1 ? "healthy" : "all healthy";
-  const says = sentences(
-    processCount === 0 ? none : `${counted(processCount, "process", "processes")}, ${health}.`,
+    unresponsiveCount > 0
+      ? `${formatCount(unresponsiveCount)} unresponsive`
+      : processCount === 1
+        ? "healthy"
+        : "all healthy";
+  const description = sentences(
+    processCount === 0 ? emptyText : `${pluralize(processCount, "process", "processes")}, ${health}.`,
     cluster !== undefined &&
       `${cluster.nodes.length}-node cluster ${cluster.leaderId === null ? "with no leader" : `led by node ${cluster.leaderId}`}.`,
-    unwellCount > 0 && `${counted(unwellCount, "node isn't", "nodes aren't")} ready.`,
+    unhealthyCount > 0 && `${pluralize(unhealthyCount, "node isn't", "nodes aren't")} ready.`,
     processCount > processes.length && `Showing the first ${processes.length}.`,
   );
   return (
     <>
-      <Title name="Processes" says={says} />
-      <Steady rows={processes} keyOf={keyOf}>
+      <Title name="Processes" description={description} />
+      <StableList rows={processes} keyOf={keyOf}>
         {(shown) =>
           shown.length > 0 && (
             <table class="fixed" aria-label="Processes">
@@ -56,45 +60,45 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
                   <tr key={keyOf(process)}>
                     <td>
                       <div class="named">
-                        <Sign name={process.state === "silent" ? "waits" : "none"} />
+                        <Icon name={process.state === "silent" ? "waits" : "none"} />
                         <b class="cut" title={process.name}>
                           {process.name}
                         </b>
                       </div>
                     </td>
                     <td class="medium soft">
-                      {kinds[process.kind]}
+                      {kindLabels[process.kind]}
                       {process.pid !== undefined && !process.name.includes(String(process.pid)) && (
                         <span class="faint">, PID {process.pid}</span>
                       )}
                     </td>
-                    <td class={process.state === "silent" ? "warn" : "soft"}>{processState(process, times)}</td>
+                    <td class={process.state === "silent" ? "warn" : "soft"}>{formatProcessState(process, times)}</td>
                     <td class="medium soft cut" title={process.tasks.join(", ")}>
                       {process.tasks.join(", ")}
                     </td>
                     <td class="wide soft">
                       {process.startedAtMs !== undefined && <Time atMs={process.startedAtMs} />}
                     </td>
-                    <td class="right">{groupedNumber(process.runningCount)}</td>
+                    <td class="right">{formatCount(process.runningCount)}</td>
                   </tr>
                 ))}
               </tbody>
             </table>
           )
         }
-      </Steady>
+      </StableList>
       {cluster !== undefined && <Nodes cluster={cluster} />}
       {starts.length > 0 && (
         <Section name="Recent starts">
           <ol class="lines">
             {starts.slice(0, 10).map((start) => (
               <li key={`${start.atMs} ${start.name}`}>
-                <Sign name="started" />
+                <Icon name="started" />
                 <span class="rest">
-                  {start.kind === "runtime" || start.name ? startWords(start) : capital(startWords(start))}{" "}
+                  {start.kind === "runtime" || start.name ? describeStart(start) : capitalize(describeStart(start))}{" "}
                   {times.at(start.atMs)}
                 </span>
-                <span class="end faint">{times.away(start.atMs)}</span>
+                <span class="end faint">{times.relative(start.atMs)}</span>
               </li>
             ))}
           </ol>
@@ -126,15 +130,15 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
               <tr key={id}>
                 <td>
                   <div class="named">
-                    <Sign name={state === "ready" ? "none" : "waits"} />
+                    <Icon name={state === "ready" ? "none" : "waits"} />
                     <b>Node {id}</b>
                   </div>
                 </td>
                 <td class="soft">{role}</td>
                 <td class={state === "ready" ? "soft" : "warn"}>{state}</td>
                 <td class="medium soft cut">{address}</td>
-                <td class="wide soft">{clockOffsetMs !== null && clockWords(clockOffsetMs)}</td>
-                <td class="right medium">{lag !== null && groupedNumber(lag)}</td>
+                <td class="wide soft">{clockOffsetMs !== null && formatClockSkew(clockOffsetMs)}</td>
+                <td class="right medium">{lag !== null && formatCount(lag)}</td>
               </tr>
             );
           })}
@@ -149,8 +153,10 @@ function nodeState({ isUp, health }: NodeView): string {
   return health === "ok" || health === null ? "ready" : health;
 }
 
-function clockWords(offsetMs: number): string {
-  return Math.abs(offsetMs) < 1 ? "none" : `${duration(Math.abs(offsetMs))} ${offsetMs > 0 ? "ahead" : "behind"}`;
+function formatClockSkew(offsetMs: number): string {
+  return Math.abs(offsetMs) < 1
+    ? "none"
+    : `${formatDurationLabel(Math.abs(offsetMs))} ${offsetMs > 0 ? "ahead" : "behind"}`;
 }
 
 function keyOf({ kind, name, pid }: ProcessRow): string {

@@ -4,32 +4,40 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { CronSpec, TargetSpec } from "../../src/core/model/definition.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
-import { Asks, AsksToRepeat, ChangeButton, type Closing, Question, Result, useStarted } from "../changes.tsx";
 import {
+  ActionButton,
+  ActionResult,
+  ConfirmDialog,
+  DialogButton,
+  type DialogProps,
+  RunAgainButton,
+  useTriggeredRun,
+} from "../changes.tsx";
+import {
+  Breadcrumbs,
   Code,
-  Crumbs,
-  Facts,
-  jsonText,
+  DescriptionList,
+  formatJson,
+  Icon,
+  iconTone,
+  type ScreenView,
   Section,
-  type Shown,
-  Sign,
   Time,
   Title,
-  toneOf,
-  useQueryText,
+  useQueryParam,
 } from "../components.tsx";
-import { ask, newRequestId, Refusal } from "../connection.ts";
-import { useViewing } from "../live.ts";
-import { href, type Route, runHref, searchHref, searchWord } from "../route.ts";
-import { knownZone, policyWords, scheduleWords } from "../schedule-text.ts";
+import { ApiError, callApi, newRequestId } from "../connection.ts";
+import { usePageState } from "../live.ts";
+import { href, type Route, runHref, searchHref, searchTerm } from "../route.ts";
+import { describePolicies, describeSchedule, findZone } from "../schedule-text.ts";
 import { RunHistory } from "../small-charts.tsx";
-import { capital, counted, duration, isolated, outcomeWords, sentence, shortId } from "../text.ts";
-import { CronField, NextRuns, nextOf, tryCron } from "./cron.tsx";
+import { bidiIsolate, capitalize, formatDurationLabel, outcomeLabels, pluralize, sentence, shortId } from "../text.ts";
+import { CronField, NextRuns, nextDueTimes, tryParseCron } from "./cron.tsx";
 
 const historyCount = 30;
 const nextCount = 7;
 
-interface Known {
+interface TimerData {
   readonly row: TimerRow;
   /** Newest first. */
   readonly entries: readonly HistoryEntry[];
@@ -38,64 +46,66 @@ interface Known {
 }
 
 /** Route: `#/timer/report?cron=…`. */
-export async function timerScreen({ id }: Route): Promise<Shown> {
+export async function timerScreen({ id }: Route): Promise<ScreenView> {
   const [row, history, runs, dueMs] = await Promise.all([
-    ask("timer.get", { id }),
-    ask("timer.history", { id, limit: historyCount }),
-    ask("run.list", { timerId: id, limit: 1 }),
-    ask("timer.next", { id, count: nextCount }),
+    callApi("timer.get", { id }),
+    callApi("timer.history", { id, limit: historyCount }),
+    callApi("run.list", { timerId: id, limit: 1 }),
+    callApi("timer.next", { id, count: nextCount }),
   ]);
-  if (row === null) throw new Refusal({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
+  if (row === null) throw new ApiError({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
   return { title: id, content: <Timer row={row} entries={history.items} runs={runs.items} dueMs={dueMs} /> };
 }
 
-function Timer(known: Known): VNode {
+function Timer(data: TimerData): VNode {
   const {
     row: { timer, definition },
     entries,
     dueMs,
-  } = known;
+  } = data;
   const { id, state, payload, tags } = timer;
   const { schedule, target, jitterMs } = definition;
-  const { times } = useViewing();
-  const started = useStarted(id);
+  const { times } = usePageState();
+  const triggered = useTriggeredRun(id);
   const durations = entries
     .flatMap(({ outcome, durationMs }) => (outcome === "SUCCEEDED" ? (durationMs ?? []) : []))
     .sort((one, other) => one - other);
   const usualMs = durations[durations.length >> 1];
-  const hasEnded = ["completed", "dead", "missed", "cancelled"].includes(state);
+  const isFinished = ["completed", "dead", "missed", "cancelled"].includes(state);
   const run = (): void =>
-    started.start(() => ask(state === "dead" ? "timer.retry" : "timer.trigger", { id, requestId: newRequestId() }));
+    triggered.start(() =>
+      callApi(state === "dead" ? "timer.retry" : "timer.trigger", { id, requestId: newRequestId() }),
+    );
   return (
     <>
-      <Crumbs steps={[["Timers", href("timers")], [shortId(id)]]} />
+      <Breadcrumbs steps={[["Timers", href("timers")], [shortId(id)]]} />
       <Title
-        name={isolated(id)}
-        says={
+        name={bidiIsolate(id)}
+        description={
           <>
-            {scheduleWords(schedule, id)}.{" "}
-            <Result words={started.words}>
-              <State {...known} />
-            </Result>
+            {describeSchedule(schedule, id)}.{" "}
+            <ActionResult message={triggered.message}>
+              <State {...data} />
+            </ActionResult>
           </>
         }
       >
         <div class="actions">
-          {!hasEnded && (
-            <Asks look="bare" question={(close) => <CancelQuestion timer={timer} close={close} />}>
+          {!isFinished && (
+            <DialogButton variant="bare" renderDialog={(close) => <CancelDialog timer={timer} close={close} />}>
               Cancel…
-            </Asks>
+            </DialogButton>
           )}
-          {!hasEnded && (
-            <Asks question={(close) => <PauseQuestion timer={timer} close={close} />}>
+          {!isFinished && (
+            <DialogButton renderDialog={(close) => <PauseDialog timer={timer} close={close} />}>
               {state === "paused" ? "Resume…" : "Pause…"}
-            </Asks>
+            </DialogButton>
           )}
-          {state === "completed" && <AsksToRepeat id={id} isBusy={started.isBusy} run={run} />}
+          {state === "completed" && <RunAgainButton id={id} isBusy={triggered.isBusy} run={run} />}
           {state !== "cancelled" && state !== "completed" && (
-            <ChangeButton look="main" isBusy={started.isBusy} onClick={run}>
-              {started.isBusy ? "Running…" : hasEnded ? "Run again" : "Run now"}
-            </ChangeButton>
+            <ActionButton variant="main" isBusy={triggered.isBusy} onClick={run}>
+              {triggered.isBusy ? "Running…" : isFinished ? "Run again" : "Run now"}
+            </ActionButton>
           )}
         </div>
       </Title>
@@ -106,8 +116,8 @@ function Timer(known: Known): VNode {
             note={
               entries.length > 1 && (
                 <>
-                  {usualMs !== undefined && `usually ${duration(usualMs)} · `}
-                  <a class="link" href={searchHref(searchWord("id", id))}>
+                  {usualMs !== undefined && `usually ${formatDurationLabel(usualMs)} · `}
+                  <a class="link" href={searchHref(searchTerm("id", id))}>
                     All runs
                   </a>
                 </>
@@ -118,14 +128,14 @@ function Timer(known: Known): VNode {
             {entries.length > 3 && <RunHistory entries={entries.toReversed()} />}
             <ul class="lines">
               {entries.slice(0, 3).map((entry, index) => (
-                <EntryLine key={String(index)} entry={entry} />
+                <HistoryRow key={String(index)} entry={entry} />
               ))}
             </ul>
           </Section>
-          {schedule.kind === "cron" && knownZone(schedule.timezone) !== undefined && !hasEnded ? (
-            <OtherTime schedule={schedule} id={id} dueMs={dueMs} />
+          {schedule.kind === "cron" && findZone(schedule.timezone) !== undefined && !isFinished ? (
+            <SchedulePreview schedule={schedule} id={id} dueMs={dueMs} />
           ) : (
-            !hasEnded && (
+            !isFinished && (
               <Section
                 name="Next runs"
                 note={
@@ -141,31 +151,31 @@ function Timer(known: Known): VNode {
         </div>
         <div>
           <Section name="Policies">
-            <Facts facts={policyWords(definition)} />
+            <DescriptionList items={describePolicies(definition)} />
           </Section>
           <Section name="Details">
-            <Facts
-              facts={[
+            <DescriptionList
+              items={[
                 ["Target", <Target key="" target={target} />],
-                ["Jitter", jitterMs > 0 && `up to ${duration(jitterMs)} later`],
+                ["Jitter", jitterMs > 0 && `up to ${formatDurationLabel(jitterMs)} later`],
                 [
                   "Tags",
                   tags.length > 0 &&
                     tags.map((tag, index) => [
                       index > 0 && ", ",
-                      <a key={tag} href={searchHref(searchWord("tag", tag))}>
+                      <a key={tag} href={searchHref(searchTerm("tag", tag))}>
                         {tag}
                       </a>,
                     ]),
                 ],
                 ["Created", <Time key="" atMs={timer.createdAtMs} />],
-                ["Totals", totalsOf(timer)],
+                ["Totals", formatTotals(timer)],
               ]}
             />
           </Section>
           {payload !== undefined && payload !== null && (
             <Section name="Payload">
-              <Code wraps>{jsonText(payload)}</Code>
+              <Code wraps>{formatJson(payload)}</Code>
             </Section>
           )}
         </div>
@@ -175,8 +185,8 @@ function Timer(known: Known): VNode {
 }
 
 /** Describes the timer's current state, or else its last outcome if that's notable. */
-function State({ row: { timer }, entries: [last], runs: [run] }: Known): VNode | null {
-  const { times } = useViewing();
+function State({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNode | null {
+  const { times } = usePageState();
   const { id, state, delayedBy, nextRetryAtMs } = timer;
   const link = (tone: string, runId: string | undefined, text: string): VNode =>
     runId === undefined ? (
@@ -192,7 +202,7 @@ function State({ row: { timer }, entries: [last], runs: [run] }: Known): VNode |
   if (run?.state === "running")
     return link("live", run.runId, `Running since ${times.when(run.startedAtMs ?? run.dueAtMs)}.`);
   if (nextRetryAtMs !== undefined)
-    return link("warn", run?.runId, `An attempt failed. Next attempt ${times.away(nextRetryAtMs)}.`);
+    return link("warn", run?.runId, `An attempt failed. Next attempt ${times.relative(nextRetryAtMs)}.`);
   if (state === "waiting" || delayedBy !== undefined)
     return link("warn", run?.runId, sentence(`Waiting${delayedBy ? `: ${delayedBy}` : ""}`));
   if (last?.outcome === "DEAD") return link("bad", last.runId, `Failed ${times.recently(last.finishedAtMs)}.`);
@@ -201,14 +211,14 @@ function State({ row: { timer }, entries: [last], runs: [run] }: Known): VNode |
   return state === "completed" ? link("", undefined, "Completed.") : null;
 }
 
-function EntryLine({ entry }: { readonly entry: HistoryEntry }): VNode {
+function HistoryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
   const { timerId, runId, outcome, count, dueAtMs, durationMs, failures, isManual } = entry;
-  const word = outcomeWords[outcome];
+  const word = outcomeLabels[outcome];
   const when = <Time atMs={dueAtMs} />;
-  const error = outcome === "DEAD" ? `: ${isolated(failures.at(-1)?.error.message.slice(0, 300) ?? "")}` : "";
+  const error = outcome === "DEAD" ? `: ${bidiIsolate(failures.at(-1)?.error.message.slice(0, 300) ?? "")}` : "";
   return (
     <li>
-      <Sign name={word} />
+      <Icon name={word} />
       <span class="day long">
         {runId === undefined ? (
           when
@@ -218,17 +228,17 @@ function EntryLine({ entry }: { readonly entry: HistoryEntry }): VNode {
           </a>
         )}
       </span>
-      <span class={`cut ${toneOf(word) || "soft"}`}>
-        {count > 1 ? `${counted(count, "run")} ${word}` : capital(word)}
+      <span class={`cut ${iconTone(word) || "soft"}`}>
+        {count > 1 ? `${pluralize(count, "run")} ${word}` : capitalize(word)}
         {isManual && ", triggered manually"}
         {error}
       </span>
-      <span class="end faint">{durationMs !== undefined && duration(durationMs)}</span>
+      <span class="end faint">{durationMs !== undefined && formatDurationLabel(durationMs)}</span>
     </li>
   );
 }
 
-function OtherTime({
+function SchedulePreview({
   schedule,
   id,
   dueMs,
@@ -237,11 +247,11 @@ function OtherTime({
   readonly id: string;
   readonly dueMs: readonly number[];
 }): VNode {
-  const { times } = useViewing();
-  const [expression, type] = useQueryText("cron", schedule.expression);
+  const { times } = usePageState();
+  const [expression, setExpression] = useQueryParam("cron", schedule.expression);
   const other = { ...schedule, expression };
-  const { cron, problem } = tryCron(other, id);
-  const isOwn = expression === schedule.expression;
+  const { cron, problem } = tryParseCron(other, id);
+  const isUnchanged = expression === schedule.expression;
   return (
     <>
       <Section
@@ -260,16 +270,22 @@ function OtherTime({
         }
       >
         <div class="try">
-          <CronField expression={expression} type={type} isWrong={cron === undefined && !isOwn} />
-          <div role="status">{cron === undefined && !isOwn ? problem : scheduleWords(other, id, times.zone.name)}</div>
+          <CronField
+            expression={expression}
+            setExpression={setExpression}
+            isInvalid={cron === undefined && !isUnchanged}
+          />
+          <div role="status">
+            {cron === undefined && !isUnchanged ? problem : describeSchedule(other, id, times.zone.name)}
+          </div>
         </div>
         <p class="faint below">This is only a preview. To change the schedule, edit the timer's definition.</p>
       </Section>
-      <Section name={isOwn || cron === undefined ? "Next runs" : "Next runs with this expression"}>
-        {isOwn || cron === undefined ? (
+      <Section name={isUnchanged || cron === undefined ? "Next runs" : "Next runs with this expression"}>
+        {isUnchanged || cron === undefined ? (
           <NextRuns dueMs={dueMs} schedule={schedule} id={id} times={times} />
         ) : (
-          <NextRuns dueMs={nextOf(cron, times.nowMs, nextCount)} schedule={other} id={id} times={times} />
+          <NextRuns dueMs={nextDueTimes(cron, times.nowMs, nextCount)} schedule={other} id={id} times={times} />
         )}
       </Section>
     </>
@@ -280,7 +296,7 @@ function Target({ target }: { readonly target: TargetSpec }): VNode {
   if (target.kind === "task")
     return (
       <>
-        task <a href={searchHref(searchWord("task", target.task))}>{target.task}</a>
+        task <a href={searchHref(searchTerm("task", target.task))}>{target.task}</a>
       </>
     );
   if (target.kind === "module")
@@ -300,35 +316,38 @@ function Target({ target }: { readonly target: TargetSpec }): VNode {
   );
 }
 
-function totalsOf({ succeededCount, deadCount, missedCount, skippedCount }: TimerView): string {
+function formatTotals({ succeededCount, deadCount, missedCount, skippedCount }: TimerView): string {
   const counts = { succeeded: succeededCount, failed: deadCount, missed: missedCount, skipped: skippedCount };
   return Object.entries(counts)
-    .flatMap(([word, count]) => (count === 0 ? [] : counted(count, word, word)))
+    .flatMap(([word, count]) => (count === 0 ? [] : pluralize(count, word, word)))
     .join(", ");
 }
 
-function PauseQuestion({ timer: { id, state, runningCount }, close }: Closing & { readonly timer: TimerView }): VNode {
+function PauseDialog({
+  timer: { id, state, runningCount },
+  close,
+}: DialogProps & { readonly timer: TimerView }): VNode {
   const [isPaused] = useState(state === "paused");
   const [catchUp, setCatchUp] = useState(false);
   if (!isPaused) {
-    const says = `It won't run until it's resumed.${runningCount > 0 ? ` ${counted(runningCount, "active run")} will finish.` : ""}`;
+    const description = `It won't run until it's resumed.${runningCount > 0 ? ` ${pluralize(runningCount, "active run")} will finish.` : ""}`;
     return (
-      <Question
+      <ConfirmDialog
         title={`Pause ${shortId(id)}?`}
-        says={says}
-        yes="Pause"
+        description={description}
+        confirmLabel="Pause"
         close={close}
-        change={() => ask("timer.pause", { id })}
+        onConfirm={() => callApi("timer.pause", { id })}
       />
     );
   }
   return (
-    <Question
+    <ConfirmDialog
       title={`Resume ${shortId(id)}?`}
-      says="It will run on its schedule again."
-      yes="Resume"
+      description="It will run on its schedule again."
+      confirmLabel="Resume"
       close={close}
-      change={() => ask("timer.resume", { id, catchUp })}
+      onConfirm={() => callApi("timer.resume", { id, catchUp })}
     >
       <fieldset>
         <legend>Runs missed while paused</legend>
@@ -341,20 +360,20 @@ function PauseQuestion({ timer: { id, state, runningCount }, close }: Closing & 
           ))}
         </div>
       </fieldset>
-    </Question>
+    </ConfirmDialog>
   );
 }
 
-function CancelQuestion({ timer: { id }, close }: Closing & { readonly timer: TimerView }): VNode {
-  const says =
+function CancelDialog({ timer: { id }, close }: DialogProps & { readonly timer: TimerView }): VNode {
+  const description =
     "This removes the timer but keeps its history. If it's defined in code, it returns when your app restarts.";
   return (
-    <Question
+    <ConfirmDialog
       title={`Cancel ${shortId(id)}?`}
-      says={says}
-      yes="Cancel timer"
+      description={description}
+      confirmLabel="Cancel timer"
       close={close}
-      change={() => ask("timer.cancel", { id })}
+      onConfirm={() => callApi("timer.cancel", { id })}
     />
   );
 }

@@ -2,29 +2,38 @@
 
 import type { VNode } from "preact";
 import type { TableGroup, TableSummary, TableTimer, TimerTable } from "../../src/api/dashboard/responses.ts";
-import { groupedNumber } from "../../src/text/format.ts";
-import { Choice, Filter, type Shown, Sign, type SignName, Steady, Time, Title } from "../components.tsx";
-import { ask } from "../connection.ts";
-import { useViewing } from "../live.ts";
-import { changedHref, type Route, subjectHref, timerHref } from "../route.ts";
-import { scheduleWords } from "../schedule-text.ts";
+import { formatCount } from "../../src/text/format.ts";
+import {
+  Filter,
+  Icon,
+  type IconName,
+  type ScreenView,
+  SegmentedControl,
+  StableList,
+  Time,
+  Title,
+} from "../components.tsx";
+import { callApi } from "../connection.ts";
+import { usePageState } from "../live.ts";
+import { hrefWithQuery, type Route, subjectHref, timerHref } from "../route.ts";
+import { describeSchedule } from "../schedule-text.ts";
 import { LastRuns } from "../small-charts.tsx";
-import { capital, counted, duration, sentence, sentences, subjectName } from "../text.ts";
+import { capitalize, formatDurationLabel, pluralize, sentence, sentences, subjectName } from "../text.ts";
 
-const shows = ["dead", "running", "paused"] as const;
-const showWords = { dead: "failed", running: "running", paused: "paused" };
-const pageRows = 100;
+const stateFilters = ["dead", "running", "paused"] as const;
+const filterLabels = { dead: "failed", running: "running", paused: "paused" };
+const pageSize = 100;
 
 /** Route: `#/timers?show=dead&q=renew&after=…`. */
-export async function timersScreen({ query }: Route): Promise<Shown> {
-  const show = shows.find((name) => name === query.get("show"));
+export async function timersScreen({ query }: Route): Promise<ScreenView> {
+  const show = stateFilters.find((name) => name === query.get("show"));
   const match = query.get("q") ?? "";
   const cursor = query.get("after") ?? "";
-  const table = await ask("timer.table", {
+  const table = await callApi("timer.table", {
     sort: "attention",
     summary: true,
     lastRuns: true,
-    limit: pageRows,
+    limit: pageSize,
     ...(show && { show }),
     ...(match && { match }),
     ...(cursor && { cursor }),
@@ -32,7 +41,7 @@ export async function timersScreen({ query }: Route): Promise<Shown> {
   return {
     title: "Timers",
     isWide: true,
-    isWhole: table.isWhole,
+    isComplete: table.isComplete,
     content: <Timers table={table} show={show ?? ""} match={match} page={cursor} />,
   };
 }
@@ -45,15 +54,15 @@ function Timers({
 }: { readonly table: TimerTable } & Readonly<Record<"show" | "match" | "page", string>>): VNode {
   const { rows, total, next } = table;
   const { counts, jobCount, groups } = table.summary as TableSummary;
-  const says = sentences(
-    (counts.all > 0 || jobCount === 0) && `${counted(counts.all, "timer")}.`,
+  const description = sentences(
+    (counts.all > 0 || jobCount === 0) && `${pluralize(counts.all, "timer")}.`,
     sentence(
-      counts.dead > 0 && `${groupedNumber(counts.dead)} failed`,
-      counts.running > 0 && counted(counts.running, "is running", "are running"),
-      counts.paused > 0 && counted(counts.paused, "is paused", "are paused"),
+      counts.dead > 0 && `${formatCount(counts.dead)} failed`,
+      counts.running > 0 && pluralize(counts.running, "is running", "are running"),
+      counts.paused > 0 && pluralize(counts.paused, "is paused", "are paused"),
     ),
-    jobCount > 0 && `${counted(jobCount, "job is", "jobs are")} unfinished.`,
-    match !== "" && `${counted(total, "matches", "match")} the filter.`,
+    jobCount > 0 && `${pluralize(jobCount, "job is", "jobs are")} unfinished.`,
+    match !== "" && `${pluralize(total, "matches", "match")} the filter.`,
   );
   const urgentCount = rows.filter(({ isDead, state }) => isDead || state === "running").length;
   const nextMs = (row: TableTimer | TableGroup): number => nextAtMsOf(row) ?? Number.MAX_VALUE;
@@ -63,18 +72,18 @@ function Timers({
   ];
   return (
     <>
-      <Title name="Timers" says={says}>
+      <Title name="Timers" description={description}>
         <div class="filters">
           <Filter label="Filter by ID" />
-          <Choice
+          <SegmentedControl
             label="Show"
             name="show"
-            chosen={show}
-            choices={[["", "All"], ...shows.map((name) => [name, capital(showWords[name])] as const)]}
+            selected={show}
+            choices={[["", "All"], ...stateFilters.map((name) => [name, capitalize(filterLabels[name])] as const)]}
           />
         </div>
       </Title>
-      <Steady key={`${show} ${match} ${page}`} rows={all} keyOf={keyOf}>
+      <StableList key={`${show} ${match} ${page}`} rows={all} keyOf={keyOf}>
         {(shown) =>
           shown.length === 0 ? (
             <p class="soft">{show === "" && match === "" ? "No active timers." : "No timers match this filter."}</p>
@@ -100,17 +109,17 @@ function Timers({
             </table>
           )
         }
-      </Steady>
+      </StableList>
       {(next !== undefined || page !== "") && (
         <div class="actions below">
           {page !== "" && (
-            <a class="button" href={changedHref({ after: "" })}>
+            <a class="button" href={hrefWithQuery({ after: "" })}>
               First page
             </a>
           )}
           {next !== undefined && (
-            <a class="button" href={changedHref({ after: next })}>
-              Next {pageRows} of {groupedNumber(total)}
+            <a class="button" href={hrefWithQuery({ after: next })}>
+              Next {pageSize} of {formatCount(total)}
             </a>
           )}
         </div>
@@ -119,7 +128,7 @@ function Timers({
   );
 }
 
-const stateSigns: Partial<Record<TableTimer["state"], readonly [SignName, string]>> = {
+const stateIcons: Partial<Record<TableTimer["state"], readonly [IconName, string]>> = {
   running: ["running", "running"],
   retrying: ["waits", "retrying"],
   waiting: ["waits", "waiting"],
@@ -128,30 +137,30 @@ const stateSigns: Partial<Record<TableTimer["state"], readonly [SignName, string
 };
 
 function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
-  const { schedule, isDead, lastRuns, usualMs } = timer;
-  const { times } = useViewing();
-  const [sign, state] =
+  const { schedule, isDead, lastRuns, typicalMs } = timer;
+  const { times } = usePageState();
+  const [icon, state] =
     isDead && timer.state !== "running"
       ? (["failed", "failed"] as const)
-      : (stateSigns[timer.state] ?? (["none", ""] as const));
-  const words = scheduleWords(schedule, timer.id, times.zone.name);
+      : (stateIcons[timer.state] ?? (["none", ""] as const));
+  const scheduleText = describeSchedule(schedule, timer.id, times.zone.name);
   return (
     <tr>
       <td>
         <div class="named">
-          <Sign name={sign} />
+          <Icon name={icon} />
           <a class="cut" href={timerHref(timer.id)} title={sentences(timer.id, state && `(${state})`)} dir="auto">
             <b>{timer.id}</b>
           </a>
           <span class="spoken">{state}</span>
         </div>
-        <p class="second soft cut">{words}</p>
+        <p class="second soft cut">{scheduleText}</p>
       </td>
-      <td class="medium soft cut" title={words}>
-        {words}
+      <td class="medium soft cut" title={scheduleText}>
+        {scheduleText}
       </td>
-      <NextCells atMs={nextAtMsOf(timer)} otherwise={timer.state === "dead" ? "never" : state} />
-      <td class="wide soft">{usualMs !== undefined && duration(usualMs)}</td>
+      <NextCells atMs={nextAtMsOf(timer)} fallback={timer.state === "dead" ? "never" : state} />
+      <td class="wide soft">{typicalMs !== undefined && formatDurationLabel(typicalMs)}</td>
       <td class="medium">
         <LastRuns runs={lastRuns} isRunning={timer.runningCount > 0} />
       </td>
@@ -160,42 +169,42 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
 }
 
 function GroupRow({ group }: { readonly group: TableGroup }): VNode {
-  const { times } = useViewing();
+  const { times } = usePageState();
   const { kind, counts, schedule, nextAtMs } = group;
   // `H` resolves to a different value for each timer.
   const isShared = schedule !== undefined && (schedule.kind !== "cron" || !/\bH\b/i.test(schedule.expression));
-  const words =
-    kind === "task" ? "Task" : isShared ? scheduleWords(schedule, "", times.zone.name) : "Various schedules";
-  const states = shows
-    .map((name) => counts[name] > 0 && `${groupedNumber(counts[name])} ${showWords[name]}`)
+  const scheduleText =
+    kind === "task" ? "Task" : isShared ? describeSchedule(schedule, "", times.zone.name) : "Various schedules";
+  const states = stateFilters
+    .map((name) => counts[name] > 0 && `${formatCount(counts[name])} ${filterLabels[name]}`)
     .filter(Boolean)
     .join(", ");
   return (
     <tr>
       <td>
         <div class="named">
-          <Sign name="none" />
+          <Icon name="none" />
           <a class="cut" href={subjectHref(group)}>
             <b>{subjectName(group)}</b>
           </a>
-          <span class="faint">{groupedNumber(counts.all)}</span>
+          <span class="faint">{formatCount(counts.all)}</span>
         </div>
-        <p class="second soft cut">{states || words}</p>
+        <p class="second soft cut">{states || scheduleText}</p>
       </td>
-      <td class="medium soft cut">{words}</td>
-      <NextCells atMs={nextAtMs} otherwise="" />
+      <td class="medium soft cut">{scheduleText}</td>
+      <NextCells atMs={nextAtMs} fallback="" />
       <td class="wide" />
       <td class="medium soft cut">{states}</td>
     </tr>
   );
 }
 
-function NextCells({ atMs, otherwise }: { readonly atMs: number | undefined; readonly otherwise: string }): VNode {
-  const { times } = useViewing();
+function NextCells({ atMs, fallback }: { readonly atMs: number | undefined; readonly fallback: string }): VNode {
+  const { times } = usePageState();
   return (
     <>
-      <td class="right cut">{atMs === undefined ? <span class="faint">{otherwise}</span> : <Time atMs={atMs} />}</td>
-      <td class="wide faint cut">{atMs !== undefined && times.away(atMs)}</td>
+      <td class="right cut">{atMs === undefined ? <span class="faint">{fallback}</span> : <Time atMs={atMs} />}</td>
+      <td class="wide faint cut">{atMs !== undefined && times.relative(atMs)}</td>
     </>
   );
 }

@@ -5,32 +5,32 @@ import type { TimelineView } from "../../src/api/dashboard/responses.ts";
 import { type ZoneChange, zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import type { Zone } from "../../src/core/time/zone.ts";
-import { groupedNumber } from "../../src/text/format.ts";
-import { useViewing } from "../live.ts";
-import { knownZone } from "../schedule-text.ts";
-import { cityOf, clockOfLocal, startWords } from "../text.ts";
-import { type Picture, peakOf } from "./row.tsx";
+import { formatCount } from "../../src/text/format.ts";
+import { usePageState } from "../live.ts";
+import { findZone } from "../schedule-text.ts";
+import { describeStart, formatLocalClock, zoneCity } from "../text.ts";
+import { type ChartContext, findPeak } from "./row.tsx";
 import { largestCount, steppedArea, textWidth } from "./shapes.tsx";
 
 const axisHeight = 100;
-const groundTop = 46;
+const backgroundTop = 46;
 const tickChoicesMs = [1, 2, 5, 15, 30, 60, 120, 180, 360, 720].map((minutes) => minutes * minuteMs);
 
 /** The sticky axis above the rows. */
-export function Axis({ picture }: { readonly picture: Picture }): VNode {
-  const { view, scale, times } = picture;
+export function Axis({ context }: { readonly context: ChartContext }): VNode {
+  const { view, scale, times } = context;
   const { succeeded, dead, usual, due } = view.all;
   const past = scale.steps(view, "past", succeeded, dead, usual);
   const future = scale.steps(view, "future", due);
-  const size = { countMax: largestCount([...past, ...future], 4), bottom: axisHeight, height: 30 };
-  const hours = ticksOf(picture).filter(
+  const size = { maxCount: largestCount([...past, ...future], 4), bottom: axisHeight, height: 30 };
+  const hours = axisTicks(context).filter(
     ({ x }) => Math.abs(x - scale.middle) > 44 && x > scale.left + 16 && x < scale.right - 16,
   );
   return (
     <div class="axis">
       <svg class="chart" width={scale.right} height={axisHeight} aria-hidden="true">
-        <Ground picture={picture} top={groundTop} />
-        {daysOf(picture).map(({ x, text }) => (
+        <Background context={context} top={backgroundTop} />
+        {dayLabels(context).map(({ x, text }) => (
           <text key={text} class="day" x={x} y={18}>
             {text}
           </text>
@@ -47,13 +47,13 @@ export function Axis({ picture }: { readonly picture: Picture }): VNode {
         )}
         {steppedArea({ look: "past", steps: past, ...size }, scale)}
         {steppedArea({ look: "later", steps: future, ...size }, scale)}
-        <NowLine x={scale.middle} top={groundTop - 4}>
+        <NowLine x={scale.middle} top={backgroundTop - 4}>
           <rect x={scale.middle - 23} y={25} width={46} height={18} rx={9} />
           <text class="on-colour" x={scale.middle} y={38}>
             {times.clock(times.nowMs)}
           </text>
         </NowLine>
-        {notesOf(picture).map(({ x, text }) => (
+        {placeAnnotations(context).map(({ x, text }) => (
           <text key={x} x={x} y={62}>
             {text}
           </text>
@@ -64,32 +64,32 @@ export function Axis({ picture }: { readonly picture: Picture }): VNode {
 }
 
 /** The background behind the marks, from `top` to the bottom of the enclosing SVG. */
-export function Ground({ picture, top = 0 }: { readonly picture: Picture; readonly top?: number }): VNode {
-  const { view, scale, times } = picture;
-  const column = (look: string, fromMs: number, toMs: number): VNode => (
+export function Background({ context, top = 0 }: { readonly context: ChartContext; readonly top?: number }): VNode {
+  const { view, scale, times } = context;
+  const column = (className: string, fromMs: number, toMs: number): VNode => (
     <rect
-      class={look}
+      class={className}
       x={scale.x(fromMs)}
       width={Math.max(2, scale.x(toMs) - scale.x(fromMs))}
       y={top}
       height={top ? axisHeight - top : "100%"}
     />
   );
-  const line = (look: string, x: number): VNode => <line class={look} x1={x} x2={x} y1={top} y2="100%" />;
+  const line = (className: string, x: number): VNode => <line class={className} x1={x} x2={x} y1={top} y2="100%" />;
   return (
     <g>
       {column("future", (scale.fromMs + scale.toMs) / 2, scale.toMs)}
-      {changesIn(view, times.zone, scale.fromMs, scale.toMs).map(({ atMs, offsetBeforeMs, offsetAfterMs }) => {
+      {zoneChangesInView(view, times.zone, scale.fromMs, scale.toMs).map(({ atMs, offsetBeforeMs, offsetAfterMs }) => {
         const lengthMs = Math.max(0, offsetBeforeMs - offsetAfterMs);
         return [column("change", atMs - lengthMs, atMs + lengthMs), line("seam", scale.x(atMs))];
       })}
       {view.off
-        .filter(({ fromMs, toMs }) => scale.shows(fromMs, toMs))
+        .filter(({ fromMs, toMs }) => scale.isVisible(fromMs, toMs))
         .map(({ fromMs, toMs }) => column("off", fromMs, toMs))}
-      {ticksOf(picture).map(({ x, atMs }) =>
+      {axisTicks(context).map(({ x, atMs }) =>
         line(times.localMs(atMs) % dayMs === 0 ? "midnight" : "grid", Math.round(x) + 0.5),
       )}
-      {view.starts.filter(({ atMs }) => scale.shows(atMs)).map(({ atMs }) => line("restart", scale.x(atMs)))}
+      {view.starts.filter(({ atMs }) => scale.isVisible(atMs)).map(({ atMs }) => line("restart", scale.x(atMs)))}
     </g>
   );
 }
@@ -105,7 +105,7 @@ export function NowLine({
   readonly children?: VNode[];
 }): VNode {
   return (
-    <g class={useViewing().isLost ? "now lost" : "now"}>
+    <g class={usePageState().isOffline ? "now lost" : "now"}>
       <line x1={x} x2={x} y1={top} y2="100%" />
       {children}
     </g>
@@ -113,20 +113,20 @@ export function NowLine({
 }
 
 /** Returns the DST changes in the display zone and in every row's zone, deduplicated by instant. */
-export function changesIn(
+export function zoneChangesInView(
   view: TimelineView,
-  viewed: Zone,
+  displayZone: Zone,
   fromMs: number,
   toMs: number,
 ): (ZoneChange & { readonly zone: Zone })[] {
   const names = new Set(view.rows.flatMap(({ schedule }) => (schedule?.kind === "cron" ? schedule.timezone : [])));
-  return [viewed, ...[...names].flatMap((name) => knownZone(name) ?? [])]
+  return [displayZone, ...[...names].flatMap((name) => findZone(name) ?? [])]
     .flatMap((zone) => zoneChanges(zone, fromMs, toMs).map((change) => ({ ...change, zone })))
     .filter(({ atMs }, index, all) => all.findIndex((other) => other.atMs === atMs) === index);
 }
 
 /** Returns the visible instants whose local time is a multiple of `everyMs`. */
-function roundTimes({ scale, times }: Picture, everyMs: number): { readonly x: number; readonly atMs: number }[] {
+function roundTimes({ scale, times }: ChartContext, everyMs: number): { readonly x: number; readonly atMs: number }[] {
   const found = [];
   // Every UTC offset is a multiple of 15 minutes.
   const stepMs = Math.min(everyMs, 15 * minuteMs);
@@ -136,10 +136,10 @@ function roundTimes({ scale, times }: Picture, everyMs: number): { readonly x: n
   return found;
 }
 
-function ticksOf(picture: Picture): ReturnType<typeof roundTimes> {
-  const { scale } = picture;
+function axisTicks(context: ChartContext): ReturnType<typeof roundTimes> {
+  const { scale } = context;
   return roundTimes(
-    picture,
+    context,
     tickChoicesMs.find((everyMs) => scale.pixels(everyMs) > (scale.isNarrow ? 40 : 52)) ?? dayMs,
   );
 }
@@ -149,63 +149,63 @@ interface Label {
   readonly text: string;
 }
 
-function daysOf(picture: Picture): Label[] {
-  const { scale, times } = picture;
-  const days = [{ x: scale.left - 6, atMs: Math.ceil(scale.fromMs) }, ...roundTimes(picture, dayMs)];
+function dayLabels(context: ChartContext): Label[] {
+  const { scale, times } = context;
+  const days = [{ x: scale.left - 6, atMs: Math.ceil(scale.fromMs) }, ...roundTimes(context, dayMs)];
   return days.flatMap(({ x, atMs }, index) => {
-    const room = (days[index + 1]?.x ?? scale.right) - x - 10;
+    const availableWidth = (days[index + 1]?.x ?? scale.right) - x - 10;
     const texts = [
-      `${times.weekday(atMs)}, ${times.dayAndMonth(atMs)}`,
+      `${times.weekday(atMs)}, ${times.monthAndDay(atMs)}`,
       times.date(atMs),
       times.weekday(atMs).slice(0, 3),
     ];
-    const text = texts.find((one) => textWidth(one) < room);
+    const text = texts.find((one) => textWidth(one) < availableWidth);
     return text === undefined ? [] : { x: x + 6, text };
   });
 }
 
 /** Places each annotation to the right or left of its column, falling back to the short text. Annotations that don't fit are dropped. */
-function notesOf({ view, scale, times }: Picture): Label[] {
-  const wanted: { readonly fromMs: number; readonly toMs: number; readonly texts: readonly string[] }[] = [];
-  for (const { kind, atMs, offsetBeforeMs, offsetAfterMs, zone } of changesIn(
+function placeAnnotations({ view, scale, times }: ChartContext): Label[] {
+  const candidates: { readonly fromMs: number; readonly toMs: number; readonly texts: readonly string[] }[] = [];
+  for (const { kind, atMs, offsetBeforeMs, offsetAfterMs, zone } of zoneChangesInView(
     view,
     times.zone,
     scale.fromMs,
     scale.toMs,
   )) {
     const [before, after] = [offsetBeforeMs, offsetAfterMs].map((offsetMs) =>
-      clockOfLocal(atMs + offsetMs).replace(":00", ""),
+      formatLocalClock(atMs + offsetMs).replace(":00", ""),
     );
     const own = kind === "gap" ? `${before}–${after} skipped (DST)` : `${after}–${before} repeats (DST)`;
     const long =
-      zone.name === times.zone.name ? own : `${cityOf(zone.name)}: clocks go ${kind === "gap" ? "forward" : "back"}`;
+      zone.name === times.zone.name ? own : `${zoneCity(zone.name)}: clocks go ${kind === "gap" ? "forward" : "back"}`;
     const lengthMs = Math.max(0, offsetBeforeMs - offsetAfterMs);
-    wanted.push({ fromMs: atMs - lengthMs, toMs: atMs + lengthMs, texts: [long, "DST"] });
+    candidates.push({ fromMs: atMs - lengthMs, toMs: atMs + lengthMs, texts: [long, "DST"] });
   }
-  const peak = peakOf(scale.steps(view, "future", view.all.due));
+  const peak = findPeak(scale.steps(view, "future", view.all.due));
   if (peak !== undefined) {
-    const count = groupedNumber(peak.count);
-    wanted.push({ ...peak, texts: [`${count} due at ${times.clock(peak.fromMs)}`, count] });
+    const count = formatCount(peak.count);
+    candidates.push({ ...peak, texts: [`${count} due at ${times.clock(peak.fromMs)}`, count] });
   }
-  for (const off of view.off) wanted.push({ ...off, texts: ["Kron was down", "down"] });
+  for (const off of view.off) candidates.push({ ...off, texts: ["Kron was down", "down"] });
   for (const start of view.starts) {
     if (!view.off.some(({ toMs }) => Math.abs(toMs - start.atMs) < view.stepMs)) {
-      wanted.push({ fromMs: start.atMs, toMs: start.atMs, texts: [startWords(start), "start"] });
+      candidates.push({ fromMs: start.atMs, toMs: start.atMs, texts: [describeStart(start), "start"] });
     }
   }
-  const taken = [{ from: scale.middle - 2, to: scale.middle + 2 }];
-  return wanted.flatMap(({ fromMs, toMs, texts }) => {
-    if (!scale.shows(fromMs, toMs)) return [];
+  const occupied = [{ from: scale.middle - 2, to: scale.middle + 2 }];
+  return candidates.flatMap(({ fromMs, toMs, texts }) => {
+    if (!scale.isVisible(fromMs, toMs)) return [];
     const choices = texts.flatMap((text) =>
       [scale.x(toMs) + 5, scale.x(fromMs) - 5 - textWidth(text)].map((x) => ({ x, text, end: x + textWidth(text) })),
     );
     // Keep annotations about the past to the left of the "now" line.
-    const rightMax = toMs <= times.nowMs ? scale.middle : scale.right;
+    const maxRight = toMs <= times.nowMs ? scale.middle : scale.right;
     const note = choices.find(
-      ({ x, end }) => x >= scale.left && end <= rightMax && taken.every(({ from, to }) => end < from || x > to),
+      ({ x, end }) => x >= scale.left && end <= maxRight && occupied.every(({ from, to }) => end < from || x > to),
     );
     if (note !== undefined)
-      taken.push({ from: Math.min(note.x, scale.x(fromMs)) - 4, to: Math.max(note.end, scale.x(toMs)) + 4 });
+      occupied.push({ from: Math.min(note.x, scale.x(fromMs)) - 4, to: Math.max(note.end, scale.x(toMs)) + 4 });
     return note ?? [];
   });
 }

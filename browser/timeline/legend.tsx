@@ -38,7 +38,7 @@ export function Legend(): VNode {
 }
 
 /** The hatch patterns that `charts.css` references. Render this once per page. */
-export function Hatches(): VNode {
+export function HatchPatterns(): VNode {
   return (
     <svg class="hatches" width={0} height={0} aria-hidden="true">
       {Object.entries({ waits: 4, waited: 4, off: 5 }).map(([id, size]) => (

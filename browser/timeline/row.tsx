@@ -3,11 +3,19 @@
 import type { VNode } from "preact";
 import type { Mark, TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
-import { groupedNumber } from "../../src/text/format.ts";
-import { runHref, searchHref, subjectWord } from "../route.ts";
-import { changesOf, scheduleWords } from "../schedule-text.ts";
-import { capital, counted, duration, outcomeWords, sentence, sentences, type Times } from "../text.ts";
-import type { Scale, Step } from "./scale.ts";
+import { formatCount } from "../../src/text/format.ts";
+import { runHref, searchHref, subjectSearchTerm } from "../route.ts";
+import { clockChangesFor, describeSchedule } from "../schedule-text.ts";
+import {
+  capitalize,
+  formatDurationLabel,
+  outcomeLabels,
+  pluralize,
+  sentence,
+  sentences,
+  type TimeFormatter,
+} from "../text.ts";
+import type { Bucket, Scale } from "./scale.ts";
 import {
   bar,
   blockWidth,
@@ -21,7 +29,7 @@ import {
 } from "./shapes.tsx";
 
 /** A mark that shows a tooltip on hover or when selected with the arrow keys. */
-export interface Spot {
+export interface Hotspot {
   readonly left: number;
   readonly right: number;
   readonly title: string;
@@ -34,93 +42,93 @@ export interface Spot {
 }
 
 /** Drawing context shared by all rows. */
-export interface Picture {
+export interface ChartContext {
   readonly view: TimelineView;
   readonly scale: Scale;
-  readonly times: Times;
+  readonly times: TimeFormatter;
 }
 
-/** A rendered row. `spots` is sorted from left to right. */
+/** A rendered row. `hotspots` is sorted from left to right. */
 export interface DrawnRow {
   readonly row: TimelineRow;
   readonly scale: Scale;
   readonly chart: VNode;
-  readonly spots: readonly Spot[];
+  readonly hotspots: readonly Hotspot[];
 }
 
-interface Drawing extends Picture {
+interface Drawing extends ChartContext {
   readonly row: TimelineRow;
   readonly shapes: (VNode | null)[];
-  readonly spots: Spot[];
+  readonly hotspots: Hotspot[];
 }
 
 /** A single run, or all the runs in one time bucket. */
-interface Stretch extends Omit<Step, "index"> {
+interface Span extends Omit<Bucket, "index"> {
   readonly mark?: Mark | undefined;
 }
 
-/** In pixels. Runs closer than `runGapMin` merge into a line, and failures closer than `failureGapMin` merge into one block. */
-const runGapMin = 8;
-const failureGapMin = 12;
+/** In pixels. Runs closer than `minRunGap` merge into a line, and failures closer than `minFailureGap` merge into one block. */
+const minRunGap = 8;
+const minFailureGap = 12;
 /** A peak needs at least this many runs to be labeled with its count. */
-const crowdMin = 100;
+const minPeakCount = 100;
 
 /** Renders a row and collects its tooltip targets. */
-export function drawRow(row: TimelineRow, picture: Picture): DrawnRow {
-  const drawing: Drawing = { ...picture, row, shapes: [], spots: [] };
+export function drawRow(row: TimelineRow, context: ChartContext): DrawnRow {
+  const drawing: Drawing = { ...context, row, shapes: [], hotspots: [] };
   if (row.kind === "timer") {
     drawDueTimes(drawing);
     drawRuns(drawing);
     drawMissed(drawing);
     drawFailures(drawing);
   } else drawCounts(drawing);
-  drawPresent(drawing);
+  drawCurrent(drawing);
   const chart = (
-    <svg class="chart" width={picture.scale.right} height={rowHeight} aria-hidden="true">
+    <svg class="chart" width={context.scale.right} height={rowHeight} aria-hidden="true">
       {drawing.shapes}
     </svg>
   );
-  return { row, scale: picture.scale, chart, spots: drawing.spots.sort((one, other) => one.left - other.left) };
+  return { row, scale: context.scale, chart, hotspots: drawing.hotspots.sort((one, other) => one.left - other.left) };
 }
 
 function drawRuns(drawing: Drawing): void {
-  const { row, scale, times, shapes, spots } = drawing;
-  const runs = stretchesOf(drawing, "succeeded", ({ outcome }) => outcome === "SUCCEEDED");
-  const gap = row.hasAllMarks ? usualGap(runs.map(({ left }) => left)) : 1;
-  if (gap < runGapMin) {
-    for (const { left, right } of joined(runs, gap * 1.5 + 1)) {
+  const { row, scale, times, shapes, hotspots } = drawing;
+  const runs = spansFor(drawing, "succeeded", ({ outcome }) => outcome === "SUCCEEDED");
+  const gap = row.hasAllMarks ? medianGap(runs.map(({ left }) => left)) : 1;
+  if (gap < minRunGap) {
+    for (const { left, right } of mergeSpans(runs, gap * 1.5 + 1)) {
       const from = left - scale.left < gap ? scale.left : left;
       const to = scale.middle - right < gap && row.pausedCount === 0 ? scale.middle : right + 1;
       shapes.push(bar("succeeded", from, Math.max(3, to - from), 4));
     }
   }
   const others = row.marks.filter(({ outcome }) => outcome === "CANCELLED" || outcome === "SKIPPED_OVERLAP");
-  for (const run of [...runs, ...stretchesOfMarks(others, scale)]) {
+  for (const run of [...runs, ...marksToSpans(others, scale)]) {
     const { left, right, count, mark } = run;
     if (mark === undefined) {
-      spots.push({
+      hotspots.push({
         left,
         right,
-        title: `${counted(count, "run")} succeeded`,
-        text: spanWords(run, times),
-        href: foundHref(drawing, run),
+        title: `${pluralize(count, "run")} succeeded`,
+        text: formatSpan(run, times),
+        href: spanSearchHref(drawing, run),
       });
       continue;
     }
     const { outcome, dueAtMs, fromMs, toMs, runId } = mark;
     const hasWaited = scale.pixels(fromMs - dueAtMs) > 3;
-    if (gap >= runGapMin && runId !== undefined) {
+    if (gap >= minRunGap && runId !== undefined) {
       if (hasWaited) shapes.push(bar("waited", scale.x(dueAtMs), left - scale.x(dueAtMs) - 1));
-      shapes.push(bar(outcomeWords[outcome], left, Math.max(3, right - left)));
+      shapes.push(bar(outcomeLabels[outcome], left, Math.max(3, right - left)));
     }
     const text = sentences(
-      runId !== undefined && `Took ${duration(toMs - fromMs)}.`,
+      runId !== undefined && `Took ${formatDurationLabel(toMs - fromMs)}.`,
       hasWaited && `Was due ${times.at(dueAtMs)}.`,
     );
-    spots.push({
+    hotspots.push({
       left,
       right,
-      title: `${capital(whenOf(drawing, fromMs))}, ${outcomeWords[outcome]}`,
+      title: `${capitalize(formatInstant(drawing, fromMs))}, ${outcomeLabels[outcome]}`,
       text,
       href: runId && runHref(mark.timerId, runId),
     });
@@ -128,46 +136,53 @@ function drawRuns(drawing: Drawing): void {
 }
 
 function drawMissed(drawing: Drawing): void {
-  const { view, times, shapes, spots } = drawing;
-  for (const missed of joined(
-    stretchesOf(drawing, "missed", ({ outcome }) => outcome === "MISSED"),
-    failureGapMin + 14,
+  const { view, times, shapes, hotspots } = drawing;
+  for (const missed of mergeSpans(
+    spansFor(drawing, "missed", ({ outcome }) => outcome === "MISSED"),
+    minFailureGap + 14,
   )) {
     const { count, fromMs, toMs } = missed;
-    const { left, right } = widened(missed, 14, drawing);
+    const { left, right } = widen(missed, 14, drawing);
     shapes.push(bar("missed", left, right - left));
-    const wasOff = view.off.some((off) => off.fromMs <= fromMs && toMs <= off.toMs);
+    const wasDown = view.off.some((off) => off.fromMs <= fromMs && toMs <= off.toMs);
     const title =
       count === 1 && missed.mark
-        ? `${capital(whenOf(drawing, fromMs))}, missed`
-        : `${counted(count, "run")} missed, ${spanWords(missed, times)}`;
-    const text = sentences(wasOff && "Kron wasn't running.", "Missed runs won't be made up.");
-    spots.push({ left, right, title, text, tone: "warn", href: searchHref(subjectWord(drawing.row), "is:missed") });
+        ? `${capitalize(formatInstant(drawing, fromMs))}, missed`
+        : `${pluralize(count, "run")} missed, ${formatSpan(missed, times)}`;
+    const text = sentences(wasDown && "Kron wasn't running.", "Missed runs won't be made up.");
+    hotspots.push({
+      left,
+      right,
+      title,
+      text,
+      tone: "warn",
+      href: searchHref(subjectSearchTerm(drawing.row), "is:missed"),
+    });
   }
 }
 
 function drawFailures(drawing: Drawing): void {
-  const { times, shapes, spots } = drawing;
+  const { times, shapes, hotspots } = drawing;
   for (const isUsual of [true, false]) {
-    const runs = stretchesOf(
+    const runs = spansFor(
       drawing,
       isUsual ? "usual" : "dead",
-      (mark) => mark.outcome === "DEAD" && (mark.isUsual ?? false) === isUsual,
+      (mark) => mark.outcome === "DEAD" && (mark.isBaseline ?? false) === isUsual,
     );
-    for (const failed of joined(runs, isUsual ? 1 : failureGapMin + 4)) {
+    for (const failed of mergeSpans(runs, isUsual ? 1 : minFailureGap + 4)) {
       const { count, mark } = failed;
-      const { left, right } = widened(failed, isUsual ? 4 : blockWidth(count), drawing);
+      const { left, right } = widen(failed, isUsual ? 4 : blockWidth(count), drawing);
       shapes.push(isUsual ? bar("usual", left, right - left, 6) : failedBlock(left, right - left, count));
-      const isOne = count === 1 && mark !== undefined;
-      spots.push({
+      const isSingle = count === 1 && mark !== undefined;
+      hotspots.push({
         left,
         right,
-        title: isOne
-          ? `${capital(whenOf(drawing, mark.fromMs))}, failed`
-          : `${counted(count, "run")} failed, ${spanWords(failed, times)}`,
+        title: isSingle
+          ? `${capitalize(formatInstant(drawing, mark.fromMs))}, failed`
+          : `${pluralize(count, "run")} failed, ${formatSpan(failed, times)}`,
         text: isUsual ? "In line with previous days." : "",
         tone: isUsual ? undefined : "bad",
-        href: isOne ? runHref(mark.timerId, mark.runId) : foundHref(drawing, failed, "is:failed"),
+        href: isSingle ? runHref(mark.timerId, mark.runId) : spanSearchHref(drawing, failed, "is:failed"),
         failed: mark,
       });
     }
@@ -175,36 +190,36 @@ function drawFailures(drawing: Drawing): void {
 }
 
 function drawDueTimes(drawing: Drawing): void {
-  const { row, view, scale, times, shapes, spots } = drawing;
-  const { id, nextAtMs, usualMs, schedule } = row;
+  const { row, view, scale, times, shapes, hotspots } = drawing;
+  const { id, nextAtMs, typicalMs, schedule } = row;
   if (row.pausedCount > 0) shapes.push(label("", scale.middle + 8, "paused"));
   if (row.pausedCount > 0) return;
-  const usually = usualMs !== undefined && `Usually takes ${duration(usualMs)}.`;
-  const due = (atMs: number): Spot => ({
+  const usually = typicalMs !== undefined && `Usually takes ${formatDurationLabel(typicalMs)}.`;
+  const due = (atMs: number): Hotspot => ({
     left: Math.max(scale.middle, scale.x(atMs)),
-    right: Math.max(scale.middle, scale.x(atMs + (usualMs ?? 0))),
-    title: `Due ${whenOf(drawing, atMs)}`,
-    text: sentences(sentence(capital(times.away(atMs))), usually),
+    right: Math.max(scale.middle, scale.x(atMs + (typicalMs ?? 0))),
+    title: `Due ${formatInstant(drawing, atMs)}`,
+    text: sentences(sentence(capitalize(times.relative(atMs))), usually),
   });
   // A timer whose interval starts when its run finishes has no `nextAtMs` while it's running, only estimated due times.
   if (nextAtMs !== undefined && nextAtMs >= scale.toMs) {
-    shapes.push(beyondLabel(nextAtMs, drawing));
-    spots.push({ ...due(nextAtMs), left: scale.right - 80 });
+    shapes.push(offscreenLabel(nextAtMs, drawing));
+    hotspots.push({ ...due(nextAtMs), left: scale.right - 80 });
     return;
   }
-  const ticks = row.dueTimes?.filter((atMs) => scale.shows(atMs)).map(due);
-  const gap = ticks === undefined ? 1 : usualGap(ticks.map(({ left }) => left));
-  if (ticks === undefined || gap < runGapMin) {
-    const stretches =
+  const ticks = row.dueTimes?.filter((atMs) => scale.isVisible(atMs)).map(due);
+  const gap = ticks === undefined ? 1 : medianGap(ticks.map(({ left }) => left));
+  if (ticks === undefined || gap < minRunGap) {
+    const spans =
       ticks?.map((tick) => ({ ...tick, fromMs: 0, toMs: 0, count: 1 })) ?? scale.steps(view, "future", row.counts.due);
-    for (const { left, right } of joined(stretches, gap * 1.5 + 1)) {
+    for (const { left, right } of mergeSpans(spans, gap * 1.5 + 1)) {
       const [from, to] = [
         left - scale.middle < gap + 4 ? scale.middle + 4 : left,
         scale.right - right < gap ? scale.right : right,
       ];
       shapes.push(<line class="dots" x1={from} x2={Math.max(from + 2, to)} y1={rowMiddle} y2={rowMiddle} />);
-      const title = schedule === undefined ? "Due" : scheduleWords(schedule, id, times.zone.name);
-      spots.push({
+      const title = schedule === undefined ? "Due" : describeSchedule(schedule, id, times.zone.name);
+      hotspots.push({
         left: from,
         right: to,
         title,
@@ -216,14 +231,14 @@ function drawDueTimes(drawing: Drawing): void {
   for (const tick of ticks) {
     if (tick.right - tick.left > 4) shapes.push(bar("length", tick.left, tick.right - tick.left));
     shapes.push(bar("due", tick.left, 2));
-    spots.push(tick);
+    hotspots.push(tick);
   }
-  for (const { effect, firstLocalMs, offsetAfterMs } of changesOf(schedule, id, times.nowMs, scale.toMs)) {
-    const againMs = firstLocalMs - offsetAfterMs;
-    if (effect !== "run once" || !scale.shows(againMs)) continue;
-    const x = scale.x(againMs) + 1;
+  for (const { effect, firstLocalMs, offsetAfterMs } of clockChangesFor(schedule, id, times.nowMs, scale.toMs)) {
+    const repeatedAtMs = firstLocalMs - offsetAfterMs;
+    if (effect !== "run once" || !scale.isVisible(repeatedAtMs)) continue;
+    const x = scale.x(repeatedAtMs) + 1;
     shapes.push(<circle class="once" cx={x} cy={rowMiddle} r={3} />);
-    spots.push({
+    hotspots.push({
       left: x - 3,
       right: x + 3,
       title: "Repeated hour (DST)",
@@ -233,11 +248,11 @@ function drawDueTimes(drawing: Drawing): void {
 }
 
 function drawCounts(drawing: Drawing): void {
-  const { row, view, scale, times, shapes, spots } = drawing;
+  const { row, view, scale, times, shapes, hotspots } = drawing;
   const { succeeded, dead, usual, missed, due } = row.counts;
   const past = scale.steps(view, "past", succeeded, dead, usual, missed);
   const future = scale.steps(view, "future", due);
-  const size = { countMax: largestCount([...past, ...future], 4), bottom: rowHeight - 4, height: rowHeight - 9 };
+  const size = { maxCount: largestCount([...past, ...future], 4), bottom: rowHeight - 4, height: rowHeight - 9 };
   const ran = scale.steps(view, "past", succeeded, dead, usual);
   shapes.push(
     steppedArea({ look: "ran", steps: ran, ...size }, scale),
@@ -246,9 +261,9 @@ function drawCounts(drawing: Drawing): void {
   for (const step of past) {
     const { index, left, right, count } = step;
     const [failedCount = 0, usualCount = 0, missedCount = 0] = [dead, usual, missed].map((list) => list?.[index]);
-    const foot = (look: string, height: number): VNode => (
+    const baselineBar = (className: string, height: number): VNode => (
       <rect
-        class={look}
+        class={className}
         x={left + 0.5}
         y={size.bottom - height}
         width={Math.max(3, right - left - 1)}
@@ -256,53 +271,56 @@ function drawCounts(drawing: Drawing): void {
         rx={1}
       />
     );
-    if (missedCount > 0) shapes.push(foot("missed", 9));
-    if (failedCount + usualCount > 0) shapes.push(failedCount > 0 ? foot("failed", 7) : foot("usual", 3));
+    if (missedCount > 0) shapes.push(baselineBar("missed", 9));
+    if (failedCount + usualCount > 0) shapes.push(failedCount > 0 ? baselineBar("failed", 7) : baselineBar("usual", 3));
     const title = sentence(
-      counted(count, "run"),
-      failedCount > 0 && `${groupedNumber(failedCount)} failed`,
-      usualCount > 0 && `${groupedNumber(usualCount)} failed at the typical rate`,
-      missedCount > 0 && `${groupedNumber(missedCount)} missed`,
+      pluralize(count, "run"),
+      failedCount > 0 && `${formatCount(failedCount)} failed`,
+      usualCount > 0 && `${formatCount(usualCount)} failed at the typical rate`,
+      missedCount > 0 && `${formatCount(missedCount)} missed`,
     ).slice(0, -1);
     const tone = failedCount > 0 ? "bad" : missedCount > 0 ? "warn" : undefined;
-    spots.push({
+    hotspots.push({
       left,
       right,
       title,
-      text: spanWords(step, times),
+      text: formatSpan(step, times),
       tone,
-      href: foundHref(drawing, step, failedCount > 0 ? "is:failed" : ""),
+      href: spanSearchHref(drawing, step, failedCount > 0 ? "is:failed" : ""),
     });
   }
   for (const step of future)
-    spots.push({ ...step, title: `${counted(step.count, "run")} due`, text: spanWords(step, times) });
+    hotspots.push({ ...step, title: `${pluralize(step.count, "run")} due`, text: formatSpan(step, times) });
   for (const steps of [ran, future]) {
-    const peak = peakOf(steps);
+    const peak = findPeak(steps);
     const isAlone = peak !== undefined && !steps.some(({ left }) => left > peak.left && left < peak.right + 50);
     const hasRoom = peak !== undefined && peak.right + 50 < (steps === ran ? scale.middle : scale.right);
-    if (isAlone && hasRoom) shapes.push(label("", peak.right + 5, groupedNumber(peak.count)));
+    if (isAlone && hasRoom) shapes.push(label("", peak.right + 5, formatCount(peak.count)));
   }
-  if (row.nextAtMs !== undefined && row.nextAtMs >= scale.toMs) shapes.push(beyondLabel(row.nextAtMs, drawing));
+  if (row.nextAtMs !== undefined && row.nextAtMs >= scale.toMs) shapes.push(offscreenLabel(row.nextAtMs, drawing));
   if (row.pausedCount > 0 && row.pausedCount === row.timerCount) shapes.push(label("", scale.middle + 8, "paused"));
 }
 
 /** A label like `Mon 06:30 →`, for a due time past the right edge. */
-function beyondLabel(atMs: number, { scale, times }: Picture): VNode {
-  const day = atMs - times.nowMs < 6 * dayMs ? times.weekday(atMs).slice(0, 3) : times.dayAndMonth(atMs);
+function offscreenLabel(atMs: number, { scale, times }: ChartContext): VNode {
+  const day = atMs - times.nowMs < 6 * dayMs ? times.weekday(atMs).slice(0, 3) : times.monthAndDay(atMs);
   const clock = times.clock(atMs);
   return label("faint", scale.right - 6, `${times.when(atMs) === clock ? "" : `${day} `}${clock} →`, "end");
 }
 
 /** Draws the runs that are running or waiting right now. */
-function drawPresent({ row, scale, times, shapes, spots }: Drawing): void {
-  const { usualMs, waitingCount, waitingSinceMs = times.nowMs } = row;
+function drawCurrent({ row, scale, times, shapes, hotspots }: Drawing): void {
+  const { typicalMs, waitingCount, waitingSinceMs = times.nowMs } = row;
   for (const { timerId, runId, fromMs } of row.kind === "timer"
     ? row.marks.filter(({ outcome }) => outcome === "RUNNING")
     : []) {
     const left = Math.min(scale.x(fromMs), scale.middle - 3);
-    shapes.push(bar("rest", left, scale.x(fromMs + (usualMs ?? 0)) - left), bar("running", left, scale.middle - left));
-    const text = sentences(usualMs !== undefined && `Usually takes ${duration(usualMs)}.`);
-    spots.push({
+    shapes.push(
+      bar("rest", left, scale.x(fromMs + (typicalMs ?? 0)) - left),
+      bar("running", left, scale.middle - left),
+    );
+    const text = sentences(typicalMs !== undefined && `Usually takes ${formatDurationLabel(typicalMs)}.`);
+    hotspots.push({
       left,
       right: scale.middle,
       title: `Running since ${times.when(fromMs)}`,
@@ -313,40 +331,38 @@ function drawPresent({ row, scale, times, shapes, spots }: Drawing): void {
   // A busy queue always has jobs that wait briefly, so ignore short waits.
   if (waitingCount === 0 || times.nowMs - waitingSinceMs < 5_000) return;
   const left = Math.min(scale.x(waitingSinceMs), scale.middle - 6);
-  const words = `${groupedNumber(waitingCount)} waiting`;
-  shapes.push(bar("waits", left, scale.middle - left, 14), label("warn halo", scale.middle + 8, words));
-  spots.push({
+  const waitingLabel = `${formatCount(waitingCount)} waiting`;
+  shapes.push(bar("waits", left, scale.middle - left, 14), label("warn halo", scale.middle + 8, waitingLabel));
+  hotspots.push({
     left,
-    right: scale.middle + 8 + textWidth(words),
-    title: words,
+    right: scale.middle + 8 + textWidth(waitingLabel),
+    title: waitingLabel,
     text: `Since ${times.when(waitingSinceMs)}.`,
     tone: "warn",
-    href: searchHref(subjectWord(row), "is:waiting"),
+    href: searchHref(subjectSearchTerm(row), "is:waiting"),
   });
 }
 
-/** Returns the tallest bucket, if it reaches `crowdMin` and is at least twice the median. */
-export function peakOf(steps: readonly Step[]): Step | undefined {
+/** Returns the tallest bucket, if it reaches `minPeakCount` and is at least twice the median. */
+export function findPeak(steps: readonly Bucket[]): Bucket | undefined {
   const sorted = steps.toSorted((one, other) => other.count - one.count);
   const [peak] = sorted;
   const usualCount = sorted.length < 4 ? 0 : (sorted[sorted.length >> 1]?.count ?? 0);
-  return peak !== undefined && peak.count >= Math.max(crowdMin, 2 * usualCount) ? peak : undefined;
+  return peak !== undefined && peak.count >= Math.max(minPeakCount, 2 * usualCount) ? peak : undefined;
 }
 
 /** Returns the runs with one kind of outcome: individually if the server sent them all, otherwise by bucket. */
-function stretchesOf(
+function spansFor(
   { row, view, scale }: Drawing,
   list: "succeeded" | "dead" | "usual" | "missed",
-  isWanted: (mark: Mark) => boolean,
-): Stretch[] {
-  return row.hasAllMarks
-    ? stretchesOfMarks(row.marks.filter(isWanted), scale)
-    : scale.steps(view, "past", row.counts[list]);
+  matches: (mark: Mark) => boolean,
+): Span[] {
+  return row.hasAllMarks ? marksToSpans(row.marks.filter(matches), scale) : scale.steps(view, "past", row.counts[list]);
 }
 
-function stretchesOfMarks(marks: readonly Mark[], scale: Scale): Stretch[] {
+function marksToSpans(marks: readonly Mark[], scale: Scale): Span[] {
   return marks
-    .filter(({ fromMs, toMs }) => scale.shows(fromMs, toMs))
+    .filter(({ fromMs, toMs }) => scale.isVisible(fromMs, toMs))
     .map((mark) => ({
       fromMs: mark.fromMs,
       toMs: mark.toMs,
@@ -359,9 +375,9 @@ function stretchesOfMarks(marks: readonly Mark[], scale: Scale): Stretch[] {
 }
 
 /** Merges neighbors that are less than `gap` pixels apart. A merged span keeps the last one's mark. */
-function joined(stretches: readonly Stretch[], gap: number): Stretch[] {
-  const all: Stretch[] = [];
-  for (const next of stretches) {
+function mergeSpans(spans: readonly Span[], gap: number): Span[] {
+  const all: Span[] = [];
+  for (const next of spans) {
     const last = all.at(-1);
     if (last === undefined || next.left - last.right >= gap) all.push(next);
     else
@@ -376,35 +392,35 @@ function joined(stretches: readonly Stretch[], gap: number): Stretch[] {
   return all;
 }
 
-/** Widens a span to at least `widthMin`, without crossing the "now" line. */
-function widened({ left, right }: Stretch, widthMin: number, { scale }: Drawing): Pick<Stretch, "left" | "right"> {
-  const width = Math.max(widthMin, right - left);
+/** Widens a span to at least `minWidth`, without crossing the "now" line. */
+function widen({ left, right }: Span, minWidth: number, { scale }: Drawing): Pick<Span, "left" | "right"> {
+  const width = Math.max(minWidth, right - left);
   const from = Math.min(left, scale.middle - width);
   return { left: from, right: from + width };
 }
 
 /** Returns the median gap between neighbors, or Infinity if there are so few that they should always be drawn individually. */
-function usualGap(positions: readonly number[]): number {
+function medianGap(positions: readonly number[]): number {
   const gaps = positions.slice(1).map((x, index) => x - (positions[index] ?? 0));
   return gaps.length < 4 ? Number.POSITIVE_INFINITY : (gaps.sort((one, other) => one - other)[gaps.length >> 1] ?? 0);
 }
 
-function whenOf({ view, times }: Drawing, atMs: number): string {
+function formatInstant({ view, times }: Drawing, atMs: number): string {
   return times.when(atMs, view.stepMs < minuteMs);
 }
 
-function spanWords({ fromMs, toMs }: Stretch, times: Times): string {
+function formatSpan({ fromMs, toMs }: Span, times: TimeFormatter): string {
   const hasSeconds = toMs - fromMs < minuteMs;
   return `${times.when(fromMs, hasSeconds)} to ${times.clock(toMs, hasSeconds)}`;
 }
 
 /** Links to a search for a span's runs. Buckets use a run's start time and search uses its finish time, so the range is extended. */
-function foundHref({ row, view }: Drawing, { fromMs, toMs }: Stretch, word = ""): string {
+function spanSearchHref({ row, view }: Drawing, { fromMs, toMs }: Span, word = ""): string {
   const instant = (atMs: number): string => `${new Date(atMs).toISOString().slice(0, 19)}Z`;
   return searchHref(
-    subjectWord(row),
+    subjectSearchTerm(row),
     word,
     `since:${instant(fromMs)}`,
-    `until:${instant(toMs + view.stepMs + (row.usualMs ?? 0))}`,
+    `until:${instant(toMs + view.stepMs + (row.typicalMs ?? 0))}`,
   );
 }

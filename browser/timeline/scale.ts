@@ -6,21 +6,21 @@ import { hourMs, minuteMs } from "../../src/core/time/units.ts";
 /** Below this width, row names go above their marks instead of beside them. */
 const narrowWidth = 640;
 const namesWidth = 196;
-const stepWidthMin = 5;
+const minBucketWidth = 5;
 /** Bucket sizes are round numbers, because others would alias with regular schedules and make them look irregular. */
-const stepChoicesMs = [
+const bucketSizesMs = [
   ...[2, 5, 10, 15, 30].map((seconds) => seconds * 1_000),
   ...[1, 2, 5, 10, 15, 30].map((minutes) => minutes * minuteMs),
 ];
 
 /** Returns the bucket size for a chart of the given width. */
-export function stepMsOf(spanMs: number, width: number): number {
-  const pixelMs = spanMs / (Math.min(width, 1_680) - namesWidthOf(width));
-  return stepChoicesMs.find((stepMs) => stepMs / pixelMs >= stepWidthMin) ?? hourMs;
+export function chooseBucketMs(spanMs: number, width: number): number {
+  const pixelMs = spanMs / (Math.min(width, 1_680) - nameColumnWidth(width));
+  return bucketSizesMs.find((stepMs) => stepMs / pixelMs >= minBucketWidth) ?? hourMs;
 }
 
 /** A non-empty time bucket, clipped to the visible area. */
-export interface Step {
+export interface Bucket {
   readonly index: number;
   readonly fromMs: number;
   readonly toMs: number;
@@ -41,7 +41,7 @@ export class Scale {
 
   constructor(width: number, spanMs: number, nowMs: number) {
     this.isNarrow = width < narrowWidth;
-    this.left = namesWidthOf(width);
+    this.left = nameColumnWidth(width);
     this.right = width;
     this.middle = (this.left + this.right) / 2;
     this.#pixelMs = spanMs / Math.max(1, this.right - this.left);
@@ -60,27 +60,27 @@ export class Scale {
   }
 
   /** Whether any part of the range is visible. */
-  shows(fromMs: number, toMs = fromMs): boolean {
+  isVisible(fromMs: number, toMs = fromMs): boolean {
     return toMs >= this.fromMs && fromMs < this.toMs;
   }
 
   /** Returns the visible buckets on one side of now for which the sum of `lists` is nonzero. */
-  steps(view: TimelineView, side: "past" | "future", ...lists: readonly (readonly number[] | undefined)[]): Step[] {
-    const steps: Step[] = [];
-    const [leftMin, rightMax] = side === "past" ? [this.left, this.middle] : [this.middle, this.right];
+  steps(view: TimelineView, side: "past" | "future", ...lists: readonly (readonly number[] | undefined)[]): Bucket[] {
+    const steps: Bucket[] = [];
+    const [minLeft, maxRight] = side === "past" ? [this.left, this.middle] : [this.middle, this.right];
     for (let index = 0; index < view.steps; index++) {
       const count = lists.reduce((sum, list) => sum + (list?.[index] ?? 0), 0);
       const fromMs = view.fromMs + index * view.stepMs;
       const toMs = fromMs + view.stepMs;
-      if (count === 0 || !this.shows(fromMs, toMs)) continue;
+      if (count === 0 || !this.isVisible(fromMs, toMs)) continue;
       // The current bucket may be a sliver, so give it a minimum width.
-      const left = Math.min(Math.max(leftMin, this.x(fromMs)), rightMax - 2);
-      steps.push({ index, fromMs, toMs, left, right: Math.max(left + 2, Math.min(rightMax, this.x(toMs))), count });
+      const left = Math.min(Math.max(minLeft, this.x(fromMs)), maxRight - 2);
+      steps.push({ index, fromMs, toMs, left, right: Math.max(left + 2, Math.min(maxRight, this.x(toMs))), count });
     }
     return steps;
   }
 }
 
-function namesWidthOf(width: number): number {
+function nameColumnWidth(width: number): number {
   return width < narrowWidth ? 0 : namesWidth;
 }

@@ -1,8 +1,8 @@
 /** SVG primitives for the timeline's marks. */
 
 import type { VNode } from "preact";
-import { groupedNumber } from "../../src/text/format.ts";
-import type { Scale, Step } from "./scale.ts";
+import { formatCount } from "../../src/text/format.ts";
+import type { Bucket, Scale } from "./scale.ts";
 
 /** Row height and vertical center, in pixels. */
 export const rowHeight = 24;
@@ -18,7 +18,7 @@ export function bar(look: string, left: number, width: number, height = 12): VNo
 
 /** Returns the width a failure block needs to fit its count. */
 export function blockWidth(count: number): number {
-  return Math.max(16, 8 + 6.5 * groupedNumber(count).length);
+  return Math.max(16, 8 + 6.5 * formatCount(count).length);
 }
 
 /** A red block, showing a cross for one failed run or a count for several. */
@@ -30,7 +30,7 @@ export function failedBlock(left: number, width: number, count: number): VNode {
       {count === 1 ? (
         <path class="cross" d={`M${middle - 3} ${rowMiddle - 3}l6 6m0-6l-6 6`} />
       ) : (
-        label("on-colour", middle, groupedNumber(count))
+        label("on-colour", middle, formatCount(count))
       )}
     </g>
   );
@@ -48,30 +48,31 @@ export function label(look: string, x: number, text: string, anchor?: "end"): VN
 /** A stepped area chart. */
 export interface Area {
   readonly look: "ran" | "past" | "later";
-  readonly steps: readonly Step[];
+  readonly steps: readonly Bucket[];
   /** The count that maps to `height`. Heights use a square root scale, so small counts stay visible. */
-  readonly countMax: number;
+  readonly maxCount: number;
   readonly bottom: number;
   readonly height: number;
 }
 
 /** Draws counts as a stepped line with a light fill. The outline is left open at the chart's edges and at the "now" line. */
-export function steppedArea({ look, steps, countMax, bottom, height }: Area, scale: Scale): VNode | null {
+export function steppedArea({ look, steps, maxCount, bottom, height }: Area, scale: Scale): VNode | null {
   if (steps.length === 0) return null;
-  const isCut = (x: number): boolean => [scale.left, scale.middle, scale.right].some((edge) => Math.abs(edge - x) < 1);
+  const isAtEdge = (x: number): boolean =>
+    [scale.left, scale.middle, scale.right].some((edge) => Math.abs(edge - x) < 1);
   let body = "";
   let outline = "";
   steps.forEach(({ index, left, right, count }, at) => {
-    const top = (bottom - Math.max(2, Math.sqrt(count / countMax) * height)).toFixed(1);
+    const top = (bottom - Math.max(2, Math.sqrt(count / maxCount) * height)).toFixed(1);
     if (steps[at - 1]?.index !== index - 1) {
       body += `M${left} ${bottom}`;
-      outline += `M${left} ${isCut(left) ? top : bottom}`;
+      outline += `M${left} ${isAtEdge(left) ? top : bottom}`;
     }
     body += `V${top}H${right}`;
     outline += `V${top}H${right}`;
     if (steps[at + 1]?.index === index + 1) return;
     body += `V${bottom}Z`;
-    if (!isCut(right)) outline += `V${bottom}`;
+    if (!isAtEdge(right)) outline += `V${bottom}`;
   });
   return (
     <g class={look}>
@@ -82,7 +83,7 @@ export function steppedArea({ look, steps, countMax, bottom, height }: Area, sca
 }
 
 /** Returns the largest count, or `min` if that's larger. */
-export function largestCount(steps: readonly Step[], min: number): number {
+export function largestCount(steps: readonly Bucket[], min: number): number {
   return Math.max(min, ...steps.map(({ count }) => count));
 }
 

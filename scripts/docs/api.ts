@@ -120,7 +120,7 @@ function renderMembers(owner: ts.Symbol, members: readonly ts.Symbol[]): string 
 /** All overloads in one code block, followed by their distinct docstrings. */
 function renderCalls(name: string, signatures: readonly ts.Signature[]): string {
   const docs = blocks(...new Set(signatures.map(docsOf)));
-  return blocks(renderCode(signatures.map((signature) => signatureText(name, signature))), docs);
+  return blocks(renderCode(signatures.map((signature) => formatSignature(name, signature))), docs);
 }
 
 /** A code block can't contain links, so the types it mentions are linked below it. */
@@ -166,22 +166,22 @@ function callsOf(symbol: ts.Symbol): readonly ts.Signature[] {
 /** The type as written in the source, because the checker's version loses aliases such as `DurationInput`. */
 function typeOf(member: ts.Symbol): string {
   const [signature] = member.flags & Method ? callsOf(member) : [];
-  if (signature !== undefined) return signatureText("", signature, Infinity);
+  if (signature !== undefined) return formatSignature("", signature, Infinity);
   const written = (member.declarations?.[0] as ts.PropertySignature | undefined)?.type;
-  const text = written ? textOf(written) : inferredText(checker.getTypeOfSymbol(member));
+  const text = written ? textOf(written) : formatInferredType(checker.getTypeOfSymbol(member));
   return member.flags & Optional ? text.replace(/ \| undefined$/, "") : text;
 }
 
-function signatureText(name: string, signature: ts.Signature, maxWidth = 100): string {
+function formatSignature(name: string, signature: ts.Signature, maxWidth = 100): string {
   const node = signature.getDeclaration();
   const parameters = node.parameters.map((parameter) => {
     const prefix = parameter.dotDotDotToken ? "..." : "";
     const label = ts.isIdentifier(parameter.name) ? parameter.name.text : "options";
-    const type = parameter.type ? textOf(parameter.type) : inferredText(checker.getTypeAtLocation(parameter));
+    const type = parameter.type ? textOf(parameter.type) : formatInferredType(checker.getTypeAtLocation(parameter));
     return `${prefix}${label}${checker.isOptionalParameter(parameter) ? "?" : ""}: ${type}`;
   });
   const head = name + typeParametersOf(node);
-  const returns = node.type ? textOf(node.type) : inferredText(signature.getReturnType());
+  const returns = node.type ? textOf(node.type) : formatInferredType(signature.getReturnType());
   const tail = ts.isConstructorDeclaration(node) ? "" : `: ${returns}`;
   const oneLine = `${head}(${parameters.join(", ")})${tail}`;
   return oneLine.length <= maxWidth ? oneLine : `${head}(\n${parameters.map((one) => `  ${one},\n`).join("")})${tail}`;
@@ -210,7 +210,9 @@ function expand(node: ts.Node): string {
   if (isPrivateName(node)) {
     const type = checker.getTypeAtLocation(node);
     if (isSimple(type))
-      return type.isUnion() && ts.isArrayTypeNode(node.parent) ? `(${inferredText(type)})` : inferredText(type);
+      return type.isUnion() && ts.isArrayTypeNode(node.parent)
+        ? `(${formatInferredType(type)})`
+        : formatInferredType(type);
   }
   let text = "";
   let position = node.getStart();
@@ -237,6 +239,6 @@ function isSimple(type: ts.Type): boolean {
   );
 }
 
-function inferredText(type: ts.Type): string {
+function formatInferredType(type: ts.Type): string {
   return checker.typeToString(type, undefined, ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.InTypeAlias);
 }

@@ -1,14 +1,14 @@
 /** The CLI reference: the same commands, options, notes and examples that `kron help` prints. */
 
 import type { KronCommand } from "../../bin/command.ts";
-import { byErrorCode, ExitCode } from "../../bin/exit-codes.ts";
-import { makeProgram } from "../../bin/program.ts";
+import { ExitCode, exitCodeByErrorCode } from "../../bin/exit-codes.ts";
+import { createProgram } from "../../bin/program.ts";
 import { blocks, code, fence, linkTo, sentence, table } from "./markdown.ts";
 import { propertyDocs } from "./source.ts";
 
 /** Renders the page. */
 export function cliPage(): string {
-  const program = makeProgram();
+  const program = createProgram();
   const commands = subcommandsOf(program);
   return blocks(
     "# CLI reference",
@@ -28,7 +28,7 @@ export function cliPage(): string {
 function renderCommand(command: KronCommand, level: string): string {
   const help = command.createHelp();
   const subcommands = subcommandsOf(command);
-  const aliases = command.shownNames.slice(1);
+  const aliases = command.visibleNames.slice(1);
   // A pure group has no usage of its own, and borrows its examples from its subcommands.
   const isGroup = subcommands.length > 0 && command.registeredArguments.length === 0;
   const examples = command.examples.map(({ line, does }) => `# ${does}\n${line}`).join("\n\n");
@@ -70,7 +70,7 @@ function renderOptions(command: KronCommand): string {
 function renderExitCodes(): string {
   const docs = propertyDocs("ExitCode");
   const rows = Object.entries(ExitCode).map(([name, value]) => {
-    const errors = Object.entries(byErrorCode).filter(([, exitCode]) => exitCode === value);
+    const errors = Object.entries(exitCodeByErrorCode).filter(([, exitCode]) => exitCode === value);
     const links = errors.map(([error]) => `[${code(error)}](errors.md#${error.toLowerCase()})`);
     return [String(value), docs.get(name) ?? "", links.join(", ")];
   });

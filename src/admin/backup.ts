@@ -5,37 +5,37 @@ import { createReadStream, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { checkState } from "../core/checks/invariants.ts";
-import { everyRow } from "../core/model/history.ts";
+import { unlimitedRetention } from "../core/model/history.ts";
 import { digest } from "../core/state/digest.ts";
 import { State } from "../core/state/state.ts";
 import { blocksOf } from "../history/archive.ts";
-import { type Block, deflatedNow } from "../history/block.ts";
+import { type Block, deflateBlockSync } from "../history/block.ts";
 import type { History } from "../history/history.ts";
-import { goneRowsOf, readDropNote } from "../history/pruning.ts";
+import { readDropNote, removedRowsOf } from "../history/pruning.ts";
 import { seriesNames } from "../history/summary.ts";
-import { hex, type Skipped } from "../journal/format/base.ts";
+import { hex, type SkippedDamage } from "../journal/format/base.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
-import { countedDisk } from "../journal/reader.ts";
-import type { Clock, Disk, Progress, SnapshotBatch, SnapshotStore } from "../ports.ts";
+import { withReadProgress } from "../journal/reader.ts";
+import type { Clock, Disk, Progress, SnapshotBackend, SnapshotBatch } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import {
   type DirectoryReading,
   historyOfFiles,
-  type ReadingWatch,
-  readByOlder,
+  type ReadDirectoryOptions,
   readDirectory,
+  readFromOlderSnapshot,
 } from "../runtime/storage/read-directory.ts";
-import { openFileStore } from "../snapshot/backends/file-backend.ts";
-import { PagesWriter, textOfKey } from "../snapshot/backends/pages-file.ts";
-import { nextPath, placeFile } from "../snapshot/backends/snapshot-files.ts";
+import { openFileBackend } from "../snapshot/backends/file-backend.ts";
+import { keyToString, PagesWriter } from "../snapshot/backends/pages-file.ts";
+import { commitFile, nextPath } from "../snapshot/backends/snapshot-files.ts";
 import { writeCheckpoint } from "../snapshot/checkpoint.ts";
-import { blockKeyOf, droppedKey, everything } from "../snapshot/codec/keys.ts";
+import { allKeys, blockKeyOf, droppedKey } from "../snapshot/codec/keys.ts";
 import type { SnapshotMeta } from "../snapshot/codec/meta.ts";
 import { loadSnapshot, readMeta } from "../snapshot/load.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import { checkThere } from "./presence.ts";
+import { checkHasJournal } from "./presence.ts";
 
 /** Describes a backup that has been written and verified. */
 export interface WrittenBackup {
@@ -50,10 +50,10 @@ export interface WrittenBackup {
   readonly snapshotCause: unknown;
   /** Whether some history was damaged and had to be left out. */
   readonly isInPart: boolean;
-  readonly skipped: Skipped | undefined;
+  readonly skipped: SkippedDamage | undefined;
 }
 
-type BackupWatch = Required<Pick<ReadingWatch, "progress" | "withUncommitted">>;
+type BackupOptions = Required<Pick<ReadDirectoryOptions, "progress" | "withUncommitted">>;
 
 /** What we know about the source, for verifying the written file. */
 interface Source extends Pick<WrittenBackup, "snapshotCause" | "isInPart" | "skipped"> {
@@ -61,21 +61,21 @@ interface Source extends Pick<WrittenBackup, "snapshotCause" | "isInPart" | "ski
 }
 
 /** Bounds the retries, since a concurrent writer can keep replacing the snapshot or pruning segments before we read them. */
-const triesMax = 10;
+const maxAttempts = 10;
 /** Attempts that use the newest snapshot before falling back to the older one. Each attempt also retries internally. */
-const triesOfNewest = 1;
+const attemptsWithNewest = 1;
 
 /** Backs up a data directory to one file. Safe while Kron is running, and doesn't contact the running process. */
-export function backUpDirectory(directory: string, path: string, watch: BackupWatch): Promise<WrittenBackup> {
-  return publish(path, watch.progress, (unfinished) => writeSettled(directory, unfinished, watch));
+export function backUpDirectory(directory: string, path: string, options: BackupOptions): Promise<WrittenBackup> {
+  return publish(path, options.progress, (tempPath) => writeWithRetries(directory, tempPath, options));
 }
 
 /** Backs up state and history that have already been loaded. */
-export function backUpReading(reading: Readable, path: string, progress: Progress): Promise<WrittenBackup> {
-  return publish(path, progress, (unfinished) => write(reading, unfinished, progress));
+export function backUpLoaded(reading: LoadedData, path: string, progress: Progress): Promise<WrittenBackup> {
+  return publish(path, progress, (tempPath) => write(reading, tempPath, progress));
 }
 
-type Readable = DirectoryReading & { readonly history: History };
+type LoadedData = DirectoryReading & { readonly history: History };
 
 async function publish(
   path: string,
@@ -83,14 +83,14 @@ async function publish(
   writeTo: (path: string) => Promise<Source>,
 ): Promise<WrittenBackup> {
   // Write under a temporary name, and rename only after verifying.
-  const unfinished = `${path}.unfinished`;
+  const tempPath = `${path}.unfinished`;
   try {
-    const written = await readBack(unfinished, await writeTo(unfinished), progress);
-    nodeDisk.rename(unfinished, path);
+    const written = await verifyBackup(tempPath, await writeTo(tempPath), progress);
+    nodeDisk.rename(tempPath, path);
     nodeDisk.syncDirectory(dirname(path));
     return written;
   } catch (error) {
-    for (const left of [unfinished, nextPath(unfinished)]) rmSync(left, { force: true });
+    for (const leftover of [tempPath, nextPath(tempPath)]) rmSync(leftover, { force: true });
     throw error;
   }
 }
@@ -104,17 +104,17 @@ export async function hashFile(path: string, progress: Progress): Promise<string
   return hash.digest("hex");
 }
 
-async function writeSettled(directory: string, path: string, watch: BackupWatch): Promise<Source> {
-  for (let tries = 1; ; tries += 1) {
+async function writeWithRetries(directory: string, path: string, options: BackupOptions): Promise<Source> {
+  for (let attempt = 1; ; attempt += 1) {
     try {
-      const source = await writeOnce(directory, path, tries > triesOfNewest, watch);
+      const source = await writeOnce(directory, path, attempt > attemptsWithNewest, options);
       if (source !== undefined) return source;
     } catch (error) {
       // Retry only if the source changed under us. A failure to write the backup would just recur.
       const isChanged = isKronError(error, "KRON_SNAPSHOT_FAILED") && error.details?.path !== path;
-      if (tries === triesMax || !isChanged) throw error;
+      if (attempt === maxAttempts || !isChanged) throw error;
     }
-    if (tries === triesMax) throw tooFast(directory);
+    if (attempt === maxAttempts) throw keptChangingError(directory);
   }
 }
 
@@ -122,25 +122,25 @@ async function writeSettled(directory: string, path: string, watch: BackupWatch)
 async function writeOnce(
   directory: string,
   path: string,
-  isByOlder: boolean,
-  watch: BackupWatch,
+  useOlderSnapshot: boolean,
+  options: BackupOptions,
 ): Promise<Source | undefined> {
   const clock = systemClock();
-  const reading = await (isByOlder ? readByOlder : readDirectory)(directory, nodeDisk, clock, {
-    ...watch,
+  const reading = await (useOlderSnapshot ? readFromOlderSnapshot : readDirectory)(directory, nodeDisk, clock, {
+    ...options,
     withHistory: true,
   });
   if (reading === undefined) return undefined;
   try {
-    requireWhole(directory, reading);
-    const history = historyOfFiles(directory, nodeDisk, { state: reading.state, retention: everyRow, clock });
-    return await write({ ...reading, history }, path, watch.progress);
+    requireIntact(directory, reading);
+    const history = historyOfFiles(directory, nodeDisk, { state: reading.state, retention: unlimitedRetention, clock });
+    return await write({ ...reading, history }, path, options.progress);
   } finally {
     await reading.snapshot.file?.store.close();
   }
 }
 
-function tooFast(directory: string): KronError {
+function keptChangingError(directory: string): KronError {
   return new KronError(
     "KRON_BACKUP_FAILED",
     `Cannot back up ${directory}: its files kept changing while they were being read`,
@@ -150,9 +150,9 @@ function tooFast(directory: string): KronError {
   );
 }
 
-function requireWhole(directory: string, { reading, snapshot }: DirectoryReading): void {
+function requireIntact(directory: string, { reading, snapshot }: DirectoryReading): void {
   // A restored directory has a snapshot but no segments until it's first started.
-  if (snapshot.file === undefined) checkThere(directory, reading);
+  if (snapshot.file === undefined) checkHasJournal(directory, reading);
   const { verdict } = reading;
   if (verdict.kind !== "corrupt") return;
   const { segment, offset, firstIndex, lastIndex, fault } = verdict;
@@ -163,7 +163,7 @@ function requireWhole(directory: string, { reading, snapshot }: DirectoryReading
 }
 
 async function write(
-  { state, snapshot, reading, history }: Readable,
+  { state, snapshot, reading, history }: LoadedData,
   path: string,
   progress: Progress,
 ): Promise<Source> {
@@ -193,24 +193,24 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
     progress.add(bytes.length, "bytes");
   };
   progress.begin("copying history", "bytes");
-  let isWhole = true;
+  let isComplete = true;
   for await (const block of blocksOf(archive, recent.baseCount)) {
     if ("header" in block) put(block);
-    else isWhole = false;
+    else isComplete = false;
   }
   recent.closeAll();
-  for (const block of recent.waiting) put(deflatedNow(block));
+  for (const block of recent.waiting) put(deflateBlockSync(block));
   const note = await readDropNote(archive);
   // A running scheduler may have pruned rows newer than the backup. Clip those ranges, since a restored directory will reuse the numbers.
   const ranges = note.ranges
     .filter(({ firstN }) => firstN <= count)
     .map((range) => ({ ...range, lastN: Math.min(range.lastN, count) }));
-  if (goneRowsOf(note) > 0) batch.put(droppedKey, Buffer.from(JSON.stringify({ ...note, ranges })));
+  if (removedRowsOf(note) > 0) batch.put(droppedKey, Buffer.from(JSON.stringify({ ...note, ranges })));
   await history.verify();
-  return isWhole && !history.isDamaged;
+  return isComplete && !history.isDamaged;
 }
 
-async function readBack(path: string, source: Source, progress: Progress): Promise<WrittenBackup> {
+async function verifyBackup(path: string, source: Source, progress: Progress): Promise<WrittenBackup> {
   const { store, meta, state } = await openBackup(path, progress);
   try {
     if (digest(state) !== source.digest) {
@@ -239,14 +239,14 @@ interface BackupStoreOptions {
   readonly disk: Disk;
   readonly clock: Clock;
   /** The snapshot to back up, or undefined if there has never been a checkpoint. The caller closes it. */
-  readonly source: SnapshotStore | undefined;
+  readonly source: SnapshotBackend | undefined;
   /** Tracks the bytes read from `source`. */
   readonly progress: Progress;
   readonly addHistory: (batch: SnapshotBatch) => Promise<void>;
 }
 
 /** Creates the backend. It supports a single write. */
-function backupStore(path: string, { disk, clock, source, progress, addHistory }: BackupStoreOptions): SnapshotStore {
+function backupStore(path: string, { disk, clock, source, progress, addHistory }: BackupStoreOptions): SnapshotBackend {
   return {
     kind: "file",
     bytes: 0,
@@ -258,13 +258,13 @@ function backupStore(path: string, { disk, clock, source, progress, addHistory }
         await fill(writer);
         // Copy without yielding, because a concurrent writer will soon reuse these pages.
         progress.begin("copying the snapshot", "bytes", source?.bytes);
-        source?.visit(everything, (key, value) => {
-          if (!writer.decides(textOfKey(key))) writer.put(key, value);
+        source?.visit(allKeys, (key, value) => {
+          if (!writer.hasChanged(keyToString(key))) writer.put(key, value);
           return true;
         });
         await addHistory(writer);
         (await writer.finish(new TimeSlice(clock))).close();
-        placeFile(disk, path);
+        commitFile(disk, path);
       } catch (error) {
         writer.discard();
         throw error;
@@ -282,7 +282,7 @@ const exportStart = '{"kind":"export"';
 /** A verified backup. */
 export interface OpenedBackup {
   /** The caller must close it. */
-  readonly store: SnapshotStore;
+  readonly store: SnapshotBackend;
   readonly meta: SnapshotMeta;
   readonly state: State;
 }
@@ -294,22 +294,22 @@ export interface OpenedBackup {
 export async function openBackup(path: string, progress: Progress): Promise<OpenedBackup> {
   const found = nodeDisk.stat(path);
   if (found?.kind !== "file") {
-    const got = found === undefined ? "file not found" : "not a regular file";
-    throw new KronError("KRON_PATH_NOT_FOUND", `Cannot open backup ${path}: ${got}`);
+    const reason = found === undefined ? "file not found" : "not a regular file";
+    throw new KronError("KRON_PATH_NOT_FOUND", `Cannot open backup ${path}: ${reason}`);
   }
   if (isExport(path)) {
     const message = `${path} is an export, not a backup`;
     throw new KronError("KRON_OPTION_INVALID", message, { hint: "Use `kron import` to load it" });
   }
   progress.begin("reading the backup", "bytes");
-  const store = await openFileStore(path, { disk: countedDisk(nodeDisk, progress), clock: systemClock() });
+  const store = await openFileBackend(path, { disk: withReadProgress(nodeDisk, progress), clock: systemClock() });
   try {
     const meta = readMeta(store);
-    if (meta === undefined) throw senseless(path, "it's empty");
+    if (meta === undefined) throw corruptBackupError(path, "it's empty");
     const state = new State();
     loadSnapshot(store, meta, state);
     const [problem] = checkState(state);
-    if (problem !== undefined) throw senseless(path, problem);
+    if (problem !== undefined) throw corruptBackupError(path, problem);
     return { store, meta, state };
   } catch (error) {
     await store.close();
@@ -329,8 +329,8 @@ function isExport(path: string): boolean {
   return Buffer.from(start).toString("latin1") === exportStart;
 }
 
-function senseless(path: string, what: string): KronError {
-  return new KronError("KRON_SNAPSHOT_CORRUPT", `The backup ${path} is corrupt: ${what}`, {
+function corruptBackupError(path: string, reason: string): KronError {
+  return new KronError("KRON_SNAPSHOT_CORRUPT", `The backup ${path} is corrupt: ${reason}`, {
     hint: "Use a different backup",
     details: { path },
   });

@@ -4,9 +4,9 @@ import { existsSync, realpathSync } from "node:fs";
 import type { RuntimeClient } from "../api/contract/operations.ts";
 import type { MarkStore } from "../config/sync.ts";
 import type { State } from "../core/state/state.ts";
-import type { JournalReading } from "../journal/reader.ts";
+import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import type { ReadingWatch } from "../runtime/storage/read-directory.ts";
+import type { ReadDirectoryOptions } from "../runtime/storage/read-directory.ts";
 import { systemClock } from "../system/system.ts";
 import type { WrittenBackup } from "./backup.ts";
 import type { Examined } from "./doctor/doctor.ts";
@@ -30,7 +30,7 @@ export class DirectoryStorage implements Storage {
     const runtime = await IpcClient.connect(dataDir, { clock: systemClock(), deadlineMs: dialTimeoutMs })
       .then((client) => withStatus(client as RuntimeClient))
       .catch((error: unknown) => {
-        throw isKronError(error, "KRON_UNREACHABLE") || isGone(error) ? unreachable(dataDir, error) : error;
+        throw isKronError(error, "KRON_UNREACHABLE") || isGone(error) ? unreachableError(dataDir, error) : error;
       });
     // A copied directory has the same token and may point to the same port, so check that we reached the right process.
     const actual = runtime.status.dataDir;
@@ -55,12 +55,12 @@ export class DirectoryStorage implements Storage {
     return (await import("./offline.ts")).readStateOrEmpty(this.#options);
   }
 
-  async replay(watch: ReadingWatch): Promise<Offline> {
+  async replay(watch: ReadDirectoryOptions): Promise<Offline> {
     return (await import("./offline.ts")).replayDirectory(this.#options, watch);
   }
 
   async lock(): Promise<WritableState> {
-    return (await import("./locked-directory.ts")).openForChanges(this.#options);
+    return (await import("./locked-directory.ts")).openForWriting(this.#options);
   }
 
   async examine(): Promise<Examined> {
@@ -71,7 +71,7 @@ export class DirectoryStorage implements Storage {
     return (await import("./journal-maintenance.ts")).verifyJournal(this.#options);
   }
 
-  async scan(from: number, visit: EntryVisitor): Promise<JournalReading | undefined> {
+  async scan(from: number, visit: EntryVisitor): Promise<JournalReadResult | undefined> {
     return (await import("./journal-maintenance.ts")).scanJournal(this.#options.dataDir, from, visit);
   }
 
@@ -81,7 +81,7 @@ export class DirectoryStorage implements Storage {
   }
 
   async openMarks(): Promise<MarkStore> {
-    return (await import("../config/sync.ts")).fileMarks(this.#options.dataDir);
+    return (await import("../config/sync.ts")).createFileMarkStore(this.#options.dataDir);
   }
 
   close(): Promise<void> {
@@ -94,7 +94,7 @@ function realPath(directory: string): string | undefined {
   return existsSync(directory) ? realpathSync(directory) : undefined;
 }
 
-function unreachable(dataDir: string, cause: KronError): KronError {
+function unreachableError(dataDir: string, cause: KronError): KronError {
   const pid = findLockHolder(dataDir);
   if (pid === undefined) {
     return new KronError("KRON_UNREACHABLE", `Kron isn't running in ${dataDir}`, {

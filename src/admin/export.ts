@@ -2,19 +2,19 @@
 
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";
-import { givenPayload } from "../core/model/payload.ts";
+import { fromLoggedPayload } from "../core/model/payload.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
 import type { State } from "../core/state/state.ts";
-import { redactDefinition, redactedPlaces } from "../core/views/redact.ts";
+import { redactDefinition, redactedOptions } from "../core/views/redact.ts";
 import { viewRow } from "../engine/views.ts";
 import { hex } from "../journal/format/base.ts";
-import { taggedPayload } from "./payload-json.ts";
+import { encodePayloadJson } from "./payload-json.ts";
 
 /** The format version. Bump it whenever older readers could misinterpret an export. */
 export const exportFormat = 1;
 
 /** Maps each internal status code to its name in an export. */
-export const statusNames: readonly (readonly [number: number, name: string])[] = [
+export const statusNames: readonly (readonly [code: number, name: string])[] = [
   [Status.ACTIVE, "active"],
   [Status.PAUSED, "paused"],
   [Status.COMPLETED, "completed"],
@@ -42,7 +42,7 @@ export interface TimerLine {
 }
 
 /** Builds the header line. */
-export function headLine(state: State, { version, uuid, nowMs, hasHistory }: ExportSource): object {
+export function headerLine(state: State, { version, uuid, nowMs, hasHistory }: ExportSource): object {
   return {
     kind: "export",
     version,
@@ -57,27 +57,27 @@ export function headLine(state: State, { version, uuid, nowMs, hasHistory }: Exp
 }
 
 /** Builds a timer's line. Unless `withSecrets` is set, secrets are replaced with `[redacted]` and listed in `redacted`. */
-export function timerLine(state: State, slot: number, withSecrets: boolean): TimerLine {
+export function timerLine(state: State, timerIndex: number, withSecrets: boolean): TimerLine {
   const { timers, definitions } = state;
-  const whole = definitions.get(timers.definition.get(slot));
-  const definition = withSecrets ? whole : redactDefinition(whole);
-  const redacted = withSecrets ? [] : redactedPlaces(definition.target, definition.heartbeat);
-  const anchorMs = timers.anchorMs.get(slot);
-  const payload = givenPayload(timers.payload(slot));
-  const status = timers.status.get(slot);
+  const unredacted = definitions.get(timers.definition.get(timerIndex));
+  const definition = withSecrets ? unredacted : redactDefinition(unredacted);
+  const redacted = withSecrets ? [] : redactedOptions(definition.target, definition.heartbeat);
+  const anchorMs = timers.anchorMs.get(timerIndex);
+  const payload = fromLoggedPayload(timers.payload(timerIndex));
+  const status = timers.status.get(timerIndex);
   return {
     kind: "timer",
-    id: timers.idOf(slot),
-    status: statusNames.find(([number]) => number === status)?.[1],
+    id: timers.idOf(timerIndex),
+    status: statusNames.find(([code]) => code === status)?.[1],
     options: {
       ...scheduleOptionsOf(definition, anchorMs),
-      ...(timers.tags.has(slot) && { tags: timers.ownTags(slot) }),
-      ...(payload !== undefined && { payload: taggedPayload(payload) }),
+      ...(timers.tags.has(timerIndex) && { tags: timers.ownTags(timerIndex) }),
+      ...(payload !== undefined && { payload: encodePayloadJson(payload) }),
     },
     anchorMs,
-    nextAtMs: timers.nextAtMs.get(slot) || null,
-    createdAtMs: timers.createdAtMs.get(slot),
-    unfinishedRuns: timers.liveRuns.get(slot),
+    nextAtMs: timers.nextAtMs.get(timerIndex) || null,
+    createdAtMs: timers.createdAtMs.get(timerIndex),
+    unfinishedRuns: timers.liveRuns.get(timerIndex),
     ...(redacted.length > 0 && { redacted }),
   };
 }
@@ -86,5 +86,5 @@ export function timerLine(state: State, slot: number, withSecrets: boolean): Tim
 export function historyLine(row: FinishedRun): object {
   const entry = { ...viewRow(row.timerId, row), timerId: row.timerId };
   const { result } = entry;
-  return { kind: "history", ...entry, ...(result !== undefined && { result: taggedPayload(result) }) };
+  return { kind: "history", ...entry, ...(result !== undefined && { result: encodePayloadJson(result) }) };
 }

@@ -2,16 +2,22 @@
 
 import type { TimerDefinition } from "../core/model/definition.ts";
 import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../core/model/ids.ts";
-import { isPlainObject, optionError, type RawOptions, readCount, readOptions } from "../core/options/option-parser.ts";
+import {
+  isPlainObject,
+  optionError,
+  parseInteger,
+  type RawOptions,
+  validateOptions,
+} from "../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
 import { nextOccurrence } from "../core/plan/recurrence.ts";
-import { instantMsMax } from "../core/time/instant.ts";
-import { refuseRedacted } from "../core/views/redact.ts";
+import { maxInstantMs } from "../core/time/instant.ts";
+import { rejectRedacted } from "../core/views/redact.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { parseExactJson } from "../primitives/exact-json.ts";
 import { exportFormat, statusNames } from "./export.ts";
-import { untaggedPayload } from "./payload-json.ts";
+import { decodePayloadJson } from "./payload-json.ts";
 
 /** A timer to create. */
 export interface ImportedTimer {
@@ -36,17 +42,17 @@ export interface LineProblem {
   readonly message: string;
 }
 
-const problemsKept = 20;
+const maxProblems = 20;
 
-const headNames: ReadonlySet<string> = new Set([
+const headerFields: ReadonlySet<string> = new Set([
   ...["kind", "version", "format", "source", "asOfEntry", "asOfMs", "exportedAtMs", "timers", "history"],
 ]);
-const timerNames: ReadonlySet<string> = new Set([
+const timerFields: ReadonlySet<string> = new Set([
   ...["kind", "id", "status", "options", "anchorMs", "nextAtMs", "createdAtMs", "unfinishedRuns", "redacted"],
 ]);
 
 /** Parses an export line by line. */
-export class ImportReader {
+export class ImportParser {
   readonly timers: ImportedTimer[] = [];
   readonly problems: LineProblem[] = [];
   problemCount = 0;
@@ -60,16 +66,16 @@ export class ImportReader {
   #asOfMs: number | undefined;
   readonly #recurrences: Recurrences;
   readonly #lineOfId = new Map<string, number>();
-  #hasHead = false;
+  #hasHeader = false;
   #timersExpected: number | undefined;
 
   constructor(recurrences: Recurrences) {
     this.#recurrences = recurrences;
   }
 
-  take({ number, text }: NumberedLine): void {
+  addLine({ number, text }: NumberedLine): void {
     try {
-      this.#take(parseLine(text), number);
+      this.#parseRecord(parseLine(text), number);
     } catch (error) {
       if (!isKronError(error)) throw error;
       this.#addProblem(number, error.hint === undefined ? error.message : `${error.message} (${error.hint})`);
@@ -78,7 +84,7 @@ export class ImportReader {
 
   /** Call once, after the last line. */
   finish(): void {
-    if (!this.#hasHead && this.problemCount === 0) {
+    if (!this.#hasHeader && this.problemCount === 0) {
       this.#addProblem(1, 'The file is empty; expected a header line of kind "export"');
     }
     const expected = this.#timersExpected;
@@ -91,63 +97,63 @@ export class ImportReader {
 
   #addProblem(line: number, message: string): void {
     this.problemCount += 1;
-    if (this.problems.length < problemsKept) this.problems.push({ line, message });
+    if (this.problems.length < maxProblems) this.problems.push({ line, message });
   }
 
-  #take(line: RawOptions, number: number): void {
+  #parseRecord(line: RawOptions, number: number): void {
     const { kind } = line;
-    if (!this.#hasHead) {
-      this.#hasHead = true;
-      if (kind !== "export") throw wrongKind('"export" in the first line', kind);
-      this.#takeHead(readOptions(line, "the first line", "", headNames));
-    } else if (kind === "timer") this.#takeTimer(readOptions(line, "a timer's line", "", timerNames), number);
+    if (!this.#hasHeader) {
+      this.#hasHeader = true;
+      if (kind !== "export") throw invalidKindError('"export" in the first line', kind);
+      this.#parseHeader(validateOptions(line, "the first line", "", headerFields));
+    } else if (kind === "timer") this.#parseTimer(validateOptions(line, "a timer's line", "", timerFields), number);
     else if (kind === "history") this.historyLines += 1;
-    else throw wrongKind('"timer" or "history"', kind);
+    else throw invalidKindError('"timer" or "history"', kind);
   }
 
-  #takeHead({ format, timers, asOfMs }: RawOptions): void {
+  #parseHeader({ format, timers, asOfMs }: RawOptions): void {
     if (format !== exportFormat) {
       throw new KronError("KRON_OPTION_INVALID", `Unsupported export format (expected format ${exportFormat})`, {
         hint: "Use the version of Kron that created the export, or a later one",
       });
     }
-    if (timers !== undefined) this.#timersExpected = readCount(timers, "timers", 0, Number.MAX_SAFE_INTEGER);
-    this.#asOfMs = readTime(asOfMs, "asOfMs");
+    if (timers !== undefined) this.#timersExpected = parseInteger(timers, "timers", 0, Number.MAX_SAFE_INTEGER);
+    this.#asOfMs = parseTime(asOfMs, "asOfMs");
   }
 
-  #takeTimer(line: RawOptions, number: number): void {
+  #parseTimer(line: RawOptions, number: number): void {
     const { status, unfinishedRuns } = line;
     if (!isPlainObject(line.options)) throw optionError("options", "Expected options to be an object");
-    const options = { ...line.options, payload: untaggedPayload(line.options.payload) };
+    const options = { ...line.options, payload: decodePayloadJson(line.options.payload) };
     const { tenant, name: exportedName } = splitScopedId(parseScopedId(line.id));
     // An exported `onDead` job is named after a run ID, which this log may yet assign to a run of its own.
     const name = exportedName.startsWith(reservedPrefix) ? `imported:${exportedName}` : exportedName;
     const request = parseScheduleOptions(name, options, (schedule) => this.#recurrences.compile(name, schedule));
     const id = scopedId(tenant, name);
     const { definition, atMs, payloadBytes } = request;
-    refuseRedacted(definition.target, "Fill it in, or export with --secrets");
-    const before = this.#lineOfId.get(id);
-    if (before !== undefined) throw optionError("id", `Duplicate timer ID (first used on line ${before})`);
+    rejectRedacted(definition.target, "Fill it in, or export with --secrets");
+    const firstLine = this.#lineOfId.get(id);
+    if (firstLine !== undefined) throw optionError("id", `Duplicate timer ID (first used on line ${firstLine})`);
     this.#lineOfId.set(id, number);
-    readTime(line.createdAtMs, "createdAtMs");
-    if (unfinishedRuns !== undefined) readCount(unfinishedRuns, "unfinishedRuns", 0, Number.MAX_SAFE_INTEGER);
-    const anchorMs = readTime(line.anchorMs, "anchorMs");
-    const nextAtMs = readTime(line.nextAtMs, "nextAtMs", 1);
+    parseTime(line.createdAtMs, "createdAtMs");
+    if (unfinishedRuns !== undefined) parseInteger(unfinishedRuns, "unfinishedRuns", 0, Number.MAX_SAFE_INTEGER);
+    const anchorMs = parseTime(line.anchorMs, "anchorMs");
+    const nextAtMs = parseTime(line.nextAtMs, "nextAtMs", 1);
     checkTimes(definition, atMs, anchorMs, nextAtMs);
-    if (readStatus(status) === "finished") {
+    if (parseStatus(status) === "finished") {
       this.finishedTimers += 1;
       return;
     }
-    const fromMs = this.#countsFromMs(id, definition, anchorMs, nextAtMs);
+    const fromMs = this.#scheduleOriginMs(id, definition, anchorMs, nextAtMs);
     this.timers.push({ id, options, fromMs, isPaused: status === "paused", payloadBytes });
   }
 
-  #countsFromMs(id: string, definition: TimerDefinition, anchorMs?: number, nextAtMs?: number): number | undefined {
+  #scheduleOriginMs(id: string, definition: TimerDefinition, anchorMs?: number, nextAtMs?: number): number | undefined {
     const { schedule } = definition;
     if (schedule.kind === "after" && anchorMs !== undefined) return anchorMs;
     if (nextAtMs === undefined || schedule.kind === "at") return undefined;
     if (schedule.kind !== "cron") return nextAtMs - (schedule.kind === "every" ? schedule.everyMs : schedule.afterMs);
-    const foundMs = nextOccurrence(this.#recurrences.make(id, definition, nextAtMs - 1), nextAtMs - 1);
+    const foundMs = nextOccurrence(this.#recurrences.create(id, definition, nextAtMs - 1), nextAtMs - 1);
     if (foundMs === nextAtMs) return nextAtMs - 1;
     // A `@reboot` timer has no next due time.
     if (foundMs === undefined) return undefined;
@@ -180,8 +186,8 @@ function checkTimes(
     throw optionError("anchorMs", `Expected anchorMs to equal at (${atMs}), got ${anchorMs}`);
   }
   const periodMs = schedule.kind === "every" ? schedule.everyMs : schedule.kind === "after" ? schedule.afterMs : 0;
-  if (anchorMs !== undefined && anchorMs + periodMs > instantMsMax) {
-    throw optionError("anchorMs", `Expected anchorMs to be at most ${instantMsMax - periodMs}, got ${anchorMs}`);
+  if (anchorMs !== undefined && anchorMs + periodMs > maxInstantMs) {
+    throw optionError("anchorMs", `Expected anchorMs to be at most ${maxInstantMs - periodMs}, got ${anchorMs}`);
   }
   if (nextAtMs === undefined) return;
   const onceMs = atMs ?? (schedule.kind === "after" && anchorMs !== undefined ? anchorMs + schedule.afterMs : nextAtMs);
@@ -194,18 +200,18 @@ function checkTimes(
 }
 
 /** Parses a timestamp in epoch milliseconds. Exports use null for a missing value. */
-function readTime(value: unknown, what: string, min = 0): number | undefined {
-  return value === undefined || value === null ? undefined : readCount(value, what, min, instantMsMax);
+function parseTime(value: unknown, field: string, min = 0): number | undefined {
+  return value === undefined || value === null ? undefined : parseInteger(value, field, min, maxInstantMs);
 }
 
-function readStatus(value: unknown): "active" | "finished" {
+function parseStatus(value: unknown): "active" | "finished" {
   if (value === undefined || value === "active" || value === "paused") return "active";
   if (statusNames.some(([, name]) => name === value)) return "finished";
   const names = statusNames.map(([, name]) => `"${name}"`).join(", ");
   throw optionError("status", `Expected status to be one of ${names}`);
 }
 
-function wrongKind(expected: string, got: unknown): KronError {
+function invalidKindError(expected: string, got: unknown): KronError {
   const shown = typeof got === "string" ? `"${got.slice(0, 40)}"` : "none";
   return optionError("kind", `Expected kind to be ${expected}, got ${shown}`);
 }

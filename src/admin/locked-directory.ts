@@ -1,13 +1,13 @@
 /** Opens a data directory for writing. It's locked and recovered as at startup, but no timers run. */
 
-import { checkKronOptions } from "../config/kron-options.ts";
+import { parseKronOptions } from "../config/kron-options.ts";
 import { apply } from "../core/apply/apply.ts";
-import { everyRow } from "../core/model/history.ts";
+import { unlimitedRetention } from "../core/model/history.ts";
 import { checkEntry } from "../core/model/record-shape.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import type { JournalNotice } from "../journal/format/errors.ts";
-import { lockJournal, type OpenedJournal } from "../journal/journal.ts";
-import { DirectoryOpening, type DirectorySettings, type OpenedDirectory } from "../runtime/storage/open-directory.ts";
+import { type FileJournal, lockJournal } from "../journal/journal.ts";
+import { DirectoryOpener, type DirectorySettings, type OpenedDirectory } from "../runtime/storage/open-directory.ts";
 import type { SnapshotNotice } from "../snapshot/errors.ts";
 import { systemZones } from "../system/zone-source.ts";
 import type { DirectoryOptions } from "./offline.ts";
@@ -25,14 +25,14 @@ export interface LockOptions extends Pick<DirectoryOptions, "dataDir" | "progres
 export async function withLockedDirectory<T>(
   options: LockOptions,
   work: (directory: OpenedDirectory, settings: DirectorySettings) => Promise<T>,
-  more: Partial<DirectorySettings> = {},
+  overrides: Partial<DirectorySettings> = {},
 ): Promise<T> {
-  const { directory, settings, close } = await lockDirectory(options, more);
+  const { directory, settings, close } = await lockDirectory(options, overrides);
   return work(directory, settings).finally(close);
 }
 
 /** Locks the data directory for an offline client, creating it if necessary. Rejects with the same errors as `withLockedDirectory`. */
-export async function openForChanges(options: LockOptions): Promise<WritableState> {
+export async function openForWriting(options: LockOptions): Promise<WritableState> {
   const { directory, close } = await lockDirectory(options);
   const { journal, snapshot, history } = directory;
   return {
@@ -41,22 +41,22 @@ export async function openForChanges(options: LockOptions): Promise<WritableStat
     history,
     recurrences: new Recurrences(systemZones()),
     openLog(engine) {
-      engine.ledger.open(journal, engine);
-      journal.start(engine.ledger);
+      engine.logWriter.open(journal, engine);
+      journal.start(engine.logWriter);
     },
     close,
   };
 }
 
-async function lockDirectory({ dataDir, onNotice, progress }: LockOptions, more: Partial<DirectorySettings> = {}) {
+async function lockDirectory({ dataDir, onNotice, progress }: LockOptions, overrides: Partial<DirectorySettings> = {}) {
   // We don't know the app's retention settings, so don't prune any history.
   const settings = {
-    ...checkKronOptions({}),
-    retention: everyRow,
+    ...parseKronOptions({}),
+    retention: unlimitedRetention,
     reportJournal: onNotice,
     reportSnapshot: onNotice,
     progress,
-    ...more,
+    ...overrides,
   };
   const directory = await openDirectory(dataDir, settings);
   const close = async (): Promise<void> => {
@@ -68,7 +68,7 @@ async function lockDirectory({ dataDir, onNotice, progress }: LockOptions, more:
 }
 
 async function openDirectory(dataDir: string, settings: DirectorySettings): Promise<OpenedDirectory> {
-  const opening = new DirectoryOpening<OpenedJournal>(dataDir, settings);
+  const opening = new DirectoryOpener<FileJournal>(dataDir, settings);
   try {
     const log = await opening.lock(lockJournal);
     const snapshot = await opening.loadSnapshot(log);

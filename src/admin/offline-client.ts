@@ -4,22 +4,22 @@
  */
 
 import { type Caller, methodNames, operations, type RuntimeClient } from "../api/contract/operations.ts";
-import { localCaller } from "../api/handlers/local-caller.ts";
-import { serviceMethods } from "../api/handlers/service.ts";
+import { createLocalCaller } from "../api/handlers/local-caller.ts";
+import { createServiceMethods } from "../api/handlers/service.ts";
 import { isPlainObject } from "../core/options/option-parser.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { KronError } from "../primitives/errors.ts";
-import { filesEngine } from "../runtime/storage/files-engine.ts";
+import { createOfflineContext } from "../runtime/storage/files-engine.ts";
 import { systemClock } from "../system/system.ts";
 import type { Offline } from "./offline.ts";
 
 /** An API client, either over a socket or offline. */
 export type OperationClient = Caller & Pick<RuntimeClient, "onClose" | "close">;
 
-const readingMethods: ReadonlySet<string> = new Set(methodNames.filter((name) => operations[name].readsFiles));
-const silent = (): void => undefined;
+const readOnlyMethods: ReadonlySet<string> = new Set(methodNames.filter((name) => operations[name].worksOffline));
+const noop = (): void => undefined;
 
 type ReadableState = Pick<Offline, "directory" | "state" | "recurrences" | "history" | "close">;
 
@@ -38,17 +38,17 @@ export function createOfflineClient(
   const isWritable = "openLog" in data;
   const notRunning = (): KronError => new KronError("KRON_STOPPED", `Kron isn't running ${location}`);
   const clock = systemClock();
-  const asked = filesEngine(data, clock);
-  if (isWritable) data.openLog(asked.engine);
-  const methods = serviceMethods({
+  const context = createOfflineContext(data, clock);
+  if (isWritable) data.openLog(context.engine);
+  const methods = createServiceMethods({
     dataDir: data.directory,
     uuid: "",
     mode: "embedded",
     startedAtMs: state.atMs,
-    ...asked,
+    ...context,
     disk: nodeDisk,
     realClock: clock,
-    snapshots: { snapshotIndex: 0, compact: () => Promise.reject(notRunning()), onWritten: () => silent },
+    snapshots: { snapshotIndex: 0, compact: () => Promise.reject(notRunning()), onWritten: () => noop },
     phase: () => (runtime.state === "never" ? "new" : "stopped"),
     drainMs: () => 0,
     shutdown: () => Promise.reject(notRunning()),
@@ -57,10 +57,10 @@ export function createOfflineClient(
     hosts: () => [],
   });
   const find = (name: string, params: unknown): IpcMethod => {
-    const isRead = readingMethods.has(name) || (isPlainObject(params) && params.dryRun === true);
+    const isRead = readOnlyMethods.has(name) || (isPlainObject(params) && params.dryRun === true);
     const method = methods.get(name);
     if (method === undefined || (!isWritable && !isRead)) throw notRunning();
     return method;
   };
-  return { ...localCaller(find), onClose: silent, close: () => data.close() };
+  return { ...createLocalCaller(find), onClose: noop, close: () => data.close() };
 }

@@ -1,6 +1,6 @@
 /** Read-only access to a data directory: loads the snapshot and replays the journal. */
 
-import { everyRow } from "../core/model/history.ts";
+import { unlimitedRetention } from "../core/model/history.ts";
 import { State } from "../core/state/state.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import type { History } from "../history/history.ts";
@@ -10,13 +10,13 @@ import { isKronError } from "../primitives/errors.ts";
 import {
   type DirectoryReading,
   historyOfFiles,
-  type ReadingWatch,
-  readByOlder,
+  type ReadDirectoryOptions,
   readDirectory,
+  readFromOlderSnapshot,
 } from "../runtime/storage/read-directory.ts";
 import { systemClock } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
-import { checkDirectory, checkThere, findRuntime, type RuntimePresence } from "./presence.ts";
+import { checkDirectory, checkHasJournal, findRuntime, type RuntimePresence } from "./presence.ts";
 
 /** Options for operations on a data directory. */
 export interface DirectoryOptions {
@@ -38,13 +38,13 @@ export interface Offline extends DirectoryReading {
 }
 
 /** Bounds the retries, since a writer that checkpoints often may replace the files several times. */
-const triesMax = 20;
+const maxAttempts = 20;
 
 /** Loads a data directory. Rejects with `KRON_PATH_NOT_FOUND` if it has no journal, or with any error from `readDirectory`. */
 export async function openOffline(options: DirectoryOptions): Promise<Offline> {
   const { dataDir, progress } = options;
   checkDirectory(dataDir);
-  return offlineOf(options, await readDirectory(dataDir, nodeDisk, systemClock(), { progress, withHistory: true }));
+  return toOffline(options, await readDirectory(dataDir, nodeDisk, systemClock(), { progress, withHistory: true }));
 }
 
 /** Reads only the state, which is empty if the directory is missing or empty. */
@@ -57,26 +57,30 @@ export async function readStateOrEmpty(options: DirectoryOptions): Promise<State
 }
 
 /** Like `openOffline`, but starts from the older snapshot if it can, so that `watch` sees as many entries as the journal still has. */
-export async function replayDirectory(options: DirectoryOptions, watch: ReadingWatch): Promise<Offline> {
+export async function replayDirectory(options: DirectoryOptions, watch: ReadDirectoryOptions): Promise<Offline> {
   const { dataDir, progress } = options;
   checkDirectory(dataDir);
   const clock = systemClock();
-  const older = await readByOlder(dataDir, nodeDisk, clock, { ...watch, progress }, true);
-  return offlineOf(options, older ?? (await readDirectory(dataDir, nodeDisk, clock, { ...watch, progress })));
+  const older = await readFromOlderSnapshot(dataDir, nodeDisk, clock, { ...watch, progress }, true);
+  return toOffline(options, older ?? (await readDirectory(dataDir, nodeDisk, clock, { ...watch, progress })));
 }
 
 /** Throws `KRON_PATH_NOT_FOUND` if the directory has no journal. */
-function offlineOf(options: DirectoryOptions, directory: DirectoryReading): Offline {
+function toOffline(options: DirectoryOptions, directory: DirectoryReading): Offline {
   const { state, snapshot, reading } = directory;
   const store = snapshot.file?.store;
   // A restored directory has a snapshot but no segments until it's first started.
-  if (store === undefined) checkThere(options.dataDir, reading);
+  if (store === undefined) checkHasJournal(options.dataDir, reading);
   return {
     ...directory,
     directory: options.dataDir,
     recurrences: new Recurrences(systemZones()),
     runtime: findRuntime(options.dataDir, state),
-    history: historyOfFiles(options.dataDir, nodeDisk, { state, retention: everyRow, clock: { nowMs: options.nowMs } }),
+    history: historyOfFiles(options.dataDir, nodeDisk, {
+      state,
+      retention: unlimitedRetention,
+      clock: { nowMs: options.nowMs },
+    }),
     close: async () => store?.close(),
   };
 }
@@ -85,16 +89,16 @@ function offlineOf(options: DirectoryOptions, directory: DirectoryReading): Offl
  * Calls `read`, retrying if a concurrent writer replaced the files. That shows up as `KRON_SNAPSHOT_FAILED`, or as a result for which
  * `isStale` is true.
  */
-export async function retriedBesideWriter<T>(
+export async function retryOnConcurrentWrite<T>(
   read: () => Promise<T>,
   isStale: (result: T) => boolean = () => false,
 ): Promise<T> {
-  for (let tries = triesMax; ; tries -= 1) {
+  for (let attemptsLeft = maxAttempts; ; attemptsLeft -= 1) {
     try {
       const result = await read();
-      if (tries === 1 || !isStale(result)) return result;
+      if (attemptsLeft === 1 || !isStale(result)) return result;
     } catch (error) {
-      if (tries === 1 || !isKronError(error, "KRON_SNAPSHOT_FAILED")) throw error;
+      if (attemptsLeft === 1 || !isKronError(error, "KRON_SNAPSHOT_FAILED")) throw error;
     }
   }
 }

@@ -4,11 +4,11 @@
  */
 
 import type { RuntimeClient } from "../api/contract/operations.ts";
-import { readStore } from "../config/store-options.ts";
+import { parseStore } from "../config/store-options.ts";
 import { formatMarks, type MarkStore, parseMarks } from "../config/sync.ts";
 import { apply } from "../core/apply/apply.ts";
-import { everyRow } from "../core/model/history.ts";
-import { checkEntry, refuseLater } from "../core/model/record-shape.ts";
+import { unlimitedRetention } from "../core/model/history.ts";
+import { checkEntry, rejectNewerVersion } from "../core/model/record-shape.ts";
 import type { State } from "../core/state/state.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { IpcClient } from "../ipc/client.ts";
@@ -17,7 +17,7 @@ import { historyOfStore, readStoreState, type StoreReading, scanStoreLog } from 
 import { StoreNode } from "../postgres/store-node.ts";
 import { LeaderLease } from "../postgres/tables/leader-lease.ts";
 import { KronError } from "../primitives/errors.ts";
-import type { ReadingWatch } from "../runtime/storage/read-directory.ts";
+import type { ReadDirectoryOptions } from "../runtime/storage/read-directory.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
 import type { WrittenBackup } from "./backup.ts";
@@ -43,7 +43,7 @@ export class PostgresStorage implements Storage {
   /** Rejects with `KRON_STORE_FAILED`, or with `KRON_STORE_UNUSABLE` if the schema has no tables. */
   static async open(url: string, options: StorageOptions): Promise<PostgresStorage> {
     const deps = { clock: systemClock(), random: systemRandom(), isNewRefused: true };
-    return new PostgresStorage(await StoreNode.open(readStore(url), deps), options);
+    return new PostgresStorage(await StoreNode.open(parseStore(url), deps), options);
   }
 
   async dial(): Promise<DialedRuntime> {
@@ -59,7 +59,7 @@ export class PostgresStorage implements Storage {
     try {
       const socket = await this.#node.connectToLeader();
       if (socket === undefined) return undefined;
-      const client = await IpcClient.over(socket, { clock: systemClock(), deadlineMs: dialTimeoutMs });
+      const client = await IpcClient.overSocket(socket, { clock: systemClock(), deadlineMs: dialTimeoutMs });
       return await withStatus(client as RuntimeClient);
     } catch (error) {
       if (isGone(error)) return undefined;
@@ -78,7 +78,7 @@ export class PostgresStorage implements Storage {
     return offline.state;
   }
 
-  async replay({ begin }: ReadingWatch): Promise<Offline> {
+  async replay({ begin }: ReadDirectoryOptions): Promise<Offline> {
     const onApplied = begin?.();
     const reading = await readStoreState(this.#node, (state) => (index, term, entry) => {
       const applied = apply(state, index, term, checkEntry(entry, `index ${index}`));
@@ -91,15 +91,15 @@ export class PostgresStorage implements Storage {
     if (this.#dialError !== undefined) throw this.#dialError;
     const { table } = this.#node;
     const clock = systemClock();
-    const endedEpoch = await this.#node.endedOwner();
-    const takenMs = clock.monotonicMs();
-    const term = await table.take(endedEpoch);
+    const endedEpoch = await this.#node.findExitedLeader();
+    const acquiredAtMs = clock.monotonicMs();
+    const term = await table.acquire(endedEpoch);
     if (term === undefined) {
       throw new KronError("KRON_STORE_HELD", "Another process is leading this store, so nothing was changed", {
         hint: "Run the command again without --offline",
       });
     }
-    const lease = new LeaderLease(table, clock, term.epoch, takenMs);
+    const lease = new LeaderLease(table, clock, term.epoch, acquiredAtMs);
     try {
       const loss = await table.findLoss(true);
       if (loss !== undefined) this.#options.onWarning(loss);
@@ -109,8 +109,8 @@ export class PostgresStorage implements Storage {
       return {
         ...offline,
         openLog(engine) {
-          log = new PostgresLog({ table, lease, clock, sink: engine.ledger, lastIndex: term.seq });
-          engine.ledger.open(log, engine);
+          log = new PostgresLog({ table, lease, clock, sink: engine.logWriter, lastIndex: term.seq });
+          engine.logWriter.open(log, engine);
         },
         close: () => Promise.resolve(log?.close()).finally(() => lease.close()),
       };
@@ -132,16 +132,16 @@ export class PostgresStorage implements Storage {
 
   async scan(from: number, visit: EntryVisitor): Promise<undefined> {
     await scanStoreLog(this.#node.table, (index, term, entry) => {
-      refuseLater(index, term, entry);
+      rejectNewerVersion(index, term, entry);
       return index < from || visit(index, term, entry);
     });
     return undefined;
   }
 
   async backUp(path: string): Promise<WrittenBackup> {
-    const { backUpReading } = await import("./backup.ts");
+    const { backUpLoaded } = await import("./backup.ts");
     const offline = await this.read();
-    return backUpReading(offline, path, this.#options.progress).finally(() => offline.close());
+    return backUpLoaded(offline, path, this.#options.progress).finally(() => offline.close());
   }
 
   async openMarks(): Promise<MarkStore> {
@@ -163,7 +163,7 @@ export class PostgresStorage implements Storage {
       state,
       snapshot,
       reading,
-      history: historyOfStore(this.#node.table, { state, retention: everyRow, clock }),
+      history: historyOfStore(this.#node.table, { state, retention: unlimitedRetention, clock }),
       recurrences: new Recurrences(systemZones()),
       runtime: presenceOf(state, hasLeader),
       close: async () => snapshot.file?.store.close(),

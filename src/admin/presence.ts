@@ -6,11 +6,11 @@
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import type { State } from "../core/state/state.ts";
-import { firstSocketPath, portName, socketName } from "../ipc/endpoint.ts";
+import { portFileName, socketFileName, temporarySocketPath } from "../ipc/endpoint.ts";
 import { lockName } from "../journal/fs/files.ts";
 import { isAlive, readHolder } from "../journal/fs/lock.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
-import type { JournalReading } from "../journal/reader.ts";
+import type { JournalReadResult } from "../journal/reader.ts";
 import { KronError } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
 
@@ -34,25 +34,25 @@ export function presenceOf(state: State, isHeld: boolean): RuntimePresence {
 }
 
 /** A running scheduler takes a moment to notice that its directory was deleted and recreate it. */
-const writtenAnewMs = 5_000;
+const recreateTimeoutMs = 5_000;
 
 /**
  * Waits while a running scheduler recreates its deleted directory. Otherwise a command would find nothing there, or create an empty
  * directory in its place.
  */
-export async function whileWrittenAnew(directory: string): Promise<void> {
+export async function waitForRecreation(directory: string): Promise<void> {
   if (!hasLostSocket(directory)) return;
-  const { until } = await import("../../src/system/waiting.ts");
-  await until(systemClock(), () => !hasLostSocket(directory), writtenAnewMs);
+  const { pollUntil } = await import("../../src/system/waiting.ts");
+  await pollUntil(systemClock(), () => !hasLostSocket(directory), recreateTimeoutMs);
 }
 
 /**
  * Whether a process is still listening on a deleted socket in `directory`. Works only on Linux, which lists sockets by their original path.
  */
 function hasLostSocket(directory: string): boolean {
-  if (existsSync(join(directory, socketName))) return false;
+  if (existsSync(join(directory, socketFileName))) return false;
   try {
-    const path = firstSocketPath(join(realpathSync(dirname(directory)), basename(directory), socketName));
+    const path = temporarySocketPath(join(realpathSync(dirname(directory)), basename(directory), socketFileName));
     return readFileSync("/proc/net/unix", "utf8").includes(` ${path}\n`);
   } catch {
     return false;
@@ -93,7 +93,7 @@ export function checkDirectory(directory: string): void {
 }
 
 /** Throws `KRON_PATH_NOT_FOUND` if the directory has no journal. */
-export function checkThere(directory: string, reading: JournalReading): void {
+export function checkHasJournal(directory: string, reading: JournalReadResult): void {
   if (reading.verdict.kind !== "missing") return;
   const message = `${directory} is not a data directory: it has no journal`;
   throw new KronError("KRON_PATH_NOT_FOUND", message, {
@@ -103,5 +103,5 @@ export function checkThere(directory: string, reading: JournalReading): void {
 
 /** Whether the directory has a socket or port file. */
 export function hasEndpoint(dataDir: string): boolean {
-  return [socketName, portName].some((name) => existsSync(join(dataDir, name)));
+  return [socketFileName, portFileName].some((name) => existsSync(join(dataDir, name)));
 }

@@ -4,34 +4,34 @@ import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { hasAlerts } from "../core/apply/apply-alerts.ts";
-import { everyRow } from "../core/model/history.ts";
+import { unlimitedRetention } from "../core/model/history.ts";
 import { digest } from "../core/state/digest.ts";
 import type { State } from "../core/state/state.ts";
-import { checkBlock } from "../history/block.ts";
+import { verifyBlock } from "../history/block.ts";
 import { SegmentFiles } from "../history/segment-files.ts";
 import { hex } from "../journal/format/base.ts";
 import { uuidBytes } from "../journal/format/codec.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { createJournal } from "../journal/opening.ts";
-import type { Progress, SnapshotStore } from "../ports.ts";
+import type { Progress, SnapshotBackend } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 import type { OpenedDirectory } from "../runtime/storage/open-directory.ts";
 import { markAsCopy } from "../runtime/storage/origin-file.ts";
-import { openStore } from "../snapshot/backends/open-backend.ts";
-import { allOf, droppedKey, everything, isHistoryKey, metaKey } from "../snapshot/codec/keys.ts";
+import { openSnapshotBackend } from "../snapshot/backends/open-backend.ts";
+import { allKeys, droppedKey, isHistoryKey, keyRangeOf, metaKey } from "../snapshot/codec/keys.ts";
 import { encodeMeta, type SnapshotMeta } from "../snapshot/codec/meta.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import type { OpenedBackup } from "./backup.ts";
 import { withLockedDirectory } from "./locked-directory.ts";
 
 /** How far a restored directory's sequence numbers jump ahead of the backup's. */
-const sequenceLeap = 2 ** 40;
+const sequenceJump = 2 ** 40;
 
 /** The result of `restoreBackup`. */
 export interface RestoredDirectory {
   /** The new journal's ID, in hex. */
   readonly uuid: string;
-  readonly kind: SnapshotStore["kind"];
+  readonly kind: SnapshotBackend["kind"];
 }
 
 /**
@@ -45,35 +45,35 @@ export async function restoreBackup(
   directory: string,
   progress: Progress,
 ): Promise<RestoredDirectory> {
-  const unfinished = join(dirname(directory), `${basename(directory)}.restoring-${randomBytes(4).toString("hex")}`);
+  const tempDir = join(dirname(directory), `${basename(directory)}.restoring-${randomBytes(4).toString("hex")}`);
   const uuid = systemRandom().bytes(uuidBytes);
   try {
-    createJournal(unfinished, nodeDisk, { uuid, firstIndex: backup.meta.appliedIndex + 1 });
+    createJournal(tempDir, nodeDisk, { uuid, firstIndex: backup.meta.appliedIndex + 1 });
     progress.begin("writing the snapshot", "bytes");
-    const kind = await writeStore(backup, unfinished, uuid);
+    const kind = await writeStore(backup, tempDir, uuid);
     progress.begin("writing history", "bytes");
-    await writeHistory(backup, unfinished, progress);
-    await checkOpens(backup, unfinished, progress);
-    if (hasAlerts(backup.state)) markAsCopy(unfinished);
-    nodeDisk.syncDirectory(unfinished);
-    place(unfinished, directory);
+    await writeHistory(backup, tempDir, progress);
+    await verifyRestored(backup, tempDir, progress);
+    if (hasAlerts(backup.state)) markAsCopy(tempDir);
+    nodeDisk.syncDirectory(tempDir);
+    moveIntoPlace(tempDir, directory);
     return { uuid: hex(uuid), kind };
   } catch (error) {
-    rmSync(unfinished, { recursive: true, force: true });
+    rmSync(tempDir, { recursive: true, force: true });
     throw error;
   }
 }
 
-async function writeStore(backup: OpenedBackup, directory: string, uuid: Uint8Array): Promise<SnapshotStore["kind"]> {
+async function writeStore(backup: OpenedBackup, directory: string, uuid: Uint8Array): Promise<SnapshotBackend["kind"]> {
   const clock = systemClock();
-  const store = await openStore(directory, { disk: nodeDisk, clock, wish: "auto", age: () => 0 });
+  const store = await openSnapshotBackend(directory, { disk: nodeDisk, clock, wish: "auto", age: () => 0 });
   try {
     await store.write(async (batch) => {
-      backup.store.visit(everything, (key, value) => {
+      backup.store.visit(allKeys, (key, value) => {
         if (!isHistoryKey(key)) batch.put(key, value);
         return true;
       });
-      batch.put(metaKey, encodeMeta(metaOf(backup.meta, uuid, clock.nowMs())));
+      batch.put(metaKey, encodeMeta(restoredMeta(backup.meta, uuid, clock.nowMs())));
     });
     return store.kind;
   } finally {
@@ -83,11 +83,11 @@ async function writeStore(backup: OpenedBackup, directory: string, uuid: Uint8Ar
 
 async function writeHistory({ store }: OpenedBackup, directory: string, progress: Progress): Promise<void> {
   const keys: Uint8Array[] = [];
-  store.visit(allOf("history"), (key) => keys.push(Uint8Array.from(key)) > 0);
-  const files = new SegmentFiles({ directory, disk: nodeDisk, count: 0, retention: everyRow });
+  store.visit(keyRangeOf("history"), (key) => keys.push(Uint8Array.from(key)) > 0);
+  const files = new SegmentFiles({ directory, disk: nodeDisk, count: 0, retention: unlimitedRetention });
   try {
     for (const key of keys) {
-      const block = checkBlock(Buffer.from(store.get(key) ?? []));
+      const block = verifyBlock(Buffer.from(store.get(key) ?? []));
       if (block === undefined) throw new KronError("KRON_BACKUP_FAILED", "The backup's history is damaged");
       await files.append(block);
       progress.add(block.bytes.length, "bytes");
@@ -100,33 +100,33 @@ async function writeHistory({ store }: OpenedBackup, directory: string, progress
   }
 }
 
-function metaOf(meta: SnapshotMeta, uuid: Uint8Array, writtenAtMs: number): SnapshotMeta {
-  const leapt = meta.recordCount + sequenceLeap;
-  const recordCount = leapt <= Number.MAX_SAFE_INTEGER / 2 ? leapt : meta.recordCount;
+function restoredMeta(meta: SnapshotMeta, uuid: Uint8Array, writtenAtMs: number): SnapshotMeta {
+  const advanced = meta.recordCount + sequenceJump;
+  const recordCount = advanced <= Number.MAX_SAFE_INTEGER / 2 ? advanced : meta.recordCount;
   // The restored directory is standalone, even if the original belonged to a cluster.
   return { ...meta, uuid, recordCount, serial: meta.serial + 1, writtenAtMs, members: undefined };
 }
 
 /** Opens the directory as startup would, which also creates the first segment, and verifies that its state matches the backup. */
-async function checkOpens({ state: wanted }: OpenedBackup, dataDir: string, progress: Progress): Promise<void> {
+async function verifyRestored({ state: expected }: OpenedBackup, dataDir: string, progress: Progress): Promise<void> {
   const notices: string[] = [];
   const open = async (directory: OpenedDirectory): Promise<State> => directory.snapshot.state;
   const onNotice = ({ kind }: { readonly kind: string }): void => void notices.push(kind);
   const state = await withLockedDirectory({ dataDir, progress, onNotice }, open);
-  state.recordCount = wanted.recordCount;
-  if (notices.length === 0 && digest(state) === digest(wanted)) return;
-  const what =
+  state.recordCount = expected.recordCount;
+  if (notices.length === 0 && digest(state) === digest(expected)) return;
+  const problem =
     notices.length === 0
       ? "the restored state doesn't match the backup"
       : `opening the restored directory reported ${notices.join(", ")}`;
-  throw new KronError("KRON_BACKUP_FAILED", `Restore verification failed: ${what}`);
+  throw new KronError("KRON_BACKUP_FAILED", `Restore verification failed: ${problem}`);
 }
 
 /** Renames the finished directory into place, replacing an empty one if it exists. */
-function place(unfinished: string, directory: string): void {
+function moveIntoPlace(tempDir: string, directory: string): void {
   try {
     rmSync(join(directory, ".gitignore"), { force: true });
-    nodeDisk.rename(unfinished, directory);
+    nodeDisk.rename(tempDir, directory);
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code !== "EBUSY" && code !== "EXDEV") throw error;

@@ -7,9 +7,9 @@ import type { RuntimeClient } from "../api/contract/operations.ts";
 import type { RuntimeStatus } from "../api/contract/results.ts";
 import type { MarkStore } from "../config/sync.ts";
 import type { State } from "../core/state/state.ts";
-import type { JournalReading } from "../journal/reader.ts";
+import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, type KronError } from "../primitives/errors.ts";
-import type { ReadingWatch } from "../runtime/storage/read-directory.ts";
+import type { ReadDirectoryOptions } from "../runtime/storage/read-directory.ts";
 import type { WrittenBackup } from "./backup.ts";
 import type { Examined } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
@@ -28,7 +28,7 @@ export interface Storage {
   /** Reads only the state. It's empty if the data directory hasn't been created yet. */
   readState(): Promise<State>;
   /** Like `read`, but passes as many past entries as possible to `watch`, and doesn't load their history. */
-  replay(watch: ReadingWatch): Promise<Offline>;
+  replay(watch: ReadDirectoryOptions): Promise<Offline>;
   /** Takes the place of a runtime, to make changes. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_HELD` if one is running. */
   lock(): Promise<WritableState>;
   /** Runs the checks of `kron doctor`. */
@@ -36,7 +36,7 @@ export interface Storage {
   /** Verifies the checksums of the log and the snapshots. */
   verify(): Promise<VerifiedJournal>;
   /** Visits the log entries starting at index `from`. Resolves with how the journal ends, if the scan got that far. */
-  scan(from: number, visit: EntryVisitor): Promise<JournalReading | undefined>;
+  scan(from: number, visit: EntryVisitor): Promise<JournalReadResult | undefined>;
   /** Writes a backup file. `withUncommitted` only matters for a cluster node. */
   backUp(path: string, withUncommitted: boolean): Promise<WrittenBackup>;
   /** Where `kron sync` records the timers that each configuration declared. */

@@ -2,13 +2,13 @@
 
 import {
   type EnqueuedJob,
-  enqueued,
   type FinishedOptions,
+  parseFinishedOptions,
   type RunResult,
-  readFinished,
-  resultOf,
   type TriggeredRun,
-  triggered,
+  toEnqueuedJobs,
+  toRunResult,
+  toTriggeredRun,
 } from "../api/contract/finished.ts";
 import { type InputOf, type TimerChange, takesRequestId, type VerbOf } from "../api/contract/operations.ts";
 import type {
@@ -24,21 +24,26 @@ import type {
   TimersFilter,
 } from "../api/contract/params.ts";
 import {
-  plainOptions,
-  readCall,
-  readFilter,
-  readHistoryQuery,
-  readPauseCall,
-  readSelection,
+  parseFilter,
+  parseHistoryQuery,
+  parsePauseOptions,
+  parseSelection,
+  parseTimerChange,
+  toPlainOptions,
 } from "../api/contract/params.ts";
 import type { ApiEventType, PauseResult, ServerEvent } from "../api/contract/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/contract/routes.ts";
-import { fillPage, readSearchQuery, type SearchQuery } from "../api/contract/search-query.ts";
-import type { TimerAnswer } from "../api/contract/timer-schemas.ts";
+import { fillPage, parseSearchQuery, type SearchQuery } from "../api/contract/search-query.ts";
+import type { TimerResponse } from "../api/contract/timer-schemas.ts";
 import type { WorkerInfo } from "../api/contract/work-api.ts";
 import { checkPayload } from "../core/model/payload.ts";
-import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
-import { readFlag, readOptions, readText, readTriggerOptions } from "../core/options/option-parser.ts";
+import { type Job, type JobOptions, parseEnqueueArguments } from "../core/options/job-options.ts";
+import {
+  parseBoolean,
+  parseNonEmptyString,
+  parseTriggerOptions,
+  validateOptions,
+} from "../core/options/option-parser.ts";
 import type { PlainData, ScheduleOptions } from "../core/options/options.ts";
 import type { Pause } from "../core/state/pauses.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
@@ -48,12 +53,12 @@ import type { RetryResult, RunCancelResult } from "../engine/commands/run-comman
 import { withActiveTrace } from "../engine/execution/tracing.ts";
 import type { ToDate } from "../ports.ts";
 import { checkJsonPayload } from "../primitives/exact-json.ts";
-import { withCallerStacks, withStackOfCall } from "../system/caller-stack.ts";
+import { withCallerStack, withCallerStacks } from "../system/caller-stack.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
-import { pause } from "../system/waiting.ts";
-import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
-import { Backoff, mayPass } from "./http-errors.ts";
-import type { CallTerms, ServerCalls } from "./server-calls.ts";
+import { sleep } from "../system/waiting.ts";
+import { type ConnectionOptions, type ConnectionSettings, parseConnectionOptions } from "./connection-options.ts";
+import { Backoff, isTransientError } from "./http-errors.ts";
+import type { HttpCallOptions, ServerCalls } from "./server-calls.ts";
 
 /** Options for `new Client()`. */
 export interface ClientOptions extends ConnectionOptions {
@@ -106,13 +111,13 @@ export interface EventsFilter {
   readonly signal?: AbortSignal | undefined;
 }
 
-const names: ReadonlySet<string> = new Set(["token", "tls", "tenant", "deadline"]);
-const moreNames: ReadonlySet<string> = new Set(["ifAbsent"]);
-const eventsNames: ReadonlySet<string> = new Set(["types", "timerId", "signal"]);
-const tenantCharsMax = 200;
-const idCharsMax = 200;
+const optionNames: ReadonlySet<string> = new Set(["token", "tls", "tenant", "deadline"]);
+const scheduleFlagNames: ReadonlySet<string> = new Set(["ifAbsent"]);
+const eventsFilterNames: ReadonlySet<string> = new Set(["types", "timerId", "signal"]);
+const maxTenantChars = 200;
+const maxIdChars = 200;
 /** A server that takes longer than this to respond may be suspended, so we try the next one. */
-const answerMs = 5_000;
+const responseTimeoutMs = 5_000;
 /** How long a server may hold a long poll for a run's result. */
 const waitMs = 20_000;
 
@@ -141,12 +146,12 @@ export class Client implements Disposable {
   /** `server` is an address such as `https://host:7379`, or an array of cluster node addresses. The client connects on its first call. */
   constructor(server: string | readonly string[], options: ClientOptions = {}) {
     try {
-      const { tenant } = readOptions(options, "the Client options", "", names);
-      this.#connection = readConnection(server, options);
+      const { tenant } = validateOptions(options, "the Client options", "", optionNames);
+      this.#connection = parseConnectionOptions(server, options);
       this.#deadlineMs = parseDuration(options.deadline ?? 30_000, "deadline", { minMs: 1 });
-      this.#tenant = tenant === undefined ? undefined : readText(tenant, "tenant", tenantCharsMax);
+      this.#tenant = tenant === undefined ? undefined : parseNonEmptyString(tenant, "tenant", maxTenantChars);
     } catch (error) {
-      throw withStackOfCall(error, Client);
+      throw withCallerStack(error, Client);
     }
   }
 
@@ -162,14 +167,19 @@ export class Client implements Disposable {
     options: ScheduleOptions<Payload>,
     more: { readonly ifAbsent?: boolean | undefined } = {},
   ): Promise<Scheduled> {
-    const { ifAbsent: isOnlyNew = false } = readOptions(more, "the third argument of schedule()", "", moreNames);
-    const ifAbsent = readFlag(isOnlyNew, "ifAbsent") || undefined;
+    const { ifAbsent: ifAbsentOption = false } = validateOptions(
+      more,
+      "the third argument of schedule()",
+      "",
+      scheduleFlagNames,
+    );
+    const ifAbsent = parseBoolean(ifAbsentOption, "ifAbsent") || undefined;
     // Without a request ID, a retry would restart the countdown or create a second run.
     const requestId = options?.after === undefined ? undefined : randomId(this.#random);
-    const asked = withActiveTrace({ ...definitionOf(options), id: readId(id), ifAbsent, requestId });
+    const input = withActiveTrace({ ...toRequestBody(options), id: validateId(id), ifAbsent, requestId });
     // With `ifAbsent`, a retry would conflict with the timer that the first request created.
-    const answer = await this.#ask("timer.define", asked, { isRepeatable: ifAbsent === undefined });
-    return { timerId: answer.id, action: answer.action ?? "updated", timer: readTimer(answer) };
+    const response = await this.#call("timer.define", input, { isRepeatable: ifAbsent === undefined });
+    return { timerId: response.id, action: response.action ?? "updated", timer: toTimerView(response) };
   }
 
   /**
@@ -183,47 +193,50 @@ export class Client implements Disposable {
   ): Promise<EnqueuedJob<Result>>;
   enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
   async enqueue(first: string | readonly Job[], ...more: unknown[]): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
-    const jobs = readEnqueue([first, ...more], this.#random);
-    const sent = jobs.map((job) => ({ ...definitionOf(job.options), id: job.id }));
-    const answer = await this.#ask("job.enqueue", withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"] }));
-    const made = enqueued(answer, (...asked) => this.finished(...asked));
-    return typeof first === "string" ? (made[0] as EnqueuedJob) : made;
+    const jobs = parseEnqueueArguments([first, ...more], this.#random);
+    const sent = jobs.map((job) => ({ ...toRequestBody(job.options), id: job.id }));
+    const response = await this.#call(
+      "job.enqueue",
+      withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"] }),
+    );
+    const enqueuedJobs = toEnqueuedJobs(response, (...input) => this.finished(...input));
+    return typeof first === "string" ? (enqueuedJobs[0] as EnqueuedJob) : enqueuedJobs;
   }
 
   /** Updates only the given `options` of a timer. Null removes an option. */
   async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
-    const asked = { ...definitionOf(options), id: readId(id), requestId: randomId(this.#random) };
-    return readTimer(await this.#ask("timer.update", asked));
+    const input = { ...toRequestBody(options), id: validateId(id), requestId: randomId(this.#random) };
+    return toTimerView(await this.#call("timer.update", input));
   }
 
   /** Cancels a timer permanently. With `abort`, also aborts its running attempts. */
   async cancel(id: string, options: { readonly abort?: boolean | undefined } = {}): Promise<ChangeResult> {
-    return this.#changed("timer.cancel", id, options);
+    return this.#changeTimer("timer.cancel", id, options);
   }
 
   /** Pauses a timer until you call `resume()`. A run in progress continues. */
   async pause(id: string): Promise<ChangeResult> {
-    return this.#changed("timer.pause", id);
+    return this.#changeTimer("timer.pause", id);
   }
 
   /** Resumes a paused timer. With `catchUp`, the misfire policy applies to occurrences that passed while it was paused. */
   async resume(id: string, options: { readonly catchUp?: boolean | undefined } = {}): Promise<ChangeResult> {
-    return this.#changed("timer.resume", id, options);
+    return this.#changeTimer("timer.resume", id, options);
   }
 
   /** Pauses all timers and jobs, or only the tenant's if the client has one. No attempts start until the pause ends. */
   async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
-    return this.#ask("all.pause", readPauseCall("all.pause", options));
+    return this.#call("all.pause", parsePauseOptions("all.pause", options));
   }
 
   /** Undoes `pauseAll()`. Misfire policies apply to the occurrences that passed during the pause. */
   async resumeAll(options: ResumeAllOptions = {}): Promise<PauseResult> {
-    return this.#ask("all.resume", readPauseCall("all.resume", options));
+    return this.#call("all.resume", parsePauseOptions("all.resume", options));
   }
 
   /** Lists the active pauses, or only those that affect the client's tenant. */
   async pauses(): Promise<readonly Pause[]> {
-    return this.#ask("pause.list", {});
+    return this.#call("pause.list", {});
   }
 
   /**
@@ -233,13 +246,13 @@ export class Client implements Disposable {
     id: string,
     options: { readonly payload?: (Payload & PlainData<Payload>) | undefined; readonly by?: string | undefined } = {},
   ): Promise<TriggeredRun<Result>> {
-    const { payload, by } = readTriggerOptions(options);
-    checkSent(payload);
-    const run = await this.#ask(
+    const { payload, by } = parseTriggerOptions(options);
+    validatePayload(payload);
+    const run = await this.#call(
       "timer.trigger",
-      withActiveTrace({ id: readId(id), payload, by, requestId: randomId(this.#random) }),
+      withActiveTrace({ id: validateId(id), payload, by, requestId: randomId(this.#random) }),
     );
-    return triggered(run, (...asked) => this.finished(...asked)) as TriggeredRun<Result>;
+    return toTriggeredRun(run, (...input) => this.finished(...input)) as TriggeredRun<Result>;
   }
 
   /**
@@ -250,84 +263,84 @@ export class Client implements Disposable {
    * server responds within `deadline`.
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
-    const { runId, signal } = readFinished(options);
+    const { runId, signal } = parseFinishedOptions(options);
     const clock = this.#clock;
     const deadlineMs = this.#deadlineMs;
-    const asked = { id: readId(id), runId, waitMs };
-    const terms = { signal, deadlineMs: waitMs + deadlineMs, answerMs: waitMs + answerMs };
+    const input = { id: validateId(id), runId, waitMs };
+    const callOptions = { signal, deadlineMs: waitMs + deadlineMs, responseTimeoutMs: waitMs + responseTimeoutMs };
     const backoff = new Backoff(this.#random);
-    for (let answeredMs = clock.monotonicMs(); ; ) {
+    for (let lastResponseMs = clock.monotonicMs(); ; ) {
       try {
-        const end = await this.#ask("run.wait", asked, terms);
-        if (end) return resultOf(end as HistoryEntry) as RunResult<Result>;
+        const entry = await this.#call("run.wait", input, callOptions);
+        if (entry) return toRunResult(entry as HistoryEntry) as RunResult<Result>;
         backoff.succeeded();
-        answeredMs = clock.monotonicMs();
+        lastResponseMs = clock.monotonicMs();
       } catch (error) {
         signal?.throwIfAborted();
-        if (!mayPass(error) || clock.monotonicMs() - answeredMs > deadlineMs) throw error;
-        await pause(clock, backoff.failed(), signal);
+        if (!isTransientError(error) || clock.monotonicMs() - lastResponseMs > deadlineMs) throw error;
+        await sleep(clock, backoff.failed(), signal);
       }
     }
   }
 
   /** Returns a timer, or undefined if it doesn't exist. */
   async status(id: string): Promise<TimerView | undefined> {
-    const found = await this.#ask("timer.get", { id: readId(id) });
-    return found ? readTimer(found) : undefined;
+    const found = await this.#call("timer.get", { id: validateId(id) });
+    return found ? toTimerView(found) : undefined;
   }
 
   /** Lists the tenant's timers, sorted by ID. If the client has no tenant, lists the timers without one. */
   async list(filter: TimersFilter & TenantsFilter = {}): Promise<TimerView[]> {
-    const asked = { ...checkFilter("timer.list", filter), payloads: true };
-    return (await (await this.#open()).list("timer.list", asked, this.#terms)).map(readTimer);
+    const input = { ...parseListFilter("timer.list", filter), payloads: true };
+    return (await (await this.#open()).list("timer.list", input, this.#callOptions)).map(toTimerView);
   }
 
   /** Returns a timer's finished occurrences, newest first. */
   async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
-    const asked = readHistoryQuery(readId(id), query);
-    return (await (await this.#open()).list("timer.history", asked, this.#terms, asked.limit)) as HistoryEntry[];
+    const input = parseHistoryQuery(validateId(id), query);
+    return (await (await this.#open()).list("timer.history", input, this.#callOptions, input.limit)) as HistoryEntry[];
   }
 
   /** Searches runs and jobs like `kron.search()`, with the same tenant scope as `list()`. */
   async search(query: string | (SearchQuery & TenantsFilter) = {}): Promise<SearchPage> {
-    const { allTenants: given = false, ...others } = typeof query === "string" ? { words: query } : query;
-    const allTenants = readFlag(given, "allTenants");
-    const ask = async (input: InputOf<"search">): Promise<SearchPage> => {
-      const { items, ...page } = await this.#ask("search", { ...input, allTenants });
+    const { allTenants: given = false, ...rest } = typeof query === "string" ? { words: query } : query;
+    const allTenants = parseBoolean(given, "allTenants");
+    const fetchPage = async (input: InputOf<"search">): Promise<SearchPage> => {
+      const { items, ...page } = await this.#call("search", { ...input, allTenants });
       return {
         ...page,
-        items: items.map((item) => (item.run ? { ...item, run: readRun(item.run) } : item)),
+        items: items.map((item) => (item.run ? { ...item, run: toRunView(item.run) } : item)),
       } as SearchPage;
     };
-    return fillPage(ask, readSearchQuery(others));
+    return fillPage(fetchPage, parseSearchQuery(rest));
   }
 
   /** Returns a timer's next `count` due times. `count` defaults to 10, and can be up to 10,000. */
   async nextRuns(id: string, count = 10): Promise<ReturnType<ToDate>[]> {
-    return (await this.#ask("timer.next", { id: readId(id), count })).map(toDate);
+    return (await this.#call("timer.next", { id: validateId(id), count })).map(toDate);
   }
 
   /** Lists unfinished runs, oldest first, with the same tenant scope as `list()`. */
   async runs(filter: RunsFilter & TenantsFilter = {}): Promise<RunView[]> {
-    const asked = checkFilter("run.list", filter);
-    return (await (await this.#open()).list("run.list", asked, this.#terms)).map(readRun);
+    const input = parseListFilter("run.list", filter);
+    return (await (await this.#open()).list("run.list", input, this.#callOptions)).map(toRunView);
   }
 
   /** Returns an unfinished run, or undefined if there is none with this ID. */
   async run(runId: string): Promise<RunView | undefined> {
-    const found = await this.#ask("run.status", { runId: readId(runId, "runId") });
-    return found ? readRun(found) : undefined;
+    const found = await this.#call("run.status", { runId: validateId(runId, "runId") });
+    return found ? toRunView(found) : undefined;
   }
 
   /** Cancels a run. The resulting state is `cancelled`, or `stopping` if a running attempt was signaled to stop. */
   async cancelRun(runId: string): Promise<RunCancelResult> {
     // A retry wouldn't find the run that the first request cancelled.
-    return this.#ask("run.cancel", { runId: readId(runId, "runId") }, { isRepeatable: false });
+    return this.#call("run.cancel", { runId: validateId(runId, "runId") }, { isRepeatable: false });
   }
 
   /** Retries a timer's failed run: starts its next attempt now, or creates a new run if the last one is dead. */
   async retry(id: string): Promise<RetryResult> {
-    return this.#ask("timer.retry", { id: readId(id), requestId: randomId(this.#random) });
+    return this.#call("timer.retry", { id: validateId(id), requestId: randomId(this.#random) });
   }
 
   /** Pauses, resumes, cancels, triggers or retries up to 10,000 timers atomically. The client's own retries never create extra runs. */
@@ -336,20 +349,20 @@ export class Client implements Disposable {
     selection: Selection,
     options: SelectionOptions = {},
   ): Promise<SelectionResult> {
-    return this.#ask("selection.change", {
-      ...readSelection(action, selection, options),
+    return this.#call("selection.change", {
+      ...parseSelection(action, selection, options),
       requestId: randomId(this.#random),
     });
   }
 
   /** Starts a retrying run's next attempt now, skipping its backoff. */
   async retryRun(runId: string): Promise<RetryResult> {
-    return this.#ask("run.retry", { runId: readId(runId, "runId"), requestId: randomId(this.#random) });
+    return this.#call("run.retry", { runId: validateId(runId, "runId"), requestId: randomId(this.#random) });
   }
 
   /** Lists live workers and recently lost ones. */
   async workers(): Promise<WorkerInfo[]> {
-    return (await this.#ask("worker.list", {})) as WorkerInfo[];
+    return (await this.#call("worker.list", {})) as WorkerInfo[];
   }
 
   /**
@@ -357,21 +370,21 @@ export class Client implements Disposable {
    * a `LOST` event.
    */
   async *events(filter: EventsFilter = {}): AsyncGenerator<ServerEvent, void, void> {
-    readOptions(filter, "the filter of events()", "", eventsNames);
+    validateOptions(filter, "the filter of events()", "", eventsFilterNames);
     const { types, timerId, signal = new AbortController().signal } = filter;
-    const asked = { type: types?.join(","), timerId };
-    const parts = { random: this.#random, deadlineMs: this.#deadlineMs, signal };
-    yield* (await this.#open()).events(asked, this.#tenant, parts);
+    const input = { type: types?.join(","), timerId };
+    const feedOptions = { random: this.#random, deadlineMs: this.#deadlineMs, signal };
+    yield* (await this.#open()).events(input, this.#tenant, feedOptions);
   }
 
   /** Returns the status of the responding server and its cluster. */
   async runtime(): Promise<ServerStatus> {
-    return (await this.#ask("cluster.status", {})) as unknown as ServerStatus;
+    return (await this.#call("cluster.status", {})) as unknown as ServerStatus;
   }
 
   /** Tells the responding server to shut down. */
   async shutdownRuntime(): Promise<void> {
-    await this.#ask("runtime.shutdown", {});
+    await this.#call("runtime.shutdown", {});
   }
 
   /**
@@ -394,57 +407,57 @@ export class Client implements Disposable {
     return this.#calls;
   }
 
-  async #changed(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
+  async #changeTimer(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
     // Compile-time check that every single-timer change in the operations table has a method.
     this satisfies Record<VerbOf<TimerChange>, unknown>;
-    const input = readCall(name, readId(id), options);
-    const once = takesRequestId(name) ? { requestId: randomId(this.#random) } : {};
-    return this.#ask(name, { ...input, ...once });
+    const input = parseTimerChange(name, validateId(id), options);
+    const deduplication = takesRequestId(name) ? { requestId: randomId(this.#random) } : {};
+    return this.#call(name, { ...input, ...deduplication });
   }
 
-  get #terms(): CallTerms {
-    return { deadlineMs: this.#deadlineMs, tenant: this.#tenant, answerMs };
+  get #callOptions(): HttpCallOptions {
+    return { deadlineMs: this.#deadlineMs, tenant: this.#tenant, responseTimeoutMs };
   }
 
-  async #ask<Name extends HttpName>(
+  async #call<Name extends HttpName>(
     name: Name,
     input: RouteInput<Name>,
-    terms: Partial<CallTerms> = {},
+    callOptions: Partial<HttpCallOptions> = {},
   ): Promise<RouteOutput<Name>> {
-    return (await this.#open()).ask(name, input, { ...this.#terms, ...terms });
+    return (await this.#open()).call(name, input, { ...this.#callOptions, ...callOptions });
   }
 }
 
 /** Validates a list filter and fills in its defaults. Throws `KRON_OPTION_INVALID`. */
-function checkFilter<Filter extends TenantsFilter>(name: "timer.list" | "run.list", filter: Filter): Filter {
-  readFilter(name, filter, "allTenants");
-  return { ...filter, allTenants: readFlag(filter.allTenants ?? false, "allTenants") };
+function parseListFilter<Filter extends TenantsFilter>(name: "timer.list" | "run.list", filter: Filter): Filter {
+  parseFilter(name, filter, "allTenants");
+  return { ...filter, allTenants: parseBoolean(filter.allTenants ?? false, "allTenants") };
 }
 
 /** The JSON carries the payload only once, and omits it if it's undefined. */
-function readTimer({ action: _, payload, ...timer }: TimerAnswer): TimerView {
+function toTimerView({ action: _, payload, ...timer }: TimerResponse): TimerView {
   const options = payload === undefined ? timer.options : { ...timer.options, payload };
   return { ...timer, options, payload } as unknown as TimerView;
 }
 
-function readRun(run: NonNullable<RouteOutput<"run.status">>): RunView {
+function toRunView(run: NonNullable<RouteOutput<"run.status">>): RunView {
   return { progress: undefined, ...run } as RunView;
 }
 
 /** Converts timer or job options for sending, and throws if they can't be represented as JSON. */
-function definitionOf(options: TimerChanges): Omit<RouteInput<"timer.define">, "id"> {
-  const plain = plainOptions(options);
-  checkSent(plain.payload);
+function toRequestBody(options: TimerChanges): Omit<RouteInput<"timer.define">, "id"> {
+  const plain = toPlainOptions(options);
+  validatePayload(plain.payload);
   return plain;
 }
 
-function checkSent(payload: unknown): void {
+function validatePayload(payload: unknown): void {
   if (payload === undefined) return;
   checkPayload(payload, "payload");
   checkJsonPayload(payload);
 }
 
 /** Validates a timer or run ID before it goes into a URL path. */
-function readId(id: unknown, what = "id"): string {
-  return readText(id, what, idCharsMax);
+function validateId(id: unknown, label = "id"): string {
+  return parseNonEmptyString(id, label, maxIdChars);
 }

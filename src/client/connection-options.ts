@@ -1,6 +1,6 @@
 /** Parses server addresses and the connection options shared by clients and workers. */
 
-import { optionError, readOptions } from "../core/options/option-parser.ts";
+import { optionError, validateOptions } from "../core/options/option-parser.ts";
 import { describe } from "../primitives/describe.ts";
 import type { TlsOptions } from "../system/net/http-connections.ts";
 
@@ -27,28 +27,28 @@ const tlsNames: ReadonlySet<string> = new Set(["ca", "cert", "key", "servername"
 const tokenPattern = /^[\x21-\x7e]{1,4096}$/;
 
 /** Parses the addresses and connection options. Throws `KRON_OPTION_INVALID`. */
-export function readConnection(server: unknown, options: ConnectionOptions): ConnectionSettings {
+export function parseConnectionOptions(server: unknown, options: ConnectionOptions): ConnectionSettings {
   const { tls = {}, token } = options;
-  for (const [name, value] of Object.entries(readOptions(tls, "tls", "tls.", tlsNames))) {
+  for (const [name, value] of Object.entries(validateOptions(tls, "tls", "tls.", tlsNames))) {
     if (value !== undefined && typeof value !== "string" && !(value instanceof Uint8Array)) {
       throw optionError(`tls.${name}`, `Expected tls.${name} to be a string or a Buffer, got ${describe(value)}`);
     }
   }
-  return { servers: readAddresses(server), tls, token: readToken(token) };
+  return { servers: parseAddresses(server), tls, token: parseTokenSource(token) };
 }
 
-function readToken(source: unknown): ConnectionSettings["token"] {
+function parseTokenSource(source: unknown): ConnectionSettings["token"] {
   if (source === undefined) {
     const token = process.env.KRON_TOKEN?.trim() || undefined;
-    return () => (token === undefined ? undefined : checkToken(token));
+    return () => (token === undefined ? undefined : validateToken(token));
   }
-  if (typeof source === "function") return async () => checkToken(await (source as () => unknown)());
-  const token = checkToken(source);
+  if (typeof source === "function") return async () => validateToken(await (source as () => unknown)());
+  const token = validateToken(source);
   return () => token;
 }
 
 /** Validates a token, trimming the trailing newline that token files usually have. Errors never include the token. */
-function checkToken(source: unknown): string {
+function validateToken(source: unknown): string {
   const token = typeof source === "string" ? source.trim() : source;
   if (typeof token === "string" && tokenPattern.test(token)) return token;
   if (token === "") {
@@ -72,50 +72,51 @@ export interface ServerAddress {
   readonly basePath: string;
 }
 
-const portDefault = 7379;
-const addressesMax = 100;
-const addressCharsMax = 1_000;
+const defaultPort = 7379;
+const maxAddresses = 100;
+const maxAddressChars = 1_000;
 const hint = 'Write "https://kron.example.org:7379"';
 
 /**
  * Parses one address or an array of them. Each is `https://host:port`, `http://host:port`, or `host:port`, which implies HTTP. Throws
  * `KRON_OPTION_INVALID`.
  */
-export function readAddresses(value: unknown): readonly ServerAddress[] {
+export function parseAddresses(value: unknown): readonly ServerAddress[] {
   const given: readonly unknown[] = Array.isArray(value) ? value : [value];
-  if (given.length > addressesMax) {
-    throw optionError("server", `Expected at most ${addressesMax} addresses, got ${given.length}`, hint);
+  if (given.length > maxAddresses) {
+    throw optionError("server", `Expected at most ${maxAddresses} addresses, got ${given.length}`, hint);
   }
   if (given.length === 0) throw optionError("server", "No server address given", hint);
-  return given.map(readAddress);
+  return given.map(parseServerAddress);
 }
 
 /**
  * Parses the `host:port` that the server `from` reported as its leader, reusing that server's protocol. Returns undefined if it's malformed
  * or a wildcard address such as 0.0.0.0.
  */
-export function leaderAddress(named: unknown, from: ServerAddress): ServerAddress | undefined {
-  if (typeof named !== "string" || named.length > addressCharsMax || !/^[^/?#@\s]+:\d+$/.test(named)) return undefined;
-  const url = parse(`kron://${named}`);
+export function leaderAddress(reported: unknown, from: ServerAddress): ServerAddress | undefined {
+  if (typeof reported !== "string" || reported.length > maxAddressChars || !/^[^/?#@\s]+:\d+$/.test(reported))
+    return undefined;
+  const url = tryParseUrl(`kron://${reported}`);
   const host = url === undefined ? "" : hostOf(url);
   if (url === undefined || host === "" || host === "0.0.0.0" || host === "::") return undefined;
   return { isSecure: from.isSecure, host, port: Number(url.port), basePath: "" };
 }
 
-function readAddress(value: unknown): ServerAddress {
+function parseServerAddress(value: unknown): ServerAddress {
   const text = typeof value === "string" ? value.trim() : "";
-  if (text === "" || text.length > addressCharsMax) {
+  if (text === "" || text.length > maxAddressChars) {
     throw optionError("server", `Expected a server address, got ${describe(value)}`, hint);
   }
-  const url = parse(text.includes("://") ? text : `http://${text}`);
+  const url = tryParseUrl(text.includes("://") ? text : `http://${text}`);
   const isSecure = url?.protocol === "https:";
   // Leave the address out of the error, because it may contain a password.
   if (url === undefined || !(isSecure || url.protocol === "http:") || url.hostname === "") {
     throw optionError("server", "The server address isn't a valid HTTP or HTTPS URL", hint);
   }
   if (url.username !== "" || url.password !== "" || url.search !== "" || url.hash !== "") {
-    const expected = "The server address can't include a username, password, query or fragment";
-    throw optionError("server", expected, "Authenticate with a token instead");
+    const message = "The server address can't include a username, password, query or fragment";
+    throw optionError("server", message, "Authenticate with a token instead");
   }
   const basePath = url.pathname.replace(/\/+$/, "");
   return { isSecure, host: hostOf(url), port: portOf(url, text), basePath };
@@ -129,9 +130,9 @@ function hostOf(url: URL): string {
 function portOf(url: URL, text: string): number {
   if (url.port !== "") return Number(url.port);
   if (/^https:/i.test(text)) return 443;
-  return /^http:/i.test(text) || /:80$/.test(text) ? 80 : portDefault;
+  return /^http:/i.test(text) || /:80$/.test(text) ? 80 : defaultPort;
 }
 
-function parse(text: string): URL | undefined {
+function tryParseUrl(text: string): URL | undefined {
   return URL.canParse(text) ? new URL(text) : undefined;
 }

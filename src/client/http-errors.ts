@@ -3,10 +3,10 @@
 import { delayMs, type RetryPolicy } from "../core/model/retry.ts";
 import type { Random } from "../ports.ts";
 import { isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../primitives/errors.ts";
-import type { HttpAnswer } from "../system/net/http-connections.ts";
+import type { HttpResponse } from "../system/net/http-connections.ts";
 
 /** The body of an error response: JSON with at least `error`. */
-export interface Refusal {
+export interface ErrorBody {
   readonly error?: unknown;
   readonly message?: unknown;
   readonly code?: unknown;
@@ -23,14 +23,14 @@ const codesByStatus: ReadonlyMap<number, KronErrorCode> = new Map([
   [403, "KRON_FORBIDDEN"],
   [413, "KRON_PAYLOAD_INVALID"],
 ]);
-const notTaken: Refusal = {
+const unauthorizedDefaults: ErrorBody = {
   message: "The token is missing, unknown or expired",
   hint: "Set the token option, KRON_TOKEN or --token-file. To create a token, run `kron token create`",
 };
-const textCharsMax = 1_000;
+const maxTextChars = 1_000;
 
 /** Transient errors. All others are permanent. */
-const passing = [
+const transientCodes = [
   "KRON_UNREACHABLE",
   "KRON_DISCONNECTED",
   "KRON_DEADLINE",
@@ -39,12 +39,12 @@ const passing = [
 ] as const;
 
 /** Whether the same request might succeed later. */
-export function mayPass(error: unknown): boolean {
-  return isKronError(error) && passing.some((code) => code === error.code);
+export function isTransientError(error: unknown): boolean {
+  return isKronError(error) && transientCodes.some((code) => code === error.code);
 }
 
 /** Parses a response's JSON body. Returns undefined if it's empty, and throws `KRON_HTTP_FAILED` if it isn't JSON. */
-export function jsonOf({ status, body }: Pick<HttpAnswer, "status" | "body">): unknown {
+export function parseJsonBody({ status, body }: Pick<HttpResponse, "status" | "body">): unknown {
   if (body.length === 0) return undefined;
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(body));
@@ -58,9 +58,9 @@ export function jsonOf({ status, body }: Pick<HttpAnswer, "status" | "body">): u
 }
 
 /** Parses an error response's body. Returns an empty object if it isn't JSON. */
-export function refusalOf(answer: Pick<HttpAnswer, "status" | "body">): Refusal {
+export function parseErrorBody(response: Pick<HttpResponse, "status" | "body">): ErrorBody {
   try {
-    const value = jsonOf(answer);
+    const value = parseJsonBody(response);
     return typeof value === "object" && value !== null ? value : {};
   } catch {
     // Proxies send HTML pages. The status is enough.
@@ -69,30 +69,30 @@ export function refusalOf(answer: Pick<HttpAnswer, "status" | "body">): Refusal 
 }
 
 /** Converts an error response to a `KronError`. */
-export function refusedWith(status: number, refusal: Refusal): KronError {
+export function errorFromResponse(status: number, errorBody: ErrorBody): KronError {
   // The server gives unauthenticated callers no details, so we supply the message.
   const {
     code,
-    message: own,
+    message: serverMessage,
     error,
     hint,
     details,
     required_role: role,
-  } = { ...(status === 401 && notTaken), ...refusal };
-  const text = textOf(own) ?? textOf(error) ?? `The server rejected the request with status ${status}`;
+  } = { ...(status === 401 && unauthorizedDefaults), ...errorBody };
+  const text = toMessage(serverMessage) ?? toMessage(error) ?? `The server rejected the request with status ${status}`;
   const known = typeof code === "string" && isKronErrorCode(code) ? code : undefined;
   // Every other 404 from Kron has an error code.
   const isNotKron = status === 404 && known === undefined;
-  const tip = isNotKron ? "Check the server address, including its path" : hint;
+  const finalHint = isNotKron ? "Check the server address, including its path" : hint;
   const message = role === undefined ? text : `This operation requires a token with the ${String(role)} role`;
   return new KronError(known ?? codesByStatus.get(status) ?? "KRON_HTTP_FAILED", message, {
-    ...(typeof tip === "string" && { hint: tip }),
+    ...(typeof finalHint === "string" && { hint: finalHint }),
     details: { status, ...(typeof details === "object" && details) },
   });
 }
 
-function textOf(value: unknown): string | undefined {
-  return typeof value === "string" && value !== "" ? value.slice(0, textCharsMax) : undefined;
+function toMessage(value: unknown): string | undefined {
+  return typeof value === "string" && value !== "" ? value.slice(0, maxTextChars) : undefined;
 }
 
 // Exponential backoff for failed requests. Jitter keeps workers from retrying in lockstep.
@@ -105,7 +105,7 @@ const policy: RetryPolicy = {
   jitter: true,
 };
 /** A floor for the delay, since full jitter can bring it close to zero. */
-const waitMsMin = 20;
+const minDelayMs = 20;
 
 /** Tracks consecutive failures to compute retry delays. */
 export class Backoff {
@@ -120,7 +120,7 @@ export class Backoff {
   /** Records a failure, and returns how many milliseconds to wait before retrying. */
   failed(): number {
     this.#failures += 1;
-    return waitMsMin + delayMs(policy, this.#failures + 1, this.#seed);
+    return minDelayMs + delayMs(policy, this.#failures + 1, this.#seed);
   }
 
   succeeded(): void {

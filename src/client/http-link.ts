@@ -7,16 +7,28 @@
  */
 
 import type { IncomingMessage } from "node:http";
-import { addressText } from "../core/options/option-parser.ts";
+import { formatAddress } from "../core/options/option-parser.ts";
 import type { Clock, Random } from "../ports.ts";
 import { codeOf, isKronError, KronError, type KronErrorCode, outcomeUnknown } from "../primitives/errors.ts";
-import { ExchangeError, type HttpAnswer, type HttpConnections, readAnswer } from "../system/net/http-connections.ts";
-import { pause } from "../system/waiting.ts";
+import {
+  ExchangeError,
+  type HttpConnections,
+  type HttpResponse,
+  readResponse,
+} from "../system/net/http-connections.ts";
+import { sleep } from "../system/waiting.ts";
 import { leaderAddress, type ServerAddress } from "./connection-options.ts";
-import { Backoff, jsonOf, mayPass, type Refusal, refusalOf, refusedWith } from "./http-errors.ts";
+import {
+  Backoff,
+  type ErrorBody,
+  errorFromResponse,
+  isTransientError,
+  parseErrorBody,
+  parseJsonBody,
+} from "./http-errors.ts";
 
 /** Dependencies of `HttpLink`. */
-export interface HttpLinkParts {
+export interface HttpLinkDeps {
   readonly addresses: readonly ServerAddress[];
   readonly connections: HttpConnections;
   /** Called for each request, so the token can be rotated. */
@@ -39,48 +51,48 @@ export interface ApiRequest {
    * connections but never responds, and a disconnected one never accepts them. For a request that isn't repeatable, this only limits the
    * time to connect.
    */
-  readonly answerMs?: number;
+  readonly responseTimeoutMs?: number;
   /** Whether the response is an unbounded stream. If so, the deadline only applies until it starts. */
-  readonly isEndless?: boolean;
+  readonly isStream?: boolean;
   /** The `Last-Event-ID` header, for resuming an event stream. */
   readonly lastEventId?: string | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
 /** A response with a status below 300. */
-export interface ApiAnswer extends Pick<HttpAnswer, "status" | "headers" | "body"> {
+export interface ApiResponse extends Pick<HttpResponse, "status" | "headers" | "body"> {
   /** The response stream, if the request was for one. */
   readonly stream?: IncomingMessage;
 }
 
 /** Statuses that mean the server, or a proxy in front of it, is temporarily unavailable or never read the request. */
-const passingStatuses: ReadonlySet<number> = new Set([408, 429, 502, 503, 504]);
+const transientStatuses: ReadonlySet<number> = new Set([408, 429, 502, 503, 504]);
 /** Errors from a node that lost its quorum and doesn't know the outcome. They're treated like a lost response. */
-const unansweredCodes: ReadonlySet<unknown> = new Set<KronErrorCode>(["KRON_OUTCOME_UNKNOWN", "KRON_DEADLINE"]);
+const unknownOutcomeCodes: ReadonlySet<unknown> = new Set<KronErrorCode>(["KRON_OUTCOME_UNKNOWN", "KRON_DEADLINE"]);
 /** The error from a node that temporarily can't serve requests. */
-const idleCode: KronErrorCode = "KRON_NODE_BEHIND";
+const nodeBehindCode: KronErrorCode = "KRON_NODE_BEHIND";
 /** How many redirects to follow before backing off. During an election, two nodes may redirect to each other. */
-const redirectsAtOnce = 3;
-const retryAfterMsMax = 30_000;
-const answerBytesMax = 32 * 1024 * 1024;
+const maxImmediateRedirects = 3;
+const maxRetryAfterMs = 30_000;
+const maxResponseBytes = 32 * 1024 * 1024;
 /** How long to avoid an unresponsive server if another node can forward requests to it. */
-const hiddenMs = 30_000;
+const avoidanceMs = 30_000;
 
 /** Routes requests to a cluster's leader, with failover and retries. */
 export class HttpLink {
-  readonly #parts: HttpLinkParts;
+  readonly #deps: HttpLinkDeps;
   #leader: ServerAddress | undefined;
   #next = 0;
   /** Addresses that didn't respond to this client, and until when to avoid them. Other nodes may still be able to reach them. */
-  readonly #hidden = new Map<string, number>();
+  readonly #avoidedUntilMs = new Map<string, number>();
 
-  constructor(parts: HttpLinkParts) {
-    this.#parts = parts;
+  constructor(deps: HttpLinkDeps) {
+    this.#deps = deps;
   }
 
   /** Sends a request and returns the response's JSON. Rejects like `exchange`. */
   async request(request: ApiRequest): Promise<unknown> {
-    return jsonOf(await this.exchange(request));
+    return parseJsonBody(await this.exchange(request));
   }
 
   /**
@@ -91,19 +103,19 @@ export class HttpLink {
    * - `KRON_DISCONNECTED` or `KRON_DEADLINE` if a read got no response
    * - `KRON_CANCELLED` if the signal was aborted
    */
-  async exchange(request: ApiRequest): Promise<ApiAnswer> {
-    const { clock } = this.#parts;
+  async exchange(request: ApiRequest): Promise<ApiResponse> {
+    const { clock } = this.#deps;
     const { deadlineMs, signal } = request;
-    const ending = new AbortController();
-    const cancel = (): void => ending.abort(cancelled(signal));
-    const attempts = new Attempts(this, this.#parts, request, ending.signal);
-    const cancelWait = clock.wakeAfter(deadlineMs, () => ending.abort(late(request, attempts.lastLoss)));
+    const controller = new AbortController();
+    const cancel = (): void => controller.abort(cancelledError(signal));
+    const retryLoop = new RetryLoop(this, this.#deps, request, controller.signal);
+    const cancelWait = clock.wakeAfter(deadlineMs, () => controller.abort(deadlineError(request, retryLoop.lastLoss)));
     if (signal?.aborted === true) cancel();
     signal?.addEventListener("abort", cancel, { once: true });
     try {
-      return await attempts.run();
+      return await retryLoop.run();
     } catch (error) {
-      throw attempts.mayHaveChanged && mayPass(error) ? outcomeUnknown(error as KronError) : error;
+      throw retryLoop.mayHaveChanged && isTransientError(error) ? outcomeUnknown(error as KronError) : error;
     } finally {
       cancelWait();
       signal?.removeEventListener("abort", cancel);
@@ -112,7 +124,7 @@ export class HttpLink {
 
   /** The address that requests currently go to. */
   get target(): ServerAddress {
-    const { addresses } = this.#parts;
+    const { addresses } = this.#deps;
     return this.#leader ?? (addresses[this.#next % addresses.length] as ServerAddress);
   }
 
@@ -120,27 +132,27 @@ export class HttpLink {
    * Handles a "not leader" response from `from` by switching to the `host:port` it named, or else to the next address. Returns whether it
    * named a leader.
    */
-  redirect(named: unknown, from: ServerAddress = this.target): boolean {
-    const leader = leaderAddress(named, from);
-    if (leader === undefined) this.leave(from);
+  redirect(reportedLeader: unknown, from: ServerAddress = this.target): boolean {
+    const leader = leaderAddress(reportedLeader, from);
+    if (leader === undefined) this.moveOnFrom(from);
     else this.#leader = leader;
     return leader !== undefined;
   }
 
   /** Marks an address as unresponsive. */
-  hide(address: ServerAddress): void {
-    this.#hidden.set(addressText(address), this.#parts.clock.monotonicMs() + hiddenMs);
+  avoid(address: ServerAddress): void {
+    this.#avoidedUntilMs.set(formatAddress(address), this.#deps.clock.monotonicMs() + avoidanceMs);
   }
 
   /** Whether the leader named by `from` was recently unresponsive, in which case another node should forward the request. */
-  isHidden(named: unknown, from: ServerAddress): boolean {
-    const leader = leaderAddress(named, from);
-    const untilMs = leader === undefined ? undefined : this.#hidden.get(addressText(leader));
-    return untilMs !== undefined && this.#parts.clock.monotonicMs() < untilMs;
+  isAvoided(reportedLeader: unknown, from: ServerAddress): boolean {
+    const leader = leaderAddress(reportedLeader, from);
+    const untilMs = leader === undefined ? undefined : this.#avoidedUntilMs.get(formatAddress(leader));
+    return untilMs !== undefined && this.#deps.clock.monotonicMs() < untilMs;
   }
 
   /** Moves on from `failed` to the next address, unless another request already has. */
-  leave(failed: ServerAddress): void {
+  moveOnFrom(failed: ServerAddress): void {
     if (this.target !== failed) return;
     if (this.#leader === undefined) this.#next += 1;
     this.#leader = undefined;
@@ -148,9 +160,9 @@ export class HttpLink {
 }
 
 /** The retry loop for one request. */
-class Attempts {
+class RetryLoop {
   readonly #link: HttpLink;
-  readonly #parts: HttpLinkParts;
+  readonly #deps: HttpLinkDeps;
   readonly #request: ApiRequest;
   readonly #signal: AbortSignal;
   readonly #body: Buffer | undefined;
@@ -162,39 +174,39 @@ class Attempts {
   /** Whether a write was sent without getting a response. */
   mayHaveChanged = false;
   #redirects = 0;
-  #unanswered = 0;
+  #timeoutCount = 0;
   /** Whether to have a follower forward the request to the leader. */
   #isForwarded = false;
 
-  constructor(link: HttpLink, parts: HttpLinkParts, request: ApiRequest, signal: AbortSignal) {
+  constructor(link: HttpLink, deps: HttpLinkDeps, request: ApiRequest, signal: AbortSignal) {
     this.#link = link;
-    this.#parts = parts;
+    this.#deps = deps;
     this.#request = request;
     this.#signal = signal;
     this.#body = request.body === undefined ? undefined : Buffer.from(JSON.stringify(request.body));
-    this.#backoff = new Backoff(parts.random);
+    this.#backoff = new Backoff(deps.random);
   }
 
-  async run(): Promise<ApiAnswer> {
+  async run(): Promise<ApiResponse> {
     for (;;) {
       const to = this.#link.target;
-      const answer = await this.#ask(to);
-      if (answer === undefined) continue;
-      if (answer.status < 300) return answer;
-      await this.#refused(to, answer);
+      const response = await this.#send(to);
+      if (response === undefined) continue;
+      if (response.status < 300) return response;
+      await this.#onErrorResponse(to, response);
     }
   }
 
   /** Returns the response, or undefined if the request needs to be retried. */
-  async #ask(to: ServerAddress): Promise<ApiAnswer | undefined> {
-    const { connections, token } = this.#parts;
-    const { method, isEndless = false, lastEventId } = this.#request;
+  async #send(to: ServerAddress): Promise<ApiResponse | undefined> {
+    const { connections, token } = this.#deps;
+    const { method, isStream = false, lastEventId } = this.#request;
     const bearer = await token();
     const body = this.#body;
     const headers = {
       // Without this header, the server responds in Kron for Python's format.
       "user-agent": "kron",
-      accept: isEndless ? "text/event-stream" : "application/json",
+      accept: isStream ? "text/event-stream" : "application/json",
       ...(lastEventId !== undefined && { "last-event-id": lastEventId }),
       ...(bearer !== undefined && { authorization: `Bearer ${bearer}` }),
       ...(body !== undefined && { "content-type": "application/json", "content-length": String(body.length) }),
@@ -204,23 +216,23 @@ class Attempts {
       const { basePath, ...server } = to;
       const message = { ...server, method, path: basePath + this.#path, headers, body };
       const stream = await connections.send(message, attempt.signal, attempt.connecting);
-      if (isEndless && stream.statusCode === 200) {
+      if (isStream && stream.statusCode === 200) {
         return { status: stream.statusCode, headers: stream.headers, body: Buffer.alloc(0), stream };
       }
-      const answer = await readAnswer(stream, answerBytesMax);
-      if (!answer.isCut) return answer;
-      throw new KronError("KRON_HTTP_FAILED", `The server's response is too large (limit: ${answerBytesMax} bytes)`);
+      const response = await readResponse(stream, maxResponseBytes);
+      if (!response.isTruncated) return response;
+      throw new KronError("KRON_HTTP_FAILED", `The server's response is too large (limit: ${maxResponseBytes} bytes)`);
     } catch (error) {
       const isLost = error instanceof ExchangeError;
       // Keep later requests from waiting on this server.
       if (isLost || isKronError(error, "KRON_DEADLINE")) {
-        this.#link.leave(to);
-        this.#link.hide(to);
+        this.#link.moveOnFrom(to);
+        this.#link.avoid(to);
         if (method !== "GET" && (!isLost || error.wasSent)) this.mayHaveChanged = true;
       }
       if (!isLost) throw error;
-      if (error.wasSent) await this.#lost(to, error);
-      else await this.#unreached(to, error);
+      if (error.wasSent) await this.#onConnectionLost(to, error);
+      else await this.#onConnectFailed(to, error);
       return undefined;
     } finally {
       attempt.end();
@@ -238,35 +250,37 @@ class Attempts {
     readonly connecting?: AbortSignal;
     readonly end: () => void;
   } {
-    const { answerMs, isRepeatable } = this.#request;
-    const { addresses, clock } = this.#parts;
-    if (answerMs === undefined || (addresses.length === 1 && addresses[0] === to)) {
+    const { responseTimeoutMs, isRepeatable } = this.#request;
+    const { addresses, clock } = this.#deps;
+    if (responseTimeoutMs === undefined || (addresses.length === 1 && addresses[0] === to)) {
       return { signal: this.#signal, end: () => undefined };
     }
-    const ms = answerMs * 2 ** this.#unanswered;
-    const own = new AbortController();
+    const ms = responseTimeoutMs * 2 ** this.#timeoutCount;
+    const timeout = new AbortController();
     const end = clock.wakeAfter(ms, () => {
-      this.#unanswered += 1;
-      own.abort(new ExchangeError(new Error(`no response within ${ms} ms`), isRepeatable));
+      this.#timeoutCount += 1;
+      timeout.abort(new ExchangeError(new Error(`no response within ${ms} ms`), isRepeatable));
     });
-    if (!isRepeatable) return { signal: this.#signal, connecting: own.signal, end };
-    return { signal: AbortSignal.any([this.#signal, own.signal]), end };
+    if (!isRepeatable) return { signal: this.#signal, connecting: timeout.signal, end };
+    return { signal: AbortSignal.any([this.#signal, timeout.signal]), end };
   }
 
-  async #lost(to: ServerAddress, cause: ExchangeError): Promise<void> {
-    const message = `The connection to ${addressText(to)} was lost before a response arrived: ${cause.message}`;
+  async #onConnectionLost(to: ServerAddress, cause: ExchangeError): Promise<void> {
+    const message = `The connection to ${formatAddress(to)} was lost before a response arrived: ${cause.message}`;
     // A TLS server closes plaintext connections.
-    this.lastLoss = to.isSecure ? message : `${message}. If the server uses TLS, connect to https://${addressText(to)}`;
+    this.lastLoss = to.isSecure
+      ? message
+      : `${message}. If the server uses TLS, connect to https://${formatAddress(to)}`;
     if (!this.#request.isRepeatable) throw new KronError("KRON_DISCONNECTED", message, { cause });
     await this.#wait();
   }
 
   /** Gives up once every address has failed, rather than waiting for a server to restart. */
-  async #unreached(to: ServerAddress, cause: ExchangeError): Promise<void> {
-    const text = addressText(to);
+  async #onConnectFailed(to: ServerAddress, cause: ExchangeError): Promise<void> {
+    const text = formatAddress(to);
     const isKnown = this.#unreachable.has(text);
     this.#unreachable.add(text);
-    if (this.#parts.addresses.every((address) => this.#unreachable.has(addressText(address)))) {
+    if (this.#deps.addresses.every((address) => this.#unreachable.has(formatAddress(address)))) {
       const message = `Cannot connect to a Kron server at ${text}: ${cause.message.trim()}`;
       throw new KronError("KRON_UNREACHABLE", message, { cause, hint: hintFor(cause, text) });
     }
@@ -274,41 +288,42 @@ class Attempts {
     if (isKnown) await this.#wait();
   }
 
-  async #refused(to: ServerAddress, answer: ApiAnswer): Promise<void> {
+  async #onErrorResponse(to: ServerAddress, response: ApiResponse): Promise<void> {
     this.lastLoss = undefined;
-    const refusal = refusalOf(answer);
-    const isUnanswered = unansweredCodes.has(refusal.code) && this.#request.isRepeatable;
+    const errorBody = parseErrorBody(response);
+    const isOutcomeUnknown = unknownOutcomeCodes.has(errorBody.code) && this.#request.isRepeatable;
     // A proxy can return 502 or 504 even though the server received the request.
-    const isOpen = isUnanswered || (refusal.code === undefined && (answer.status === 502 || answer.status === 504));
-    if (isOpen && this.#request.method !== "GET") this.mayHaveChanged = true;
-    if (refusal.error === "not_leader") await this.#redirected(to, refusal);
-    else if (isUnanswered || (passingStatuses.has(answer.status) && isPassing(refusal.code))) {
-      this.#link.leave(to);
-      await this.#wait(Number(answer.headers["retry-after"]) * 1_000);
-    } else throw refusedWith(answer.status, refusal);
+    const mayHaveExecuted =
+      isOutcomeUnknown || (errorBody.code === undefined && (response.status === 502 || response.status === 504));
+    if (mayHaveExecuted && this.#request.method !== "GET") this.mayHaveChanged = true;
+    if (errorBody.error === "not_leader") await this.#onRedirect(to, errorBody);
+    else if (isOutcomeUnknown || (transientStatuses.has(response.status) && isTransientCode(errorBody.code))) {
+      this.#link.moveOnFrom(to);
+      await this.#wait(Number(response.headers["retry-after"]) * 1_000);
+    } else throw errorFromResponse(response.status, errorBody);
   }
 
   /** Only the leader accepts writes, so nothing has happened yet and any request is safe to resend. */
-  async #redirected(to: ServerAddress, { leader_http: named }: Refusal): Promise<void> {
+  async #onRedirect(to: ServerAddress, { leader_http: reportedLeader }: ErrorBody): Promise<void> {
     this.#redirects += 1;
     // A server responded, so start over. Followers may keep naming the old leader until they notice that it's gone.
     this.#unreachable.clear();
-    if (!this.#isForwarded && this.#link.isHidden(named, to)) {
+    if (!this.#isForwarded && this.#link.isAvoided(reportedLeader, to)) {
       this.#isForwarded = true;
       return;
     }
-    if (!this.#link.redirect(named, to) || this.#redirects > redirectsAtOnce) await this.#wait();
+    if (!this.#link.redirect(reportedLeader, to) || this.#redirects > maxImmediateRedirects) await this.#wait();
   }
 
   async #wait(ms = 0): Promise<void> {
-    const atLeastMs = Number.isFinite(ms) ? Math.min(retryAfterMsMax, ms) : 0;
-    await pause(this.#parts.clock, Math.max(atLeastMs, this.#backoff.failed()), this.#signal);
+    const atLeastMs = Number.isFinite(ms) ? Math.min(maxRetryAfterMs, ms) : 0;
+    await sleep(this.#deps.clock, Math.max(atLeastMs, this.#backoff.failed()), this.#signal);
     this.#signal.throwIfAborted();
   }
 }
 
 /** TLS errors for a certificate that no trusted CA has signed. */
-const unsignedCodes: ReadonlySet<unknown> = new Set([
+const untrustedCertificateCodes: ReadonlySet<unknown> = new Set([
   "DEPTH_ZERO_SELF_SIGNED_CERT",
   "SELF_SIGNED_CERT_IN_CHAIN",
   "UNABLE_TO_GET_ISSUER_CERT",
@@ -323,24 +338,24 @@ function hintFor({ message, cause }: ExchangeError, address: string): string {
   if (code === "CERT_HAS_EXPIRED") return "The server's certificate has expired. Renew it on the server";
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID")
     return "Connect using a hostname or IP address that's listed in the server's certificate";
-  if (unsignedCodes.has(code))
+  if (untrustedCertificateCodes.has(code))
     return "If the server's certificate is signed by a private CA, pass the CA with tls: { ca } or --tls-ca";
   return "Start the server with `kron server start`, or check the server address";
 }
 
 /** Whether the error is about the server's availability rather than the request. Proxies send no code. */
-function isPassing(code: unknown): boolean {
-  return code === undefined || code === idleCode;
+function isTransientCode(code: unknown): boolean {
+  return code === undefined || code === nodeBehindCode;
 }
 
-function late({ method, path, deadlineMs }: ApiRequest, hint: string | undefined): KronError {
+function deadlineError({ method, path, deadlineMs }: ApiRequest, hint: string | undefined): KronError {
   return new KronError("KRON_DEADLINE", `${method} ${path} timed out after ${deadlineMs} ms`, {
     hint,
     details: { deadlineMs },
   });
 }
 
-function cancelled(signal: AbortSignal | undefined): KronError {
+function cancelledError(signal: AbortSignal | undefined): KronError {
   const reason: unknown = signal?.reason;
   if (reason instanceof KronError) return reason;
   return new KronError("KRON_CANCELLED", "The caller cancelled the request", { cause: reason });

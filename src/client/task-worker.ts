@@ -9,30 +9,30 @@
 import type {
   Claim,
   ClaimRequest,
-  HeartbeatAnswer,
+  HeartbeatResponse,
   ProgressReport,
   Report,
   ReportResult,
-  StopOrder,
+  StopRequest,
 } from "../api/contract/work-api.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
-import { keptResult } from "../core/model/payload.ts";
-import { joinLogs, type KeptLine, type RunNotes, viewLine } from "../core/model/run-details.ts";
+import { toStoredResult } from "../core/model/payload.ts";
+import { appendLog, type RunMetadata, type StoredLine, viewLine } from "../core/model/run-details.ts";
 import type { TaskTags } from "../core/model/tags.ts";
 import type { TaskLimit } from "../core/policy/task-limit.ts";
 import type { ProcessName } from "../core/views/views.ts";
-import type { AttemptEnd, AttemptHandle, CancelWait, Clock, Logger, Random } from "../ports.ts";
-import { BusyMap } from "../primitives/churn-map.ts";
+import type { AttemptHandle, AttemptResult, CancelWait, Clock, Logger, Random } from "../ports.ts";
+import { ChurnMap } from "../primitives/churn-map.ts";
 import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";
 import { randomId } from "../system/system.ts";
-import { Conditions, pause, within } from "../system/waiting.ts";
+import { Conditions, resolvesWithin, sleep } from "../system/waiting.ts";
 import { Backoff } from "./http-errors.ts";
 
 /** A request for work. The server infers the tenant from the token. */
 export type WorkRequest = Omit<ClaimRequest, "tenant" | "signal"> & { readonly requestId: string };
 
 /** What a worker sends when it registers. */
-export interface WorkerIntroduction {
+export interface WorkerRegistrationInfo {
   readonly id: string;
   readonly tasks: readonly string[];
   readonly leaseMs: number;
@@ -45,28 +45,32 @@ export interface WorkerIntroduction {
  * The transport to the server. Every call has a deadline, and rejects with a `KronError`. The caller retries, and repeating a request ID
  * has no further effect and returns the same response.
  */
-export interface WorkerWire {
-  register(worker: WorkerIntroduction): Promise<void>;
+export interface WorkerTransport {
+  register(worker: WorkerRegistrationInfo): Promise<void>;
   /** `holds` lists the run IDs whose leases to renew. Any other runs that the server assigned never reached this worker. */
-  heartbeat(workerId: string, progress: readonly ProgressReport[], holds: readonly string[]): Promise<HeartbeatAnswer>;
+  heartbeat(
+    workerId: string,
+    progress: readonly ProgressReport[],
+    holds: readonly string[],
+  ): Promise<HeartbeatResponse>;
   /** `signal` cancels the request, releasing any runs already claimed. */
   claim(request: WorkRequest, signal: AbortSignal): Promise<readonly Claim[]>;
   report(workerId: string, reports: readonly Report[], requestId: string): Promise<readonly ReportResult[]>;
   /** Whether the transport can encode this result, which is already known to be plain data. */
-  carries(result: unknown): boolean;
+  canSend(result: unknown): boolean;
   close(): Promise<void>;
 }
 
 /** Executes a claim's task. `done` is called exactly once, possibly synchronously. */
-type Execute = (claim: Claim, done: (end: AttemptEnd) => void) => AttemptHandle;
+type Execute = (claim: Claim, done: (attemptResult: AttemptResult) => void) => AttemptHandle;
 
 /** Dependencies and settings of `TaskWorker`. */
-export interface TaskWorkerParts extends WorkerIntroduction {
+export interface TaskWorkerDeps extends WorkerRegistrationInfo {
   /** The maximum number of concurrent runs. */
   readonly concurrency: number;
   /** How long an aborted run may keep its slot before the slot is given to another run. */
   readonly graceMs: number;
-  readonly wire: WorkerWire;
+  readonly transport: WorkerTransport;
   readonly execute: Execute;
   readonly clock: Clock;
   readonly random: Random;
@@ -90,33 +94,38 @@ type SizedReport = readonly [report: Report, bytes: number];
 /** How long the server may hold a poll. Even an empty response tells an idle worker that the server is still up. */
 const claimWaitMs = 5_000;
 /** A server with no due runs should hold the poll. If it responds immediately instead, wait this long before polling again. */
-const emptyMs = 1_000;
+const emptyPollDelayMs = 1_000;
 /** The maximum number of concurrent polls, and separately of report requests. With two, the server always has the next one queued. */
-const openMax = 2;
+const maxRequestsInFlight = 2;
 /**
  * Per-request limits on runs, report bytes and output bytes. The byte limits are approximate, and any excess waits for the next request.
  */
-const runsMax = 1_000;
-const reportBytesMax = 256 * 1024;
-const outputBytesMax = 512 * 1024;
+const maxRunsPerRequest = 1_000;
+const maxReportBytes = 256 * 1024;
+const maxOutputBytes = 512 * 1024;
 /** The size of a report, excluding its result or error. */
 const baseBytes = 100;
 /** Backpressure: the worker stops polling once it has this many unacknowledged reports per slot. */
 const reportsPerSlot = 4;
 /** The maximum number of runs in a heartbeat. Overdue runs can push the count above the concurrency limit. */
-const renewedMax = 10_000;
+const maxRunsPerHeartbeat = 10_000;
 /** Progress and log lines are sent with a heartbeat within this time. */
 const progressMs = 1_000;
 /** The longest interval between heartbeats, whose responses also deliver cancellations. */
-const beatMsMax = 5_000;
-const beatsPerLease = 3;
+const maxHeartbeatIntervalMs = 5_000;
+const heartbeatsPerLease = 3;
 /** A failed heartbeat is retried after the heartbeat interval divided by this. */
-const triesPerBeat = 5;
+const triesPerHeartbeat = 5;
 /** During a shutdown, how long aborted runs get to stop and report their results. */
-const lastMs = 2_000;
+const abortTimeoutMs = 2_000;
 /** Errors that retrying can't fix, for registrations and for reports respectively. */
-const refusedWorker = ["KRON_UNAUTHORIZED", "KRON_FORBIDDEN", "KRON_OPTION_INVALID", "KRON_ID_INVALID"] as const;
-const refusedReport = ["KRON_PAYLOAD_INVALID", "KRON_OPTION_INVALID"] as const;
+const fatalRegistrationCodes = [
+  "KRON_UNAUTHORIZED",
+  "KRON_FORBIDDEN",
+  "KRON_OPTION_INVALID",
+  "KRON_ID_INVALID",
+] as const;
+const fatalReportCodes = ["KRON_PAYLOAD_INVALID", "KRON_OPTION_INVALID"] as const;
 
 /** The error code and message suffix for each reason the server can give for stopping a run. */
 const stopErrors = {
@@ -125,57 +134,61 @@ const stopErrors = {
   requested: ["KRON_CANCELLED", "was cancelled"],
   "timer-cancelled": ["KRON_CANCELLED", "was cancelled along with its timer"],
   lost: ["KRON_LEASE_LOST", "no longer belongs to this worker"],
-} as const satisfies Record<StopOrder["reason"], unknown>;
+} as const satisfies Record<StopRequest["reason"], unknown>;
 
 /** Executes runs for one server or cluster. The private methods follow a run's lifecycle: poll, attempt, heartbeats, report. */
 export class TaskWorker {
-  readonly #parts: TaskWorkerParts;
+  readonly #deps: TaskWorkerDeps;
   /** Active runs by fencing token. The same run can have two attempts here if the first one doesn't stop. */
-  readonly #runs = new BusyMap<number, TaskRun>();
+  readonly #runs = new ChurnMap<number, TaskRun>();
   #overdueCount = 0;
   /** Log lines and progress that haven't been sent yet. */
-  readonly #unsent = new Map<TaskRun, Pick<RunNotes, "log" | "progress">>();
+  readonly #unsent = new Map<TaskRun, Pick<RunMetadata, "log" | "progress">>();
   /** Aborted when the worker stops accepting work, and when it has fully stopped, respectively. */
   readonly #stopping = new AbortController();
-  readonly #over = new AbortController();
+  readonly #stopped = new AbortController();
   #isWorking = false;
   /** The number of polls in flight, and the total number of runs they request. */
-  #askingCount = 0;
-  #askedFor = 0;
+  #pollsInFlight = 0;
+  #requestedRuns = 0;
   /** Queued reports, the number of report requests in flight, and the total number of unacknowledged reports. */
   readonly #reports: SizedReport[] = [];
   #reportingCount = 0;
-  #unconfirmedCount = 0;
+  #unacknowledgedCount = 0;
   /** The server renews the lease when a request arrives. We can't know when that was, so we conservatively use its send time. */
   #renewedAtMs = Number.NEGATIVE_INFINITY;
   /** When the next heartbeat is due: Infinity if none is scheduled, or -Infinity while one is in flight. */
-  #beatAtMs = Number.POSITIVE_INFINITY;
-  #cancelBeat: CancelWait | undefined;
+  #heartbeatAtMs = Number.POSITIVE_INFINITY;
+  #cancelHeartbeat: CancelWait | undefined;
   #cancelLeaseWatch: CancelWait | undefined;
   readonly #conditions = new Conditions();
   #isFailing = false;
 
-  constructor(parts: TaskWorkerParts) {
-    this.#parts = parts;
+  constructor(deps: TaskWorkerDeps) {
+    this.#deps = deps;
   }
 
   /** Registers the worker, retrying until it succeeds or the server rejects it permanently. */
   async register(): Promise<void> {
-    const { concurrency, graceMs, wire, execute, clock, random, logger, ...introduction } = this.#parts;
-    await this.#repeat(() => wire.register(introduction).then(() => this.#noteAnswer()), this.#over, refusedWorker);
+    const { concurrency, graceMs, transport, execute, clock, random, logger, ...registration } = this.#deps;
+    await this.#retry(
+      () => transport.register(registration).then(() => this.#onResponse()),
+      this.#stopped,
+      fatalRegistrationCodes,
+    );
   }
 
   /** Starts polling for work. */
   work(): void {
     this.#isWorking = true;
-    this.#goOn();
+    this.#fillSlots();
   }
 
   /** Claims one run, if one becomes due within `waitMs`. Resolves once the server has acknowledged its result. */
   async workOnce(waitMs: number): Promise<boolean> {
-    const { signal } = this.#over;
+    const { signal } = this.#stopped;
     try {
-      const count = await this.#claim(1, waitMs, randomId(this.#parts.random), signal);
+      const count = await this.#claim(1, waitMs, randomId(this.#deps.random), signal);
       await this.#whenDone();
       return count > 0;
     } catch (error) {
@@ -186,9 +199,9 @@ export class TaskWorker {
   }
 
   /** Starts the runs returned by a poll that was sent at monotonic time `sentAtMs`. */
-  take(claims: readonly Claim[], sentAtMs: number): void {
-    const { clock, leaseMs } = this.#parts;
-    this.#noteAnswer();
+  startClaims(claims: readonly Claim[], sentAtMs: number): void {
+    const { clock, leaseMs } = this.#deps;
+    this.#onResponse();
     if (clock.monotonicMs() - sentAtMs >= leaseMs) {
       // The lease expired before we read the response, as happens when this process is suspended. Other workers may have these runs by now,
       // so release them.
@@ -197,26 +210,26 @@ export class TaskWorker {
     }
     // A claim doesn't renew the leases of earlier runs.
     if (this.#runs.size === 0) this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
-    for (const claim of claims) if (!this.#runs.has(claim.fencingToken)) this.#begin(claim);
-    this.#beatWithin(Math.max(0, this.#renewedAtMs + this.#beatMs - clock.monotonicMs()));
+    for (const claim of claims) if (!this.#runs.has(claim.fencingToken)) this.#startAttempt(claim);
+    this.#heartbeatWithin(Math.max(0, this.#renewedAtMs + this.#heartbeatIntervalMs - clock.monotonicMs()));
     if (this.#cancelLeaseWatch === undefined) this.#watchLease();
   }
 
   /** Queues a run's progress for the next heartbeat. */
-  note(fencingToken: number, progress: unknown): void {
+  recordProgress(fencingToken: number, progress: unknown): void {
     const run = this.#runs.get(fencingToken);
     if (run === undefined) return;
     this.#unsent.set(run, { ...this.#unsent.get(run), progress });
-    this.#beatWithin(progressMs);
+    this.#heartbeatWithin(progressMs);
   }
 
   /** Queues a run's log line for the next heartbeat or its final report. */
-  noteLine(fencingToken: number, line: KeptLine): void {
+  recordLogLine(fencingToken: number, line: StoredLine): void {
     const run = this.#runs.get(fencingToken);
     if (run === undefined) return;
     const before = this.#unsent.get(run);
-    this.#unsent.set(run, { ...before, log: joinLogs(before?.log, { lines: [line], droppedCount: 0 }) });
-    this.#beatWithin(progressMs);
+    this.#unsent.set(run, { ...before, log: appendLog(before?.log, { lines: [line], droppedCount: 0 }) });
+    this.#heartbeatWithin(progressMs);
   }
 
   /**
@@ -224,77 +237,79 @@ export class TaskWorker {
    * server to retry them when their leases expire. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon any.
    */
   async stop(drainMs: number): Promise<void> {
-    const { clock, wire } = this.#parts;
+    const { clock, transport } = this.#deps;
     this.#stopping.abort();
-    await this.#conditions.when(() => this.#askingCount === 0);
+    await this.#conditions.when(() => this.#pollsInFlight === 0);
     const done = this.#whenDone();
-    let isDone = await within(clock, done, drainMs);
+    let isDone = await resolvesWithin(clock, done, drainMs);
     if (!isDone) {
       this.#abortAll(new KronError("KRON_STOPPED", "The worker is shutting down"));
-      isDone = await within(clock, done, lastMs);
+      isDone = await resolvesWithin(clock, done, abortTimeoutMs);
     }
-    const left = [...this.#runs.values()];
-    const unsent = this.#unconfirmedCount;
-    this.#over.abort();
-    for (const cancel of [this.#cancelBeat, this.#cancelLeaseWatch, ...left.map((run) => run.cancelWait)]) cancel?.();
-    await wire.close();
+    const abandoned = [...this.#runs.values()];
+    const unsent = this.#unacknowledgedCount;
+    this.#stopped.abort();
+    for (const cancel of [this.#cancelHeartbeat, this.#cancelLeaseWatch, ...abandoned.map((run) => run.cancelWait)])
+      cancel?.();
+    await transport.close();
     if (isDone) return;
-    const message = `The worker shut down with unfinished work (runs still active: ${left.length}, results not sent: ${unsent}). The server will retry these runs`;
+    const message = `The worker shut down with unfinished work (runs still active: ${abandoned.length}, results not sent: ${unsent}). The server will retry these runs`;
     throw new KronError("KRON_SHUTDOWN_TIMEOUT", message, {
       hint: "Pass context.signal to whatever your handlers await, or increase `drain`",
-      details: { runs: left.slice(0, 20).map(({ claim }) => claim.runId), unsent },
+      details: { runs: abandoned.slice(0, 20).map(({ claim }) => claim.runId), unsent },
     });
   }
 
   #whenDone(): Promise<void> {
-    return this.#conditions.when(() => this.#runs.size === 0 && this.#unconfirmedCount === 0);
+    return this.#conditions.when(() => this.#runs.size === 0 && this.#unacknowledgedCount === 0);
   }
 
   /**
    * Polls for work to fill the free slots. Call it whenever a run or a request finishes. The server holds a poll until a run is due, so an
    * idle worker costs one open request. When jobs finish quickly, a second poll covers the slots freed in the meantime.
    */
-  #goOn(): void {
-    const { concurrency } = this.#parts;
+  #fillSlots(): void {
+    const { concurrency } = this.#deps;
     this.#conditions.check();
-    if (!this.#isWorking || this.#stopping.signal.aborted || this.#askingCount >= openMax) return;
-    if (this.#unconfirmedCount >= concurrency * reportsPerSlot) return;
-    const max = Math.min(runsMax, concurrency - this.#runs.size + this.#overdueCount - this.#askedFor);
+    if (!this.#isWorking || this.#stopping.signal.aborted || this.#pollsInFlight >= maxRequestsInFlight) return;
+    if (this.#unacknowledgedCount >= concurrency * reportsPerSlot) return;
+    const max = Math.min(maxRunsPerRequest, concurrency - this.#runs.size + this.#overdueCount - this.#requestedRuns);
     // A second poll must request more runs than the first. Otherwise every finished run would trigger a request.
-    if (max > this.#askedFor) void this.#ask(max);
+    if (max > this.#requestedRuns) void this.#poll(max);
   }
 
-  async #ask(max: number): Promise<void> {
-    const { clock, random } = this.#parts;
+  async #poll(max: number): Promise<void> {
+    const { clock, random } = this.#deps;
     const { signal } = this.#stopping;
     const requestId = randomId(random);
-    this.#askedFor += max;
-    this.#askingCount += 1;
-    await this.#repeat(async () => {
+    this.#requestedRuns += max;
+    this.#pollsInFlight += 1;
+    await this.#retry(async () => {
       const sentAtMs = clock.monotonicMs();
       const count = await this.#claim(max, claimWaitMs, requestId, signal);
-      if (count === 0 && clock.monotonicMs() - sentAtMs < emptyMs) await pause(clock, emptyMs, signal);
+      if (count === 0 && clock.monotonicMs() - sentAtMs < emptyPollDelayMs)
+        await sleep(clock, emptyPollDelayMs, signal);
     }, this.#stopping);
-    this.#askedFor -= max;
-    this.#askingCount -= 1;
-    this.#goOn();
+    this.#requestedRuns -= max;
+    this.#pollsInFlight -= 1;
+    this.#fillSlots();
   }
 
   /** Resolves to the number of runs claimed. */
   async #claim(max: number, waitMs: number, requestId: string, signal: AbortSignal): Promise<number> {
-    const { id: workerId, tasks, wire, clock } = this.#parts;
+    const { id: workerId, tasks, transport, clock } = this.#deps;
     const sentAtMs = clock.monotonicMs();
-    const claims = await wire.claim({ workerId, tasks, max, waitMs, requestId }, signal);
-    this.take(claims, sentAtMs);
+    const claims = await transport.claim({ workerId, tasks, max, waitMs, requestId }, signal);
+    this.startClaims(claims, sentAtMs);
     return claims.length;
   }
 
-  #begin(claim: Claim): void {
-    const { clock, execute } = this.#parts;
+  #startAttempt(claim: Claim): void {
+    const { clock, execute } = this.#deps;
     const { fencingToken, task, timeoutMs } = claim;
     const run: TaskRun = { claim };
     this.#runs.set(fencingToken, run);
-    run.handle = execute(claim, (end) => this.#end(run, end));
+    run.handle = execute(claim, (attemptResult) => this.#onAttemptFinished(run, attemptResult));
     // A synchronous handler has already finished.
     if (timeoutMs === 0 || !this.#runs.has(fencingToken)) return;
     run.cancelWait = clock.wakeAfter(timeoutMs, () => {
@@ -308,40 +323,45 @@ export class TaskWorker {
 
   /** Aborts the run's signal, at most once, and starts its grace period. */
   #abort(run: TaskRun, reason: Error): void {
-    const { clock, graceMs, logger } = this.#parts;
+    const { clock, graceMs, logger } = this.#deps;
     const { runId, task, fencingToken } = run.claim;
-    if (run.abortReason !== undefined || !this.#runs.has(fencingToken) || this.#over.signal.aborted) return;
+    if (run.abortReason !== undefined || !this.#runs.has(fencingToken) || this.#stopped.signal.aborted) return;
     run.abortReason = reason;
     run.cancelWait?.();
     run.cancelWait = clock.wakeAfter(graceMs, () => {
       logger.warn({ runId, task }, "Run is still executing after being aborted; freeing its slot");
       run.isOverdue = true;
       this.#overdueCount += 1;
-      this.#goOn();
+      this.#fillSlots();
     });
     run.handle?.abort(reason);
   }
 
   /** Results of runs that `stop` abandoned are ignored. */
-  #end(run: TaskRun, end: AttemptEnd): void {
-    if (this.#over.signal.aborted) return;
+  #onAttemptFinished(run: TaskRun, attemptResult: AttemptResult): void {
+    if (this.#stopped.signal.aborted) return;
     run.cancelWait?.();
     this.#runs.delete(run.claim.fencingToken);
     if (run.isOverdue === true) this.#overdueCount -= 1;
-    const [report, bytes] = end.kind === "succeeded" ? this.#success(run, end.result) : failure(run, end.error);
+    const [report, bytes] =
+      attemptResult.kind === "succeeded"
+        ? this.#successReport(run, attemptResult.result)
+        : failureReport(run, attemptResult.error);
     const [output, outputBytes] = this.#takeUnsent(run);
     this.#report(output === undefined ? report : { ...report, ...output }, bytes + outputBytes);
-    this.#goOn();
+    this.#fillSlots();
   }
 
   /** Omits the result if it can't be sent or is too large for the history. */
-  #success({ claim: { runId, fencingToken, task } }: TaskRun, result: unknown): SizedReport {
-    const { wire, logger } = this.#parts;
+  #successReport({ claim: { runId, fencingToken, task } }: TaskRun, result: unknown): SizedReport {
+    const { transport, logger } = this.#deps;
     const report = { runId, fencingToken, outcome: "succeeded" } as const;
-    const kept = keptResult(result);
-    if (kept === undefined) return [report, baseBytes];
-    if ("value" in kept && wire.carries(kept.value)) return [{ ...report, result: kept.value }, baseBytes + kept.bytes];
-    const why = "note" in kept ? kept.note : "JSON can't represent binary data or bigints, so convert them to strings";
+    const stored = toStoredResult(result);
+    if (stored === undefined) return [report, baseBytes];
+    if ("value" in stored && transport.canSend(stored.value))
+      return [{ ...report, result: stored.value }, baseBytes + stored.bytes];
+    const why =
+      "note" in stored ? stored.note : "JSON can't represent binary data or bigints, so convert them to strings";
     logger.warn({ runId, task }, `Handler result was not sent: ${why}`);
     return [report, baseBytes];
   }
@@ -357,53 +377,53 @@ export class TaskWorker {
     return [output, Buffer.byteLength(JSON.stringify(output))];
   }
 
-  get #beatMs(): number {
-    return Math.min(beatMsMax, this.#parts.leaseMs / beatsPerLease);
+  get #heartbeatIntervalMs(): number {
+    return Math.min(maxHeartbeatIntervalMs, this.#deps.leaseMs / heartbeatsPerLease);
   }
 
   /** Ensures that a heartbeat is sent within `ms`, if any runs are active. */
-  #beatWithin(ms: number): void {
-    const atMs = this.#parts.clock.monotonicMs() + ms;
-    if (this.#runs.size === 0 || this.#over.signal.aborted || atMs >= this.#beatAtMs) return;
-    this.#cancelBeat?.();
-    this.#beatAtMs = atMs;
-    this.#cancelBeat = this.#parts.clock.wakeAfter(ms, () => void this.#beat());
+  #heartbeatWithin(ms: number): void {
+    const atMs = this.#deps.clock.monotonicMs() + ms;
+    if (this.#runs.size === 0 || this.#stopped.signal.aborted || atMs >= this.#heartbeatAtMs) return;
+    this.#cancelHeartbeat?.();
+    this.#heartbeatAtMs = atMs;
+    this.#cancelHeartbeat = this.#deps.clock.wakeAfter(ms, () => void this.#heartbeat());
   }
 
-  async #beat(): Promise<void> {
-    let nextMs = this.#beatMs;
-    this.#beatAtMs = Number.NEGATIVE_INFINITY;
+  async #heartbeat(): Promise<void> {
+    let nextMs = this.#heartbeatIntervalMs;
+    this.#heartbeatAtMs = Number.NEGATIVE_INFINITY;
     try {
       if (this.#runs.size > 0) await this.#sendHeartbeat();
     } catch (error) {
-      nextMs /= triesPerBeat;
-      this.#noteFailure(error);
+      nextMs /= triesPerHeartbeat;
+      this.#onRequestFailed(error);
     }
-    this.#beatAtMs = Number.POSITIVE_INFINITY;
-    this.#beatWithin(nextMs);
+    this.#heartbeatAtMs = Number.POSITIVE_INFINITY;
+    this.#heartbeatWithin(nextMs);
   }
 
   /** Sends the IDs of all active runs, along with any new progress. */
   async #sendHeartbeat(): Promise<void> {
-    const { id, wire, clock } = this.#parts;
+    const { id, transport, clock } = this.#deps;
     const sentAtMs = clock.monotonicMs();
-    const runIds = Array.from(this.#runs.values(), ({ claim }) => claim.runId).slice(0, renewedMax);
-    const { known, stop } = await wire.heartbeat(id, this.#takeProgress(), runIds);
+    const runIds = Array.from(this.#runs.values(), ({ claim }) => claim.runId).slice(0, maxRunsPerHeartbeat);
+    const { known, stop } = await transport.heartbeat(id, this.#takeProgress(), runIds);
     this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
-    this.#noteAnswer();
+    this.#onResponse();
     for (const { runId, fencingToken, reason } of stop) {
       const run = this.#runs.get(fencingToken);
       const [code, how] = stopErrors[reason];
       if (run !== undefined) this.#abort(run, new KronError(code, `Run ${runId} ${how}`));
     }
-    if (!known) this.register().catch((error: unknown) => this.#noteFailure(error));
+    if (!known) this.register().catch((error: unknown) => this.#onRequestFailed(error));
   }
 
   #takeProgress(): ProgressReport[] {
     const reports: ProgressReport[] = [];
     let bytes = 0;
     for (const run of this.#unsent.keys()) {
-      if (reports.length === runsMax || bytes > outputBytesMax) break;
+      if (reports.length === maxRunsPerRequest || bytes > maxOutputBytes) break;
       const [output, outputBytes] = this.#takeUnsent(run);
       reports.push({ runId: run.claim.runId, fencingToken: run.claim.fencingToken, ...output });
       bytes += outputBytes;
@@ -413,53 +433,53 @@ export class TaskWorker {
 
   /** Checks the lease when it's due to expire. By then it will have been renewed, unless the server isn't responding. */
   #watchLease(): void {
-    const { clock, leaseMs } = this.#parts;
-    const leftMs = (): number => this.#renewedAtMs + leaseMs - clock.monotonicMs();
-    if (this.#runs.size === 0 || this.#over.signal.aborted) return;
-    this.#cancelLeaseWatch = clock.wakeAfter(Math.max(0, leftMs()), () => {
+    const { clock, leaseMs } = this.#deps;
+    const remainingMs = (): number => this.#renewedAtMs + leaseMs - clock.monotonicMs();
+    if (this.#runs.size === 0 || this.#stopped.signal.aborted) return;
+    this.#cancelLeaseWatch = clock.wakeAfter(Math.max(0, remainingMs()), () => {
       this.#cancelLeaseWatch = undefined;
       // Node's timers may fire a millisecond early.
-      if (leftMs() > 1) this.#watchLease();
+      if (remainingMs() > 1) this.#watchLease();
       else this.#abortAll(new KronError("KRON_LEASE_LOST", `The server didn't respond for ${leaseMs} ms`));
     });
   }
 
   /** Queues a report. Reports from the same tick are batched, as are those that arrive while requests are in flight. */
   #report(report: Report, bytes: number): void {
-    this.#unconfirmedCount += 1;
+    this.#unacknowledgedCount += 1;
     if (this.#reports.push([report, bytes]) === 1) queueMicrotask(() => this.#sendReports());
   }
 
   #sendReports(): void {
-    while (this.#reportingCount < openMax && this.#reports.length > 0) {
+    while (this.#reportingCount < maxRequestsInFlight && this.#reports.length > 0) {
       let sum = 0;
       const over = this.#reports.findIndex(([, bytes], at) => {
         sum += bytes;
-        return at === runsMax || (at > 0 && sum > reportBytesMax);
+        return at === maxRunsPerRequest || (at > 0 && sum > maxReportBytes);
       });
-      const reports = this.#reports.splice(0, over === -1 ? runsMax : over).map(([report]) => report);
+      const reports = this.#reports.splice(0, over === -1 ? maxRunsPerRequest : over).map(([report]) => report);
       this.#reportingCount += 1;
       void this.#deliver(reports).then(() => {
         this.#reportingCount -= 1;
-        this.#unconfirmedCount -= reports.length;
+        this.#unacknowledgedCount -= reports.length;
         this.#sendReports();
-        this.#goOn();
+        this.#fillSlots();
       });
     }
   }
 
   /** Bisects a rejected batch to isolate the invalid report. That report is dropped, and its run is retried when its lease expires. */
   async #deliver(reports: readonly Report[]): Promise<void> {
-    const { id, wire, random, logger } = this.#parts;
+    const { id, transport, random, logger } = this.#deps;
     const requestId = randomId(random);
-    const logRefusal = (at: number, reason = "not-active"): void =>
+    const logRejection = (at: number, reason = "not-active"): void =>
       logger.warn({ runId: reports[at]?.runId, reason }, "The server rejected a run's result");
     const send = async (): Promise<void> => {
-      const results = await wire.report(id, reports, requestId);
-      for (const [at, { ok, reason }] of results.entries()) if (!ok) logRefusal(at, reason);
+      const results = await transport.report(id, reports, requestId);
+      for (const [at, { ok, reason }] of results.entries()) if (!ok) logRejection(at, reason);
     };
-    await this.#repeat(send, this.#over, refusedReport).catch(async ({ code, message }: KronError) => {
-      if (reports.length === 1) return logRefusal(0, `${code}: ${message}`);
+    await this.#retry(send, this.#stopped, fatalReportCodes).catch(async ({ code, message }: KronError) => {
+      if (reports.length === 1) return logRejection(0, `${code}: ${message}`);
       const half = Math.ceil(reports.length / 2);
       await this.#deliver(reports.slice(0, half));
       await this.#deliver(reports.slice(half));
@@ -467,12 +487,12 @@ export class TaskWorker {
   }
 
   /** Retries a request with backoff until it succeeds or `signal` is aborted. Only rejects with one of `finalCodes`. */
-  async #repeat(
+  async #retry(
     request: () => Promise<void>,
     { signal }: AbortController,
     finalCodes: readonly KronErrorCode[] = [],
   ): Promise<void> {
-    const { clock, random } = this.#parts;
+    const { clock, random } = this.#deps;
     const backoff = new Backoff(random);
     while (!signal.aborted) {
       try {
@@ -480,27 +500,27 @@ export class TaskWorker {
         return;
       } catch (error) {
         if (finalCodes.some((code) => isKronError(error, code))) throw error;
-        if (!signal.aborted) this.#noteFailure(error);
-        await pause(clock, backoff.failed(), signal);
+        if (!signal.aborted) this.#onRequestFailed(error);
+        await sleep(clock, backoff.failed(), signal);
       }
     }
   }
 
   /** Logs once per outage rather than once per retry. */
-  #noteFailure(err: unknown): void {
+  #onRequestFailed(err: unknown): void {
     if (this.#isFailing) return;
     this.#isFailing = true;
-    this.#parts.logger.warn({ err }, "Request to the server failed; retrying until it succeeds");
+    this.#deps.logger.warn({ err }, "Request to the server failed; retrying until it succeeds");
   }
 
-  #noteAnswer(): void {
-    if (this.#isFailing) this.#parts.logger.warn({}, "The server is responding again");
+  #onResponse(): void {
+    if (this.#isFailing) this.#deps.logger.warn({}, "The server is responding again");
     this.#isFailing = false;
   }
 }
 
 /** A cancelled attempt is marked so that it is not tried again, even if the server has forgotten the cancellation. */
-function failure({ claim: { runId, fencingToken }, abortReason }: TaskRun, thrown: unknown): SizedReport {
+function failureReport({ claim: { runId, fencingToken }, abortReason }: TaskRun, thrown: unknown): SizedReport {
   const [name, message, stack, code, details] = toLoggedError(thrown);
   const error = {
     name,
@@ -509,7 +529,7 @@ function failure({ claim: { runId, fencingToken }, abortReason }: TaskRun, throw
     ...(code !== null && { code }),
     ...(details !== undefined && { details }),
   };
-  const verdict = isKronError(abortReason, "KRON_CANCELLED") && { noRetry: true };
+  const retryOverride = isKronError(abortReason, "KRON_CANCELLED") && { noRetry: true };
   const bytes = baseBytes + message.length + (stack?.length ?? 0);
-  return [{ runId, fencingToken, outcome: "failed", error, ...verdict }, bytes];
+  return [{ runId, fencingToken, outcome: "failed", error, ...retryOverride }, bytes];
 }

@@ -4,33 +4,33 @@ import { hostname } from "node:os";
 import type { Claim } from "../api/contract/work-api.ts";
 import { lookupId } from "../core/model/ids.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
-import { loggedPayload, type SchemaOutput, type StandardSchema } from "../core/model/payload.ts";
-import { keepLine, keptProgress } from "../core/model/run-details.ts";
-import { readTags, type TaskTags } from "../core/model/tags.ts";
-import { readTaskArguments, readTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
+import { type SchemaOutput, type StandardSchema, toLoggedPayload } from "../core/model/payload.ts";
+import { toStoredLine, toStoredProgress } from "../core/model/run-details.ts";
+import { parseTags, type TaskTags } from "../core/model/tags.ts";
+import { parseTaskArguments, parseTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
 import {
   isPlainObject,
   optionError,
-  readCount,
-  readDrain,
-  readOptions,
-  readText,
-  readWorkerLease,
+  parseDrain,
+  parseInteger,
+  parseNonEmptyString,
+  parseWorkerLease,
+  validateOptions,
 } from "../core/options/option-parser.ts";
 import type { TaskLimit } from "../core/policy/task-limit.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import { beginSpan, readTraceparent } from "../engine/execution/tracing.ts";
-import type { AttemptEnd, AttemptHandle, AttemptSpan, Clock, Logger } from "../ports.ts";
+import { parseTraceparent, startAttemptSpan } from "../engine/execution/tracing.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpan, Clock, Logger } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { executeCallback, withSchema } from "../runners/callback.ts";
-import { type Callback, CallbackContext, type ContextOrder, type OutputSink } from "../runners/callback-context.ts";
+import { type Callback, CallbackContext, type ContextSpec, type OutputSink } from "../runners/callback-context.ts";
 import { type Middleware, parseMiddleware, withMiddleware } from "../runners/middleware.ts";
-import { takeRetryWhen } from "../runners/retry-when.ts";
-import { withCallerStacks, withStackOfCall } from "../system/caller-stack.ts";
+import { extractRetryWhen } from "../runners/retry-when.ts";
+import { withCallerStack, withCallerStacks } from "../system/caller-stack.ts";
 import { parseLogger } from "../system/logger.ts";
 import { processName } from "../system/process/process-name.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
-import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
+import { type ConnectionOptions, type ConnectionSettings, parseConnectionOptions } from "./connection-options.ts";
 import type { TaskWorker } from "./task-worker.ts";
 
 /** Options for `new Worker()`. */
@@ -52,7 +52,7 @@ export interface WorkerOptions extends ConnectionOptions {
   readonly clock?: Clock | undefined;
 }
 
-const names: ReadonlySet<string> = new Set([
+const optionNames: ReadonlySet<string> = new Set([
   "token",
   "tls",
   "id",
@@ -62,11 +62,11 @@ const names: ReadonlySet<string> = new Set([
   "logger",
   "clock",
 ]);
-const idCharsMax = 200;
-const tasksMax = 1_000;
-const concurrencyMax = 10_000;
+const maxIdChars = 200;
+const maxTasks = 1_000;
+const maxConcurrency = 10_000;
 const graceMs = 5_000;
-const waitMsMax = 60_000;
+const maxWaitMs = 60_000;
 
 /**
  * Runs a server's jobs on any machine. See the [worker guide](docs/guide/workers.md).
@@ -103,16 +103,16 @@ export class Worker implements AsyncDisposable {
   /** `server` is an address such as `https://host:7379`, or an array of cluster node addresses. */
   constructor(server: string | readonly string[], options: WorkerOptions = {}) {
     try {
-      const raw = readOptions(options, "the Worker options", "", names);
-      this.#connection = readConnection(server, options);
-      this.#id = raw.id === undefined ? newWorkerId() : readText(raw.id, "id", idCharsMax);
-      this.#concurrency = readCount(raw.concurrency ?? 16, "concurrency", 1, concurrencyMax);
-      this.#leaseMs = readWorkerLease(raw.lease, "lease");
+      const raw = validateOptions(options, "the Worker options", "", optionNames);
+      this.#connection = parseConnectionOptions(server, options);
+      this.#id = raw.id === undefined ? newWorkerId() : parseNonEmptyString(raw.id, "id", maxIdChars);
+      this.#concurrency = parseInteger(raw.concurrency ?? 16, "concurrency", 1, maxConcurrency);
+      this.#leaseMs = parseWorkerLease(raw.lease, "lease");
       this.#middleware = parseMiddleware(raw.middleware);
       this.#logger = parseLogger(raw.logger);
       this.#clock = options.clock ?? systemClock();
     } catch (error) {
-      throw withStackOfCall(error, Worker);
+      throw withCallerStack(error, Worker);
     }
   }
 
@@ -129,22 +129,25 @@ export class Worker implements AsyncDisposable {
   ): this;
   task<Payload = unknown>(name: string, options: WorkerTaskOptions, callback: Callback<Payload>): this;
   task<Payload = unknown>(name: string, callback: Callback<Payload>): this;
-  task(name: string, ...given: readonly unknown[]): this {
-    const { task, options, callback } = readTaskArguments(name, given, this.#tasks);
+  task(name: string, ...args: readonly unknown[]): this {
+    const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
     if (this.#opening !== undefined) {
       throw new KronError("KRON_ALREADY_STARTED", `Cannot add task "${task}" after the worker has started`);
     }
-    if (this.#tasks.size === tasksMax) throw optionError("task", `Too many tasks (limit: ${tasksMax})`);
-    const { schema, limit, attempts } = readTaskOptions(task, options, true);
+    if (this.#tasks.size === maxTasks) throw optionError("task", `Too many tasks (limit: ${maxTasks})`);
+    const { schema, limit, attempts } = parseTaskOptions(task, options, true);
     const handler = withMiddleware(this.#middleware, task, callback as Callback);
-    const { options: left, callback: judged } = takeRetryWhen(attempts, handler);
-    if (left.retry !== undefined && (!isPlainObject(left.retry) || Object.keys(left.retry).length > 0)) {
+    const { options: remainingOptions, callback: handlerWithRetryWhen } = extractRetryWhen(attempts, handler);
+    if (
+      remainingOptions.retry !== undefined &&
+      (!isPlainObject(remainingOptions.retry) || Object.keys(remainingOptions.retry).length > 0)
+    ) {
       const hint = "The server applies the retry policy, so set the other retry options on the timer or job";
       throw optionError("retry", `Task "${task}" can only set retry.when on a worker`, hint);
     }
-    const tags = readTags(left.tags);
+    const tags = parseTags(remainingOptions.tags);
     if (tags.length > 0) this.#tags.push([task, ...tags]);
-    this.#tasks.set(task, { callback: withSchema(schema, task, judged), limit });
+    this.#tasks.set(task, { callback: withSchema(schema, task, handlerWithRetryWhen), limit });
     return this;
   }
 
@@ -153,7 +156,7 @@ export class Worker implements AsyncDisposable {
    * registration, for example with `KRON_UNAUTHORIZED`.
    */
   async run(): Promise<void> {
-    if (this.#stopping !== undefined) throw stopped();
+    if (this.#stopping !== undefined) throw stoppedError();
     this.#running ??= this.#run();
     try {
       await this.#running;
@@ -168,8 +171,8 @@ export class Worker implements AsyncDisposable {
    * if none arrives. Rejects if the server rejects the worker or is unreachable.
    */
   async runOnce(options: { readonly wait?: DurationInput | undefined } = {}): Promise<boolean> {
-    const { wait = 20_000 } = readOptions(options, "the options of runOnce()", "", new Set(["wait"]));
-    const waitMs = parseDuration(wait, "wait", { maxMs: waitMsMax });
+    const { wait = 20_000 } = validateOptions(options, "the options of runOnce()", "", new Set(["wait"]));
+    const waitMs = parseDuration(wait, "wait", { maxMs: maxWaitMs });
     const worker = await this.#open();
     await this.#register(worker);
     return worker.workOnce(waitMs);
@@ -182,8 +185,8 @@ export class Worker implements AsyncDisposable {
    * Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs, which the server will retry.
    */
   async shutdown(options: { readonly drain?: DurationInput | undefined } = {}): Promise<void> {
-    const { drain } = readOptions(options, "the options of shutdown()", "", new Set(["drain"]));
-    const drainMs = readDrain(drain, "drain");
+    const { drain } = validateOptions(options, "the options of shutdown()", "", new Set(["drain"]));
+    const drainMs = parseDrain(drain, "drain");
     this.#stopping ??= this.#stop(drainMs);
     await this.#stopping;
   }
@@ -225,22 +228,22 @@ export class Worker implements AsyncDisposable {
   }
 
   async #open(): Promise<TaskWorker> {
-    if (this.#stopping !== undefined) throw stopped();
+    if (this.#stopping !== undefined) throw stoppedError();
     if (this.#tasks.size === 0) {
       const hint = 'worker.task("send-mail", async (context) => { … })';
       throw optionError("task", "Register at least one task before starting the worker", hint);
     }
-    this.#opening ??= this.#make();
+    this.#opening ??= this.#create();
     return this.#opening;
   }
 
-  async #make(): Promise<TaskWorker> {
+  async #create(): Promise<TaskWorker> {
     // Loaded on first use, because most apps that import the package never create a worker.
-    const [{ TaskWorker }, { HttpWorkerWire, ServerCalls }] = await Promise.all([
+    const [{ TaskWorker }, { HttpWorkerTransport, ServerCalls }] = await Promise.all([
       import("./task-worker.ts"),
       import("./server-calls.ts"),
     ]);
-    const wire = new HttpWorkerWire(new ServerCalls(this.#connection, this.#clock));
+    const transport = new HttpWorkerTransport(new ServerCalls(this.#connection, this.#clock));
     this.#worker = new TaskWorker({
       limits: [...this.#tasks.values()].flatMap(({ limit }) => (limit === undefined ? [] : [limit])),
       tags: this.#tags,
@@ -250,7 +253,7 @@ export class Worker implements AsyncDisposable {
       concurrency: this.#concurrency,
       leaseMs: this.#leaseMs,
       graceMs,
-      wire,
+      transport,
       clock: this.#clock,
       random: systemRandom(),
       logger: this.#logger,
@@ -259,8 +262,8 @@ export class Worker implements AsyncDisposable {
     return this.#worker;
   }
 
-  #execute(claim: Claim, done: (end: AttemptEnd) => void): AttemptHandle {
-    const order: ContextOrder = {
+  #execute(claim: Claim, done: (result: AttemptResult) => void): AttemptHandle {
+    const spec: ContextSpec = {
       timerId: lookupId(claim.tenantId ?? null, claim.timerId) ?? claim.timerId,
       runId: claim.runId,
       attempt: claim.attempt,
@@ -270,32 +273,38 @@ export class Worker implements AsyncDisposable {
       dueAtMs: claim.dueAtMs,
       startedAtMs: this.#clock.nowMs(),
       missedCount: claim.missedCount,
-      payload: claim.payload === null ? loggedPayload(null) : claim.payload,
+      payload: claim.payload === null ? toLoggedPayload(null) : claim.payload,
       idempotencyKey: claim.idempotencyKey,
       fencingToken: claim.fencingToken,
     };
-    const context = new CallbackContext(order, this.#clock, this.#output);
+    const context = new CallbackContext(spec, this.#clock, this.#output);
     const { task, traceparent } = claim;
-    const span = beginSpan({ ...order, target: { kind: "task", task }, traceparent: readTraceparent(traceparent) });
-    const ended = (end: AttemptEnd): void => {
-      if (span !== undefined) endSpan(span, end, context.signal);
-      done(end);
+    const span = startAttemptSpan({
+      ...spec,
+      target: { kind: "task", task },
+      traceparent: parseTraceparent(traceparent),
+    });
+    const onFinished = (result: AttemptResult): void => {
+      if (span !== undefined) endSpan(span, result, context.signal);
+      done(result);
     };
-    executeCallback(this.#tasks.get(task)?.callback, context, ended, span);
+    executeCallback(this.#tasks.get(task)?.callback, context, onFinished, span);
     return context;
   }
 
   readonly #output: OutputSink = {
     toDate,
     line: ({ timerId, runId, attempt, fencingToken }, level, message, fields, atMs) => {
-      if (level !== "debug") this.#worker?.noteLine(fencingToken, keepLine({ atMs, attempt, level, message, fields }));
+      if (level !== "debug")
+        this.#worker?.recordLogLine(fencingToken, toStoredLine({ atMs, attempt, level, message, fields }));
       this.#logger[level]({ timerId, runId, attempt, ...fields }, message);
     },
-    progress: ({ fencingToken }, fraction, note) => this.#worker?.note(fencingToken, keptProgress(fraction, note)),
+    progress: ({ fencingToken }, fraction, note) =>
+      this.#worker?.recordProgress(fencingToken, toStoredProgress(fraction, note)),
   };
 }
 
-function stopped(): KronError {
+function stoppedError(): KronError {
   return new KronError("KRON_STOPPED", "The worker has been shut down", { hint: "Create a new one with new Worker()" });
 }
 
@@ -304,9 +313,9 @@ function newWorkerId(): string {
 }
 
 /** The signal's reason tells why the attempt was aborted. */
-function endSpan(span: AttemptSpan, end: AttemptEnd, { aborted, reason }: AbortSignal): void {
+function endSpan(span: AttemptSpan, result: AttemptResult, { aborted, reason }: AbortSignal): void {
   if (isKronError(reason, "KRON_RUN_TIMEOUT")) span.end("TIMED_OUT", toLoggedError(reason));
-  else if (end.kind === "succeeded") span.end("SUCCEEDED");
-  else if (!aborted) span.end("FAILED", toLoggedError(end.error));
-  else span.end(isKronError(reason, "KRON_CANCELLED") ? "CANCELLED" : "LOST", toLoggedError(end.error));
+  else if (result.kind === "succeeded") span.end("SUCCEEDED");
+  else if (!aborted) span.end("FAILED", toLoggedError(result.error));
+  else span.end(isKronError(reason, "KRON_CANCELLED") ? "CANCELLED" : "LOST", toLoggedError(result.error));
 }

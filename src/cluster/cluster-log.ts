@@ -2,26 +2,26 @@
 
 import type { Entry } from "../core/model/record.ts";
 import type { ClusterView, NodeView } from "../core/views/cluster-view.ts";
-import type { ClusterControl, RequestAnswer } from "../engine/cluster-control.ts";
-import { errorBody, readError, toKronError } from "../ipc/protocol.ts";
-import type { OpenedReplica } from "../journal/replica/replica.ts";
+import type { ClusterControl, RequestHandler } from "../engine/cluster-control.ts";
+import { errorBody, parseErrorFrame, toKronError } from "../ipc/protocol.ts";
+import type { FileReplicaJournal } from "../journal/replica/replica.ts";
 import type { Clock, Log, LogSink, Random } from "../ports.ts";
 import { isKronError, KronError, type KronErrorCode, messageOf } from "../primitives/errors.ts";
 import type { Snapshot } from "../raft/core/entry.ts";
 import type { Message } from "../raft/core/message.ts";
 import type { Members } from "../raft/log/members.ts";
 import type { ClusterNode } from "../raft/log/node.ts";
-import { ReplicatedLog, type Roles } from "../raft/log/replicated-log.ts";
-import { type Credentials, checkKey } from "../raft/transport/handshake.ts";
+import { ReplicatedLog, type RoleListener } from "../raft/log/replicated-log.ts";
+import { type Credentials, validateClusterKey } from "../raft/transport/handshake.ts";
 import { callNode, Transport } from "../raft/transport/transport.ts";
 import { clusterView } from "./cluster-view.ts";
-import { askLeader } from "./leader-rpc.ts";
-import { type ClusterSettings, credentialsOf, Membership } from "./membership.ts";
+import { callLeader } from "./leader-rpc.ts";
+import { type ClusterSettings, createCredentials, Membership } from "./membership.ts";
 import type { SnapshotOffers } from "./replace-state.ts";
 
-interface ClusterLogParts {
+interface ClusterLogDeps {
   readonly settings: ClusterSettings;
-  readonly journal: OpenedReplica;
+  readonly journal: FileReplicaJournal;
   /** The membership as of the journal's commit index. */
   readonly members: Members;
   /** Returns the log's format version as of the applied index. */
@@ -31,7 +31,7 @@ interface ClusterLogParts {
   readonly clock: Clock;
   readonly random: Random;
   readonly sink: LogSink;
-  readonly roles: Roles;
+  readonly roles: RoleListener;
   readonly snapshots: SnapshotOffers | undefined;
   /** Called if this node has been removed or replaced, or can't read the log's format. It must then stop. */
   readonly onReplaced: (error: KronError) => void;
@@ -45,9 +45,9 @@ interface ClusterLogParts {
 
 /** How many election timeouts a request waits for a leader. */
 const leaderWaitElections = 3;
-const pauseMs = 100;
+const retryDelayMs = 100;
 /** Errors that prove a request wasn't handled, so it's safe to retry. */
-const unheard: readonly KronErrorCode[] = [
+const retryableCodes: readonly KronErrorCode[] = [
   "KRON_NOT_LEADER",
   "KRON_NOT_STARTED",
   "KRON_UNREACHABLE",
@@ -57,15 +57,15 @@ const unheard: readonly KronErrorCode[] = [
 /** One node's handle on the cluster's log. */
 export class ClusterLog implements Log, ClusterControl {
   readonly membership: Membership;
-  readonly #parts: ClusterLogParts;
+  readonly #deps: ClusterLogDeps;
   readonly #log: ReplicatedLog;
   readonly #transport: Transport;
   readonly #credentials: Credentials;
-  readonly #answers = new Map<string, RequestAnswer>();
+  readonly #handlers = new Map<string, RequestHandler>();
 
-  private constructor(parts: ClusterLogParts, transport: Transport, credentials: Credentials) {
-    const { settings, journal, clock, random, sink, roles, members } = parts;
-    this.#parts = parts;
+  private constructor(deps: ClusterLogDeps, transport: Transport, credentials: Credentials) {
+    const { settings, journal, clock, random, sink, roles, members } = deps;
+    this.#deps = deps;
     this.#transport = transport;
     this.#credentials = credentials;
     const self = { id: credentials.id, incarnation: credentials.incarnation, address: transport.address };
@@ -77,31 +77,31 @@ export class ClusterLog implements Log, ClusterControl {
       members,
       timing: settings.timing,
       self: { ...self, http: settings.http },
-      random: () => fractionOf(random),
+      random: () => randomFraction(random),
       send: (messages) => this.#send(messages),
       snapshot: () => this.#snapshot(),
-      logTimeMs: parts.logTimeMs,
+      logTimeMs: deps.logTimeMs,
     });
     this.membership = new Membership({
       node: this.#log.node,
       clock,
       timing: settings.timing,
       journal,
-      snapshots: parts.snapshots,
+      snapshots: deps.snapshots,
       onChange: () => {
         transport.refresh();
         // Followers don't talk to each other until the leader fails, but then they need those connections immediately.
         transport.dialAll();
-        parts.onMembers(this.membership.members);
+        deps.onMembers(this.membership.members);
       },
     });
   }
 
   /** Starts listening for peers. Call `start` to begin participating. See `Transport.listen` for errors. */
-  static async open(parts: ClusterLogParts): Promise<ClusterLog> {
-    const { settings, journal, clock, random, onReplaced } = parts;
-    checkKey(settings.key);
-    const credentials = credentialsOf(settings, journal.identity);
+  static async open(deps: ClusterLogDeps): Promise<ClusterLog> {
+    const { settings, journal, clock, random, onReplaced } = deps;
+    validateClusterKey(settings.key);
+    const credentials = createCredentials(settings, journal.identity);
     let log: ClusterLog | undefined;
     let node: ClusterNode | undefined;
     const transport = await Transport.listen({
@@ -112,18 +112,18 @@ export class ClusterLog implements Log, ClusterControl {
       onReplaced,
       listen: settings.listen,
       address: settings.address,
-      snapshots: parts.snapshots ?? { open: () => undefined },
-      format: parts.format,
-      members: () => log?.membership.members ?? parts.members,
+      snapshots: deps.snapshots ?? { open: () => undefined },
+      format: deps.format,
+      members: () => log?.membership.members ?? deps.members,
       onMessages: (messages) => log?.receive(messages),
       onUnreachable: (to) => node?.reportUnreachable(to),
       onGone: (id) => node?.reportGone(id),
       onCall: (method, params, signal) => {
         if (log === undefined) return Promise.reject(new KronError("KRON_NOT_STARTED", "The node is still starting"));
-        return log.#answer(method, params, signal);
+        return log.#handleCall(method, params, signal);
       },
     });
-    log = new ClusterLog(parts, transport, credentials);
+    log = new ClusterLog(deps, transport, credentials);
     node = log.#log.node;
     return log;
   }
@@ -133,7 +133,7 @@ export class ClusterLog implements Log, ClusterControl {
     this.#transport.dialAll();
     this.#log.start();
     this.membership.start();
-    this.#parts.onMembers(this.membership.members);
+    this.#deps.onMembers(this.membership.members);
   }
 
   get pendingCount(): number {
@@ -159,17 +159,17 @@ export class ClusterLog implements Log, ClusterControl {
     const { peers } = this.#log.node;
     return clusterView(status, members, {
       isUp: (id) => this.#transport.isUp(id),
-      isHeard: (id) => peers.isHeard(id, this.#parts.settings.timing.electionMs),
-      clockOf: (id) => peers.clockOf(id),
+      isResponsive: (id) => peers.hasHeardFrom(id, this.#deps.settings.timing.electionMs),
+      clockOffsetOf: (id) => peers.clockOffsetOf(id),
     });
   }
 
-  async wholeView(): Promise<ClusterView> {
+  async leaderView(): Promise<ClusterView> {
     const own = this.view();
     if (own.leaderId === null || own.leaderId === own.nodeId) return own;
     try {
-      const [, led] = await this.#askLeader("view", [], 0);
-      return { ...(led as ClusterView), nodeId: own.nodeId, appliedIndex: own.appliedIndex };
+      const [, leaderView] = await this.#callLeader("view", [], 0);
+      return { ...(leaderView as ClusterView), nodeId: own.nodeId, appliedIndex: own.appliedIndex };
     } catch {
       return own;
     }
@@ -180,61 +180,61 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   async request(method: string, params: unknown, signal?: AbortSignal): Promise<unknown> {
-    const asked = this.#askLeader("request", [method, params], leaderWaitElections, signal);
-    const [, refusal, result] = await asked.catch((cause: unknown) => {
-      if (isUnheard(cause)) throw this.notLeader();
+    const pending = this.#callLeader("request", [method, params], leaderWaitElections, signal);
+    const [, error, result] = await pending.catch((cause: unknown) => {
+      if (isSafeToRetry(cause)) throw this.notLeaderError();
       throw new KronError("KRON_OUTCOME_UNKNOWN", `The leader didn't respond: ${messageOf(cause)}`, {
         cause,
         hint: "The request may have been applied. Check before retrying",
       });
     });
-    if (Array.isArray(refusal)) throw readError(refusal);
+    if (Array.isArray(error)) throw parseErrorFrame(error);
     return result;
   }
 
-  async askNodes(method: string, params: unknown): Promise<ReadonlyMap<number, unknown>> {
-    const answers = new Map<number, unknown>();
-    const ask = async ({ id, isUp }: NodeView): Promise<void> => {
+  async broadcast(method: string, params: unknown): Promise<ReadonlyMap<number, unknown>> {
+    const responses = new Map<number, unknown>();
+    const queryNode = async ({ id, isUp }: NodeView): Promise<void> => {
       const address = isUp ? this.#addressOf(id) : undefined;
-      if (address !== undefined) answers.set(id, await this.#call(address, "ask", [method, params]));
+      if (address !== undefined) responses.set(id, await this.#call(address, "ask", [method, params]));
     };
     // Nodes that fail to respond are omitted.
-    await Promise.allSettled(this.view().nodes.map(ask));
-    return answers;
+    await Promise.allSettled(this.view().nodes.map(queryNode));
+    return responses;
   }
 
-  answerRequests(method: string, answer: RequestAnswer): void {
-    this.#answers.set(method, answer);
+  handleRequests(method: string, handler: RequestHandler): void {
+    this.#handlers.set(method, handler);
   }
 
   catchUp(timeoutMs: number): Promise<void> {
     return this.#log.node.readIndex(timeoutMs);
   }
 
-  async handOver(to?: number): Promise<number> {
-    const [, leader] = await this.#askLeader("transfer", [to ?? null]);
+  async transferLeadership(to?: number): Promise<number> {
+    const [, leader] = await this.#callLeader("transfer", [to ?? null]);
     return leader as number;
   }
 
   async remove(id: number): Promise<void> {
     // A leader that's removing itself transfers leadership first, so the cluster doesn't have to wait out an election timeout.
-    const isOwn = id === this.#credentials.id && this.membership.status.lead === id;
-    if (isOwn && this.membership.members.confState.voters.length > 1) await this.handOver();
-    await this.#askLeader("leave", [id]);
+    const isLeaderItself = id === this.#credentials.id && this.membership.status.lead === id;
+    if (isLeaderItself && this.membership.members.confState.voters.length > 1) await this.transferLeadership();
+    await this.#callLeader("leave", [id]);
   }
 
   /** Handles an RPC from a peer or from this node itself. */
-  async #answer(method: string, params: unknown, signal: AbortSignal): Promise<unknown> {
+  async #handleCall(method: string, params: unknown, signal: AbortSignal): Promise<unknown> {
     if (this.isLeading && method === "view") return ["done", this.view()];
-    const [name, given] = Array.isArray(params) ? (params as unknown[]) : [];
+    const [name, args] = Array.isArray(params) ? (params as unknown[]) : [];
     if (method !== "ask" && !(this.isLeading && method === "request")) {
-      return this.membership.answer(method, params, this.#credentials.cluster);
+      return this.membership.handleRequest(method, params, this.#credentials.cluster);
     }
-    const answer = this.#answers.get(String(name));
-    if (answer === undefined) throw new KronError("KRON_NOT_STARTED", "The node is still starting");
-    if (method === "ask") return answer(given, signal);
+    const handler = this.#handlers.get(String(name));
+    if (handler === undefined) throw new KronError("KRON_NOT_STARTED", "The node is still starting");
+    if (method === "ask") return handler(args, signal);
     try {
-      return ["done", null, await answer(given, signal)];
+      return ["done", null, await handler(args, signal)];
     } catch (error) {
       // Return the error as a result, because a rejection frame would lose its hint and details.
       return isKronError(error, "KRON_NOT_LEADER") ? ["elsewhere", null] : ["done", errorBody(toKronError(error))];
@@ -242,20 +242,20 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   /** Sends an RPC to the leader, waiting up to `elections` election timeouts for there to be one. */
-  #askLeader(
+  #callLeader(
     method: string,
     params: readonly unknown[],
     elections = leaderWaitElections,
     signal?: AbortSignal,
   ): Promise<readonly unknown[]> {
-    const { clock, settings } = this.#parts;
+    const { clock, settings } = this.#deps;
     const endMs = clock.monotonicMs() + elections * settings.timing.electionMs;
-    return askLeader({
+    return callLeader({
       clock,
-      pauseMs,
+      retryDelayMs,
       addressOf: () => this.#addressOf(this.membership.status.lead),
       send: (address) => this.#call(address, method, params, signal),
-      mayRepeat: (error) => isUnheard(error) && clock.monotonicMs() < endMs,
+      shouldRetry: (error) => isSafeToRetry(error) && clock.monotonicMs() < endMs,
     });
   }
 
@@ -265,8 +265,8 @@ export class ClusterLog implements Log, ClusterControl {
 
   /** Sends an RPC to a node, which can be this one. */
   #call(address: string, method: string, params: unknown, signal = new AbortController().signal): Promise<unknown> {
-    const { clock, random } = this.#parts;
-    if (address === this.address) return this.#answer(method, params, signal);
+    const { clock, random } = this.#deps;
+    if (address === this.address) return this.#handleCall(method, params, signal);
     return callNode(address, { clock, random, credentials: this.#credentials, signal }, method, params);
   }
 
@@ -275,8 +275,8 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   /** Creates the error for a write sent to a node that isn't the leader. */
-  notLeader(): KronError {
-    return this.#log.notLeader();
+  notLeaderError(): KronError {
+    return this.#log.notLeaderError();
   }
 
   /** Transfers leadership, waits for pending proposals, and disconnects from the cluster. The journal stays open. */
@@ -289,29 +289,29 @@ export class ClusterLog implements Log, ClusterControl {
   /** Handles messages from peers. Throws `KRON_FRAME_INVALID` for an invalid one. */
   receive(messages: readonly Message[]): void {
     try {
-      this.#hear(messages);
+      this.#dispatch(messages);
     } catch (error) {
       if (isKronError(error, "KRON_FRAME_INVALID")) throw error;
       // Rethrowing would only close the connection, but the fault is in this node.
       this.halt();
-      this.#parts.onFailed(toKronError(error));
+      this.#deps.onFailed(toKronError(error));
     }
   }
 
   /** Diverts snapshots that we need to `onBehind`. The core only sees redundant ones, which it simply acknowledges. */
-  #hear(messages: readonly Message[]): void {
+  #dispatch(messages: readonly Message[]): void {
     const { node } = this.#log;
     const isNeeded = ({ type, snapshot }: Message): boolean =>
-      type === "MsgSnap" && snapshot !== undefined && !this.holds(snapshot.metadata.index, snapshot.metadata.term);
+      type === "MsgSnap" && snapshot !== undefined && !this.covers(snapshot.metadata.index, snapshot.metadata.term);
     const offer = messages.find(isNeeded);
     node.receive(offer === undefined ? messages : messages.filter((message) => !isNeeded(message)));
     if (offer !== undefined && offer.term >= node.status().term)
-      this.#parts.onBehind(offer.snapshot?.metadata.index ?? 0);
+      this.#deps.onBehind(offer.snapshot?.metadata.index ?? 0);
   }
 
   /** Whether our log already covers a snapshot. Two logs are identical up to any entry that they share (Raft, section 7). */
-  holds(index: number, term: number): boolean {
-    const { journal } = this.#parts;
+  covers(index: number, term: number): boolean {
+    const { journal } = this.#deps;
     if (index <= this.#log.node.status().commit) return true;
     return index <= journal.lastIndex && Math.max(1, journal.term(index)) === term;
   }
@@ -329,7 +329,7 @@ export class ClusterLog implements Log, ClusterControl {
     this.#transport.send(messages);
     for (const { type, to } of messages) {
       if (type !== "MsgSnap") continue;
-      const { clock, settings } = this.#parts;
+      const { clock, settings } = this.#deps;
       clock.wakeAfter(settings.timing.electionMs, () => this.#log.node.reportSnapshot(to, "SnapshotFailure"), false);
     }
   }
@@ -339,18 +339,18 @@ export class ClusterLog implements Log, ClusterControl {
    * catch up under load.
    */
   #snapshot(): Snapshot {
-    const { journal } = this.#parts;
+    const { journal } = this.#deps;
     const index = journal.firstIndex - 1;
     const term = Math.max(1, journal.term(index));
     return { data: new Uint8Array(0), metadata: { index, term, confState: this.#log.node.members.confState } };
   }
 }
 
-function isUnheard(error: unknown): boolean {
-  return isKronError(error) && unheard.includes(error.code);
+function isSafeToRetry(error: unknown): boolean {
+  return isKronError(error) && retryableCodes.includes(error.code);
 }
 
-function fractionOf(random: Random): number {
+function randomFraction(random: Random): number {
   const [a = 0, b = 0, c = 0, d = 0] = random.bytes(4);
   return ((a << 24) | (b << 16) | (c << 8) | d) / 2 ** 32 + 0.5;
 }

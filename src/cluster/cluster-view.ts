@@ -4,43 +4,43 @@ import type { Status } from "../raft/core/raw-node.ts";
 import type { Members } from "../raft/log/members.ts";
 
 /** A node that lags by more entries than this is reported as behind. */
-const behindEntries = 1_000;
+const maxHealthyLag = 1_000;
 
-/** Builds this node's view of the cluster. `isUp` is whether we're connected to a peer, and `isHeard` is whether it's responding. */
+/** Builds this node's view of the cluster. `isUp` is whether we're connected to a peer, and `isResponsive` is whether it's responding. */
 export function clusterView(
   status: Status,
   members: Members,
   peers: {
     readonly isUp: (id: number) => boolean;
-    readonly isHeard: (id: number) => boolean;
-    readonly clockOf: (id: number) => { readonly offsetMs: number } | undefined;
+    readonly isResponsive: (id: number) => boolean;
+    readonly clockOffsetOf: (id: number) => { readonly offsetMs: number } | undefined;
   },
 ): ClusterView {
   const { id, lead, term, commit, applied, progress } = status;
   const { confState } = members;
   const nodes = memberIds(confState).map((node): NodeView => {
     const member = members.nodes.get(node);
-    const isHere = node === id;
-    const isHeard = isHere || peers.isHeard(node);
-    const begun = progress.get(node);
+    const isSelf = node === id;
+    const isResponsive = isSelf || peers.isResponsive(node);
+    const tracked = progress.get(node);
     // A new leader starts every `match` at 0, which is meaningless until the node responds.
-    const known = begun?.match === 0 && !isHeard ? undefined : begun;
+    const known = tracked?.match === 0 && !isResponsive ? undefined : tracked;
     const lag = known === undefined ? null : Math.max(0, commit - known.match);
     // A follower only hears from the leader, so it can't judge other followers.
-    const isWatched = isHere || lead === id || node === lead;
-    const isBehind = known?.state === "snapshot" || (lag ?? 0) > behindEntries;
+    const isObservable = isSelf || lead === id || node === lead;
+    const isBehind = known?.state === "snapshot" || (lag ?? 0) > maxHealthyLag;
     return {
       id: node,
       address: member?.address ?? "",
       http: member?.http ?? "",
       role: roleOf(node, lead, confState),
-      isUp: isHere || peers.isUp(node),
-      health: !isWatched ? null : !isHeard ? "silent" : isBehind ? "behind" : "ok",
+      isUp: isSelf || peers.isUp(node),
+      health: !isObservable ? null : !isResponsive ? "silent" : isBehind ? "behind" : "ok",
       // If two nodes are in contact as leader and follower, they're in the same term.
-      term: isWatched && isHeard ? term : null,
+      term: isObservable && isResponsive ? term : null,
       match: known?.match ?? null,
       lag,
-      clockOffsetMs: lead !== id ? null : isHere ? 0 : (peers.clockOf(node)?.offsetMs ?? null),
+      clockOffsetMs: lead !== id ? null : isSelf ? 0 : (peers.clockOffsetOf(node)?.offsetMs ?? null),
     };
   });
   const leaderId = lead === 0 ? null : lead;

@@ -1,31 +1,38 @@
 /** A cluster node's log. It starts out as just the local journal, and connects to the other nodes in `begin`. */
 
 import type { ClusterControl } from "../engine/cluster-control.ts";
-import type { Beginning, RuntimeJournal } from "../history/runtime-journal.ts";
+import type { JournalStartContext, RuntimeJournal } from "../history/runtime-journal.ts";
 import type { JournalOptions, LockedFiles } from "../journal/journal.ts";
-import { lockReplica, type OpenedReplica } from "../journal/replica/replica.ts";
+import { type FileReplicaJournal, lockReplica } from "../journal/replica/replica.ts";
 import type { NodeIdentity } from "../journal/replica/vote-file.ts";
 import { KronError } from "../primitives/errors.ts";
-import { decodeMembers, encodeMembers, founderId, genesis, membersOf } from "../raft/log/members.ts";
+import { bootstrapNodeId, decodeMembers, encodeMembers, initialMembers, loadMembers } from "../raft/log/members.ts";
 import { ClusterLog } from "./cluster-log.ts";
 import type { ClusterSettings, Membership } from "./membership.ts";
-import { fetchState, noteBehind, notePeers, type ReplaceContext, SnapshotOffers, whomToAsk } from "./replace-state.ts";
+import {
+  fetchState,
+  knownPeerAddresses,
+  markBehind,
+  type ReplaceContext,
+  SnapshotOffers,
+  savePeers,
+} from "./replace-state.ts";
 
 const incarnationBytes = 16;
 
 /** Implements `RuntimeJournal` for a cluster node. */
 export class ClusteredJournal implements RuntimeJournal {
-  readonly #replica: OpenedReplica;
+  readonly #replica: FileReplicaJournal;
   readonly #settings: ClusterSettings;
   readonly #options: JournalOptions;
-  #control: SnapshotOffers | undefined;
+  #offers: SnapshotOffers | undefined;
   #log: ClusterLog | undefined;
   #fetcher: StateFetcher | undefined;
   #fail = (error: KronError): void => {
     throw error;
   };
 
-  private constructor(replica: OpenedReplica, settings: ClusterSettings, options: JournalOptions) {
+  private constructor(replica: FileReplicaJournal, settings: ClusterSettings, options: JournalOptions) {
     this.#replica = replica;
     this.#settings = settings;
     this.#options = options;
@@ -36,7 +43,7 @@ export class ClusteredJournal implements RuntimeJournal {
    * See `lockReplica` for errors.
    */
   static lock(settings: ClusterSettings, options: JournalOptions): LockedFiles<ClusteredJournal> {
-    const founder = { id: founderId, incarnation: options.random.bytes(incarnationBytes) };
+    const founder = { id: bootstrapNodeId, incarnation: options.random.bytes(incarnationBytes) };
     let opened: ClusteredJournal | undefined;
     const onFailed = (error: KronError): void => {
       if (opened === undefined) throw error;
@@ -84,19 +91,19 @@ export class ClusteredJournal implements RuntimeJournal {
   }
 
   members(): Uint8Array {
-    return encodeMembers(this.membership?.members ?? genesis);
+    return encodeMembers(this.membership?.members ?? initialMembers);
   }
 
-  async begin({ engine, boot, lead, snapshot, snapshots }: Beginning): Promise<void> {
+  async begin({ engine, boot, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
     const { clock, random, directory, disk } = this.#options;
-    this.#fail = (error) => engine.ledger.failed(error);
-    this.#control = new SnapshotOffers({ directory, disk, clock, snapshots, store: snapshot.store });
+    this.#fail = (error) => engine.logWriter.failed(error);
+    this.#offers = new SnapshotOffers({ directory, disk, clock, snapshots, store: snapshot.store });
     const fetcher = new StateFetcher({
       directory,
       settings: this.#settings,
       identity: this.#replica.identity,
       context: { disk, clock, random },
-      holds: (index, term) => this.#log?.holds(index, term) ?? false,
+      covers: (index, term) => this.#log?.covers(index, term) ?? false,
       onFetched: () => {
         this.#log?.halt();
         this.#fail(behindError());
@@ -109,8 +116,8 @@ export class ClusteredJournal implements RuntimeJournal {
       journal: this.#replica,
       clock,
       random,
-      sink: engine.ledger,
-      members: membersOf(this.#replica, snapshot.index, known),
+      sink: engine.logWriter,
+      members: loadMembers(this.#replica, snapshot.index, known),
       format: () => engine.data.format,
       logTimeMs: () => engine.data.atMs,
       roles: {
@@ -127,15 +134,15 @@ export class ClusteredJournal implements RuntimeJournal {
         // Never called, because `ClusterLog` diverts snapshots to `onBehind`.
         replaced: () => undefined,
       },
-      snapshots: this.#control,
+      snapshots: this.#offers,
       onReplaced: this.#fail,
       onFailed: this.#fail,
-      onBehind: (index) => fetcher.offered(index),
-      onMembers: (members) => notePeers(directory, disk, members, this.#replica.identity.id),
+      onBehind: (index) => fetcher.onOffered(index),
+      onMembers: (members) => savePeers(directory, disk, members, this.#replica.identity.id),
     });
     this.#log = log;
     engine.readerFormats.push(() => log.readableFormat());
-    engine.open({ log, boot, whyNotHere: () => log.notLeader() });
+    engine.open({ log, boot, notLeaderError: () => log.notLeaderError() });
     log.start();
   }
 
@@ -145,8 +152,8 @@ export class ClusteredJournal implements RuntimeJournal {
 
   /** Retains any entries that active nodes or an offered snapshot still need. */
   dropBefore(index: number): Promise<unknown> {
-    const needed = this.#log?.membership.firstNeeded() ?? index;
-    return this.#replica.dropBefore(Math.min(index, needed, this.#control?.firstNeeded ?? index));
+    const needed = this.#log?.membership.firstNeededIndex() ?? index;
+    return this.#replica.dropBefore(Math.min(index, needed, this.#offers?.firstNeededIndex ?? index));
   }
 
   async retire(): Promise<void> {
@@ -156,7 +163,7 @@ export class ClusteredJournal implements RuntimeJournal {
   async drain(): Promise<void> {
     await this.#fetcher?.close();
     await this.#log?.close();
-    this.#control?.close();
+    this.#offers?.close();
   }
 
   close(): Promise<void> {
@@ -172,31 +179,31 @@ function behindError(): KronError {
 // Downloads a snapshot for a node that's too far behind to catch up from the log. The node keeps voting in the meantime, because the leader
 // may need its vote and may be the only node that has the state.
 
-interface FetcherParts {
+interface FetcherDeps {
   readonly directory: string;
   readonly settings: ClusterSettings;
   readonly context: ReplaceContext;
   readonly identity: NodeIdentity;
   /** Whether our log already covers a snapshot at this index and term. */
-  readonly holds: (index: number, term: number) => boolean;
+  readonly covers: (index: number, term: number) => boolean;
   /** Called once the snapshot has been downloaded. It replaces the journal on the next start, so nothing may be acknowledged after this. */
   readonly onFetched: () => void;
 }
 
 /** Runs one download at a time. */
 class StateFetcher {
-  readonly #parts: FetcherParts;
+  readonly #deps: FetcherDeps;
   readonly #abort = new AbortController();
   #fetching: Promise<void> | undefined;
 
-  constructor(parts: FetcherParts) {
-    this.#parts = parts;
+  constructor(deps: FetcherDeps) {
+    this.#deps = deps;
   }
 
   /** Call when the leader announces a snapshot at `index`. It repeats the announcement until we've caught up. */
-  offered(index: number): void {
+  onOffered(index: number): void {
     if (this.#fetching !== undefined || this.#abort.signal.aborted) return;
-    const { logger } = this.#parts.settings;
+    const { logger } = this.#deps.settings;
     this.#fetching = this.#fetch(index)
       .catch((error: unknown) => {
         if (!this.#abort.signal.aborted) logger.warn({ err: error }, "Cannot fetch the cluster state yet");
@@ -212,15 +219,15 @@ class StateFetcher {
   }
 
   async #fetch(index: number): Promise<void> {
-    const { directory, settings, context, identity, holds, onFetched } = this.#parts;
+    const { directory, settings, context, identity, covers, onFetched } = this.#deps;
     settings.logger.info({ index }, "This node is too far behind, so it's downloading a snapshot from the leader");
-    const join = whomToAsk(directory, context.disk, settings.join);
-    const tools = { ...context, signal: this.#abort.signal };
-    const fetched = await fetchState(directory, { ...settings, join }, tools, identity, Math.max(1, index));
+    const join = knownPeerAddresses(directory, context.disk, settings.join);
+    const fetchContext = { ...context, signal: this.#abort.signal };
+    const fetched = await fetchState(directory, { ...settings, join }, fetchContext, identity, Math.max(1, index));
     // Another leader may have sent us the entries during the download. If so, we must keep what we've acknowledged since.
     if (fetched === undefined || this.#abort.signal.aborted) return;
-    if (holds(fetched.meta.appliedIndex, fetched.meta.appliedTerm)) return;
-    noteBehind(directory, context.disk, fetched.kind);
+    if (covers(fetched.meta.appliedIndex, fetched.meta.appliedTerm)) return;
+    markBehind(directory, context.disk, fetched.kind);
     onFetched();
   }
 }

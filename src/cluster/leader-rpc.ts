@@ -5,105 +5,105 @@
 
 import type { Clock } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import { checkKey, dial, type HandshakeContext } from "../raft/transport/handshake.ts";
+import { dial, type HandshakeContext, validateClusterKey } from "../raft/transport/handshake.ts";
 import { callNode } from "../raft/transport/transport.ts";
-import { pause } from "../system/waiting.ts";
-import { type ClusterSettings, credentialsOf } from "./membership.ts";
+import { sleep } from "../system/waiting.ts";
+import { type ClusterSettings, createCredentials } from "./membership.ts";
 
 /** How to find, call, and retry the leader. */
-export interface WayToLeader {
+export interface LeaderRoute {
   readonly clock: Clock;
   /** Delay between attempts. */
-  readonly pauseMs: number;
+  readonly retryDelayMs: number;
   /** Returns the address for an attempt (counting from 0), or undefined if none is known. */
-  readonly addressOf: (tries: number) => string | undefined;
+  readonly addressOf: (attempts: number) => string | undefined;
   /** Resolves to `["done", …]`, or to `["elsewhere", address]` if that node isn't the leader. */
   readonly send: (address: string) => Promise<unknown>;
-  /** Whether to retry after `tries` attempts, the last of which failed with `error`. */
-  readonly mayRepeat: (error: unknown, tries: number) => boolean;
+  /** Whether to retry after `attempts` attempts, the last of which failed with `error`. */
+  readonly shouldRetry: (error: unknown, attempts: number) => boolean;
 }
 
 /**
  * Sends a request, following redirects and retrying until the leader handles it, and resolves to the response. Rejects with the last error.
  */
-export async function askLeader(way: WayToLeader): Promise<readonly unknown[]> {
-  let named: string | undefined;
-  for (let tries = 1; ; tries += 1) {
-    const wasNamed = named !== undefined;
-    const address = named ?? way.addressOf(tries - 1);
-    named = undefined;
+export async function callLeader(route: LeaderRoute): Promise<readonly unknown[]> {
+  let redirect: string | undefined;
+  for (let attempts = 1; ; attempts += 1) {
+    const wasRedirected = redirect !== undefined;
+    const address = redirect ?? route.addressOf(attempts - 1);
+    redirect = undefined;
     try {
-      const answer = address === undefined ? [] : await way.send(address);
-      if (!Array.isArray(answer))
+      const response = address === undefined ? [] : await route.send(address);
+      if (!Array.isArray(response))
         throw new KronError("KRON_FRAME_INVALID", "Received an invalid response from another node");
-      const [verdict, leader] = answer;
-      if (verdict === "done") return answer;
-      if (typeof leader === "string") named = leader;
+      const [status, leader] = response;
+      if (status === "done") return response;
+      if (typeof leader === "string") redirect = leader;
       throw new KronError("KRON_NOT_LEADER", "The cluster has no known leader");
     } catch (error) {
-      if (!way.mayRepeat(error, tries)) throw error;
+      if (!route.shouldRetry(error, attempts)) throw error;
     }
     // Follow one redirect immediately, but no more, since two nodes can point to each other during an election.
-    if (named === undefined || wasNamed) await pause(way.clock, way.pauseMs);
+    if (redirect === undefined || wasRedirected) await sleep(route.clock, route.retryDelayMs);
   }
 }
 
-const triesMax = 20;
+const maxAttempts = 20;
 
-type Asking = Pick<ClusterSettings, "join" | "key" | "tls" | "logger">;
+type JoinSettings = Pick<ClusterSettings, "join" | "key" | "tls" | "logger">;
 
 /**
  * Calls the leader from a node that isn't currently participating in the cluster, trying the `join` addresses in turn. Rejects with the
  * last error.
  */
-export async function askFromOutside(
-  settings: Asking,
+export async function callLeaderAsNonMember(
+  settings: JoinSettings,
   context: Omit<HandshakeContext, "credentials">,
   method: string,
   params: unknown,
 ): Promise<readonly unknown[]> {
   const { join, logger } = settings;
-  checkKey(settings.key);
+  validateClusterKey(settings.key);
   if (join.length === 0) throw new KronError("KRON_UNREACHABLE", "There are no known nodes to contact");
-  const credentials = credentialsOf(settings);
+  const credentials = createCredentials(settings);
   let isLogged = false;
-  const mayRepeat = (err: unknown, tries: number): boolean => {
+  const shouldRetry = (err: unknown, attempts: number): boolean => {
     if (isKronError(err, "KRON_UNAUTHORIZED") || isKronError(err, "KRON_DATA_VERSION")) return false;
     context.signal?.throwIfAborted();
     // Warn once every address has failed, since the operator may know why. A redirect doesn't count as a failure.
-    if (!isLogged && tries >= join.length + (isKronError(err, "KRON_NOT_LEADER") ? 1 : 0)) {
+    if (!isLogged && attempts >= join.length + (isKronError(err, "KRON_NOT_LEADER") ? 1 : 0)) {
       isLogged = true;
       logger.warn({ addresses: join, err }, "Waiting for the cluster leader to respond");
     }
-    return tries < triesMax;
+    return attempts < maxAttempts;
   };
-  return askLeader({
+  return callLeader({
     clock: context.clock,
-    pauseMs: 500,
-    addressOf: (tries) => join[tries % join.length],
+    retryDelayMs: 500,
+    addressOf: (attempts) => join[attempts % join.length],
     send: (address) => callNode(address, { ...context, credentials }, method, params),
-    mayRepeat,
+    shouldRetry,
   }).catch((error: unknown) => {
-    throw isKronError(error, "KRON_UNREACHABLE") ? unanswered(join, error) : error;
+    throw isKronError(error, "KRON_UNREACHABLE") ? noNodeReachableError(join, error) : error;
   });
 }
 
 /** Resolves to the hex cluster ID from the first `join` node that responds, or undefined if none does. */
-export async function clusterAt(
-  settings: Asking,
+export async function discoverClusterId(
+  settings: JoinSettings,
   context: Omit<HandshakeContext, "credentials">,
 ): Promise<string | undefined> {
-  const credentials = credentialsOf(settings);
+  const credentials = createCredentials(settings);
   const hello = { purpose: "call", cluster: "", from: 0, incarnation: "", to: 0, address: "" } as const;
-  const ask = async (address: string): Promise<string> => {
+  const fetchClusterId = async (address: string): Promise<string> => {
     const { link, cluster } = await dial(address, { ...context, credentials }, hello);
     link.destroy();
     return cluster;
   };
-  return Promise.any(settings.join.map(ask)).catch(() => undefined);
+  return Promise.any(settings.join.map(fetchClusterId)).catch(() => undefined);
 }
 
-function unanswered(addresses: readonly string[], cause: KronError): KronError {
+function noNodeReachableError(addresses: readonly string[], cause: KronError): KronError {
   const message = `Cannot reach a cluster node at ${addresses.join(", ")}: ${cause.message}`;
   return new KronError("KRON_UNREACHABLE", message, {
     cause,

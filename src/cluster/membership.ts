@@ -8,17 +8,17 @@ import { memberIds } from "../raft/core/membership.ts";
 import type { Status } from "../raft/core/raw-node.ts";
 import { type Member, type Members, packMembers } from "../raft/log/members.ts";
 import type { ClusterNode, Timing } from "../raft/log/node.ts";
-import { notLeader } from "../raft/log/replicated-log.ts";
+import { notLeaderError } from "../raft/log/replicated-log.ts";
 import type { Credentials, NodeTls } from "../raft/transport/handshake.ts";
-import { pause, until } from "../system/waiting.ts";
+import { pollUntil, sleep } from "../system/waiting.ts";
 import type { SnapshotOffers } from "./replace-state.ts";
 
 /** A learner within this many entries of the commit index counts as caught up. */
 const caughtUpEntries = 1_000;
 /** How many times to propose a membership change, which is ignored while another is in progress. */
-const attemptsMax = 20;
+const maxAttempts = 20;
 /** How many election timeouts to wait for a majority to confirm our leadership. */
-const confirmedElections = 5;
+const readTimeoutElections = 5;
 
 interface MembershipContext {
   readonly node: ClusterNode;
@@ -37,7 +37,7 @@ export class Membership {
   readonly #node: ClusterNode;
   readonly #clock: Clock;
   readonly #timing: Timing;
-  #seen: Members;
+  #lastSeenMembers: Members;
   #cancel: CancelWait | undefined;
 
   constructor(context: MembershipContext) {
@@ -45,7 +45,7 @@ export class Membership {
     this.#node = context.node;
     this.#clock = context.clock;
     this.#timing = context.timing;
-    this.#seen = context.node.members;
+    this.#lastSeenMembers = context.node.members;
   }
 
   get members(): Members {
@@ -59,12 +59,12 @@ export class Membership {
   /** Starts polling for membership changes and, while this node is the leader, for learners to promote. */
   start(): void {
     const { heartbeatMs, electionMs } = this.#timing;
-    const isAwaited = this.#node.isLeading && this.members.confState.learners.length > 0;
+    const hasLearners = this.#node.isLeading && this.members.confState.learners.length > 0;
     this.#cancel?.();
-    this.#cancel = this.#clock.wakeAfter(isAwaited ? heartbeatMs : electionMs, () => {
+    this.#cancel = this.#clock.wakeAfter(hasLearners ? heartbeatMs : electionMs, () => {
       this.start();
-      if (this.#seen !== this.members) {
-        this.#seen = this.members;
+      if (this.#lastSeenMembers !== this.members) {
+        this.#lastSeenMembers = this.members;
         this.#context.onChange();
       }
       if (this.#node.isLeading) this.#promote();
@@ -76,15 +76,15 @@ export class Membership {
     this.#node.retire();
     this.#cancel?.();
     this.#cancel = undefined;
-    if (this.#node.isLeading) await this.handOver().catch(() => undefined);
+    if (this.#node.isLeading) await this.transferLeadership().catch(() => undefined);
   }
 
   /**
    * Transfers leadership to `to`, which defaults to the most up-to-date voter, and resolves to its ID. Rejects with `KRON_CONFLICT` on
    * failure.
    */
-  async handOver(to = this.#node.heir): Promise<number> {
-    this.#requireLead();
+  async transferLeadership(to = this.#node.bestTransferee): Promise<number> {
+    this.#requireLeadership();
     if (to === undefined || !this.members.confState.voters.includes(to)) {
       throw new KronError(
         "KRON_CONFLICT",
@@ -92,7 +92,7 @@ export class Membership {
       );
     }
     this.#node.transferLeader(to);
-    if (await until(this.#clock, () => this.#node.leader === to, 2 * this.#timing.electionMs)) return to;
+    if (await pollUntil(this.#clock, () => this.#node.leader === to, 2 * this.#timing.electionMs)) return to;
     throw new KronError("KRON_CONFLICT", `The leadership transfer to node ${to} timed out`);
   }
 
@@ -100,15 +100,15 @@ export class Membership {
    * Adds a node as a learner. Idempotent. An existing member with the same address must have lost its disk, so we remove it first rather
    * than keep counting it as a voter that's down.
    */
-  async admit(node: Omit<Member, "id">): Promise<Member> {
-    this.#requireLead();
+  async addLearner(node: Omit<Member, "id">): Promise<Member> {
+    this.#requireLeadership();
     const nodes = [...this.members.nodes.values()];
     const known = nodes.find(({ incarnation }) => incarnation === node.incarnation);
     if (known !== undefined) return known;
-    const before = nodes.find(({ address }) => address === node.address);
-    if (before !== undefined) {
-      await this.#untilSilent(before);
-      await this.remove(before.id);
+    const previous = nodes.find(({ address }) => address === node.address);
+    if (previous !== undefined) {
+      await this.#waitUntilDown(previous);
+      await this.remove(previous.id);
     }
     const member = { ...node, id: this.members.lastId + 1 };
     await this.#change("ConfChangeAddLearnerNode", member.id, member);
@@ -116,40 +116,49 @@ export class Membership {
     if (this.#cancel !== undefined) this.start();
     const admitted = this.members.nodes.get(member.id);
     // A concurrent join may have been given the same ID, in which case we try again.
-    return admitted?.incarnation === node.incarnation ? admitted : this.admit(node);
+    return admitted?.incarnation === node.incarnation ? admitted : this.addLearner(node);
   }
 
   /** Permanently removes a node. Rejects with `KRON_CONFLICT` if the remaining voters that are up wouldn't form a majority. */
   async remove(id: number): Promise<void> {
-    this.#requireLead();
+    this.#requireLeadership();
     await this.#change("ConfChangeRemoveNode", id);
   }
 
   /** Returns the first index that an active node still needs, or Infinity if this node isn't the leader. */
-  firstNeeded(): number {
+  firstNeededIndex(): number {
     const active = [...this.status.progress.values()].filter(({ recentActive }) => recentActive);
     return Math.min(Number.POSITIVE_INFINITY, ...active.map(({ match }) => match + 1));
   }
 
   /** Handles an RPC from another node. Resolves to `["done", …]`, or to `["elsewhere", leaderAddress]` if this node isn't the leader. */
-  async answer(method: string, params: unknown, cluster: string): Promise<unknown> {
-    const [one, address, http] = Array.isArray(params) ? (params as unknown[]) : [];
+  async handleRequest(method: string, params: unknown, cluster: string): Promise<unknown> {
+    const [firstParam, address, http] = Array.isArray(params) ? (params as unknown[]) : [];
     // A new leader may be unable to commit until its followers have its snapshot, so it has to serve snapshots before then.
     const isLeading = method === "snapshot" ? this.status.state === "leader" : this.#node.isLeading;
     if (!isLeading) {
       const leader = this.members.nodes.get(this.#node.leader);
       return ["elsewhere", leader?.address ?? null];
     }
-    if (method === "join" && typeof one === "string" && typeof address === "string" && typeof http === "string") {
-      const { id } = await this.admit({ incarnation: one, address, http });
+    if (
+      method === "join" &&
+      typeof firstParam === "string" &&
+      typeof address === "string" &&
+      typeof http === "string"
+    ) {
+      const { id } = await this.addLearner({ incarnation: firstParam, address, http });
       return ["done", id, cluster];
     }
-    if (method === "end") return ["done", await this.#end()];
-    if (method === "snapshot" && Number.isSafeInteger(one)) return ["done", ...(await this.#offer(one as number))];
+    if (method === "end") return ["done", await this.#confirmedLastIndex()];
+    if (method === "snapshot" && Number.isSafeInteger(firstParam))
+      return ["done", ...(await this.#offer(firstParam as number))];
     if (method === "transfer")
-      return ["done", await this.handOver(Number.isSafeInteger(one) ? (one as number) : undefined)];
-    if (method === "leave" && Number.isSafeInteger(one)) {
-      await this.remove(one as number);
+      return [
+        "done",
+        await this.transferLeadership(Number.isSafeInteger(firstParam) ? (firstParam as number) : undefined),
+      ];
+    if (method === "leave" && Number.isSafeInteger(firstParam)) {
+      await this.remove(firstParam as number);
       return ["done"];
     }
     throw new KronError("KRON_FRAME_INVALID", `Unknown or malformed cluster request: ${method}`);
@@ -159,40 +168,42 @@ export class Membership {
    * Returns the leader's last index, once a majority has confirmed its leadership. That guarantees the log includes every committed entry
    * the caller ever acknowledged.
    */
-  async #end(): Promise<number> {
-    await this.#node.readIndex(confirmedElections * this.#timing.electionMs);
-    this.#requireLead();
+  async #confirmedLastIndex(): Promise<number> {
+    await this.#node.readIndex(readTimeoutElections * this.#timing.electionMs);
+    this.#requireLeadership();
     return this.status.lastIndex;
   }
 
-  /** Offers a snapshot that covers at least `leastIndex`. Resolves to an empty array if that's 0 and the journal is still complete. */
-  async #offer(leastIndex: number): Promise<readonly unknown[]> {
+  /** Offers a snapshot that covers at least `minIndex`. Resolves to an empty array if that's 0 and the journal is still complete. */
+  async #offer(minIndex: number): Promise<readonly unknown[]> {
     const { snapshots, journal } = this.#context;
     const self = this.members.nodes.get(this.#node.leader);
-    if (snapshots === undefined || self === undefined || (journal.firstIndex === 1 && leastIndex === 0)) return [];
-    while (this.#node.appliedIndex < leastIndex) {
-      this.#requireLead();
-      await pause(this.#clock, 10);
+    if (snapshots === undefined || self === undefined || (journal.firstIndex === 1 && minIndex === 0)) return [];
+    while (this.#node.appliedIndex < minIndex) {
+      this.#requireLeadership();
+      await sleep(this.#clock, 10);
     }
-    return [self.id, self.address, ...(await snapshots.offer(leastIndex))];
+    return [self.id, self.address, ...(await snapshots.offer(minIndex))];
   }
 
   #isUp(id: number): boolean {
-    return id === this.status.id || this.#node.peers.isHeard(id, this.#timing.electionMs);
+    return id === this.status.id || this.#node.peers.hasHeardFrom(id, this.#timing.electionMs);
   }
 
   /** Waits up to an election timeout for a majority of the voters other than `id` to respond to a heartbeat. */
-  async #untilDispensable(id: number): Promise<void> {
+  async #waitForQuorumWithout(id: number): Promise<void> {
     const startMs = this.#clock.monotonicMs();
     for (;;) {
-      this.#requireLead();
+      this.#requireLeadership();
       const { voters } = this.members.confState;
-      const left = voters.filter((voter) => voter !== id);
-      if (left.length === 0) throw new KronError("KRON_CONFLICT", `Cannot remove node ${id}: it's the only voter`);
-      const silent = left.filter((voter) => voter !== this.status.id && !this.#node.peers.hasAnswered(voter, startMs));
-      if (silent.length < left.length / 2) return;
+      const remaining = voters.filter((voter) => voter !== id);
+      if (remaining.length === 0) throw new KronError("KRON_CONFLICT", `Cannot remove node ${id}: it's the only voter`);
+      const unresponsive = remaining.filter(
+        (voter) => voter !== this.status.id && !this.#node.peers.hasRespondedSince(voter, startMs),
+      );
+      if (unresponsive.length < remaining.length / 2) return;
       if (this.#clock.monotonicMs() - startMs > this.#timing.electionMs) {
-        const down = silent.map((voter) => `node ${voter}`).join(" and ");
+        const down = unresponsive.map((voter) => `node ${voter}`).join(" and ");
         throw new KronError(
           "KRON_CONFLICT",
           `Cannot remove node ${id}: with ${down} down, there would be no majority`,
@@ -201,13 +212,13 @@ export class Membership {
           },
         );
       }
-      await pause(this.#clock, 10);
+      await sleep(this.#clock, 10);
     }
   }
 
   /** Waits for a member to count as down, which takes a while if it has only just stopped. */
-  async #untilSilent({ id, address }: Member): Promise<void> {
-    if (await until(this.#clock, () => !this.#isUp(id), 3 * this.#timing.electionMs)) return;
+  async #waitUntilDown({ id, address }: Member): Promise<void> {
+    if (await pollUntil(this.#clock, () => !this.#isUp(id), 3 * this.#timing.electionMs)) return;
     throw new KronError("KRON_CONFLICT", `${address} is already in use by node ${id}, which is still running`, {
       hint: "Use --raft to give this node its own address",
     });
@@ -228,16 +239,16 @@ export class Membership {
 
   /** Keeps proposing a change until it's applied, because a proposal is ignored while another change is in progress. */
   async #change(type: "ConfChangeAddLearnerNode" | "ConfChangeRemoveNode", id: number, member?: Member): Promise<void> {
-    const isWanted = type === "ConfChangeAddLearnerNode";
-    const isDone = (): boolean => memberIds(this.members.confState).includes(id) === isWanted;
+    const shouldBeMember = type === "ConfChangeAddLearnerNode";
+    const isDone = (): boolean => memberIds(this.members.confState).includes(id) === shouldBeMember;
     for (let attempt = 1; !isDone(); attempt += 1) {
-      this.#requireLead();
-      if (attempt > attemptsMax)
+      this.#requireLeadership();
+      if (attempt > maxAttempts)
         throw new KronError("KRON_DEADLINE", "Timed out waiting for a majority to commit the membership change");
       // Check on every attempt, since another node may have left in the meantime.
-      if (this.members.confState.voters.includes(id)) await this.#untilDispensable(id);
+      if (this.members.confState.voters.includes(id)) await this.#waitForQuorumWithout(id);
       this.#propose(type, id, member);
-      await until(this.#clock, isDone, this.#timing.electionMs);
+      await pollUntil(this.#clock, isDone, this.#timing.electionMs);
     }
   }
 
@@ -254,8 +265,8 @@ export class Membership {
     }
   }
 
-  #requireLead(): void {
-    if (!this.#node.isLeading) throw notLeader(this.#node);
+  #requireLeadership(): void {
+    if (!this.#node.isLeading) throw notLeaderError(this.#node);
   }
 }
 
@@ -279,7 +290,7 @@ export interface ClusterSettings {
 }
 
 /** Builds a node's handshake credentials. Omit `identity` for a node that hasn't joined yet. */
-export function credentialsOf(
+export function createCredentials(
   { key, tls }: Pick<ClusterSettings, "key" | "tls">,
   identity?: NodeIdentity,
 ): Credentials {

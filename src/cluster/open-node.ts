@@ -7,27 +7,27 @@ import { join } from "node:path";
 import type { LockRuntimeJournal } from "../history/runtime-journal.ts";
 import { hex } from "../journal/format/base.ts";
 import { prepareDirectory } from "../journal/fs/directory.ts";
-import { activeName, readSmallFile, replaceFile, sidecarName } from "../journal/fs/files.ts";
+import { activeName, readSmallFile, replaceFile, syncMarkerName } from "../journal/fs/files.ts";
 import { acquireLock } from "../journal/fs/lock.ts";
 import { createReplica } from "../journal/replica/replica.ts";
 import { type NodeIdentity, readVote } from "../journal/replica/vote-file.ts";
 import type { Disk } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import { isFinal } from "../raft/transport/handshake.ts";
-import { pause } from "../system/waiting.ts";
+import { isFatalRejection } from "../raft/transport/handshake.ts";
+import { sleep } from "../system/waiting.ts";
 import { ClusteredJournal } from "./clustered-journal.ts";
-import { askFromOutside, clusterAt } from "./leader-rpc.ts";
+import { callLeaderAsNonMember, discoverClusterId } from "./leader-rpc.ts";
 import type { ClusterSettings } from "./membership.ts";
 import {
   fetchState,
+  installState,
+  invalidResponseError,
   isBehind,
-  noAnswer,
-  noteBehind,
-  placeState,
+  knownPeerAddresses,
+  markBehind,
   type ReplaceContext,
   removeJournal,
   replaceState,
-  whomToAsk,
 } from "./replace-state.ts";
 
 /**
@@ -48,9 +48,9 @@ export async function openNode<Opened>(
   } catch (error) {
     // With no known peers, there's no one to recover from. That's the case for a cluster's first node, and for a directory that was damaged
     // before the cluster existed.
-    const isAlone = whomToAsk(directory, disk, settings.join).length === 0;
+    const hasNoPeers = knownPeerAddresses(directory, disk, settings.join).length === 0;
     const vote = readVote(directory, disk);
-    if (!isDamage(error) || isAlone || vote === undefined) throw error;
+    if (!isDamage(error) || hasNoPeers || vote === undefined) throw error;
     settings.logger.error(
       { err: error },
       "This node's files are damaged. It will rejoin the cluster once it has fetched the state from the leader",
@@ -61,7 +61,7 @@ export async function openNode<Opened>(
 }
 
 /** Delay before retrying when no node could provide the state. */
-const pauseMs = 5_000;
+const retryDelayMs = 5_000;
 
 /** Keeps requesting the state until a leader provides it. Rejects if this node is no longer a member. */
 async function waitForState(
@@ -71,16 +71,16 @@ async function waitForState(
   identity: NodeIdentity,
 ): Promise<void> {
   for (let logged = ""; ; ) {
-    noteBehind(directory, context.disk);
-    const cause = await takeState(directory, settings, context, identity);
+    markBehind(directory, context.disk);
+    const cause = await tryReplaceState(directory, settings, context, identity);
     if (cause === undefined) return;
     context.signal?.throwIfAborted();
-    if (isKronError(cause) && isFinal(cause)) throw cause;
-    const why = String(cause);
-    if (why !== logged)
+    if (isKronError(cause) && isFatalRejection(cause)) throw cause;
+    const reason = String(cause);
+    if (reason !== logged)
       settings.logger.warn({ err: cause }, "Cannot fetch the cluster state from a leader yet. Retrying");
-    logged = why;
-    await pause(context.clock, pauseMs, context.signal);
+    logged = reason;
+    await sleep(context.clock, retryDelayMs, context.signal);
     context.signal?.throwIfAborted();
   }
 }
@@ -90,7 +90,7 @@ function isDamage(error: unknown): error is KronError {
 }
 
 const incarnationBytes = 16;
-const joiningName = "kron.joining";
+const joiningFileName = "kron.joining";
 
 /**
  * Prepares `directory` for `ClusteredJournal`. A new node joins the cluster, and a node that's too far behind to catch up from the log
@@ -113,7 +113,7 @@ export async function prepareNode(
   if (!isBehind(directory, disk)) return;
   // If there's no leader, start with the state we have, since our vote may be needed to elect one. The new leader will then offer the
   // snapshot again.
-  const error = await takeState(directory, settings, context, vote.identity);
+  const error = await tryReplaceState(directory, settings, context, vote.identity);
   if (error !== undefined)
     settings.logger.warn({ err: error }, "Could not fetch the cluster state from any other node");
 }
@@ -128,9 +128,9 @@ async function requireSameCluster(
   context: ReplaceContext,
   { uuid }: NodeIdentity,
 ): Promise<void> {
-  const known = whomToAsk(directory, context.disk, []);
+  const known = knownPeerAddresses(directory, context.disk, []);
   if (settings.join.length === 0 || settings.join.some((address) => known.includes(address))) return;
-  const found = await clusterAt(settings, context);
+  const found = await discoverClusterId(settings, context);
   if (found === undefined || found === hex(uuid)) return;
   const message = `Cannot join the cluster at ${settings.join.join(", ")}: ${directory} belongs to a different cluster`;
   throw new KronError("KRON_DIR_UNUSABLE", message, {
@@ -140,20 +140,20 @@ async function requireSameCluster(
 
 async function joinCluster(directory: string, settings: ClusterSettings, context: ReplaceContext): Promise<void> {
   const { disk } = context;
-  const incarnation = joiningAs(directory, context);
-  const own = [hex(incarnation), settings.address ?? settings.listen, settings.http];
-  const [, id, cluster] = await askFromOutside(settings, context, "join", own);
-  if (typeof id !== "number" || typeof cluster !== "string") throw noAnswer();
+  const incarnation = loadOrCreateIncarnation(directory, context);
+  const joinParams = [hex(incarnation), settings.address ?? settings.listen, settings.http];
+  const [, id, cluster] = await callLeaderAsNonMember(settings, context, "join", joinParams);
+  if (typeof id !== "number" || typeof cluster !== "string") throw invalidResponseError();
   const identity = { id, uuid: Buffer.from(cluster, "hex"), incarnation };
   const fetched = await fetchState(directory, settings, context, identity, 0);
-  const meta = fetched === undefined ? undefined : await placeState(directory, context, fetched.kind);
+  const meta = fetched === undefined ? undefined : await installState(directory, context, fetched.kind);
   createReplica(directory, { disk }, identity, (meta?.appliedIndex ?? 0) + 1);
-  disk.remove(join(directory, joiningName));
+  disk.remove(join(directory, joiningFileName));
 }
 
 /** Returns the incarnation to join with. It's persisted, so that retrying an interrupted join doesn't add the node twice. */
-function joiningAs(directory: string, { disk, random }: ReplaceContext): Uint8Array {
-  const path = join(directory, joiningName);
+function loadOrCreateIncarnation(directory: string, { disk, random }: ReplaceContext): Uint8Array {
+  const path = join(directory, joiningFileName);
   const known = Buffer.from(readSmallFile(disk, path)?.toString() ?? "", "hex");
   if (known.length === incarnationBytes) {
     removeJournal(directory, disk);
@@ -166,7 +166,7 @@ function joiningAs(directory: string, { disk, random }: ReplaceContext): Uint8Ar
 }
 
 /** Replaces this node's state with the leader's. If no node provides it, leaves the directory unchanged and resolves to the error. */
-async function takeState(
+async function tryReplaceState(
   directory: string,
   settings: ClusterSettings,
   context: ReplaceContext,
@@ -175,7 +175,7 @@ async function takeState(
   const { disk } = context;
   const lock = acquireLock(directory);
   try {
-    const others = whomToAsk(directory, disk, settings.join);
+    const others = knownPeerAddresses(directory, disk, settings.join);
     await replaceState(directory, { ...settings, join: others }, context, identity);
     settings.logger.info({}, "Restored this node's state from the cluster");
     return undefined;
@@ -188,7 +188,7 @@ async function takeState(
 }
 
 function requireEmpty(directory: string, disk: Disk): void {
-  const found = disk.list(directory).find((name) => name === sidecarName || name.startsWith(activeName));
+  const found = disk.list(directory).find((name) => name === syncMarkerName || name.startsWith(activeName));
   if (found === undefined) return;
   const message = `Cannot join a cluster: ${directory} already contains data (found ${found})`;
   throw new KronError("KRON_DIR_UNUSABLE", message, {

@@ -14,11 +14,18 @@
  */
 
 import { join } from "node:path";
-import { droppedName, fetchedEnd, historyPath, isHistoryName, listHistory } from "../history/history-files.ts";
-import { activeName, quietly, readSmallFile, removeIfThere, replaceFile, sidecarName } from "../journal/fs/files.ts";
+import { droppedFileName, fetchedSuffix, historyPath, isHistoryName, listHistory } from "../history/history-files.ts";
+import {
+  activeName,
+  ignoreErrors,
+  readSmallFile,
+  removeIfExists,
+  replaceFile,
+  syncMarkerName,
+} from "../journal/fs/files.ts";
 import { createJournal } from "../journal/opening.ts";
 import type { NodeIdentity } from "../journal/replica/vote-file.ts";
-import type { CancelWait, Clock, Disk, Random, SnapshotStore } from "../ports.ts";
+import type { CancelWait, Clock, Disk, Random, SnapshotBackend } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 import type { Members } from "../raft/log/members.ts";
 import {
@@ -28,13 +35,13 @@ import {
   type SnapshotFile,
   type SnapshotSource,
 } from "../raft/transport/snapshot-transfer.ts";
-import { openKind } from "../snapshot/backends/open-backend.ts";
-import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/backends/snapshot-files.ts";
-import type { CheckpointKeeper } from "../snapshot/checkpointer.ts";
+import { openBackend } from "../snapshot/backends/open-backend.ts";
+import { backendKinds, olderSnapshotPath, snapshotPath } from "../snapshot/backends/snapshot-files.ts";
+import type { Checkpointer } from "../snapshot/checkpointer.ts";
 import type { SnapshotMeta } from "../snapshot/codec/meta.ts";
 import { readMeta } from "../snapshot/load.ts";
-import { askFromOutside } from "./leader-rpc.ts";
-import { type ClusterSettings, credentialsOf } from "./membership.ts";
+import { callLeaderAsNonMember } from "./leader-rpc.ts";
+import { type ClusterSettings, createCredentials } from "./membership.ts";
 
 /** Dependencies for replacing a node's state. */
 export interface ReplaceContext {
@@ -45,13 +52,13 @@ export interface ReplaceContext {
   readonly signal?: AbortSignal | undefined;
 }
 
-type StoreKind = SnapshotStore["kind"];
+type BackendKind = SnapshotBackend["kind"];
 
 const behindName = "kron.behind";
 const fetchedName = "kron.fetched";
 
 /** Marks the node as needing the leader's state before it's next opened. Pass `kind` once the snapshot has been downloaded. */
-export function noteBehind(directory: string, disk: Disk, kind: StoreKind | "" = ""): void {
+export function markBehind(directory: string, disk: Disk, kind: BackendKind | "" = ""): void {
   replaceFile(disk, join(directory, behindName), Buffer.from(kind));
 }
 
@@ -72,24 +79,24 @@ export async function replaceState(
 ): Promise<void> {
   const { disk } = context;
   const behindPath = join(directory, behindName);
-  let kind = storeKinds.find((one) => one === readSmallFile(disk, behindPath)?.toString());
+  let kind = backendKinds.find((item) => item === readSmallFile(disk, behindPath)?.toString());
   if (kind === undefined) {
     try {
-      const [, end] = await askFromOutside(settings, context, "end", []);
-      if (typeof end !== "number") throw noAnswer();
+      const [, end] = await callLeaderAsNonMember(settings, context, "end", []);
+      if (typeof end !== "number") throw invalidResponseError();
       kind = (await fetchState(directory, settings, context, identity, end))?.kind;
-      if (kind === undefined) throw noAnswer();
+      if (kind === undefined) throw invalidResponseError();
     } catch (error) {
       disk.remove(behindPath);
       throw error;
     }
-    noteBehind(directory, disk, kind);
+    markBehind(directory, disk, kind);
   }
   removeJournal(directory, disk);
-  const { appliedIndex } = await placeState(directory, context, kind);
+  const { appliedIndex } = await installState(directory, context, kind);
   // The caller already holds the lock.
-  const acquireNone = () => ({ release: () => undefined });
-  createJournal(directory, disk, { uuid: identity.uuid, firstIndex: appliedIndex + 1, acquireLock: acquireNone });
+  const skipLock = () => ({ release: () => undefined });
+  createJournal(directory, disk, { uuid: identity.uuid, firstIndex: appliedIndex + 1, acquireLock: skipLock });
   disk.remove(behindPath);
   disk.syncDirectory(directory);
 }
@@ -97,18 +104,18 @@ export async function replaceState(
 /** Deletes the journal's segments and sync marker. */
 export function removeJournal(directory: string, disk: Disk): void {
   for (const name of disk.list(directory)) {
-    if (name === sidecarName || name.startsWith(activeName)) disk.remove(join(directory, name));
+    if (name === syncMarkerName || name.startsWith(activeName)) disk.remove(join(directory, name));
   }
 }
 
 /** A downloaded snapshot that still has its temporary name. */
 interface FetchedState {
-  readonly kind: StoreKind;
+  readonly kind: BackendKind;
   readonly meta: SnapshotMeta;
 }
 
 /**
- * Downloads the history and a snapshot that covers at least `leastIndex`. Resolves to undefined if that's 0 and the leader's journal is
+ * Downloads the history and a snapshot that covers at least `minIndex`. Resolves to undefined if that's 0 and the leader's journal is
  * still complete.
  */
 export async function fetchState(
@@ -116,68 +123,76 @@ export async function fetchState(
   settings: ClusterSettings,
   context: ReplaceContext,
   identity: NodeIdentity,
-  leastIndex: number,
+  minIndex: number,
 ): Promise<FetchedState | undefined> {
-  const answer = await askFromOutside(settings, context, "snapshot", [leastIndex]);
-  const [, from, address, name, bytes, sha256, store, history] = answer;
+  const response = await callLeaderAsNonMember(settings, context, "snapshot", [minIndex]);
+  const [, from, address, name, bytes, sha256, store, history] = response;
   if (from === undefined) return undefined;
-  const isGood = typeof from === "number" && typeof address === "string" && typeof name === "string";
-  if (!isGood || typeof bytes !== "number" || !(sha256 instanceof Uint8Array)) throw noAnswer();
-  const dialling = { ...context, credentials: credentialsOf(settings, identity) };
+  const isValid = typeof from === "number" && typeof address === "string" && typeof name === "string";
+  if (!isValid || typeof bytes !== "number" || !(sha256 instanceof Uint8Array)) throw invalidResponseError();
+  const dialContext = { ...context, credentials: createCredentials(settings, identity) };
   const path = join(directory, fetchedName);
-  await fetchSnapshot({ id: from, address }, dialling, { name, bytes, sha256 }, context.disk, path);
+  await fetchSnapshot({ id: from, address }, dialContext, { name, bytes, sha256 }, context.disk, path);
   const { disk } = context;
-  for (const left of fetchedHistory(directory, disk)) disk.remove(left);
-  for (const one of Array.isArray(history) ? (history as unknown[]) : []) {
-    if (typeof one !== "string" || !isHistoryName(one)) throw noAnswer();
-    const to = historyPath(directory, `${one}${fetchedEnd}`);
-    disk.makeDirectory(historyPath(directory));
+  for (const leftover of fetchedHistory(directory, disk)) disk.remove(leftover);
+  for (const item of Array.isArray(history) ? (history as unknown[]) : []) {
+    if (typeof item !== "string" || !isHistoryName(item)) throw invalidResponseError();
+    const to = historyPath(directory, `${item}${fetchedSuffix}`);
+    disk.createDirectory(historyPath(directory));
     // The leader serves a file that it has since deleted as empty.
-    if ((await fetchFile({ id: from, address }, dialling, one, disk, to)) === 0) disk.remove(to);
+    if ((await fetchFile({ id: from, address }, dialContext, item, disk, to)) === 0) disk.remove(to);
     disk.syncDirectory(historyPath(directory));
   }
   const kind = store === "lmdb" ? "lmdb" : "file";
-  return { kind, meta: await metaOf(path, kind, context) };
+  return { kind, meta: await readSnapshotMeta(path, kind, context) };
 }
 
 /** Installs the downloaded snapshot and history in place of the existing ones. Idempotent. */
-export async function placeState(directory: string, context: ReplaceContext, kind: StoreKind): Promise<SnapshotMeta> {
+export async function installState(
+  directory: string,
+  context: ReplaceContext,
+  kind: BackendKind,
+): Promise<SnapshotMeta> {
   const { disk } = context;
   const fetched = join(directory, fetchedName);
   const path = snapshotPath(directory, kind);
   const syncHistory = (): void => {
     if (disk.exists(historyPath(directory))) disk.syncDirectory(historyPath(directory));
   };
-  const meta = await metaOf(disk.exists(fetched) ? fetched : path, kind, context);
+  const meta = await readSnapshotMeta(disk.exists(fetched) ? fetched : path, kind, context);
   if (disk.exists(fetched)) {
-    for (const one of storeKinds) {
-      for (const old of [snapshotPath(directory, one), olderSnapshotPath(directory, one)]) removeIfThere(disk, old);
+    for (const item of backendKinds) {
+      for (const old of [snapshotPath(directory, item), olderSnapshotPath(directory, item)]) removeIfExists(disk, old);
     }
     for (const name of listHistory(directory, disk).filter(isHistoryName)) disk.remove(historyPath(directory, name));
     syncHistory();
     disk.rename(fetched, path);
     disk.syncDirectory(directory);
   }
-  for (const one of fetchedHistory(directory, disk)) disk.rename(one, one.slice(0, -fetchedEnd.length));
+  for (const item of fetchedHistory(directory, disk)) disk.rename(item, item.slice(0, -fetchedSuffix.length));
   syncHistory();
   return meta;
 }
 
 function fetchedHistory(directory: string, disk: Disk): string[] {
-  const names = listHistory(directory, disk).filter((name) => name.endsWith(fetchedEnd));
+  const names = listHistory(directory, disk).filter((name) => name.endsWith(fetchedSuffix));
   return names.map((name) => historyPath(directory, name));
 }
 
-async function metaOf(path: string, kind: StoreKind, { disk, clock }: ReplaceContext): Promise<SnapshotMeta> {
-  const store = await openKind(path, kind, { disk, clock });
+async function readSnapshotMeta(
+  path: string,
+  kind: BackendKind,
+  { disk, clock }: ReplaceContext,
+): Promise<SnapshotMeta> {
+  const store = await openBackend(path, kind, { disk, clock });
   const meta = readMeta(store);
   await store.close();
-  if (meta === undefined) throw noAnswer();
+  if (meta === undefined) throw invalidResponseError();
   return meta;
 }
 
 /** Creates the error for an invalid response from the leader. */
-export function noAnswer(): KronError {
+export function invalidResponseError(): KronError {
   return new KronError("KRON_FRAME_INVALID", "Received an invalid response from the cluster leader");
 }
 
@@ -185,33 +200,37 @@ export function noAnswer(): KronError {
 const peersName = "kron.peers";
 
 /** Saves the addresses of every node but `ownId`. Best effort, since the file is only a fallback. */
-export function notePeers(directory: string, disk: Disk, { nodes }: Members, ownId: number): void {
+export function savePeers(directory: string, disk: Disk, { nodes }: Members, ownId: number): void {
   const addresses = [...nodes.values()].filter(({ id }) => id !== ownId).map(({ address }) => address);
   const text = addresses.join("\n");
-  quietly(() => {
+  ignoreErrors(() => {
     const path = join(directory, peersName);
     if (text !== (readSmallFile(disk, path)?.toString() ?? "")) replaceFile(disk, path, Buffer.from(text));
   });
 }
 
-/** Returns the saved peer addresses, followed by `given`. */
-export function whomToAsk(directory: string, disk: Disk, given: readonly string[]): readonly string[] {
+/** Returns the saved peer addresses, followed by `extraAddresses`. */
+export function knownPeerAddresses(
+  directory: string,
+  disk: Disk,
+  extraAddresses: readonly string[],
+): readonly string[] {
   const text = readSmallFile(disk, join(directory, peersName))?.toString() ?? "";
-  return [...text.split("\n").filter((address) => address !== ""), ...given];
+  return [...text.split("\n").filter((address) => address !== ""), ...extraAddresses];
 }
 
 // The leader's side: it copies its newest snapshot for nodes that need one, and retains the copy and the entries after it for a while.
 
 const offerName = "kron.offer";
 /** How long to retain the copy after its last use. */
-const keptMs = 600_000;
+const offerTtlMs = 600_000;
 
 /** Describes a snapshot that can be downloaded, along with the names of the history files. */
-export type Offer = readonly [
+export type SnapshotOffer = readonly [
   name: string,
   bytes: number,
   sha256: Uint8Array,
-  kind: StoreKind,
+  kind: BackendKind,
   history: readonly string[],
 ];
 
@@ -219,14 +238,14 @@ interface SnapshotOffersContext {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
-  readonly store: SnapshotStore;
-  readonly snapshots: Pick<CheckpointKeeper, "checkpoint" | "snapshotIndex">;
+  readonly store: SnapshotBackend;
+  readonly snapshots: Pick<Checkpointer, "checkpoint" | "snapshotIndex">;
 }
 
 /** Serves snapshot copies to other nodes. */
 export class SnapshotOffers implements SnapshotSource {
   readonly #context: SnapshotOffersContext;
-  #offer: Promise<Offer> | undefined;
+  #offer: Promise<SnapshotOffer> | undefined;
   #index = Number.POSITIVE_INFINITY;
   #cancel: CancelWait | undefined;
 
@@ -235,23 +254,23 @@ export class SnapshotOffers implements SnapshotSource {
   }
 
   /** The first index a node will need after downloading the copy, or Infinity if there's no copy. */
-  get firstNeeded(): number {
+  get firstNeededIndex(): number {
     return this.#index + 1;
   }
 
-  /** Resolves to a copy that covers `leastIndex`, creating one if needed. Rejects if the checkpoint fails. */
-  async offer(leastIndex: number): Promise<Offer> {
+  /** Resolves to a copy that covers `minIndex`, creating one if needed. Rejects if the checkpoint fails. */
+  async offer(minIndex: number): Promise<SnapshotOffer> {
     for (;;) {
-      this.#keep();
-      this.#offer ??= this.#make().catch((error: unknown) => {
-        this.#forget();
+      this.#renewTtl();
+      this.#offer ??= this.#createOffer().catch((error: unknown) => {
+        this.#discard();
         throw error;
       });
-      const making = this.#offer;
-      const offer = await making;
-      if (this.#index >= leastIndex) return offer;
+      const pending = this.#offer;
+      const offer = await pending;
+      if (this.#index >= minIndex) return offer;
       // A node that's still downloading the old copy can finish, as long as its connection stays open.
-      if (this.#offer === making) this.#offer = undefined;
+      if (this.#offer === pending) this.#offer = undefined;
     }
   }
 
@@ -260,7 +279,7 @@ export class SnapshotOffers implements SnapshotSource {
     if (this.#offer === undefined || (name !== offerName && !isHistoryName(name))) return undefined;
     const path = name === offerName ? join(directory, name) : historyPath(directory, name);
     if (!disk.exists(path)) return name === offerName ? undefined : { bytes: 0, read: () => 0, close: () => undefined };
-    this.#keep();
+    this.#renewTtl();
     const file = disk.openRead(path);
     return {
       bytes: disk.size(file),
@@ -270,10 +289,10 @@ export class SnapshotOffers implements SnapshotSource {
   }
 
   close(): void {
-    this.#forget();
+    this.#discard();
   }
 
-  async #make(): Promise<Offer> {
+  async #createOffer(): Promise<SnapshotOffer> {
     const { directory, disk, store, snapshots } = this.#context;
     await snapshots.checkpoint();
     // Retain the entries after this index from now on. The copy itself may turn out to be newer.
@@ -286,23 +305,23 @@ export class SnapshotOffers implements SnapshotSource {
       const hash = await hashFile(disk, file, bytes);
       if (hash === undefined) throw new KronError("KRON_SNAPSHOT_FAILED", "The snapshot copy is truncated");
       // Send the record of pruned history last, since more may be pruned during the transfer.
-      const segments = listHistory(directory, disk).filter((name) => isHistoryName(name) && name !== droppedName);
-      return [offerName, bytes, hash, store.kind, [...segments, droppedName]];
+      const segments = listHistory(directory, disk).filter((name) => isHistoryName(name) && name !== droppedFileName);
+      return [offerName, bytes, hash, store.kind, [...segments, droppedFileName]];
     } finally {
       disk.close(file);
     }
   }
 
-  #keep(): void {
+  #renewTtl(): void {
     this.#cancel?.();
-    this.#cancel = this.#context.clock.wakeAfter(keptMs, () => this.#forget(), false);
+    this.#cancel = this.#context.clock.wakeAfter(offerTtlMs, () => this.#discard(), false);
   }
 
-  #forget(): void {
+  #discard(): void {
     const { directory, disk } = this.#context;
     this.#cancel?.();
     this.#offer = undefined;
     this.#index = Number.POSITIVE_INFINITY;
-    removeIfThere(disk, join(directory, offerName));
+    removeIfExists(disk, join(directory, offerName));
   }
 }

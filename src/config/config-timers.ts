@@ -9,7 +9,7 @@ import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { describe, quote } from "../primitives/describe.ts";
 import { isKronError, type KronError } from "../primitives/errors.ts";
 import type { DeclaredTimerOptions } from "./kron-options.ts";
-import { withZone } from "./schedule-call.ts";
+import { withDefaultZone } from "./schedule-call.ts";
 
 /** A configuration error and its location, such as `timers.backup.cron`. */
 export interface ConfigProblem {
@@ -30,7 +30,7 @@ export interface ConfigTimers {
 }
 
 /** Valid placeholders that stand in for a bad option while the others are checked. Options without a placeholder are dropped instead. */
-const substitutes: Readonly<Record<string, unknown>> = {
+const placeholders: Readonly<Record<string, unknown>> = {
   cron: "* * * * *",
   every: "1d",
   after: "1d",
@@ -43,10 +43,10 @@ const substitutes: Readonly<Record<string, unknown>> = {
 const callbackNames: ReadonlySet<string> = new Set(["fn", "callback", "func", "handler"]);
 const callbackHint = "Callbacks can only be registered from code: kron.schedule(id, options, callback)";
 /** More than the number of options a timer has. Guarantees that the validation loop terminates. */
-const problemsPerTimerMax = 40;
+const maxProblemsPerTimer = 40;
 
 /** Parses a config file's timers. `zone` is the default time zone for `cron` timers. */
-export function readConfigTimers(value: unknown, zone: string | undefined, recurrences: Recurrences): ConfigTimers {
+export function parseConfigTimers(value: unknown, zone: string | undefined, recurrences: Recurrences): ConfigTimers {
   const timers: ConfiguredTimer[] = [];
   const problems: ConfigProblem[] = [];
   if (value === undefined) return { timers, problems };
@@ -55,10 +55,10 @@ export function readConfigTimers(value: unknown, zone: string | undefined, recur
     return { timers, problems: [{ path: "timers", message }] };
   }
   for (const [id, raw] of Object.entries(value)) {
-    const options = withZone(raw, zone);
-    const found = judge(id, options, recurrences);
+    const options = withDefaultZone(raw, zone);
+    const found = collectProblems(id, options, recurrences);
     problems.push(...found);
-    if (found.length === 0) timers.push(timerOf(id, options as DeclaredTimerOptions, recurrences));
+    if (found.length === 0) timers.push(toConfiguredTimer(id, options as DeclaredTimerOptions, recurrences));
   }
   return { timers, problems };
 }
@@ -68,7 +68,7 @@ function timerPath(id: string): string {
   return /^[A-Za-z_][\w:-]*$/.test(id) ? `timers.${id}` : `timers[${quote(id)}]`;
 }
 
-function timerOf(id: string, options: DeclaredTimerOptions, recurrences: Recurrences): ConfiguredTimer {
+function toConfiguredTimer(id: string, options: DeclaredTimerOptions, recurrences: Recurrences): ConfiguredTimer {
   const { definition, atMs, payload, tags } = parse(id, options, recurrences);
   return { id, definition, atMs, payload: copyPayload(payload), ...(tags !== undefined && { tags }), options };
 }
@@ -78,26 +78,26 @@ function parse(id: string, options: unknown, recurrences: Recurrences): ReturnTy
 }
 
 /** Collects all of a timer's problems. Parsing stops at the first error, so we replace the bad option and parse again. */
-function judge(id: string, options: unknown, recurrences: Recurrences): ConfigProblem[] {
+function collectProblems(id: string, options: unknown, recurrences: Recurrences): ConfigProblem[] {
   const path = timerPath(id);
   const problems: ConfigProblem[] = [];
   let rest = options;
-  while (problems.length < problemsPerTimerMax) {
+  while (problems.length < maxProblemsPerTimer) {
     try {
       parse(id, rest, recurrences);
       break;
     } catch (error) {
       if (!isKronError(error)) throw error;
-      const option = optionOf(error);
+      const option = failedOption(error);
       const name = option.split(/[.[]/, 1)[0] ?? "";
-      const isThere = isPlainObject(rest) && rest[name] !== undefined;
+      const isSet = isPlainObject(rest) && rest[name] !== undefined;
       const hint = callbackNames.has(name) ? callbackHint : error.hint;
-      const place = isThere ? `${path}.${option}` : path;
-      const problem = { path: place, message: error.message, ...(hint !== undefined && { hint }) };
+      const location = isSet ? `${path}.${option}` : path;
+      const problem = { path: location, message: error.message, ...(hint !== undefined && { hint }) };
       if (problems.some(({ path: where, message }) => where === problem.path && message === problem.message)) break;
       problems.push(problem);
-      if (!isThere) break;
-      rest = without(rest as RawOptions, name);
+      if (!isSet) break;
+      rest = withoutBadOption(rest as RawOptions, name);
     }
   }
   if (problems.length === 0 && !targetChoices.some((name) => (options as RawOptions)[name] !== undefined)) {
@@ -107,22 +107,22 @@ function judge(id: string, options: unknown, recurrences: Recurrences): ConfigPr
   return problems;
 }
 
-function without(raw: RawOptions, name: string): RawOptions {
-  const { [name]: wrong, ...rest } = raw;
+function withoutBadOption(raw: RawOptions, name: string): RawOptions {
+  const { [name]: invalid, ...rest } = raw;
   for (const group of [scheduleChoices, targetChoices] as readonly (readonly string[])[]) {
     // For mutually exclusive options, keep the first to check next, and drop the others.
-    const others: readonly string[] = group.filter((one) => one !== name && raw[one] !== undefined);
+    const others: readonly string[] = group.filter((key) => key !== name && raw[key] !== undefined);
     if (!group.includes(name) || others.length === 0) continue;
-    const kept = Object.entries(rest).filter(([one]) => !others.includes(one));
-    return { ...Object.fromEntries(kept), [name]: wrong };
+    const remaining = Object.entries(rest).filter(([key]) => !others.includes(key));
+    return { ...Object.fromEntries(remaining), [name]: invalid };
   }
   if (name === "shell" && typeof raw.command === "string") return { ...rest, shell: true };
-  if (name === "command") return { ...rest, command: raw.shell === true ? "x" : substitutes.command };
-  return name in substitutes ? { ...rest, [name]: substitutes[name] } : rest;
+  if (name === "command") return { ...rest, command: raw.shell === true ? "x" : placeholders.command };
+  return name in placeholders ? { ...rest, [name]: placeholders[name] } : rest;
 }
 
 /** Returns the option that caused the error, or an empty string if it concerns the whole timer. */
-function optionOf({ code, details }: KronError): string {
+function failedOption({ code, details }: KronError): string {
   if (code === "KRON_CRON_INVALID") return "cron";
   if (code === "KRON_ZONE_INVALID") return "timezone";
   if (code === "KRON_PAYLOAD_INVALID") return "payload";

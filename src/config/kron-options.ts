@@ -4,24 +4,24 @@ import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
 import { defaultRetention, type Retention } from "../core/model/history.ts";
 import type { LogLevel } from "../core/model/run-details.ts";
-import { type NotifyOptions, readNotify } from "../core/options/notify-options.ts";
+import { type NotifyOptions, parseNotify } from "../core/options/notify-options.ts";
 import {
-  asInCode,
-  mebi,
+  bytesPerMiB,
+  codeName,
   type NetworkAddress,
   optionError,
   parseAddress,
+  parseBoolean,
+  parseChoice,
+  parseInteger,
+  parseNonEmptyString,
+  parseSize,
   type RawOptions,
-  readChoice,
-  readCount,
-  readFlag,
-  readOptions,
-  readSize,
-  readText,
   type SizeInput,
+  validateOptions,
 } from "../core/options/option-parser.ts";
 import type { HistoryOptions, ScheduleOptions } from "../core/options/options.ts";
-import { readRetention } from "../core/options/policy-options.ts";
+import { parseRetention } from "../core/options/policy-options.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/maintenance/alert-scheduler.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";
@@ -34,8 +34,8 @@ import type { TargetChoice } from "./schedule-call.ts";
 import {
   type OutboxOptions,
   type OutboxSettings,
-  readOutbox,
-  readStore,
+  parseOutbox,
+  parseStore,
   type StoreOptions,
   type StoreSettings,
 } from "./store-options.ts";
@@ -200,46 +200,48 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
 const checkpointNames: ReadonlySet<string> = new Set(["records", "size", "every"]);
 const outputNames: ReadonlySet<string> = new Set(["runSize", "runs", "age", "size"]);
 const clockMethods = ["nowMs", "monotonicMs", "wakeAfter"] as const;
-const groupMsMax = 60_000;
-const runsMax = 60_000;
-const waitingMax = 1_000_000_000;
-const threadsMax = 256;
-const threadsDefaultMax = 4;
-const outputBytesMin = 4_096;
-const journalBytesMin = 64 * 1024;
-const segmentBytesMax = 1024 * mebi;
+const maxGroupMs = 60_000;
+const maxConcurrency = 60_000;
+const maxWaitingLimit = 1_000_000_000;
+const maxThreads = 256;
+const maxDefaultThreads = 4;
+const minOutputBytes = 4_096;
+const minJournalBytes = 64 * 1024;
+const maxSegmentBytes = 1024 * bytesPerMiB;
 
 /** Validates the options and applies defaults. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`, naming the bad option. */
-export function checkKronOptions(options: KronOptions, named = asInCode): KronSettings {
-  const raw: RawOptions = readOptions(options, "the Kron options", "", kronOptionNames);
-  const profile = readChoice(raw.profile ?? "standard", named("profile"), ["standard", "edge"]);
-  const store = "store" in raw ? readStoreAlone(raw) : undefined;
+export function parseKronOptions(options: KronOptions, labelFor = codeName): KronSettings {
+  const raw: RawOptions = validateOptions(options, "the Kron options", "", kronOptionNames);
+  const profile = parseChoice(raw.profile ?? "standard", labelFor("profile"), ["standard", "edge"]);
+  const store = "store" in raw ? parseExclusiveStore(raw) : undefined;
   return {
-    dataDir: raw.dataDir === undefined ? undefined : readText(raw.dataDir, named("dataDir")),
+    dataDir: raw.dataDir === undefined ? undefined : parseNonEmptyString(raw.dataDir, labelFor("dataDir")),
     store,
-    outbox: raw.outbox === undefined ? store : readOutbox(raw.outbox),
-    durability: readDurability(raw.durability, named("durability")),
+    outbox: raw.outbox === undefined ? store : parseOutbox(raw.outbox),
+    durability: parseDurability(raw.durability, labelFor("durability")),
     profile,
-    concurrency: readCount(raw.concurrency ?? 64, named("concurrency"), 1, runsMax),
+    concurrency: parseInteger(raw.concurrency ?? 64, labelFor("concurrency"), 1, maxConcurrency),
     maxWaiting:
-      raw.maxWaiting === undefined ? Number.POSITIVE_INFINITY : readCount(raw.maxWaiting, "maxWaiting", 0, waitingMax),
+      raw.maxWaiting === undefined
+        ? Number.POSITIVE_INFINITY
+        : parseInteger(raw.maxWaiting, "maxWaiting", 0, maxWaitingLimit),
     orphanAfterMs: parseDuration(options.orphanAfter ?? 5_000, "orphanAfter", { minMs: 0 }),
-    keepAlive: readFlag(raw.keepAlive ?? true, "keepAlive"),
-    notify: { source: "application", rules: raw.notify === undefined ? undefined : readNotify(raw.notify) },
-    checkpoint: readCheckpoint(raw.checkpoint ?? {}, profile),
-    retention: { ...defaultRetention, ...(raw.history !== undefined && readRetention(raw.history)) },
-    outputLimits: readOutput(raw.output ?? {}),
-    hostModules: readChoice(raw.isolate ?? "thread", "isolate", ["thread", "process"]) === "process",
-    threads: readCount(raw.threads ?? Math.min(threadsDefaultMax, availableParallelism()), "threads", 1, threadsMax),
-    baseDir: resolve(raw.baseDir === undefined ? "." : readText(raw.baseDir, "baseDir")),
-    timezone: readZone(raw.timezone),
-    snapshot: readChoice(raw.snapshot ?? "auto", "snapshot", ["auto", "lmdb", "file"]),
+    keepAlive: parseBoolean(raw.keepAlive ?? true, "keepAlive"),
+    notify: { source: "application", rules: raw.notify === undefined ? undefined : parseNotify(raw.notify) },
+    checkpoint: parseCheckpoint(raw.checkpoint ?? {}, profile),
+    retention: { ...defaultRetention, ...(raw.history !== undefined && parseRetention(raw.history)) },
+    outputLimits: parseOutput(raw.output ?? {}),
+    hostModules: parseChoice(raw.isolate ?? "thread", "isolate", ["thread", "process"]) === "process",
+    threads: parseInteger(raw.threads ?? Math.min(maxDefaultThreads, availableParallelism()), "threads", 1, maxThreads),
+    baseDir: resolve(raw.baseDir === undefined ? "." : parseNonEmptyString(raw.baseDir, "baseDir")),
+    timezone: parseZone(raw.timezone),
+    snapshot: parseChoice(raw.snapshot ?? "auto", "snapshot", ["auto", "lmdb", "file"]),
     segmentBytes:
       raw.segmentSize === undefined
         ? undefined
-        : readSize(raw.segmentSize, "segmentSize", journalBytesMin, segmentBytesMax),
-    ipc: readFlag(raw.ipc ?? raw.disk === undefined, "ipc"),
-    metrics: raw.metrics === undefined ? undefined : readMetricsAddress(raw.metrics, named("metrics")),
+        : parseSize(raw.segmentSize, "segmentSize", minJournalBytes, maxSegmentBytes),
+    ipc: parseBoolean(raw.ipc ?? raw.disk === undefined, "ipc"),
+    metrics: raw.metrics === undefined ? undefined : parseMetricsAddress(raw.metrics, labelFor("metrics")),
     middleware: parseMiddleware(raw.middleware),
     logger: parseLogger(raw.logger),
     clock: raw.clock === undefined ? systemClock() : parseClock(raw.clock),
@@ -252,21 +254,21 @@ export function checkKronOptions(options: KronOptions, named = asInCode): KronSe
  * Marks settings as coming from a config file, so that its notification rules are stored alongside the application's instead of replacing
  * them.
  */
-export function ofConfiguration(settings: KronSettings): KronSettings {
+export function fromConfigFile(settings: KronSettings): KronSettings {
   return { ...settings, notify: { ...settings.notify, source: "configuration" } };
 }
 
 /** `store: undefined` is an error. Otherwise, an unset environment variable would make every machine run all timers from its own files. */
-function readStoreAlone({ store, dataDir }: RawOptions): StoreSettings {
-  const settings = readStore(store);
+function parseExclusiveStore({ store, dataDir }: RawOptions): StoreSettings {
+  const settings = parseStore(store);
   if (dataDir === undefined) return settings;
   const hint = "Use new Kron(url ? { store: url } : { dataDir })";
   throw optionError("store", "Pass either dataDir or store, not both", hint);
 }
 
-function readMetricsAddress(value: unknown, what: string): NetworkAddress {
+function parseMetricsAddress(value: unknown, label: string): NetworkAddress {
   const text = typeof value === "string" ? value : describe(value);
-  return parseAddress(text, what, "Use 127.0.0.1:9464, or 0.0.0.0:9464 to allow access from other machines");
+  return parseAddress(text, label, "Use 127.0.0.1:9464, or 0.0.0.0:9464 to allow access from other machines");
 }
 
 function parseClock(value: unknown): Clock {
@@ -276,39 +278,39 @@ function parseClock(value: unknown): Clock {
   throw optionError("clock", `clock must be a Clock, but it has no ${missing}() method`, hint);
 }
 
-function readCheckpoint(value: unknown, profile: "standard" | "edge"): CheckpointTriggers {
-  const { records, size, every } = readOptions(value, "checkpoint", "checkpoint.", checkpointNames);
-  const bytesDefault = profile === "edge" ? 8 * mebi : 64 * mebi;
+function parseCheckpoint(value: unknown, profile: "standard" | "edge"): CheckpointTriggers {
+  const { records, size, every } = validateOptions(value, "checkpoint", "checkpoint.", checkpointNames);
+  const defaultBytes = profile === "edge" ? 8 * bytesPerMiB : 64 * bytesPerMiB;
   return {
-    records: readCount(records ?? 3_000_000, "checkpoint.records", 1),
-    bytes: readSize(size ?? bytesDefault, "checkpoint.size", journalBytesMin),
+    records: parseInteger(records ?? 3_000_000, "checkpoint.records", 1),
+    bytes: parseSize(size ?? defaultBytes, "checkpoint.size", minJournalBytes),
     everyMs: parseDuration(every ?? 600_000, "checkpoint.every", { minMs: 1 }),
   };
 }
 
-function readOutput(value: unknown): OutputLimits {
-  const { runSize, runs, age, size } = readOptions(value, "output", "output.", outputNames);
+function parseOutput(value: unknown): OutputLimits {
+  const { runSize, runs, age, size } = validateOptions(value, "output", "output.", outputNames);
   return {
-    runBytes: readSize(runSize ?? mebi, "output.runSize", outputBytesMin, 1024 * mebi),
-    runs: readCount(runs ?? 20, "output.runs", 1, 1_000),
+    runBytes: parseSize(runSize ?? bytesPerMiB, "output.runSize", minOutputBytes, 1024 * bytesPerMiB),
+    runs: parseInteger(runs ?? 20, "output.runs", 1, 1_000),
     ageMs: parseDuration(age ?? "7d", "output.age", { minMs: 1 }),
-    bytes: readSize(size ?? 64 * mebi, "output.size", outputBytesMin),
+    bytes: parseSize(size ?? 64 * bytesPerMiB, "output.size", minOutputBytes),
   };
 }
 
-function readDurability(value: unknown, what: string): Durability {
+function parseDurability(value: unknown, label: string): Durability {
   if (value === undefined || value === "always") return { kind: "always" };
   if (value === "everysec") return { kind: "everysec" };
   if (typeof value === "string" && value.startsWith("group:")) {
-    const ms = parseDuration(value.slice("group:".length), what, { minMs: 1, maxMs: groupMsMax });
+    const ms = parseDuration(value.slice("group:".length), label, { minMs: 1, maxMs: maxGroupMs });
     return { kind: "group", ms };
   }
-  const expected = `Expected ${what} to be "always", "group:<duration>" or "everysec", got ${describe(value)}`;
-  throw optionError(what, expected, 'For example, "group:5ms"');
+  const expected = `Expected ${label} to be "always", "group:<duration>" or "everysec", got ${describe(value)}`;
+  throw optionError(label, expected, 'For example, "group:5ms"');
 }
 
-function readZone(given: unknown): string | undefined {
-  if (given !== undefined) return systemZones().get(readText(given, "timezone")).name;
+function parseZone(given: unknown): string | undefined {
+  if (given !== undefined) return systemZones().get(parseNonEmptyString(given, "timezone")).name;
   return process.env.KRON_TZ ? systemZones().get(process.env.KRON_TZ, "KRON_TZ").name : undefined;
 }
 

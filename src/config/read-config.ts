@@ -8,11 +8,11 @@ import { type LogLevel, logLevels } from "../core/model/run-details.ts";
 import {
   defaultDrainMs,
   isPlainObject,
-  numberIn,
   optionHint,
-  readChoice,
-  readDrain,
-  readText,
+  parseChoice,
+  parseDrain,
+  parseNonEmptyString,
+  toNumberIfNumeric,
 } from "../core/options/option-parser.ts";
 import type { Zones } from "../core/time/zone.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
@@ -22,10 +22,10 @@ import { describe, quote } from "../primitives/describe.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { parseExactJson } from "../primitives/exact-json.ts";
 import type { Environment } from "../runners/environment.ts";
-import { installable } from "../system/version.ts";
+import { installSpecifier } from "../system/version.ts";
 import { systemZones } from "../system/zone-source.ts";
-import { type ConfigProblem, type ConfiguredTimer, readConfigTimers } from "./config-timers.ts";
-import { checkKronOptions, type KronOptions, kronOptionNames, type RuntimeOptions } from "./kron-options.ts";
+import { type ConfigProblem, type ConfiguredTimer, parseConfigTimers } from "./config-timers.ts";
+import { type KronOptions, kronOptionNames, parseKronOptions, type RuntimeOptions } from "./kron-options.ts";
 
 /** Where a value came from. */
 type ConfigOrigin = "flag" | "environment" | "file" | "default";
@@ -35,7 +35,7 @@ interface AmbientOption {
   readonly option: string;
   readonly flag: string;
   readonly variable: string;
-  readonly isCount?: boolean;
+  readonly isInteger?: boolean;
 }
 
 /** Flag values, keyed by option name. */
@@ -46,7 +46,7 @@ export const ambientOptions: readonly AmbientOption[] = [
   { option: "dataDir", flag: "--data-dir", variable: "KRON_HOME" },
   { option: "timezone", flag: "--tz", variable: "KRON_TZ" },
   { option: "logLevel", flag: "--log-level", variable: "KRON_LOG_LEVEL" },
-  { option: "concurrency", flag: "--concurrency", variable: "KRON_CONCURRENCY", isCount: true },
+  { option: "concurrency", flag: "--concurrency", variable: "KRON_CONCURRENCY", isInteger: true },
   { option: "durability", flag: "--durability", variable: "KRON_DURABILITY" },
   { option: "profile", flag: "--profile", variable: "KRON_PROFILE" },
   { option: "metrics", flag: "--metrics", variable: "KRON_METRICS" },
@@ -58,7 +58,7 @@ export interface LayeredValue {
   readonly value: unknown;
   readonly origin: ConfigOrigin;
   /** The name to show in errors: `--drain`, `KRON_DRAIN`, or the option's own name. */
-  readonly place: string;
+  readonly location: string;
 }
 
 /** The inputs to `readConfig`. */
@@ -72,7 +72,7 @@ export interface ConfigRequest {
 }
 
 /** A validated configuration with its paths resolved. */
-export interface Config extends CheckedConfig {
+export interface Config extends ValidatedConfig {
   /** An absolute path. A relative path in the config file is resolved against that file's directory. */
   readonly dataDir: string;
   /** An absolute path. Defaults to the config file's directory, or the working directory if there's no file. */
@@ -86,7 +86,7 @@ export async function readConfig(request: ConfigRequest): Promise<Config> {
   const { path, flags, environment, directory, clock } = request;
   const loaded = await loadConfigFile({ path, directory, clock });
   const file = loaded?.file;
-  const checked = checkConfig({ file, exported: loaded?.exported, flags, environment }, systemZones());
+  const checked = validateConfig({ file, exported: loaded?.exported, flags, environment }, systemZones());
   const home = file === undefined ? directory : dirname(file);
   const from = (name: string): string => (checked.layers.get(name)?.origin === "file" ? home : directory);
   const { dataDir, baseDir } = checked.runtime;
@@ -109,7 +109,7 @@ interface ConfigLayers {
 }
 
 /** A validated configuration. */
-export interface CheckedConfig {
+export interface ValidatedConfig {
   readonly file: string | undefined;
   readonly name: string | undefined;
   /** Every option that is set, except the timers. */
@@ -130,14 +130,14 @@ const ownNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
 const names: ReadonlySet<string> = new Set([...runtimeNames, ...ownNames]);
 
 /** Validates a configuration. Throws `KRON_CONFIG_INVALID` with `details: { file, problems: [{ path, message, hint? }] }`. */
-export function checkConfig({ file, exported, flags, environment }: ConfigLayers, zones: Zones): CheckedConfig {
+export function validateConfig({ file, exported, flags, environment }: ConfigLayers, zones: Zones): ValidatedConfig {
   const problems: ConfigProblem[] = [];
   const attempt = <Value>(path: string, read: () => Value): Value | undefined => {
     try {
       return read();
     } catch (error) {
       if (!isKronError(error)) throw error;
-      problems.push({ path: pathIn(path, error), message: error.message, ...(error.hint && { hint: error.hint }) });
+      problems.push({ path: narrowPath(path, error), message: error.message, ...(error.hint && { hint: error.hint }) });
       return undefined;
     }
   };
@@ -145,61 +145,61 @@ export function checkConfig({ file, exported, flags, environment }: ConfigLayers
   if (!isPlainObject(given)) {
     const message = `Expected the configuration to be a plain object, got ${describe(given)}`;
     const hint = "Use export default defineConfig({ … }) or module.exports = { … }";
-    throw invalid(file, [{ path: "default", message, hint }]);
+    throw invalidConfigError(file, [{ path: "default", message, hint }]);
   }
-  problems.push(...unknownNames(given));
-  const layers = layeredOptions(flags, environment, given);
+  problems.push(...findUnknownOptions(given));
+  const layers = mergeLayers(flags, environment, given);
   const runtime: Record<string, unknown> = {};
   for (const name of runtimeNames) {
     const layer = layers.get(name);
     if (layer === undefined) continue;
     runtime[name] = layer.value;
-    attempt(layer.place, () =>
-      checkKronOptions({ [name]: layer.value } as KronOptions, (option) => (option === name ? layer.place : option)),
+    attempt(layer.location, () =>
+      parseKronOptions({ [name]: layer.value } as KronOptions, (option) => (option === name ? layer.location : option)),
     );
   }
-  const read = <Value>(name: string, reader: (value: unknown, what: string) => Value): Value | undefined => {
+  const read = <Value>(name: string, reader: (value: unknown, label: string) => Value): Value | undefined => {
     const layer = layers.get(name);
-    return layer === undefined ? undefined : attempt(layer.place, () => reader(layer.value, layer.place));
+    return layer === undefined ? undefined : attempt(layer.location, () => reader(layer.value, layer.location));
   };
-  const timezone = read("timezone", (value, what) => zones.get(readText(value, what), what).name);
+  const timezone = read("timezone", (value, label) => zones.get(parseNonEmptyString(value, label), label).name);
   const config = {
     file,
     layers,
     runtime,
     timezone,
-    name: read("name", readText),
-    logLevel: read("logLevel", (value, what) => readChoice(lowerCase(value), what, logLevels)),
-    drainMs: read("drain", readDrain) ?? defaultDrainMs,
+    name: read("name", parseNonEmptyString),
+    logLevel: read("logLevel", (value, label) => parseChoice(lowerCase(value), label, logLevels)),
+    drainMs: read("drain", parseDrain) ?? defaultDrainMs,
   };
-  const { timers, problems: wrongTimers } = readConfigTimers(given.timers, timezone, new Recurrences(zones));
-  problems.push(...wrongTimers);
-  if (problems.length > 0) throw invalid(file, problems);
+  const { timers, problems: timerProblems } = parseConfigTimers(given.timers, timezone, new Recurrences(zones));
+  problems.push(...timerProblems);
+  if (problems.length > 0) throw invalidConfigError(file, problems);
   return { ...config, layers: new Map([...layers].filter(([name]) => name !== "timers")), timers };
 }
 
 /** Merges the layers. Flags override environment variables, which override the file. An empty variable counts as unset. */
-function layeredOptions(
+function mergeLayers(
   flags: ConfigFlags,
   environment: Environment,
   file: Readonly<Record<string, unknown>>,
 ): ReadonlyMap<string, LayeredValue> {
   const options = new Map<string, LayeredValue>();
   for (const [option, value] of Object.entries(file)) {
-    if (value !== undefined) options.set(option, { value, origin: "file", place: option });
+    if (value !== undefined) options.set(option, { value, origin: "file", location: option });
   }
-  for (const { option, flag, variable, isCount } of ambientOptions) {
-    const [text, origin, place] =
+  for (const { option, flag, variable, isInteger } of ambientOptions) {
+    const [text, origin, location] =
       flags[option] !== undefined
         ? [flags[option], "flag" as const, flag]
         : [environment[variable], "environment" as const, variable];
     if (text === undefined || (text === "" && origin === "environment")) continue;
-    options.set(option, { value: isCount === true ? numberIn(text) : text, origin, place });
+    options.set(option, { value: isInteger === true ? toNumberIfNumeric(text) : text, origin, location });
   }
   return options;
 }
 
-function unknownNames(given: Readonly<Record<string, unknown>>): ConfigProblem[] {
+function findUnknownOptions(given: Readonly<Record<string, unknown>>): ConfigProblem[] {
   return Object.keys(given)
     .filter((name) => !names.has(name))
     .map((name) => {
@@ -211,18 +211,18 @@ function unknownNames(given: Readonly<Record<string, unknown>>): ConfigProblem[]
 }
 
 /** Narrows a location in the file, such as `checkpoint` to `checkpoint.every`. Flag and variable names are returned unchanged. */
-function pathIn(place: string, { details }: KronError): string {
+function narrowPath(location: string, { details }: KronError): string {
   const option = details?.option;
-  return typeof option === "string" && (option.startsWith(`${place}.`) || option.startsWith(`${place}[`))
+  return typeof option === "string" && (option.startsWith(`${location}.`) || option.startsWith(`${location}[`))
     ? option
-    : place;
+    : location;
 }
 
 function lowerCase(value: unknown): unknown {
   return typeof value === "string" ? value.toLowerCase() : value;
 }
 
-function invalid(file: string | undefined, problems: readonly ConfigProblem[]): KronError {
+function invalidConfigError(file: string | undefined, problems: readonly ConfigProblem[]): KronError {
   const [first] = problems;
   const more = problems.length > 1 ? ` and ${problems.length - 1} more` : "";
   const where = file === undefined ? "the configuration" : file;
@@ -239,7 +239,7 @@ interface LoadedFile {
 }
 
 /** Where to look for a config file, and the clock for its load timeout. */
-interface ConfigPlace {
+interface ConfigLocation {
   /** An explicit file, or undefined to search `directory`. */
   readonly path: string | undefined;
   readonly directory: string;
@@ -249,75 +249,79 @@ interface ConfigPlace {
 /** Config file names, in the order that error messages list them. */
 const configNames: readonly string[] = ["kron.config.ts", "kron.config.js", "kron.config.mjs", "kron.config.json"];
 
-const loadMsMax = 30_000;
+const maxLoadMs = 30_000;
 const worldWritable = 0o002;
 let loads = 0;
 
 /**
  * Finds and loads `kron.config.{ts,js,mjs,json}`, if there is one. Rejects a world-writable file, because it controls what Kron executes.
  */
-export async function loadConfigFile({ path, directory, clock }: ConfigPlace): Promise<LoadedFile | undefined> {
-  const found = path === undefined ? findIn(directory) : resolve(directory, path);
+export async function loadConfigFile({ path, directory, clock }: ConfigLocation): Promise<LoadedFile | undefined> {
+  const found = path === undefined ? findConfigFile(directory) : resolve(directory, path);
   if (found === undefined) return undefined;
   const file = checked(found);
-  return { file, exported: await exportedBy(file, clock) };
+  return { file, exported: await importConfig(file, clock) };
 }
 
-function findIn(directory: string): string | undefined {
+function findConfigFile(directory: string): string | undefined {
   const [first, second] = configNames.filter((name) => statSync(join(directory, name), { throwIfNoEntry: false }));
   if (second === undefined) return first === undefined ? undefined : join(directory, first);
-  throw badFile(directory, `Found more than one config file in ${directory}: ${first} and ${second}`, {
+  throw configFileError(directory, `Found more than one config file in ${directory}: ${first} and ${second}`, {
     hint: "Choose one with --config",
   });
 }
 
 function checked(path: string): string {
   const found = statSync(path, { throwIfNoEntry: false });
-  if (found === undefined) throw badFile(path, `Config file not found: ${path}`);
-  if (!found.isFile()) throw badFile(path, `${path} is not a regular file`);
+  if (found === undefined) throw configFileError(path, `Config file not found: ${path}`);
+  if (!found.isFile()) throw configFileError(path, `${path} is not a regular file`);
   if (process.platform !== "win32" && (found.mode & worldWritable) !== 0) {
-    throw badFile(path, `Cannot load ${path} because it's world-writable`, {
+    throw configFileError(path, `Cannot load ${path} because it's world-writable`, {
       hint: `chmod o-w ${path}`,
     });
   }
   const extension = extname(path);
   if (![".ts", ".js", ".mjs", ".cjs", ".json", ".mts"].includes(extension)) {
-    throw badFile(path, `Expected a .ts, .js, .mjs, or .json config file, got ${extension || "no extension"}`);
+    throw configFileError(path, `Expected a .ts, .js, .mjs, or .json config file, got ${extension || "no extension"}`);
   }
   return realpathSync(path);
 }
 
-async function exportedBy(file: string, clock: Clock): Promise<unknown> {
-  if (file.endsWith(".json")) return parsedJson(file);
-  if (/\.m?ts$/.test(file) && !stripsTypes()) {
-    throw badFile(file, `Cannot load ${file}: Node.js ${process.version} doesn't support TypeScript type stripping`, {
-      hint: "Use Node.js 22.18+ or 24+, or write the config as kron.config.mjs or kron.config.json",
-    });
+async function importConfig(file: string, clock: Clock): Promise<unknown> {
+  if (file.endsWith(".json")) return readJsonConfig(file);
+  if (/\.m?ts$/.test(file) && !canStripTypes()) {
+    throw configFileError(
+      file,
+      `Cannot load ${file}: Node.js ${process.version} doesn't support TypeScript type stripping`,
+      {
+        hint: "Use Node.js 22.18+ or 24+, or write the config as kron.config.mjs or kron.config.json",
+      },
+    );
   }
   // Bust both module caches: CommonJS caches by path, and ESM by URL.
   delete createRequire(import.meta.url).cache[file];
   loads += 1;
   const url = `${pathToFileURL(file).href}?load=${loads}`;
   try {
-    const loaded: unknown = await within(clock, import(url) as Promise<unknown>, file);
+    const loaded: unknown = await withLoadTimeout(clock, import(url) as Promise<unknown>, file);
     return exportOf(loaded, file);
   } catch (cause) {
     if (cause instanceof KronError) throw cause;
-    throw notLoaded(file, cause);
+    throw loadError(file, cause);
   }
 }
 
-function parsedJson(file: string): unknown {
+function readJsonConfig(file: string): unknown {
   const text = readFileSync(file, "utf8");
   try {
     return parseExactJson(text.replace(/^\uFEFF/, ""));
   } catch (cause) {
-    throw badFile(file, `Invalid JSON in ${file}: ${(cause as Error).message}`, { cause });
+    throw configFileError(file, `Invalid JSON in ${file}: ${(cause as Error).message}`, { cause });
   }
 }
 
 /** `process.features.typescript` is only set on Node versions that can strip types. */
-function stripsTypes(): boolean {
+function canStripTypes(): boolean {
   return Boolean((process.features as { readonly typescript?: unknown }).typescript);
 }
 
@@ -325,33 +329,33 @@ function exportOf(loaded: unknown, file: string): unknown {
   const { default: exported, config } = loaded as { readonly default?: unknown; readonly config?: unknown };
   const found = exported ?? config;
   if (found !== undefined) return found;
-  throw badFile(file, `${file} has no default export`, {
+  throw configFileError(file, `${file} has no default export`, {
     hint: "Use export default defineConfig({ … })",
   });
 }
 
-function notLoaded(file: string, cause: unknown): KronError {
+function loadError(file: string, cause: unknown): KronError {
   const message = messageOf(cause);
   const { code } = cause as { readonly code?: unknown };
   const isPackage = code === "ERR_MODULE_NOT_FOUND" && message.includes("'kron-scheduler'");
-  return badFile(file, `Cannot load ${file}: ${message}`, {
+  return configFileError(file, `Cannot load ${file}: ${message}`, {
     cause,
     ...(isPackage && {
-      hint: `Run \`npm install ${installable()}\` in ${dirname(file)}, or export the object without defineConfig()`,
+      hint: `Run \`npm install ${installSpecifier()}\` in ${dirname(file)}, or export the object without defineConfig()`,
     }),
   });
 }
 
-function within<Value>(clock: Clock, promise: Promise<Value>, file: string): Promise<Value> {
+function withLoadTimeout<Value>(clock: Clock, promise: Promise<Value>, file: string): Promise<Value> {
   return new Promise((resolvePromise, reject) => {
-    const cancelWait = clock.wakeAfter(loadMsMax, () =>
-      reject(badFile(file, `Timed out loading ${file} after ${loadMsMax / 1_000} s`)),
+    const cancelWait = clock.wakeAfter(maxLoadMs, () =>
+      reject(configFileError(file, `Timed out loading ${file} after ${maxLoadMs / 1_000} s`)),
     );
     promise.then(resolvePromise, reject).finally(cancelWait);
   });
 }
 
-function badFile(
+function configFileError(
   file: string,
   message: string,
   { hint, cause }: { readonly hint?: string; readonly cause?: unknown } = {},

@@ -5,7 +5,7 @@ import type { OneOf } from "../core/options/options.ts";
 import type { TargetOptions } from "../core/options/target-options.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { type Middleware, withMiddleware } from "../runners/middleware.ts";
-import { takeRetryWhen } from "../runners/retry-when.ts";
+import { extractRetryWhen } from "../runners/retry-when.ts";
 
 type Targets = Pick<TargetOptions, "module" | "command" | "http" | "task">;
 
@@ -16,29 +16,29 @@ export type TargetChoice = OneOf<Targets>;
 export type WorkChoice<Payload> = OneOf<Targets & { readonly fn: Callback<Payload> }>;
 
 /** What other schedulers call `fn`. */
-const otherNames = ["callback", "func", "handler"] as const;
+const fnAliases = ["callback", "func", "handler"] as const;
 
 /** Applies the default `zone` to a `cron` timer that has no time zone. Non-objects are returned unchanged. */
-export function withZone(options: unknown, zone: string | undefined): unknown {
-  const isWithout = isPlainObject(options) && options.cron !== undefined && options.timezone === undefined;
-  return isWithout && zone !== undefined ? { ...options, timezone: zone } : options;
+export function withDefaultZone(options: unknown, zone: string | undefined): unknown {
+  const lacksZone = isPlainObject(options) && options.cron !== undefined && options.timezone === undefined;
+  return lacksZone && zone !== undefined ? { ...options, timezone: zone } : options;
 }
 
 /**
  * Extracts `fn` and `retry.when` from the options. The callback, passed either as `fn` or as the third argument, is returned wrapped in
  * `middleware`. Throws `KRON_OPTION_INVALID`.
  */
-export function takeCallback(
+export function extractCallback(
   options: object,
   callback: Callback | undefined,
   middleware: readonly Middleware[],
 ): { readonly options: object; readonly callback: Callback | undefined } {
   // `parseScheduleOptions` rejects non-objects later.
   if (typeof options !== "object" || options === null) return { options, callback };
-  const other = otherNames.find((name) => name in options);
+  const other = fnAliases.find((name) => name in options);
   if (other !== undefined) throw optionError(other, `Unknown option: "${other}"`, "Did you mean fn?");
   const wrap = (rest: object, handler: Callback | undefined) =>
-    takeRetryWhen(rest, typeof handler === "function" ? withMiddleware(middleware, null, handler) : handler);
+    extractRetryWhen(rest, typeof handler === "function" ? withMiddleware(middleware, null, handler) : handler);
   if (!("fn" in options)) return wrap(options, callback);
   const { fn, ...others } = options;
   if (fn === undefined) return wrap(others, callback);

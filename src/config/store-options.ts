@@ -5,9 +5,9 @@ import {
   type NetworkAddress,
   optionError,
   parseAddress,
+  parseNonEmptyString,
   type RawOptions,
-  readOptions,
-  readText,
+  validateOptions,
 } from "../core/options/option-parser.ts";
 import type { DurationInput } from "../core/time/duration.ts";
 import { parseDuration } from "../core/time/duration.ts";
@@ -42,11 +42,11 @@ export interface StoreOptions {
 export type OutboxOptions = Pick<StoreOptions, "url" | "pool" | "schema">;
 
 /** A validated `outbox` option. */
-export type OutboxSettings = Pick<StoreSettings, "place" | "schema" | "mayShareSchema">;
+export type OutboxSettings = Pick<StoreSettings, "connection" | "schema" | "mayShareSchema">;
 
 /** A validated `store` option. */
 export interface StoreSettings {
-  readonly place: string | PgPool;
+  readonly connection: string | PgPool;
   readonly schema: string;
   /** Whether Kron may create its tables alongside others. False if the schema came from `?schema=`, which may be meant for Prisma. */
   readonly mayShareSchema: boolean;
@@ -63,37 +63,46 @@ const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "l
 const outboxNames: ReadonlySet<string> = new Set(["url", "pool", "schema"]);
 
 /** Parses the `store` option. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
-export function readStore(value: unknown): StoreSettings {
+export function parseStore(value: unknown): StoreSettings {
   const given = isPlainObject(value) ? value : { url: value };
-  const { lease = "10s", listen, advertise, application, ...database } = readOptions(given, "store", "store.", names);
+  const {
+    lease = "10s",
+    listen,
+    advertise,
+    application,
+    ...database
+  } = validateOptions(given, "store", "store.", names);
   return {
-    ...readDatabase("store", database),
+    ...parseDatabase("store", database),
     leaseMs: parseDuration(lease, "store.lease", { minMs: 1_000, maxMs: 3_600_000 }),
-    listen: listen === undefined ? undefined : readAddress(listen, "store.listen"),
-    advertise: advertise === undefined ? undefined : readAddress(advertise, "store.advertise"),
-    application: application === undefined ? undefined : readText(application, "store.application", 200),
+    listen: listen === undefined ? undefined : parseAddressOption(listen, "store.listen"),
+    advertise: advertise === undefined ? undefined : parseAddressOption(advertise, "store.advertise"),
+    application: application === undefined ? undefined : parseNonEmptyString(application, "store.application", 200),
   };
 }
 
 /** Parses the `outbox` option. Throws `KRON_OPTION_INVALID`. */
-export function readOutbox(value: unknown): OutboxSettings {
+export function parseOutbox(value: unknown): OutboxSettings {
   const given = isPlainObject(value) ? value : { url: value };
-  return readDatabase("outbox", readOptions(given, "outbox", "outbox.", outboxNames));
+  return parseDatabase("outbox", validateOptions(given, "outbox", "outbox.", outboxNames));
 }
 
-function readDatabase(option: string, { url, pool, schema }: RawOptions): OutboxSettings {
-  const place = readPlace(option, url, pool);
-  const parameters = new URLSearchParams(typeof place === "string" ? /\?([^#]*)/.exec(place)?.[1] : undefined);
-  const own = schema ?? parameters.get("kron_schema") ?? undefined;
-  if (own !== undefined) return { place, schema: readSchema(option, own), mayShareSchema: true };
+function parseDatabase(option: string, { url, pool, schema }: RawOptions): OutboxSettings {
+  const connection = parseConnection(option, url, pool);
+  const parameters = new URLSearchParams(
+    typeof connection === "string" ? /\?([^#]*)/.exec(connection)?.[1] : undefined,
+  );
+  const explicitSchema = schema ?? parameters.get("kron_schema") ?? undefined;
+  if (explicitSchema !== undefined)
+    return { connection, schema: parseSchema(option, explicitSchema), mayShareSchema: true };
   // Prisma puts `?schema=public` in every URL. That schema holds the app's tables, and Prisma drops any table it doesn't recognize.
-  const named = parameters.get("schema") || "public";
-  if (named === "public") return { place, schema: "kron", mayShareSchema: true };
-  return { place, schema: readSchema(option, named, ownSchemaHint), mayShareSchema: false };
+  const urlSchema = parameters.get("schema") || "public";
+  if (urlSchema === "public") return { connection, schema: "kron", mayShareSchema: true };
+  return { connection, schema: parseSchema(option, urlSchema, ownSchemaHint), mayShareSchema: false };
 }
 
-function readPlace(option: string, url: unknown, pool: unknown): string | PgPool {
-  if (pool === undefined) return readUrl(option, url);
+function parseConnection(option: string, url: unknown, pool: unknown): string | PgPool {
+  if (pool === undefined) return parseUrl(option, url);
   if (url !== undefined) throw optionError(`${option}.pool`, `Pass either ${option}.url or ${option}.pool, not both`);
   const { query, connect } = (pool ?? {}) as Partial<PgPool>;
   if (typeof query === "function" && typeof connect === "function") return pool as PgPool;
@@ -101,7 +110,7 @@ function readPlace(option: string, url: unknown, pool: unknown): string | PgPool
   throw optionError(`${option}.pool`, expected);
 }
 
-function readUrl(option: string, url: unknown): string {
+function parseUrl(option: string, url: unknown): string {
   // Undefined is an error too. Otherwise, every machine would run all timers from its own files.
   if (typeof url === "string" && /^postgres(ql)?:\/\//.test(url)) return url;
   // Don't echo the string, since it may contain a password.
@@ -113,8 +122,8 @@ function readUrl(option: string, url: unknown): string {
 }
 
 /** Accepts only names that mean the same in SQL whether quoted or not (keywords aside). */
-function readSchema(option: string, value: unknown, hint?: string): string {
-  const schema = readText(value, `${option}.schema`, 63);
+function parseSchema(option: string, value: unknown, hint?: string): string {
+  const schema = parseNonEmptyString(value, `${option}.schema`, 63);
   if (/^[a-z_][a-z0-9_]*$/.test(schema) && !schema.startsWith("pg_")) return schema;
   throw optionError(
     `${option}.schema`,
@@ -123,6 +132,6 @@ function readSchema(option: string, value: unknown, hint?: string): string {
   );
 }
 
-function readAddress(value: unknown, option: string): NetworkAddress {
-  return parseAddress(readText(value, option), option, "Write 10.0.0.1:7381");
+function parseAddressOption(value: unknown, option: string): NetworkAddress {
+  return parseAddress(parseNonEmptyString(value, option), option, "Write 10.0.0.1:7381");
 }

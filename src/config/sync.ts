@@ -3,8 +3,8 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { isPlainObject } from "../core/options/option-parser.ts";
-import { fingerprint, type Mark, planSync, type RecordedTimer, type SyncStep } from "../core/plan/sync-plan.ts";
-import { redactedText } from "../core/views/redact-text.ts";
+import { fingerprint, type Mark, planSync, type StoredTimer, type SyncStep } from "../core/plan/sync-plan.ts";
+import { redactedPlaceholder } from "../core/views/redact-text.ts";
 import { replaceFile } from "../journal/fs/files.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { codeOf, KronError, messageOf } from "../primitives/errors.ts";
@@ -14,7 +14,7 @@ import type { DeclaredTimerOptions } from "./kron-options.ts";
 /** Somewhere timers can be read and changed: a runtime in this or another process, or an offline data directory. */
 export interface TimerStore {
   /** Returns the stored timers with these IDs, excluding cancelled ones. */
-  recorded(ids: ReadonlySet<string>): Promise<ReadonlyMap<string, RecordedTimer>>;
+  recorded(ids: ReadonlySet<string>): Promise<ReadonlyMap<string, StoredTimer>>;
   /** Durably creates, updates, and prunes timers. Returns the IDs of the ones it updated. */
   apply(changes: readonly TimerChange[]): Promise<ReadonlySet<string>>;
 }
@@ -35,7 +35,7 @@ export interface SyncRequest {
   /** Plan only, without changing anything. */
   readonly isDryRun: boolean;
   /** What to do with the remaining timers if some are rejected. */
-  readonly onRefused: "stop" | "skip";
+  readonly onRejected: "stop" | "skip";
 }
 
 /** `isDone` is false for a dry run, or if rejected timers prevented any changes. */
@@ -49,25 +49,25 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
   const { markStore, source, timers, prune, adopt } = request;
   const all = await markStore.read();
   const marks = all.get(source) ?? new Map<string, Mark>();
-  const otherMarks = othersOf(all, source);
+  const otherMarks = sourcesOfOtherTimers(all, source);
   const recorded = await store.recorded(new Set([...timers.map(({ id }) => id), ...marks.keys()]));
   const steps = planSync({ declared: timers, recorded, marks, otherMarks, prune, adopt });
-  const isRefused = steps.some(({ kind }) => kind === "refuse");
-  if (request.isDryRun || (isRefused && request.onRefused === "stop")) return { steps, isDone: false };
+  const hasRejections = steps.some(({ kind }) => kind === "refuse");
+  if (request.isDryRun || (hasRejections && request.onRejected === "stop")) return { steps, isDone: false };
   const changes = changesOf(steps, timers);
-  if (changes.length > 0) await keepMarks(markStore, all, withMarks(all, source, pendingMarks(steps, marks)));
+  if (changes.length > 0) await writeMarksIfChanged(markStore, all, withMarks(all, source, pendingMarks(steps, marks)));
   const updated = await store.apply(changes);
   const latest = await markStore.read();
-  await keepMarks(markStore, latest, withMarks(latest, source, settledMarks(steps, marks)));
-  return { steps: steps.map((step) => afterwards(step, updated)), isDone: true };
+  await writeMarksIfChanged(markStore, latest, withMarks(latest, source, settledMarks(steps, marks)));
+  return { steps: steps.map((step) => resolveUnsureStep(step, updated)), isDone: true };
 }
 
 /** If a timer's secrets couldn't be compared up front, the result of the update reveals whether they differed. */
-function afterwards(step: SyncStep, updated: ReadonlySet<string>): SyncStep {
+function resolveUnsureStep(step: SyncStep, updated: ReadonlySet<string>): SyncStep {
   if (step.kind !== "unchanged" || !step.isUnsure) return step;
   if (!updated.has(step.id)) return { ...step, isUnsure: false };
   const { id, declared, adopts } = step;
-  const changes = [{ option: "secrets", before: redactedText, after: redactedText }];
+  const changes = [{ option: "secrets", before: redactedPlaceholder, after: redactedPlaceholder }];
   return { kind: "update", id, declared, adopts, changes };
 }
 
@@ -82,7 +82,7 @@ function changesOf(steps: readonly SyncStep[], timers: readonly ConfiguredTimer[
   });
 }
 
-function othersOf(all: Marks, source: string): ReadonlyMap<string, string> {
+function sourcesOfOtherTimers(all: Marks, source: string): ReadonlyMap<string, string> {
   return new Map(
     [...all].filter(([name]) => name !== source).flatMap(([name, ids]) => [...ids.keys()].map((id) => [id, name])),
   );
@@ -117,11 +117,11 @@ function withMarks(all: Marks, source: string, own: ReadonlyMap<string, Mark>): 
   return new Map([...marks].filter(([, ids]) => ids.size > 0));
 }
 
-async function keepMarks(markStore: MarkStore, before: Marks, after: Marks): Promise<void> {
-  if (textOf(before) !== textOf(after)) await markStore.write(after);
+async function writeMarksIfChanged(markStore: MarkStore, before: Marks, after: Marks): Promise<void> {
+  if (marksKey(before) !== marksKey(after)) await markStore.write(after);
 }
 
-function textOf(marks: Marks): string {
+function marksKey(marks: Marks): string {
   return JSON.stringify([...marks].map(([source, ids]) => [source, [...ids]]));
 }
 
@@ -145,13 +145,13 @@ export interface MarkStore {
 }
 
 /** The name of the marks file. */
-export const marksName = "kron.declared.json";
+export const marksFileName = "kron.declared.json";
 
 const version = 1;
 
 /** Reads a data directory's marks, which are empty if the file doesn't exist. Throws `KRON_DIR_UNUSABLE` if it's unreadable. */
 export function readMarks(dataDir: string): Marks {
-  const path = join(dataDir, marksName);
+  const path = join(dataDir, marksFileName);
   try {
     return parseMarks(readFileSync(path, "utf8"));
   } catch (cause) {
@@ -164,10 +164,10 @@ export function readMarks(dataDir: string): Marks {
 }
 
 /** Returns a `MarkStore` backed by a data directory. */
-export function fileMarks(dataDir: string): MarkStore {
+export function createFileMarkStore(dataDir: string): MarkStore {
   return {
     read: async () => readMarks(dataDir),
-    write: async (marks) => replaceFile(nodeDisk, join(dataDir, marksName), Buffer.from(formatMarks(marks))),
+    write: async (marks) => replaceFile(nodeDisk, join(dataDir, marksFileName), Buffer.from(formatMarks(marks))),
   };
 }
 

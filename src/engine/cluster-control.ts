@@ -8,11 +8,11 @@ export interface ClusterControl {
   readonly isLeading: boolean;
   view(): ClusterView;
   /** Returns the leader's view, the only one with every node's progress. Falls back to this node's view if the leader doesn't respond. */
-  wholeView(): Promise<ClusterView>;
+  leaderView(): Promise<ClusterView>;
   /** Resolves once this node has applied everything that was committed at the time of the call. Rejects with `KRON_DEADLINE`. */
   catchUp(timeoutMs: number): Promise<void>;
   /** Transfers leadership to `to`, or to the node with the longest log. Returns the new leader's ID. */
-  handOver(to?: number): Promise<number>;
+  transferLeadership(to?: number): Promise<number>;
   /** Removes a node permanently. */
   remove(id: number): Promise<void>;
   /**
@@ -21,10 +21,10 @@ export interface ClusterControl {
    */
   request(method: string, params: unknown, signal?: AbortSignal): Promise<unknown>;
   /** Calls a method on every reachable node. Returns the responses by node ID. */
-  askNodes(method: string, params: unknown): Promise<ReadonlyMap<number, unknown>>;
+  broadcast(method: string, params: unknown): Promise<ReadonlyMap<number, unknown>>;
   /** Registers the handler for calls to `method` from other nodes. */
-  answerRequests(method: string, answer: RequestAnswer): void;
+  handleRequests(method: string, handler: RequestHandler): void;
 }
 
 /** Handles a call from another node. `signal` is aborted when the caller stops waiting. */
-export type RequestAnswer = (params: unknown, signal: AbortSignal) => Promise<unknown>;
+export type RequestHandler = (params: unknown, signal: AbortSignal) => Promise<unknown>;

@@ -7,7 +7,7 @@
 
 import type { Applied, Outcome } from "../core/apply/applied.ts";
 import { outlivesRuntime } from "../core/apply/apply.ts";
-import { formatMax } from "../core/model/format.ts";
+import { maxFormat } from "../core/model/format.ts";
 import type { HistorySource } from "../core/model/history.ts";
 import {
   type CancelReason,
@@ -25,38 +25,38 @@ import type { KronError } from "../primitives/errors.ts";
 import { TaskDefaults } from "./commands/task-defaults.ts";
 import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
 import { type EventSink, emitRecord } from "./events/events.ts";
-import { type AppSurroundings, Apps } from "./execution/apps.ts";
-import type { Attempt, CutRun } from "./execution/attempt.ts";
+import { Apps, type ProcessProbe } from "./execution/apps.ts";
+import type { Attempt, InterruptedRun } from "./execution/attempt.ts";
 import { Dispatcher } from "./execution/dispatcher.ts";
-import { RunEnds } from "./execution/result-recorder.ts";
+import { ResultRecorder } from "./execution/result-recorder.ts";
 import { RunOutput } from "./execution/run-output.ts";
-import { type StopReason, Workforce } from "./execution/worker-registry.ts";
-import { Ledger, type LedgerListener } from "./log-writer.ts";
-import { AlertWatch, type AlertWatchParts } from "./maintenance/alert-scheduler.ts";
+import { type StopReason, WorkerRegistry } from "./execution/worker-registry.ts";
+import { LogWriter, type LogWriterListener } from "./log-writer.ts";
+import { AlertScheduler, type AlertSchedulerDeps } from "./maintenance/alert-scheduler.ts";
 import { ClockMonitor } from "./maintenance/clock-monitor.ts";
-import { EndedTimers } from "./maintenance/finished-timers.ts";
+import { FinishedTimers } from "./maintenance/finished-timers.ts";
 import { StallWarnings } from "./maintenance/stall-warnings.ts";
-import { Graces } from "./scheduling/orphan-deadlines.ts";
+import { OrphanDeadlines } from "./scheduling/orphan-deadlines.ts";
 import type { Recurrences } from "./scheduling/recurrences.ts";
 import { Scheduler } from "./scheduling/scheduler.ts";
 import { TaskLimits } from "./scheduling/task-limits.ts";
-import { TaskOffers, TaskSignals } from "./scheduling/task-router.ts";
+import { TaskRouter, TaskSignals } from "./scheduling/task-router.ts";
 
 /** The longest the engine sleeps, which bounds how long a clock step can go unnoticed. */
-export const wakeMsMax = 30_000;
+export const maxWakeMs = 30_000;
 /** The longest it sleeps if the clock reports steps itself. */
-const jumpAwareWakeMsMax = 2 ** 31 - 1;
+const maxJumpAwareWakeMs = 2 ** 31 - 1;
 
 /**
  * How long a new leader waits before upgrading the data format, so that other processes can connect and report which formats they can read.
  */
-const raiseAfterMs = 60_000;
+const formatUpgradeDelayMs = 60_000;
 const invalidRetryMs = 1_000;
 const invalidLogIntervalMs = 60_000;
 
 /** The engine's dependencies and settings. */
 export interface EngineOptions
-  extends Pick<AlertWatchParts, "notify" | "origin" | "sendHeartbeat" | "missingVariables"> {
+  extends Pick<AlertSchedulerDeps, "notify" | "origin" | "sendHeartbeat" | "missingVariables"> {
   readonly state: State;
   readonly clock: Clock;
   readonly recurrences: Recurrences;
@@ -73,12 +73,12 @@ export interface EngineOptions
   readonly history: () => HistorySource;
   /** Whether the wake-up timeout keeps the process alive. */
   readonly keepAlive: boolean;
-  /** This process's name for the log (see `processText`). Omitted by default. */
+  /** This process's name for the log (see `formatProcess`). Omitted by default. */
   readonly process?: string;
   /** Probes disconnected apps' processes. By default, their condition is unknown. */
-  readonly surroundings?: AppSurroundings;
+  readonly processProbe?: ProcessProbe;
   /** Adopts running handler attempts when another engine becomes leader (see `RuntimeStarted`). If omitted, they're aborted. */
-  readonly heir?: ((attempts: readonly Attempt[]) => void) | undefined;
+  readonly adoptAttempts?: ((attempts: readonly Attempt[]) => void) | undefined;
 }
 
 /** The engine's log, with its metadata. */
@@ -89,12 +89,12 @@ export interface EngineLog {
   /** See `RuntimeStarted`. Default: 0. */
   readonly skipped?: number;
   /** Returns the error to reject changes with while another engine is leader. */
-  readonly whyNotHere?: () => KronError;
+  readonly notLeaderError?: () => KronError;
 }
 
 /** Schedules and executes timers. */
-export class Engine implements LedgerListener {
-  readonly ledger: Ledger;
+export class Engine implements LogWriterListener {
+  readonly logWriter: LogWriter;
   readonly dispatcher: Dispatcher;
   readonly apps: Apps;
   /** Notifies the worker API of events. */
@@ -104,26 +104,26 @@ export class Engine implements LedgerListener {
   readonly recurrences: Recurrences;
   readonly taskDefaults: TaskDefaults;
   /** Builds the records for attempt results. */
-  readonly ends: RunEnds;
+  readonly results: ResultRecorder;
   readonly output: RunOutput;
-  readonly graces: Graces;
-  readonly ended: EndedTimers;
+  readonly orphanDeadlines: OrphanDeadlines;
+  readonly finishedTimers: FinishedTimers;
   readonly clockMonitor: ClockMonitor;
   readonly #options: EngineOptions;
   #scheduler: Scheduler;
-  #workforce: Workforce;
-  #alerts: AlertWatch | undefined;
+  #workerRegistry: WorkerRegistry;
+  #alerts: AlertScheduler | undefined;
   #log: Omit<EngineLog, "log"> = { boot: "" };
   readonly #stops = new RunStops();
   readonly #stalls: StallWarnings;
   #state: EngineState = "new";
-  readonly #wakeMsMax: number;
-  readonly #forgetJumps: (() => void) | undefined;
+  readonly #maxWakeMs: number;
+  readonly #removeJumpListener: (() => void) | undefined;
   #cancelWake: CancelWait | undefined;
   #wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
-  #raiseFromMonotonicMs = 0;
+  #upgradeFormatAtMonotonicMs = 0;
   #invalidLoggedAtMs = Number.NEGATIVE_INFINITY;
-  readonly #cutRuns = new Map<number, CutRun>();
+  readonly #interruptedRuns = new Map<number, InterruptedRun>();
   #onIdle: (() => void) | undefined;
   #onSettled: () => void = () => undefined;
 
@@ -131,11 +131,11 @@ export class Engine implements LedgerListener {
     this.#options = options;
     this.recurrences = options.recurrences;
     this.taskDefaults = new TaskDefaults(options.state, options.recurrences);
-    this.#forgetJumps = options.clock.onJump?.(() => this.wakeSoon());
-    this.#wakeMsMax = this.#forgetJumps === undefined ? wakeMsMax : jumpAwareWakeMsMax;
-    this.ledger = new Ledger(options.state, options.clock);
-    this.graces = new Graces(options.clock, options.orphanAfterMs);
-    this.ended = new EndedTimers(this.ledger, {
+    this.#removeJumpListener = options.clock.onJump?.(() => this.wakeSoon());
+    this.#maxWakeMs = this.#removeJumpListener === undefined ? maxWakeMs : maxJumpAwareWakeMs;
+    this.logWriter = new LogWriter(options.state, options.clock);
+    this.orphanDeadlines = new OrphanDeadlines(options.clock, options.orphanAfterMs);
+    this.finishedTimers = new FinishedTimers(this.logWriter, {
       history: options.history,
       requireOpen: () => this.requireOpen(),
       declaredIds: options.declaredIds,
@@ -144,58 +144,62 @@ export class Engine implements LedgerListener {
         this.dispatcher.activeCount > this.dispatcher.executingCount ||
         this.scheduler.hasDueWork(this.data.atMs) ||
         runs.some(({ state }) => state === "running"),
-      free: (slot, reference) => {
-        options.runner.free?.(slot, reference);
-        this.apps.free(slot, reference);
+      free: (timerIndex, reference) => {
+        options.runner.free?.(timerIndex, reference);
+        this.apps.free(timerIndex, reference);
       },
     });
-    this.clockMonitor = new ClockMonitor(options.clock, this.ledger, options.recurrences, options.logger);
-    this.output = new RunOutput(this.ledger, options.clock);
-    this.ends = new RunEnds(options.state, options.clock, this.output);
+    this.clockMonitor = new ClockMonitor(options.clock, this.logWriter, options.recurrences, options.logger);
+    this.output = new RunOutput(this.logWriter, options.clock);
+    this.results = new ResultRecorder(options.state, options.clock, this.output);
     this.apps = new Apps({
-      ...(options.surroundings ?? { realClock: options.clock, conditionOf: () => "unknown", leftBy: () => [] }),
-      ledger: this.ledger,
-      ends: this.ends,
+      ...(options.processProbe ?? {
+        realClock: options.clock,
+        conditionOf: () => "unknown",
+        spooledMessagesOf: () => [],
+      }),
+      logWriter: this.logWriter,
+      results: this.results,
       clock: options.clock,
-      onCallbacks: (slots) => this.noteRunners(slots),
-      onTasks: () => this.noteTasks(),
-      onRoom: () => this.wakeSoon(),
+      onCallbacks: (timerIndexes) => this.onRunnersChanged(timerIndexes),
+      onTasks: () => this.onTasksChanged(),
+      onCapacity: () => this.wakeSoon(),
     });
     this.dispatcher = new Dispatcher({
       ...options,
-      ledger: this.ledger,
-      ends: this.ends,
+      logWriter: this.logWriter,
+      results: this.results,
       // Prefetching is only safe when there are no task limits and no other executors.
       mayPrefetch: () => this.#state === "running" && this.scheduler.tasks.isUnrestricted,
-      onLateEnd: () => this.wakeSoon(),
+      onLateResult: () => this.wakeSoon(),
     });
-    this.#workforce = new Workforce(this.ledger, options.clock, this.ends, this.signals);
-    this.#scheduler = this.#makeScheduler();
+    this.#workerRegistry = new WorkerRegistry(this.logWriter, options.clock, this.results, this.signals);
+    this.#scheduler = this.#createScheduler();
     this.#stalls = new StallWarnings({
       ...options,
       apps: this.apps,
-      canRun: (slot) => this.canRun(slot),
+      canRun: (timerIndex) => this.canRun(timerIndex),
       holdsSlot: (run) => this.dispatcher.holdsSlot(run),
     });
   }
 
-  #makeScheduler(): Scheduler {
+  #createScheduler(): Scheduler {
     const { state, clock, recurrences, runner, concurrency } = this.#options;
     const { apps } = this;
-    const leasesOf = (worker: number) => this.workforce.leases.heldBy(worker);
+    const leasesOf = (worker: number) => this.workerRegistry.leases.heldBy(worker);
     const limits = new TaskLimits({ state, clock, runner, apps, leasesOf });
     return new Scheduler({
-      ledger: this.ledger,
+      logWriter: this.logWriter,
       recurrences,
       apps,
-      canRun: (slot) => this.canRun(slot),
-      tasks: new TaskOffers(state, this.signals, runner, limits, apps),
+      canRun: (timerIndex) => this.canRun(timerIndex),
+      tasks: new TaskRouter(state, this.signals, runner, limits, apps),
       concurrency,
       defaults: this.taskDefaults,
       replace: (run) => this.#stop(run, "replaced"),
       slotlessCount: () => this.dispatcher.slotlessCount,
       prefetch: this.dispatcher.prefetch,
-      graces: this.graces,
+      orphanDeadlines: this.orphanDeadlines,
       isClockInSync: () => this.clockMonitor.isInSync,
       clock,
       logger: this.logger,
@@ -208,8 +212,8 @@ export class Engine implements LedgerListener {
   }
 
   /** Tracks workers and their leases. Recreated each time this engine becomes leader. */
-  get workforce(): Workforce {
-    return this.#workforce;
+  get workerRegistry(): WorkerRegistry {
+    return this.#workerRegistry;
   }
 
   get state(): EngineState {
@@ -222,7 +226,7 @@ export class Engine implements LedgerListener {
   }
 
   /** Whether this process has stopped starting runs, after `drain` or `retire`. */
-  get isEnding(): boolean {
+  get isWindingDown(): boolean {
     return this.#state === "draining" || this.#state === "retiring";
   }
 
@@ -254,9 +258,9 @@ export class Engine implements LedgerListener {
   }
 
   /** Attaches the log. The engine follows it until it becomes leader. */
-  open(given: EngineLog): void {
-    this.ledger.open(given.log, this);
-    this.#log = given;
+  open(engineLog: EngineLog): void {
+    this.logWriter.open(engineLog.log, this);
+    this.#log = engineLog;
     this.step("open");
   }
 
@@ -267,16 +271,16 @@ export class Engine implements LedgerListener {
   step(event: EngineEvent, whenIdle?: () => void): void {
     const [state, ...actions] = engineTable[this.#state][event];
     this.#state = state;
-    for (const action of actions) this.#act(action);
+    for (const action of actions) this.#perform(action);
     this.#onIdle = whenIdle ?? this.#onIdle;
     this.#checkIdle();
     this.rearm();
   }
 
-  #act(action: EngineAction): void {
+  #perform(action: EngineAction): void {
     switch (action) {
       case "takeOver":
-        this.#takeOver();
+        this.#becomeLeader();
         break;
       case "openScheduler":
         this.scheduler.open();
@@ -284,34 +288,34 @@ export class Engine implements LedgerListener {
         break;
       case "closeScheduler":
         this.scheduler.close();
-        this.dispatcher.prefetch.giveAllBack();
+        this.dispatcher.prefetch.releaseAll();
         break;
       case "closeDispatcher":
         this.dispatcher.close();
         break;
       case "dropOwnWork":
-        this.awaitProcess(true);
-        this.noteRunners(Array(this.data.timers.slotCount).keys());
-        this.noteTasks();
+        this.suspendOrphaning(true);
+        this.onRunnersChanged(Array(this.data.timers.indexCount).keys());
+        this.onTasksChanged();
         break;
       case "closeApps":
         this.apps.close();
         break;
       case "leaveToNext":
-        this.#options.heir?.(this.dispatcher.takeAll());
-        this.signals.yielding();
+        this.#options.adoptAttempts?.(this.dispatcher.takeAll());
+        this.signals.onStepDown();
         break;
       case "abortAttempts":
         this.abortAll();
         break;
       case "recordStop":
-        this.ledger.propose([Kind.RUNTIME_STOPPED]);
+        this.logWriter.propose([Kind.RUNTIME_STOPPED]);
         break;
       case "closeLedger":
-        this.ledger.close();
+        this.logWriter.close();
         break;
       case "cancelWakeUp":
-        this.#forgetJumps?.();
+        this.#removeJumpListener?.();
         this.#cancelWake?.();
         this.#cancelWake = undefined;
         break;
@@ -320,60 +324,60 @@ export class Engine implements LedgerListener {
     }
   }
 
-  #takeOver(): void {
+  #becomeLeader(): void {
     const { boot, skipped = 0 } = this.#log;
-    this.#scheduler = this.#makeScheduler();
-    this.#workforce = new Workforce(this.ledger, this.clock, this.ends, this.signals);
+    this.#scheduler = this.#createScheduler();
+    this.#workerRegistry = new WorkerRegistry(this.logWriter, this.clock, this.results, this.signals);
     this.dispatcher.open();
     const { process } = this.#options;
-    if (process !== undefined) this.ledger.propose([Kind.RUNTIME_STARTED, boot, skipped, process]);
-    else this.ledger.propose(skipped === 0 ? [Kind.RUNTIME_STARTED, boot] : [Kind.RUNTIME_STARTED, boot, skipped]);
+    if (process !== undefined) this.logWriter.propose([Kind.RUNTIME_STARTED, boot, skipped, process]);
+    else this.logWriter.propose(skipped === 0 ? [Kind.RUNTIME_STARTED, boot] : [Kind.RUNTIME_STARTED, boot, skipped]);
     // Declare the notification rules first, so that they apply to the runs that we're about to record as lost.
-    this.#alerts = new AlertWatch(this.ledger, this.#options);
+    this.#alerts = new AlertScheduler(this.logWriter, this.#options);
     const { data } = this;
     this.clockMonitor.begin(this.scheduler);
     this.#stalls.countFrom(this.clock.nowMs());
-    this.workforce.start();
+    this.workerRegistry.start();
     this.apps.lead();
     for (const run of data.runs.values()) {
-      if (run.state !== "running") this.scheduler.noteRun(run);
-      else if (run.worker === 0 && !outlivesRuntime(data, run)) this.#declareLost(run);
+      if (run.state !== "running") this.scheduler.onRunChanged(run);
+      else if (run.worker === 0 && !outlivesRuntime(data, run)) this.#recordLost(run);
     }
-    this.graces.beginAll();
+    this.orphanDeadlines.startAll();
     this.scheduler.armAll();
-    this.#raiseFromMonotonicMs = this.clock.monotonicMs() + raiseAfterMs;
+    this.#upgradeFormatAtMonotonicMs = this.clock.monotonicMs() + formatUpgradeDelayMs;
     this.wakeSoon();
   }
 
-  #declareLost(run: Run): void {
+  #recordLost(run: Run): void {
     const error: LoggedError = ["Error", "The process exited before the attempt finished", "", null];
-    const failure = this.ends.failure(run, { kind: Kind.RUN_LOST, token: run.token, tookUs: 0, error });
-    this.ledger.propose(failure, undefined, 512);
+    const failure = this.results.failure(run, { kind: Kind.RUN_LOST, token: run.token, tookUs: 0, error });
+    this.logWriter.propose(failure, undefined, 512);
   }
 
   /** Aborts the attempts in this process and in the apps it owns, for a shutdown. */
   abortAll(): void {
     this.dispatcher.abortAll();
-    for (const { run } of this.apps.ownOrders) this.apps.abort(run, "shutdown");
+    for (const { run } of this.apps.ownSpecs) this.apps.abort(run, "shutdown");
   }
 
-  /** Like `abortAll`, for when the drain timeout expires. Also records the runs for `cutRuns`. */
-  cutAll(): void {
+  /** Like `abortAll`, for when the drain timeout expires. Also records the runs for `interruptedRuns`. */
+  interruptAll(): void {
     for (const { runNumber, timerId, runId } of [
-      ...this.dispatcher.executing.map(({ order }) => order),
-      ...this.apps.ownOrders,
+      ...this.dispatcher.executing.map(({ spec }) => spec),
+      ...this.apps.ownSpecs,
     ]) {
-      this.#cutRuns.set(runNumber, { timerId, runId });
+      this.#interruptedRuns.set(runNumber, { timerId, runId });
     }
     this.abortAll();
   }
 
-  /** The runs that were still executing when `cutAll` was called. */
-  get cutRuns(): CutRun[] {
-    return [...this.#cutRuns.values()];
+  /** The runs that were still executing when `interruptAll` was called. */
+  get interruptedRuns(): InterruptedRun[] {
+    return [...this.#interruptedRuns.values()];
   }
 
-  /** After `cutAll`, terminates the remaining attempts, or abandons those that can't be terminated. Returns the abandoned runs' names. */
+  /** After `interruptAll`, terminates the remaining attempts, or abandons those that can't be terminated. Returns the abandoned runs' names. */
   terminateAll(): string[] {
     return [...this.dispatcher.terminateAll(), ...this.apps.abandonOwn()];
   }
@@ -388,42 +392,42 @@ export class Engine implements LedgerListener {
     this.#stops.note(run, reason);
     if (this.apps.has(run)) this.apps.abort(run, reason);
     else if (run.worker === 0) this.dispatcher.abort(run, reason);
-    else this.workforce.stop(run, reason);
+    else this.workerRegistry.stop(run, reason);
   }
 
   /** Whether this process or an attached app can execute the timer's target. */
-  canRun(slot: number): boolean {
-    return this.#options.runner.canRun(slot) || this.apps.groupOf(slot) !== undefined;
+  canRun(timerIndex: number): boolean {
+    return this.#options.runner.canRun(timerIndex) || this.apps.groupOf(timerIndex) !== undefined;
   }
 
   /** Returns the error that a change would be rejected with right now, if any. A draining engine still accepts changes. */
-  whyNoChange(): KronError | undefined {
-    return this.#state === "following" ? this.#log.whyNotHere?.() : this.ledger.whyNot();
+  checkWritable(): KronError | undefined {
+    return this.#state === "following" ? this.#log.notLeaderError?.() : this.logWriter.checkWritable();
   }
 
-  /** Throws the error from `whyNoChange`, if any. Call it before proposing or reserving anything. */
+  /** Throws the error from `checkWritable`, if any. Call it before proposing or reserving anything. */
   requireOpen(): void {
-    const obstacle = this.whyNoChange();
-    if (obstacle !== undefined) throw obstacle;
+    const blocker = this.checkWritable();
+    if (blocker !== undefined) throw blocker;
   }
 
   /** Call when a timer's callback has been registered. */
-  noteCallback(slot: number): void {
+  onCallbackRegistered(timerIndex: number): void {
     if (this.#state === "following") return;
-    this.scheduler.noteCallback(slot);
+    this.scheduler.onCallbackRegistered(timerIndex);
     this.wakeSoon();
   }
 
   /** Call when processes gain or lose these timers' callbacks. A timer left with none starts its orphan countdown. */
-  noteRunners(slots: Iterable<number>): void {
+  onRunnersChanged(timerIndexes: Iterable<number>): void {
     if (this.#state === "following") return;
-    for (const slot of slots) this.scheduler.noteRunners(slot);
+    for (const timerIndex of timerIndexes) this.scheduler.onRunnersChanged(timerIndex);
     this.rearm();
   }
 
-  /** See `Graces.awaitProcess`. */
-  awaitProcess(isAwaited: boolean): void {
-    this.graces.awaitProcess(isAwaited);
+  /** See `OrphanDeadlines.suspendOrphaning`. */
+  suspendOrphaning(isSuspended: boolean): void {
+    this.orphanDeadlines.suspendOrphaning(isSuspended);
     this.rearm();
   }
 
@@ -436,17 +440,17 @@ export class Engine implements LedgerListener {
     for (const run of applied.runs) {
       if (run.state === "running") continue;
       this.dispatcher.reconcile(run);
-      this.output.forget(run);
+      this.output.discard(run);
     }
     // 2. Notify the scheduler, workers, and listeners of each record's outcome.
     for (let i = 0; i < applied.outcomes.length; i++) {
       const record = entry[i + 1] as LogRecord;
       const outcome = applied.outcomes[i];
-      if (!isFollowing) this.scheduler.noteSettled(record, outcome);
+      if (!isFollowing) this.scheduler.onSettled(record, outcome);
       if (outcome === undefined) continue;
-      if (record[0] === Kind.WORKER_REGISTERED || record[0] === Kind.WORKER_LOST) this.taskDefaults.noteWorker();
+      if (record[0] === Kind.WORKER_REGISTERED || record[0] === Kind.WORKER_LOST) this.taskDefaults.onWorkersChanged();
       if (!isFollowing && outcome.kind === "noted") {
-        this.workforce.applied(record);
+        this.workerRegistry.applied(record);
         this.scheduler.tasks.limits.applied(record);
       }
       if (!isFollowing) this.#stalls.applied(entry[0], record, outcome, this.scheduler.tasks);
@@ -454,18 +458,18 @@ export class Engine implements LedgerListener {
       emitRecord(events, this.data, entry[0], record, outcome);
     }
     // 3. Evict old timers. This must reach the log before the results of the runs that step 4 starts. See `TimersForgotten`.
-    this.ended.applied(applied, this.isInService);
+    this.finishedTimers.applied(applied, this.isInService);
     // 4. Start and stop attempts.
     for (const run of applied.runs) {
       const reason = this.#stops.take(run);
       if (!isFollowing) {
-        if (reason === undefined) this.scheduler.noteRun(run);
-        else this.ledger.propose(this.ends.cancellation(run, reason));
-        this.workforce.reconcile(run);
+        if (reason === undefined) this.scheduler.onRunChanged(run);
+        else this.logWriter.propose(this.results.cancellation(run, reason));
+        this.workerRegistry.reconcile(run);
         this.apps.reconcile(run);
       }
       const confirm = this.scheduler.tasks.limits.takeUnconfirmed(run);
-      if (confirm !== undefined) this.#beginCounted(run, confirm);
+      if (confirm !== undefined) this.#startRateLimited(run, confirm);
       else if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
     }
     this.dispatcher.prefetch.resume();
@@ -474,7 +478,7 @@ export class Engine implements LedgerListener {
       return;
     }
     // 5. Requeue the timers that changed.
-    for (const slot of applied.slots) this.scheduler.arm(slot);
+    for (const timerIndex of applied.slots) this.scheduler.arm(timerIndex);
     this.#alerts?.applied(entry, applied);
     this.clockMonitor.onApplied();
   }
@@ -483,7 +487,7 @@ export class Engine implements LedgerListener {
     if (outcome.kind !== "run") return;
     const [, reason] = error;
     const fields = {
-      timerId: this.data.timers.idOf(outcome.slot),
+      timerId: this.data.timers.idOf(outcome.timerIndex),
       runId: formatRunId(outcome.id),
       attempt: outcome.attempt,
     };
@@ -491,12 +495,12 @@ export class Engine implements LedgerListener {
   }
 
   /** Starts a rate-limited run, and calls `confirm` with the time it actually started. */
-  #beginCounted(run: Run, confirm: (atMs: number) => void): void {
+  #startRateLimited(run: Run, confirm: (atMs: number) => void): void {
     const atMs = this.clock.monotonicMs();
     if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
     if (!this.apps.has(run)) confirm(atMs);
     else {
-      this.apps.whenBegun(run, () => {
+      this.apps.whenStarted(run, () => {
         confirm(this.clock.monotonicMs());
         this.wakeSoon();
       });
@@ -516,19 +520,19 @@ export class Engine implements LedgerListener {
   }
 
   /** Refills the slots of attempts that just finished, so that their results and the next starts share one entry and one fsync. */
-  gathered(): void {
-    if (this.isInService && this.dispatcher.slotlessCount + this.apps.endingCount > 0) this.#pump();
+  beforeFlush(): void {
+    if (this.isInService && this.dispatcher.slotlessCount + this.apps.finishingCount > 0) this.#pump();
   }
 
   leadingRecord(): LogRecord | undefined {
     return this.#state === "following" ? undefined : this.clockMonitor.leadingRecord();
   }
 
-  refused(entry: Entry): void {
+  rejected(entry: Entry): void {
     // The proposal predates a failover, so its scheduler no longer exists.
     if (this.#state === "following") return;
     // No wake-up is needed. A log that rejects entries will either settle others or become writable again, and both wake the engine.
-    for (let i = 1; i < entry.length; i++) this.scheduler.noteSettled(entry[i] as LogRecord, undefined);
+    for (let i = 1; i < entry.length; i++) this.scheduler.onSettled(entry[i] as LogRecord, undefined);
     this.#checkIdle();
   }
 
@@ -552,9 +556,9 @@ export class Engine implements LedgerListener {
   }
 
   /** Call when the runner gains or loses a task, or when its limits change. */
-  noteTasks(): void {
+  onTasksChanged(): void {
     this.scheduler.tasks.limits.changed();
-    this.dispatcher.prefetch.giveAllBack();
+    this.dispatcher.prefetch.releaseAll();
     this.wakeSoon();
   }
 
@@ -567,22 +571,23 @@ export class Engine implements LedgerListener {
     this.#cancelWake = undefined;
     this.#wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
     const monotonicMs = this.clock.monotonicMs();
-    if (this.#stalls.warnOfCallbacks(this.scheduler.tasks, this.scheduler.endGraces(monotonicMs))) this.wakeSoon();
-    if (this.data.format < formatMax && this.isInService) this.#raiseFormat(monotonicMs);
-    if (this.isInService) this.ended.followHistory();
+    if (this.#stalls.scanForMissingHandlers(this.scheduler.tasks, this.scheduler.expireOrphanDeadlines(monotonicMs)))
+      this.wakeSoon();
+    if (this.data.format < maxFormat && this.isInService) this.#upgradeFormat(monotonicMs);
+    if (this.isInService) this.finishedTimers.followHistory();
     this.dispatcher.expire(monotonicMs);
-    if (this.#state !== "following") this.workforce.expire(monotonicMs);
+    if (this.#state !== "following") this.workerRegistry.expire(monotonicMs);
     this.#pump();
     if (this.isInService) this.#stalls.check(this.scheduler, this.clock.nowMs());
   }
 
   /** Upgrades the log to the newest format that all of its readers support. */
-  #raiseFormat(monotonicMs: number): void {
-    if (monotonicMs < this.#raiseFromMonotonicMs) return;
-    const format = Math.min(formatMax, ...this.readerFormats.map((formatOf) => formatOf()));
+  #upgradeFormat(monotonicMs: number): void {
+    if (monotonicMs < this.#upgradeFormatAtMonotonicMs) return;
+    const format = Math.min(maxFormat, ...this.readerFormats.map((formatOf) => formatOf()));
     if (format <= this.data.format) return;
-    this.#raiseFromMonotonicMs = monotonicMs + raiseAfterMs;
-    this.ledger.propose([Kind.FORMAT_RAISED, format], (outcome) => {
+    this.#upgradeFormatAtMonotonicMs = monotonicMs + formatUpgradeDelayMs;
+    this.logWriter.propose([Kind.FORMAT_RAISED, format], (outcome) => {
       if (outcome !== undefined)
         this.logger.info({ format }, "Upgraded the data format; older versions of Kron can no longer open it");
     });
@@ -594,11 +599,11 @@ export class Engine implements LedgerListener {
     const nowMs = this.clock.nowMs();
     this.#activeAlerts?.pump(nowMs);
     this.scheduler.pump(nowMs);
-    if (this.isInService) this.scheduler.tasks.remind(this.clock.monotonicMs());
+    if (this.isInService) this.scheduler.tasks.reannounce(this.clock.monotonicMs());
     this.rearm();
   }
 
-  get #activeAlerts(): AlertWatch | undefined {
+  get #activeAlerts(): AlertScheduler | undefined {
     return this.isInService && this.clockMonitor.isInSync ? this.#alerts : undefined;
   }
 
@@ -607,16 +612,20 @@ export class Engine implements LedgerListener {
     if (this.#state === "following") {
       // Attempts from before the failover still have grace periods to enforce.
       const endInMs = this.dispatcher.nextDeadlineMs() - this.clock.monotonicMs();
-      if (endInMs !== Number.POSITIVE_INFINITY) this.#wakeIn(Math.max(0, Math.min(endInMs, this.#wakeMsMax)));
+      if (endInMs !== Number.POSITIVE_INFINITY) this.#wakeIn(Math.max(0, Math.min(endInMs, this.#maxWakeMs)));
       return;
     }
     if (!this.isInService && this.#state !== "draining") return;
     const alertMs = this.#activeAlerts?.nextWakeMs() ?? Number.POSITIVE_INFINITY;
     const dueInMs = Math.min(this.scheduler.nextWakeMs(), alertMs) - this.clock.nowMs();
-    const expiryMs = Math.min(this.workforce.nextDeadlineMs(), this.clockMonitor.nextDeadlineMs, this.#taskFreeMs());
-    const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.graces.nextEndMs());
+    const expiryMs = Math.min(
+      this.workerRegistry.nextDeadlineMs(),
+      this.clockMonitor.nextDeadlineMs,
+      this.#nextRateLimitMs(),
+    );
+    const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.orphanDeadlines.nextDeadlineMs());
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();
-    this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#reportInMs(), this.#wakeMsMax)));
+    this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#reportInMs(), this.#maxWakeMs)));
   }
 
   /**
@@ -624,13 +633,13 @@ export class Engine implements LedgerListener {
    * anyway.
    */
   #reportInMs(): number {
-    if (this.#forgetJumps === undefined || !this.isInService) return Number.POSITIVE_INFINITY;
+    if (this.#removeJumpListener === undefined || !this.isInService) return Number.POSITIVE_INFINITY;
     return this.#stalls.nextReportMs(this.scheduler) - this.clock.nowMs();
   }
 
   /** Returns the monotonic time at which a rate-limited task can next start a run. */
-  #taskFreeMs(): number {
-    return this.isInService ? this.scheduler.tasks.nextFreeMs(this.clock.monotonicMs()) : Number.POSITIVE_INFINITY;
+  #nextRateLimitMs(): number {
+    return this.isInService ? this.scheduler.tasks.nextRateLimitMs(this.clock.monotonicMs()) : Number.POSITIVE_INFINITY;
   }
 
   #wakeIn(delayMs: number): void {
@@ -652,7 +661,7 @@ export class Engine implements LedgerListener {
   /** Whether nothing is executing here, about to start, or waiting to be committed. The last only counts while the log accepts entries. */
   #isIdle(): boolean {
     const { dispatcher } = this;
-    const isWriting = this.ledger.failure === undefined && this.#state !== "following";
+    const isWriting = this.logWriter.failure === undefined && this.#state !== "following";
     if (!isWriting || this.#state === "retiring") return dispatcher.executingCount === 0;
     return this.scheduler.startsProposed === 0 && dispatcher.activeCount === 0;
   }

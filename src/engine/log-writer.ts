@@ -12,7 +12,7 @@ import { type Entry, Kind, type LogRecord } from "../core/model/record.ts";
 import { checkEntry } from "../core/model/record-shape.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";
-import { BusyMap } from "../primitives/churn-map.ts";
+import { ChurnMap } from "../primitives/churn-map.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { fallbackResult } from "./execution/fallback-result.ts";
 
@@ -23,18 +23,18 @@ import { fallbackResult } from "./execution/fallback-result.ts";
 export type Settle = (outcome: Outcome | undefined, error: KronError | undefined) => void;
 
 /** Reacts to log activity. */
-export interface LedgerListener {
+export interface LogWriterListener {
   /** One entry was applied. */
   applied(entry: Entry, applied: Applied): void;
   /** A batch of entries was applied. This is the point at which to start runs. */
   settled(): void;
   /** The current batch is about to be written. Records proposed during this call are included in it. */
-  gathered(): void;
+  beforeFlush(): void;
   /** Returns a record to put at the start of the entry that is about to be written. It must be safe to lose or repeat. */
   leadingRecord(): LogRecord | undefined;
   /** An entry wasn't written, so the starts in it won't happen. */
-  refused(entry: Entry): void;
-  /** Some records were invalid, which means that a check is missing further up. They're either replaced by a fallback or `refused`. */
+  rejected(entry: Entry): void;
+  /** Some records were invalid, which means that a check is missing further up. They're either replaced by a fallback or `rejected`. */
   invalid(error: KronError): void;
   /** The disk filled up (false), or is accepting writes again (true). */
   writable(isWritable: boolean): void;
@@ -42,23 +42,23 @@ export interface LedgerListener {
   failed(error: KronError): void;
 }
 
-const recordsPerEntryMax = 4_096;
-const entryWeightMax = 1 << 20;
-const plainWeight = 64;
+const maxRecordsPerEntry = 4_096;
+const maxEntryWeight = 1 << 20;
+const defaultWeight = 64;
 /** An upper bound on the size of a result record, including its error or return value. */
-const owedWeight = 64 << 10;
-const backlogBytesMax = 64 << 20;
+const retriedRecordWeight = 64 << 10;
+const maxBacklogBytes = 64 << 20;
 /** The index of `count` in a `RequestNoted` record. */
-const countAt = 2;
+const countIndex = 2;
 const retryWriteMs = 1_000;
 
 type Batch = [atMs: number, ...records: LogRecord[]];
 
 /** Batches proposals into entries, writes them to the log, and applies them once they commit. */
-export class Ledger implements LogSink {
+export class LogWriter implements LogSink {
   readonly state: State;
   readonly #clock: Clock;
-  #listener: LedgerListener | undefined;
+  #listener: LogWriterListener | undefined;
   #log: Log | undefined;
   #batch: Batch = [0];
   #settles: (Settle | undefined)[] = [];
@@ -68,13 +68,13 @@ export class Ledger implements LogSink {
   #groupStarts: number[] = [];
   /** `open`: inside `together`, before its first record. `joining`: further records join that record's group. */
   #group: "none" | "open" | "joining" = "none";
-  #inLog = new BusyMap<Entry, (Settle | undefined)[]>();
+  #inFlight = new ChurnMap<Entry, (Settle | undefined)[]>();
   /** The most recently sampled commit latency, from proposal to durability. */
   writeMs = 0;
-  #measured: Entry | undefined;
-  #measuredSinceMs = 0;
+  #sampledEntry: Entry | undefined;
+  #sampledSinceMs = 0;
   /** Records that the disk rejected but that must not be lost. They're proposed again once there's space. */
-  #owed: LogRecord[] = [];
+  #recordsToRetry: LogRecord[] = [];
   #isWritable = true;
   #cancelRetry: CancelWait | undefined;
   #failure: KronError | undefined;
@@ -84,7 +84,7 @@ export class Ledger implements LogSink {
     this.#clock = clock;
   }
 
-  open(log: Log, listener: LedgerListener): void {
+  open(log: Log, listener: LogWriterListener): void {
     this.#log = log;
     this.#listener = listener;
   }
@@ -105,13 +105,13 @@ export class Ledger implements LogSink {
   }
 
   /** Returns the error that a new change would be rejected with right now, if any. */
-  whyNot(): KronError | undefined {
+  checkWritable(): KronError | undefined {
     if (this.#failure !== undefined) return this.#failure;
     if (this.#log === undefined) return new KronError("KRON_NOT_STARTED", "Kron is not running");
-    if (this.#log.pendingBytes < backlogBytesMax) return undefined;
+    if (this.#log.pendingBytes < maxBacklogBytes) return undefined;
     return new KronError(
       "KRON_BACKLOG_FULL",
-      `More than ${backlogBytesMax} bytes of changes are waiting to be written`,
+      `More than ${maxBacklogBytes} bytes of changes are waiting to be written`,
       {
         hint: "Await earlier calls before making more",
       },
@@ -119,8 +119,8 @@ export class Ledger implements LogSink {
   }
 
   /** Adds a record to the current batch. `weight` is its approximate size in bytes, which only matters for large records. */
-  propose(record: LogRecord, settle?: Settle, weight: number = plainWeight): void {
-    const isFull = this.#batch.length > recordsPerEntryMax || this.#weight + weight > entryWeightMax;
+  propose(record: LogRecord, settle?: Settle, weight: number = defaultWeight): void {
+    const isFull = this.#batch.length > maxRecordsPerEntry || this.#weight + weight > maxEntryWeight;
     if (isFull && this.#group === "none") this.#flush();
     if (this.#group !== "joining") this.#groupStarts.push(this.#settles.length);
     if (this.#group === "open") this.#group = "joining";
@@ -130,14 +130,14 @@ export class Ledger implements LogSink {
     if (this.#isFlushQueued) return;
     this.#isFlushQueued = true;
     queueMicrotask(() => {
-      this.#listener?.gathered();
+      this.#listener?.beforeFlush();
       this.#isFlushQueued = false;
       this.#flush();
     });
   }
 
   /** Proposes a record and resolves to its outcome. Rejects if it isn't written. See `together` for `requestId`. */
-  ask(record: LogRecord, weight?: number, requestId?: string): Promise<Outcome> {
+  submit(record: LogRecord, weight?: number, requestId?: string): Promise<Outcome> {
     return new Promise((resolve, reject) => {
       const settle: Settle = (outcome, error) => {
         if (outcome === undefined) reject(error);
@@ -155,7 +155,7 @@ export class Ledger implements LogSink {
   together<Result>(requestId: string | undefined, propose: () => Result): Result {
     const isOutermost = this.#group === "none";
     if (isOutermost) {
-      if (this.#batch.length > recordsPerEntryMax / 2 || this.#weight > entryWeightMax / 2) this.#flush();
+      if (this.#batch.length > maxRecordsPerEntry / 2 || this.#weight > maxEntryWeight / 2) this.#flush();
       this.#group = "open";
     }
     const request: [kind: typeof Kind.REQUEST_NOTED, id: string, count: number] | undefined =
@@ -166,7 +166,7 @@ export class Ledger implements LogSink {
       return propose();
     } finally {
       if (isOutermost) this.#group = "none";
-      if (request !== undefined) request[countAt] = this.#batch.length - before;
+      if (request !== undefined) request[countIndex] = this.#batch.length - before;
     }
   }
 
@@ -174,7 +174,7 @@ export class Ledger implements LogSink {
    * Writes everything `propose` proposes as a separate entry, stamped with the time passed to `propose`. That way, no timer can fall due
    * between a slow plan and its entry. See `together` for `requestId`.
    */
-  atOnce(requestId: string | undefined, propose: (nowMs: number) => void): void {
+  writeSeparately(requestId: string | undefined, propose: (nowMs: number) => void): void {
     this.#flush();
     const nowMs = this.#clock.nowMs();
     this.together(requestId, () => propose(nowMs));
@@ -184,7 +184,7 @@ export class Ledger implements LogSink {
   /** Resolves once every proposal so far has been applied or rejected. */
   caughtUp(): Promise<void> {
     this.#flush();
-    const last = [...this.#inLog.values()].at(-1);
+    const last = [...this.#inFlight.values()].at(-1);
     // An extra callback with no record runs after all the others for that entry.
     return last === undefined ? Promise.resolve() : new Promise((resolve) => last.push(() => resolve()));
   }
@@ -220,7 +220,7 @@ export class Ledger implements LogSink {
     queueMicrotask(() => {
       if (isRejected) {
         for (const settle of settles) settle?.(undefined, error);
-        this.#listener?.refused([atMs, ...records]);
+        this.#listener?.rejected([atMs, ...records]);
       }
       this.#listener?.invalid(error);
     });
@@ -230,27 +230,27 @@ export class Ledger implements LogSink {
    * Sends an entry to the log, or rejects it if the log is unavailable. If the entry itself is invalid, does neither and returns the error.
    */
   #write(entry: Entry, settles: (Settle | undefined)[]): KronError | undefined {
-    let obstacle: KronError | undefined;
+    let blocker: KronError | undefined;
     try {
       // Never write an entry that replay would reject, including replay by an older cluster member.
       checkEntry(entry, "an entry proposed by this process", this.state.format);
-      obstacle = this.#failure ?? this.#offer(entry);
+      blocker = this.#failure ?? this.#offer(entry);
     } catch (cause) {
       if (isKronError(cause, "KRON_DATA_VERSION")) return cause;
       return new KronError("KRON_PAYLOAD_INVALID", `Cannot write this change to the log: ${messageOf(cause)}`, {
         cause,
       });
     }
-    if (obstacle !== undefined) {
-      const error = obstacle;
+    if (blocker !== undefined) {
+      const error = blocker;
       // Defer, because the callback may propose again and reenter this method.
-      queueMicrotask(() => this.#refuse(entry, settles, error));
+      queueMicrotask(() => this.#reject(entry, settles, error));
       return undefined;
     }
-    this.#inLog.set(entry, settles);
-    if (this.#measured === undefined) {
-      this.#measured = entry;
-      this.#measuredSinceMs = this.#clock.monotonicMs();
+    this.#inFlight.set(entry, settles);
+    if (this.#sampledEntry === undefined) {
+      this.#sampledEntry = entry;
+      this.#sampledSinceMs = this.#clock.monotonicMs();
     }
     return undefined;
   }
@@ -273,11 +273,11 @@ export class Ledger implements LogSink {
   }
 
   committed(index: number, term: number, entry: Entry): void {
-    const settles = this.#inLog.get(entry);
-    this.#inLog.delete(entry);
-    if (entry === this.#measured) {
-      this.writeMs = this.#clock.monotonicMs() - this.#measuredSinceMs;
-      this.#measured = undefined;
+    const settles = this.#inFlight.get(entry);
+    this.#inFlight.delete(entry);
+    if (entry === this.#sampledEntry) {
+      this.writeMs = this.#clock.monotonicMs() - this.#sampledSinceMs;
+      this.#sampledEntry = undefined;
     }
     const applied = apply(this.state, index, term, entry);
     // Settle callers first, so that a timer has its callback by the time the scheduler looks at it.
@@ -292,44 +292,45 @@ export class Ledger implements LogSink {
       this.#isWritable = true;
       this.#listener?.writable(true);
     }
-    this.#tellOwed();
+    this.#proposeRetries();
     this.#listener?.settled();
   }
 
-  refused(entries: readonly Entry[], error: KronError): void {
-    if (isElsewhere(error)) {
-      for (const entry of entries) this.#refuse(entry, this.#takeSettles(entry), error);
+  rejected(entries: readonly Entry[], error: KronError): void {
+    if (isLeadershipLost(error)) {
+      for (const entry of entries) this.#reject(entry, this.#takeSettles(entry), error);
       return;
     }
     const wasWritable = this.#isWritable;
     this.#isWritable = false;
-    for (const entry of entries) this.#refuse(entry, this.#takeSettles(entry), error);
+    for (const entry of entries) this.#reject(entry, this.#takeSettles(entry), error);
     if (wasWritable) this.#listener?.writable(false);
     this.#retryLater();
   }
 
   #takeSettles(entry: Entry): readonly (Settle | undefined)[] {
-    const settles = this.#inLog.get(entry) ?? [];
-    this.#inLog.delete(entry);
-    if (entry === this.#measured) this.#measured = undefined;
+    const settles = this.#inFlight.get(entry) ?? [];
+    this.#inFlight.delete(entry);
+    if (entry === this.#sampledEntry) this.#sampledEntry = undefined;
     return settles;
   }
 
-  #refuse(entry: Entry, settles: readonly (Settle | undefined)[], error: KronError): void {
+  #reject(entry: Entry, settles: readonly (Settle | undefined)[], error: KronError): void {
     for (let i = 0; i < settles.length; i++) {
       const record = entry[i + 1] as LogRecord;
       const settle = settles[i];
       if (settle !== undefined) settle(undefined, error);
-      else if (this.#failure === undefined && !isElsewhere(error) && mustBeLogged(record)) this.#owed.push(record);
+      else if (this.#failure === undefined && !isLeadershipLost(error) && mustBeLogged(record))
+        this.#recordsToRetry.push(record);
     }
-    this.#listener?.refused(entry);
+    this.#listener?.rejected(entry);
   }
 
-  #tellOwed(): void {
-    if (this.#owed.length === 0) return;
-    const owed = this.#owed;
-    this.#owed = [];
-    for (const record of owed) this.propose(record, undefined, owedWeight);
+  #proposeRetries(): void {
+    if (this.#recordsToRetry.length === 0) return;
+    const records = this.#recordsToRetry;
+    this.#recordsToRetry = [];
+    for (const record of records) this.propose(record, undefined, retriedRecordWeight);
   }
 
   /** Proposes the backlog again once a second until the disk accepts it. If there's no backlog, a no-op record probes the disk. */
@@ -337,8 +338,8 @@ export class Ledger implements LogSink {
     this.#cancelRetry ??= this.#clock.wakeAfter(retryWriteMs, () => {
       this.#cancelRetry = undefined;
       if (this.#isWritable || this.#failure !== undefined) return;
-      if (this.#owed.length === 0) this.propose([Kind.CLOCK_STEPPED, 0]);
-      this.#tellOwed();
+      if (this.#recordsToRetry.length === 0) this.propose([Kind.CLOCK_STEPPED, 0]);
+      this.#proposeRetries();
       this.#retryLater();
     });
   }
@@ -346,15 +347,15 @@ export class Ledger implements LogSink {
   failed(error: KronError): void {
     this.#failure = error;
     this.#stopRetrying();
-    const inLog = this.#inLog;
-    this.#inLog = new BusyMap();
-    for (const settles of inLog.values()) for (const settle of settles) settle?.(undefined, error);
+    const inFlight = this.#inFlight;
+    this.#inFlight = new ChurnMap();
+    for (const settles of inFlight.values()) for (const settle of settles) settle?.(undefined, error);
     this.#listener?.failed(error);
   }
 
   /** Stops accepting proposals. Entries already handed to the log are settled when it closes. */
   close(): void {
-    this.#tellOwed();
+    this.#proposeRetries();
     this.#flush();
     this.#stopRetrying();
     this.#failure ??= new KronError("KRON_STOPPED", "Kron has been shut down");
@@ -367,7 +368,7 @@ export class Ledger implements LogSink {
 }
 
 /** Whether another process is now the leader. It records our attempts as lost, so nothing should be proposed again. */
-function isElsewhere(error: KronError): boolean {
+function isLeadershipLost(error: KronError): boolean {
   return error.code === "KRON_NOT_LEADER" || error.code === "KRON_OUTCOME_UNKNOWN";
 }
 

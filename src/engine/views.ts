@@ -3,14 +3,14 @@
 import type { TimerDefinition } from "../core/model/definition.ts";
 import type { HistoryRow } from "../core/model/history.ts";
 import { splitScopedId } from "../core/model/ids.ts";
-import { endStateOf, outcomeOf, Status } from "../core/model/outcome.ts";
-import { copyPayload, givenPayload } from "../core/model/payload.ts";
+import { finishedStateOf, outcomeOf, Status } from "../core/model/outcome.ts";
+import { copyPayload, fromLoggedPayload } from "../core/model/payload.ts";
 import { type AttemptRecord, formatRunId, lastAttemptOf, type Run } from "../core/model/run.ts";
-import { lateMsOf, parseProcess, type RunNotes, viewLine, waitReasonOf } from "../core/model/run-details.ts";
-import { sharedOptions } from "../core/options/definition-options.ts";
+import { lateMsOf, parseProcess, type RunMetadata, viewLine, waitReasonOf } from "../core/model/run-details.ts";
+import { createOptionsFormatter } from "../core/options/definition-options.ts";
 import { jitterOf } from "../core/plan/recurrence.ts";
 import { isReboot } from "../core/state/definition-table.ts";
-import { pauseText } from "../core/state/pauses.ts";
+import { formatPause } from "../core/state/pauses.ts";
 import type { State } from "../core/state/state.ts";
 import type { TimerTable } from "../core/state/timer-table.ts";
 import { redactDefinition } from "../core/views/redact.ts";
@@ -28,62 +28,62 @@ import type { Engine } from "./engine.ts";
 import { errorInfo } from "./events/events.ts";
 
 /** Why a timer's runs aren't starting: no process can execute it, or a due run has no free worker or slot. */
-export type Prospect = "orphaned" | "unclaimed" | undefined;
+export type BlockedReason = "orphaned" | "unclaimed" | undefined;
 
 /** Returns a function that builds timer views. Create one per request, since views of timers with the same definition share objects. */
-export function timerViewer(state: State): (slot: number, prospect: Prospect) => TimerRow {
+export function createTimerViewer(state: State): (timerIndex: number, blockedReason: BlockedReason) => TimerRow {
   const { timers } = state;
-  const shown = new Map<TimerDefinition, TimerDefinition>();
-  const optionsOf = sharedOptions();
-  return (slot, prospect) => {
-    const id = timers.idOf(slot) ?? "";
+  const redacted = new Map<TimerDefinition, TimerDefinition>();
+  const optionsOf = createOptionsFormatter();
+  return (timerIndex, blockedReason) => {
+    const id = timers.idOf(timerIndex) ?? "";
     const { name, tenant } = splitScopedId(id);
-    const stored = state.definitionOf(slot);
-    const definition = shown.get(stored) ?? redactDefinition(stored);
-    shown.set(stored, definition);
-    const anchorMs = timers.anchorMs.get(slot);
-    const nextAtMs = timers.nextAtMs.get(slot);
-    const payload = givenPayload(timers.payload(slot));
-    const live = liveOf(state, slot);
-    const finishedAtMs = timers.lastFinishedAtMs.get(slot);
+    const stored = state.definitionOf(timerIndex);
+    const definition = redacted.get(stored) ?? redactDefinition(stored);
+    redacted.set(stored, definition);
+    const anchorMs = timers.anchorMs.get(timerIndex);
+    const nextAtMs = timers.nextAtMs.get(timerIndex);
+    const payload = fromLoggedPayload(timers.payload(timerIndex));
+    const live = liveOf(state, timerIndex);
+    const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
     const timer: TimerView = {
       id: name,
       tenant,
-      state: stateOf(state, slot, prospect),
-      options: optionsOf(definition, anchorMs, { payload, tags: timers.ownTags(slot) }),
+      state: stateOf(state, timerIndex, blockedReason),
+      options: optionsOf(definition, anchorMs, { payload, tags: timers.ownTags(timerIndex) }),
       payload,
-      tags: [...state.tagsOf(slot)],
-      createdAtMs: timers.createdAtMs.get(slot),
-      nextRunAtMs: nextAtMs === 0 ? undefined : nextAtMs + jitterOf(state, slot, nextAtMs),
+      tags: [...state.tagsOf(timerIndex)],
+      createdAtMs: timers.createdAtMs.get(timerIndex),
+      nextRunAtMs: nextAtMs === 0 ? undefined : nextAtMs + jitterOf(state, timerIndex, nextAtMs),
       nextRetryAtMs: live.retryAtMs,
-      lastScheduledAtMs: timers.lastScheduledAtMs.get(slot) || undefined,
+      lastScheduledAtMs: timers.lastScheduledAtMs.get(timerIndex) || undefined,
       lastFinishedAtMs: finishedAtMs || undefined,
-      lastDurationMs: finishedAtMs === 0 ? undefined : timers.lastTookUs.get(slot) / 1_000,
-      lastOutcome: outcomeOf(timers.lastOutcome.get(slot)),
-      lastError: live.error ?? lastErrorOf(state, slot),
-      runningCount: timers.runningRuns.get(slot),
-      waitingCount: timers.waitingRuns.get(slot),
-      succeededCount: timers.succeededCount.get(slot),
-      deadCount: timers.deadCount.get(slot),
-      missedCount: timers.missedCount.get(slot),
-      skippedCount: timers.skippedCount.get(slot),
-      retriesIn7Days: timers.retriesIn7Days(slot, state.atMs),
-      fencingToken: timers.lastToken.get(slot),
+      lastDurationMs: finishedAtMs === 0 ? undefined : timers.lastTookUs.get(timerIndex) / 1_000,
+      lastOutcome: outcomeOf(timers.lastOutcome.get(timerIndex)),
+      lastError: live.error ?? lastErrorOf(state, timerIndex),
+      runningCount: timers.runningRuns.get(timerIndex),
+      waitingCount: timers.waitingRuns.get(timerIndex),
+      succeededCount: timers.succeededCount.get(timerIndex),
+      deadCount: timers.deadCount.get(timerIndex),
+      missedCount: timers.missedCount.get(timerIndex),
+      skippedCount: timers.skippedCount.get(timerIndex),
+      retriesIn7Days: timers.retriesIn7Days(timerIndex, state.atMs),
+      fencingToken: timers.lastToken.get(timerIndex),
     };
-    const pause = state.pauseOf(slot);
-    const isInPause = pause !== undefined && timer.state !== "paused" && !isOver(state, slot);
-    return { id, definition, anchorMs, timer: isInPause ? { ...timer, delayedBy: pauseText(pause) } : timer };
+    const pause = state.pauseOf(timerIndex);
+    const isInPause = pause !== undefined && timer.state !== "paused" && !isExhausted(state, timerIndex);
+    return { id, definition, anchorMs, timer: isInPause ? { ...timer, delayedBy: formatPause(pause) } : timer };
   };
 }
 
 /** Builds the view of an unfinished run. */
-export function viewRun({ data, workforce, clock, output }: Engine, run: Run): RunView {
-  const { retry, target } = data.definitionOf(run.slot);
-  const { name, tenant } = splitScopedId(data.timers.idOf(run.slot) ?? "");
-  const lease = workforce.leases.get(run.id);
+export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Run): RunView {
+  const { retry, target } = data.definitionOf(run.timerIndex);
+  const { name, tenant } = splitScopedId(data.timers.idOf(run.timerIndex) ?? "");
+  const lease = workerRegistry.leases.get(run.id);
   const worker = lease === undefined ? undefined : data.workers.get(run.worker);
   const notes = output.notesOf(run);
-  const leftMs = lease === undefined ? 0 : lease.renewedMs + (worker?.leaseMs ?? 0) - clock.monotonicMs();
+  const remainingMs = lease === undefined ? 0 : lease.renewedMs + (worker?.leaseMs ?? 0) - clock.monotonicMs();
   return {
     runId: formatRunId(run.id),
     timerId: name,
@@ -101,14 +101,14 @@ export function viewRun({ data, workforce, clock, output }: Engine, run: Run): R
     task: target.kind === "task" ? target.task : undefined,
     workerId: worker && splitScopedId(worker.id).name,
     fencingToken: run.token,
-    leaseEndsAtMs: worker && clock.nowMs() + Math.round(leftMs),
+    leaseEndsAtMs: worker && clock.nowMs() + Math.round(remainingMs),
     progress: copyPayload(notes?.progress),
     failures: (run.failures ?? []).map(viewFailure),
     ...viewFacts(run, notes),
   };
 }
 
-function viewFacts(run: Run | HistoryRow, notes: RunNotes | undefined): RunFacts {
+function viewFacts(run: Run | HistoryRow, notes: RunMetadata | undefined): RunFacts {
   const process = parseProcess(run.process);
   const lateMs = lateMsOf(run, notes);
   const waitedFor = waitReasonOf(run.waitedFor);
@@ -124,37 +124,41 @@ function viewFacts(run: Run | HistoryRow, notes: RunNotes | undefined): RunFacts
 }
 
 /** Returns the timer's next due time without jitter, or undefined if it has none, such as while it's paused. */
-export function nextDueMs({ timers }: State, slot: number): number | undefined {
-  return timers.status.get(slot) === Status.PAUSED ? undefined : timers.nextAtMs.get(slot) || undefined;
+export function nextDueMs({ timers }: State, timerIndex: number): number | undefined {
+  return timers.status.get(timerIndex) === Status.PAUSED ? undefined : timers.nextAtMs.get(timerIndex) || undefined;
 }
 
 /**
  * Whether a one-time timer is dead and its latest run didn't succeed. That run may have had a different payload, which the state doesn't
  * record. We err on the safe side: a payload that never succeeded may need a `trigger`, but `retry` never repeats a payment.
  */
-export function hasDied(timers: TimerTable, slot: number): boolean {
-  return timers.status.get(slot) === Status.DEAD && outcomeOf(timers.lastOutcome.get(slot)) !== "SUCCEEDED";
+export function hasDied(timers: TimerTable, timerIndex: number): boolean {
+  return timers.status.get(timerIndex) === Status.DEAD && outcomeOf(timers.lastOutcome.get(timerIndex)) !== "SUCCEEDED";
 }
 
 /** Returns the timer's public state. */
-export function stateOf(state: State, slot: number, prospect: Prospect): TimerState {
+export function stateOf(state: State, timerIndex: number, blockedReason: BlockedReason): TimerState {
   const { timers } = state;
-  const status = timers.status.get(slot);
-  const waiting = timers.waitingRuns.get(slot);
+  const status = timers.status.get(timerIndex);
+  const waiting = timers.waitingRuns.get(timerIndex);
   // Even while its last run is still going. Otherwise nothing would show that it needs to be resumed.
   if (status === Status.PAUSED) return "paused";
-  if (timers.runningRuns.get(slot) > 0) return "running";
+  if (timers.runningRuns.get(timerIndex) > 0) return "running";
   if (status === Status.CANCELLED) return "cancelled";
-  if (isOver(state, slot)) return endStateOf(status, timers.lastOutcome.get(slot));
-  if (prospect === "orphaned") return "orphaned";
-  if (timers.liveRuns.get(slot) > waiting) return "retrying";
-  return waiting > 0 || prospect === "unclaimed" ? "waiting" : "scheduled";
+  if (isExhausted(state, timerIndex)) return finishedStateOf(status, timers.lastOutcome.get(timerIndex));
+  if (blockedReason === "orphaned") return "orphaned";
+  if (timers.liveRuns.get(timerIndex) > waiting) return "retrying";
+  return waiting > 0 || blockedReason === "unclaimed" ? "waiting" : "scheduled";
 }
 
 /** Whether the schedule has no more due times, and no remaining run could set one. */
-function isOver(state: State, slot: number): boolean {
+function isExhausted(state: State, timerIndex: number): boolean {
   const { timers } = state;
-  return timers.nextAtMs.get(slot) === 0 && timers.liveRuns.get(slot) === 0 && !isReboot(state.definitionOf(slot));
+  return (
+    timers.nextAtMs.get(timerIndex) === 0 &&
+    timers.liveRuns.get(timerIndex) === 0 &&
+    !isReboot(state.definitionOf(timerIndex))
+  );
 }
 
 interface Live {
@@ -162,10 +166,10 @@ interface Live {
   readonly error: ErrorInfo | undefined;
 }
 
-function liveOf(state: State, slot: number): Live {
+function liveOf(state: State, timerIndex: number): Live {
   let retryAtMs = Number.POSITIVE_INFINITY;
   let error: ErrorInfo | undefined;
-  for (const run of state.runs.ofSlot(slot)) {
+  for (const run of state.runs.ofTimer(timerIndex)) {
     if (run.state === "retrying") retryAtMs = Math.min(retryAtMs, run.retryAtMs);
     const last = run.failures?.at(-1);
     if (last !== undefined) error = errorInfo(last.error);
@@ -173,8 +177,8 @@ function liveOf(state: State, slot: number): Live {
   return { retryAtMs: Number.isFinite(retryAtMs) ? retryAtMs : undefined, error };
 }
 
-function lastErrorOf({ timers }: State, slot: number): ErrorInfo | undefined {
-  const error = timers.lastErrors.get(slot);
+function lastErrorOf({ timers }: State, timerIndex: number): ErrorInfo | undefined {
+  const error = timers.lastErrors.get(timerIndex);
   return error === undefined ? undefined : errorInfo(error);
 }
 
@@ -196,7 +200,7 @@ export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
     attempts: row.attempts,
     missedCount: row.missedCount,
     failures: (detail?.failures ?? []).map(viewFailure),
-    ...(detail?.result !== undefined && { result: givenPayload(detail.result) }),
+    ...(detail?.result !== undefined && { result: fromLoggedPayload(detail.result) }),
     ...(detail?.resultNote !== undefined && { resultNote: detail.resultNote }),
     ...(detail?.reason !== undefined && { reason: detail.reason }),
     ...(detail?.ending !== undefined && { ending: detail.ending }),

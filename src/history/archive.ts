@@ -1,11 +1,11 @@
 /** Long-term storage for history blocks: either files in a directory (`segment-files.ts`) or rows in PostgreSQL. */
 
-import { type Block, checkBlock, rowFinder, rowsOf } from "./block.ts";
-import { type DropNote, goneRowsOf, isDropped, readDropNote } from "./pruning.ts";
+import { type Block, createRowFinder, rowsOf, verifyBlock } from "./block.ts";
+import { type DropNote, isDropped, readDropNote, removedRowsOf } from "./pruning.ts";
 import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames } from "./summary.ts";
 
 /** A range of rows that a search has scanned past. If they might match, `bytes` is their block, not yet verified. */
-export interface Passed {
+export interface ScannedBlock {
   readonly firstN: number;
   readonly minMs: number;
   readonly bytes?: Buffer;
@@ -17,7 +17,7 @@ export interface Passed {
  */
 export interface Archive {
   /** Yields a series' blocks that might match, newest first. Each step is short. */
-  find(series: Series, filter: BlockFilter): AsyncIterable<Passed>;
+  find(series: Series, filter: BlockFilter): AsyncIterable<ScannedBlock>;
   /** Appends a block, unless the series already has its last row. Calls must not overlap. */
   append(block: Block): Promise<void>;
   /** Resolves once every appended block is durable. */
@@ -44,13 +44,13 @@ export interface DamagedBlock {
 export async function* blocksOf(archive: Archive, count: number): AsyncGenerator<Block | DamagedBlock, void> {
   for (const series of seriesNames) {
     for await (const { firstN, bytes } of archive.find(series, blockFilterOf({ below: count + 1 }))) {
-      if (bytes !== undefined) yield checkBlock(bytes) ?? { series, firstN };
+      if (bytes !== undefined) yield verifyBlock(bytes) ?? { series, firstN };
     }
   }
 }
 
 /** Totals for a series' readable rows. */
-export interface KeptRows {
+export interface RetainedRows {
   readonly series: Series;
   rows: number;
   bytes: number;
@@ -59,19 +59,19 @@ export interface KeptRows {
 }
 
 /** Accounts for each of the first `count` rows. */
-export interface ExaminedHistory extends DropNote {
+export interface HistoryInspection extends DropNote {
   readonly count: number;
-  readonly kept: readonly KeptRows[];
+  readonly kept: readonly RetainedRows[];
   readonly damaged: readonly DamagedBlock[];
   /** Rows that are neither stored nor pruned, including those in damaged blocks. */
   readonly missingRows: number;
 }
 
 /** Verifies every block and counts its rows. Propagates the archive's errors. */
-export async function examineHistory(archive: Archive, count: number): Promise<ExaminedHistory> {
-  const kept: KeptRows[] = [];
+export async function inspectHistory(archive: Archive, count: number): Promise<HistoryInspection> {
+  const kept: RetainedRows[] = [];
   const damaged: DamagedBlock[] = [];
-  const find = rowFinder({}, blockFilterOf({}), { nowMs: 0, ageMs: 0 });
+  const find = createRowFinder({}, blockFilterOf({}), { nowMs: 0, ageMs: 0 });
   const counted = await readDropNote(archive);
   let below = 0;
   for await (const block of blocksOf(archive, count)) {
@@ -84,17 +84,17 @@ export async function examineHistory(archive: Archive, count: number): Promise<E
       kept.push({ series, rows: 0, bytes: 0, sinceMs: minMs });
       below = count + 1;
     }
-    const sum = kept.at(-1) as KeptRows;
+    const sum = kept.at(-1) as RetainedRows;
     sum.rows +=
       lastN < below && !isDropped(counted, series, firstN, lastN)
         ? rows
-        : find(rowsOf(block), below).filter(({ n }) => !isDropped(counted, series, n)).length;
+        : find(rowsOf(block), below).filter(({ n: seq }) => !isDropped(counted, series, seq)).length;
     sum.bytes += bytes;
     sum.sinceMs = Math.min(sum.sinceMs, minMs);
     below = Math.min(below, firstN);
   }
   // Read again, in case a runtime has dropped segments in the meantime.
   const note = await readDropNote(archive);
-  const known = kept.reduce((sum, { rows }) => sum + rows, goneRowsOf(note));
+  const known = kept.reduce((sum, { rows }) => sum + rows, removedRowsOf(note));
   return { count, kept, ...note, damaged, missingRows: Math.max(0, count - known) };
 }

@@ -18,14 +18,14 @@ import { tenantOf, tenantSeparator } from "../core/model/ids.ts";
 import { outcomeCode, outcomeOf, type RunOutcome } from "../core/model/outcome.ts";
 import { noPayload } from "../core/model/payload.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
-import { slabEntryBytesMax } from "../core/state/id-slab.ts";
-import { copiedBytesMax } from "../core/state/payload-table.ts";
+import { maxSlabEntryBytes } from "../core/state/id-slab.ts";
+import { maxCopiedBytes } from "../core/state/payload-table.ts";
 import type { State } from "../core/state/state.ts";
 import { packValue, unpackValue } from "../journal/format/codec.ts";
 import { crc32 } from "../journal/format/frame.ts";
 import { copyBytes, isAscii, readUtf8, sameBytes, viewOf, writeUtf8 } from "../primitives/bytes.ts";
 import { ByteReader, ByteWriter } from "../snapshot/codec/byte-codec.ts";
-import { deflate, deflateNow } from "./deflate.ts";
+import { deflate, deflateSync } from "./deflate.ts";
 import {
   type BlockFilter,
   type Header,
@@ -38,16 +38,16 @@ import {
   writeHeader,
 } from "./summary.ts";
 
-const rowsMax = 1_024;
+const maxRows = 1_024;
 /** The distance between columns. With a power of two, all of a row's fields would compete for the same few CPU cache lines. */
-const stride = rowsMax + 8;
+const stride = maxRows + 8;
 /** A block is full once its strings and values reach this size. */
 const fullBytes = 32 * 1024;
-const firstBytes = 4_096;
+const initialBytes = 4_096;
 /** Smaller blocks aren't compressed. */
-const deflatedBytesMin = 512;
+const minDeflateBytes = 512;
 
-/** Each column's offset in a block's number array. The last seven hold `Pieces` item numbers, with 0 meaning none. */
+/** Each column's offset in a block's number array. The last seven hold `BytePool` item numbers, with 0 meaning none. */
 const column = {
   n: 0,
   run: stride,
@@ -83,14 +83,14 @@ const tagSeparator = "\n";
 const noTags: readonly string[] = Object.freeze([]);
 
 /** Variable-length byte strings packed into one buffer, numbered from 1. */
-class Pieces {
+class BytePool {
   bytes: Buffer;
   view: DataView;
   /** Each item's end offset. */
   readonly ends: number[];
   readonly #texts: (string | undefined)[] = [];
 
-  constructor(bytes: Buffer = Buffer.allocUnsafeSlow(firstBytes), ends = [0]) {
+  constructor(bytes: Buffer = Buffer.allocUnsafeSlow(initialBytes), ends = [0]) {
     this.bytes = bytes;
     this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     this.ends = ends;
@@ -105,8 +105,8 @@ class Pieces {
   }
 
   /** Returns an empty pool sized for the next block, which is usually similar to this one. */
-  next(): Pieces {
-    return new Pieces(Buffer.allocUnsafeSlow(Math.min(this.length, fullBytes) + firstBytes));
+  next(): BytePool {
+    return new BytePool(Buffer.allocUnsafeSlow(Math.min(this.length, fullBytes) + initialBytes));
   }
 
   /** Reserves space for an item of up to `count` bytes, and returns its offset. */
@@ -150,7 +150,7 @@ class Pieces {
 }
 
 /** Interns items that many rows share. Most rows repeat the previous row's value, so that's the fast path. */
-class Shared<Key> {
+class Interner<Key> {
   readonly #add: (key: Key) => number;
   readonly #numbers = new Map<Key, number>();
   #lastKey: Key | undefined;
@@ -180,11 +180,11 @@ export interface BlockRows {
   readonly count: number;
   /** Only valid until the next block is read or a row is added. */
   readonly numbers: Float64Array;
-  readonly texts: Pieces;
-  readonly values: () => Pieces;
+  readonly texts: BytePool;
+  readonly values: () => BytePool;
 }
 
-const payloadView = new DataView(new ArrayBuffer(copiedBytesMax));
+const payloadView = new DataView(new ArrayBuffer(maxCopiedBytes));
 const [separator0, separator1, separator2] = Buffer.from(tenantSeparator);
 let headWriter: ByteWriter | undefined;
 
@@ -193,19 +193,21 @@ export class OpenBlock {
   readonly #series: Series;
   readonly #numbers = new Float64Array(numberCount);
   #count = 0;
-  #texts = new Pieces();
-  #values = new Pieces();
+  #texts = new BytePool();
+  #values = new BytePool();
   #terms: number[] = [];
-  readonly #tasks = new Shared<string>((task) => this.#addName(task, TermKind.task));
-  readonly #processes = new Shared<string>((process) => (process === "" ? 0 : this.#addName(process)));
-  readonly #definitions = new Shared<TimerDefinition>((one) => this.#values.addValue(encodeDefinition(one)));
+  readonly #tasks = new Interner<string>((task) => this.#addName(task, TermKind.task));
+  readonly #processes = new Interner<string>((process) => (process === "" ? 0 : this.#addName(process)));
+  readonly #definitions = new Interner<TimerDefinition>((definition) =>
+    this.#values.addValue(encodeDefinition(definition)),
+  );
 
   constructor(series: Series) {
     this.#series = series;
   }
 
   get isFull(): boolean {
-    return this.#count === rowsMax || this.#texts.length + this.#values.length >= fullBytes;
+    return this.#count === maxRows || this.#texts.length + this.#values.length >= fullBytes;
   }
 
   get rows(): BlockRows {
@@ -214,11 +216,11 @@ export class OpenBlock {
   }
 
   /** Adds the newest row of `state`. See `HistorySink`. */
-  add(state: State, slot: number, row: HistoryRow, ownPayload: unknown): void {
+  add(state: State, timerIndex: number, row: HistoryRow, ownPayload: unknown): void {
     const { timers } = state;
-    const definition = state.definitionOf(slot);
+    const definition = state.definitionOf(timerIndex);
     const { target } = definition;
-    const isOnce = isOneShot(definition);
+    const isOneTime = isOneShot(definition);
     const numbers = this.#numbers;
     const at = this.#count++;
     numbers[column.n + at] = state.historyCount;
@@ -227,7 +229,7 @@ export class OpenBlock {
       outcomeCode(row.outcome) |
       (row.isManual ? flag.isManual : 0) |
       (row.startedAtMs === 0 ? 0 : flag.hasStarted) |
-      (isOnce ? flag.isOneShot : 0) |
+      (isOneTime ? flag.isOneShot : 0) |
       (ownPayload === null ? 0 : flag.hasOwnPayload) |
       (row.waitedFor << waitedShift);
     numbers[column.attempts + at] = row.attempts;
@@ -236,19 +238,19 @@ export class OpenBlock {
     numbers[column.startedAgo + at] = row.startedAtMs === 0 ? 0 : row.finishedAtMs - row.startedAtMs;
     numbers[column.scheduledAgo + at] = row.dueAtMs - row.scheduledAtMs;
     numbers[column.span + at] = row.lastScheduledAtMs - row.scheduledAtMs;
-    numbers[column.createdAgo + at] = isOnce ? row.scheduledAtMs - timers.createdAtMs.get(slot) : 0;
-    numbers[column.anchorAgo + at] = isOnce ? row.scheduledAtMs - timers.anchorMs.get(slot) : 0;
+    numbers[column.createdAgo + at] = isOneTime ? row.scheduledAtMs - timers.createdAtMs.get(timerIndex) : 0;
+    numbers[column.anchorAgo + at] = isOneTime ? row.scheduledAtMs - timers.anchorMs.get(timerIndex) : 0;
     numbers[column.tookUs + at] = row.tookUs;
     numbers[column.count + at] = row.count;
     numbers[column.missedCount + at] = row.missedCount;
     numbers[column.ageMs + at] = definition.history?.ageMs ?? 0;
-    numbers[column.id + at] = this.#addId(state, slot);
+    numbers[column.id + at] = this.#addId(state, timerIndex);
     numbers[column.task + at] = target.kind === "task" ? this.#tasks.numberOf(target.task) : 0;
-    numbers[column.tags + at] = this.#addTags(state.tagsOf(slot));
+    numbers[column.tags + at] = this.#addTags(state.tagsOf(timerIndex));
     numbers[column.process + at] = this.#processes.numberOf(row.process);
-    numbers[column.payload + at] = this.#addPayload(state, slot, ownPayload, isOnce || row.outcome === "DEAD");
+    numbers[column.payload + at] = this.#addPayload(state, timerIndex, ownPayload, isOneTime || row.outcome === "DEAD");
     numbers[column.detail + at] = row.detail === undefined ? 0 : this.#values.addValue(row.detail);
-    numbers[column.definition + at] = isOnce ? this.#definitions.numberOf(definition) : 0;
+    numbers[column.definition + at] = isOneTime ? this.#definitions.numberOf(definition) : 0;
   }
 
   /** Returns the block's uncompressed bytes and starts a new one. Returns undefined if it has no rows. */
@@ -294,10 +296,10 @@ export class OpenBlock {
     return { series: this.#series, rows, outcomes, firstN, lastN, minMs, maxMs, minRun, maxRun, ageMs, bytes: 0 };
   }
 
-  #addId({ timers }: State, slot: number): number {
+  #addId({ timers }: State, timerIndex: number): number {
     const texts = this.#texts;
-    const from = texts.reserve(slabEntryBytesMax);
-    const end = timers.ids.copyInto(slot, texts.view, from);
+    const from = texts.reserve(maxSlabEntryBytes);
+    const end = timers.ids.copyInto(timerIndex, texts.view, from);
     this.#terms.push(termOfBytes(TermKind.id, texts.view, from, end));
     if (!isAscii(texts.view, from, end)) this.#addTenant(from, end);
     return texts.add(end);
@@ -331,11 +333,11 @@ export class OpenBlock {
     return texts.add(at - 1);
   }
 
-  /** A recurring timer's large payload would dominate every row, so it's only stored if `isWhole`. */
-  #addPayload({ timers: { payloads } }: State, slot: number, own: unknown, isWhole: boolean): number {
+  /** A recurring timer's large payload would dominate every row, so it's only stored if `includesLarge`. */
+  #addPayload({ timers: { payloads } }: State, timerIndex: number, own: unknown, includesLarge: boolean): number {
     if (own !== null) return own === noPayload ? 0 : this.#values.addValue(own);
-    if (payloads.hasLarge(slot)) return isWhole ? this.#values.addValue(payloads.get(slot)) : 0;
-    const end = payloads.copyInto(slot, payloadView);
+    if (payloads.hasLarge(timerIndex)) return includesLarge ? this.#values.addValue(payloads.get(timerIndex)) : 0;
+    const end = payloads.copyInto(timerIndex, payloadView);
     return end === 0 ? 0 : this.#values.addShort(payloadView, end);
   }
 }
@@ -348,7 +350,7 @@ function writeColumn(writer: ByteWriter, numbers: Float64Array, from: number, co
   const isConstant = at === from + count;
   writer.byte(isConstant ? 0 : 1);
   writer.signed(first);
-  if (!isConstant) writer.steps(numbers, from, from + count);
+  if (!isConstant) writer.deltas(numbers, from, from + count);
 }
 
 function readColumn(reader: ByteReader, numbers: Float64Array, from: number, count: number): void {
@@ -369,7 +371,7 @@ function writeEnds(writer: ByteWriter, ends: readonly number[]): void {
 
 function readEnds(reader: ByteReader): number[] {
   const ends = [0];
-  for (let left = reader.number(), end = 0; left > 0; left--) {
+  for (let remaining = reader.number(), end = 0; remaining > 0; remaining--) {
     end += reader.number();
     ends.push(end);
   }
@@ -425,33 +427,35 @@ export interface Block {
 }
 
 /** Verifies and returns the block in `bytes`, or undefined if it's corrupt. */
-export function checkBlock(bytes: Buffer): Block | undefined {
+export function verifyBlock(bytes: Buffer): Block | undefined {
   const header = readHeader(bytes);
-  const isWhole = header?.bytes === bytes.length && header.checksum === crc32(bytes, headerBytes, bytes.length);
-  return isWhole && header.kind !== "segment" ? { header, bytes } : undefined;
+  const isIntact = header?.bytes === bytes.length && header.checksum === crc32(bytes, headerBytes, bytes.length);
+  return isIntact && header.kind !== "segment" ? { header, bytes } : undefined;
 }
 
 /** Wraps a block that this process has just built, without verifying it. */
-export function madeBlock(bytes: Buffer): Block {
+export function trustedBlock(bytes: Buffer): Block {
   return { header: readHeader(bytes) as Header, bytes };
 }
 
-function isToDeflate({ header }: Block): boolean {
-  return header.kind === "plain" && header.bytes >= deflatedBytesMin;
+function shouldDeflate({ header }: Block): boolean {
+  return header.kind === "plain" && header.bytes >= minDeflateBytes;
 }
 
 /** Compresses a block for storage, on the thread pool. */
-export async function deflated(block: Block): Promise<Block> {
-  if (!isToDeflate(block)) return block;
+export async function deflateBlock(block: Block): Promise<Block> {
+  if (!shouldDeflate(block)) return block;
   const [terms, head, body] = partsOf(block.bytes, block.header);
-  return madeBlock(assemble(block.header, "deflated", terms, ...(await Promise.all([deflate(head), deflate(body)]))));
+  return trustedBlock(
+    assemble(block.header, "deflated", terms, ...(await Promise.all([deflate(head), deflate(body)]))),
+  );
 }
 
 /** A synchronous `deflated`. */
-export function deflatedNow(block: Block): Block {
-  if (!isToDeflate(block)) return block;
+export function deflateBlockSync(block: Block): Block {
+  if (!shouldDeflate(block)) return block;
   const [terms, head, body] = partsOf(block.bytes, block.header);
-  return madeBlock(assemble(block.header, "deflated", terms, deflateNow(head), deflateNow(body)));
+  return trustedBlock(assemble(block.header, "deflated", terms, deflateSync(head), deflateSync(body)));
 }
 
 let readNumbers: Float64Array | undefined;
@@ -467,13 +471,13 @@ export function rowsOf({ header, bytes }: Block): BlockRows {
   for (let from = 0; from < numberCount; from += stride) readColumn(reader, readNumbers, from, header.rows);
   const valueEnds = readEnds(reader);
   const textEnds = readEnds(reader);
-  let values: Pieces | undefined;
+  let values: BytePool | undefined;
   return {
     count: header.rows,
     numbers: readNumbers,
-    texts: new Pieces(head.subarray(reader.skip(0)), textEnds),
+    texts: new BytePool(head.subarray(reader.skip(0)), textEnds),
     values: () => {
-      values ??= new Pieces(inflate(storedBody), valueEnds);
+      values ??= new BytePool(inflate(storedBody), valueEnds);
       return values;
     },
   };
@@ -486,18 +490,18 @@ export interface RowAge {
 }
 
 /** Returns a function that finds a block's matching rows with a sequence number under `below`, oldest first. */
-export function rowFinder(
-  { timerId, tenant, task, tags, mayHold }: HistoryFilter,
+export function createRowFinder(
+  { timerId, tenant, task, tags, mayContain }: HistoryFilter,
   { outcomes, run, sinceMs, beforeMs, above }: BlockFilter,
   { nowMs, ageMs }: RowAge,
 ): (rows: BlockRows, below: number) => FinishedRun[] {
   const id = new DataView(new ArrayBuffer(3 * (timerId?.length ?? 0)));
   const idBytes = writeUtf8(timerId ?? "", id, 0);
-  const hasId = ({ ends, view }: Pieces, number: number): boolean => {
+  const hasId = ({ ends, view }: BytePool, number: number): boolean => {
     const from = ends[number - 1] as number;
     return (ends[number] as number) - from === idBytes && sameBytes(view, from, id, 0, idBytes);
   };
-  const hasTags = (texts: Pieces, number: number): boolean => {
+  const hasTags = (texts: BytePool, number: number): boolean => {
     const own = number === 0 ? noTags : texts.text(number).split(tagSeparator);
     return (tags ?? noTags).every((tag) => own.includes(tag));
   };
@@ -505,9 +509,9 @@ export function rowFinder(
     const { count, numbers, texts } = rows;
     const found: FinishedRun[] = [];
     for (let at = 0; at < count; at++) {
-      const n = numbers[column.n + at] as number;
+      const seq = numbers[column.n + at] as number;
       const finishedAtMs = numbers[column.finishedAtMs + at] as number;
-      if (n <= above || n >= below || finishedAtMs < sinceMs || finishedAtMs >= beforeMs) continue;
+      if (seq <= above || seq >= below || finishedAtMs < sinceMs || finishedAtMs >= beforeMs) continue;
       if (finishedAtMs < nowMs - ((numbers[column.ageMs + at] as number) || ageMs)) continue;
       if ((outcomes & (1 << ((numbers[column.flags + at] as number) & outcomeBits))) === 0) continue;
       if (run !== undefined && numbers[column.run + at] !== run) continue;
@@ -518,8 +522,8 @@ export function rowFinder(
       if (tenant !== undefined && tenantOf(texts.text(idNumber)) !== tenant) continue;
       if (tags === undefined || hasTags(texts, numbers[column.tags + at] as number)) found.push(new Row(rows, at));
     }
-    if (found.length === 0 || mayHold === undefined) return found;
-    return mayHold(texts.used) || mayHold(rows.values().used) ? found : [];
+    if (found.length === 0 || mayContain === undefined) return found;
+    return mayContain(texts.used) || mayContain(rows.values().used) ? found : [];
   };
 }
 

@@ -1,7 +1,7 @@
 /** Raw DEFLATE compression for the parts of a block. */
 
 import { constants, createDeflateRaw, type DeflateRaw, deflateRawSync } from "node:zlib";
-import { outsideRequests } from "../system/async-context.ts";
+import { runInRootContext } from "../system/async-context.ts";
 
 const options = { level: 1, chunkSize: 64 * 1024 };
 /** An empty DEFLATE block with the final bit set (RFC 1951, 3.2.3). */
@@ -10,10 +10,10 @@ const lastBlock = Buffer.from([0x03, 0x00]);
  * Creating a stream costs about as much as compressing a block, so we pool a few. Each takes 300 KB and lives in the root async context.
  */
 const idle: DeflateRaw[] = [];
-const idleMax = 2;
+const maxIdleStreams = 2;
 
 /** Compresses synchronously. */
-export function deflateNow(bytes: Buffer): Buffer {
+export function deflateSync(bytes: Buffer): Buffer {
   return deflateRawSync(bytes, options);
 }
 
@@ -21,7 +21,7 @@ export function deflateNow(bytes: Buffer): Buffer {
 export function deflate(bytes: Buffer): Promise<Buffer> {
   if (bytes.length === 0) return Promise.resolve(bytes);
   // After a full flush, the stream has no back-references to earlier data, so each result can be inflated on its own.
-  const stream = idle.pop() ?? outsideRequests(createDeflateRaw, { ...options, flush: constants.Z_FULL_FLUSH });
+  const stream = idle.pop() ?? runInRootContext(createDeflateRaw, { ...options, flush: constants.Z_FULL_FLUSH });
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     const take = (chunk: Buffer): number => chunks.push(chunk);
@@ -31,7 +31,7 @@ export function deflate(bytes: Buffer): Promise<Buffer> {
       // The stream may not have emitted all of its output yet.
       while (stream.readableLength > 0) stream.read();
       stream.off("data", take).off("error", reject);
-      if (idle.length < idleMax) idle.push(stream);
+      if (idle.length < maxIdleStreams) idle.push(stream);
       else stream.close();
       resolve(Buffer.concat([...chunks, lastBlock]));
     });

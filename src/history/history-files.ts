@@ -10,10 +10,10 @@ import { join } from "node:path";
 import type { Disk } from "../ports.ts";
 
 /** The file that records what has been pruned. */
-export const droppedName = "dropped.json";
+export const droppedFileName = "dropped.json";
 
 /** The suffix of a file fetched from another node. */
-export const fetchedEnd = ".fetched";
+export const fetchedSuffix = ".fetched";
 
 /** Returns the path of the history directory, or of a file in it. */
 export function historyPath(directory: string, name = ""): string {
@@ -25,13 +25,13 @@ export function segmentName(series: string, firstN: number): string {
   return `${series}-${String(firstN).padStart(16, "0")}.seg`;
 }
 
-/** Whether `name` is a segment or `droppedName`. */
+/** Whether `name` is a segment or `droppedFileName`. */
 export function isHistoryName(name: string): boolean {
-  return name === droppedName || /^[a-z]+-\d{16}\.seg$/.test(name);
+  return name === droppedFileName || /^[a-z]+-\d{16}\.seg$/.test(name);
 }
 
 /** Lists the history directory, sorted. Returns an empty array if it doesn't exist. */
 export function listHistory(directory: string, disk: Disk): string[] {
-  const folder = historyPath(directory);
-  return disk.exists(folder) ? disk.list(folder).sort() : [];
+  const path = historyPath(directory);
+  return disk.exists(path) ? disk.list(path).sort() : [];
 }

@@ -5,15 +5,15 @@ import { codeOf, KronError } from "../primitives/errors.ts";
 import type { CheckpointedHistory } from "../snapshot/checkpoint.ts";
 import { type ReportSnapshot, writeError } from "../snapshot/errors.ts";
 import type { Archive } from "./archive.ts";
-import { type Block, deflated } from "./block.ts";
+import { type Block, deflateBlock } from "./block.ts";
 import type { History } from "./history.ts";
-import { bytesOf, chooseDropped, type DropReason, expiryOf, withDropped } from "./pruning.ts";
+import { bytesOf, chooseSegmentsToDrop, type DropReason, expiryOf, withDropped } from "./pruning.ts";
 import type { Series, Summary } from "./summary.ts";
 
 /** How many blocks to compress concurrently. The journal's fsyncs share the same thread pool. */
-const blocksAtOnce = 4;
+const compressionConcurrency = 4;
 /** If the archive keeps failing until this much is buffered, we discard rows, with dead runs going last. */
-const waitingBytesMax = 128 << 20;
+const maxWaitingBytes = 128 << 20;
 
 /** Writes the history for the process that holds the log. */
 export class HistoryWriter implements CheckpointedHistory {
@@ -25,7 +25,7 @@ export class HistoryWriter implements CheckpointedHistory {
   #writing: Promise<void> | undefined;
   /** False while the archive's drop note is behind `History.note`. */
   #isNoteSaved = true;
-  /** The size of the archive after the last `dropOld`, plus the blocks appended since. */
+  /** The size of the archive after the last `prune`, plus the blocks appended since. */
   #storedBytes = 0;
   #hasReportedDeadRuns = false;
   #isClosed = false;
@@ -52,12 +52,12 @@ export class HistoryWriter implements CheckpointedHistory {
     }
   }
 
-  async dropOld(nowMs: number, syncLog: () => Promise<void>): Promise<number> {
+  async prune(nowMs: number, syncLog: () => Promise<void>): Promise<number> {
     const history = this.#history;
     await history.verify();
     const segments = await this.#archive.segments();
-    const chosen = chooseDropped(segments, history.retention, nowMs);
-    const retained = segments.filter((segment) => !chosen.some(([one]) => one === segment));
+    const chosen = chooseSegmentsToDrop(segments, history.retention, nowMs);
+    const retained = segments.filter((segment) => !chosen.some(([candidate]) => candidate === segment));
     this.#storedBytes = bytesOf(retained);
     if (chosen.length > 0) {
       // If a power failure lost these rows' entries, their numbers would be reused for rows that the note claims to have counted.
@@ -82,11 +82,11 @@ export class HistoryWriter implements CheckpointedHistory {
     chosen: readonly (readonly [Summary, DropReason])[],
   ): Promise<void> {
     const history = this.#history;
-    let left = segments;
+    let remaining = segments;
     for (const [segment, reason] of chosen) {
-      left = left.filter((one) => one !== segment);
+      remaining = remaining.filter((candidate) => candidate !== segment);
       const above =
-        left.findLast(({ series, lastN }) => series === segment.series && lastN < segment.lastN)?.lastN ?? 0;
+        remaining.findLast(({ series, lastN }) => series === segment.series && lastN < segment.lastN)?.lastN ?? 0;
       const rows = await history.countRowsOf(segment, history.note, above);
       history.note = withDropped(history.note, segment, { reason, rows, above });
       this.#isNoteSaved = false;
@@ -121,10 +121,10 @@ export class HistoryWriter implements CheckpointedHistory {
   /** After an error, the next block triggers a retry, and the next checkpoint reports the failure. */
   #wake(): void {
     if (this.#writing !== undefined || this.#isClosed) return;
-    const goOn = (): void => {
+    const continueWriting = (): void => {
       if (this.#history.recent.waiting.length > 0) this.#wake();
     };
-    this.#writeSome().then(goOn, (cause: unknown) => this.#limitMemory(cause));
+    this.#writeSome().then(continueWriting, (cause: unknown) => this.#limitMemory(cause));
   }
 
   #writeSome(): Promise<void> {
@@ -138,12 +138,12 @@ export class HistoryWriter implements CheckpointedHistory {
     const { recent } = this.#history;
     // Yield, because we may have been called from inside `apply`.
     await Promise.resolve();
-    const blocks = recent.waiting.slice(0, blocksAtOnce);
-    const stored = await Promise.all(blocks.map(deflated));
+    const blocks = recent.waiting.slice(0, compressionConcurrency);
+    const stored = await Promise.all(blocks.map(deflateBlock));
     for (const [at, block] of stored.entries()) {
       if (this.#isClosed) throw new KronError("KRON_STOPPED", "Kron has been shut down");
       await this.#archive.append(block);
-      recent.remove((one) => one === blocks[at]);
+      recent.remove((candidate) => candidate === blocks[at]);
       this.#storedBytes += block.bytes.length;
     }
     if (this.#storedBytes > this.#history.retention.bytes) this.onFull();
@@ -151,9 +151,9 @@ export class HistoryWriter implements CheckpointedHistory {
 
   #limitMemory(cause: unknown): void {
     const { recent } = this.#history;
-    if (recent.waitingBytes <= waitingBytesMax) return;
+    if (recent.waitingBytes <= maxWaitingBytes) return;
     recent.remove(({ header }: Block) => header.series !== "dead");
-    if (recent.waitingBytes > waitingBytesMax / 2) recent.remove(() => true);
+    if (recent.waitingBytes > maxWaitingBytes / 2) recent.remove(() => true);
     this.#report({ kind: "history-lost", cause });
   }
 }

@@ -5,9 +5,9 @@
 
 import type {
   FinishedRun,
+  HistoryBatch,
   HistoryFilter,
   HistoryGaps,
-  HistoryPart,
   HistoryScope,
   HistorySource,
   Retention,
@@ -19,8 +19,8 @@ import type { ReportSnapshot } from "../snapshot/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive } from "./archive.ts";
-import { type BlockRows, checkBlock, rowFinder, rowsOf, termsOf } from "./block.ts";
-import { type DropNote, emptyDropNote, goneRowsOf, isDropped, readDropNote } from "./pruning.ts";
+import { type BlockRows, createRowFinder, rowsOf, termsOf, verifyBlock } from "./block.ts";
+import { type DropNote, emptyDropNote, isDropped, readDropNote, removedRowsOf } from "./pruning.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
 import {
   type BlockFilter,
@@ -33,7 +33,7 @@ import {
 } from "./summary.ts";
 
 /** The dependencies of `History`. */
-export interface HistoryParts {
+export interface HistoryDeps {
   /** Its rows are recorded from now on, or from an earlier call to `RecentBlocks.of`. */
   readonly state: State;
   /** Without an archive, all rows stay in memory. */
@@ -54,7 +54,7 @@ interface Step {
 }
 
 /** A scan's position in one series. */
-interface Position {
+interface Cursor {
   readonly steps: AsyncGenerator<Step, void>;
   below: number;
   /** Rows held back until newer rows from other series have been yielded, oldest first. */
@@ -74,21 +74,21 @@ export class History implements HistorySource {
   note = emptyDropNote;
   /** Rows that `verify` found neither stored nor accounted for in the note. */
   missingRows = 0;
-  readonly #parts: HistoryParts;
+  readonly #deps: HistoryDeps;
   #hasDamagedBlock = false;
   #verifying: Promise<void> | undefined;
   /** The earliest finish time in the archive when it was verified. */
   #oldestMs = Number.POSITIVE_INFINITY;
 
-  constructor(parts: HistoryParts) {
-    this.#parts = parts;
-    this.recent = RecentBlocks.of(parts.state);
-    this.archive = parts.archive;
-    this.retention = parts.retention;
+  constructor(deps: HistoryDeps) {
+    this.#deps = deps;
+    this.recent = RecentBlocks.of(deps.state);
+    this.archive = deps.archive;
+    this.retention = deps.retention;
   }
 
   get count(): number {
-    return this.#parts.state.historyCount;
+    return this.#deps.state.historyCount;
   }
 
   get isDamaged(): boolean {
@@ -124,8 +124,8 @@ export class History implements HistorySource {
     this.#oldestMs = segments.reduce((oldestMs, { minMs }) => Math.min(oldestMs, minMs), this.#oldestMs);
     // Read again, in case another process has dropped segments in the meantime.
     this.note = await readDropNote(archive);
-    this.missingRows = Math.max(0, count - rows - goneRowsOf(this.note));
-    if (this.missingRows > 0) this.#parts.report?.({ kind: "history-missing", rows: this.missingRows });
+    this.missingRows = Math.max(0, count - rows - removedRowsOf(this.note));
+    if (this.missingRows > 0) this.#deps.report?.({ kind: "history-missing", rows: this.missingRows });
   }
 
   /** Counts the distinct rows of a segment with `above < n <= through`, except those that `note` has already counted. */
@@ -138,12 +138,16 @@ export class History implements HistorySource {
 
   async #countRows(series: Series, note: DropNote, above: number, through: number): Promise<number> {
     const filter = blockFilterOf({ above, below: through + 1 });
-    const slices = new TimeSlice(systemClock());
+    const timeSlice = new TimeSlice(systemClock());
     let count = 0;
-    for await (const { rows, below } of this.#steps(series, filter, rowFinder({}, filter, { nowMs: 0, ageMs: 0 }))) {
-      count += rows.filter(({ n }) => !isDropped(note, series, n)).length;
+    for await (const { rows, below } of this.#steps(
+      series,
+      filter,
+      createRowFinder({}, filter, { nowMs: 0, ageMs: 0 }),
+    )) {
+      count += rows.filter(({ n: seq }) => !isDropped(note, series, seq)).length;
       if (below <= above + 1) break;
-      if (slices.isOver) await slices.next();
+      if (timeSlice.isOver) await timeSlice.next();
     }
     return count;
   }
@@ -160,32 +164,32 @@ export class History implements HistorySource {
       (isOneShot === undefined || series === "dead" || isOneShot === (series === "jobs"));
     const times = this.note.dropped.filter(({ series }) => isInScope(series)).map(({ untilMs }) => untilMs);
     // Reads hide expired rows before their segment is dropped.
-    const expiredMs = this.#parts.clock.nowMs() - ageMs;
+    const expiredMs = this.#deps.clock.nowMs() - ageMs;
     if (Math.min(this.#oldestMs, this.recent.oldestMs) < expiredMs) times.push(expiredMs);
     const prunedUntilMs = Math.max(...times);
     return { ...(prunedUntilMs >= sinceMs && { prunedUntilMs }), ...(this.isDamaged && { isDamaged: true }) };
   }
 
-  read(filter: HistoryFilter): AsyncIterable<HistoryPart> {
+  read(filter: HistoryFilter): AsyncIterable<HistoryBatch> {
     return this.#read(filter, blockFilterOf({ ...filter, below: Math.min(filter.below ?? Infinity, this.count + 1) }));
   }
 
-  async *#read(filter: HistoryFilter, blocks: BlockFilter): AsyncGenerator<HistoryPart, void> {
-    const find = rowFinder(filter, blocks, { nowMs: this.#parts.clock.nowMs(), ageMs: this.retention.ageMs });
-    const positions = seriesNames
+  async *#read(filter: HistoryFilter, blocks: BlockFilter): AsyncGenerator<HistoryBatch, void> {
+    const find = createRowFinder(filter, blocks, { nowMs: this.#deps.clock.nowMs(), ageMs: this.retention.ageMs });
+    const cursors = seriesNames
       .filter((series) => hasOutcomes(series, blocks))
-      .map((series): Position => ({ steps: this.#steps(series, blocks, find), below: blocks.below, rows: [] }));
-    const slices = new TimeSlice(systemClock());
+      .map((series): Cursor => ({ steps: this.#steps(series, blocks, find), below: blocks.below, rows: [] }));
+    const timeSlice = new TimeSlice(systemClock());
     let reachedMs: number | undefined;
-    for (let below = blocks.below; positions.length > 0 && below > blocks.above + 1; ) {
-      const position = positions.reduce((one, other) => (other.below > one.below ? other : one));
-      const { value: step } = await position.steps.next();
-      position.rows = step?.rows ?? [];
-      position.below = Math.max(blocks.above + 1, step?.below ?? 0);
-      below = Math.max(...positions.map((one) => one.below));
-      if (position.below === below) reachedMs = step?.reachedMs ?? reachedMs;
-      yield { rows: takeFrom(positions, below), below, reachedMs };
-      if (slices.isOver) await slices.next();
+    for (let below = blocks.below; cursors.length > 0 && below > blocks.above + 1; ) {
+      const cursor = cursors.reduce((one, other) => (other.below > one.below ? other : one));
+      const { value: step } = await cursor.steps.next();
+      cursor.rows = step?.rows ?? [];
+      cursor.below = Math.max(blocks.above + 1, step?.below ?? 0);
+      below = Math.max(...cursors.map((one) => one.below));
+      if (cursor.below === below) reachedMs = step?.reachedMs ?? reachedMs;
+      yield { rows: takeFrom(cursors, below), below, reachedMs };
+      if (timeSlice.isOver) await timeSlice.next();
     }
   }
 
@@ -213,14 +217,14 @@ export class History implements HistorySource {
       yield pass(header.firstN, header.minMs, isWanted ? rowsOf(block) : undefined);
     }
     for await (const { firstN, minMs, bytes } of archive?.find(series, { ...filter, below }) ?? []) {
-      const block = bytes && checkBlock(bytes);
-      if (bytes !== undefined && block === undefined) this.#noteDamage(series, firstN);
+      const block = bytes && verifyBlock(bytes);
+      if (bytes !== undefined && block === undefined) this.#onDamagedBlock(series, firstN);
       yield pass(firstN, minMs, block && rowsOf(block));
     }
   }
 
-  #noteDamage(series: Series, firstN: number): void {
-    if (!this.#hasDamagedBlock) this.#parts.report?.({ kind: "history-damaged", series, firstN });
+  #onDamagedBlock(series: Series, firstN: number): void {
+    if (!this.#hasDamagedBlock) this.#deps.report?.({ kind: "history-damaged", series, firstN });
     this.#hasDamagedBlock = true;
   }
 }
@@ -231,11 +235,11 @@ function hasOutcomes(series: Series, { outcomes }: BlockFilter): boolean {
 }
 
 /** Removes the rows at or above sequence number `n`, and returns them newest first. */
-function takeFrom(positions: readonly Position[], n: number): FinishedRun[] {
+function takeFrom(cursors: readonly Cursor[], seq: number): FinishedRun[] {
   const taken: FinishedRun[] = [];
   let isMixed = false;
-  for (const { rows } of positions) {
-    const kept = rows.findLastIndex((row) => row.n < n) + 1;
+  for (const { rows } of cursors) {
+    const kept = rows.findLastIndex((row) => row.n < seq) + 1;
     isMixed ||= taken.length > 0 && kept < rows.length;
     while (rows.length > kept) taken.push(rows.pop() as FinishedRun);
   }

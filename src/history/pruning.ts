@@ -43,16 +43,16 @@ export const emptyDropNote: DropNote = { dropped: [], ranges: [], lostRows: 0 };
 const busyShare = 1 / 8;
 
 /** Chooses the segments to drop, and why. Within a series, both the input and the output are oldest first. */
-export function chooseDropped(
+export function chooseSegmentsToDrop(
   segments: readonly Summary[],
   retention: Retention,
   nowMs: number,
 ): (readonly [Summary, DropReason])[] {
   const isOld = (segment: Summary): boolean => expiryOf(segment, retention) < nowMs;
   const chosen = segments.filter(isOld).map((segment): readonly [Summary, DropReason] => [segment, "age"]);
-  const kept = (series: Series): Summary[] => segments.filter((one) => one.series === series && !isOld(one));
-  const [busy, dead] = [kept("busy"), kept("dead")];
-  const others = [busy, kept("jobs"), kept("timers")];
+  const retained = (series: Series): Summary[] => segments.filter((one) => one.series === series && !isOld(one));
+  const [busy, dead] = [retained("busy"), retained("dead")];
+  const others = [busy, retained("jobs"), retained("timers")];
   // The newest segment of a series stays, because callers may still be waiting for the results in it.
   const canShrink = ({ length }: readonly Summary[]): boolean => length > 1;
   while (bytesOf([...others.flat(), ...dead]) > retention.bytes) {
@@ -109,7 +109,7 @@ export function isDropped({ ranges }: DropNote, series: Series, firstN: number, 
 }
 
 /** Returns the number of rows that were dropped or written off. */
-export function goneRowsOf({ dropped, lostRows }: DropNote): number {
+export function removedRowsOf({ dropped, lostRows }: DropNote): number {
   return dropped.reduce((sum, { rows }) => sum + rows, lostRows);
 }
 

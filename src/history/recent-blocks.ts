@@ -3,13 +3,13 @@
 import type { HistoryRow, HistorySink } from "../core/model/history.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import type { State } from "../core/state/state.ts";
-import { type Block, deflatedNow, madeBlock, OpenBlock } from "./block.ts";
+import { type Block, deflateBlockSync, OpenBlock, trustedBlock } from "./block.ts";
 import { type Series, seriesNames } from "./summary.ts";
 
 /** A timer that runs more often than this belongs to the `busy` series. */
-const busyMs = 30 * 60_000;
+const busyIntervalMs = 30 * 60_000;
 /** Above this backlog, new blocks are compressed synchronously. Replay produces them faster than the thread pool can compress them. */
-const plainBytesMax = 8 << 20;
+const maxUncompressedBytes = 8 << 20;
 
 /** Receives a state's new history rows. */
 export class RecentBlocks implements HistorySink {
@@ -56,10 +56,10 @@ export class RecentBlocks implements HistorySink {
     return this.#closedCounts[series] ?? this.baseCount;
   }
 
-  add(slot: number, row: HistoryRow, ownPayload: unknown): void {
-    const series = seriesOf(this.state, slot, row);
+  add(timerIndex: number, row: HistoryRow, ownPayload: unknown): void {
+    const series = seriesOf(this.state, timerIndex, row);
     const open = this.#open[series] ?? this.#begin(series);
-    open.add(this.state, slot, row, ownPayload);
+    open.add(this.state, timerIndex, row, ownPayload);
     this.oldestMs = Math.min(this.oldestMs, row.finishedAtMs);
     if (open.isFull) this.#close(series);
   }
@@ -70,8 +70,8 @@ export class RecentBlocks implements HistorySink {
   }
 
   /** Removes waiting blocks that have been written or discarded. */
-  remove(isGone: (block: Block) => boolean): void {
-    this.#waiting = this.#waiting.filter((block) => !isGone(block));
+  remove(shouldRemove: (block: Block) => boolean): void {
+    this.#waiting = this.#waiting.filter((block) => !shouldRemove(block));
     this.#waitingBytes = this.#waiting.reduce((sum, { bytes }) => sum + bytes.length, 0);
   }
 
@@ -84,7 +84,8 @@ export class RecentBlocks implements HistorySink {
   #close(series: Series): void {
     const bytes = this.#open[series]?.close();
     if (bytes === undefined) return;
-    const block = this.#waitingBytes > plainBytesMax ? deflatedNow(madeBlock(bytes)) : madeBlock(bytes);
+    const block =
+      this.#waitingBytes > maxUncompressedBytes ? deflateBlockSync(trustedBlock(bytes)) : trustedBlock(bytes);
     this.#closedCounts[series] = block.header.lastN;
     this.#waiting = [...this.#waiting, block];
     this.#waitingBytes += block.bytes.length;
@@ -93,13 +94,13 @@ export class RecentBlocks implements HistorySink {
 }
 
 /** Depends only on the state, so a row lands in the same series on every node and in every replay. */
-function seriesOf(state: State, slot: number, row: HistoryRow): Series {
+function seriesOf(state: State, timerIndex: number, row: HistoryRow): Series {
   if (row.outcome === "DEAD") return "dead";
-  const definition = state.definitionOf(slot);
+  const definition = state.definitionOf(timerIndex);
   if (isOneShot(definition)) return "jobs";
   if (row.isManual) return "timers";
   const { schedule } = definition;
-  const nextAtMs = state.timers.nextAtMs.get(slot) || Number.POSITIVE_INFINITY;
+  const nextAtMs = state.timers.nextAtMs.get(timerIndex) || Number.POSITIVE_INFINITY;
   const gapMs = schedule.kind === "every" ? schedule.everyMs : nextAtMs - row.lastScheduledAtMs;
-  return gapMs < busyMs ? "busy" : "timers";
+  return gapMs < busyIntervalMs ? "busy" : "timers";
 }

@@ -6,19 +6,19 @@
 import type { ClusterControl } from "../engine/cluster-control.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { LockLog } from "../journal/journal.ts";
-import type { CheckpointedJournal, CheckpointKeeper } from "../snapshot/checkpointer.ts";
+import type { CheckpointedJournal, Checkpointer } from "../snapshot/checkpointer.ts";
 import type { OpenedSnapshot } from "../snapshot/open-snapshot.ts";
 import type { Archive } from "./archive.ts";
 
 /** What a log needs from its runtime in order to start. */
-export interface Beginning {
+export interface JournalStartContext {
   readonly engine: Engine;
   /** Identifies this runtime. */
   readonly boot: string;
   /** Makes the engine the leader. Call it once all entries have been applied. */
   readonly lead: () => void;
   readonly snapshot: OpenedSnapshot;
-  readonly snapshots: CheckpointKeeper;
+  readonly snapshots: Checkpointer;
 }
 
 /** The log, as seen by a runtime. */
@@ -36,7 +36,7 @@ export interface RuntimeJournal extends CheckpointedJournal {
   /** Returns the cluster, if there is one. */
   cluster?(): ClusterControl | undefined;
   /** Starts accepting entries from the engine, which schedules work whenever this node is the leader. */
-  begin(beginning: Beginning): Promise<void>;
+  begin(context: JournalStartContext): Promise<void>;
   /** Transfers leadership before this runtime drains, so that another node can start new runs. Absent without a cluster. */
   retire?(): Promise<void>;
   /** Stops accepting proposals, and resolves once all of them are synced or rejected. */

@@ -8,20 +8,20 @@
  */
 
 import { defaultRetention, type Retention } from "../core/model/history.ts";
-import { quietly, readSmallFile, removeIfThere, replaceFile, synced, writeFully } from "../journal/fs/files.ts";
+import { ignoreErrors, readSmallFile, removeIfExists, replaceFile, syncFile, writeFully } from "../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
 import { codeOf } from "../primitives/errors.ts";
 import { readError } from "../snapshot/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import type { Archive, Passed } from "./archive.ts";
+import type { Archive, ScannedBlock } from "./archive.ts";
 import { type Block, termsOf } from "./block.ts";
-import { droppedName, historyPath, isHistoryName, listHistory, segmentName } from "./history-files.ts";
-import { blocksMax, SegmentReader, type StoredBlock } from "./segment.ts";
-import { type BlockFilter, type Header, joined, mayMatch, type Series, type Summary } from "./summary.ts";
+import { droppedFileName, historyPath, isHistoryName, listHistory, segmentName } from "./history-files.ts";
+import { maxBlocksPerSegment, SegmentReader, type StoredBlock } from "./segment.ts";
+import { type BlockFilter, type Header, mayMatch, mergeSummaries, type Series, type Summary } from "./summary.ts";
 
 /** Options for `SegmentFiles`. */
-export interface SegmentFilesParts {
+export interface SegmentFilesDeps {
   readonly directory: string;
   readonly disk: Disk;
   /** The number of rows as of the snapshot. Later blocks are ignored. */
@@ -38,43 +38,43 @@ interface Segment {
 }
 
 /** A file that's open for writing. */
-interface Written {
+interface OpenFile {
   readonly file: FileHandle;
   /** The offset of the first unsynced byte, or undefined if everything is synced. */
   unsyncedAt: number | undefined;
   hasSyncFailed: boolean;
 }
 
-const bytesMax = 8 << 20;
+const maxBytes = 8 << 20;
 /** Sealing sorts all terms in one step, which takes about 3 ms at this limit. */
-const termsMax = 1 << 17;
+const maxTerms = 1 << 17;
 /** A segment covers at most these fractions of `history.size` and `history.age`. */
-const sizeShare = 1 / 32;
-const ageShare = 1 / 8;
+const sizeFraction = 1 / 32;
+const ageFraction = 1 / 8;
 
 /** The segments in one data directory. */
 export class SegmentFiles implements Archive {
-  readonly #parts: SegmentFilesParts;
+  readonly #deps: SegmentFilesDeps;
   readonly #names: readonly string[];
   #loading: Promise<void> | undefined;
   /** Oldest first within each series. The array is replaced on every change, because scans in progress hold on to it. */
   #segments: readonly Segment[] = [];
-  readonly #written = new Map<Segment, Written>();
-  #isFolderChanged = false;
+  readonly #openFiles = new Map<Segment, OpenFile>();
+  #isDirectoryDirty = false;
   #isClosed = false;
 
-  constructor(parts: SegmentFilesParts) {
-    this.#parts = parts;
-    const { directory, disk, retention } = parts;
+  constructor(deps: SegmentFilesDeps) {
+    this.#deps = deps;
+    const { directory, disk, retention } = deps;
     const names = listHistory(directory, disk);
-    this.#names = names.filter((name) => name !== droppedName && isHistoryName(name));
+    this.#names = names.filter((name) => name !== droppedFileName && isHistoryName(name));
     if (retention === undefined) return;
     for (const name of names) {
-      if (/\.(fetched|new)$/.test(name)) quietly(() => disk.remove(historyPath(directory, name)));
+      if (/\.(fetched|new)$/.test(name)) ignoreErrors(() => disk.remove(historyPath(directory, name)));
     }
   }
 
-  async *find(series: Series, filter: BlockFilter): AsyncGenerator<Passed, void> {
+  async *find(series: Series, filter: BlockFilter): AsyncGenerator<ScannedBlock, void> {
     await this.#loaded();
     for (const segment of this.#segments.toReversed()) {
       const { path, summary, index } = segment;
@@ -103,23 +103,23 @@ export class SegmentFiles implements Archive {
       this.#seal(last, last.index);
     }
     const terms = termsOf(bytes, header);
-    if (last === undefined || !Array.isArray(last.index)) return this.#begin(block, terms);
+    if (last === undefined || !Array.isArray(last.index)) return this.#createSegment(block, terms);
     this.#write(last, bytes, last.summary.bytes);
     last.index.push({ header, at: last.summary.bytes, terms });
-    last.summary = joined(last.summary, header);
+    last.summary = mergeSummaries(last.summary, header);
   }
 
   async sync(): Promise<void> {
     await this.#loaded();
-    const { directory, disk } = this.#parts;
+    const { directory, disk } = this.#deps;
     const results = await Promise.allSettled(
-      [...this.#written].map(([segment, written]) => this.#sync(segment, written)),
+      [...this.#openFiles].map(([segment, openFile]) => this.#sync(segment, openFile)),
     );
     for (const result of results) if (result.status === "rejected") throw result.reason;
-    if (!this.#isFolderChanged) return;
+    if (!this.#isDirectoryDirty) return;
     disk.syncDirectory(historyPath(directory));
     disk.syncDirectory(directory);
-    this.#isFolderChanged = false;
+    this.#isDirectoryDirty = false;
   }
 
   async segments(): Promise<readonly Summary[]> {
@@ -129,31 +129,31 @@ export class SegmentFiles implements Archive {
 
   drop(summary: Summary): void {
     // If the segment has gained a block in the meantime, its summary is a different object.
-    const segment = this.#segments.find((one) => one.summary === summary);
+    const segment = this.#segments.find((candidate) => candidate.summary === summary);
     if (segment === undefined) return;
     this.#release(segment);
-    removeIfThere(this.#parts.disk, segment.path);
-    this.#segments = this.#segments.filter((one) => one !== segment);
+    removeIfExists(this.#deps.disk, segment.path);
+    this.#segments = this.#segments.filter((candidate) => candidate !== segment);
   }
 
   readDropped(): string | undefined {
-    const { directory, disk } = this.#parts;
-    return readSmallFile(disk, historyPath(directory, droppedName))?.toString();
+    const { directory, disk } = this.#deps;
+    return readSmallFile(disk, historyPath(directory, droppedFileName))?.toString();
   }
 
   writeDropped(text: string): void {
-    const { directory, disk } = this.#parts;
-    disk.makeDirectory(historyPath(directory));
-    replaceFile(disk, historyPath(directory, droppedName), Buffer.from(text));
+    const { directory, disk } = this.#deps;
+    disk.createDirectory(historyPath(directory));
+    replaceFile(disk, historyPath(directory, droppedFileName), Buffer.from(text));
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const segment of [...this.#written.keys()]) this.#release(segment);
+    for (const segment of [...this.#openFiles.keys()]) this.#release(segment);
   }
 
   get #isWriter(): boolean {
-    return this.#parts.retention !== undefined && !this.#isClosed;
+    return this.#deps.retention !== undefined && !this.#isClosed;
   }
 
   #loaded(): Promise<void> {
@@ -165,19 +165,19 @@ export class SegmentFiles implements Archive {
   }
 
   async #load(): Promise<void> {
-    const slices = new TimeSlice(systemClock());
+    const timeSlice = new TimeSlice(systemClock());
     const segments: Segment[] = [];
     for (const name of this.#names) {
-      const segment = this.#open(historyPath(this.#parts.directory, name));
+      const segment = this.#open(historyPath(this.#deps.directory, name));
       if (segment !== undefined) segments.push(segment);
-      if (slices.isOver) await slices.next();
+      if (timeSlice.isOver) await timeSlice.next();
     }
     this.#segments = segments;
   }
 
   /** Loads a file's blocks up to the snapshot, and truncates the rest. Returns undefined if nothing is left. */
   #open(path: string): Segment | undefined {
-    const { disk, count } = this.#parts;
+    const { disk, count } = this.#deps;
     const found = this.#read(path, (reader) => {
       const trailer = reader.trailer();
       if (trailer !== undefined && trailer.lastN <= count) return { index: trailer, size: reader.size };
@@ -186,22 +186,26 @@ export class SegmentFiles implements Archive {
     if (found === undefined) return undefined;
     const { index, size } = found;
     if (!Array.isArray(index)) return { path, summary: index, index };
-    const mayCut = this.#isWriter;
+    const canTruncate = this.#isWriter;
     const last = index.at(-1);
     if (last === undefined) {
-      if (mayCut) disk.remove(path);
-      this.#isFolderChanged ||= mayCut;
+      if (canTruncate) disk.remove(path);
+      this.#isDirectoryDirty ||= canTruncate;
       return undefined;
     }
     const bytes = last.at + last.header.bytes;
-    const segment = { path, summary: { ...index.map(({ header }): Summary => header).reduce(joined), bytes }, index };
-    if (mayCut && bytes < size) disk.truncate(this.#writtenOf(segment, bytes), bytes);
+    const segment = {
+      path,
+      summary: { ...index.map(({ header }): Summary => header).reduce(mergeSummaries), bytes },
+      index,
+    };
+    if (canTruncate && bytes < size) disk.truncate(this.#openForWrite(segment, bytes), bytes);
     return segment;
   }
 
   /** Returns undefined if the file has been deleted. */
   #read<Result>(path: string, read: (reader: SegmentReader) => Result): Result | undefined {
-    const { disk } = this.#parts;
+    const { disk } = this.#deps;
     let file: FileHandle | undefined;
     try {
       file = disk.openRead(path);
@@ -215,21 +219,21 @@ export class SegmentFiles implements Archive {
   }
 
   #fits(summary: Summary, blocks: readonly StoredBlock[], next: Header): boolean {
-    const { bytes, ageMs } = this.#parts.retention ?? defaultRetention;
+    const { bytes, ageMs } = this.#deps.retention ?? defaultRetention;
     return (
-      blocks.length < blocksMax &&
-      summary.bytes + next.bytes <= Math.min(bytesMax, bytes * sizeShare) &&
-      next.maxMs - summary.minMs <= Math.min(ageMs, defaultRetention.ageMs) * ageShare &&
-      blocks.reduce((sum, { header }) => sum + header.count, next.count) <= termsMax
+      blocks.length < maxBlocksPerSegment &&
+      summary.bytes + next.bytes <= Math.min(maxBytes, bytes * sizeFraction) &&
+      next.maxMs - summary.minMs <= Math.min(ageMs, defaultRetention.ageMs) * ageFraction &&
+      blocks.reduce((sum, { header }) => sum + header.count, next.count) <= maxTerms
     );
   }
 
-  #begin({ header, bytes }: Block, terms: Int32Array): void {
-    const { directory, disk } = this.#parts;
+  #createSegment({ header, bytes }: Block, terms: Int32Array): void {
+    const { directory, disk } = this.#deps;
     const path = historyPath(directory, segmentName(header.series, header.firstN));
     const segment: Segment = { path, summary: header, index: [{ header, at: 0, terms }] };
-    disk.makeDirectory(historyPath(directory));
-    this.#isFolderChanged = true;
+    disk.createDirectory(historyPath(directory));
+    this.#isDirectoryDirty = true;
     try {
       this.#write(segment, bytes, 0);
     } catch (error) {
@@ -240,9 +244,9 @@ export class SegmentFiles implements Archive {
   }
 
   #seal(segment: Segment, blocks: readonly StoredBlock[]): void {
-    const { disk } = this.#parts;
+    const { disk } = this.#deps;
     const at = segment.summary.bytes;
-    const file = this.#writtenOf(segment, at);
+    const file = this.#openForWrite(segment, at);
     const { index, trailer } = new SegmentReader(disk, file).seal(blocks, segment.summary);
     writeFully(disk, file, index, at);
     // An earlier failed write may have left extra bytes.
@@ -252,40 +256,40 @@ export class SegmentFiles implements Archive {
   }
 
   #write(segment: Segment, bytes: Uint8Array, at: number): void {
-    writeFully(this.#parts.disk, this.#writtenOf(segment, at), bytes, at);
+    writeFully(this.#deps.disk, this.#openForWrite(segment, at), bytes, at);
   }
 
   /** Opens a segment for writing, and marks it dirty from `at` on. */
-  #writtenOf(segment: Segment, at: number): FileHandle {
-    const open = (): FileHandle => this.#parts.disk.openWrite(segment.path, { create: true });
-    const written = this.#written.get(segment) ?? { file: open(), unsyncedAt: at, hasSyncFailed: false };
-    written.unsyncedAt ??= at;
-    this.#written.set(segment, written);
-    return written.file;
+  #openForWrite(segment: Segment, at: number): FileHandle {
+    const open = (): FileHandle => this.#deps.disk.openWrite(segment.path, { create: true });
+    const openFile = this.#openFiles.get(segment) ?? { file: open(), unsyncedAt: at, hasSyncFailed: false };
+    openFile.unsyncedAt ??= at;
+    this.#openFiles.set(segment, openFile);
+    return openFile.file;
   }
 
-  async #sync(segment: Segment, written: Written): Promise<void> {
-    const { disk } = this.#parts;
-    const { file, unsyncedAt: at } = written;
+  async #sync(segment: Segment, openFile: OpenFile): Promise<void> {
+    const { disk } = this.#deps;
+    const { file, unsyncedAt: at } = openFile;
     if (at === undefined) return;
     // After a failed fsync, the kernel may mark the pages clean even though they never reached the disk, so write them again.
-    if (written.hasSyncFailed) {
+    if (openFile.hasSyncFailed) {
       writeFully(disk, file, new SegmentReader(disk, file).read(at, segment.summary.bytes - at), at);
     }
-    written.unsyncedAt = undefined;
+    openFile.unsyncedAt = undefined;
     try {
-      await synced(disk, file);
+      await syncFile(disk, file);
     } catch (error) {
-      Object.assign(written, { unsyncedAt: at, hasSyncFailed: true });
+      Object.assign(openFile, { unsyncedAt: at, hasSyncFailed: true });
       throw error;
     }
-    written.hasSyncFailed = false;
-    if (written.unsyncedAt === undefined && !Array.isArray(segment.index)) this.#release(segment);
+    openFile.hasSyncFailed = false;
+    if (openFile.unsyncedAt === undefined && !Array.isArray(segment.index)) this.#release(segment);
   }
 
   #release(segment: Segment): void {
-    const written = this.#written.get(segment);
-    this.#written.delete(segment);
-    if (written !== undefined) quietly(() => this.#parts.disk.close(written.file));
+    const openFile = this.#openFiles.get(segment);
+    this.#openFiles.delete(segment);
+    if (openFile !== undefined) ignoreErrors(() => this.#deps.disk.close(openFile.file));
   }
 }

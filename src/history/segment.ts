@@ -14,7 +14,7 @@ import { codeOf } from "../primitives/errors.ts";
 import { termsOf } from "./block.ts";
 import {
   type BlockFilter,
-  blockMark,
+  blockMagic,
   type Header,
   headerBytes,
   mayMatch,
@@ -28,7 +28,7 @@ import {
  */
 const blockBits = 12;
 /** The maximum number of blocks in a segment. */
-export const blocksMax = 1 << blockBits;
+export const maxBlocksPerSegment = 1 << blockBits;
 const entriesPerBucket = 64;
 const bucketBytes = 12;
 const tableRowBytes = headerBytes + 4;
@@ -77,17 +77,17 @@ export class SegmentReader {
   scan(): StoredBlock[] {
     const { size } = this;
     const blocks: StoredBlock[] = [];
-    let whole: Buffer | undefined;
+    let contents: Buffer | undefined;
     for (let at = 0; at >= 0 && at < size; ) {
-      const header = whole === undefined ? readHeader(this.read(at, headerBytes)) : readHeader(whole, at);
+      const header = contents === undefined ? readHeader(this.read(at, headerBytes)) : readHeader(contents, at);
       // The index table repeats the headers, but those never come after the last block in row order.
       const isNext = header !== undefined && header.lastN > (blocks.at(-1)?.header.lastN ?? 0);
       if (isNext && header.kind !== "segment" && at + header.bytes <= size) {
         blocks.push({ header, at });
         at += header.bytes;
       } else {
-        whole ??= this.read(0, size);
-        at = whole.indexOf(blockMark, at + 1, "latin1");
+        contents ??= this.read(0, size);
+        at = contents.indexOf(blockMagic, at + 1, "latin1");
       }
     }
     return blocks;
@@ -178,12 +178,12 @@ function checksumOf(entries: Buffer): number {
 /** Distributes each block's terms into their buckets with a counting sort. Returns each bucket's end offset. */
 function writeEntries(terms: readonly Int32Array[], count: number, entries: DataView): Uint32Array {
   const sizes = new Uint32Array(count);
-  for (const ofBlock of terms) for (const term of ofBlock) (sizes[bucketOf(term, count)] as number) += 4;
+  for (const blockTerms of terms) for (const term of blockTerms) (sizes[bucketOf(term, count)] as number) += 4;
   const next = new Uint32Array(count);
   for (let bucket = 1; bucket < count; bucket++)
     next[bucket] = (next[bucket - 1] as number) + (sizes[bucket - 1] as number);
-  for (const [number, ofBlock] of terms.entries()) {
-    for (const term of ofBlock) {
+  for (const [number, blockTerms] of terms.entries()) {
+    for (const term of blockTerms) {
       const bucket = bucketOf(term, count);
       entries.setInt32(next[bucket] as number, (term << blockBits) | number, true);
       (next[bucket] as number) += 4;

@@ -38,20 +38,20 @@ export interface Summary {
 /** Set in `Summary.outcomes` if some rows are in two blocks, which makes `Summary.rows` too high. See `Archive`. */
 export const overlapBit = 1 << 8;
 
-/** Merges two summaries. `one` must have the older rows. */
-export function joined(one: Summary, other: Summary): Summary {
+/** Merges two summaries. `older` must have the older rows. */
+export function mergeSummaries(older: Summary, newer: Summary): Summary {
   return {
-    series: one.series,
-    rows: one.rows + other.rows,
-    outcomes: one.outcomes | other.outcomes | (other.firstN <= one.lastN ? overlapBit : 0),
-    firstN: one.firstN,
-    lastN: other.lastN,
-    minMs: Math.min(one.minMs, other.minMs),
-    maxMs: Math.max(one.maxMs, other.maxMs),
-    minRun: Math.min(one.minRun, other.minRun),
-    maxRun: Math.max(one.maxRun, other.maxRun),
-    ageMs: Math.max(one.ageMs, other.ageMs),
-    bytes: one.bytes + other.bytes,
+    series: older.series,
+    rows: older.rows + newer.rows,
+    outcomes: older.outcomes | newer.outcomes | (newer.firstN <= older.lastN ? overlapBit : 0),
+    firstN: older.firstN,
+    lastN: newer.lastN,
+    minMs: Math.min(older.minMs, newer.minMs),
+    maxMs: Math.max(older.maxMs, newer.maxMs),
+    minRun: Math.min(older.minRun, newer.minRun),
+    maxRun: Math.max(older.maxRun, newer.maxRun),
+    ageMs: Math.max(older.ageMs, newer.ageMs),
+    bytes: older.bytes + newer.bytes,
   };
 }
 
@@ -69,7 +69,7 @@ export interface Header extends Summary {
 const marks = { plain: "KHBp", deflated: "KHBd", segment: "KHS1" } as const;
 const kinds = new Map(Object.entries(marks).map(([kind, mark]) => [mark as string, kind as Header["kind"]]));
 /** The magic bytes that every block header starts with. */
-export const blockMark = "KHB";
+export const blockMagic = "KHB";
 const words = ["checksum", "count", "offset", "bytes", "rows"] as const;
 const floats = ["firstN", "lastN", "minMs", "maxMs", "minRun", "maxRun", "ageMs"] as const;
 const wordsAt = 8;

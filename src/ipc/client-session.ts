@@ -4,8 +4,8 @@
  */
 
 import { packCopy } from "../journal/format/codec.ts";
-import { FRAME_KIND, seqMax } from "../journal/format/frame.ts";
-import { BusyMap } from "../primitives/churn-map.ts";
+import { FRAME_KIND, maxSeq } from "../journal/format/frame.ts";
+import { ChurnMap } from "../primitives/churn-map.ts";
 import { KronError } from "../primitives/errors.ts";
 import { isSameProof, proofOf } from "../system/net/proof.ts";
 import type { FrameWriter, IncomingFrame } from "./frames.ts";
@@ -13,23 +13,30 @@ import {
   CHANNEL,
   type Channel,
   type ClientHello,
+  checkFieldCount,
   errorBody,
-  fields,
   helloBody,
   type IpcLimits,
+  maxQueuedRequests,
+  maxReplyBytes,
+  parseChallenge,
+  parseErrorFrame,
+  parseMessages,
+  parseProof,
+  parseResponse,
+  parseWelcome,
   protocolError,
-  readChallenge,
-  readError,
-  readMessages,
-  readProof,
-  readResponse,
-  readWelcome,
-  replyBytesMax,
   type ServerHello,
   type Welcome,
-  waitingCallsMax,
 } from "./protocol.ts";
-import { type LinkCarrier, type Report, Session, SessionLink, type SessionOptions, unexpected } from "./session.ts";
+import {
+  type ErrorReporter,
+  type LinkCarrier,
+  Session,
+  SessionLink,
+  type SessionOptions,
+  unexpectedFrameError,
+} from "./session.ts";
 
 /** Options for `ClientSession`. */
 export interface ClientSessionOptions extends SessionOptions {
@@ -37,7 +44,7 @@ export interface ClientSessionOptions extends SessionOptions {
   readonly token: Uint8Array | undefined;
   readonly hello: ClientHello;
   /** The highest request number. Only tests lower it from 2^48 - 1. */
-  readonly seqMax?: number;
+  readonly maxSeq?: number;
   /** Called once, when the handshake completes. */
   readonly onOpen: (server: ServerHello) => void;
   /** Called once, when the session ends for any reason. */
@@ -68,7 +75,7 @@ export class ClientSession extends Session {
     this.#helloBytes = packCopy(helloBody(options.hello));
     this.requests = new ClientRequests({
       limits: this.limits,
-      seqMax: options.seqMax ?? seqMax,
+      maxSeq: options.maxSeq ?? maxSeq,
       writer: this.writer,
       now: this.now,
       wake: () => this.wake(),
@@ -79,13 +86,13 @@ export class ClientSession extends Session {
 
   protected override bodyCap(kind: number): number | undefined {
     if (kind < FRAME_KIND.hello || kind > FRAME_KIND.close) return undefined;
-    return this.#state.kind === "open" ? replyBytesMax : this.limits.handshakeBytesMax;
+    return this.#state.kind === "open" ? maxReplyBytes : this.limits.maxHandshakeBytes;
   }
 
   protected override handle(frame: IncomingFrame): void {
     const state = this.#state;
     if (frame.kind === FRAME_KIND.error && frame.seq === 0) {
-      this.end(readError(frame.body), false);
+      this.end(parseErrorFrame(frame.body), false);
       return;
     }
     // The challenge sets the epoch.
@@ -93,11 +100,11 @@ export class ClientSession extends Session {
       throw protocolError("The frame's epoch doesn't match this session", { fault: "epoch" });
     }
     if (state.kind === "open") this.requests.handle(frame);
-    else if (frame.seq !== 0 || frame.channel !== CHANNEL.call) throw unexpected(frame);
-    else if (state.kind === "challenge" && frame.kind === FRAME_KIND.challenge) this.#challenged(frame);
-    else if (state.kind === "proof" && frame.kind === FRAME_KIND.proof) this.#prove(state, readProof(frame.body));
-    else if (state.kind === "welcome" && frame.kind === FRAME_KIND.welcome) this.#enter(state.server, frame.body);
-    else throw unexpected(frame);
+    else if (frame.seq !== 0 || frame.channel !== CHANNEL.call) throw unexpectedFrameError(frame);
+    else if (state.kind === "challenge" && frame.kind === FRAME_KIND.challenge) this.#onChallenge(frame);
+    else if (state.kind === "proof" && frame.kind === FRAME_KIND.proof) this.#prove(state, parseProof(frame.body));
+    else if (state.kind === "welcome" && frame.kind === FRAME_KIND.welcome) this.#onWelcome(state.server, frame.body);
+    else throw unexpectedFrameError(frame);
   }
 
   protected override deadlineMs(): number {
@@ -117,12 +124,12 @@ export class ClientSession extends Session {
     this.#options.onEnd(error);
   }
 
-  #challenged(frame: IncomingFrame): void {
-    const server = readChallenge(frame.body);
-    const { protocolMin, protocolMax } = this.#options.hello;
+  #onChallenge(frame: IncomingFrame): void {
+    const server = parseChallenge(frame.body);
+    const { minProtocol, maxProtocol } = this.#options.hello;
     if (frame.epoch === 0) throw protocolError("The challenge has an epoch of 0", { fault: "epoch" });
-    if (server.protocol < protocolMin || server.protocol > protocolMax) {
-      const message = `Protocol version mismatch: this client supports ${protocolMin} to ${protocolMax}, but the server chose ${server.protocol}`;
+    if (server.protocol < minProtocol || server.protocol > maxProtocol) {
+      const message = `Protocol version mismatch: this client supports ${minProtocol} to ${maxProtocol}, but the server chose ${server.protocol}`;
       throw new KronError("KRON_IPC_VERSION", message, { hint: "Make sure both processes use the same Kron version" });
     }
     this.writer.epoch = frame.epoch;
@@ -140,14 +147,14 @@ export class ClientSession extends Session {
         hint: "Another program is listening on this endpoint. Identify it before you continue",
       });
     }
-    const mine = proofOf(token, "client", this.#helloBytes, state.challenge);
-    this.writer.frame(FRAME_KIND.proof, 0, CHANNEL.call, [mine], this.limits.handshakeBytesMax);
+    const clientProof = proofOf(token, "client", this.#helloBytes, state.challenge);
+    this.writer.frame(FRAME_KIND.proof, 0, CHANNEL.call, [clientProof], this.limits.maxHandshakeBytes);
     this.#state = { kind: "welcome", server: state.server };
     this.wake();
   }
 
-  #enter(server: ServerHello, body: readonly unknown[]): void {
-    const welcome = readWelcome(body);
+  #onWelcome(server: ServerHello, body: readonly unknown[]): void {
+    const welcome = parseWelcome(body);
     this.#state = { kind: "open" };
     this.requests.open(welcome);
     this.#options.onOpen(server);
@@ -156,16 +163,16 @@ export class ClientSession extends Session {
 
 interface ClientRequestsOptions {
   readonly limits: IpcLimits;
-  readonly seqMax: number;
+  readonly maxSeq: number;
   readonly writer: FrameWriter;
   readonly now: () => number;
   readonly wake: () => void;
-  readonly report: Report;
+  readonly report: ErrorReporter;
 }
 
 const never = Number.POSITIVE_INFINITY;
 /** The `seq` of a request that was cancelled before being sent. It stays in the queue and is skipped when its turn comes. */
-const givenUp = -1;
+const cancelledSeq = -1;
 
 /**
  * Multiplexes a client's requests: numbers them, keeps as many in flight as the server allows, and routes each response to its caller. A
@@ -173,11 +180,11 @@ const givenUp = -1;
  */
 class ClientRequests implements LinkCarrier {
   readonly #options: ClientRequestsOptions;
-  readonly report: Report;
-  readonly #open = new BusyMap<number, AnyExchange>();
-  /** Unsent requests, oldest first, starting at index `#waitingFrom`. */
-  #waiting: AnyExchange[] = [];
-  #waitingFrom = 0;
+  readonly report: ErrorReporter;
+  readonly #open = new ChurnMap<number, AnyExchange>();
+  /** Unsent requests, oldest first, starting at index `#queueStart`. */
+  #queue: AnyExchange[] = [];
+  #queueStart = 0;
   #lastSeq = 0;
   #welcome: Welcome | undefined;
   #deadlineMs = never;
@@ -204,30 +211,30 @@ class ClientRequests implements LinkCarrier {
   /** Call when the handshake completes, to send the queued requests. */
   open(welcome: Welcome): void {
     this.#welcome = welcome;
-    this.#sendWaiting();
+    this.#sendQueued();
   }
 
   /** Sends or queues a request. Its response or error is delivered to `exchange`. */
   begin(exchange: AnyExchange): void {
     if (this.#endedBy !== undefined) exchange.failed(this.#endedBy);
-    else if (this.#hasRoom && this.#waiting.length === this.#waitingFrom) this.#send(exchange);
-    else if (this.#waiting.length - this.#waitingFrom >= waitingCallsMax) {
-      exchange.failed(new KronError("KRON_IPC_OVERLOADED", `Too many queued requests (limit: ${waitingCallsMax})`));
+    else if (this.#hasRoom && this.#queue.length === this.#queueStart) this.#send(exchange);
+    else if (this.#queue.length - this.#queueStart >= maxQueuedRequests) {
+      exchange.failed(new KronError("KRON_IPC_OVERLOADED", `Too many queued requests (limit: ${maxQueuedRequests})`));
     } else {
       // Compact the queue occasionally, since it may never drain completely.
-      if (this.#waitingFrom > this.#waiting.length / 2) {
-        this.#waiting = this.#waiting.slice(this.#waitingFrom);
-        this.#waitingFrom = 0;
+      if (this.#queueStart > this.#queue.length / 2) {
+        this.#queue = this.#queue.slice(this.#queueStart);
+        this.#queueStart = 0;
       }
-      this.#waiting.push(exchange);
-      this.#watch(exchange);
+      this.#queue.push(exchange);
+      this.#trackDeadline(exchange);
     }
   }
 
   /** Cancels a request. Notifies the server but not the caller. */
-  giveUp(exchange: AnyExchange): void {
+  cancelRequest(exchange: AnyExchange): void {
     const { seq, channel } = exchange;
-    if (seq === 0) exchange.seq = givenUp;
+    if (seq === 0) exchange.seq = cancelledSeq;
     else if (this.#open.get(seq) === exchange) {
       this.#open.set(seq, abandonedExchange(channel, seq));
       this.#frame(FRAME_KIND.cancel, seq, channel, []);
@@ -256,68 +263,68 @@ class ClientRequests implements LinkCarrier {
   handle(frame: IncomingFrame): void {
     const { kind, seq, body } = frame;
     const exchange = this.#open.get(seq);
-    if (exchange === undefined || exchange.channel !== frame.channel) throw unexpected(frame);
+    if (exchange === undefined || exchange.channel !== frame.channel) throw unexpectedFrameError(frame);
     switch (kind) {
       case FRAME_KIND.response: {
-        if (exchange.channel === CHANNEL.stream) throw unexpected(frame);
-        if (exchange.answered(readResponse(body))) this.#remove(seq);
+        if (exchange.channel === CHANNEL.stream) throw unexpectedFrameError(frame);
+        if (exchange.onResponse(parseResponse(body))) this.#remove(seq);
         return;
       }
       case FRAME_KIND.error: {
-        const error = readError(body);
+        const error = parseErrorFrame(body);
         this.#remove(seq);
         if (exchange.channel === CHANNEL.link) exchange.link?.closed(error);
         exchange.failed(error);
         return;
       }
       case FRAME_KIND.items:
-        if (exchange.channel !== CHANNEL.stream) throw unexpected(frame);
+        if (exchange.channel !== CHANNEL.stream) throw unexpectedFrameError(frame);
         exchange.items(body);
         return;
       case FRAME_KIND.end:
-        if (exchange.channel !== CHANNEL.stream) throw unexpected(frame);
-        fields(body, 0, "an end");
+        if (exchange.channel !== CHANNEL.stream) throw unexpectedFrameError(frame);
+        checkFieldCount(body, 0, "an end");
         this.#remove(seq);
         exchange.ended();
         return;
       case FRAME_KIND.messages:
-        if (exchange.channel !== CHANNEL.link) throw unexpected(frame);
-        exchange.link?.receive(readMessages(body), frame.bodyBytes);
+        if (exchange.channel !== CHANNEL.link) throw unexpectedFrameError(frame);
+        exchange.link?.receive(parseMessages(body), frame.bodyBytes);
         return;
       case FRAME_KIND.close: {
-        if (exchange.channel !== CHANNEL.link) throw unexpected(frame);
-        const error = body.length === 0 ? undefined : readError(body);
+        if (exchange.channel !== CHANNEL.link) throw unexpectedFrameError(frame);
+        const error = body.length === 0 ? undefined : parseErrorFrame(body);
         this.#remove(seq);
         exchange.link?.closed(error);
         exchange.failed(error ?? new KronError("KRON_CANCELLED", "The link was closed"));
         return;
       }
       default:
-        throw unexpected(frame);
+        throw unexpectedFrameError(frame);
     }
   }
 
   /** Fails the requests whose deadline has passed. */
   expire(now: number): void {
     this.#deadlineMs = never;
-    for (const exchange of [...this.#waiting.slice(this.#waitingFrom), ...this.#open.values()]) {
-      if (exchange.seq === givenUp) continue;
-      if (exchange.deadlineAtMs > now) this.#watch(exchange);
+    for (const exchange of [...this.#queue.slice(this.#queueStart), ...this.#open.values()]) {
+      if (exchange.seq === cancelledSeq) continue;
+      if (exchange.deadlineAtMs > now) this.#trackDeadline(exchange);
       else {
-        this.giveUp(exchange);
-        exchange.failed(late(exchange));
+        this.cancelRequest(exchange);
+        exchange.failed(deadlineError(exchange));
       }
     }
   }
 
   /** Call when the connection has closed. Fails all current and future requests. */
   abandon(error: KronError | undefined): void {
-    const lost = lostBy(error);
+    const lost = disconnectedError(error);
     this.#endedBy = lost;
-    const all = [...this.#open.values(), ...this.#waiting.slice(this.#waitingFrom)];
+    const all = [...this.#open.values(), ...this.#queue.slice(this.#queueStart)];
     this.#open.clear();
-    this.#waiting = [];
-    this.#waitingFrom = 0;
+    this.#queue = [];
+    this.#queueStart = 0;
     for (const exchange of all) {
       if (exchange.channel === CHANNEL.link) exchange.link?.closed(error);
       exchange.failed(lost);
@@ -326,34 +333,34 @@ class ClientRequests implements LinkCarrier {
 
   /** Call when the output queue shrinks, to send queued requests. */
   drained(): void {
-    if (this.#waiting.length > this.#waitingFrom) this.#sendWaiting();
+    if (this.#queue.length > this.#queueStart) this.#sendQueued();
   }
 
   get #hasRoom(): boolean {
     if (this.#welcome === undefined || this.#open.size >= this.#welcome.inFlightMax) return false;
     // Only encode requests when there's room, so that many large ones can't exhaust memory.
-    return this.queuedBytes <= this.#options.limits.queuedBytesSoft;
+    return this.queuedBytes <= this.#options.limits.softMaxQueuedBytes;
   }
 
   #remove(seq: number): void {
     this.#open.delete(seq);
-    if (this.#waiting.length > this.#waitingFrom) this.#sendWaiting();
+    if (this.#queue.length > this.#queueStart) this.#sendQueued();
   }
 
-  #sendWaiting(): void {
-    while (this.#hasRoom && this.#waitingFrom < this.#waiting.length) {
-      const exchange = this.#waiting[this.#waitingFrom] as AnyExchange;
-      this.#waitingFrom += 1;
-      if (exchange.seq !== givenUp) this.#send(exchange);
+  #sendQueued(): void {
+    while (this.#hasRoom && this.#queueStart < this.#queue.length) {
+      const exchange = this.#queue[this.#queueStart] as AnyExchange;
+      this.#queueStart += 1;
+      if (exchange.seq !== cancelledSeq) this.#send(exchange);
     }
-    if (this.#waitingFrom < this.#waiting.length) return;
-    this.#waiting = [];
-    this.#waitingFrom = 0;
+    if (this.#queueStart < this.#queue.length) return;
+    this.#queue = [];
+    this.#queueStart = 0;
   }
 
   #send(exchange: AnyExchange): void {
     const { channel, method, deadlineMs, params, window } = exchange;
-    if (this.#lastSeq >= this.#options.seqMax) {
+    if (this.#lastSeq >= this.#options.maxSeq) {
       exchange.failed(
         new KronError("KRON_IPC_OVERLOADED", "This connection has run out of request numbers", { hint: "Reconnect" }),
       );
@@ -372,12 +379,12 @@ class ClientRequests implements LinkCarrier {
     exchange.seq = seq;
     this.#open.set(seq, exchange);
     if (exchange.channel === CHANNEL.link)
-      exchange.link = new SessionLink(this, seq, this.#options.limits.keptBytesMax);
-    this.#watch(exchange);
+      exchange.link = new SessionLink(this, seq, this.#options.limits.maxBufferedBytes);
+    this.#trackDeadline(exchange);
     this.#options.wake();
   }
 
-  #watch({ deadlineAtMs }: AnyExchange): void {
+  #trackDeadline({ deadlineAtMs }: AnyExchange): void {
     if (deadlineAtMs >= this.#deadlineMs) return;
     this.#deadlineMs = deadlineAtMs;
     this.#options.wake();
@@ -389,13 +396,13 @@ class ClientRequests implements LinkCarrier {
   }
 }
 
-function late({ method, deadlineMs }: AnyExchange): KronError {
+function deadlineError({ method, deadlineMs }: AnyExchange): KronError {
   return new KronError("KRON_DEADLINE", `${method} timed out after ${deadlineMs} ms`, {
     details: { method, deadlineMs },
   });
 }
 
-function lostBy(error: KronError | undefined): KronError {
+function disconnectedError(error: KronError | undefined): KronError {
   const why = error === undefined ? "it was closed" : `${error.code}: ${error.message}`;
   return new KronError("KRON_DISCONNECTED", `The connection was lost before a response arrived (${why})`, {
     cause: error,
@@ -419,7 +426,7 @@ export interface Exchange {
   /** The request number, or 0 until it's sent. */
   seq: number;
   /** Receives the response. Returns true if no more frames will follow. */
-  answered(value: unknown): boolean;
+  onResponse(value: unknown): boolean;
   /** Receives the request's error. No more frames follow. */
   failed(error: KronError): void;
 }
@@ -458,7 +465,7 @@ function abandonedExchange(channel: Channel, seq: number): AnyExchange {
     deadlineMs: 0,
     deadlineAtMs: Number.POSITIVE_INFINITY,
     link: undefined,
-    answered: () => channel !== CHANNEL.link,
+    onResponse: () => channel !== CHANNEL.link,
     failed: ignore,
     items: ignore,
     ended: ignore,
@@ -466,7 +473,7 @@ function abandonedExchange(channel: Channel, seq: number): AnyExchange {
 }
 
 /** Returns the error for a call that was cancelled by `signal`. */
-export function cancelledBy(signal: AbortSignal): KronError {
+export function cancellationError(signal: AbortSignal): KronError {
   const { reason } = signal as { reason: unknown };
   if (reason instanceof KronError) return reason;
   return new KronError("KRON_CANCELLED", "The caller cancelled the request", { cause: reason });

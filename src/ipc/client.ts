@@ -5,11 +5,11 @@ import { realpathSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import type { Clock, Link } from "../ports.ts";
 import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
-import { pause, within } from "../system/waiting.ts";
+import { resolvesWithin, sleep } from "../system/waiting.ts";
 import {
   type CallExchange,
   ClientSession,
-  cancelledBy,
+  cancellationError,
   type LinkExchange,
   type StreamExchange,
 } from "./client-session.ts";
@@ -17,13 +17,13 @@ import { Connection } from "./connection.ts";
 import { findEndpoint, type IpcEndpoint, isPrivateDirectory, readToken } from "./endpoint.ts";
 import {
   CHANNEL,
-  deadlineMsMax,
   defaultLimits,
   type IpcLimits,
+  maxDeadlineMs,
+  maxProtocol,
+  minProtocol,
   nonceBytes,
   protocolError,
-  protocolMax,
-  protocolMin,
   type ServerHello,
 } from "./protocol.ts";
 import type { EndListener } from "./session.ts";
@@ -48,27 +48,27 @@ export interface OpenedLink {
   readonly reply: unknown;
 }
 
-type Ending = "channel" | "answered" | "failed";
+type ExchangeSpecificKeys = "channel" | "onResponse" | "failed";
 
 /** What the server reported about itself in the handshake. */
 export type IpcServerInfo = Pick<ServerHello, "uuid" | "mode" | "pid">;
 
-const callMs = 30_000;
-const windowDefault = 256;
+const defaultCallTimeoutMs = 30_000;
+const defaultWindow = 256;
 const never = Number.POSITIVE_INFINITY;
 
 /** A connection to a data directory's server. */
 export class IpcClient {
   readonly server: IpcServerInfo;
   readonly #session: ClientSession;
-  readonly #dialled: Dialled;
+  readonly #openSession: OpenSession;
   readonly #clock: Clock;
 
-  private constructor(dialled: Dialled, clock: Clock) {
-    const { uuid, mode, pid } = dialled.server;
+  private constructor(openSessionInfo: OpenSession, clock: Clock) {
+    const { uuid, mode, pid } = openSessionInfo.server;
     this.server = { uuid, mode, pid };
-    this.#session = dialled.session;
-    this.#dialled = dialled;
+    this.#session = openSessionInfo.session;
+    this.#openSession = openSessionInfo;
     this.#clock = clock;
   }
 
@@ -85,14 +85,14 @@ export class IpcClient {
    * Opens a session over an already authenticated socket. Rejects with `KRON_UNREACHABLE`, `KRON_IPC_VERSION`, or an error that the server
    * sent.
    */
-  static async over(socket: Socket, options: IpcClientOptions): Promise<IpcClient> {
-    const { clock, deadlineMs = connectMs } = options;
-    const late = () => new KronError("KRON_UNREACHABLE", `The server didn't respond within ${deadlineMs} ms`);
+  static async overSocket(socket: Socket, options: IpcClientOptions): Promise<IpcClient> {
+    const { clock, deadlineMs = defaultConnectTimeoutMs } = options;
+    const timeoutError = () => new KronError("KRON_UNREACHABLE", `The server didn't respond within ${deadlineMs} ms`);
     const opening = openSession(socket, undefined, 0, options);
-    const dialled = await openedWithin(opening, clock, deadlineMs, late).catch((error: unknown) => {
-      throw refusal("that address", error);
+    const openSessionInfo = await openedWithin(opening, clock, deadlineMs, timeoutError).catch((error: unknown) => {
+      throw toConnectError("that address", error);
     });
-    return new IpcClient(dialled, clock);
+    return new IpcClient(openSessionInfo, clock);
   }
 
   /** Bytes not yet written to the socket. */
@@ -106,24 +106,24 @@ export class IpcClient {
    */
   call(method: string, params: unknown = null, options: CallOptions = {}): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const answered = (value: unknown): boolean => {
+      const onResponse = (value: unknown): boolean => {
         resolve(value);
         return true;
       };
-      const exchange = { channel: CHANNEL.call, ...this.#request(method, params, options), answered, failed: reject };
+      const exchange = { channel: CHANNEL.call, ...this.#request(method, params, options), onResponse, failed: reject };
       this.#begin(exchange, options.signal);
     });
   }
 
   /** Opens a stream. If it fails, the iterator rejects once with the error. Breaking out of a `for await` loop cancels the request. */
   stream(method: string, params: unknown = null, options: StreamOptions = {}): AsyncIterableIterator<unknown> {
-    const { window = windowDefault, signal } = options;
+    const { window = defaultWindow, signal } = options;
     const { requests } = this.#session;
-    let forget: () => void = () => undefined;
-    const stream = new ClientStream(requests, { method, params, window }, () => forget());
+    let removeAbortListener: () => void = () => undefined;
+    const stream = new ClientStream(requests, { method, params, window }, () => removeAbortListener());
     if (signal !== undefined) {
-      const cancel = (): void => stream.cancel(cancelledBy(signal));
-      forget = () => signal.removeEventListener("abort", cancel);
+      const cancel = (): void => stream.cancel(cancellationError(signal));
+      removeAbortListener = () => signal.removeEventListener("abort", cancel);
       if (signal.aborted) {
         cancel();
         return stream;
@@ -141,7 +141,7 @@ export class IpcClient {
         channel: CHANNEL.link,
         ...this.#request(method, params, options),
         link: undefined,
-        answered: (reply) => {
+        onResponse: (reply) => {
           // An open link has no deadline.
           exchange.deadlineAtMs = never;
           if (exchange.link !== undefined) resolve({ link: exchange.link, reply });
@@ -161,11 +161,15 @@ export class IpcClient {
   /** Closes the connection, failing pending requests with `KRON_DISCONNECTED`. Resolves once the socket is closed. */
   close(): Promise<void> {
     this.#session.close();
-    return this.#dialled.gone;
+    return this.#openSession.closed;
   }
 
-  #request(method: string, params: unknown, { deadlineMs = callMs }: CallOptions): Omit<CallExchange, Ending> {
-    const ms = deadlineMs === 0 ? 0 : Math.min(deadlineMsMax, Math.max(1, Math.ceil(deadlineMs)));
+  #request(
+    method: string,
+    params: unknown,
+    { deadlineMs = defaultCallTimeoutMs }: CallOptions,
+  ): Omit<CallExchange, ExchangeSpecificKeys> {
+    const ms = deadlineMs === 0 ? 0 : Math.min(maxDeadlineMs, Math.max(1, Math.ceil(deadlineMs)));
     const deadlineAtMs = ms === 0 ? never : this.#clock.monotonicMs() + ms;
     return { method, params, window: 0, deadlineMs: ms, deadlineAtMs, seq: 0 };
   }
@@ -173,41 +177,45 @@ export class IpcClient {
   #begin(exchange: CallExchange | LinkExchange, signal: AbortSignal | undefined): void {
     const { requests } = this.#session;
     if (signal === undefined) requests.begin(exchange);
-    else if (signal.aborted) exchange.failed(cancelledBy(signal));
-    else requests.begin(cancellable(exchange, signal, () => requests.giveUp(exchange)));
+    else if (signal.aborted) exchange.failed(cancellationError(signal));
+    else requests.begin(cancellable(exchange, signal, () => requests.cancelRequest(exchange)));
   }
 }
 
 /** Wires `signal` to cancel `exchange` until it settles. */
-function cancellable<T extends CallExchange | LinkExchange>(exchange: T, signal: AbortSignal, giveUp: () => void): T {
-  const { answered, failed } = exchange;
+function cancellable<T extends CallExchange | LinkExchange>(
+  exchange: T,
+  signal: AbortSignal,
+  cancelRequest: () => void,
+): T {
+  const { onResponse, failed } = exchange;
   const cancel = (): void => {
-    giveUp();
-    failed(cancelledBy(signal));
+    cancelRequest();
+    failed(cancellationError(signal));
   };
-  const forget = (): void => signal.removeEventListener("abort", cancel);
+  const removeAbortListener = (): void => signal.removeEventListener("abort", cancel);
   signal.addEventListener("abort", cancel, { once: true });
-  exchange.answered = (value) => {
-    forget();
-    return answered(value);
+  exchange.onResponse = (value) => {
+    removeAbortListener();
+    return onResponse(value);
   };
   exchange.failed = (error) => {
-    forget();
+    removeAbortListener();
     failed(error);
   };
   return exchange;
 }
 
-const connectMs = 5_000;
+const defaultConnectTimeoutMs = 5_000;
 /** The delay before retrying a busy endpoint. */
-const busyMs = 20;
+const busyRetryMs = 20;
 
 /** Connects to the server for `directory`. Rejects like `IpcClient.connect`. */
-async function dial(directory: string, options: IpcClientOptions): Promise<Dialled> {
+async function dial(directory: string, options: IpcClientOptions): Promise<OpenSession> {
   const endpoint = isPrivateDirectory(directory) ? findEndpoint(realpathSync(directory)) : undefined;
   const token = endpoint === undefined ? undefined : readToken(directory);
   if (endpoint === undefined || token === undefined) throw unreachable(directory, "no process is serving it");
-  const deadlineMs = options.deadlineMs ?? connectMs;
+  const deadlineMs = options.deadlineMs ?? defaultConnectTimeoutMs;
   const { clock } = options;
   const dueMs = clock.monotonicMs() + deadlineMs;
   for (;;) {
@@ -215,8 +223,8 @@ async function dial(directory: string, options: IpcClientOptions): Promise<Diall
       return await tryOnce(directory, endpoint, token, dueMs, options);
     } catch (error) {
       // A Unix socket's backlog can fill up briefly when many clients connect at once.
-      if (!isBusy(error) || clock.monotonicMs() + busyMs >= dueMs) throw refusal(directory, error);
-      await pause(clock, busyMs);
+      if (!isBusy(error) || clock.monotonicMs() + busyRetryMs >= dueMs) throw toConnectError(directory, error);
+      await sleep(clock, busyRetryMs);
     }
   }
 }
@@ -227,19 +235,19 @@ async function tryOnce(
   token: Uint8Array,
   dueMs: number,
   options: IpcClientOptions,
-): Promise<Dialled> {
-  const { clock, deadlineMs = connectMs } = options;
+): Promise<OpenSession> {
+  const { clock, deadlineMs = defaultConnectTimeoutMs } = options;
   const port = endpoint.kind === "tcp" ? endpoint.port : 0;
   const socket = connect(
     endpoint.kind === "unix" ? { path: endpoint.path } : { host: endpoint.host, port, noDelay: true },
   );
   const opening = openSession(socket, token, port, options);
-  const leftMs = Math.max(0, dueMs - clock.monotonicMs());
-  return openedWithin(opening, clock, leftMs, () => unreachable(directory, `no response within ${deadlineMs} ms`));
+  const remainingMs = Math.max(0, dueMs - clock.monotonicMs());
+  return openedWithin(opening, clock, remainingMs, () => unreachable(directory, `no response within ${deadlineMs} ms`));
 }
 
 /** A connection that closes during the handshake hasn't carried any requests, so we report the server as unreachable. */
-function refusal(directory: string, error: unknown): unknown {
+function toConnectError(directory: string, error: unknown): unknown {
   // This process was suspended or busy, so it's worth retrying.
   if (isKronError(error, "KRON_IPC_PROTOCOL") && error.details?.fault === "slow") {
     return unreachable(directory, "this process was too slow to complete the handshake", error);
@@ -263,7 +271,7 @@ function unreachable(directory: string, why: string, cause?: unknown): KronError
 
 interface StreamSource {
   grant(seq: number, count: number): void;
-  giveUp(exchange: StreamExchange): void;
+  cancelRequest(exchange: StreamExchange): void;
 }
 
 /** The request that opens a stream. */
@@ -290,18 +298,18 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   deadlineAtMs = Number.POSITIVE_INFINITY;
   seq = 0;
   readonly #source: StreamSource;
-  readonly #onOver: () => void;
+  readonly #onDone: () => void;
   #items: unknown[] = [];
   #from = 0;
   #readers: Reader[] = [];
   #credit: number;
   /** Items consumed since credit was last granted. */
-  #taken = 0;
+  #consumed = 0;
   #end: "open" | "ended" | { readonly error: KronError } = "open";
 
-  constructor(source: StreamSource, { method, params, window }: StreamRequest, onOver: () => void) {
+  constructor(source: StreamSource, { method, params, window }: StreamRequest, onDone: () => void) {
     this.#source = source;
-    this.#onOver = onOver;
+    this.#onDone = onDone;
     this.method = method;
     this.params = params;
     this.window = window;
@@ -326,7 +334,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
     this.#items = [];
     this.#from = 0;
     if (this.#end === "open") {
-      this.#source.giveUp(this);
+      this.#source.cancelRequest(this);
       this.ended();
     }
     this.#end = "ended";
@@ -336,7 +344,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   /** Cancels the stream on the consumer's behalf, failing it with `error`. */
   cancel(error: KronError): void {
     if (this.#end !== "open") return;
-    this.#source.giveUp(this);
+    this.#source.cancelRequest(this);
     this.failed(error);
   }
 
@@ -347,7 +355,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
       const reader = this.#readers.shift();
       if (reader === undefined) this.#items.push(item);
       else {
-        this.#count();
+        this.#countConsumed();
         reader.resolve({ done: false, value: item });
       }
     }
@@ -356,20 +364,20 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   ended(): void {
     if (this.#end !== "open") return;
     this.#end = "ended";
-    this.#onOver();
+    this.#onDone();
     for (const { resolve } of this.#readers.splice(0)) resolve(done);
   }
 
   failed(error: KronError): void {
     if (this.#end !== "open") return;
-    this.#onOver();
+    this.#onDone();
     const [first, ...others] = this.#readers.splice(0);
     this.#end = first === undefined ? { error } : "ended";
     first?.reject(error);
     for (const { resolve } of others) resolve(done);
   }
 
-  answered(): boolean {
+  onResponse(): boolean {
     throw protocolError("Expected stream items, got a response");
   }
 
@@ -380,17 +388,17 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
       this.#items = [];
       this.#from = 0;
     }
-    this.#count();
+    this.#countConsumed();
     return item;
   }
 
   /** Grants credit half a window at a time, so that one frame covers many items. */
-  #count(): void {
-    this.#taken += 1;
-    if (this.#taken * 2 < this.window || this.#end !== "open") return;
-    this.#source.grant(this.seq, this.#taken);
-    this.#credit += this.#taken;
-    this.#taken = 0;
+  #countConsumed(): void {
+    this.#consumed += 1;
+    if (this.#consumed * 2 < this.window || this.#end !== "open") return;
+    this.#source.grant(this.seq, this.#consumed);
+    this.#credit += this.#consumed;
+    this.#consumed = 0;
   }
 }
 
@@ -407,17 +415,17 @@ export interface IpcClientOptions {
 }
 
 /** An open session. */
-export interface Dialled {
+export interface OpenSession {
   readonly server: ServerHello;
   readonly session: ClientSession;
   /** Resolves once the socket is closed. */
-  readonly gone: Promise<void>;
+  readonly closed: Promise<void>;
 }
 
 /** A session whose handshake is in progress. */
 export interface Opening {
   /** Rejects if the session ends before the handshake completes. */
-  readonly opened: Promise<Dialled>;
+  readonly opened: Promise<OpenSession>;
   destroy(): void;
 }
 
@@ -429,36 +437,36 @@ function openSession(socket: Socket, token: Uint8Array | undefined, port: number
   const { clock } = options;
   const limits = { ...defaultLimits, ...options.limits };
   if (options.keepAlive === false) socket.unref();
-  let onGone: () => void = () => undefined;
-  const gone = new Promise<void>((resolve) => {
-    onGone = resolve;
+  let onClosed: () => void = () => undefined;
+  const closed = new Promise<void>((resolve) => {
+    onClosed = resolve;
   });
-  const opened = new Promise<Dialled>((resolve, reject) => {
+  const opened = new Promise<OpenSession>((resolve, reject) => {
     const session: ClientSession = new ClientSession({
       limits,
       now: () => clock.monotonicMs(),
       report: options.report ?? throwLater,
       token,
-      hello: { protocolMin, protocolMax, pid: process.pid, port, nonce: new Uint8Array(randomBytes(nonceBytes)) },
-      onOpen: (server) => resolve({ server, session, gone }),
+      hello: { minProtocol, maxProtocol, pid: process.pid, port, nonce: new Uint8Array(randomBytes(nonceBytes)) },
+      onOpen: (server) => resolve({ server, session, closed }),
       onEnd: (error) => reject(error ?? new KronError("KRON_DISCONNECTED", "The connection was closed")),
     });
-    new Connection(socket, session, { clock, closeMs: limits.closeMs, onGone });
+    new Connection(socket, session, { clock, closeMs: limits.closeTimeoutMs, onClosed });
   });
   return { opened, destroy: () => socket.destroy() };
 }
 
-/** Waits for the handshake. After `ms`, destroys the session and rejects with the error from `late`. */
+/** Waits for the handshake. After `ms`, destroys the session and rejects with the error from `timeoutError`. */
 async function openedWithin(
   { opened, destroy }: Opening,
   clock: Clock,
   ms: number,
-  late: () => KronError,
-): Promise<Dialled> {
+  timeoutError: () => KronError,
+): Promise<OpenSession> {
   try {
     const settled = opened.catch(() => undefined);
-    if (await within(clock, settled, ms)) return await opened;
-    throw late();
+    if (await resolvesWithin(clock, settled, ms)) return await opened;
+    throw timeoutError();
   } catch (error) {
     destroy();
     throw error;

@@ -5,7 +5,7 @@
 
 import type { Socket } from "node:net";
 import type { CancelWait, Clock } from "../ports.ts";
-import { atEndOfTurn, waitMsMax } from "../system/system.ts";
+import { atEndOfTurn, maxWaitMs } from "../system/system.ts";
 import type { Session } from "./session.ts";
 
 /** Options for `Connection`. */
@@ -14,7 +14,7 @@ export interface ConnectionOptions {
   /** How long to wait for the peer to close after the session has ended. */
   readonly closeMs: number;
   /** Called once, when the socket has closed and the session has ended. */
-  readonly onGone: () => void;
+  readonly onClosed: () => void;
 }
 
 /** Pumps bytes between a socket and a session. */
@@ -27,7 +27,7 @@ export class Connection {
   #isWriting = false;
   #isClosing = false;
   #isPaused = false;
-  #isGone = false;
+  #isClosed = false;
   #cancelTimer: CancelWait | undefined;
   #timerAtMs = Number.POSITIVE_INFINITY;
   #socketError: Error | undefined;
@@ -37,12 +37,12 @@ export class Connection {
     this.#session = session;
     this.#options = options;
     session.onWake = () => this.#wake();
-    socket.on("data", (chunk: Buffer) => this.#received(chunk));
+    socket.on("data", (chunk: Buffer) => this.#onData(chunk));
     socket.on("error", (error) => {
       this.#socketError = error;
     });
     socket.on("end", () => session.lost(this.#socketError));
-    socket.on("close", () => this.#closed());
+    socket.on("close", () => this.#onClose());
     this.#wake();
   }
 
@@ -51,15 +51,15 @@ export class Connection {
     this.#socket.destroy();
   }
 
-  #received(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     const session = this.#session;
     if (session.isEnded) return;
     session.feed(chunk);
-    this.#steer();
+    this.#syncWithSession();
   }
 
   /** Pauses or resumes reading and re-arms the timer, to match the session's current state. */
-  #steer(): void {
+  #syncWithSession(): void {
     const session = this.#session;
     const isPaused = !session.isEnded && !session.wantsInput;
     if (isPaused !== this.#isPaused) {
@@ -72,31 +72,31 @@ export class Connection {
 
   #wake(): void {
     if (this.#session.wakeAtMs < this.#timerAtMs) this.#arm(this.#session.wakeAtMs);
-    if (this.#isFlushing || this.#isWriting || this.#isGone) return;
+    if (this.#isFlushing || this.#isWriting || this.#isClosed) return;
     this.#isFlushing = true;
     atEndOfTurn(this.#flushNow);
   }
 
   #flush(): void {
     this.#isFlushing = false;
-    if (this.#isWriting || this.#isGone) return;
+    if (this.#isWriting || this.#isClosed) return;
     const bytes = this.#session.takeOutput();
     if (bytes === undefined) {
       if (this.#session.isEnded) this.#finish();
       return;
     }
     this.#isWriting = true;
-    this.#socket.write(bytes, () => this.#written());
-    this.#steer();
+    this.#socket.write(bytes, () => this.#onWritten());
+    this.#syncWithSession();
   }
 
-  #written(): void {
+  #onWritten(): void {
     const session = this.#session;
     this.#isWriting = false;
     session.sent();
-    if (this.#isGone) return;
+    if (this.#isClosed) return;
     if (this.#isPaused && session.wantsInput) session.resume();
-    this.#steer();
+    this.#syncWithSession();
     this.#wake();
   }
 
@@ -112,26 +112,26 @@ export class Connection {
   }
 
   #arm(atMs: number): void {
-    if (this.#isGone || this.#isClosing) return;
+    if (this.#isClosed || this.#isClosing) return;
     this.#cancelTimer?.();
     this.#timerAtMs = atMs;
-    const delayMs = Math.min(waitMsMax, Math.max(0, atMs - this.#options.clock.monotonicMs()));
+    const delayMs = Math.min(maxWaitMs, Math.max(0, atMs - this.#options.clock.monotonicMs()));
     // Read any input that arrived while this process was busy first, so that the delay isn't blamed on the peer.
     this.#cancelTimer = this.#options.clock.wakeAfter(delayMs, () => atEndOfTurn(() => this.#tick()), false);
   }
 
   #tick(): void {
     this.#timerAtMs = Number.POSITIVE_INFINITY;
-    if (this.#isGone) return;
+    if (this.#isClosed) return;
     this.#session.tick();
-    this.#steer();
+    this.#syncWithSession();
   }
 
-  #closed(): void {
-    if (this.#isGone) return;
-    this.#isGone = true;
+  #onClose(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#cancelTimer?.();
     this.#session.lost(this.#socketError);
-    this.#options.onGone();
+    this.#options.onClosed();
   }
 }

@@ -10,20 +10,20 @@ import { closeSync, constants, fstatSync, fsyncSync, lstatSync, openSync, readSy
 import type { Socket } from "node:net";
 import { dirname, join } from "node:path";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
-import { exposure, keepsModes, userOfProcess } from "../journal/fs/ownership.ts";
+import { checkPrivate, currentUid, supportsModes } from "../journal/fs/ownership.ts";
 import type { Random } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 
 /** The Unix socket's file name. */
-export const socketName = "kron.sock";
+export const socketFileName = "kron.sock";
 /** The name of the file that records the port. */
-export const portName = "kron.port";
+export const portFileName = "kron.port";
 /** The loopback address that servers listen on. */
 export const loopback = "127.0.0.1";
 
 // The OS limit of 107 bytes, minus the suffix that `server.ts` adds while creating the socket.
-const socketPathBytesMax = 103;
-const portFileBytesMax = 1_024;
+const maxSocketPathBytes = 103;
+const maxPortFileBytes = 1_024;
 
 /** Where a server listens. */
 export type IpcEndpoint =
@@ -32,12 +32,12 @@ export type IpcEndpoint =
 
 /** Returns the directory's Unix socket path, or undefined on Windows or if the path is too long. */
 export function socketPath(directory: string): string | undefined {
-  const path = join(directory, socketName);
-  return process.platform === "win32" || Buffer.byteLength(path) > socketPathBytesMax ? undefined : path;
+  const path = join(directory, socketFileName);
+  return process.platform === "win32" || Buffer.byteLength(path) > maxSocketPathBytes ? undefined : path;
 }
 
 /** Returns the temporary path that the socket is created under before being renamed to `path`. */
-export function firstSocketPath(path: string): string {
+export function temporarySocketPath(path: string): string {
   return `${path}.new`;
 }
 
@@ -56,7 +56,7 @@ export function isSocketAt(path: string): boolean {
 export function findEndpoint(directory: string): IpcEndpoint | undefined {
   const path = socketPath(directory);
   if (path !== undefined && isSocketAt(path)) return { kind: "unix", path };
-  return readPort(join(directory, portName));
+  return readPort(join(directory, portFileName));
 }
 
 /** Encodes the contents of `kron.port`. */
@@ -65,18 +65,18 @@ export function portFileContent(port: number, pid: number): Uint8Array {
 }
 
 function readPort(path: string): IpcEndpoint | undefined {
-  const refuse = (why: string): KronError =>
+  const createError = (why: string): KronError =>
     new KronError("KRON_IPC_ENDPOINT", `Cannot use the port file ${path}: ${why}`, {
       hint: "Find out what created it, then move it out of the way",
     });
-  const bytes = readPrivateFile(path, portFileBytesMax, refuse);
+  const bytes = readPrivateFile(path, maxPortFileBytes, createError);
   if (bytes === undefined) return undefined;
-  const endpoint = endpointIn(bytes.toString());
-  if (endpoint === undefined) throw refuse("it doesn't contain a valid port");
+  const endpoint = parsePortFile(bytes.toString());
+  if (endpoint === undefined) throw createError("it doesn't contain a valid port");
   return endpoint;
 }
 
-function endpointIn(text: string): IpcEndpoint | undefined {
+function parsePortFile(text: string): IpcEndpoint | undefined {
   try {
     const { port } = JSON.parse(text) as { port?: unknown };
     if (typeof port !== "number" || !Number.isInteger(port) || port <= 0 || port >= 0x1_0000) return undefined;
@@ -102,32 +102,32 @@ export function prepareRemote(socket: Socket): void {
 // symbolic link) and the token inside it. Both are checked on every use.
 
 /** Whether `directory` exists. Throws `KRON_DIR_UNUSABLE` if it exists but isn't a directory that's owned by `uid` and closed to others. */
-export function isPrivateDirectory(directory: string, uid = userOfProcess()): boolean {
+export function isPrivateDirectory(directory: string, uid = currentUid()): boolean {
   const found = lstatSync(directory, { throwIfNoEntry: false });
   if (found === undefined) return false;
-  const refuse = (why: string, hint: string): KronError =>
+  const createError = (why: string, hint: string): KronError =>
     new KronError("KRON_DIR_UNUSABLE", `Cannot use ${directory} as a private directory: ${why}`, { hint });
   if (!found.isDirectory()) {
-    throw refuse("it isn't a directory (symbolic links aren't followed)", "Use the real path");
+    throw createError("it isn't a directory (symbolic links aren't followed)", "Use the real path");
   }
-  const why = exposure(found, uid);
-  if (why === undefined || !keepsModes(directory)) return true;
+  const why = checkPrivate(found, uid);
+  if (why === undefined || !supportsModes(directory)) return true;
   const isOurs = found.uid === uid;
-  throw refuse(
+  throw createError(
     why,
     isOurs ? `If no other user needs it: chmod 700 ${directory}` : `Run as its owner, user ${found.uid}`,
   );
 }
 
 /**
- * Reads a small private file, or returns undefined if it doesn't exist. `refuse` creates the error for a file that's too large, not a
+ * Reads a small private file, or returns undefined if it doesn't exist. `createError` creates the error for a file that's too large, not a
  * regular file, owned by another user, or accessible to others.
  */
 export function readPrivateFile(
   path: string,
-  bytesMax: number,
-  refuse: (why: string) => KronError,
-  uid = userOfProcess(),
+  maxBytes: number,
+  createError: (why: string) => KronError,
+  uid = currentUid(),
 ): Buffer | undefined {
   let file: number;
   try {
@@ -136,15 +136,15 @@ export function readPrivateFile(
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
     if (code === "ENOENT") return undefined;
-    throw refuse(code === "ELOOP" ? "it's a symbolic link" : `it can't be opened (${code})`);
+    throw createError(code === "ELOOP" ? "it's a symbolic link" : `it can't be opened (${code})`);
   }
   try {
     const found = fstatSync(file);
-    const why = found.isFile() ? exposure(found, uid) : "it isn't a regular file";
-    if (why !== undefined && !(found.isFile() && !keepsModes(dirname(path)))) throw refuse(why);
-    if (found.size > bytesMax) throw refuse(`it's too large (${found.size} bytes)`);
-    const bytes = Buffer.alloc(bytesMax);
-    return bytes.subarray(0, readSync(file, bytes, 0, bytesMax, 0));
+    const why = found.isFile() ? checkPrivate(found, uid) : "it isn't a regular file";
+    if (why !== undefined && !(found.isFile() && !supportsModes(dirname(path)))) throw createError(why);
+    if (found.size > maxBytes) throw createError(`it's too large (${found.size} bytes)`);
+    const bytes = Buffer.alloc(maxBytes);
+    return bytes.subarray(0, readSync(file, bytes, 0, maxBytes, 0));
   } finally {
     closeSync(file);
   }
@@ -157,7 +157,7 @@ export function writePrivateFile(path: string, content: Uint8Array): void {
   rmSync(next, { force: true });
   const file = openSync(next, "wx", 0o600);
   try {
-    for (let done = 0; done < content.length; ) done += writeSync(file, content, done);
+    for (let written = 0; written < content.length; ) written += writeSync(file, content, written);
     fsyncSync(file);
   } finally {
     closeSync(file);
@@ -166,19 +166,19 @@ export function writePrivateFile(path: string, content: Uint8Array): void {
 }
 
 /** The token file holds random bytes that only users with access to the directory can read. The token itself is never sent. */
-const tokenName = "kron.token";
+const tokenFileName = "kron.token";
 const tokenBytes = 32;
 
 /** Reads the directory's token, or returns undefined if it has none. Throws `KRON_TOKEN_INVALID`. */
-export function readToken(directory: string, uid = userOfProcess()): Uint8Array | undefined {
-  const path = join(directory, tokenName);
-  const refuse = (why: string): KronError =>
+export function readToken(directory: string, uid = currentUid()): Uint8Array | undefined {
+  const path = join(directory, tokenFileName);
+  const createError = (why: string): KronError =>
     new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${why}`, {
       hint: "Stop Kron, delete the file, and start Kron again to generate a new one",
     });
-  const bytes = readPrivateFile(path, tokenBytes + 1, refuse, uid);
+  const bytes = readPrivateFile(path, tokenBytes + 1, createError, uid);
   if (bytes === undefined) return undefined;
-  if (bytes.length !== tokenBytes) throw refuse(`it isn't ${tokenBytes} bytes long`);
+  if (bytes.length !== tokenBytes) throw createError(`it isn't ${tokenBytes} bytes long`);
   return new Uint8Array(bytes);
 }
 
@@ -193,5 +193,5 @@ export function ensureToken(directory: string, random: Random): Uint8Array {
 
 /** Writes an existing token, which other processes already know, to `directory`. */
 export function writeToken(directory: string, token: Uint8Array): void {
-  writePrivateFile(join(directory, tokenName), token);
+  writePrivateFile(join(directory, tokenFileName), token);
 }

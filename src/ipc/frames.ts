@@ -12,7 +12,7 @@ import {
   writeHeader,
 } from "../journal/format/frame.ts";
 import { KronError } from "../primitives/errors.ts";
-import { batchBytesMax, CHANNEL, kindName, protocolError } from "./protocol.ts";
+import { CHANNEL, kindName, maxBatchBytes, protocolError } from "./protocol.ts";
 
 // A frame's contents are only used after its checksum has been verified. Memory is only allocated for bytes that have actually arrived, and
 // each frame kind has its own size limit. A frame contained in a single chunk is decoded without copying.
@@ -32,7 +32,7 @@ export interface IncomingFrame {
 /** Returns the current body size limit for a frame kind, or undefined if that kind isn't allowed. */
 export type BodyCap = (kind: number) => number | undefined;
 
-const nothing = new Uint8Array(0);
+const emptyBytes = new Uint8Array(0);
 
 /** Reassembles frames from socket chunks. */
 export class FrameReader {
@@ -40,10 +40,10 @@ export class FrameReader {
   readonly #header = emptyHeader();
   #isHeaderRead = false;
   // The unread bytes are `bytes[start, end)`. That's the last chunk, or our own buffer if a frame started in an earlier chunk.
-  #bytes: Uint8Array = nothing;
+  #bytes: Uint8Array = emptyBytes;
   #start = 0;
   #end = 0;
-  #isOwn = false;
+  #ownsBuffer = false;
   #bodyAt = 0;
   readonly #frame: IncomingFrame = {
     kind: 0,
@@ -70,18 +70,18 @@ export class FrameReader {
       this.#bytes = chunk;
       this.#start = 0;
       this.#end = chunk.length;
-      this.#isOwn = false;
+      this.#ownsBuffer = false;
       return;
     }
     const unread = this.#end - this.#start;
-    const wanted = unread + chunk.length;
-    if (!this.#isOwn || this.#end + chunk.length > this.#bytes.length) {
-      const isRoomy = this.#isOwn && wanted <= this.#bytes.length / 2;
-      const target = isRoomy ? this.#bytes : new Uint8Array(Math.max(1024, wanted * 2));
-      if (isRoomy) target.copyWithin(0, this.#start, this.#end);
+    const requiredBytes = unread + chunk.length;
+    if (!this.#ownsBuffer || this.#end + chunk.length > this.#bytes.length) {
+      const canReuse = this.#ownsBuffer && requiredBytes <= this.#bytes.length / 2;
+      const target = canReuse ? this.#bytes : new Uint8Array(Math.max(1024, requiredBytes * 2));
+      if (canReuse) target.copyWithin(0, this.#start, this.#end);
       else target.set(this.#bytes.subarray(this.#start, this.#end));
       this.#bytes = target;
-      this.#isOwn = true;
+      this.#ownsBuffer = true;
       this.#start = 0;
       this.#end = unread;
     }
@@ -94,8 +94,8 @@ export class FrameReader {
     const unread = this.#end - this.#start;
     if (!this.#isHeaderRead) {
       if (unread < frameHeaderBytes) {
-        this.#refuseStranger(unread);
-        if (unread === 0) this.#forget();
+        this.#checkMagic(unread);
+        if (unread === 0) this.#reset();
         return undefined;
       }
       this.#readHeader();
@@ -112,18 +112,18 @@ export class FrameReader {
 
   /** Drops the unread input. */
   discard(): void {
-    this.#forget();
+    this.#reset();
   }
 
-  #forget(): void {
-    this.#bytes = nothing;
+  #reset(): void {
+    this.#bytes = emptyBytes;
     this.#start = 0;
     this.#end = 0;
-    this.#isOwn = false;
+    this.#ownsBuffer = false;
   }
 
   /** Rejects other protocols by their first bytes, without waiting for a full header. */
-  #refuseStranger(unread: number): void {
+  #checkMagic(unread: number): void {
     const isOurs =
       (unread < 1 || this.#bytes[this.#start] === 0x4b) && (unread < 2 || this.#bytes[this.#start + 1] === 0x4e);
     if (!isOurs) throw protocolError("The peer isn't speaking Kron's protocol", { fault: "magic" });
@@ -169,7 +169,7 @@ export class FrameReader {
 }
 
 /** Four times the limit for a payload. This many arrays and maps take about 64 MiB once decoded. */
-const containersMax = 2 ** 20;
+const maxContainers = 2 ** 20;
 
 /** Results preserve `undefined`, so a remote caller gets the same object as a local one. In all other frames it becomes null. */
 function allowsUndefined(kind: number): boolean {
@@ -178,7 +178,7 @@ function allowsUndefined(kind: number): boolean {
 
 function unpack(kind: number, bytes: Uint8Array, start: number, end: number): unknown {
   try {
-    return unpackValue(bytes, start, end, containersMax, allowsUndefined(kind));
+    return unpackValue(bytes, start, end, maxContainers, allowsUndefined(kind));
   } catch (cause) {
     const why = cause instanceof KronError ? cause.message : "the decoder failed";
     throw new KronError("KRON_IPC_PROTOCOL", why, { cause, details: { fault: "body" } });
@@ -189,20 +189,20 @@ function unpack(kind: number, bytes: Uint8Array, start: number, end: number): un
 // messages or stream items share a frame.
 
 const bufferBytes = 64 * 1024;
-const spareBuffersMax = 8;
+const maxSpareBuffers = 8;
 /** A pool of standard-size buffers, shared so that idle connections don't hold any. */
 const spareBuffers: Uint8Array[] = [];
 
 /** A three-byte array header with a 16-bit count, so the count can be filled in last. */
 const batchHeadBytes = 3;
-const batchCountMax = 0xffff;
+const maxBatchCount = 0xffff;
 
 /** Encodes frames into a buffer. */
 export class FrameWriter {
   readonly #header = emptyHeader();
-  #bytes: Uint8Array = nothing;
+  #bytes: Uint8Array = emptyBytes;
   #end = 0;
-  #taken: Uint8Array = nothing;
+  #taken: Uint8Array = emptyBytes;
   #takenBytes = 0;
   /** The offset of the open batch frame, or -1. */
   #batchAt = -1;
@@ -218,11 +218,11 @@ export class FrameWriter {
     return this.#end + this.#takenBytes;
   }
 
-  /** Adds a frame. Throws `KRON_PAYLOAD_INVALID` if `body` can't be encoded or exceeds `bytesMax`. */
-  frame(kind: number, seq: number, channel: number, body: readonly unknown[], bytesMax: number): void {
+  /** Adds a frame. Throws `KRON_PAYLOAD_INVALID` if `body` can't be encoded or exceeds `maxBytes`. */
+  frame(kind: number, seq: number, channel: number, body: readonly unknown[], maxBytes: number): void {
     const { bytes, start, end } = packValue(body, allowsUndefined(kind));
     const length = end - start;
-    if (length > bytesMax) throw tooLarge(length, bytesMax);
+    if (length > maxBytes) throw tooLarge(length, maxBytes);
     this.#closeBatch();
     this.#reserve(frameBytes(length));
     copy(bytes, start, end, this.#bytes, this.#end + frameHeaderBytes);
@@ -238,11 +238,11 @@ export class FrameWriter {
   }
 
   /** Appends an element to the open batch for this kind and request, or starts a new one. Throws like `frame`. */
-  append(kind: number, seq: number, channel: number, element: unknown, bytesMax: number): void {
+  append(kind: number, seq: number, channel: number, element: unknown, maxBytes: number): void {
     // Encode it inside an array, as the reader will see it, so that the same nesting limit applies. The array header is one byte.
     const { bytes, start, end } = packValue([element], allowsUndefined(kind));
     const length = end - start - 1;
-    if (length + batchHeadBytes > bytesMax) throw tooLarge(length, bytesMax - batchHeadBytes);
+    if (length + batchHeadBytes > maxBytes) throw tooLarge(length, maxBytes - batchHeadBytes);
     if (!this.#isInBatch(kind, seq, length)) this.#openBatch(kind, seq, channel);
     this.#reserve(paddedBytes(length) + 8);
     copy(bytes, start + 1, end, this.#bytes, this.#end);
@@ -257,22 +257,22 @@ export class FrameWriter {
     const bytes = this.#bytes.subarray(0, this.#end);
     this.#taken = this.#bytes;
     this.#takenBytes = this.#end;
-    this.#bytes = nothing;
+    this.#bytes = emptyBytes;
     this.#end = 0;
     return bytes;
   }
 
   /** Call once the taken bytes have been sent, to recycle their buffer. */
   release(): void {
-    if (this.#taken.length === bufferBytes && spareBuffers.length < spareBuffersMax) spareBuffers.push(this.#taken);
-    this.#taken = nothing;
+    if (this.#taken.length === bufferBytes && spareBuffers.length < maxSpareBuffers) spareBuffers.push(this.#taken);
+    this.#taken = emptyBytes;
     this.#takenBytes = 0;
   }
 
   /** Discards the bytes that haven't been taken. */
   discard(): void {
     this.#batchAt = -1;
-    this.#bytes = nothing;
+    this.#bytes = emptyBytes;
     this.#end = 0;
   }
 
@@ -281,8 +281,8 @@ export class FrameWriter {
       this.#batchAt >= 0 &&
       this.#batchSeq === seq &&
       this.#batchKind === kind &&
-      this.#batchCount < batchCountMax &&
-      this.#end - this.#batchAt + length <= batchBytesMax
+      this.#batchCount < maxBatchCount &&
+      this.#end - this.#batchAt + length <= maxBatchBytes
     );
   }
 
@@ -328,12 +328,12 @@ export class FrameWriter {
   }
 
   #reserve(count: number): void {
-    const wanted = this.#end + count;
-    if (wanted <= this.#bytes.length) return;
-    const isFirst = this.#bytes.length === 0 && wanted <= bufferBytes;
+    const requiredBytes = this.#end + count;
+    if (requiredBytes <= this.#bytes.length) return;
+    const isFirst = this.#bytes.length === 0 && requiredBytes <= bufferBytes;
     const bytes = isFirst
       ? (spareBuffers.pop() ?? Buffer.allocUnsafeSlow(bufferBytes))
-      : Buffer.allocUnsafeSlow(Math.max(bufferBytes, wanted, this.#bytes.length * 2));
+      : Buffer.allocUnsafeSlow(Math.max(bufferBytes, requiredBytes, this.#bytes.length * 2));
     bytes.set(this.#bytes.subarray(0, this.#end));
     this.#bytes = bytes;
   }
@@ -345,6 +345,6 @@ function copy(from: Uint8Array, start: number, end: number, to: Uint8Array, at: 
   else for (let index = start; index < end; index += 1) to[at + index - start] = from[index] as number;
 }
 
-function tooLarge(bytes: number, bytesMax: number): KronError {
-  return new KronError("KRON_PAYLOAD_INVALID", `Expected at most ${bytesMax} bytes in a message, got ${bytes}`);
+function tooLarge(bytes: number, maxBytes: number): KronError {
+  return new KronError("KRON_PAYLOAD_INVALID", `Expected at most ${maxBytes} bytes in a message, got ${bytes}`);
 }

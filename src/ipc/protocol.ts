@@ -21,12 +21,12 @@ import { wellFormed } from "../core/model/logged-error.ts";
 import { packValue } from "../journal/format/codec.ts";
 import { FRAME_KIND } from "../journal/format/frame.ts";
 import { AssertionError } from "../primitives/assert.ts";
-import { cutText } from "../primitives/describe.ts";
+import { truncateText } from "../primitives/describe.ts";
 import { isKronError, isKronErrorCode, KronError, messageOf } from "../primitives/errors.ts";
 
 /** The range of supported protocol versions. */
-export const protocolMin = 1;
-export const protocolMax = 1;
+export const minProtocol = 1;
+export const maxProtocol = 1;
 /** The length of a nonce, and of a proof. */
 export const nonceBytes = 32;
 
@@ -38,8 +38,8 @@ export type Channel = (typeof CHANNEL)[keyof typeof CHANNEL];
 
 /** The client's handshake message. */
 export interface ClientHello {
-  readonly protocolMin: number;
-  readonly protocolMax: number;
+  readonly minProtocol: number;
+  readonly maxProtocol: number;
   readonly pid: number | undefined;
   /** The port that the client dialed, or 0 for a Unix socket. Prevents a handshake from being relayed to another endpoint. */
   readonly port: number;
@@ -72,9 +72,9 @@ export interface Request {
   readonly window: number;
 }
 
-const textBytesMax = 200;
+const maxTextBytes = 200;
 /** The longest deadline, which is the limit of a 32-bit timer. */
-export const deadlineMsMax = 2 ** 31 - 1;
+export const maxDeadlineMs = 2 ** 31 - 1;
 
 /** Creates the error for a protocol violation, which closes the connection. */
 export function protocolError(message: string, details?: Readonly<Record<string, unknown>>): KronError {
@@ -84,18 +84,18 @@ export function protocolError(message: string, details?: Readonly<Record<string,
 /** Builds a HELLO body. */
 export function helloBody(hello: ClientHello): readonly unknown[] {
   const { pid, port, nonce } = hello;
-  return [hello.protocolMin, hello.protocolMax, pid ?? null, port, nonce];
+  return [hello.minProtocol, hello.maxProtocol, pid ?? null, port, nonce];
 }
 
 /** Parses a HELLO body, ignoring extra fields from later versions. Throws `KRON_IPC_PROTOCOL`. */
-export function readHello(body: readonly unknown[]): ClientHello {
+export function parseHello(body: readonly unknown[]): ClientHello {
   const [min, max, pid, port, nonce] = body;
   return {
-    protocolMin: whole(min, 0, 0xffff, "the lowest version"),
-    protocolMax: whole(max, 0, 0xffff, "the highest version"),
-    pid: pid === null ? undefined : whole(pid, 0, 2 ** 53 - 1, "a PID"),
-    port: whole(port, 0, 0xffff, "a port"),
-    nonce: bytesOf(nonce, nonceBytes, "a nonce"),
+    minProtocol: parseInteger(min, 0, 0xffff, "the lowest version"),
+    maxProtocol: parseInteger(max, 0, 0xffff, "the highest version"),
+    pid: pid === null ? undefined : parseInteger(pid, 0, 2 ** 53 - 1, "a PID"),
+    port: parseInteger(port, 0, 0xffff, "a port"),
+    nonce: parseBytes(nonce, nonceBytes, "a nonce"),
   };
 }
 
@@ -105,22 +105,22 @@ export function challengeBody(hello: ServerHello): readonly unknown[] {
   return [protocol, uuid, mode, pid, nonce];
 }
 
-/** Parses a CHALLENGE body, like `readHello`. */
-export function readChallenge(body: readonly unknown[]): ServerHello {
+/** Parses a CHALLENGE body, like `parseHello`. */
+export function parseChallenge(body: readonly unknown[]): ServerHello {
   const [protocol, uuid, mode, pid, nonce] = body;
   return {
-    protocol: whole(protocol, 0, 0xffff, "a version"),
+    protocol: parseInteger(protocol, 0, 0xffff, "a version"),
     uuid: text(uuid, "a UUID"),
     mode: text(mode, "a mode"),
-    pid: whole(pid, 0, 2 ** 53 - 1, "a PID"),
-    nonce: bytesOf(nonce, nonceBytes, "a nonce"),
+    pid: parseInteger(pid, 0, 2 ** 53 - 1, "a PID"),
+    nonce: parseBytes(nonce, nonceBytes, "a nonce"),
   };
 }
 
 /** Parses a PROOF body. Throws `KRON_IPC_PROTOCOL`. */
-export function readProof(body: readonly unknown[]): Uint8Array {
-  fields(body, 1, "a proof");
-  return bytesOf(body[0], nonceBytes, "a proof");
+export function parseProof(body: readonly unknown[]): Uint8Array {
+  checkFieldCount(body, 1, "a proof");
+  return parseBytes(body[0], nonceBytes, "a proof");
 }
 
 /** Builds a WELCOME body. */
@@ -128,40 +128,40 @@ export function welcomeBody(welcome: Welcome): readonly unknown[] {
   return [welcome.inFlightMax, welcome.requestBytesMax, welcome.windowMax];
 }
 
-/** Parses a WELCOME body, like `readHello`. */
-export function readWelcome(body: readonly unknown[]): Welcome {
+/** Parses a WELCOME body, like `parseHello`. */
+export function parseWelcome(body: readonly unknown[]): Welcome {
   return {
-    inFlightMax: whole(body[0], 1, 0xffff_ffff, "an in-flight limit"),
-    requestBytesMax: whole(body[1], 1, 0xffff_ffff, "a request size limit"),
-    windowMax: whole(body[2], 1, 0xffff_ffff, "a window"),
+    inFlightMax: parseInteger(body[0], 1, 0xffff_ffff, "an in-flight limit"),
+    requestBytesMax: parseInteger(body[1], 1, 0xffff_ffff, "a request size limit"),
+    windowMax: parseInteger(body[2], 1, 0xffff_ffff, "a window"),
   };
 }
 
 /** Parses a REQUEST body, which has a window only on the stream channel. Throws `KRON_IPC_PROTOCOL`. */
-export function readRequest(body: readonly unknown[], channel: Channel, windowMax: number): Request {
-  fields(body, channel === CHANNEL.stream ? 4 : 3, "a request");
+export function parseRequest(body: readonly unknown[], channel: Channel, maxWindow: number): Request {
+  checkFieldCount(body, channel === CHANNEL.stream ? 4 : 3, "a request");
   return {
     method: text(body[0], "a method"),
-    deadlineMs: whole(body[1], 0, deadlineMsMax, "a deadline"),
+    deadlineMs: parseInteger(body[1], 0, maxDeadlineMs, "a deadline"),
     params: body[2],
-    window: channel === CHANNEL.stream ? whole(body[3], 1, windowMax, "a window") : 0,
+    window: channel === CHANNEL.stream ? parseInteger(body[3], 1, maxWindow, "a window") : 0,
   };
 }
 
 /** Parses a CREDIT body. Throws `KRON_IPC_PROTOCOL`. */
-export function readCredit(body: readonly unknown[], windowMax: number): number {
-  fields(body, 1, "a credit");
-  return whole(body[0], 1, windowMax, "a credit");
+export function parseCredit(body: readonly unknown[], maxWindow: number): number {
+  checkFieldCount(body, 1, "a credit");
+  return parseInteger(body[0], 1, maxWindow, "a credit");
 }
 
 /** Parses a RESPONSE body, which has a single field. Throws `KRON_IPC_PROTOCOL`. */
-export function readResponse(body: readonly unknown[]): unknown {
-  fields(body, 1, "a response");
+export function parseResponse(body: readonly unknown[]): unknown {
+  checkFieldCount(body, 1, "a response");
   return body[0];
 }
 
 /** Checks that each message is a tuple. Throws `KRON_IPC_PROTOCOL`. */
-export function readMessages(body: readonly unknown[]): readonly (readonly unknown[])[] {
+export function parseMessages(body: readonly unknown[]): readonly (readonly unknown[])[] {
   for (const message of body) if (!Array.isArray(message)) throw protocolError("Expected messages to be tuples");
   return body as readonly (readonly unknown[])[];
 }
@@ -173,39 +173,39 @@ export function kindName(kind: number): string {
 }
 
 /** Checks that a body has exactly `count` fields. Throws `KRON_IPC_PROTOCOL`. */
-export function fields(body: readonly unknown[], count: number, what: string): void {
+export function checkFieldCount(body: readonly unknown[], count: number, label: string): void {
   if (body.length !== count)
-    throw protocolError(`Expected ${what} with ${count} ${count === 1 ? "field" : "fields"}, got ${body.length}`);
+    throw protocolError(`Expected ${label} with ${count} ${count === 1 ? "field" : "fields"}, got ${body.length}`);
 }
 
-function whole(value: unknown, min: number, max: number, what: string): number {
+function parseInteger(value: unknown, min: number, max: number, label: string): number {
   if (typeof value === "number" && Number.isInteger(value) && value >= min && value <= max) return value;
-  throw protocolError(`Expected ${what} from ${min} to ${max}`);
+  throw protocolError(`Expected ${label} from ${min} to ${max}`);
 }
 
-function text(value: unknown, what: string): string {
-  if (typeof value === "string" && value.length <= textBytesMax) return value;
-  throw protocolError(`Expected ${what} of at most ${textBytesMax} characters`);
+function text(value: unknown, label: string): string {
+  if (typeof value === "string" && value.length <= maxTextBytes) return value;
+  throw protocolError(`Expected ${label} of at most ${maxTextBytes} characters`);
 }
 
-function bytesOf(value: unknown, count: number, what: string): Uint8Array {
+function parseBytes(value: unknown, count: number, label: string): Uint8Array {
   if (value instanceof Uint8Array && value.length === count) return value;
-  throw protocolError(`Expected ${what} of ${count} bytes`);
+  throw protocolError(`Expected ${label} of ${count} bytes`);
 }
 
-const kibi = 1024;
-const mebi = 1024 * kibi;
+const kib = 1024;
+const mib = 1024 * kib;
 
 /** Limits for a server and its connections. Times are in milliseconds, and sizes in bytes. */
 export interface IpcLimits {
   /** The timeout for each handshake step: HELLO after connecting, and PROOF after the challenge. */
-  readonly helloMs: number;
+  readonly handshakeTimeoutMs: number;
   /** The timeout for a frame to arrive in full after its first byte. */
-  readonly frameMs: number;
+  readonly frameTimeoutMs: number;
   /** How long a closing connection gets to flush its output. */
-  readonly closeMs: number;
+  readonly closeTimeoutMs: number;
   /** The maximum body size before the handshake completes. */
-  readonly handshakeBytesMax: number;
+  readonly maxHandshakeBytes: number;
   /** The maximum body size for a client's requests and messages. */
   readonly requestBytesMax: number;
   /** The maximum number of open requests per connection, including streams and links. Further requests are rejected. */
@@ -213,61 +213,61 @@ export interface IpcLimits {
   /** The maximum credit for a stream. */
   readonly windowMax: number;
   /** Above this many unsent bytes, the server stops reading requests and accepting stream items. */
-  readonly queuedBytesSoft: number;
+  readonly softMaxQueuedBytes: number;
   /** Above this many unsent bytes, the connection is closed with `KRON_IPC_OVERLOADED`. */
-  readonly queuedBytesMax: number;
+  readonly maxQueuedBytes: number;
   /** How many bytes of messages a link buffers before it has a listener. */
-  readonly keptBytesMax: number;
+  readonly maxBufferedBytes: number;
   /** The maximum number of connections per server. */
-  readonly connectionsMax: number;
+  readonly maxConnections: number;
   /** The maximum number of unauthenticated connections. */
-  readonly unauthenticatedMax: number;
+  readonly maxUnauthenticated: number;
 }
 
 /** The limits that apply unless overridden. */
 export const defaultLimits: IpcLimits = {
-  helloMs: 2_000,
-  frameMs: 10_000,
-  closeMs: 1_000,
-  handshakeBytesMax: 4 * kibi,
-  requestBytesMax: mebi,
+  handshakeTimeoutMs: 2_000,
+  frameTimeoutMs: 10_000,
+  closeTimeoutMs: 1_000,
+  maxHandshakeBytes: 4 * kib,
+  requestBytesMax: mib,
   inFlightMax: 4_096,
   windowMax: 65_536,
-  queuedBytesSoft: mebi,
-  queuedBytesMax: 32 * mebi,
-  keptBytesMax: 4 * mebi,
-  connectionsMax: 256,
-  unauthenticatedMax: 64,
+  softMaxQueuedBytes: mib,
+  maxQueuedBytes: 32 * mib,
+  maxBufferedBytes: 4 * mib,
+  maxConnections: 256,
+  maxUnauthenticated: 64,
 };
 
 /** The maximum body size for a response or a batch of items. */
-export const replyBytesMax = 16 * mebi;
+export const maxReplyBytes = 16 * mib;
 /** A batch frame is closed once its body reaches this size. */
-export const batchBytesMax = 256 * kibi;
+export const maxBatchBytes = 256 * kib;
 /** The maximum number of requests that a client queues. Further requests are rejected. */
-export const waitingCallsMax = 100_000;
+export const maxQueuedRequests = 100_000;
 
 // Errors are encoded as `[code, message, hint, details]`, with null for a missing hint or details.
 
-const textCharsMax = 4_096;
-const detailsBytesMax = 16_384;
+const maxTextChars = 4_096;
+const maxDetailsBytes = 16_384;
 
 /** Encodes an error as a tuple, dropping its details if they're too large or can't be encoded. */
 export function errorBody(error: KronError): readonly unknown[] {
   const { code, message, hint, details } = error;
-  return [code, cut(message), hint === undefined ? null : cut(hint), carried(details)];
+  return [code, truncate(message), hint === undefined ? null : truncate(hint), encodableDetails(details)];
 }
 
 /** Parses an error tuple. Throws `KRON_IPC_PROTOCOL`. */
-export function readError(body: readonly unknown[]): KronError {
-  fields(body, 4, "an error");
+export function parseErrorFrame(body: readonly unknown[]): KronError {
+  checkFieldCount(body, 4, "an error");
   const [code, message, hint, details] = body;
   if (typeof code !== "string" || typeof message !== "string") throw protocolError("Expected a code and a message");
   if (hint !== null && typeof hint !== "string") throw protocolError("Expected the hint to be a string");
   const more = { ...(hint === null ? {} : { hint }), ...(isDetails(details) ? { details } : {}) };
   if (isKronErrorCode(code)) return new KronError(code, message, more);
   // A later version may send codes that this one doesn't know.
-  return new KronError("KRON_INTERNAL", message, { ...more, details: { ...more.details, code: cut(code) } });
+  return new KronError("KRON_INTERNAL", message, { ...more, details: { ...more.details, code: truncate(code) } });
 }
 
 /** Converts a thrown value to a `KronError` for the peer. Anything that isn't one already becomes `KRON_INTERNAL`. */
@@ -286,17 +286,17 @@ function isDetails(details: unknown): details is Readonly<Record<string, unknown
   return typeof details === "object" && details !== null && !Array.isArray(details);
 }
 
-function carried(details: KronError["details"]): unknown {
+function encodableDetails(details: KronError["details"]): unknown {
   if (details === undefined) return null;
   try {
     const { start, end } = packValue([details]);
-    return end - start <= detailsBytesMax ? details : null;
+    return end - start <= maxDetailsBytes ? details : null;
   } catch {
     // The error is still useful without its details.
     return null;
   }
 }
 
-function cut(text: string): string {
-  return wellFormed(cutText(text, textCharsMax));
+function truncate(text: string): string {
+  return wellFormed(truncateText(text, maxTextChars));
 }

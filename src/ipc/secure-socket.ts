@@ -6,19 +6,19 @@
 import { createHmac } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import { connect, createServer, type Server } from "node:tls";
-import { addressText, type NetworkAddress } from "../core/options/option-parser.ts";
+import { formatAddress, type NetworkAddress } from "../core/options/option-parser.ts";
 import type { Clock } from "../ports.ts";
 import { codeOf, KronError } from "../primitives/errors.ts";
 import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
 import { systemClock } from "../system/system.ts";
-import { within } from "../system/waiting.ts";
+import { resolvesWithin } from "../system/waiting.ts";
 import { prepareRemote } from "./endpoint.ts";
 
 const suite = { ciphers: "TLS_AES_128_GCM_SHA256", minVersion: "TLSv1.3" } as const;
 const backlog = 511;
 
 /** A connection whose greeting has been received. */
-export interface Greeted {
+export interface GreetedSocket {
   readonly socket: Socket;
   readonly greeting: string;
 }
@@ -32,7 +32,7 @@ export async function dialSecure(
   token: Uint8Array,
   clock: Clock,
   deadlineMs: number,
-): Promise<Greeted> {
+): Promise<GreetedSocket> {
   const socket = connect({
     ...suite,
     host,
@@ -40,7 +40,7 @@ export async function dialSecure(
     // Only called if the server presents a certificate instead of using the pre-shared key.
     checkServerIdentity: () => new Error("The server doesn't have the shared key"),
     ...(isIP(host) === 0 && { servername: host }),
-    pskCallback: () => ({ psk: keyOf(token), identity: "kron" }),
+    pskCallback: () => ({ psk: derivePsk(token), identity: "kron" }),
   });
   prepareRemote(socket);
   let received = Buffer.alloc(0);
@@ -57,7 +57,7 @@ export async function dialSecure(
       cause = error;
     });
   });
-  const isInTime = await within(clock, ended, deadlineMs);
+  const isInTime = await resolvesWithin(clock, ended, deadlineMs);
   if (received.includes("\n")) return { socket, greeting: received.toString() };
   socket.destroy();
   const failed =
@@ -72,7 +72,7 @@ export function listenSecure(
   accept: (socket: Socket) => void,
 ): Promise<Server> {
   const unauthenticated = new UnauthenticatedConnections(systemClock());
-  const server = createServer({ ...suite, pskCallback: () => keyOf(token) }, (socket) => {
+  const server = createServer({ ...suite, pskCallback: () => derivePsk(token) }, (socket) => {
     unauthenticated.markAuthenticated(socket);
     prepareRemote(socket);
     socket.on("error", () => socket.destroy());
@@ -82,7 +82,7 @@ export function listenSecure(
   return new Promise((resolve, reject) => {
     server.once("error", (cause) => {
       reject(
-        new KronError("KRON_LISTEN_FAILED", `Cannot listen on ${addressText(address)}: ${cause.message}`, {
+        new KronError("KRON_LISTEN_FAILED", `Cannot listen on ${formatAddress(address)}: ${cause.message}`, {
           cause,
           hint: "Set store.listen to one of this machine's addresses, with a port that isn't in use",
         }),
@@ -93,6 +93,6 @@ export function listenSecure(
 }
 
 /** Derives the TLS pre-shared key from the token. */
-function keyOf(token: Uint8Array): Buffer {
+function derivePsk(token: Uint8Array): Buffer {
   return createHmac("sha256", token).update("kron tls").digest();
 }

@@ -1,7 +1,7 @@
 /** Dispatches one client's requests, and guarantees that each one completes exactly once, whatever its method does. */
 
 import { FRAME_KIND } from "../journal/format/frame.ts";
-import { BusyMap } from "../primitives/churn-map.ts";
+import { ChurnMap } from "../primitives/churn-map.ts";
 import { quote } from "../primitives/describe.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { isThenable } from "../system/waiting.ts";
@@ -10,19 +10,19 @@ import type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "./methods.ts";
 import {
   CHANNEL,
   type Channel,
+  checkFieldCount,
   errorBody,
-  fields,
   type IpcLimits,
+  maxReplyBytes,
+  parseCredit,
+  parseErrorFrame,
+  parseMessages,
+  parseRequest,
   protocolError,
   type Request,
-  readCredit,
-  readError,
-  readMessages,
-  readRequest,
-  replyBytesMax,
   toKronError,
 } from "./protocol.ts";
-import { type LinkCarrier, type Report, SessionLink, unexpected } from "./session.ts";
+import { type ErrorReporter, type LinkCarrier, SessionLink, unexpectedFrameError } from "./session.ts";
 
 /** What the session provides to `ServerRequests`. */
 export interface RequestsOptions {
@@ -34,11 +34,11 @@ export interface RequestsOptions {
   readonly wake: () => void;
   /** Whether streams should pause because too much output is queued. */
   readonly isCongested: () => boolean;
-  readonly report: Report;
+  readonly report: ErrorReporter;
 }
 
 /** A request whose last frame hasn't been sent, or whose method hasn't settled. */
-type Open = { isPending: boolean } & (
+type OpenRequest = { isPending: boolean } & (
   | { readonly channel: typeof CHANNEL.call; readonly call: ServerCall }
   | { readonly channel: typeof CHANNEL.stream; readonly call: ServerStream }
   | { readonly channel: typeof CHANNEL.link; readonly call: ServerCall; readonly link: SessionLink; isOpening: boolean }
@@ -50,11 +50,11 @@ const never = Number.POSITIVE_INFINITY;
 /** Tracks all requests on one connection. */
 export class ServerRequests implements LinkCarrier, StreamCarrier {
   readonly #options: RequestsOptions;
-  readonly report: Report;
-  readonly #open = new BusyMap<number, Open>();
+  readonly report: ErrorReporter;
+  readonly #open = new ChurnMap<number, OpenRequest>();
   /** The open requests that are streams. There are few, so we check all of them whenever output space frees up. */
   readonly #streams = new Set<number>();
-  #isOver = false;
+  #isClosed = false;
   #lastSeq = 0;
   /** Requests that are finished from the client's point of view, but whose methods are still running. */
   #lingering = 0;
@@ -89,33 +89,33 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       return;
     }
     const { kind, seq } = frame;
-    if (seq === 0 || seq > this.#lastSeq) throw unexpected(frame);
+    if (seq === 0 || seq > this.#lastSeq) throw unexpectedFrameError(frame);
     const open = this.#open.get(seq);
     // A finished request can still receive frames that the client sent before it found out.
-    if (open !== undefined && open.channel !== frame.channel) throw unexpected(frame);
+    if (open !== undefined && open.channel !== frame.channel) throw unexpectedFrameError(frame);
     switch (kind) {
       case FRAME_KIND.cancel:
-        fields(frame.body, 0, "a cancellation");
-        if (open !== undefined) this.#cancel(seq, open, cancelled());
+        checkFieldCount(frame.body, 0, "a cancellation");
+        if (open !== undefined) this.#cancel(seq, open, cancelledError());
         return;
       case FRAME_KIND.credit: {
-        if (frame.channel !== CHANNEL.stream) throw unexpected(frame);
-        const count = readCredit(frame.body, this.#options.limits.windowMax);
+        if (frame.channel !== CHANNEL.stream) throw unexpectedFrameError(frame);
+        const count = parseCredit(frame.body, this.#options.limits.windowMax);
         if (open?.channel === CHANNEL.stream) this.#guard(open, () => open.call.grant(count));
         return;
       }
       case FRAME_KIND.messages: {
-        if (frame.channel !== CHANNEL.link) throw unexpected(frame);
-        const messages = readMessages(frame.body);
+        if (frame.channel !== CHANNEL.link) throw unexpectedFrameError(frame);
+        const messages = parseMessages(frame.body);
         if (open?.channel === CHANNEL.link) open.link.receive(messages, frame.bodyBytes);
         return;
       }
       case FRAME_KIND.close:
-        if (frame.channel !== CHANNEL.link) throw unexpected(frame);
+        if (frame.channel !== CHANNEL.link) throw unexpectedFrameError(frame);
         this.#closedByClient(seq, open, frame.body);
         return;
       default:
-        throw unexpected(frame);
+        throw unexpectedFrameError(frame);
     }
   }
 
@@ -131,17 +131,17 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   }
 
   /** Call when output space frees up, to let streams send more items. */
-  offer(): void {
+  resumeSending(): void {
     for (const seq of this.#streams) {
       const open = this.#open.get(seq);
-      if (open?.channel === CHANNEL.stream) this.#guard(open, () => open.call.offer());
+      if (open?.channel === CHANNEL.stream) this.#guard(open, () => open.call.resumeSending());
       if (this.isCongested) return;
     }
   }
 
   /** Call when the connection has closed. Aborts all requests without sending anything. */
   abandon(reason: KronError, error: KronError | undefined): void {
-    this.#isOver = true;
+    this.#isClosed = true;
     for (const [seq, open] of [...this.#open]) {
       this.#remove(seq);
       if (open.channel === CHANNEL.link) open.link.closed(error);
@@ -151,13 +151,13 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   }
 
   sendItem(seq: number, item: unknown): void {
-    this.#options.writer.append(FRAME_KIND.items, seq, CHANNEL.stream, item, replyBytesMax);
+    this.#options.writer.append(FRAME_KIND.items, seq, CHANNEL.stream, item, maxReplyBytes);
     this.#options.wake();
   }
 
   sendMessage(seq: number, message: readonly unknown[]): void {
     if (!this.#open.has(seq)) return;
-    this.#options.writer.append(FRAME_KIND.messages, seq, CHANNEL.link, message, replyBytesMax);
+    this.#options.writer.append(FRAME_KIND.messages, seq, CHANNEL.link, message, maxReplyBytes);
     this.#options.wake();
   }
 
@@ -172,7 +172,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     if (open?.channel !== CHANNEL.link) return;
     this.#remove(seq);
     // The client is still waiting for the reply to its opening request, so send the error as that reply.
-    if (open.isOpening) this.#sendError(seq, CHANNEL.link, error ?? closedBeforeOpen());
+    if (open.isOpening) this.#sendError(seq, CHANNEL.link, error ?? linkClosedError());
     else this.#send(FRAME_KIND.close, seq, CHANNEL.link, error === undefined ? [] : errorBody(error));
   }
 
@@ -182,9 +182,9 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     if (seq !== this.#lastSeq + 1) {
       throw protocolError(`Expected request ${this.#lastSeq + 1}, got ${seq}`, { fault: "seq" });
     }
-    if (frame.channel > CHANNEL.link) throw unexpected(frame);
+    if (frame.channel > CHANNEL.link) throw unexpectedFrameError(frame);
     const channel = frame.channel as Channel;
-    const request = readRequest(frame.body, channel, limits.windowMax);
+    const request = parseRequest(frame.body, channel, limits.windowMax);
     this.#lastSeq = seq;
     const method = methods.get(request.method);
     if (method === undefined || channels[method.kind] !== channel) {
@@ -208,7 +208,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     try {
       result = method.call(request.params, call);
     } catch (thrown) {
-      this.#sendError(seq, CHANNEL.call, this.#judge(thrown, request.method));
+      this.#sendError(seq, CHANNEL.call, this.#toClientError(thrown, request.method));
       return;
     }
     // A synchronous response can't be cancelled, so there's no need to track the request.
@@ -216,9 +216,9 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       this.#respond(seq, CHANNEL.call, result);
       return;
     }
-    const open: Open = { channel: CHANNEL.call, call, isPending: true };
+    const open: OpenRequest = { channel: CHANNEL.call, call, isPending: true };
     this.#add(seq, open);
-    this.#follow(
+    this.#awaitMethod(
       result,
       seq,
       open,
@@ -226,7 +226,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
         if (this.#remove(seq)) this.#respond(seq, CHANNEL.call, value);
       },
       (thrown) => {
-        const error = this.#judge(thrown, request.method);
+        const error = this.#toClientError(thrown, request.method);
         if (this.#remove(seq)) this.#sendError(seq, CHANNEL.call, error);
       },
     );
@@ -235,42 +235,42 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   #openStream(seq: number, method: IpcMethod & { kind: "stream" }, request: Request, deadlineAtMs: number): void {
     const { peer, limits } = this.#options;
     const call = new ServerStream(this, seq, peer, deadlineAtMs, request.window, limits.windowMax);
-    const open: Open = { channel: CHANNEL.stream, call, isPending: false };
+    const open: OpenRequest = { channel: CHANNEL.stream, call, isPending: false };
     this.#add(seq, open);
-    const refused = (thrown: unknown): void => call.fail(this.#judge(thrown, request.method));
+    const onError = (thrown: unknown): void => call.fail(this.#toClientError(thrown, request.method));
     try {
       const opened: unknown = method.open(request.params, call);
       if (!isThenable(opened)) return;
       open.isPending = true;
-      this.#follow(opened, seq, open, () => undefined, refused);
+      this.#awaitMethod(opened, seq, open, () => undefined, onError);
     } catch (thrown) {
-      refused(thrown);
+      onError(thrown);
     }
   }
 
   #openLink(seq: number, method: IpcMethod & { kind: "link" }, request: Request, deadlineAtMs: number): void {
     const { peer, limits } = this.#options;
-    const link = new SessionLink(this, seq, limits.keptBytesMax);
+    const link = new SessionLink(this, seq, limits.maxBufferedBytes);
     const call = new ServerCall(peer, deadlineAtMs);
-    const open: Open = { channel: CHANNEL.link, call, link, isOpening: true, isPending: false };
+    const open: OpenRequest = { channel: CHANNEL.link, call, link, isOpening: true, isPending: false };
     this.#add(seq, open);
     const opened = (reply: unknown): void => {
       if (this.#open.get(seq) !== open) return;
       open.isOpening = false;
       this.#respond(seq, CHANNEL.link, reply);
     };
-    const refused = (thrown: unknown): void => link.fail(this.#judge(thrown, request.method));
+    const onError = (thrown: unknown): void => link.fail(this.#toClientError(thrown, request.method));
     try {
       const reply = method.open(request.params, link, peer);
       open.isPending = isThenable(reply);
-      if (isThenable(reply)) this.#follow(reply, seq, open, opened, refused);
+      if (isThenable(reply)) this.#awaitMethod(reply, seq, open, opened, onError);
       else opened(reply);
     } catch (thrown) {
-      refused(thrown);
+      onError(thrown);
     }
   }
 
-  #add(seq: number, open: Open): void {
+  #add(seq: number, open: OpenRequest): void {
     this.#open.set(seq, open);
     if (open.channel === CHANNEL.stream) this.#streams.add(seq);
     const { deadlineAtMs } = open.call;
@@ -290,10 +290,10 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   }
 
   /** Awaits a method. It counts as in flight until it settles, even if the client has stopped waiting. */
-  #follow(
+  #awaitMethod(
     promise: PromiseLike<unknown>,
     seq: number,
-    open: Open,
+    open: OpenRequest,
     done: (value: unknown) => void,
     failed: (thrown: unknown) => void,
   ): void {
@@ -313,52 +313,52 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     );
   }
 
-  #cancel(seq: number, open: Open, reason: KronError): void {
+  #cancel(seq: number, open: OpenRequest, reason: KronError): void {
     if (open.channel === CHANNEL.stream) open.call.fail(reason);
     else if (open.channel === CHANNEL.link) open.link.fail(reason);
     else if (this.#remove(seq)) this.#sendError(seq, CHANNEL.call, reason);
     open.call.abort(reason);
   }
 
-  #closedByClient(seq: number, open: Open | undefined, body: readonly unknown[]): void {
-    const error = body.length === 0 ? undefined : readError(body);
+  #closedByClient(seq: number, open: OpenRequest | undefined, body: readonly unknown[]): void {
+    const error = body.length === 0 ? undefined : parseErrorFrame(body);
     if (open?.channel !== CHANNEL.link) return;
     // The client needs an acknowledgment to know that no more frames will follow.
     this.closeLink(seq, undefined);
     open.link.closed(error);
-    open.call.abort(error ?? closedBeforeOpen());
+    open.call.abort(error ?? linkClosedError());
   }
 
   /** Runs a stream method's code, failing the stream if it throws. */
-  #guard(open: Open & { channel: typeof CHANNEL.stream }, call: () => void): void {
+  #guard(open: OpenRequest & { channel: typeof CHANNEL.stream }, call: () => void): void {
     try {
       call();
     } catch (thrown) {
       if (isKronError(thrown, "KRON_IPC_PROTOCOL")) throw thrown;
-      open.call.fail(this.#judge(thrown, "(stream callback)"));
+      open.call.fail(this.#toClientError(thrown, "(stream callback)"));
     }
   }
 
   /** Converts a thrown value to the error for the client, and reports it if it was unexpected. */
-  #judge(thrown: unknown, method: string): KronError {
+  #toClientError(thrown: unknown, method: string): KronError {
     if (!isKronError(thrown)) this.report(thrown, `Method ${method} failed`);
     return toKronError(thrown);
   }
 
   #respond(seq: number, channel: Channel, value: unknown): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     try {
-      this.#options.writer.frame(FRAME_KIND.response, seq, channel, [value], replyBytesMax);
+      this.#options.writer.frame(FRAME_KIND.response, seq, channel, [value], maxReplyBytes);
     } catch (thrown) {
       this.report(thrown, "Failed to send a method's response");
-      if (channel === CHANNEL.link) this.#refuseLink(seq, toKronError(thrown));
+      if (channel === CHANNEL.link) this.#rejectLink(seq, toKronError(thrown));
       else this.#sendError(seq, channel, toKronError(thrown));
       return;
     }
     this.#options.wake();
   }
 
-  #refuseLink(seq: number, error: KronError): void {
+  #rejectLink(seq: number, error: KronError): void {
     const open = this.#open.get(seq);
     if (open?.channel !== CHANNEL.link) return;
     open.isOpening = true;
@@ -371,8 +371,8 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
 
   #send(kind: number, seq: number, channel: Channel, body: readonly unknown[]): void {
     // A method may close the connection before it returns or throws.
-    if (this.#isOver) return;
-    this.#options.writer.frame(kind, seq, channel, body, replyBytesMax);
+    if (this.#isClosed) return;
+    this.#options.writer.frame(kind, seq, channel, body, maxReplyBytes);
     this.#options.wake();
   }
 }
@@ -384,11 +384,11 @@ function unknownMethod(name: string, found: IpcMethod | undefined): KronError {
   });
 }
 
-function cancelled(): KronError {
+function cancelledError(): KronError {
   return new KronError("KRON_CANCELLED", "The client cancelled the request");
 }
 
-function closedBeforeOpen(): KronError {
+function linkClosedError(): KronError {
   return new KronError("KRON_CANCELLED", "The link was closed");
 }
 
@@ -431,11 +431,11 @@ interface StreamCarrier {
 class ServerStream extends ServerCall implements IpcStream {
   readonly #carrier: StreamCarrier;
   readonly #seq: number;
-  readonly #windowMax: number;
+  readonly #maxWindow: number;
   #granted: number;
-  #isOver = false;
+  #isClosed = false;
   /** Whether a caller has seen that there's no credit, and so needs to be notified when there is. */
-  #isStarved = false;
+  #isAwaitingCredit = false;
   readonly #listeners: (() => void)[] = [];
   #waiters: (() => void)[] = [];
 
@@ -445,18 +445,18 @@ class ServerStream extends ServerCall implements IpcStream {
     peer: IpcPeer,
     deadlineAtMs: number,
     window: number,
-    windowMax: number,
+    maxWindow: number,
   ) {
     super(peer, deadlineAtMs);
     this.#carrier = carrier;
     this.#seq = seq;
     this.#granted = window;
-    this.#windowMax = windowMax;
+    this.#maxWindow = maxWindow;
   }
 
   get #hasCredit(): boolean {
-    const hasCredit = !this.#isOver && !this.#carrier.isCongested && this.#granted > 0;
-    if (!hasCredit) this.#isStarved = true;
+    const hasCredit = !this.#isClosed && !this.#carrier.isCongested && this.#granted > 0;
+    if (!hasCredit) this.#isAwaitingCredit = true;
     return hasCredit;
   }
 
@@ -472,7 +472,7 @@ class ServerStream extends ServerCall implements IpcStream {
   }
 
   ready(): Promise<void> {
-    if (this.#isOver || this.#hasCredit) return Promise.resolve();
+    if (this.#isClosed || this.#hasCredit) return Promise.resolve();
     return new Promise((resolve) => this.#waiters.push(resolve));
   }
 
@@ -487,28 +487,28 @@ class ServerStream extends ServerCall implements IpcStream {
   /** Adds credit for `count` items. Throws `KRON_IPC_PROTOCOL` if that exceeds the maximum window. */
   grant(count: number): void {
     this.#granted += count;
-    if (this.#granted > this.#windowMax) throw protocolError(`Expected a window of at most ${this.#windowMax}`);
-    this.offer();
+    if (this.#granted > this.#maxWindow) throw protocolError(`Expected a window of at most ${this.#maxWindow}`);
+    this.resumeSending();
   }
 
   /** Notifies waiting callers if there is credit. */
-  offer(): void {
-    if (!this.#isStarved || this.#isOver || this.#granted === 0 || this.#carrier.isCongested) return;
-    this.#isStarved = false;
+  resumeSending(): void {
+    if (!this.#isAwaitingCredit || this.#isClosed || this.#granted === 0 || this.#carrier.isCongested) return;
+    this.#isAwaitingCredit = false;
     this.#release();
     for (const listener of this.#listeners) listener();
   }
 
   /** Call when the stream has ended, and the client has either been told or disconnected. */
   closed(reason: KronError): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.abort(reason);
     this.#release();
   }
 
   #finish(error: KronError | undefined): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     this.#carrier.finishStream(this.#seq, error);
     this.closed(error ?? new KronError("KRON_CANCELLED", "The stream was ended by its method"));
   }

@@ -11,18 +11,18 @@ import {
   CHANNEL,
   type ClientHello,
   challengeBody,
+  maxProtocol,
+  minProtocol,
   nonceBytes,
+  parseErrorFrame,
+  parseHello,
+  parseProof,
   protocolError,
-  protocolMax,
-  protocolMin,
-  readError,
-  readHello,
-  readProof,
   type ServerHello,
   welcomeBody,
 } from "./protocol.ts";
 import { ServerRequests } from "./server-requests.ts";
-import { Session, type SessionOptions, unexpected } from "./session.ts";
+import { Session, type SessionOptions, unexpectedFrameError } from "./session.ts";
 
 /** Options for `ServerSession`. */
 export interface ServerSessionOptions extends SessionOptions {
@@ -53,7 +53,7 @@ export class ServerSession extends Session {
   constructor(options: ServerSessionOptions) {
     super(options);
     this.#options = options;
-    this.#handshakeDueMs = this.now() + this.limits.helloMs;
+    this.#handshakeDueMs = this.now() + this.limits.handshakeTimeoutMs;
   }
 
   /** The number of active requests, including cancelled ones whose methods are still running. */
@@ -62,13 +62,13 @@ export class ServerSession extends Session {
   }
 
   override get wantsInput(): boolean {
-    return this.queuedBytes <= this.limits.queuedBytesSoft;
+    return this.queuedBytes <= this.limits.softMaxQueuedBytes;
   }
 
   protected override bodyCap(kind: number): number | undefined {
     const { limits } = this;
     if (this.#state.kind !== "open") {
-      return kind >= FRAME_KIND.hello && kind <= FRAME_KIND.close ? limits.handshakeBytesMax : undefined;
+      return kind >= FRAME_KIND.hello && kind <= FRAME_KIND.close ? limits.maxHandshakeBytes : undefined;
     }
     switch (kind) {
       case FRAME_KIND.request:
@@ -78,7 +78,7 @@ export class ServerSession extends Session {
       case FRAME_KIND.proof:
       case FRAME_KIND.cancel:
       case FRAME_KIND.credit:
-        return limits.handshakeBytesMax;
+        return limits.maxHandshakeBytes;
       case FRAME_KIND.close:
       case FRAME_KIND.error:
         return limits.requestBytesMax;
@@ -92,12 +92,12 @@ export class ServerSession extends Session {
     if (frame.epoch !== (state.kind === "hello" ? 0 : this.#options.epoch)) {
       throw protocolError("The frame's epoch doesn't match this session", { fault: "epoch" });
     }
-    if (frame.kind === FRAME_KIND.error && frame.seq === 0) this.end(readError(frame.body), false);
+    if (frame.kind === FRAME_KIND.error && frame.seq === 0) this.end(parseErrorFrame(frame.body), false);
     else if (state.kind === "open") state.requests.handle(frame);
-    else if (frame.seq !== 0 || frame.channel !== CHANNEL.call) throw unexpected(frame);
-    else if (state.kind === "hello" && frame.kind === FRAME_KIND.hello) this.#greet(frame);
-    else if (state.kind === "proof" && frame.kind === FRAME_KIND.proof) this.#admit(state, readProof(frame.body));
-    else throw unexpected(frame);
+    else if (frame.seq !== 0 || frame.channel !== CHANNEL.call) throw unexpectedFrameError(frame);
+    else if (state.kind === "hello" && frame.kind === FRAME_KIND.hello) this.#onHello(frame);
+    else if (state.kind === "proof" && frame.kind === FRAME_KIND.proof) this.#onProof(state, parseProof(frame.body));
+    else throw unexpectedFrameError(frame);
   }
 
   protected override deadlineMs(): number {
@@ -108,14 +108,17 @@ export class ServerSession extends Session {
     if (this.#state.kind === "open") this.#state.requests.expire(now);
     else
       this.close(
-        protocolError(`Timed out after ${this.limits.helloMs} ms waiting for the client's ${this.#state.kind}`, {
-          fault: "slow",
-        }),
+        protocolError(
+          `Timed out after ${this.limits.handshakeTimeoutMs} ms waiting for the client's ${this.#state.kind}`,
+          {
+            fault: "slow",
+          },
+        ),
       );
   }
 
   protected override drained(): void {
-    if (this.#state.kind === "open" && this.wantsInput) this.#state.requests.offer();
+    if (this.#state.kind === "open" && this.wantsInput) this.#state.requests.resumeSending();
   }
 
   protected override onEnded(error: KronError | undefined): void {
@@ -124,28 +127,28 @@ export class ServerSession extends Session {
     this.#state.requests.abandon(reason, error);
   }
 
-  #greet(frame: IncomingFrame): void {
-    const hello = readHello(frame.body);
+  #onHello(frame: IncomingFrame): void {
+    const hello = parseHello(frame.body);
     this.#checkHello(hello);
     const { identity, random, token, epoch } = this.#options;
-    const challenge = packCopy(challengeBody({ ...identity, protocol: protocolMax, nonce: random.bytes(nonceBytes) }));
+    const challenge = packCopy(challengeBody({ ...identity, protocol: maxProtocol, nonce: random.bytes(nonceBytes) }));
     const helloBytes = frame.packedBody();
     this.writer.epoch = epoch;
-    const cap = this.limits.handshakeBytesMax;
+    const cap = this.limits.maxHandshakeBytes;
     this.writer.packedFrame(FRAME_KIND.challenge, challenge);
     if (token === undefined) {
       this.#open(hello);
       return;
     }
     this.writer.frame(FRAME_KIND.proof, 0, CHANNEL.call, [proofOf(token, "server", helloBytes, challenge)], cap);
-    this.#handshakeDueMs = this.now() + this.limits.helloMs;
+    this.#handshakeDueMs = this.now() + this.limits.handshakeTimeoutMs;
     this.#state = { kind: "proof", hello, expected: proofOf(token, "client", helloBytes, challenge) };
     this.wake();
   }
 
   #checkHello(hello: ClientHello): void {
-    if (hello.protocolMin > protocolMax || hello.protocolMax < protocolMin) {
-      const message = `Protocol version mismatch: this server supports ${protocolMin} to ${protocolMax}, but the client supports ${hello.protocolMin} to ${hello.protocolMax}`;
+    if (hello.minProtocol > maxProtocol || hello.maxProtocol < minProtocol) {
+      const message = `Protocol version mismatch: this server supports ${minProtocol} to ${maxProtocol}, but the client supports ${hello.minProtocol} to ${hello.maxProtocol}`;
       throw new KronError("KRON_IPC_VERSION", message, { hint: "Make sure both processes use the same Kron version" });
     }
     const { port } = this.#options;
@@ -157,7 +160,7 @@ export class ServerSession extends Session {
     }
   }
 
-  #admit(state: State & { readonly kind: "proof" }, proof: Uint8Array): void {
+  #onProof(state: State & { readonly kind: "proof" }, proof: Uint8Array): void {
     if (!isSameProof(proof, state.expected)) {
       throw new KronError("KRON_UNAUTHORIZED", "The client failed to prove that it knows the token", {
         hint: "Use the token from the server's data directory",
@@ -180,7 +183,7 @@ export class ServerSession extends Session {
       report: this.report,
     });
     this.#state = { kind: "open", requests };
-    this.writer.frame(FRAME_KIND.welcome, 0, CHANNEL.call, welcomeBody(limits), limits.handshakeBytesMax);
+    this.writer.frame(FRAME_KIND.welcome, 0, CHANNEL.call, welcomeBody(limits), limits.maxHandshakeBytes);
     this.wake();
     this.#options.onAuthenticated();
   }

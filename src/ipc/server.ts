@@ -11,18 +11,18 @@ import { FRAME_KIND } from "../journal/format/frame.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
-import { within } from "../system/waiting.ts";
+import { resolvesWithin } from "../system/waiting.ts";
 import { Connection } from "./connection.ts";
 import {
   ensureToken,
-  firstSocketPath,
   type IpcEndpoint,
   isPrivateDirectory,
   isSocketAt,
   loopback,
   portFileContent,
-  portName,
+  portFileName,
   socketPath,
+  temporarySocketPath,
   writePrivateFile,
   writeToken,
 } from "./endpoint.ts";
@@ -53,7 +53,7 @@ export class IpcServer {
   readonly #access: Access & { readonly token: Uint8Array };
   readonly #connections: ServerConnections;
   #listening: Listening;
-  /** Serializes calls to `listenAgain`. */
+  /** Serializes calls to `relisten`. */
   #renewals = Promise.resolve();
   #closing: Promise<void> | undefined;
 
@@ -90,13 +90,13 @@ export class IpcServer {
   /**
    * Recreates the token file and the socket after the directory has been recreated. Existing connections stay open. Failures are logged.
    */
-  listenAgain(): Promise<void> {
+  relisten(): Promise<void> {
     const { clock, logger } = this.#options;
     const renew = async (): Promise<void> => {
       if (this.#closing !== undefined) return;
       writeToken(this.#directory, this.#access.token);
       const old = this.#listening;
-      old.forget();
+      old.removeFile();
       this.#listening = await listenIn(this.#directory, clock);
       this.#accept(this.#listening);
       // Close the old listener last, so that the CLI never concludes that nothing is running.
@@ -144,7 +144,7 @@ export class IpcServer {
   async #close(): Promise<void> {
     const stop = (): void => {
       this.#listening.server.close();
-      this.#listening.forget();
+      this.#listening.removeFile();
     };
     const stopped = this.#listening;
     stop();
@@ -161,7 +161,7 @@ interface Listening {
   readonly server: Server;
   readonly endpoint: IpcEndpoint;
   /** Removes the socket or port file, unless another process has replaced it. */
-  readonly forget: () => void;
+  readonly removeFile: () => void;
 }
 
 /** Starts listening for `directory`. Throws `KRON_IPC_ENDPOINT` if the endpoint is in use. */
@@ -177,28 +177,28 @@ async function listenIn(directory: string, clock: Clock): Promise<Listening> {
 
 async function listenFor(directory: string, server: Server, clock: Clock): Promise<Listening> {
   const path = socketPath(directory);
-  const portPath = join(directory, portName);
+  const portPath = join(directory, portFileName);
   if (path !== undefined && isSocketAt(path)) await removeStale(path, clock);
-  if (path === undefined || !(await listensAt(path, server))) {
+  if (path === undefined || !(await tryListenAt(path, server))) {
     await listening(server, { host: loopback, port: 0, backlog, exclusive: true });
     const { port } = server.address() as { port: number };
     writePrivateFile(portPath, portFileContent(port, process.pid));
-    return { server, endpoint: { kind: "tcp", host: loopback, port }, forget: forgetting(portPath) };
+    return { server, endpoint: { kind: "tcp", host: loopback, port }, removeFile: createFileRemover(portPath) };
   }
   rmSync(portPath, { force: true });
-  return { server, endpoint: { kind: "unix", path }, forget: forgetting(path) };
+  return { server, endpoint: { kind: "unix", path }, removeFile: createFileRemover(path) };
 }
 
 /**
  * Returns a function that removes the file if it's still the same one. The directory may have been deleted or moved, with another process
  * serving its replacement.
  */
-function forgetting(path: string): () => void {
-  const made = lstatSync(path);
+function createFileRemover(path: string): () => void {
+  const created = lstatSync(path);
   return () => {
     try {
       const found = lstatSync(path, { throwIfNoEntry: false });
-      if (found?.ino === made.ino && found.dev === made.dev) rmSync(path, { force: true });
+      if (found?.ino === created.ino && found.dev === created.dev) rmSync(path, { force: true });
     } catch {
       // The directory has become read-only. Clients and the next start will notice that nothing is listening.
     }
@@ -206,22 +206,22 @@ function forgetting(path: string): () => void {
 }
 
 /** Returns false on file systems that don't support sockets, such as exFAT and some shared folders. */
-async function listensAt(path: string, server: Server): Promise<boolean> {
+async function tryListenAt(path: string, server: Server): Promise<boolean> {
   // On close, Node unlinks the path it was given, even if another process has since created a new socket there. To prevent that, we bind to
   // a temporary name and rename it.
-  const made = firstSocketPath(path);
-  rmSync(made, { force: true });
+  const created = temporarySocketPath(path);
+  rmSync(created, { force: true });
   try {
-    await listening(server, { path: made, backlog, exclusive: true });
-    if (lstatSync(made).isSocket()) {
+    await listening(server, { path: created, backlog, exclusive: true });
+    if (lstatSync(created).isSocket()) {
       // The directory is already private. This is for tools that only check the socket's mode.
-      chmodSync(made, 0o600);
-      renameSync(made, path);
+      chmodSync(created, 0o600);
+      renameSync(created, path);
       return true;
     }
     // exFAT over FUSE creates a regular file instead, which can't accept connections.
     await new Promise((resolve) => server.close(resolve));
-    rmSync(made, { force: true });
+    rmSync(created, { force: true });
     return false;
   } catch (error) {
     const { code = "" } = (error as KronError).cause as NodeJS.ErrnoException;
@@ -253,21 +253,21 @@ async function removeStale(path: string, clock: Clock): Promise<void> {
 async function probe(path: string, clock: Clock): Promise<string> {
   const socket = connect(path);
   let found = "no response";
-  const answer = new Promise<void>((resolve) => {
-    const note = (what: string): void => {
+  const settled = new Promise<void>((resolve) => {
+    const settle = (what: string): void => {
       found = what;
       resolve();
     };
-    socket.once("connect", () => note("connected"));
-    socket.once("error", (error: NodeJS.ErrnoException) => note(error.code ?? error.message));
+    socket.once("connect", () => settle("connected"));
+    socket.once("error", (error: NodeJS.ErrnoException) => settle(error.code ?? error.message));
   });
-  await within(clock, answer, probeMs);
+  await resolvesWithin(clock, settled, probeMs);
   socket.destroy();
   return found;
 }
 
 /** Dependencies shared by all of a server's connections. */
-interface ServerConnectionsParts {
+interface ServerConnectionsDeps {
   readonly identity: Pick<ServerHello, "uuid" | "mode">;
   readonly clock: Clock;
   readonly random: Random;
@@ -292,31 +292,31 @@ interface Client {
   readonly connection: Connection;
 }
 
-function shuttingDown(): KronError {
+function shuttingDownError(): KronError {
   return new KronError("KRON_STOPPED", "Kron is shutting down");
 }
 
 /** Manages all of a server's connections. */
 class ServerConnections {
-  readonly #parts: ServerConnectionsParts;
+  readonly #deps: ServerConnectionsDeps;
   readonly #clients = new Set<Client>();
   /** Rejected connections that are still being sent the reason. */
-  readonly #turnedAway = new Set<Socket>();
+  readonly #rejected = new Set<Socket>();
   readonly #unauthenticated: UnauthenticatedConnections;
   #epoch: number;
   #isClosing = false;
   #whenEmpty: () => void = () => undefined;
 
-  constructor(parts: ServerConnectionsParts) {
-    this.#parts = parts;
-    const { unauthenticatedMax, helloMs, closeMs } = parts.limits;
+  constructor(deps: ServerConnectionsDeps) {
+    this.#deps = deps;
+    const { maxUnauthenticated, handshakeTimeoutMs, closeTimeoutMs } = deps.limits;
     // A session times out each handshake step itself and tells the client why, so this timeout is only a backstop.
-    const timeoutMs = 2 * (helloMs + closeMs);
-    this.#unauthenticated = new UnauthenticatedConnections(parts.clock, {
-      maxConnections: unauthenticatedMax,
+    const timeoutMs = 2 * (handshakeTimeoutMs + closeTimeoutMs);
+    this.#unauthenticated = new UnauthenticatedConnections(deps.clock, {
+      maxConnections: maxUnauthenticated,
       timeoutMs,
     });
-    const start = parts.random.bytes(4);
+    const start = deps.random.bytes(4);
     this.#epoch = new DataView(start.buffer, start.byteOffset, 4).getUint32(0);
   }
 
@@ -331,12 +331,12 @@ class ServerConnections {
     const empty = new Promise<void>((resolve) => {
       this.#whenEmpty = resolve;
     });
-    for (const { session } of this.#clients) session.close(shuttingDown());
-    for (const socket of this.#turnedAway) socket.destroy();
+    for (const { session } of this.#clients) session.close(shuttingDownError());
+    for (const socket of this.#rejected) socket.destroy();
     if (this.#clients.size === 0) return;
     // A client that never reads would hold its connection open, so force it closed eventually.
-    const { clock, limits } = this.#parts;
-    const cancel = clock.wakeAfter(limits.closeMs * 2, () => {
+    const { clock, limits } = this.#deps;
+    const cancel = clock.wakeAfter(limits.closeTimeoutMs * 2, () => {
       for (const { connection } of this.#clients) connection.destroy();
     });
     await empty;
@@ -345,15 +345,14 @@ class ServerConnections {
 
   /** Accepts a connection, or rejects it with a reason. */
   accept(socket: Socket, access: Access): void {
-    const { connectionsMax } = this.#parts.limits;
-    if (this.#isClosing) this.#turnAway(socket, shuttingDown());
-    else if (this.#clients.size < connectionsMax) this.#welcome(socket, access);
-    else
-      this.#turnAway(socket, new KronError("KRON_IPC_OVERLOADED", `Too many connections (limit: ${connectionsMax})`));
+    const { maxConnections } = this.#deps.limits;
+    if (this.#isClosing) this.#reject(socket, shuttingDownError());
+    else if (this.#clients.size < maxConnections) this.#startSession(socket, access);
+    else this.#reject(socket, new KronError("KRON_IPC_OVERLOADED", `Too many connections (limit: ${maxConnections})`));
   }
 
-  #welcome(socket: Socket, access: Access): void {
-    const { identity, random, clock, logger, limits, keepAlive } = this.#parts;
+  #startSession(socket: Socket, access: Access): void {
+    const { identity, random, clock, logger, limits, keepAlive } = this.#deps;
     if (!keepAlive) socket.unref();
     this.#epoch = (this.#epoch + 1) >>> 0 || 1;
     if (access.token !== undefined) this.#unauthenticated.add(socket);
@@ -367,13 +366,13 @@ class ServerConnections {
       epoch: this.#epoch,
       onAuthenticated: () => this.#unauthenticated.markAuthenticated(socket),
     });
-    const onGone = (): void => {
+    const onClosed = (): void => {
       this.#clients.delete(client);
       const { endError } = session;
       if (endError !== undefined) logger.debug({ error: endError }, "Control socket connection closed");
       if (this.#clients.size === 0) this.#whenEmpty();
     };
-    const connection = new Connection(socket, session, { clock, closeMs: limits.closeMs, onGone });
+    const connection = new Connection(socket, session, { clock, closeMs: limits.closeTimeoutMs, onClosed });
     const client: Client = { session, connection };
     this.#clients.add(client);
   }
@@ -382,24 +381,24 @@ class ServerConnections {
    * Sends the reason, then closes the connection once the client has closed it or had time to read. If too many rejected connections are
    * pending, closes it immediately.
    */
-  #turnAway(socket: Socket, why: KronError): void {
-    const { clock, limits } = this.#parts;
+  #reject(socket: Socket, why: KronError): void {
+    const { clock, limits } = this.#deps;
     socket.on("error", () => {
       // The rejected client may have disconnected already.
     });
     const writer = new FrameWriter();
-    writer.frame(FRAME_KIND.error, 0, 0, errorBody(why), limits.handshakeBytesMax);
+    writer.frame(FRAME_KIND.error, 0, 0, errorBody(why), limits.maxHandshakeBytes);
     const bytes = writer.take();
-    const isCrowded = this.#turnedAway.size >= limits.unauthenticatedMax;
-    if (bytes === undefined || isCrowded) {
+    const isOverLimit = this.#rejected.size >= limits.maxUnauthenticated;
+    if (bytes === undefined || isOverLimit) {
       socket.destroy();
       return;
     }
-    this.#turnedAway.add(socket);
-    const cancel = clock.wakeAfter(limits.closeMs, () => socket.destroy(), false);
+    this.#rejected.add(socket);
+    const cancel = clock.wakeAfter(limits.closeTimeoutMs, () => socket.destroy(), false);
     socket.on("close", () => {
       cancel();
-      this.#turnedAway.delete(socket);
+      this.#rejected.delete(socket);
     });
     // Drain and ignore input, because closing with unread input would discard the reason we sent.
     socket.resume();

@@ -10,7 +10,7 @@ import { FrameReader, FrameWriter, type IncomingFrame } from "./frames.ts";
 import { errorBody, type IpcLimits, kindName, protocolError, toKronError } from "./protocol.ts";
 
 /** Logs an error that doesn't belong to any request. */
-export type Report = (error: unknown, what: string) => void;
+export type ErrorReporter = (error: unknown, message: string) => void;
 
 /** Called when a session ends, with `undefined` if it ended normally. */
 export type EndListener = (error: KronError | undefined) => void;
@@ -20,14 +20,14 @@ export interface SessionOptions {
   readonly limits: IpcLimits;
   /** Monotonic milliseconds. */
   readonly now: () => number;
-  readonly report: Report;
+  readonly report: ErrorReporter;
 }
 
 /** One end of a connection. */
 export abstract class Session {
   protected readonly limits: IpcLimits;
   protected readonly now: () => number;
-  readonly report: Report;
+  readonly report: ErrorReporter;
   readonly #reader: FrameReader;
   protected readonly writer = new FrameWriter();
   #frameDueMs = Number.POSITIVE_INFINITY;
@@ -107,7 +107,9 @@ export abstract class Session {
     const now = this.now();
     if (now >= this.#frameDueMs) {
       this.close(
-        protocolError(`Timed out after ${this.limits.frameMs} ms waiting for the rest of a frame`, { fault: "slow" }),
+        protocolError(`Timed out after ${this.limits.frameTimeoutMs} ms waiting for the rest of a frame`, {
+          fault: "slow",
+        }),
       );
     } else if (now >= this.deadlineMs()) this.expire(now);
   }
@@ -130,7 +132,7 @@ export abstract class Session {
     else this.#endListeners.push(listener);
   }
 
-  protected end(error: KronError | undefined, tellsPeer: boolean): void {
+  protected end(error: KronError | undefined, notifyPeer: boolean): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
     this.#endError = error;
@@ -143,7 +145,7 @@ export abstract class Session {
         this.report(thrown, "A connection's close listener threw an error");
       }
     }
-    if (tellsPeer && error !== undefined) {
+    if (notifyPeer && error !== undefined) {
       this.writer.frame(FRAME_KIND.error, 0, 0, errorBody(error), this.limits.requestBytesMax);
     }
     this.#wake();
@@ -151,8 +153,8 @@ export abstract class Session {
 
   /** Call after adding output. Enforces the unsent bytes limit and notifies the connection. */
   protected wake(): void {
-    if (this.writer.queuedBytes > this.limits.queuedBytesMax && !this.#isEnded) {
-      const message = `Too much unsent output (limit: ${this.limits.queuedBytesMax} bytes)`;
+    if (this.writer.queuedBytes > this.limits.maxQueuedBytes && !this.#isEnded) {
+      const message = `Too much unsent output (limit: ${this.limits.maxQueuedBytes} bytes)`;
       this.writer.discard();
       this.close(
         new KronError("KRON_IPC_OVERLOADED", message, { hint: "Read responses faster, or request less data" }),
@@ -191,13 +193,13 @@ export abstract class Session {
     if (this.#isEnded || this.#reader.unreadBytes === 0 || !this.wantsInput) {
       this.#frameDueMs = Number.POSITIVE_INFINITY;
     } else if (hasRead || this.#frameDueMs === Number.POSITIVE_INFINITY) {
-      this.#frameDueMs = this.now() + this.limits.frameMs;
+      this.#frameDueMs = this.now() + this.limits.frameTimeoutMs;
     }
   }
 }
 
 /** Creates the error for an out-of-order frame. */
-export function unexpected(frame: IncomingFrame): KronError {
+export function unexpectedFrameError(frame: IncomingFrame): KronError {
   return protocolError(`Unexpected frame for request ${frame.seq}: ${kindName(frame.kind)}`, { fault: "order" });
 }
 
@@ -207,7 +209,7 @@ export function unexpected(frame: IncomingFrame): KronError {
 /** What the session provides to `SessionLink`. */
 export interface LinkCarrier {
   readonly queuedBytes: number;
-  readonly report: Report;
+  readonly report: ErrorReporter;
   sendMessage(seq: number, message: readonly unknown[]): void;
   /** Tells the peer that the link has closed, and removes it. */
   closeLink(seq: number, error: KronError | undefined): void;
@@ -219,18 +221,18 @@ type Messages = readonly (readonly unknown[])[];
 export class SessionLink implements Link {
   readonly #carrier: LinkCarrier;
   readonly #seq: number;
-  readonly #keptBytesMax: number;
-  #kept: Messages[] = [];
-  #keptBytes = 0;
+  readonly #maxBufferedBytes: number;
+  #buffered: Messages[] = [];
+  #bufferedBytes = 0;
   #listener: ((messages: Messages) => void) | undefined;
   #isClosed = false;
   #closeError: KronError | undefined;
   readonly #closeListeners: ((error: KronError | undefined) => void)[] = [];
 
-  constructor(carrier: LinkCarrier, seq: number, keptBytesMax: number) {
+  constructor(carrier: LinkCarrier, seq: number, maxBufferedBytes: number) {
     this.#carrier = carrier;
     this.#seq = seq;
-    this.#keptBytesMax = keptBytesMax;
+    this.#maxBufferedBytes = maxBufferedBytes;
   }
 
   get queuedBytes(): number {
@@ -243,10 +245,10 @@ export class SessionLink implements Link {
 
   onMessages(listener: (messages: Messages) => void): void {
     this.#listener = listener;
-    const kept = this.#kept;
-    this.#kept = [];
-    this.#keptBytes = 0;
-    for (const messages of kept) this.#deliver(messages);
+    const buffered = this.#buffered;
+    this.#buffered = [];
+    this.#bufferedBytes = 0;
+    for (const messages of buffered) this.#deliver(messages);
   }
 
   onClose(listener: (error: KronError | undefined) => void): void {
@@ -273,15 +275,15 @@ export class SessionLink implements Link {
       return;
     }
     // Small messages take more memory than their encoded size, so add a fixed overhead for each.
-    this.#keptBytes += bodyBytes + messages.length * 64;
-    if (this.#keptBytes > this.#keptBytesMax) {
+    this.#bufferedBytes += bodyBytes + messages.length * 64;
+    if (this.#bufferedBytes > this.#maxBufferedBytes) {
       this.fail(
         new KronError(
           "KRON_IPC_OVERLOADED",
-          `The link buffered more than ${this.#keptBytesMax} bytes before it had a listener`,
+          `The link buffered more than ${this.#maxBufferedBytes} bytes before it had a listener`,
         ),
       );
-    } else this.#kept.push(messages);
+    } else this.#buffered.push(messages);
   }
 
   /** Call when the link has closed and the peer already knows. */

@@ -34,7 +34,7 @@ export interface Stamp {
   salt: number;
 }
 
-const bytesAtFirst = 64 * 1024;
+const initialBufferBytes = 64 * 1024;
 
 /** A buffer of frames that will be written together. */
 export class Batch {
@@ -48,7 +48,7 @@ export class Batch {
   lastCrc = 0;
   /** A closed batch accepts no more entries. */
   isClosed = false;
-  #bytes = Buffer.allocUnsafeSlow(bytesAtFirst);
+  #bytes = Buffer.allocUnsafeSlow(initialBufferBytes);
   #lastFrameAt = 0;
   readonly #header = emptyHeader();
 
@@ -119,12 +119,12 @@ export class Batch {
     this.lastCrc = stamp.prev;
   }
 
-  /** Empties the batch for reuse, releasing its buffer if it has grown past `bytesMax`. */
-  reset(bytesMax: number): void {
+  /** Empties the batch for reuse, releasing its buffer if it has grown past `maxBytes`. */
+  reset(maxBytes: number): void {
     this.entries = [];
     this.frameBytes = 0;
     this.isClosed = false;
-    if (this.#bytes.length > bytesMax) this.#bytes = Buffer.allocUnsafeSlow(bytesAtFirst);
+    if (this.#bytes.length > maxBytes) this.#bytes = Buffer.allocUnsafeSlow(initialBufferBytes);
   }
 
   /** Encodes a padded body at `at`, and returns its unpadded size. */
@@ -132,13 +132,13 @@ export class Batch {
     const { bytes, start, end } = packValue(entry);
     const length = end - start;
     const paddedEnd = at + paddedBytes(length);
-    this.#makeRoom(paddedEnd);
+    this.#ensureCapacity(paddedEnd);
     this.#bytes.set(bytes.subarray(start, end), at);
     this.#bytes.fill(0, at + length, paddedEnd);
     return length;
   }
 
-  #makeRoom(frameEnd: number): void {
+  #ensureCapacity(frameEnd: number): void {
     const needed = frameEnd + sectorBytes;
     if (needed <= this.#bytes.length) return;
     const larger = Buffer.allocUnsafeSlow(Math.max(needed, this.#bytes.length * 2));
@@ -148,18 +148,18 @@ export class Batch {
 }
 
 /** How many empty batches to pool. One fills while the other syncs. */
-const spareMax = 2;
+const maxSpareBatches = 2;
 
 /** The queue of batches waiting to be written, oldest first. New entries join the last batch. */
 export class Backlog {
   readonly stamp: Stamp;
   readonly #queue: Batch[] = [];
   readonly #spare: Batch[] = [];
-  readonly #batchBytesMax: number;
+  readonly #maxBatchBytes: number;
 
-  constructor(stamp: Stamp, batchBytesMax: number) {
+  constructor(stamp: Stamp, maxBatchBytes: number) {
     this.stamp = stamp;
-    this.#batchBytesMax = batchBytesMax;
+    this.#maxBatchBytes = maxBatchBytes;
   }
 
   get isEmpty(): boolean {
@@ -169,7 +169,7 @@ export class Backlog {
   /** Adds an entry and returns the size of its frame. Throws `KRON_PAYLOAD_INVALID` without adding anything. */
   append(entry: Entry): number {
     const last = this.#queue.at(-1);
-    if (last !== undefined && !last.isClosed && last.frameBytes < this.#batchBytesMax) {
+    if (last !== undefined && !last.isClosed && last.frameBytes < this.#maxBatchBytes) {
       return last.append(entry, this.stamp);
     }
     // Queue the new batch only once its first entry has been encoded, so that no batch is ever empty. We have to close the previous batch
@@ -201,8 +201,8 @@ export class Backlog {
 
   /** Returns a batch to the pool. */
   recycle(batch: Batch): void {
-    batch.reset(2 * this.#batchBytesMax);
-    if (this.#spare.length < spareMax) this.#spare.push(batch);
+    batch.reset(2 * this.#maxBatchBytes);
+    if (this.#spare.length < maxSpareBatches) this.#spare.push(batch);
   }
 
   /** Restamps all queued frames to follow the frame with this index and header checksum. */

@@ -18,11 +18,11 @@ import { assert } from "../primitives/assert.ts";
 import { KronError } from "../primitives/errors.ts";
 import { atEndOfTurn } from "../system/system.ts";
 import type { Backlog, Batch } from "./batch.ts";
-import { syncFailure, writeRefusal } from "./format/errors.ts";
-import type { JournalParts } from "./segments.ts";
+import { syncFailedError, writeFailedError } from "./format/errors.ts";
+import type { JournalDeps } from "./segments.ts";
 
 /** Dependencies of `GroupCommit`. */
-export interface CommitContext extends JournalParts {
+export interface CommitContext extends JournalDeps {
   readonly durability: Durability;
   readonly backlog: Backlog;
   readonly waiters: DurableWaiters;
@@ -30,7 +30,7 @@ export interface CommitContext extends JournalParts {
 }
 
 /** How long to pause writing after a write fails. */
-const refusedPauseMs = 100;
+const writeFailurePauseMs = 100;
 /** With `everysec`, both the delay before syncing written entries and how long a sync may take before it blocks writes. */
 const everysecMs = 1000;
 
@@ -44,7 +44,7 @@ export class GroupCommit {
   #cancelEverysec: CancelWait | undefined;
   #pausedUntilMs = 0;
   /** Keeps a persistent write failure from being reported more than once. */
-  #isRefusalReported = false;
+  #isWriteFailureReported = false;
   /** Undefined unless a sync is in flight. */
   #syncStartedMs: number | undefined;
   /** The index and header checksum of the last frame written. */
@@ -54,7 +54,7 @@ export class GroupCommit {
   #failure: KronError | undefined;
   #onDrained: (() => void) | undefined;
   /** While a batch is being delivered, notifications about later batches are queued here to preserve order. */
-  #later: (() => void)[] | undefined;
+  #deferred: (() => void)[] | undefined;
 
   constructor(context: CommitContext) {
     this.#context = context;
@@ -94,11 +94,11 @@ export class GroupCommit {
   /** Queues an entry. Throws `KRON_BACKLOG_FULL` or `KRON_PAYLOAD_INVALID` without changing anything. */
   propose(entry: Entry): void {
     const { backlog, limits } = this.#context;
-    const { pendingBytesMax } = limits;
-    if (this.#pendingBytes >= pendingBytesMax) {
+    const { maxPendingBytes } = limits;
+    if (this.#pendingBytes >= maxPendingBytes) {
       throw new KronError(
         "KRON_BACKLOG_FULL",
-        `Too many changes are waiting to be written to disk (limit: ${pendingBytesMax} bytes)`,
+        `Too many changes are waiting to be written to disk (limit: ${maxPendingBytes} bytes)`,
       );
     }
     this.#pendingBytes += backlog.append(entry);
@@ -114,23 +114,23 @@ export class GroupCommit {
     this.#cancelEverysec = undefined;
     this.#cancelFlush = atEndOfTurn(() => {
       this.#cancelFlush = undefined;
-      this.#goOn();
+      this.#continue();
     });
   }
 
   /** Permanently stops acknowledging entries. Also called when a sync of another journal file fails. Must not be called from `propose`. */
   fail(cause: unknown): void {
     if (this.#failure !== undefined) return;
-    const { sink, keeper, backlog, waiters } = this.#context;
-    const error = syncFailure(cause);
+    const { sink, markerWriter, backlog, waiters } = this.#context;
+    const error = syncFailedError(cause);
     this.#failure = error;
     this.#cancelFlush?.();
     this.#cancelEverysec?.();
-    keeper.noteFailure(backlog.stamp.durable);
-    waiters.end(error);
+    markerWriter.recordSyncFailure(backlog.stamp.durable);
+    waiters.rejectAll(error);
     this.#notify(() => sink.failed(error));
     // The flush we just cancelled would have called the `drain` callback, so schedule that again.
-    if (this.#onDrained !== undefined) this.#cancelFlush = atEndOfTurn(() => this.#goOn());
+    if (this.#onDrained !== undefined) this.#cancelFlush = atEndOfTurn(() => this.#continue());
   }
 
   /** Flushes at the end of this event loop iteration, or later if the durability policy or a failed write calls for a delay. */
@@ -150,7 +150,7 @@ export class GroupCommit {
   #flush(): void {
     if (this.#failure !== undefined || this.#mustWaitForSync()) return;
     const batch = this.#context.backlog.first();
-    if (batch === undefined || !this.#makeRoom(batch)) return;
+    if (batch === undefined || !this.#ensureCapacity(batch)) return;
     if (!this.#write(batch)) return;
     this.#context.backlog.removeFirst();
     this.#writtenIndex = batch.firstIndex + batch.entries.length - 1;
@@ -158,16 +158,16 @@ export class GroupCommit {
     this.#writtenBytes += batch.sectorBytes;
     if (this.#isEverysec) this.#acknowledgeWritten(batch);
     else this.#sync(() => this.#commit(batch));
-    this.#context.maker.prepareBehind(this.#context.segment, this.#context.limits.segmentBytesMax);
+    this.#context.allocator.prepareNext(this.#context.segment, this.#context.limits.maxSegmentBytes);
   }
 
   /** With `everysec`, writes can overlap a sync, unless the sync is overdue or the segment has to be rotated. */
   #mustWaitForSync(): boolean {
     if (this.#syncStartedMs === undefined) return false;
-    return !this.#isEverysec || this.#isInTheWay(this.#syncStartedMs);
+    return !this.#isEverysec || this.#isSyncBlocking(this.#syncStartedMs);
   }
 
-  #isInTheWay(syncStartedMs: number): boolean {
+  #isSyncBlocking(syncStartedMs: number): boolean {
     const { backlog, segment, clock } = this.#context;
     const batch = backlog.first();
     if (batch !== undefined && !segment.hasRoom(batch.sectorBytes)) return true;
@@ -175,8 +175,8 @@ export class GroupCommit {
   }
 
   /** Rotates to the next segment if the batch doesn't fit. Returns false if the batch was rejected or the journal failed. */
-  #makeRoom(batch: Batch): boolean {
-    const { segment, maker, disk, backlog } = this.#context;
+  #ensureCapacity(batch: Batch): boolean {
+    const { segment, allocator, disk, backlog } = this.#context;
     if (segment.hasRoom(batch.sectorBytes)) return true;
     try {
       // A segment must be synced before it's sealed. Only `everysec` can have unsynced data at this point.
@@ -185,16 +185,16 @@ export class GroupCommit {
       this.fail(cause);
       return false;
     }
-    this.#noteDurable(this.#writtenIndex);
-    let refusal: unknown;
+    this.#markDurable(this.#writtenIndex);
+    let rotationError: unknown;
     try {
-      refusal = segment.replaceBy(maker, batch.firstIndex);
+      rotationError = segment.rotate(allocator, batch.firstIndex);
     } catch (cause) {
       this.fail(cause);
       return false;
     }
-    if (refusal !== undefined) {
-      this.#refuse(batch, refusal);
+    if (rotationError !== undefined) {
+      this.#rejectBatch(batch, rotationError);
       return false;
     }
     backlog.restamp(this.#writtenIndex, this.#writtenCrc, segment.salt);
@@ -205,22 +205,22 @@ export class GroupCommit {
     const { segment } = this.#context;
     try {
       segment.write(batch.bytes);
-      this.#isRefusalReported = false;
+      this.#isWriteFailureReported = false;
       return true;
     } catch (cause) {
       try {
-        segment.cutBack();
-      } catch (second) {
-        this.fail(second);
+        segment.rollBack();
+      } catch (rollbackError) {
+        this.fail(rollbackError);
         return false;
       }
-      this.#refuse(batch, cause);
+      this.#rejectBatch(batch, cause);
       return false;
     }
   }
 
-  /** Starts syncing everything written so far, and calls `then` if that succeeds. */
-  #sync(then: () => void): void {
+  /** Starts syncing everything written so far, and calls `onDurable` if that succeeds. */
+  #sync(onDurable: () => void): void {
     const { disk, segment, clock } = this.#context;
     const covered = this.#writtenIndex;
     this.#syncStartedMs = clock.monotonicMs();
@@ -228,51 +228,51 @@ export class GroupCommit {
       this.#syncStartedMs = undefined;
       if (error !== null) this.fail(error);
       if (this.#failure === undefined) {
-        this.#noteDurable(covered);
-        then();
+        this.#markDurable(covered);
+        onDurable();
       }
-      this.#goOn();
+      this.#continue();
     });
   }
 
   #commit(batch: Batch): void {
-    this.#later = [];
+    this.#deferred = [];
     // Start the next write and sync first, so they overlap with applying these entries.
     if (this.#context.durability.kind === "always" && this.#cancelFlush === undefined) this.#flush();
-    this.#context.keeper.note(this.#context.backlog.stamp.durable);
-    this.#handOn(batch);
-    const later = this.#later;
-    this.#later = undefined;
-    for (const notify of later) notify();
+    this.#context.markerWriter.recordSynced(this.#context.backlog.stamp.durable);
+    this.#deliver(batch);
+    const deferred = this.#deferred;
+    this.#deferred = undefined;
+    for (const notify of deferred) notify();
   }
 
   #acknowledgeWritten(batch: Batch): void {
     const { backlog } = this.#context;
-    this.#handOn(batch);
+    this.#deliver(batch);
     if (this.#onDrained !== undefined) {
-      this.#goOn();
+      this.#continue();
       return;
     }
-    if (this.#syncStartedMs === undefined) this.#syncInASecond();
+    if (this.#syncStartedMs === undefined) this.#scheduleEverysecSync();
     if (!backlog.isEmpty && this.#cancelFlush === undefined) this.#flushLater();
   }
 
-  #syncInASecond(): void {
+  #scheduleEverysecSync(): void {
     this.#cancelEverysec ??= this.#context.clock.wakeAfter(everysecMs, () => this.#syncWritten());
   }
 
   #syncWritten(): void {
     this.#cancelEverysec = undefined;
-    const { backlog, keeper } = this.#context;
+    const { backlog, markerWriter } = this.#context;
     // A segment rotation may have synced everything already.
     if (backlog.stamp.durable >= this.#writtenIndex) return;
     this.#sync(() => {
-      keeper.note(backlog.stamp.durable);
-      if (backlog.stamp.durable < this.#writtenIndex) this.#syncInASecond();
+      markerWriter.recordSynced(backlog.stamp.durable);
+      if (backlog.stamp.durable < this.#writtenIndex) this.#scheduleEverysecSync();
     });
   }
 
-  #handOn(batch: Batch): void {
+  #deliver(batch: Batch): void {
     const { backlog, sink } = this.#context;
     const { entries } = batch;
     let index = batch.firstIndex;
@@ -288,16 +288,16 @@ export class GroupCommit {
   }
 
   /** After a sync or a failed write, moves on to the next batch or finishes draining. */
-  #goOn(): void {
+  #continue(): void {
     if (this.#syncStartedMs !== undefined) return;
-    const { backlog, keeper } = this.#context;
+    const { backlog, markerWriter } = this.#context;
     if (this.#failure === undefined && !backlog.isEmpty) {
       if (this.#cancelFlush === undefined) this.#flushLater();
       return;
     }
     if (this.#onDrained === undefined) return;
     if (this.#failure === undefined && backlog.stamp.durable < this.#writtenIndex) {
-      this.#sync(() => keeper.note(backlog.stamp.durable));
+      this.#sync(() => markerWriter.recordSynced(backlog.stamp.durable));
       return;
     }
     const done = this.#onDrained;
@@ -305,34 +305,34 @@ export class GroupCommit {
     done();
   }
 
-  #noteDurable(index: number): void {
+  #markDurable(index: number): void {
     const { stamp } = this.#context.backlog;
     assert(index >= stamp.durable, "the durable index never decreases");
     stamp.durable = index;
-    this.#context.waiters.reached(index);
+    this.#context.waiters.advanceTo(index);
   }
 
-  #refuse(batch: Batch, cause: unknown): void {
+  #rejectBatch(batch: Batch, cause: unknown): void {
     const { clock, segment, report, backlog, sink } = this.#context;
-    const error = writeRefusal(`${batch.sectorBytes} bytes`, cause);
+    const error = writeFailedError(`${batch.sectorBytes} bytes`, cause);
     const { entries } = batch;
     this.#pendingCount -= entries.length;
     this.#pendingBytes -= batch.frameBytes;
     backlog.removeFirst();
     backlog.recycle(batch);
     backlog.restamp(this.#writtenIndex, this.#writtenCrc, segment.salt);
-    this.#pausedUntilMs = clock.monotonicMs() + refusedPauseMs;
+    this.#pausedUntilMs = clock.monotonicMs() + writeFailurePauseMs;
     this.#notify(() => {
-      if (!this.#isRefusalReported) report({ kind: "write-refused", entries: entries.length, error });
-      this.#isRefusalReported = true;
-      sink.refused(entries, error);
-      this.#goOn();
+      if (!this.#isWriteFailureReported) report({ kind: "write-refused", entries: entries.length, error });
+      this.#isWriteFailureReported = true;
+      sink.rejected(entries, error);
+      this.#continue();
     });
   }
 
-  #notify(news: () => void): void {
-    if (this.#later === undefined) news();
-    else this.#later.push(news);
+  #notify(notification: () => void): void {
+    if (this.#deferred === undefined) notification();
+    else this.#deferred.push(notification);
   }
 }
 
@@ -345,16 +345,16 @@ interface Waiter {
 /** Tracks callers waiting for an index to be synced. With `everysec`, that happens some time after it commits. */
 export class DurableWaiters {
   #waiters: Waiter[] = [];
-  #end: KronError | undefined;
+  #error: KronError | undefined;
 
-  /** Resolves once `reached` is called with `index` or higher. Rejects if `end` is or has been called. */
+  /** Resolves once `advanceTo` is called with `index` or higher. Rejects if `rejectAll` is or has been called. */
   wait(index: number): Promise<void> {
-    if (this.#end !== undefined) return Promise.reject(this.#end);
+    if (this.#error !== undefined) return Promise.reject(this.#error);
     return new Promise((resolve, reject) => this.#waiters.push({ index, resolve, reject }));
   }
 
   /** Resolves the waiters for every index up to `durable`. */
-  reached(durable: number): void {
+  advanceTo(durable: number): void {
     if (this.#waiters.length === 0) return;
     const waiters = this.#waiters;
     this.#waiters = waiters.filter(({ index }) => index > durable);
@@ -362,10 +362,10 @@ export class DurableWaiters {
   }
 
   /** Rejects all current and future waiters. The first error wins. */
-  end(error: KronError): void {
-    this.#end ??= error;
+  rejectAll(error: KronError): void {
+    this.#error ??= error;
     const waiters = this.#waiters;
     this.#waiters = [];
-    for (const { reject } of waiters) reject(this.#end);
+    for (const { reject } of waiters) reject(this.#error);
   }
 }

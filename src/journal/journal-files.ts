@@ -6,25 +6,25 @@
 import { join } from "node:path";
 import type { Entry } from "../core/model/record.ts";
 import type { Disk, FileHandle } from "../ports.ts";
-import { type Base, type Damage, foreignError, type Skipped } from "./format/base.ts";
+import { type Base, type Damage, foreignSnapshotError, type SkippedDamage } from "./format/base.ts";
 import { FRAME_KIND } from "./format/frame.ts";
-import type { SidecarState } from "./format/sync-marker.ts";
+import type { SyncMarkerState } from "./format/sync-marker.ts";
 import { FileWindow } from "./fs/file-window.ts";
-import { activeName, sidecarName, voteName } from "./fs/files.ts";
+import { activeName, syncMarkerName, voteName } from "./fs/files.ts";
 import {
-  openIfThere,
-  planReading,
-  type ReadingPlan,
+  inspectJournal,
+  type JournalLayout,
+  loadSyncMarker,
+  openIfExists,
+  planScan,
+  type ScanPlan,
   type SealedFile,
-  type Survey,
-  sidecarIn,
-  surveyJournal,
 } from "./inspect.ts";
 import { decide, endTable } from "./recovery-table.ts";
 import type { EntryIndex } from "./replica/entry-index.ts";
 import {
   type Chain,
-  type EntryPlace,
+  type EntryPosition,
   findDurable,
   foreignSegment,
   hasWrites,
@@ -36,7 +36,7 @@ import {
 } from "./segment-scan.ts";
 
 /** The result of scanning the active segment. */
-export interface ActiveReading {
+export interface ActiveSegmentScan {
   readonly end: ScanEnd;
   readonly salt: number | undefined;
   readonly isBatchOpen: boolean;
@@ -51,11 +51,11 @@ export interface ActiveReading {
 /** The result of scanning a journal's files. */
 export interface JournalFiles {
   readonly chain: Chain;
-  readonly sidecar: SidecarState | undefined;
+  readonly syncMarker: SyncMarkerState | undefined;
   /** Index of the first entry the journal should contain. */
   readonly firstIndex: number;
   readonly hasSegments: boolean;
-  readonly active: ActiveReading | undefined;
+  readonly active: ActiveSegmentScan | undefined;
   /** Oldest first. */
   readonly sealed: readonly SealedFile[];
   /** Segments before `firstIndex`, left behind when a crash interrupted a drop. */
@@ -63,20 +63,20 @@ export interface JournalFiles {
   readonly damage: Damage | undefined;
   /** Whether the active segment ends in a torn write. */
   readonly isTorn: boolean;
-  readonly skipped: Skipped | undefined;
-  /** Set only with `again`: a concurrent writer dropped the segment we needed next, and the journal now starts at this index. */
+  readonly skipped: SkippedDamage | undefined;
+  /** Set only with `rereads`: a concurrent writer dropped the segment we needed next, and the journal now starts at this index. */
   readonly droppedTo: number | undefined;
   readonly segments: number;
   readonly bytes: number;
 }
 
-interface ReadingOptions {
+interface ScanJournalOptions {
   /** The first entry to emit. Segments that end before it aren't read. */
   readonly from?: number | undefined;
   /** The snapshot that the journal must continue from. `from` defaults to the entry after it. */
   readonly base?: Base | undefined;
   /** How many times to reread apparent damage, which may be a write in progress. Use 0 while holding the lock. */
-  readonly again?: number;
+  readonly rereads?: number;
   /** Also emit entries that may not be committed. For recovering from the permanent loss of a cluster. */
   readonly withUncommitted?: boolean;
   /** Receives the position of every entry, committed or not. */
@@ -90,55 +90,61 @@ interface ReadingOptions {
 export function readJournalFiles(
   directory: string,
   disk: Disk,
-  onEntry: OnPlacedEntry,
-  options: ReadingOptions = {},
+  onEntry: OnSegmentEntry,
+  options: ScanJournalOptions = {},
 ): JournalFiles {
-  const survey = surveyJournal(directory, disk);
+  const layout = inspectJournal(directory, disk);
   try {
     const { base } = options;
-    if (base !== undefined && survey.uuid !== undefined && Buffer.compare(base.uuid, survey.uuid) !== 0) {
-      throw foreignError(directory, base, survey.uuid);
+    if (base !== undefined && layout.uuid !== undefined && Buffer.compare(base.uuid, layout.uuid) !== 0) {
+      throw foreignSnapshotError(directory, base, layout.uuid);
     }
-    return new Reading(directory, disk, onEntry, options, survey).run();
+    return new JournalScan(directory, disk, onEntry, options, layout).run();
   } finally {
-    if (survey.activeFile !== undefined) disk.close(survey.activeFile);
+    if (layout.activeFile !== undefined) disk.close(layout.activeFile);
   }
 }
 
-type Scanned = Omit<ActiveReading, "firstIndex"> & { readonly isOld: boolean };
+type Scanned = Omit<ActiveSegmentScan, "firstIndex"> & { readonly isAlreadyRead: boolean };
 
-type Ending = Pick<JournalFiles, "chain" | "active" | "damage" | "isTorn">;
+type ScanResult = Pick<JournalFiles, "chain" | "active" | "damage" | "isTorn">;
 
 /** The fault reported when the sync marker and the segments have different journal IDs. */
-export const foreignSidecar = "sync marker belongs to another journal";
+export const foreignSyncMarker = "sync marker belongs to another journal";
 
-class Reading {
+class JournalScan {
   readonly #directory: string;
   readonly #disk: Disk;
   readonly #uncommitted: UncommittedEntries;
   readonly #index: EntryIndex | undefined;
   readonly #base: Base | undefined;
-  readonly #again: number;
+  readonly #rereads: number;
   readonly #withUncommitted: boolean;
-  readonly #survey: Survey;
-  readonly #plan: ReadingPlan;
+  readonly #layout: JournalLayout;
+  readonly #plan: ScanPlan;
   #activeBytes = 0;
-  #skipped: Skipped | undefined;
+  #skipped: SkippedDamage | undefined;
 
-  constructor(directory: string, disk: Disk, onEntry: OnPlacedEntry, options: ReadingOptions, survey: Survey) {
+  constructor(
+    directory: string,
+    disk: Disk,
+    onEntry: OnSegmentEntry,
+    options: ScanJournalOptions,
+    layout: JournalLayout,
+  ) {
     this.#directory = directory;
     this.#disk = disk;
     this.#uncommitted = new UncommittedEntries(onEntry);
     this.#index = options.index;
     this.#base = options.base;
-    this.#again = options.again ?? 0;
+    this.#rereads = options.rereads ?? 0;
     this.#withUncommitted = options.withUncommitted ?? false;
-    this.#survey = survey;
-    this.#plan = planReading(survey, options.from ?? (options.base?.index ?? 0) + 1);
+    this.#layout = layout;
+    this.#plan = planScan(layout, options.from ?? (options.base?.index ?? 0) + 1);
   }
 
   run(): JournalFiles {
-    const { sidecar, firstIndex, sealed, leftovers, activeFile } = this.#survey;
+    const { syncMarker, firstIndex, sealed, leftovers, activeFile } = this.#layout;
     const { chain, active, damage, isTorn } = this.#readSegments();
     if (this.#withUncommitted) this.#uncommitted.commit(chain.index);
     const droppedTo = damage === undefined ? undefined : this.#droppedTo(damage);
@@ -146,7 +152,7 @@ class Reading {
     for (const segment of sealed) bytes += segment.bytes;
     return {
       chain,
-      sidecar,
+      syncMarker,
       firstIndex,
       active,
       sealed,
@@ -161,37 +167,38 @@ class Reading {
     };
   }
 
-  #readSegments(): Ending {
-    const { sealed } = this.#survey;
-    const { position, chainFirst } = this.#plan;
-    const gap = this.#judgeBeginning();
-    if (gap !== undefined) return refused(startChain(gap.firstIndex, this.#base), gap);
-    const reading = this.#readFrom(position, startChain(chainFirst, this.#base));
+  #readSegments(): ScanResult {
+    const { sealed } = this.#layout;
+    const { position, chainFirstIndex } = this.#plan;
+    const gap = this.#checkStart();
+    if (gap !== undefined) return damagedResult(startChain(gap.firstIndex, this.#base), gap);
+    const result = this.#readFrom(position, startChain(chainFirstIndex, this.#base));
     const last = sealed.at(-1);
-    const isChainLost = position === sealed.length && reading.active?.entries === 0 && last !== undefined;
+    const isChainLost = position === sealed.length && result.active?.entries === 0 && last !== undefined;
     // The active segment has no valid entries, so the next frame has to chain to the last frame of the newest sealed segment.
-    return isChainLost ? this.#readFrom(sealed.length - 1, startChain(last.firstIndex, this.#base)) : reading;
+    return isChainLost ? this.#readFrom(sealed.length - 1, startChain(last.firstIndex, this.#base)) : result;
   }
 
-  #readFrom(position: number, chain: Chain): Ending {
-    const { sealed, activeFile } = this.#survey;
+  #readFrom(position: number, chain: Chain): ScanResult {
+    const { sealed, activeFile } = this.#layout;
     // Damage at the end of the previous sealed segment. It's harmless if the next segment continues without a gap.
-    let badEnd: Damage | undefined;
+    let tailDamage: Damage | undefined;
     for (const segment of sealed.slice(position)) {
       const gap = gapBefore(segment, chain);
-      if (gap !== undefined) return refused(chain, badEnd ?? gap);
-      this.#noteSkipped(badEnd);
-      badEnd = this.#readSealed(segment, sealed, chain);
-      if (badEnd?.fault === foreignSegment) return refused(chain, badEnd);
+      if (gap !== undefined) return damagedResult(chain, tailDamage ?? gap);
+      this.#recordSkipped(tailDamage);
+      tailDamage = this.#readSealed(segment, sealed, chain);
+      if (tailDamage?.fault === foreignSegment) return damagedResult(chain, tailDamage);
     }
     const active = activeFile === undefined ? undefined : this.#readActive(activeFile, chain);
-    if (active === undefined || active.entries === 0) return this.#judge(chain, active, badEnd);
-    this.#noteSkipped(badEnd);
-    return this.#judge(chain, active, undefined);
+    if (active === undefined || active.entries === 0) return this.#classifyEnd(chain, active, tailDamage);
+    this.#recordSkipped(tailDamage);
+    return this.#classifyEnd(chain, active, undefined);
   }
 
-  #noteSkipped(place: Skipped | undefined): void {
-    if (place !== undefined) this.#skipped ??= { segment: place.segment, offset: place.offset, fault: place.fault };
+  #recordSkipped(position: SkippedDamage | undefined): void {
+    if (position !== undefined)
+      this.#skipped ??= { segment: position.segment, offset: position.offset, fault: position.fault };
   }
 
   #isReplica(): boolean {
@@ -199,17 +206,17 @@ class Reading {
   }
 
   /** Returns the damage if there's a gap between the snapshot and the start of the journal. */
-  #judgeBeginning(): Damage | undefined {
-    const { firstIndex } = this.#survey;
+  #checkStart(): Damage | undefined {
+    const { firstIndex } = this.#layout;
     if (this.#base === undefined || firstIndex <= this.#base.index + 1) return undefined;
     const fault = `the journal starts at entry ${firstIndex}, but the snapshot ends at entry ${this.#base.index}`;
-    return { segment: sidecarName, offset: 0, firstIndex: this.#base.index + 1, lastIndex: firstIndex - 1, fault };
+    return { segment: syncMarkerName, offset: 0, firstIndex: this.#base.index + 1, lastIndex: firstIndex - 1, fault };
   }
 
   /** Returns the journal's new first index if the unreadable part was dropped by a concurrent writer. */
   #droppedTo(damage: Damage): number | undefined {
-    for (let times = 0; times < this.#again; times += 1) {
-      const firstIndex = sidecarIn(this.#directory, this.#disk)?.firstIndex ?? 0;
+    for (let attempt = 0; attempt < this.#rereads; attempt += 1) {
+      const firstIndex = loadSyncMarker(this.#directory, this.#disk)?.firstIndex ?? 0;
       if (firstIndex > damage.firstIndex) return firstIndex;
     }
     return undefined;
@@ -220,7 +227,7 @@ class Reading {
     const { name, firstIndex } = segment;
     const following = sealed.find((other) => other.firstIndex > firstIndex);
     const lastIndex = (following?.firstIndex ?? 0) - 1;
-    const file = openIfThere(this.#disk, join(this.#directory, name));
+    const file = openIfExists(this.#disk, join(this.#directory, name));
     if (file === undefined) {
       return { segment: name, offset: 0, firstIndex, lastIndex: Math.max(firstIndex, lastIndex), fault: "missing" };
     }
@@ -244,12 +251,12 @@ class Reading {
     }
   }
 
-  #readActive(file: FileHandle, chain: Chain): ActiveReading | undefined {
+  #readActive(file: FileHandle, chain: Chain): ActiveSegmentScan | undefined {
     const firstIndex = chain.index + 1;
     const scanned = this.#scan(activeName, file, chain);
     this.#activeBytes = scanned.bytes;
     // The segment was sealed after we opened it, and we've already read it under its new name.
-    if (this.#again > 0 && scanned.isOld) return undefined;
+    if (this.#rereads > 0 && scanned.isAlreadyRead) return undefined;
     return { ...scanned, firstIndex };
   }
 
@@ -257,39 +264,39 @@ class Reading {
     const window = new FileWindow(this.#disk, file);
     const scan = new SegmentScan(window, chain, {
       path: join(this.#directory, name),
-      wanted: this.#plan.wanted,
+      firstNeededIndex: this.#plan.firstNeededIndex,
       isReplica: () => this.#isReplica(),
-      onFrame: this.#framesOf(name, chain),
+      onFrame: this.#createFrameHandler(name, chain),
       onSkipped: (offset, fault, areFramesSkipped) => {
-        this.#noteSkipped({ segment: name, offset, fault });
+        this.#recordSkipped({ segment: name, offset, fault });
         if (areFramesSkipped) this.#index?.clear();
       },
     });
-    const onEntry: OnEntry = (index, term, entry, place) => {
-      this.#uncommitted.add(hasWrites(chain), name, index, term, entry, place);
+    const onEntry: OnEntry = (index, term, entry, position) => {
+      this.#uncommitted.add(hasWrites(chain), name, index, term, entry, position);
     };
     let end = scan.run(onEntry);
-    for (let times = 0; end.kind === "bad"; times += 1) {
+    for (let attempt = 0; end.kind === "bad"; attempt += 1) {
       const durable = findDurable(window, end.offset, scan.salt);
       const isTorn = durable.index <= chain.index && durable.writes <= chain.writes;
-      if (times === this.#again || (isTorn && scan.strayIndex === 0 && scan.strayWrite === 0)) {
-        chain.durable = Math.max(chain.durable, durable.index, chain.writes === 0 ? scan.strayIndex - 1 : 0);
+      if (attempt === this.#rereads || (isTorn && scan.unexpectedIndex === 0 && scan.unexpectedWrite === 0)) {
+        chain.durable = Math.max(chain.durable, durable.index, chain.writes === 0 ? scan.unexpectedIndex - 1 : 0);
         chain.durableWrites = Math.max(chain.durableWrites, durable.writes);
         break;
       }
       // A concurrent writer may have finished the frame by now. Real damage will look the same on a reread.
-      window.forget();
+      window.invalidate();
       end = scan.run(onEntry);
     }
-    const isOld =
-      (scan.strayIndex > 0 && scan.strayIndex <= chain.index) ||
-      (scan.strayWrite > 0 && scan.strayWrite <= chain.writes);
+    const isAlreadyRead =
+      (scan.unexpectedIndex > 0 && scan.unexpectedIndex <= chain.index) ||
+      (scan.unexpectedWrite > 0 && scan.unexpectedWrite <= chain.writes);
     const { salt, isBatchOpen, hasSkipped, entries } = scan;
-    return { end, salt, isBatchOpen, hasSkipped, entries, bytes: window.size, isOld };
+    return { end, salt, isBatchOpen, hasSkipped, entries, bytes: window.size, isAlreadyRead };
   }
 
   /** Returns a callback that tracks positions, truncations, and the commit index. It sees each frame before its entry is emitted. */
-  #framesOf(segment: string, chain: Chain): OnFrame {
+  #createFrameHandler(segment: string, chain: Chain): OnFrame {
     const index = this.#index;
     return (header, offset) => {
       if (header.kind === FRAME_KIND.truncate) {
@@ -301,33 +308,33 @@ class Reading {
   }
 
   /**
-   * Classifies the end of the journal using `endTable`. `badEnd` is damage at the end of the last sealed segment, if no frame follows it.
+   * Classifies the end of the journal using `endTable`. `tailDamage` is damage at the end of the last sealed segment, if no frame follows it.
    */
-  #judge(chain: Chain, active: ActiveReading | undefined, badEnd: Damage | undefined): Ending {
-    const { sidecar } = this.#survey;
+  #classifyEnd(chain: Chain, active: ActiveSegmentScan | undefined, tailDamage: Damage | undefined): ScanResult {
+    const { syncMarker } = this.#layout;
     const base = this.#base;
     const reached = Math.max(chain.index, base?.index ?? 0);
-    const known = Math.max(reached, chain.durable, sidecar?.durable ?? 0);
-    const lostWrites = judgeWrites(chain, active, sidecar?.writes ?? 0);
+    const known = Math.max(reached, chain.durable, syncMarker?.durable ?? 0);
+    const lostWrites = checkWrites(chain, active, syncMarker?.writes ?? 0);
     const isBad = active !== undefined && (active.end.kind === "bad" || active.isBatchOpen);
     const isShort = base !== undefined && chain.index < base.index;
     // A replica's sync marker doesn't cover entries that it has acknowledged but that aren't committed yet.
-    const isSame = sidecar?.durable === reached && !((isShort || badEnd !== undefined) && this.#isReplica());
+    const isSame = syncMarker?.durable === reached && !((isShort || tailDamage !== undefined) && this.#isReplica());
     const decision = decide(endTable, {
       synced: known > reached || lostWrites !== undefined ? "more" : isSame ? "same" : "unknown",
       reach: isShort ? "short" : "snapshot",
-      rest: badEnd !== undefined ? "sealed" : isBad ? "active" : "zeros",
+      rest: tailDamage !== undefined ? "sealed" : isBad ? "active" : "zeros",
     });
     const firstIndex = chain.index + 1;
     const fault = known > chain.index || lostWrites === undefined ? endFault(active) : lostWrites;
-    const place = badEnd ?? { segment: activeName, offset: active?.end.offset ?? 0, firstIndex, fault };
+    const position = tailDamage ?? { segment: activeName, offset: active?.end.offset ?? 0, firstIndex, fault };
     const damage =
       decision === "refuse"
-        ? { ...place, lastIndex: Math.max(firstIndex, known) }
-        : this.#judgeOwner(chain, active, firstIndex);
+        ? { ...position, lastIndex: Math.max(firstIndex, known) }
+        : this.#checkJournalId(chain, active, firstIndex);
     if (damage !== undefined) return { chain, active, damage, isTorn: false };
     if (decision !== "skip") return { chain, active, damage, isTorn: decision === "cut" };
-    this.#noteSkipped(place);
+    this.#recordSkipped(position);
     if (!isShort) return { chain, active, damage, isTorn: isBad };
     // The next entry will follow the snapshot, in a new segment.
     const after = { ...chain, index: base.index, term: base.term, prev: undefined };
@@ -335,21 +342,21 @@ class Reading {
   }
 
   /** Returns the damage if the files belong to different journals, or to one that can't be identified. */
-  #judgeOwner({ uuid }: Chain, active: ActiveReading | undefined, firstIndex: number): Damage | undefined {
-    const { sidecar } = this.#survey;
-    const place = { segment: activeName, offset: 0, firstIndex, lastIndex: firstIndex };
-    if (sidecar !== undefined && uuid !== undefined && Buffer.compare(sidecar.uuid, uuid) !== 0) {
-      return { ...place, segment: sidecarName, fault: foreignSidecar };
+  #checkJournalId({ uuid }: Chain, active: ActiveSegmentScan | undefined, firstIndex: number): Damage | undefined {
+    const { syncMarker } = this.#layout;
+    const position = { segment: activeName, offset: 0, firstIndex, lastIndex: firstIndex };
+    if (syncMarker !== undefined && uuid !== undefined && Buffer.compare(syncMarker.uuid, uuid) !== 0) {
+      return { ...position, segment: syncMarkerName, fault: foreignSyncMarker };
     }
     // A valid header with another journal's ID is never a torn write, whatever follows it.
-    if (endFault(active) === foreignSegment) return { ...place, fault: foreignSegment };
+    if (endFault(active) === foreignSegment) return { ...position, fault: foreignSegment };
     // With neither a header nor a sync marker, we can't tell an empty journal from a lost one.
-    const isUnknown = active !== undefined && sidecar === undefined && this.#survey.uuid === undefined;
-    return isUnknown ? { ...place, fault: "both the segment header and the sync marker are unreadable" } : undefined;
+    const isUnknown = active !== undefined && syncMarker === undefined && this.#layout.uuid === undefined;
+    return isUnknown ? { ...position, fault: "both the segment header and the sync marker are unreadable" } : undefined;
   }
 }
 
-function refused(chain: Chain, damage: Damage): Ending {
+function damagedResult(chain: Chain, damage: Damage): ScanResult {
   return { chain, active: undefined, damage, isTorn: false };
 }
 
@@ -362,59 +369,67 @@ function gapBefore({ name, firstIndex }: SealedFile, chain: Chain): Damage | und
 }
 
 /** Describes why the scan of the active segment stopped. */
-function endFault(active: ActiveReading | undefined): string {
+function endFault(active: ActiveSegmentScan | undefined): string {
   if (active === undefined) return "missing";
   return active.end.kind === "bad" ? active.end.fault : "the last entries are missing";
 }
 
 /** Describes any synced replica writes that are missing. The node may already have acknowledged them to its peers. */
-function judgeWrites(chain: Chain, active: ActiveReading | undefined, ofSidecar: number): string | undefined {
-  const known = Math.max(chain.durableWrites, ofSidecar, hasWrites(chain) && chain.writes === 0 ? 1 : 0);
+function checkWrites(chain: Chain, active: ActiveSegmentScan | undefined, markerWrites: number): string | undefined {
+  const known = Math.max(chain.durableWrites, markerWrites, hasWrites(chain) && chain.writes === 0 ? 1 : 0);
   if (known === 0) return undefined;
-  const isLastCut = active !== undefined && active.entries > 0 && active.isBatchOpen;
-  const whole = isLastCut ? chain.writes - 1 : chain.writes;
-  return known > whole ? `write ${whole + 1} of ${known} is damaged or missing` : undefined;
+  const isLastWriteTorn = active !== undefined && active.entries > 0 && active.isBatchOpen;
+  const completeWrites = isLastWriteTorn ? chain.writes - 1 : chain.writes;
+  return known > completeWrites ? `write ${completeWrites + 1} of ${known} is damaged or missing` : undefined;
 }
 
 /** Called with each entry and the name of the segment that contains it. */
-export type OnPlacedEntry = (segment: string, ...entry: Parameters<OnEntry>) => void;
+export type OnSegmentEntry = (segment: string, ...entry: Parameters<OnEntry>) => void;
 
-interface Uncommitted {
+interface UncommittedEntry {
   readonly segment: string;
   readonly index: number;
   readonly term: number;
   readonly entry: Entry;
-  readonly place: EntryPlace;
+  readonly position: EntryPosition;
 }
 
 /** Buffers a replica's entries until they're committed, then emits them in index order. */
 class UncommittedEntries {
-  readonly #onEntry: OnPlacedEntry;
-  #entries: Uncommitted[] = [];
+  readonly #onEntry: OnSegmentEntry;
+  #entries: UncommittedEntry[] = [];
   #commit = 0;
 
-  constructor(onEntry: OnPlacedEntry) {
+  constructor(onEntry: OnSegmentEntry) {
     this.#onEntry = onEntry;
   }
 
   /** Adds the next entry, or emits it immediately if it can no longer be replaced. */
-  add(isReplaceable: boolean, segment: string, index: number, term: number, entry: Entry, place: EntryPlace): void {
-    if (!isReplaceable || index <= this.#commit) this.#onEntry(segment, index, term, entry, place);
-    else this.#entries.push({ segment, index, term, entry, place: { ...place } });
+  add(
+    isReplaceable: boolean,
+    segment: string,
+    index: number,
+    term: number,
+    entry: Entry,
+    position: EntryPosition,
+  ): void {
+    if (!isReplaceable || index <= this.#commit) this.#onEntry(segment, index, term, entry, position);
+    else this.#entries.push({ segment, index, term, entry, position: { ...position } });
   }
 
   /** Advances the commit index to `index`. */
   commit(index: number): void {
     if (index <= this.#commit) return;
     this.#commit = index;
-    const count = this.#entries.findIndex((one) => one.index > index);
+    const count = this.#entries.findIndex((pending) => pending.index > index);
     const ready = this.#entries.splice(0, count < 0 ? this.#entries.length : count);
-    for (const { segment, index: at, term, entry, place } of ready) this.#onEntry(segment, at, term, entry, place);
+    for (const { segment, index: at, term, entry, position } of ready)
+      this.#onEntry(segment, at, term, entry, position);
   }
 
   /** Discards the entries after `lastIndex`, which a new leader replaced. */
   truncate(lastIndex: number): void {
-    const count = this.#entries.findIndex((one) => one.index > lastIndex);
+    const count = this.#entries.findIndex((pending) => pending.index > lastIndex);
     if (count >= 0) this.#entries.length = count;
   }
 }

@@ -19,17 +19,17 @@ import type { Entry } from "../core/model/record.ts";
 import type { Clock, Disk, Durability, Log, Logger, LogSink, Random } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 import { Backlog } from "./batch.ts";
-import type { Base, FoundJournal } from "./format/base.ts";
-import type { Report } from "./format/errors.ts";
+import type { Base, JournalInfo } from "./format/base.ts";
+import type { ReportNotice } from "./format/errors.ts";
 import { type JournalLimits, journalLimits } from "./format/limits.ts";
-import { SidecarKeeper } from "./format/sync-marker.ts";
-import { quietly, sidecarName } from "./fs/files.ts";
+import { SyncMarkerWriter } from "./format/sync-marker.ts";
+import { ignoreErrors, syncMarkerName } from "./fs/files.ts";
 import type { AcquireLock, DirectoryLock } from "./fs/lock.ts";
 import { DurableWaiters, GroupCommit } from "./group-commit.ts";
-import { asOpenError, JournalOpening } from "./opening.ts";
-import type { Recovered } from "./recovery.ts";
-import { SegmentMaker } from "./segment-allocator.ts";
-import { ActiveSegment, type Dropped, type JournalParts, SealedSegments, SegmentDropper } from "./segments.ts";
+import { JournalOpening, toOpenError } from "./opening.ts";
+import type { RecoveredJournal } from "./recovery.ts";
+import { SegmentAllocator } from "./segment-allocator.ts";
+import { ActiveSegment, type DropResult, type JournalDeps, SealedSegments, SegmentDropper } from "./segments.ts";
 
 /** Options for opening a journal. */
 export interface JournalOptions {
@@ -41,7 +41,7 @@ export interface JournalOptions {
   /** "edge" keeps files and buffers small. For example, segments are capped at 8 MiB instead of 64 MiB. */
   readonly profile: "standard" | "edge";
   /** Receives non-fatal problems, such as a torn write. Must not throw. */
-  readonly report: Report;
+  readonly report: ReportNotice;
   /** Logs segment rotation and deletion. */
   readonly logger?: Pick<Logger, "debug"> | undefined;
   /** Overrides for the profile's limits. */
@@ -58,7 +58,7 @@ export type Replay = (index: number, term: number, entry: Entry) => void;
  * step fails, it must call `abandon`.
  */
 export interface LockedLog<Journal> {
-  readonly found: FoundJournal;
+  readonly found: JournalInfo;
   /** Passes every entry after `base` to `replay`, and returns the log, open for writing. */
   recover(base: Base | undefined, replay: Replay): Journal | Promise<Journal>;
   /** Releases the lock. May reject with the underlying reason that startup failed, if it discovers one. */
@@ -83,15 +83,15 @@ export interface LockedFiles<Journal> extends LockedLog<Journal> {
  * - `KRON_SNAPSHOT_FOREIGN` if the snapshot belongs to a different journal.
  * - `KRON_SNAPSHOT_CORRUPT` if the journal's first entries were dropped and there's no snapshot.
  */
-export function lockJournal(options: JournalOptions): LockedFiles<OpenedJournal> {
+export function lockJournal(options: JournalOptions): LockedFiles<FileJournal> {
   const opening = new JournalOpening(options);
-  const recover = (base: Base | undefined, replay: Replay): OpenedJournal => {
+  const recover = (base: Base | undefined, replay: Replay): FileJournal => {
     const recovered = opening.recover(base, (_segment, index, term, entry) => replay(index, term, entry));
     try {
-      return new OpenedJournal(options, recovered, opening.lock);
+      return new FileJournal(options, recovered, opening.lock);
     } catch (error) {
       // There's no active segment to close, because the only step that can fail is creating one.
-      quietly(() => recovered.sidecar.close());
+      ignoreErrors(() => recovered.syncMarker.close());
       throw error;
     }
   };
@@ -102,7 +102,7 @@ export function lockJournal(options: JournalOptions): LockedFiles<OpenedJournal>
  * Locks and recovers a journal in one step, for callers that don't need a snapshot or already have its `base`. See `lockJournal` for
  * errors.
  */
-export async function openJournal(options: JournalOptions, replay: Replay, base?: Base): Promise<OpenedJournal> {
+export async function openJournal(options: JournalOptions, replay: Replay, base?: Base): Promise<FileJournal> {
   return recoverOrAbandon(lockJournal(options), options.directory, replay, base);
 }
 
@@ -117,44 +117,50 @@ export function recoverOrAbandon<Journal>(
     return locked.recover(base, replay);
   } catch (error) {
     locked.abandon();
-    throw asOpenError(error, directory);
+    throw toOpenError(error, directory);
   }
 }
 
 /** Sets up the recovered files for writing. Throws a disk error if a new segment is needed and can't be created. */
-export function openParts(
+export function openJournalDeps(
   options: Omit<JournalOptions, "durability">,
-  { uuid, sidecar, active, chain, sealed: files }: Recovered,
+  { uuid, syncMarker, active, chain, sealed: files }: RecoveredJournal,
   onSyncFailed: (cause: Error) => void,
-): JournalParts {
+): JournalDeps {
   const { directory, disk, clock, report } = options;
   const limits = journalLimits(options.profile, options.limits);
   const sealed = new SealedSegments(files, options.logger);
-  const maker = new SegmentMaker({ ...options, limits, uuid, onSyncFailed });
-  const segment = ActiveSegment.open(disk, directory, sealed, active, maker, chain.index + 1);
-  const keeper = new SidecarKeeper({ sidecar, path: join(directory, sidecarName), clock, report, onSyncFailed });
-  return { directory, disk, clock, report, limits, segment, sealed, maker, keeper };
+  const allocator = new SegmentAllocator({ ...options, limits, uuid, onSyncFailed });
+  const segment = ActiveSegment.open(disk, directory, sealed, active, allocator, chain.index + 1);
+  const markerWriter = new SyncMarkerWriter({
+    sidecar: syncMarker,
+    path: join(directory, syncMarkerName),
+    clock,
+    report,
+    onSyncFailed,
+  });
+  return { directory, disk, clock, report, limits, segment, sealed, allocator, markerWriter };
 }
 
 /** A journal that's open for writing. Call `start` before proposing entries. */
-export class OpenedJournal implements Log {
+export class FileJournal implements Log {
   /** The last index in the journal or its snapshot at the time it was opened, or 0 if both were empty. */
   readonly replayedIndex: number;
   readonly #lock: DirectoryLock;
-  readonly #recovered: Recovered;
-  readonly #parts: JournalParts;
+  readonly #recovered: RecoveredJournal;
+  readonly #deps: JournalDeps;
   readonly #durability: Durability;
   readonly #waiters = new DurableWaiters();
   #commit: GroupCommit | undefined;
   #dropper: SegmentDropper | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(options: JournalOptions, recovered: Recovered, lock: DirectoryLock) {
+  constructor(options: JournalOptions, recovered: RecoveredJournal, lock: DirectoryLock) {
     this.#durability = options.durability;
     this.#lock = lock;
     this.#recovered = recovered;
     this.replayedIndex = recovered.chain.index;
-    this.#parts = openParts(options, recovered, (cause) => this.#commit?.fail(cause));
+    this.#deps = openJournalDeps(options, recovered, (cause) => this.#commit?.fail(cause));
   }
 
   /** The journal's 16-byte ID. */
@@ -164,7 +170,7 @@ export class OpenedJournal implements Log {
 
   /** The journal's first entry. Earlier ones exist only in a snapshot. */
   get firstIndex(): number {
-    return this.#recovered.sidecar.firstIndex;
+    return this.#recovered.syncMarker.firstIndex;
   }
 
   /** The last entry written, whether or not it's synced. */
@@ -184,16 +190,16 @@ export class OpenedJournal implements Log {
 
   /** Includes the active segment. */
   get segmentCount(): number {
-    return this.#parts.sealed.count + 1;
+    return this.#deps.sealed.count + 1;
   }
 
   get sealedBytes(): number {
-    return this.#parts.sealed.bytes;
+    return this.#deps.sealed.bytes;
   }
 
   /** Total size of all segments, including preallocated space. */
   get bytes(): number {
-    return this.#parts.sealed.bytes + this.#parts.segment.bytes;
+    return this.#deps.sealed.bytes + this.#deps.segment.bytes;
   }
 
   /** Starts accepting proposals and reporting their outcomes to `sink`. Can only be called once. */
@@ -201,7 +207,7 @@ export class OpenedJournal implements Log {
     if (this.#commit !== undefined || this.#closing !== undefined) {
       throw new KronError("KRON_ALREADY_STARTED", "The journal has already been started or closed");
     }
-    const parts = this.#parts;
+    const deps = this.#deps;
     const { chain } = this.#recovered;
 
     const stamp = {
@@ -209,12 +215,12 @@ export class OpenedJournal implements Log {
       prev: chain.prev ?? 0,
       term: chain.term,
       durable: chain.index,
-      salt: parts.segment.salt,
+      salt: deps.segment.salt,
     };
-    const backlog = new Backlog(stamp, parts.limits.batchBytesMax);
-    const commit = new GroupCommit({ ...parts, durability: this.#durability, sink, waiters: this.#waiters, backlog });
+    const backlog = new Backlog(stamp, deps.limits.maxBatchBytes);
+    const commit = new GroupCommit({ ...deps, durability: this.#durability, sink, waiters: this.#waiters, backlog });
     this.#dropper = new SegmentDropper({
-      ...parts,
+      ...deps,
       durableIndex: () => commit.durableIndex,
       failure: () => commit.failure,
     });
@@ -226,10 +232,10 @@ export class OpenedJournal implements Log {
    * written. Throws `KRON_PAYLOAD_INVALID`, `KRON_BACKLOG_FULL`, `KRON_NOT_STARTED`, or `KRON_STOPPED` without changing anything.
    */
   propose(entry: Entry): void {
-    if (this.#commit === undefined) throw notStarted("propose");
+    if (this.#commit === undefined) throw notStartedError("propose");
     const { failure } = this.#commit;
     if (this.#closing !== undefined || failure !== undefined) {
-      throw stopped("is no longer accepting entries", failure);
+      throw stoppedError("is no longer accepting entries", failure);
     }
     this.#commit.propose(entry);
   }
@@ -245,7 +251,7 @@ export class OpenedJournal implements Log {
   /** Resolves once everything up to `index` is synced, which can be later than its commit. Rejects if the journal fails or closes first. */
   synced(index: number): Promise<void> {
     if (index <= this.durableIndex) return Promise.resolve();
-    if (this.#commit === undefined) return Promise.reject(notStarted("synced"));
+    if (this.#commit === undefined) return Promise.reject(notStartedError("synced"));
     return this.#waiters.wait(index);
   }
 
@@ -255,9 +261,9 @@ export class OpenedJournal implements Log {
    * A file that can't be deleted is reported, and retried on the next call. Rejects with the journal's fatal error, `KRON_NOT_STARTED`, or
    * `KRON_STOPPED`.
    */
-  dropBefore(index: number): Promise<Dropped> {
-    if (this.#dropper === undefined) return Promise.reject(notStarted("dropBefore"));
-    if (this.#closing !== undefined) return Promise.reject(stopped("is closed, so segments can't be dropped"));
+  dropBefore(index: number): Promise<DropResult> {
+    if (this.#dropper === undefined) return Promise.reject(notStartedError("dropBefore"));
+    if (this.#closing !== undefined) return Promise.reject(stoppedError("is closed, so segments can't be dropped"));
     return this.#dropper.dropBefore(index);
   }
 
@@ -276,22 +282,22 @@ export class OpenedJournal implements Log {
   async #close(): Promise<void> {
     await this.drain();
     await this.#dropper?.stop();
-    this.#waiters.end(stopped("was closed"));
+    this.#waiters.rejectAll(stoppedError("was closed"));
     try {
-      await this.#parts.keeper.close(this.#commit?.failure !== undefined);
+      await this.#deps.markerWriter.close(this.#commit?.failure !== undefined);
     } finally {
-      this.#parts.maker.discard();
+      this.#deps.allocator.discard();
       // By now the data is synced or the failure has been reported, so an error here only leaks a handle.
-      quietly(() => this.#parts.segment.close());
+      ignoreErrors(() => this.#deps.segment.close());
       this.#lock.release();
     }
   }
 }
 
-function notStarted(method: string): KronError {
+function notStartedError(method: string): KronError {
   return new KronError("KRON_NOT_STARTED", `Call start() before ${method}()`);
 }
 
-function stopped(what: string, cause?: unknown): KronError {
-  return new KronError("KRON_STOPPED", `The journal ${what}`, { cause });
+function stoppedError(reason: string, cause?: unknown): KronError {
+  return new KronError("KRON_STOPPED", `The journal ${reason}`, { cause });
 }

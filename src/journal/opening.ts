@@ -7,16 +7,16 @@ import { join } from "node:path";
 import type { Disk } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import { type Base, baseMissingError, type FoundJournal } from "./format/base.ts";
+import { type Base, type JournalInfo, missingSnapshotError } from "./format/base.ts";
 import { uuidBytes } from "./format/codec.ts";
-import { isFullDisk } from "./format/errors.ts";
-import { createSidecar } from "./format/sync-marker.ts";
+import { isDiskFull } from "./format/errors.ts";
+import { createSyncMarker } from "./format/sync-marker.ts";
 import { prepareDirectory } from "./fs/directory.ts";
-import { activeName, quietly, removeIfThere, sidecarName, voteName } from "./fs/files.ts";
+import { activeName, ignoreErrors, removeIfExists, syncMarkerName, voteName } from "./fs/files.ts";
 import { type AcquireLock, acquireLock, type DirectoryLock } from "./fs/lock.ts";
-import { findJournal } from "./inspect.ts";
-import type { OnPlacedEntry } from "./journal-files.ts";
-import { type Recovered, type RecoveryContext, recover } from "./recovery.ts";
+import { readJournalInfo } from "./inspect.ts";
+import type { OnSegmentEntry } from "./journal-files.ts";
+import { type RecoveredJournal, type RecoveryContext, recover } from "./recovery.ts";
 import type { EntryIndex } from "./replica/entry-index.ts";
 
 interface OpeningContext extends RecoveryContext {
@@ -29,7 +29,7 @@ interface OpeningContext extends RecoveryContext {
 /** A directory that has been locked but not yet recovered. */
 export class JournalOpening {
   readonly lock: DirectoryLock;
-  readonly found: FoundJournal;
+  readonly found: JournalInfo;
   readonly #context: OpeningContext;
 
   /** Locks and inspects the directory. On failure, releases the lock and throws the same errors as `lockJournal`. */
@@ -41,18 +41,18 @@ export class JournalOpening {
       prepareDirectory(directory, disk, context.report);
       lock = (context.acquireLock ?? acquireLock)(directory);
       if (context.isReplica !== true && disk.exists(join(directory, voteName))) throw clusteredError(directory);
-      this.found = findJournal(directory, disk);
+      this.found = readJournalInfo(directory, disk);
       this.lock = lock;
     } catch (error) {
       lock?.release();
-      throw asOpenError(error, directory);
+      throw toOpenError(error, directory);
     }
   }
 
   /** Recovers the entries after `base`. The lock is still held afterward, even if this throws. */
-  recover(base: Base | undefined, replay: OnPlacedEntry, index?: EntryIndex): Recovered {
+  recover(base: Base | undefined, replay: OnSegmentEntry, index?: EntryIndex): RecoveredJournal {
     const { firstIndex } = this.found;
-    if (base === undefined && firstIndex > 1) throw baseMissingError(this.#context.directory, firstIndex);
+    if (base === undefined && firstIndex > 1) throw missingSnapshotError(this.#context.directory, firstIndex);
     return recover(this.#context, base, replay, index);
   }
 
@@ -69,20 +69,20 @@ export function clusteredError(directory: string): KronError {
 }
 
 /** Wraps a file system error in a `KronError`. Returns any other error unchanged. */
-export function asOpenError(error: unknown, directory: string, doing = "open the journal in"): unknown {
+export function toOpenError(error: unknown, directory: string, action = "open the journal in"): unknown {
   if (isKronError(error) || !(error instanceof Error) || !("code" in error)) return error;
-  const isFull = isFullDisk(error);
-  const place =
+  const isFull = isDiskFull(error);
+  const hint =
     "Check the disk and the directory's owner and permissions, or choose another directory with dataDir or KRON_HOME";
   return new KronError(
     isFull ? "KRON_DISK_FULL" : "KRON_DIR_UNUSABLE",
-    `Cannot ${doing} ${directory}: ${error.message}`,
-    { cause: error, hint: isFull ? "Free up disk space" : place },
+    `Cannot ${action} ${directory}: ${error.message}`,
+    { cause: error, hint: isFull ? "Free up disk space" : hint },
   );
 }
 
 /** Options for an empty journal that starts after a snapshot, as when restoring a backup. */
-interface NewJournal {
+interface CreateJournalOptions {
   /** The snapshot's 16-byte journal ID. */
   readonly uuid: Uint8Array;
   /** The index right after the snapshot. */
@@ -97,7 +97,7 @@ interface NewJournal {
  *
  * Throws `KRON_DIR_LOCKED`, `KRON_DISK_FULL`, or `KRON_DIR_UNUSABLE`, which includes a directory that already contains journal files.
  */
-export function createJournal(directory: string, disk: Disk, options: NewJournal): void {
+export function createJournal(directory: string, disk: Disk, options: CreateJournalOptions): void {
   const { uuid, firstIndex } = options;
   assert(uuid.length === uuidBytes, "a journal UUID is 16 bytes");
   assert(Number.isSafeInteger(firstIndex) && firstIndex >= 1, "indexes start at 1");
@@ -105,22 +105,22 @@ export function createJournal(directory: string, disk: Disk, options: NewJournal
   try {
     prepareDirectory(directory, disk);
     lock = (options.acquireLock ?? acquireLock)(directory);
-    const found = disk.list(directory).find((name) => name === sidecarName || name.startsWith(activeName));
-    if (found !== undefined) throw occupied(directory, found);
+    const found = disk.list(directory).find((name) => name === syncMarkerName || name.startsWith(activeName));
+    if (found !== undefined) throw journalExistsError(directory, found);
     try {
-      createSidecar(disk, join(directory, sidecarName), { uuid, firstIndex, durable: firstIndex - 1 });
+      createSyncMarker(disk, join(directory, syncMarkerName), { uuid, firstIndex, durable: firstIndex - 1 });
     } catch (error) {
-      quietly(() => removeIfThere(disk, join(directory, sidecarName)));
+      ignoreErrors(() => removeIfExists(disk, join(directory, syncMarkerName)));
       throw error;
     }
   } catch (error) {
-    throw asOpenError(error, directory);
+    throw toOpenError(error, directory);
   } finally {
     lock?.release();
   }
 }
 
-function occupied(directory: string, name: string): KronError {
+function journalExistsError(directory: string, name: string): KronError {
   return new KronError("KRON_DIR_UNUSABLE", `${directory} already contains a journal file: ${name}`, {
     hint: "Restore into an empty directory, or move the existing journal files elsewhere",
   });

@@ -5,13 +5,13 @@
 
 import type { Entry } from "../core/model/record.ts";
 import type { Disk, Progress } from "../ports.ts";
-import type { Base, Damage, Skipped } from "./format/base.ts";
+import type { Base, Damage, SkippedDamage } from "./format/base.ts";
 import { activeName } from "./fs/files.ts";
-import { planReading, surveyJournal } from "./inspect.ts";
+import { inspectJournal, planScan } from "./inspect.ts";
 import { type JournalFiles, readJournalFiles } from "./journal-files.ts";
 
 /** An entry's location on disk. */
-export interface EntryWhere {
+export interface EntryLocation {
   readonly segment: string;
   readonly offset: number;
   readonly bytes: number;
@@ -32,10 +32,10 @@ export type JournalVerdict =
   | { readonly kind: "missing" };
 
 /** The result of `readJournal`. */
-export interface JournalReading {
+export interface JournalReadResult {
   readonly verdict: JournalVerdict;
   /** Damage that didn't affect any of the requested entries. */
-  readonly skipped: Skipped | undefined;
+  readonly skipped: SkippedDamage | undefined;
   /** The journal's 16-byte ID, or undefined if it's unreadable. */
   readonly uuid: Uint8Array | undefined;
   readonly entries: number;
@@ -63,7 +63,7 @@ export interface ReadOptions {
 }
 
 /** How many times to reread apparent damage, which may be a write in progress. */
-const readAgain = 3;
+const maxRereads = 3;
 
 /**
  * Calls `onEntry` for every valid entry, in order, and returns how the journal ends. Throws `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`,
@@ -72,10 +72,10 @@ const readAgain = 3;
 export function readJournal(
   directory: string,
   disk: Disk,
-  onEntry: (index: number, term: number, entry: Entry, where: EntryWhere) => void,
+  onEntry: (index: number, term: number, entry: Entry, location: EntryLocation) => void,
   options: ReadOptions = {},
-): JournalReading {
-  if (!disk.exists(directory)) return emptyReading();
+): JournalReadResult {
+  if (!disk.exists(directory)) return emptyResult();
   let entries = 0;
   const files = readJournalFiles(
     directory,
@@ -84,18 +84,18 @@ export function readJournal(
       entries += 1;
       onEntry(index, term, entry, { segment, offset, bytes });
     },
-    { ...options, again: readAgain },
+    { ...options, rereads: maxRereads },
   );
-  const { chain, sidecar, firstIndex, segments, bytes } = files;
+  const { chain, syncMarker, firstIndex, segments, bytes } = files;
   return {
     verdict: verdictOf(files),
     skipped: files.skipped,
-    uuid: chain.uuid ?? sidecar?.uuid,
+    uuid: chain.uuid ?? syncMarker?.uuid,
     entries,
     firstIndex,
     lastIndex: chain.index,
     lastTerm: chain.term,
-    durableIndex: Math.max(chain.durable, sidecar?.durable ?? 0),
+    durableIndex: Math.max(chain.durable, syncMarker?.durable ?? 0),
     segments,
     bytes,
   };
@@ -110,7 +110,7 @@ function verdictOf({ active, damage, droppedTo, hasSegments, isTorn }: JournalFi
   return { kind: "torn", segment: activeName, offset, bytes: Math.max(0, active.bytes - offset) };
 }
 
-function emptyReading(): JournalReading {
+function emptyResult(): JournalReadResult {
   return {
     verdict: { kind: "missing" },
     skipped: undefined,
@@ -128,31 +128,31 @@ function emptyReading(): JournalReading {
 // Progress reporting, based on the number of bytes read from disk.
 
 /** Wraps `disk` so that reads are reported to `progress`, if there is one. */
-export function countedDisk(disk: Disk, progress: Progress | undefined): Disk {
+export function withReadProgress(disk: Disk, progress: Progress | undefined): Disk {
   if (progress === undefined) return disk;
   const read: Disk["read"] = (file, into, position) => {
     const count = disk.read(file, into, position);
     progress.add(count, "bytes");
     return count;
   };
-  return changedDisk(disk, { read });
+  return overrideDisk(disk, { read });
 }
 
 /** Returns a view of `disk` with some methods overridden. */
-export function changedDisk(disk: Disk, methods: Partial<Disk>): Disk {
+export function overrideDisk(disk: Disk, methods: Partial<Disk>): Disk {
   // `disk` may be a class instance, so spreading it would lose its methods.
-  const others = new Proxy(disk, {
+  const fallback = new Proxy(disk, {
     get(target, name) {
       const value: unknown = Reflect.get(target, name);
       return typeof value === "function" ? value.bind(target) : value;
     },
   });
   // Overrides are own properties, so the journal's write path bypasses the slow proxy.
-  return Object.setPrototypeOf({ ...methods }, others) as Disk;
+  return Object.setPrototypeOf({ ...methods }, fallback) as Disk;
 }
 
-/** Starts the progress phase for reading the journal after `base`. Throws the same errors as `surveyJournal`. */
-export function beginJournal(
+/** Starts the progress phase for reading the journal after `base`. Throws the same errors as `inspectJournal`. */
+export function beginJournalProgress(
   progress: Progress | undefined,
   directory: string,
   disk: Disk,
@@ -163,16 +163,16 @@ export function beginJournal(
 
 /**
  * Returns the total size of the segments that hold the entries from `from` on, including preallocated space. Throws the same errors as
- * `surveyJournal`.
+ * `inspectJournal`.
  */
 export function bytesToRead(directory: string, disk: Disk, from: number): number {
-  const survey = surveyJournal(directory, disk);
+  const layout = inspectJournal(directory, disk);
   let bytes = 0;
-  if (survey.activeFile !== undefined) {
-    bytes = disk.size(survey.activeFile);
-    disk.close(survey.activeFile);
+  if (layout.activeFile !== undefined) {
+    bytes = disk.size(layout.activeFile);
+    disk.close(layout.activeFile);
   }
-  const { position } = planReading(survey, from);
-  for (const segment of survey.sealed.slice(position)) bytes += segment.bytes;
+  const { position } = planScan(layout, from);
+  for (const segment of layout.sealed.slice(position)) bytes += segment.bytes;
   return bytes;
 }

@@ -11,9 +11,12 @@
 type Facts = Readonly<Record<string, readonly string[]>>;
 
 /** The possible values of each fact, and rows that map facts to a decision. */
-export interface DecisionTable<Of extends Facts, Decision extends string> {
-  readonly facts: Of;
-  readonly rows: readonly (readonly [{ readonly [Name in keyof Of]: Of[Name][number] | "any" }, Decision])[];
+export interface DecisionTable<TableFacts extends Facts, Decision extends string> {
+  readonly facts: TableFacts;
+  readonly rows: readonly (readonly [
+    { readonly [Name in keyof TableFacts]: TableFacts[Name][number] | "any" },
+    Decision,
+  ])[];
 }
 
 /** One value for each of a table's facts. */
@@ -103,7 +106,7 @@ export function decide<Of extends Facts, Decision extends string>(
   facts: Partial<FactsOf<{ facts: Of }>>,
 ): Decision | undefined {
   const known = Object.entries(facts);
-  const fitting = rows.filter(([row]) => known.every(([name, value]) => row[name] === "any" || row[name] === value));
-  const [decision, other] = new Set(fitting.map(([, one]) => one));
+  const matching = rows.filter(([row]) => known.every(([name, value]) => row[name] === "any" || row[name] === value));
+  const [decision, other] = new Set(matching.map(([, rowDecision]) => rowDecision));
   return other === undefined ? decision : undefined;
 }

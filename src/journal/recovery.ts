@@ -9,21 +9,21 @@ import { join } from "node:path";
 import type { Clock, Disk, FileHandle, Random } from "../ports.ts";
 import { type Base, corruptError } from "./format/base.ts";
 import { uuidBytes } from "./format/codec.ts";
-import type { Report } from "./format/errors.ts";
-import { createSidecar, Sidecar, type SidecarState } from "./format/sync-marker.ts";
+import type { ReportNotice } from "./format/errors.ts";
+import { createSyncMarker, SyncMarker, type SyncMarkerState } from "./format/sync-marker.ts";
 import { endOfData, FileWindow } from "./fs/file-window.ts";
 import {
   activeName,
-  asidePath,
   nextName,
-  removeIfThere,
+  removeIfExists,
   sealedName,
   sectorBytes,
-  sidecarName,
+  syncMarkerName,
+  tornBytesPath,
   writeFully,
 } from "./fs/files.ts";
 import type { SealedFile } from "./inspect.ts";
-import { type ActiveReading, type JournalFiles, type OnPlacedEntry, readJournalFiles } from "./journal-files.ts";
+import { type ActiveSegmentScan, type JournalFiles, type OnSegmentEntry, readJournalFiles } from "./journal-files.ts";
 import type { EntryIndex } from "./replica/entry-index.ts";
 import type { Chain } from "./segment-scan.ts";
 import type { ActiveState } from "./segments.ts";
@@ -34,14 +34,14 @@ export interface RecoveryContext {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly random: Random;
-  readonly report: Report;
+  readonly report: ReportNotice;
 }
 
 /** A recovered journal's open files and position. */
-export interface Recovered {
+export interface RecoveredJournal {
   readonly uuid: Uint8Array;
   readonly chain: Chain;
-  readonly sidecar: Sidecar;
+  readonly syncMarker: SyncMarker;
   /** Oldest first. */
   readonly sealed: readonly SealedFile[];
   /** The segment to resume writing to, or undefined if a new one is needed. */
@@ -55,27 +55,27 @@ export interface Recovered {
 export function recover(
   context: RecoveryContext,
   base: Base | undefined,
-  replay: OnPlacedEntry,
+  replay: OnSegmentEntry,
   index?: EntryIndex,
-): Recovered {
+): RecoveredJournal {
   const { directory, disk } = context;
   // A crash may have interrupted a segment rotation before it synced the directory.
   disk.syncDirectory(directory);
   const files = readJournalFiles(directory, disk, replay, { base, index });
   if (files.damage !== undefined) throw corruptError(directory, files.damage);
   if (files.skipped !== undefined) context.report({ kind: "damage-skipped", ...files.skipped });
-  removeIfThere(disk, join(directory, nextName));
-  const uuid = files.chain.uuid ?? files.sidecar?.uuid ?? context.random.bytes(uuidBytes);
+  removeIfExists(disk, join(directory, nextName));
+  const uuid = files.chain.uuid ?? files.syncMarker?.uuid ?? context.random.bytes(uuidBytes);
   const reopened = files.active === undefined ? nothingReopened : reopenActive(context, files, files.active);
   for (const { name } of reopened.sealed) index?.seal(name);
   const { active } = reopened;
   try {
     // An empty journal starts right after the snapshot.
     const isEmpty = active === undefined && files.sealed.length + reopened.sealed.length === 0;
-    const sidecar = openSidecar(context, files, uuid, isEmpty ? files.chain.index + 1 : files.firstIndex);
-    const kept = removeLeftovers(context, files.leftovers);
-    const sealed = [...kept, ...files.sealed, ...reopened.sealed];
-    return { uuid, chain: files.chain, sidecar, sealed, active };
+    const syncMarker = openSyncMarker(context, files, uuid, isEmpty ? files.chain.index + 1 : files.firstIndex);
+    const undeleted = removeLeftovers(context, files.leftovers);
+    const sealed = [...undeleted, ...files.sealed, ...reopened.sealed];
+    return { uuid, chain: files.chain, syncMarker, sealed, active };
   } catch (error) {
     if (active !== undefined) disk.close(active.file);
     throw error;
@@ -107,28 +107,28 @@ function removeLeftovers(context: RecoveryContext, leftovers: readonly SealedFil
 }
 
 /** Reopens the active segment for writing, or seals it if it's torn or damaged. */
-function reopenActive(context: RecoveryContext, files: JournalFiles, active: ActiveReading): Reopened {
+function reopenActive(context: RecoveryContext, files: JournalFiles, active: ActiveSegmentScan): Reopened {
   const { directory, disk } = context;
   const path = join(directory, activeName);
   const file = disk.openWrite(path, { create: false });
-  let isKept = false;
+  let isResumed = false;
   try {
     const { end, salt, firstIndex } = active;
     const { isTorn } = files;
     if (isTorn) {
-      const cut = cutTail(context, file, end.offset);
+      const truncated = truncateTail(context, file, end.offset);
       context.report({
         kind: "torn-tail-cut",
         segment: activeName,
         offset: end.offset,
-        ...cut,
+        ...truncated,
         firstIndex: files.chain.index + 1,
       });
-    } else if (files.sidecar?.syncFailed === true) rewriteTail(context, file, end.offset);
+    } else if (files.syncMarker?.syncFailed === true) rewriteTail(context, file, end.offset);
     // The entries may exist only in the page cache, and must be durable before we act on them.
     disk.syncDataNow(file);
     if (!isTorn && !active.hasSkipped && salt !== undefined) {
-      isKept = true;
+      isResumed = true;
       const capacity = Math.max(active.bytes, sectorBytes);
       return { active: { file, salt, offset: end.offset, capacity, firstIndex }, sealed: [] };
     }
@@ -142,21 +142,21 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
       sealed: [{ name, firstIndex, bytes: isTorn ? Math.min(active.bytes, end.offset) : active.bytes }],
     };
   } finally {
-    if (!isKept) disk.close(file);
+    if (!isResumed) disk.close(file);
   }
 }
 
 /** Truncates `file` at `offset`, after saving any data past that point to a separate file. The caller must sync `file`. */
-export function cutTail(
+export function truncateTail(
   { directory, disk, clock }: Pick<RecoveryContext, "directory" | "disk" | "clock">,
   file: FileHandle,
   offset: number,
 ): { readonly bytes: number; readonly savedAs: string | undefined } {
   const window = new FileWindow(disk, file);
   const bytes = endOfData(window, offset) - offset;
-  const savedAs = bytes === 0 ? undefined : asidePath(directory, disk, clock.nowMs());
+  const savedAs = bytes === 0 ? undefined : tornBytesPath(directory, disk, clock.nowMs());
   if (savedAs !== undefined) {
-    copyAside(disk, window, offset, bytes, savedAs);
+    copyToFile(disk, window, offset, bytes, savedAs);
     disk.syncDirectory(directory);
   }
   if (offset < window.size) disk.truncate(file, offset);
@@ -164,7 +164,7 @@ export function cutTail(
 }
 
 /** Copies `bytes` bytes starting at `offset` to a new file, and syncs it. */
-export function copyAside(disk: Disk, from: FileWindow, offset: number, bytes: number, path: string): void {
+export function copyToFile(disk: Disk, from: FileWindow, offset: number, bytes: number, path: string): void {
   const file = disk.openWrite(path, { create: true, exclusive: true });
   try {
     let done = 0;
@@ -204,29 +204,34 @@ export function durableIndexOf({ index, state }: Pick<Chain, "index" | "state">)
   return state === undefined ? index : Math.min(index, state.commit);
 }
 
-function isBehind(state: SidecarState, chain: Chain, firstIndex: number): boolean {
+function isBehind(state: SyncMarkerState, chain: Chain, firstIndex: number): boolean {
   return state.durable < durableIndexOf(chain) || state.writes < chain.writes || state.firstIndex < firstIndex;
 }
 
-function openSidecar(context: RecoveryContext, files: JournalFiles, uuid: Uint8Array, firstIndex: number): Sidecar {
+function openSyncMarker(
+  context: RecoveryContext,
+  files: JournalFiles,
+  uuid: Uint8Array,
+  firstIndex: number,
+): SyncMarker {
   const { directory, disk, report } = context;
-  const { chain, leftovers, sidecar: state } = files;
-  const path = join(directory, sidecarName);
+  const { chain, leftovers, syncMarker: state } = files;
+  const path = join(directory, syncMarkerName);
   const durable = durableIndexOf(chain);
   if (state === undefined) {
-    createSidecar(disk, path, { uuid, firstIndex, durable, writes: chain.writes });
+    createSyncMarker(disk, path, { uuid, firstIndex, durable, writes: chain.writes });
     if (files.hasSegments) report({ kind: "sidecar-rebuilt", path });
   }
-  const sidecar = new Sidecar(disk, path, uuid, firstIndex, state?.serial ?? 1);
-  sidecar.writes = chain.writes;
+  const syncMarker = new SyncMarker(disk, path, uuid, firstIndex, state?.serial ?? 1);
+  syncMarker.writes = chain.writes;
   if (state === undefined || !(isBehind(state, chain, firstIndex) || state.syncFailed || leftovers.length > 0))
-    return sidecar;
+    return syncMarker;
   try {
-    sidecar.write(durable);
-    sidecar.syncNow();
-    return sidecar;
+    syncMarker.write(durable);
+    syncMarker.syncNow();
+    return syncMarker;
   } catch (error) {
-    sidecar.close();
+    syncMarker.close();
     throw error;
   }
 }

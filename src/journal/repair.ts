@@ -9,13 +9,13 @@
 import { join } from "node:path";
 import type { Clock, Disk } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
-import type { Base, Damage, Skipped } from "./format/base.ts";
-import { createSidecar } from "./format/sync-marker.ts";
-import { activeName, asidePath, findSealed, nextName, sidecarName, voteName } from "./fs/files.ts";
+import type { Base, Damage, SkippedDamage } from "./format/base.ts";
+import { createSyncMarker } from "./format/sync-marker.ts";
+import { activeName, findSealed, nextName, syncMarkerName, tornBytesPath, voteName } from "./fs/files.ts";
 import { type AcquireLock, acquireLock } from "./fs/lock.ts";
-import { foreignSidecar, type JournalFiles, readJournalFiles } from "./journal-files.ts";
+import { foreignSyncMarker, type JournalFiles, readJournalFiles } from "./journal-files.ts";
 import { clusteredError } from "./opening.ts";
-import { cutTail } from "./recovery.ts";
+import { truncateTail } from "./recovery.ts";
 
 interface RepairOptions {
   /** If false, this is a dry run. */
@@ -32,7 +32,7 @@ export interface RepairReport {
   readonly outcome: "nothing to do" | "loss not accepted" | "repaired";
   readonly damage: Damage | undefined;
   /** Damage that needs no repair, because recovery skips it. */
-  readonly skipped: Skipped | undefined;
+  readonly skipped: SkippedDamage | undefined;
   /** The last entry known to have been acknowledged. */
   readonly knownIndex: number;
   /** The last surviving entry, in either the journal or the snapshot. */
@@ -54,28 +54,28 @@ export function repairJournal(directory: string, disk: Disk, options: RepairOpti
     const files = readJournalFiles(directory, disk, () => undefined, { base });
     const { damage, skipped } = files;
     const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
-    const knownIndex = Math.max(lastIndex, damage?.lastIndex ?? 0, files.sidecar?.durable ?? 0);
+    const knownIndex = Math.max(lastIndex, damage?.lastIndex ?? 0, files.syncMarker?.durable ?? 0);
     const found = { damage, skipped, knownIndex, lastIndex };
     if (damage === undefined) return { outcome: "nothing to do", ...found, setAside: [] };
     if (!options.acceptLoss) return { outcome: "loss not accepted", ...found, setAside: [] };
     // A node must not vote after losing entries it has acknowledged.
     if (disk.exists(join(directory, voteName))) throw clusteredError(directory);
-    const setAside = cut(directory, disk, options, files, damage);
+    const setAside = truncateJournal(directory, disk, options, files, damage);
     return { outcome: "repaired", ...found, setAside };
   } finally {
     lock.release();
   }
 }
 
-function cut(
+function truncateJournal(
   directory: string,
   disk: Disk,
   { clock, base }: RepairOptions,
   files: JournalFiles,
   damage: Damage,
 ): string[] {
-  const known = files.chain.uuid ?? files.sidecar?.uuid;
-  if (known === undefined) {
+  const uuid = files.chain.uuid ?? files.syncMarker?.uuid;
+  if (uuid === undefined) {
     throw new KronError(
       "KRON_JOURNAL_CORRUPT",
       `Cannot repair ${directory}: it has no readable segment or sync marker`,
@@ -87,41 +87,41 @@ function cut(
   const setAside: string[] = [];
   const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
   // If the surviving entries end before the snapshot does, start an empty journal right after the snapshot.
-  const isOvertaken = files.chain.index < lastIndex;
+  const isBehindSnapshot = files.chain.index < lastIndex;
   // The last step. Once the sync marker no longer claims the discarded entries as durable, the directory counts as healthy.
   const finish = (): string[] => {
-    const firstIndex = isOvertaken ? lastIndex + 1 : Math.min(files.firstIndex, lastIndex + 1);
-    createSidecar(disk, join(directory, sidecarName), { uuid: known, firstIndex, durable: lastIndex });
+    const firstIndex = isBehindSnapshot ? lastIndex + 1 : Math.min(files.firstIndex, lastIndex + 1);
+    createSyncMarker(disk, join(directory, syncMarkerName), { uuid: uuid, firstIndex, durable: lastIndex });
     return setAside;
   };
   // The segments are fine. Only the sync marker needs replacing.
-  if (damage.fault === foreignSidecar) return finish();
+  if (damage.fault === foreignSyncMarker) return finish();
   const names = disk.list(directory);
   if (names.includes(nextName)) disk.remove(join(directory, nextName));
   // Go newest first, so an interrupted repair never looks like a shorter, intact journal.
-  const later = findSealed(names).filter(({ firstIndex }) => isOvertaken || firstIndex > files.chain.index);
-  const whole = later.map(({ name }) => name).reverse();
+  const later = findSealed(names).filter(({ firstIndex }) => isBehindSnapshot || firstIndex > files.chain.index);
+  const discardedSegments = later.map(({ name }) => name).reverse();
   const isInActive =
-    !isOvertaken && damage.segment === activeName && files.active !== undefined && files.active.entries > 0;
-  if (names.includes(activeName) && !isInActive) whole.unshift(activeName);
-  for (const name of whole) {
-    const aside = asidePath(directory, disk, clock.nowMs());
-    disk.rename(join(directory, name), aside);
-    setAside.push(aside);
+    !isBehindSnapshot && damage.segment === activeName && files.active !== undefined && files.active.entries > 0;
+  if (names.includes(activeName) && !isInActive) discardedSegments.unshift(activeName);
+  for (const name of discardedSegments) {
+    const savedPath = tornBytesPath(directory, disk, clock.nowMs());
+    disk.rename(join(directory, name), savedPath);
+    setAside.push(savedPath);
   }
   disk.syncDirectory(directory);
-  const isSegment = damage.segment !== sidecarName && names.includes(damage.segment);
-  if (isSegment && !whole.includes(damage.segment)) {
-    setAside.push(...cutSegment(directory, disk, clock, damage));
+  const isSegment = damage.segment !== syncMarkerName && names.includes(damage.segment);
+  if (isSegment && !discardedSegments.includes(damage.segment)) {
+    setAside.push(...truncateSegment(directory, disk, clock, damage));
   }
   return finish();
 }
 
 /** Truncates a segment at the damage, saving the removed bytes to a separate file. */
-function cutSegment(directory: string, disk: Disk, clock: Clock, { segment, offset }: Damage): string[] {
+function truncateSegment(directory: string, disk: Disk, clock: Clock, { segment, offset }: Damage): string[] {
   const file = disk.openWrite(join(directory, segment), { create: false });
   try {
-    const { savedAs } = cutTail({ directory, disk, clock }, file, offset);
+    const { savedAs } = truncateTail({ directory, disk, clock }, file, offset);
     disk.syncDataNow(file);
     return savedAs === undefined ? [] : [savedAs];
   } finally {

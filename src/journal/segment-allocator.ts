@@ -8,15 +8,15 @@
 
 import { join } from "node:path";
 import type { CancelWait, Clock, Disk, FileHandle, Random } from "../ports.ts";
-import type { Report } from "./format/errors.ts";
+import type { ReportNotice } from "./format/errors.ts";
 import type { JournalLimits } from "./format/limits.ts";
-import { newSegmentHead, packSegmentHead } from "./format/segment-header.ts";
-import { nextName, quietly, roundToSectors, writeFully } from "./fs/files.ts";
+import { createSegmentHeader, packSegmentHeader } from "./format/segment-header.ts";
+import { ignoreErrors, nextName, roundToSectors, writeFully } from "./fs/files.ts";
 
 const sliceBytes = 256 * 1024;
 const pauseMs = 1;
 /** Backoff after a failure, so we don't hit a full disk again on every batch. */
-const failedPauseMs = 1_000;
+const failureBackoffMs = 1_000;
 /** Zeros are synced in chunks of this size, because one large sync would delay the journal's own syncs. */
 const syncEveryBytes = 4 * 1024 * 1024;
 const zeros = new Uint8Array(sliceBytes);
@@ -29,19 +29,19 @@ export interface ReadySegment {
   readonly capacity: number;
 }
 
-interface MakerContext {
+interface AllocatorContext {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
   readonly random: Random;
   readonly uuid: Uint8Array;
   readonly limits: JournalLimits;
-  readonly report: Report;
+  readonly report: ReportNotice;
   /** Called if a background sync fails after the segment has become active. */
   readonly onSyncFailed: (cause: Error) => void;
 }
 
-interface Making {
+interface Allocation {
   readonly file: FileHandle;
   readonly salt: number;
   filled: number;
@@ -57,23 +57,23 @@ interface Making {
 const prepareAtFill = 0.25;
 
 /** How full the active segment is (0 to 1), and its allocated size in bytes. */
-interface Filling {
+interface SegmentUsage {
   readonly fill: number;
   readonly capacity: number;
 }
 
 /** Preallocates one segment at a time. */
-export class SegmentMaker {
-  readonly #context: MakerContext;
+export class SegmentAllocator {
+  readonly #context: AllocatorContext;
   readonly #path: string;
-  #making: Making | undefined;
+  #allocation: Allocation | undefined;
   #cancel: CancelWait | undefined;
   #failedAtMs = Number.NEGATIVE_INFINITY;
   /** Keeps a persistent failure from being reported more than once. */
-  #isFailureTold = false;
-  #isShortageTold = false;
+  #isFailureReported = false;
+  #isLowSpaceReported = false;
 
-  constructor(context: MakerContext) {
+  constructor(context: AllocatorContext) {
     this.#context = context;
     this.#path = join(context.directory, nextName);
   }
@@ -83,34 +83,34 @@ export class SegmentMaker {
    * thrown.
    */
   prepare(capacity: number): void {
-    if (this.#making !== undefined) return;
-    if (this.#context.clock.monotonicMs() - this.#failedAtMs < failedPauseMs) return;
+    if (this.#allocation !== undefined) return;
+    if (this.#context.clock.monotonicMs() - this.#failedAtMs < failureBackoffMs) return;
     try {
-      this.#making = this.#create(capacity);
+      this.#allocation = this.#create(capacity);
     } catch (cause) {
-      this.#noteFailure(cause);
+      this.#recordFailure(cause);
       return;
     }
     this.#continueLater();
   }
 
-  /** Paces preallocation against the active segment. The next segment is twice as large, up to `bytesMax`. */
-  prepareBehind(segment: Filling, bytesMax: number): void {
+  /** Paces preallocation against the active segment. The next segment is twice as large, up to `maxBytes`. */
+  prepareNext(segment: SegmentUsage, maxBytes: number): void {
     if (segment.fill < prepareAtFill) return;
-    this.prepare(Math.min(bytesMax, segment.capacity * 2));
+    this.prepare(Math.min(maxBytes, segment.capacity * 2));
     // Finish by the time the active segment is 75% full, which leaves time for the sync.
-    this.keepUp((segment.fill - prepareAtFill) / (0.75 - prepareAtFill));
+    this.fillTo((segment.fill - prepareAtFill) / (0.75 - prepareAtFill));
   }
 
   /**
-   * Synchronously writes zeros until at least `share` (0 to 1) of the segment is allocated, so it's ready in time however fast the active
+   * Synchronously writes zeros until at least `fraction` (0 to 1) of the segment is allocated, so it's ready in time however fast the active
    * one fills.
    */
-  keepUp(share: number): void {
-    const making = this.#making;
-    if (making === undefined || making.isReady) return;
-    const wanted = Math.min(1, share) * making.capacity;
-    while (this.#making === making && making.filled < wanted) if (!this.#advance(making)) return;
+  fillTo(fraction: number): void {
+    const allocation = this.#allocation;
+    if (allocation === undefined || allocation.isReady) return;
+    const targetBytes = Math.min(1, fraction) * allocation.capacity;
+    while (this.#allocation === allocation && allocation.filled < targetBytes) if (!this.#advance(allocation)) return;
   }
 
   /**
@@ -119,44 +119,47 @@ export class SegmentMaker {
    */
   take(): ReadySegment {
     this.#cancel?.();
-    this.#making ??= this.#create(this.#context.limits.segmentBytesMin);
-    const making = this.#making;
-    if (making.isReady) return making;
+    this.#allocation ??= this.#create(this.#context.limits.minSegmentBytes);
+    const allocation = this.#allocation;
+    if (allocation.isReady) return allocation;
     try {
-      making.capacity = Math.min(making.capacity, Math.max(making.filled, this.#context.limits.segmentBytesMin));
-      while (making.filled < making.capacity) this.#fillSlice(making);
-      this.#context.disk.syncDataNow(making.file);
+      allocation.capacity = Math.min(
+        allocation.capacity,
+        Math.max(allocation.filled, this.#context.limits.minSegmentBytes),
+      );
+      while (allocation.filled < allocation.capacity) this.#fillSlice(allocation);
+      this.#context.disk.syncDataNow(allocation.file);
     } catch (cause) {
       this.discard();
       throw cause;
     }
-    making.isReady = true;
-    return making;
+    allocation.isReady = true;
+    return allocation;
   }
 
   /** Gives up ownership of the segment, which is now the active one. */
   release(): void {
-    this.#making = undefined;
-    this.#isFailureTold = false;
+    this.#allocation = undefined;
+    this.#isFailureReported = false;
   }
 
   /** Deletes the preallocated segment. Errors are ignored, because recovery also deletes it. */
   discard(): void {
     this.#cancel?.();
-    const making = this.#making;
-    this.#making = undefined;
-    if (making === undefined) return;
-    quietly(() => this.#context.disk.close(making.file));
-    quietly(() => this.#context.disk.remove(this.#path));
+    const allocation = this.#allocation;
+    this.#allocation = undefined;
+    if (allocation === undefined) return;
+    ignoreErrors(() => this.#context.disk.close(allocation.file));
+    ignoreErrors(() => this.#context.disk.remove(this.#path));
   }
 
-  #create(capacity: number): Making {
+  #create(capacity: number): Allocation {
     const { disk, random, clock, uuid } = this.#context;
-    const head = newSegmentHead(uuid, random, clock.nowMs());
+    const head = createSegmentHeader(uuid, random, clock.nowMs());
     const file = disk.openWrite(this.#path, { create: true });
     try {
       disk.truncate(file, 0);
-      const sector = packSegmentHead(head);
+      const sector = packSegmentHeader(head);
       writeFully(disk, file, sector, 0);
       return {
         file,
@@ -168,29 +171,29 @@ export class SegmentMaker {
         isReady: false,
       };
     } catch (cause) {
-      quietly(() => disk.close(file));
-      quietly(() => disk.remove(this.#path));
+      ignoreErrors(() => disk.close(file));
+      ignoreErrors(() => disk.remove(this.#path));
       throw cause;
     }
   }
 
   /** Writes the next slice of zeros. If the disk is full, shrinks the segment instead, down to a minimum size. */
-  #fillSlice(making: Making): void {
+  #fillSlice(allocation: Allocation): void {
     const { disk } = this.#context;
-    const bytes = Math.min(sliceBytes, making.capacity - making.filled);
+    const bytes = Math.min(sliceBytes, allocation.capacity - allocation.filled);
     try {
-      writeFully(disk, making.file, zeros.subarray(0, bytes), making.filled);
-      making.filled += bytes;
-      if (making.filled === making.capacity) this.#isShortageTold = false;
+      writeFully(disk, allocation.file, zeros.subarray(0, bytes), allocation.filled);
+      allocation.filled += bytes;
+      if (allocation.filled === allocation.capacity) this.#isLowSpaceReported = false;
     } catch (cause) {
       // Give back half of the space, so that preallocation doesn't fill up the disk.
-      const half = roundToSectors(disk.size(making.file) / 2);
-      if (half < this.#context.limits.segmentBytesLeast) throw cause;
-      if (!this.#isShortageTold) this.#context.report({ kind: "space-runs-out", path: this.#path });
-      this.#isShortageTold = true;
-      making.capacity = half;
-      making.filled = half;
-      disk.truncate(making.file, making.capacity);
+      const half = roundToSectors(disk.size(allocation.file) / 2);
+      if (half < this.#context.limits.lowSpaceSegmentBytes) throw cause;
+      if (!this.#isLowSpaceReported) this.#context.report({ kind: "space-runs-out", path: this.#path });
+      this.#isLowSpaceReported = true;
+      allocation.capacity = half;
+      allocation.filled = half;
+      disk.truncate(allocation.file, allocation.capacity);
     }
   }
 
@@ -199,48 +202,49 @@ export class SegmentMaker {
   }
 
   #continue(): void {
-    const making = this.#making;
-    if (making !== undefined && making.filled < making.capacity && this.#advance(making)) this.#continueLater();
+    const allocation = this.#allocation;
+    if (allocation !== undefined && allocation.filled < allocation.capacity && this.#advance(allocation))
+      this.#continueLater();
   }
 
   /** Writes one slice. Returns false if the segment is complete or the write failed. */
-  #advance(making: Making): boolean {
+  #advance(allocation: Allocation): boolean {
     try {
-      this.#fillSlice(making);
+      this.#fillSlice(allocation);
     } catch (cause) {
-      this.#giveUp(cause);
+      this.#abort(cause);
       return false;
     }
-    this.#syncSome(making);
-    return making.filled < making.capacity;
+    this.#syncIfDue(allocation);
+    return allocation.filled < allocation.capacity;
   }
 
-  #syncSome(making: Making): void {
-    const isFull = making.filled === making.capacity;
-    if (making.isSyncing || (!isFull && making.filled - making.synced < syncEveryBytes)) return;
-    making.isSyncing = true;
-    making.synced = making.filled;
-    this.#context.disk.syncData(making.file, (error) => this.#onSynced(making, error));
+  #syncIfDue(allocation: Allocation): void {
+    const isFull = allocation.filled === allocation.capacity;
+    if (allocation.isSyncing || (!isFull && allocation.filled - allocation.synced < syncEveryBytes)) return;
+    allocation.isSyncing = true;
+    allocation.synced = allocation.filled;
+    this.#context.disk.syncData(allocation.file, (error) => this.#onSynced(allocation, error));
   }
 
-  #onSynced(making: Making, error: Error | null): void {
-    making.isSyncing = false;
-    if (this.#making !== making || making.isReady) {
+  #onSynced(allocation: Allocation, error: Error | null): void {
+    allocation.isSyncing = false;
+    if (this.#allocation !== allocation || allocation.isReady) {
       // The segment was taken or discarded during the sync. If it's in use, the failure is fatal.
-      if (error !== null && making.isReady) this.#context.onSyncFailed(error);
-    } else if (error !== null) this.#giveUp(error);
-    else if (making.synced === making.capacity) making.isReady = true;
-    else this.#syncSome(making);
+      if (error !== null && allocation.isReady) this.#context.onSyncFailed(error);
+    } else if (error !== null) this.#abort(error);
+    else if (allocation.synced === allocation.capacity) allocation.isReady = true;
+    else this.#syncIfDue(allocation);
   }
 
-  #giveUp(cause: unknown): void {
+  #abort(cause: unknown): void {
     this.discard();
-    this.#noteFailure(cause);
+    this.#recordFailure(cause);
   }
 
-  #noteFailure(cause: unknown): void {
+  #recordFailure(cause: unknown): void {
     this.#failedAtMs = this.#context.clock.monotonicMs();
-    if (!this.#isFailureTold) this.#context.report({ kind: "next-segment-failed", cause });
-    this.#isFailureTold = true;
+    if (!this.#isFailureReported) this.#context.report({ kind: "next-segment-failed", cause });
+    this.#isFailureReported = true;
   }
 }

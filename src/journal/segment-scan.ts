@@ -3,12 +3,12 @@
  * `journal-files.ts` then decides whether the scan stopped at a clean end, a torn write, or damage.
  */
 
-import { laterVersionError } from "../core/model/format.ts";
+import { newerVersionError } from "../core/model/format.ts";
 import type { Entry } from "../core/model/record.ts";
 import type { ReplicaState } from "../ports.ts";
 import type { KronError } from "../primitives/errors.ts";
 import type { Base } from "./format/base.ts";
-import { blankEntry, readEntry, unpackHardState } from "./format/codec.ts";
+import { blankEntry, tryUnpackEntry, unpackHardState } from "./format/codec.ts";
 import {
   bodyChecksum,
   emptyHeader,
@@ -21,7 +21,7 @@ import {
   readHeader,
 } from "./format/frame.ts";
 import { scanMsgpack } from "./format/msgpack-scan.ts";
-import { findMagic, findSalt, readSegmentHead, segmentHeadBytes } from "./format/segment-header.ts";
+import { findMagic, findSalt, segmentHeaderBytes, unpackSegmentHeader } from "./format/segment-header.ts";
 import { type FileWindow, findNonZero } from "./fs/file-window.ts";
 import { roundToSectors } from "./fs/files.ts";
 import { decide, type FactsOf, frameTable } from "./recovery-table.ts";
@@ -42,7 +42,7 @@ export interface Chain {
   /** The highest write sequence number known to have been synced. */
   durableWrites: number;
   /** Whether skipping damage may have skipped the hard state of a later write. */
-  mayLackWrites: boolean;
+  mayHaveSkippedWrites: boolean;
   /** The hard state from the last write. Undefined while `writes` is 0. */
   state: ReplicaState | undefined;
 }
@@ -57,28 +57,28 @@ export function startChain(firstIndex: number, base?: Base): Chain {
     durable: 0,
     writes: 0,
     durableWrites: 0,
-    mayLackWrites: false,
+    mayHaveSkippedWrites: false,
     state: undefined,
   };
 }
 
 /** Whether the scan has reached a replica's writes, whose entries can be replaced. */
-export function hasWrites({ writes, mayLackWrites }: Chain): boolean {
-  return writes !== 0 || mayLackWrites;
+export function hasWrites({ writes, mayHaveSkippedWrites }: Chain): boolean {
+  return writes !== 0 || mayHaveSkippedWrites;
 }
 
 /** The fault reported for a valid segment header with a different journal ID. */
 export const foreignSegment = "segment belongs to another journal";
 
 /** An entry's position in its segment. The object is reused, so copy what you need. */
-export interface EntryPlace {
+export interface EntryPosition {
   offset: number;
   /** Size of the whole frame. */
   bytes: number;
 }
 
 /** Called with each entry, in index order. */
-export type OnEntry = (index: number, term: number, entry: Entry, place: EntryPlace) => void;
+export type OnEntry = (index: number, term: number, entry: Entry, position: EntryPosition) => void;
 
 /** Called with each valid frame, before its entry. The header object is reused. */
 export type OnFrame = (header: Readonly<FrameHeader>, offset: number) => void;
@@ -87,7 +87,7 @@ export type OnFrame = (header: Readonly<FrameHeader>, offset: number) => void;
 export interface ScanOptions {
   readonly path: string;
   /** Entries before this index aren't emitted, and are allowed to be damaged. */
-  readonly wanted: number;
+  readonly firstNeededIndex: number;
   /** Whether the directory belongs to a cluster node. Only called after finding damage. */
   readonly isReplica: () => boolean;
   readonly onFrame: OnFrame;
@@ -96,9 +96,9 @@ export interface ScanOptions {
 }
 
 /** A fault's category in `frameTable`, and its description. */
-type Fault = readonly [bad: FactsOf<typeof frameTable>["bad"], text: string];
+type Fault = readonly [bad: FactsOf<typeof frameTable>["bad"], description: string];
 
-const looseFault: Fault = ["order", "frame doesn't chain to the previous one"];
+const brokenChainFault: Fault = ["order", "frame doesn't chain to the previous one"];
 
 /** Where and why a segment scan stopped. */
 export type ScanEnd =
@@ -123,14 +123,14 @@ export class SegmentScan {
    * The index of the segment's first entry if it isn't the one we expected, otherwise 0. Every entry before it must have been synced,
    * because a segment is synced before the next one is written.
    */
-  strayIndex = 0;
-  /** Like `strayIndex`, for the sequence number of a replica's first write. */
-  strayWrite = 0;
+  unexpectedIndex = 0;
+  /** Like `unexpectedIndex`, for the sequence number of a replica's first write. */
+  unexpectedWrite = 0;
   readonly #window: FileWindow;
   readonly #chain: Chain;
   readonly #options: ScanOptions;
   readonly #header = emptyHeader();
-  readonly #place: EntryPlace = { offset: 0, bytes: 0 };
+  readonly #position: EntryPosition = { offset: 0, bytes: 0 };
 
   constructor(window: FileWindow, chain: Chain, options: ScanOptions) {
     this.#window = window;
@@ -141,26 +141,26 @@ export class SegmentScan {
   /** Resumes reading at `offset`. Throws `KRON_DATA_VERSION` on a frame written by a newer version. */
   run(onEntry: OnEntry): ScanEnd {
     for (;;) {
-      this.strayIndex = 0;
-      this.strayWrite = 0;
-      const fault = this.salt === undefined ? this.#readHead() : this.#readEntry(this.salt, onEntry);
+      this.unexpectedIndex = 0;
+      this.unexpectedWrite = 0;
+      const fault = this.salt === undefined ? this.#readSegmentHeader() : this.#readEntry(this.salt, onEntry);
       if (fault === undefined) continue;
       const { offset } = this;
       if (findNonZero(this.#window, offset) < 0) return { kind: "end", offset };
-      const [bad, text] = fault;
-      if (!this.#skip(bad)) return { kind: "bad", offset, fault: text };
+      const [bad, description] = fault;
+      if (!this.#skip(bad)) return { kind: "bad", offset, fault: description };
       this.hasSkipped = true;
-      this.#options.onSkipped(offset, text, bad !== "head");
+      this.#options.onSkipped(offset, description, bad !== "head");
     }
   }
 
   /** Skips past a fault if nothing there is needed, and returns whether it did. */
   #skip(bad: Fault[0]): boolean {
-    const next = this.#chain.index + 1 < this.#options.wanted ? "snapshot" : "needed";
+    const next = this.#chain.index + 1 < this.#options.firstNeededIndex ? "snapshot" : "needed";
     switch (decide(frameTable, { bad, next })) {
       case "find-salt":
         this.salt = findSalt(this.#window);
-        if (this.salt !== undefined) this.offset = segmentHeadBytes;
+        if (this.salt !== undefined) this.offset = segmentHeaderBytes;
         return this.salt !== undefined;
       case "skip-frame":
         this.#accept(frameBytes(this.#header.bodyBytes));
@@ -179,13 +179,13 @@ export class SegmentScan {
     for (let offset = findMagic(window, from); offset >= 0; offset = findMagic(window, offset + 8)) {
       const before = this.#indexBefore(offset);
       if (before === undefined || before < chain.index) continue;
-      if (before >= this.#options.wanted) return false;
+      if (before >= this.#options.firstNeededIndex) return false;
       // Entries with term 0 predate the cluster.
-      const mayLackWrites = this.#header.term > 0 && this.#options.isReplica();
+      const mayHaveSkippedWrites = this.#header.term > 0 && this.#options.isReplica();
       chain.index = before;
       chain.term = 0;
       chain.prev = undefined;
-      chain.mayLackWrites = mayLackWrites;
+      chain.mayHaveSkippedWrites = mayHaveSkippedWrites;
       this.offset = offset;
       return true;
     }
@@ -200,7 +200,7 @@ export class SegmentScan {
     const at = window.ensure(offset, frameHeaderBytes);
     if (readHeader(window.bytes, at, header, this.salt as number) !== undefined) return undefined;
     if (header.kind === FRAME_KIND.hardState) {
-      const bodyAt = header.seq > writes ? this.#goodBody(offset) : -1;
+      const bodyAt = header.seq > writes ? this.#loadValidBody(offset) : -1;
       return bodyAt < 0 ? undefined : unpackHardState(window.bytes, bodyAt, bodyAt + header.bodyBytes)?.[2];
     }
     return header.kind === FRAME_KIND.truncate ? undefined : header.seq - 1;
@@ -209,7 +209,7 @@ export class SegmentScan {
   /**
    * Loads the frame at `offset`, whose header has been read. Returns the body's position in the window, or -1 if it's truncated or damaged.
    */
-  #goodBody(offset: number): number {
+  #loadValidBody(offset: number): number {
     const { bodyBytes, bodyCrc } = this.#header;
     const at = this.#window.ensure(offset, frameBytes(bodyBytes));
     const bodyAt = at + frameHeaderBytes;
@@ -217,17 +217,17 @@ export class SegmentScan {
   }
 
   /** Reads the segment header and returns its fault, if any. */
-  #readHead(): Fault | undefined {
-    const at = this.#window.ensure(0, segmentHeadBytes);
+  #readSegmentHeader(): Fault | undefined {
+    const at = this.#window.ensure(0, segmentHeaderBytes);
     if (at < 0) return ["head", "truncated segment header"];
-    const head = readSegmentHead(this.#window.bytes, at);
+    const head = unpackSegmentHeader(this.#window.bytes, at);
     if (head === "version") throw versionError(this.#options.path, 0);
     if (typeof head === "string") return ["head", `invalid segment header: ${head}`];
     const known = this.#chain.uuid;
     if (known !== undefined && Buffer.compare(known, head.uuid) !== 0) return ["order", foreignSegment];
     this.#chain.uuid = head.uuid;
     this.salt = head.salt;
-    this.offset = segmentHeadBytes;
+    this.offset = segmentHeaderBytes;
     return undefined;
   }
 
@@ -241,20 +241,20 @@ export class SegmentScan {
     if (headerFault === "version") throw versionError(this.#options.path, this.offset);
     if (headerFault !== undefined) return ["bytes", headerFault];
     const bytes = frameBytes(header.bodyBytes);
-    const bodyAt = this.#goodBody(this.offset);
+    const bodyAt = this.#loadValidBody(this.offset);
     if (bodyAt < 0) return this.#bodyFault(bytes);
     if ((header.flags & ~FRAME_FLAG.lastOfBatch) !== 0) throw versionError(this.#options.path, this.offset);
-    if (header.kind !== FRAME_KIND.entry || header.stream !== 0) return this.#readOther(bodyAt, bytes, onEntry);
+    if (header.kind !== FRAME_KIND.entry || header.stream !== 0) return this.#readReplicaFrame(bodyAt, bytes, onEntry);
     const chainFault = this.#checkChain();
     if (chainFault !== undefined) return chainFault;
-    if (header.seq < this.#options.wanted) {
+    if (header.seq < this.#options.firstNeededIndex) {
       this.#accept(bytes);
       return undefined;
     }
-    const entry = readEntry(window.bytes, bodyAt, bodyAt + header.bodyBytes);
+    const entry = tryUnpackEntry(window.bytes, bodyAt, bodyAt + header.bodyBytes);
     if (typeof entry === "string") return ["body", entry];
     this.#accept(bytes);
-    onEntry(header.seq, header.term, entry, this.#place);
+    onEntry(header.seq, header.term, entry, this.#position);
     return undefined;
   }
 
@@ -263,16 +263,16 @@ export class SegmentScan {
     if (this.offset + bytes > this.#window.size) return ["bytes", "truncated frame body"];
     const { kind, seq } = this.#header;
     const isEntry = kind === FRAME_KIND.entry || kind === FRAME_KIND.membership;
-    return [isEntry && seq === this.#chain.index + 1 && !this.#isLoose() ? "body" : "bytes", "body checksum"];
+    return [isEntry && seq === this.#chain.index + 1 && !this.#isChainBroken() ? "body" : "bytes", "body checksum"];
   }
 
   /** Reads a frame kind that only appears in replica journals. */
-  #readOther(bodyAt: number, bytes: number, onEntry: OnEntry): Fault | undefined {
+  #readReplicaFrame(bodyAt: number, bytes: number, onEntry: OnEntry): Fault | undefined {
     const header = this.#header;
     const chain = this.#chain;
     const { kind, stream, seq, term, bodyBytes } = header;
     // The other kinds are valid only after a hard state.
-    if (kind === FRAME_KIND.hardState && stream === 1) return this.#readState(bodyAt, bytes);
+    if (kind === FRAME_KIND.hardState && stream === 1) return this.#readHardState(bodyAt, bytes);
     if (!hasWrites(chain) || stream !== 0) throw versionError(this.#options.path, this.offset);
     if (kind === FRAME_KIND.membership) {
       const chainFault = this.#checkChain();
@@ -280,37 +280,37 @@ export class SegmentScan {
       const fault = scanMsgpack(this.#window.bytes, bodyAt, bodyAt + bodyBytes);
       if (fault !== undefined) return ["body", fault];
       this.#accept(bytes);
-      if (seq >= this.#options.wanted) onEntry(seq, term, blankEntry, this.#place);
+      if (seq >= this.#options.firstNeededIndex) onEntry(seq, term, blankEntry, this.#position);
       return undefined;
     }
     if (kind !== FRAME_KIND.truncate) throw versionError(this.#options.path, this.offset);
-    if (this.#isLoose()) return looseFault;
+    if (this.#isChainBroken()) return brokenChainFault;
     if (seq > chain.index || seq < chain.durable) return ["order", `truncates ${chain.index} entries to ${seq}`];
     this.#accept(bytes);
     return undefined;
   }
 
   /** Reads the hard state that starts each replica write. */
-  #readState(bodyAt: number, bytes: number): Fault | undefined {
+  #readHardState(bodyAt: number, bytes: number): Fault | undefined {
     const chain = this.#chain;
     const { seq, term, bodyBytes } = this.#header;
     const body = unpackHardState(this.#window.bytes, bodyAt, bodyAt + bodyBytes);
     if (body === undefined) return ["bytes", "invalid hard state"];
     const [vote, commit, lastIndex] = body;
-    const isNext = chain.mayLackWrites ? seq > chain.writes : seq === chain.writes + 1;
+    const isNext = chain.mayHaveSkippedWrites ? seq > chain.writes : seq === chain.writes + 1;
     if (chain.writes !== 0 && !isNext) {
-      if (this.entries === 0) this.strayWrite = seq;
-      return this.#strayFault(`expected write ${chain.writes + 1}, found ${seq}`);
+      if (this.entries === 0) this.unexpectedWrite = seq;
+      return this.#sequenceFault(`expected write ${chain.writes + 1}, found ${seq}`);
     }
     if (lastIndex !== chain.index) {
-      if (this.entries === 0) this.strayIndex = lastIndex + 1;
-      return this.#strayFault(`expected index ${chain.index + 1}, found ${lastIndex + 1}`);
+      if (this.entries === 0) this.unexpectedIndex = lastIndex + 1;
+      return this.#sequenceFault(`expected index ${chain.index + 1}, found ${lastIndex + 1}`);
     }
     // A node's first segments may have had no entries, in which case a later segment also starts at entry 1.
     const isFirstRead = chain.prev === 0 && chain.writes === 0 && seq > 1;
-    if (!isFirstRead && this.#isLoose()) return looseFault;
+    if (!isFirstRead && this.#isChainBroken()) return brokenChainFault;
     chain.writes = seq;
-    chain.mayLackWrites = false;
+    chain.mayHaveSkippedWrites = false;
     chain.durableWrites = Math.max(chain.durableWrites, seq - 1);
     chain.state = { term, vote, commit };
     this.#accept(bytes);
@@ -318,11 +318,11 @@ export class SegmentScan {
   }
 
   /** Classifies a valid frame with an unexpected sequence number. */
-  #strayFault(text: string): Fault {
-    return [this.entries === 0 ? "gap" : "order", text];
+  #sequenceFault(description: string): Fault {
+    return [this.entries === 0 ? "gap" : "order", description];
   }
 
-  #isLoose(): boolean {
+  #isChainBroken(): boolean {
     return this.#chain.prev !== undefined && this.#header.prev !== this.#chain.prev;
   }
 
@@ -330,10 +330,10 @@ export class SegmentScan {
     const chain = this.#chain;
     const header = this.#header;
     if (header.seq !== chain.index + 1) {
-      if (this.entries === 0) this.strayIndex = header.seq;
-      return this.#strayFault(`expected index ${chain.index + 1}, found ${header.seq}`);
+      if (this.entries === 0) this.unexpectedIndex = header.seq;
+      return this.#sequenceFault(`expected index ${chain.index + 1}, found ${header.seq}`);
     }
-    if (this.#isLoose()) return looseFault;
+    if (this.#isChainBroken()) return brokenChainFault;
     if (header.term < chain.term) return ["order", `term ${header.term} after ${chain.term}`];
     return header.durable < header.seq ? undefined : ["order", "durable index isn't below the entry's own index"];
   }
@@ -348,8 +348,8 @@ export class SegmentScan {
       if (header.durable > chain.durable) chain.durable = header.durable;
     }
     this.#options.onFrame(header, this.offset);
-    this.#place.offset = this.offset;
-    this.#place.bytes = bytes;
+    this.#position.offset = this.offset;
+    this.#position.bytes = bytes;
     this.entries += 1;
     this.isBatchOpen = (header.flags & FRAME_FLAG.lastOfBatch) === 0;
     this.offset += bytes;
@@ -359,7 +359,7 @@ export class SegmentScan {
 }
 
 function versionError(path: string, offset: number): KronError {
-  return laterVersionError(`an unknown frame at ${path}:${offset}`);
+  return newerVersionError(`an unknown frame at ${path}:${offset}`);
 }
 
 /** What the frame headers after a fault prove was synced. */
@@ -378,7 +378,7 @@ export interface DurableEvidence {
  */
 export function findDurable(window: FileWindow, offset: number, salt: number | undefined): DurableEvidence {
   const header = emptyHeader();
-  let greatest = 0;
+  let maxDurable = 0;
   let writes = 0;
   for (let at = findMagic(window, offset); at >= 0; at = findMagic(window, at + 8)) {
     const start = window.ensure(at, frameHeaderBytes);
@@ -386,9 +386,9 @@ export function findDurable(window: FileWindow, offset: number, salt: number | u
     else if (readHeader(window.bytes, start, header, salt) !== undefined) continue;
     if (header.version !== 1) continue;
     const isEntry = (header.kind === FRAME_KIND.entry || header.kind === FRAME_KIND.membership) && header.stream === 0;
-    if (isEntry && header.durable < header.seq && header.durable > greatest) greatest = header.durable;
+    if (isEntry && header.durable < header.seq && header.durable > maxDurable) maxDurable = header.durable;
     // A write begins after the previous one was synced.
     if (header.kind === FRAME_KIND.hardState && header.stream === 1) writes = Math.max(writes, header.seq - 1);
   }
-  return { index: greatest, writes };
+  return { index: maxDurable, writes };
 }

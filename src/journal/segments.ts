@@ -5,25 +5,33 @@ import type { Clock, Disk, FileHandle, Logger } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import type { KronError } from "../primitives/errors.ts";
 import { atEndOfTurn } from "../system/system.ts";
-import type { Report } from "./format/errors.ts";
+import type { ReportNotice } from "./format/errors.ts";
 import type { JournalLimits } from "./format/limits.ts";
-import { segmentHeadBytes } from "./format/segment-header.ts";
-import type { SidecarKeeper } from "./format/sync-marker.ts";
-import { activeName, nextName, quietly, removeIfThere, sealedName, sidecarName, writeFully } from "./fs/files.ts";
+import { segmentHeaderBytes } from "./format/segment-header.ts";
+import type { SyncMarkerWriter } from "./format/sync-marker.ts";
+import {
+  activeName,
+  ignoreErrors,
+  nextName,
+  removeIfExists,
+  sealedName,
+  syncMarkerName,
+  writeFully,
+} from "./fs/files.ts";
 import type { SealedFile } from "./inspect.ts";
-import type { ReadySegment, SegmentMaker } from "./segment-allocator.ts";
+import type { ReadySegment, SegmentAllocator } from "./segment-allocator.ts";
 
 /** Dependencies for writing and dropping segments, shared by standalone and replica journals. */
-export interface JournalParts {
+export interface JournalDeps {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
-  readonly report: Report;
+  readonly report: ReportNotice;
   readonly limits: JournalLimits;
   readonly segment: ActiveSegment;
   readonly sealed: SealedSegments;
-  readonly maker: SegmentMaker;
-  readonly keeper: SidecarKeeper;
+  readonly allocator: SegmentAllocator;
+  readonly markerWriter: SyncMarkerWriter;
 }
 
 /** The active segment's open file and write position. */
@@ -61,18 +69,18 @@ export class ActiveSegment {
     directory: string,
     sealed: SealedSegments,
     recovered: ActiveState | undefined,
-    maker: SegmentMaker,
+    allocator: SegmentAllocator,
     nextIndex: number,
   ): ActiveSegment {
     if (recovered !== undefined) return new ActiveSegment(disk, directory, sealed, recovered);
     try {
-      const ready = maker.take();
+      const ready = allocator.take();
       disk.rename(join(directory, nextName), join(directory, activeName));
       disk.syncDirectory(directory);
-      maker.release();
-      return new ActiveSegment(disk, directory, sealed, stateOf(ready, nextIndex));
+      allocator.release();
+      return new ActiveSegment(disk, directory, sealed, createActiveState(ready, nextIndex));
     } catch (error) {
-      maker.discard();
+      allocator.discard();
       throw error;
     }
   }
@@ -103,7 +111,7 @@ export class ActiveSegment {
   }
 
   get isEmpty(): boolean {
-    return this.end <= segmentHeadBytes;
+    return this.end <= segmentHeaderBytes;
   }
 
   /** The fraction of the allocated space in use. Can exceed 1. */
@@ -116,7 +124,7 @@ export class ActiveSegment {
     return this.isEmpty || this.end + bytes <= this.capacity;
   }
 
-  /** Appends a batch. If this throws, `cutBack` must succeed before the next write. */
+  /** Appends a batch. If this throws, `rollBack` must succeed before the next write. */
   write(bytes: Uint8Array): void {
     writeFully(this.#disk, this.file, bytes, this.end);
     this.#state.offset += bytes.length;
@@ -126,7 +134,7 @@ export class ActiveSegment {
    * Truncates whatever a failed write left behind, along with the preallocated space after it. Syncs, so that rejected entries can't
    * reappear after a crash.
    */
-  cutBack(): void {
+  rollBack(): void {
     this.#disk.truncate(this.file, this.end);
     this.#disk.syncDataNow(this.file);
   }
@@ -137,7 +145,7 @@ export class ActiveSegment {
    * Returns the disk error if it failed before changing anything. Throws if a later step fails. After that nothing more may be written, and
    * recovery repairs the directory on the next start.
    */
-  replaceBy(maker: SegmentMaker, nextIndex: number): unknown {
+  rotate(allocator: SegmentAllocator, nextIndex: number): unknown {
     const { file, offset, firstIndex } = this.#state;
     const activePath = join(this.#directory, activeName);
     const name = sealedName(firstIndex, this.#sealed.newest);
@@ -145,7 +153,7 @@ export class ActiveSegment {
     assert(!this.#disk.exists(sealedPath), "sealed segment names are unique");
     let ready: ReadySegment;
     try {
-      ready = maker.take();
+      ready = allocator.take();
       this.#disk.rename(activePath, sealedPath);
     } catch (cause) {
       return cause;
@@ -153,11 +161,11 @@ export class ActiveSegment {
     this.#disk.rename(join(this.#directory, nextName), activePath);
     this.#disk.syncDirectory(this.#directory);
     // A failure here only leaks space or a file handle, since a sealed segment is allowed to end in zeros.
-    quietly(() => this.#disk.truncate(file, offset));
-    quietly(() => this.#disk.close(file));
+    ignoreErrors(() => this.#disk.truncate(file, offset));
+    ignoreErrors(() => this.#disk.close(file));
     this.#sealed.add({ name, firstIndex, bytes: offset });
-    this.#state = stateOf(ready, nextIndex);
-    maker.release();
+    this.#state = createActiveState(ready, nextIndex);
+    allocator.release();
     return undefined;
   }
 
@@ -166,8 +174,8 @@ export class ActiveSegment {
   }
 }
 
-function stateOf({ file, salt, capacity }: ReadySegment, firstIndex: number): ActiveState {
-  return { file, salt, capacity, firstIndex, offset: segmentHeadBytes };
+function createActiveState({ file, salt, capacity }: ReadySegment, firstIndex: number): ActiveState {
+  return { file, salt, capacity, firstIndex, offset: segmentHeaderBytes };
 }
 
 /** The sealed segments, oldest first. */
@@ -236,7 +244,7 @@ export class SealedSegments {
 //
 // If we crash in between, recovery deletes the rest, so the deletions don't need to be synced.
 
-interface DropperContext extends JournalParts {
+interface DropperContext extends JournalDeps {
   /** The highest index known to be synced. */
   readonly durableIndex: () => number;
   /** Returns the journal's fatal error, if any. */
@@ -246,7 +254,7 @@ interface DropperContext extends JournalParts {
 }
 
 /** How much a drop deleted. */
-export interface Dropped {
+export interface DropResult {
   readonly segments: number;
   readonly bytes: number;
 }
@@ -257,7 +265,7 @@ export class SegmentDropper {
   #running: Promise<unknown> = Promise.resolve();
   #isStopped = false;
   /** Keeps a persistent failure from being reported more than once. */
-  #isFailureTold = false;
+  #isFailureReported = false;
 
   constructor(context: DropperContext) {
     this.#context = context;
@@ -267,7 +275,7 @@ export class SegmentDropper {
    * Drops the segments whose entries all precede `index`. A file that can't be deleted is reported, and retried on the next call. Rejects
    * if the journal has failed.
    */
-  dropBefore(index: number): Promise<Dropped> {
+  dropBefore(index: number): Promise<DropResult> {
     const drop = this.#running.then(() => this.#drop(index));
     // A failed drop must not block the next one.
     this.#running = drop.catch(() => undefined);
@@ -280,22 +288,22 @@ export class SegmentDropper {
     await this.#running;
   }
 
-  async #drop(index: number): Promise<Dropped> {
+  async #drop(index: number): Promise<DropResult> {
     const { sealed, segment, disk, directory } = this.#context;
     const { files, firstIndex } = sealed.below(index, segment.isEmpty ? undefined : segment.firstIndex);
     let segments = 0;
     let bytes = 0;
-    if (files.length === 0 || !(await this.#moveFirst(firstIndex))) return { segments, bytes };
+    if (files.length === 0 || !(await this.#advanceFirstIndex(firstIndex))) return { segments, bytes };
     for (const file of files) {
       if (this.#isStopped) break;
       const path = join(directory, file.name);
       try {
-        removeIfThere(disk, path);
+        removeIfExists(disk, path);
       } catch (cause) {
-        this.#noteFailure(file.name, cause);
+        this.#reportFailure(file.name, cause);
         break;
       }
-      this.#isFailureTold = false;
+      this.#isFailureReported = false;
       sealed.removeOldest(file);
       this.#context.onDropped?.(file.name);
       segments += 1;
@@ -306,8 +314,8 @@ export class SegmentDropper {
   }
 
   /** Writes the journal's new `firstIndex` to the sync marker. Resolves to false if the write failed. */
-  #moveFirst(firstIndex: number): Promise<boolean> {
-    const { keeper, durableIndex, failure } = this.#context;
+  #advanceFirstIndex(firstIndex: number): Promise<boolean> {
+    const { markerWriter, durableIndex, failure } = this.#context;
     return new Promise((resolve, reject) => {
       const settle = (): void => {
         const error = failure();
@@ -315,21 +323,21 @@ export class SegmentDropper {
         else reject(error);
       };
       // The sync marker is already up to date if an earlier drop wrote it and then failed to delete a file.
-      if (this.#isStopped || failure() !== undefined || firstIndex <= keeper.firstIndex) {
+      if (this.#isStopped || failure() !== undefined || firstIndex <= markerWriter.firstIndex) {
         settle();
         return;
       }
       try {
-        keeper.moveFirst(firstIndex, durableIndex(), settle);
+        markerWriter.advanceFirstIndex(firstIndex, durableIndex(), settle);
       } catch (cause) {
-        this.#noteFailure(sidecarName, cause);
+        this.#reportFailure(syncMarkerName, cause);
         resolve(false);
       }
     });
   }
 
-  #noteFailure(file: string, cause: unknown): void {
-    if (!this.#isFailureTold) this.#context.report({ kind: "drop-failed", file, cause });
-    this.#isFailureTold = true;
+  #reportFailure(file: string, cause: unknown): void {
+    if (!this.#isFailureReported) this.#context.report({ kind: "drop-failed", file, cause });
+    this.#isFailureReported = true;
   }
 }

@@ -14,12 +14,12 @@ import { appendFiles } from "./run-log-writer.ts";
 interface RotatingLogOptions {
   readonly path: string;
   /** The maximum file size. Writes are never split, so a larger one gets a file to itself. */
-  readonly bytesMax: number;
+  readonly maxBytes: number;
   /** How many rotated files to keep. */
-  readonly olderMax: number;
+  readonly maxRotatedFiles: number;
   readonly clock: Clock;
   /** Called when a write fails, and not again until one has succeeded. */
-  readonly onTrouble?: ((error: Error) => void) | undefined;
+  readonly onError?: ((error: Error) => void) | undefined;
 }
 
 const waitMs = 250;
@@ -34,7 +34,7 @@ export class RotatingLog {
   #waiting: Uint8Array[] | undefined;
   #waitingBytes = 0;
   #cancelWait: CancelWait | undefined;
-  #isInTrouble = false;
+  #isFailing = false;
   #isClosed = false;
 
   constructor(options: RotatingLogOptions) {
@@ -48,11 +48,11 @@ export class RotatingLog {
     try {
       if (this.#waiting === undefined && this.#isMissing()) this.#wait();
       if (this.#waiting === undefined) this.#append(bytes);
-      else this.#hold(this.#waiting, bytes);
+      else this.#buffer(this.#waiting, bytes);
     } catch (error) {
       // The data directory is gone, but may be recreated.
-      if (codeOf(error) === "ENOENT") this.#hold(this.#wait(), bytes);
-      else this.#trouble(error);
+      if (codeOf(error) === "ENOENT") this.#buffer(this.#wait(), bytes);
+      else this.#reportError(error);
     }
   }
 
@@ -75,10 +75,10 @@ export class RotatingLog {
     return this.#waiting;
   }
 
-  #hold(waiting: Uint8Array[], bytes: Uint8Array): void {
+  #buffer(waiting: Uint8Array[], bytes: Uint8Array): void {
     this.#waitingBytes += bytes.length;
-    if (this.#waitingBytes <= this.#options.bytesMax) waiting.push(Uint8Array.from(bytes));
-    else this.#trouble(new Error(`${this.#options.path} is missing`));
+    if (this.#waitingBytes <= this.#options.maxBytes) waiting.push(Uint8Array.from(bytes));
+    else this.#reportError(new Error(`${this.#options.path} is missing`));
   }
 
   #writeWaiting(): void {
@@ -96,14 +96,14 @@ export class RotatingLog {
     try {
       closeSync(file);
     } catch (error) {
-      this.#trouble(error);
+      this.#reportError(error);
     }
   }
 
   #append(bytes: Uint8Array): void {
-    const isTooMuch = (): boolean => this.#bytes > 0 && this.#bytes + bytes.length > this.#options.bytesMax;
+    const wouldOverflow = (): boolean => this.#bytes > 0 && this.#bytes + bytes.length > this.#options.maxBytes;
     let file = this.#file ?? this.#open();
-    if (isTooMuch()) {
+    if (wouldOverflow()) {
       this.#rotate();
       file = this.#open();
     }
@@ -112,7 +112,7 @@ export class RotatingLog {
       written += more;
       this.#bytes += more;
     }
-    this.#isInTrouble = false;
+    this.#isFailing = false;
   }
 
   #open(): number {
@@ -123,21 +123,21 @@ export class RotatingLog {
   }
 
   #rotate(): void {
-    const { path, olderMax } = this.#options;
+    const { path, maxRotatedFiles } = this.#options;
     this.#closeFile();
-    if (olderMax === 0) rmSync(path, { force: true });
-    for (let number = olderMax; number > 0; number -= 1) {
-      moveIfThere(number === 1 ? path : `${path}.${number - 1}`, `${path}.${number}`);
+    if (maxRotatedFiles === 0) rmSync(path, { force: true });
+    for (let number = maxRotatedFiles; number > 0; number -= 1) {
+      renameIfExists(number === 1 ? path : `${path}.${number - 1}`, `${path}.${number}`);
     }
   }
 
-  #trouble(error: unknown): void {
-    if (!this.#isInTrouble) this.#options.onTrouble?.(error instanceof Error ? error : new Error(String(error)));
-    this.#isInTrouble = true;
+  #reportError(error: unknown): void {
+    if (!this.#isFailing) this.#options.onError?.(error instanceof Error ? error : new Error(String(error)));
+    this.#isFailing = true;
   }
 }
 
-function moveIfThere(from: string, to: string): void {
+function renameIfExists(from: string, to: string): void {
   try {
     renameSync(from, to);
   } catch (error) {

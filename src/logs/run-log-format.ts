@@ -12,7 +12,7 @@
  * A job can print a fake marker, but that only misleads readers of its own log.
  */
 
-import { isWhole } from "../core/options/option-parser.ts";
+import { isNonNegativeInteger } from "../core/options/option-parser.ts";
 
 /** The byte that starts a marker line. */
 export const markByte = 0x1e;
@@ -20,11 +20,11 @@ export const markByte = 0x1e;
 /** A marker line. */
 export type RunLogMark =
   | { readonly kind: "attempt"; readonly attempt: number; readonly atMs: number }
-  | { readonly kind: "cut"; readonly bytesMax: number }
+  | { readonly kind: "cut"; readonly maxBytes: number }
   | { readonly kind: "lost"; readonly bytes: number };
 
 /** The maximum length of a marker line. */
-export const markBytesMax = 128;
+export const maxMarkBytes = 128;
 
 /** Encodes `mark` as a line. */
 export function encodeMark(mark: RunLogMark): Uint8Array {
@@ -36,14 +36,14 @@ export function decodeMark(text: string): RunLogMark | undefined {
   const fields = parse(text);
   if (fields === undefined) return undefined;
   const { attempt, at, cut, lost } = fields;
-  if (isWhole(attempt) && isWhole(at)) return { kind: "attempt", attempt, atMs: at };
-  if (isWhole(cut)) return { kind: "cut", bytesMax: cut };
-  return isWhole(lost) ? { kind: "lost", bytes: lost } : undefined;
+  if (isNonNegativeInteger(attempt) && isNonNegativeInteger(at)) return { kind: "attempt", attempt, atMs: at };
+  if (isNonNegativeInteger(cut)) return { kind: "cut", maxBytes: cut };
+  return isNonNegativeInteger(lost) ? { kind: "lost", bytes: lost } : undefined;
 }
 
 function fieldsOf(mark: RunLogMark): object {
   if (mark.kind === "attempt") return { attempt: mark.attempt, at: mark.atMs };
-  return mark.kind === "cut" ? { cut: mark.bytesMax } : { lost: mark.bytes };
+  return mark.kind === "cut" ? { cut: mark.maxBytes } : { lost: mark.bytes };
 }
 
 function parse(text: string): Readonly<Record<string, unknown>> | undefined {
@@ -79,13 +79,13 @@ export class RunLogSplitter {
     while (at < bytes.length) {
       const isMark = this.#isAtLineStart && bytes[at] === markByte;
       const end = bytes.indexOf(lineFeed, at);
-      if (isMark && end === -1 && bytes.length - at < markBytesMax) {
+      if (isMark && end === -1 && bytes.length - at < maxMarkBytes) {
         this.#pending = bytes.subarray(at);
         break;
       }
       const next = end === -1 ? bytes.length : end + 1;
       const mark =
-        isMark && end !== -1 && next - at <= markBytesMax ? decodeMark(bytes.toString("utf8", at + 1, end)) : undefined;
+        isMark && end !== -1 && next - at <= maxMarkBytes ? decodeMark(bytes.toString("utf8", at + 1, end)) : undefined;
       if (mark !== undefined) {
         if (at > outputFrom) pieces.push({ kind: "output", bytes: bytes.subarray(outputFrom, at) });
         pieces.push({ kind: "mark", mark });

@@ -12,8 +12,8 @@ const safePattern = /^[a-z0-9_][a-z0-9_.-]{0,79}$/;
 // Windows reserves these device names, with any extension.
 const devicePattern = /^(con|prn|aux|nul|com\d|lpt\d)(\.|$)/;
 const filePattern = /^(run_[0-9a-z]{1,20})\.log$/;
-const shownCharsMax = 40;
-const hashCharsMax = 32;
+const maxPrefixLength = 40;
+const hashLength = 32;
 
 /** Returns the directory that holds all run logs. */
 export function runLogsPath(dataDir: string): string {
@@ -21,14 +21,14 @@ export function runLogsPath(dataDir: string): string {
 }
 
 /** Returns the name of a timer's log directory. */
-export function timerFolder(timerId: string): string {
+export function timerDirectoryName(timerId: string): string {
   if (safePattern.test(timerId) && !devicePattern.test(timerId) && !timerId.endsWith(".")) return timerId;
-  const shown = timerId
+  const prefix = timerId
     .toLowerCase()
     .replace(/[^a-z0-9_-]+/g, "_")
-    .slice(0, shownCharsMax);
-  const hash = createHash("sha256").update(timerId, "utf8").digest("hex").slice(0, hashCharsMax);
-  return `${shown}~${hash}`;
+    .slice(0, maxPrefixLength);
+  const hash = createHash("sha256").update(timerId, "utf8").digest("hex").slice(0, hashLength);
+  return `${prefix}~${hash}`;
 }
 
 /** Returns the name of a run's log file. */
@@ -37,13 +37,13 @@ export function runLogFile(runId: string): string {
 }
 
 /** Extracts the run ID from a log file name, or returns undefined for any other name. */
-export function runOfFile(name: string): string | undefined {
+export function runIdOfFile(name: string): string | undefined {
   return filePattern.exec(name)?.[1];
 }
 
 /** Returns the full path of a run's log. */
 export function runLogPath(dataDir: string, timerId: string, runId: string): string {
-  return join(runLogsPath(dataDir), timerFolder(timerId), runLogFile(runId));
+  return join(runLogsPath(dataDir), timerDirectoryName(timerId), runLogFile(runId));
 }
 
 /** Whether `error` means that a log or its directory doesn't exist. */

@@ -15,7 +15,7 @@ import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import type { Clock } from "../ports.ts";
 import { RunLogSplitter } from "./run-log-format.ts";
-import { isMissing, runLogsPath, runOfFile, timerFolder } from "./run-log-paths.ts";
+import { isMissing, runIdOfFile, runLogsPath, timerDirectoryName } from "./run-log-paths.ts";
 
 interface RunLogInfo {
   readonly runId: string;
@@ -27,7 +27,7 @@ interface RunLogInfo {
 interface FollowOptions {
   readonly clock: Clock;
   /** Whether the log is complete. Called each time the end of the file is reached. */
-  readonly isOver: () => boolean | Promise<boolean>;
+  readonly isComplete: () => boolean | Promise<boolean>;
   /** Start with this many trailing lines instead of the whole log. */
   readonly lines?: number;
   /** The polling interval, for when the OS sends no change notifications. Default: 500 ms. */
@@ -36,18 +36,18 @@ interface FollowOptions {
 
 const chunkBytes = 64 * 1024;
 const lineFeed = 0x0a;
-const pollMsDefault = 500;
+const defaultPollMs = 500;
 const flags = constants.O_RDONLY | constants.O_NOFOLLOW;
 
 /** Lists a timer's run logs, newest first. */
 export function listRunLogs(dataDir: string, timerId: string): RunLogInfo[] {
-  const folder = join(runLogsPath(dataDir), timerFolder(timerId));
-  return namesIn(folder)
+  const directory = join(runLogsPath(dataDir), timerDirectoryName(timerId));
+  return namesIn(directory)
     .sort()
     .reverse()
     .flatMap((name) => {
-      const runId = runOfFile(name);
-      const path = join(folder, name);
+      const runId = runIdOfFile(name);
+      const path = join(directory, name);
       const found = statSync(path, { throwIfNoEntry: false });
       if (runId === undefined || found?.isFile() !== true) return [];
       return [{ runId, path, bytes: found.size, modifiedMs: found.mtimeMs }];
@@ -59,7 +59,7 @@ export function* readRunLog(path: string): Generator<Uint8Array> {
   const file = openLog(path);
   if (file === undefined) return;
   try {
-    yield* readOn(file, { position: 0 });
+    yield* readToEnd(file, { position: 0 });
   } finally {
     closeSync(file);
   }
@@ -70,7 +70,7 @@ export function lastLinesOf(path: string, lines: number): string[] {
   const file = openLog(path);
   if (file === undefined) return [];
   try {
-    const [bytes = new Uint8Array()] = readOn(file, { position: Math.max(0, fstatSync(file).size - chunkBytes) });
+    const [bytes = new Uint8Array()] = readToEnd(file, { position: Math.max(0, fstatSync(file).size - chunkBytes) });
     const splitter = new RunLogSplitter();
     const output = [...splitter.push(bytes), ...splitter.end()].flatMap((piece) =>
       piece.kind === "output" ? [piece.bytes] : [],
@@ -83,26 +83,26 @@ export function lastLinesOf(path: string, lines: number): string[] {
 }
 
 /**
- * Yields a log's bytes and then follows it, like `tail -F`, until `isOver`. The log doesn't have to exist yet. A truncated file is read
+ * Yields a log's bytes and then follows it, like `tail -F`, until `isComplete`. The log doesn't have to exist yet. A truncated file is read
  * again from the start, and a replaced file is followed under the same name.
  */
 export async function* followLog(path: string, options: FollowOptions): AsyncGenerator<Uint8Array> {
-  const { clock, isOver, lines, pollMs = pollMsDefault } = options;
+  const { clock, isComplete, lines, pollMs = defaultPollMs } = options;
   let file = openLog(path);
   try {
-    const place = { position: file === undefined || lines === undefined ? 0 : startOfLast(file, lines) };
+    const cursor = { position: file === undefined || lines === undefined ? 0 : startOfLast(file, lines) };
     for (let isLast = false; ; ) {
       file ??= openLog(path);
       // Check before reading, so that we finish the old file first.
       const isOld = file !== undefined && isReplaced(file, path);
-      if (file !== undefined) yield* readOn(file, place);
+      if (file !== undefined) yield* readToEnd(file, cursor);
       if (file !== undefined && isOld) {
         closeSync(file);
-        [file, place.position] = [undefined, 0];
+        [file, cursor.position] = [undefined, 0];
         continue;
       }
       if (isLast) return;
-      isLast = await isOver();
+      isLast = await isComplete();
       if (!isLast) await waitForChange(file === undefined ? undefined : path, clock, pollMs);
     }
   } finally {
@@ -110,13 +110,13 @@ export async function* followLog(path: string, options: FollowOptions): AsyncGen
   }
 }
 
-function* readOn(file: number, place: { position: number }): Generator<Uint8Array> {
+function* readToEnd(file: number, cursor: { position: number }): Generator<Uint8Array> {
   const chunk = Buffer.allocUnsafe(chunkBytes);
-  if (fstatSync(file).size < place.position) place.position = 0;
+  if (fstatSync(file).size < cursor.position) cursor.position = 0;
   for (;;) {
-    const bytes = readSync(file, chunk, 0, chunkBytes, place.position);
+    const bytes = readSync(file, chunk, 0, chunkBytes, cursor.position);
     if (bytes === 0) return;
-    place.position += bytes;
+    cursor.position += bytes;
     yield chunk.subarray(0, bytes);
   }
 }
@@ -126,14 +126,14 @@ function startOfLast(file: number, lines: number): number {
   const chunk = Buffer.allocUnsafe(chunkBytes);
   const { size } = fstatSync(file);
   // The trailing newline doesn't start another line.
-  let left = lines + 1;
+  let remaining = lines + 1;
   for (let end = size; end > 0; ) {
     const start = Math.max(0, end - chunkBytes);
     const length = readSync(file, chunk, 0, end - start, start);
     for (let at = length - 1; at >= 0; at--) {
       if (chunk[at] !== lineFeed && start + at !== size - 1) continue;
-      left -= 1;
-      if (left === 0) return start + at + 1;
+      remaining -= 1;
+      if (remaining === 0) return start + at + 1;
     }
     end = start;
   }
@@ -154,9 +154,9 @@ function openLog(path: string): number | undefined {
   }
 }
 
-function namesIn(folder: string): string[] {
+function namesIn(directory: string): string[] {
   try {
-    return readdirSync(folder);
+    return readdirSync(directory);
   } catch (error) {
     if (isMissing(error)) return [];
     throw error;

@@ -25,7 +25,7 @@ export interface RunLogWriterOptions {
   readonly attempt: number;
   readonly startedAtMs: number;
   /** Called once if output can't be written, for example because the disk is full. */
-  readonly onTrouble?: ((error: Error) => void) | undefined;
+  readonly onError?: ((error: Error) => void) | undefined;
   readonly files?: AppendFiles | undefined;
 }
 
@@ -41,7 +41,7 @@ export const appendFiles: AppendFiles = {
       } catch (error) {
         // The directory doesn't exist, or was deleted again between the two calls.
         if ((error as NodeJS.ErrnoException).code !== "ENOENT" || tries === 0) throw error;
-        makeFolder(dirname(path));
+        createDirectory(dirname(path));
       }
     }
   },
@@ -51,8 +51,8 @@ export const appendFiles: AppendFiles = {
 };
 
 /** Creates parents too, but only up to `logs`. A line of output must not resurrect a data directory that was deleted or unmounted. */
-function makeFolder(path: string): void {
-  if (basename(path) !== "logs" && !existsSync(dirname(path))) makeFolder(dirname(path));
+function createDirectory(path: string): void {
+  if (basename(path) !== "logs" && !existsSync(dirname(path))) createDirectory(dirname(path));
   try {
     mkdirSync(path, { mode: 0o700 });
   } catch (error) {
@@ -71,10 +71,10 @@ export class RunLogWriter {
   #handle: number | undefined;
   /** Whether the next byte starts a line. */
   #isAtLineStart = true;
-  #hasBegun = false;
+  #hasStarted = false;
   #isFull = false;
   #isClosed = false;
-  #hasTold = false;
+  #hasReportedError = false;
   /** Bytes lost since the last successful write. */
   #lostBytes = 0;
 
@@ -91,17 +91,17 @@ export class RunLogWriter {
     try {
       const handle = this.#open();
       if (this.#isFull) return;
-      if (this.#lostBytes > 0) this.#note(handle, { kind: "lost", bytes: this.#lostBytes });
+      if (this.#lostBytes > 0) this.#writeMark(handle, { kind: "lost", bytes: this.#lostBytes });
       this.#lostBytes = 0;
-      const room = this.#file.bytesMax - this.#files.size(handle);
-      const fitting = bytes.length <= room ? bytes : bytes.subarray(0, Math.max(0, room));
+      const remainingBytes = this.#file.maxBytes - this.#files.size(handle);
+      const fitting = bytes.length <= remainingBytes ? bytes : bytes.subarray(0, Math.max(0, remainingBytes));
       while (written < fitting.length) written += this.#appendOutput(handle, fitting.subarray(written));
       if (fitting.length === bytes.length) return;
       this.#isFull = true;
-      this.#note(handle, { kind: "cut", bytesMax: this.#file.bytesMax });
+      this.#writeMark(handle, { kind: "cut", maxBytes: this.#file.maxBytes });
     } catch (error) {
       this.#lostBytes += bytes.length - written;
-      this.#trouble(error);
+      this.#reportError(error);
     }
   }
 
@@ -112,7 +112,7 @@ export class RunLogWriter {
     try {
       this.#files.close(this.#handle);
     } catch (error) {
-      this.#trouble(error);
+      this.#reportError(error);
     }
     this.#handle = undefined;
   }
@@ -120,20 +120,20 @@ export class RunLogWriter {
   #open(): number {
     const handle = this.#handle ?? this.#files.open(this.#file.path);
     this.#handle = handle;
-    if (this.#hasBegun) return handle;
+    if (this.#hasStarted) return handle;
     const size = this.#files.size(handle);
     // An earlier attempt filled the file, and has already written the marker for that.
-    this.#isFull = size >= this.#file.bytesMax;
+    this.#isFull = size >= this.#file.maxBytes;
     if (this.#isFull) return handle;
     // Earlier output may not end with a newline, so add one to be safe.
     this.#isAtLineStart = size === 0;
     const { attempt, startedAtMs } = this.#options;
-    this.#note(handle, { kind: "attempt", attempt, atMs: startedAtMs });
-    this.#hasBegun = true;
+    this.#writeMark(handle, { kind: "attempt", attempt, atMs: startedAtMs });
+    this.#hasStarted = true;
     return handle;
   }
 
-  #note(handle: number, mark: RunLogMark): void {
+  #writeMark(handle: number, mark: RunLogMark): void {
     const line = encodeMark(mark);
     const bytes = this.#isAtLineStart ? line : Buffer.concat([Uint8Array.of(lineFeed), line]);
     for (let written = 0; written < bytes.length; ) written += this.#files.append(handle, bytes.subarray(written));
@@ -146,9 +146,9 @@ export class RunLogWriter {
     return written;
   }
 
-  #trouble(error: unknown): void {
-    if (this.#hasTold) return;
-    this.#hasTold = true;
-    this.#options.onTrouble?.(error instanceof Error ? error : new Error(String(error)));
+  #reportError(error: unknown): void {
+    if (this.#hasReportedError) return;
+    this.#hasReportedError = true;
+    this.#options.onError?.(error instanceof Error ? error : new Error(String(error)));
   }
 }

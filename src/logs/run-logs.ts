@@ -8,14 +8,14 @@
 import { readdirSync, rmdirSync, statSync, unlinkSync } from "node:fs";
 import { join, sep } from "node:path";
 import type { CancelWait, Clock, Logger, OutputFile, OutputFiles, OutputLimits } from "../ports.ts";
-import { isMissing, runLogFile, runLogsPath, runOfFile, timerFolder } from "./run-log-paths.ts";
+import { isMissing, runIdOfFile, runLogFile, runLogsPath, timerDirectoryName } from "./run-log-paths.ts";
 
-interface RunLogsParts {
+interface RunLogsDeps {
   readonly dataDir: string;
   readonly limits: OutputLimits;
   readonly clock: Clock;
   /** Returns the trusted wall-clock time. Deleted logs wouldn't come back if a clock step turned out to be a mistake. */
-  readonly settledMs: () => number;
+  readonly trustedNowMs: () => number;
   readonly logger: Logger;
 }
 
@@ -24,42 +24,42 @@ const stepPauseMs = 100;
 const sweepPauseMs = 5_000;
 const agePauseMs = 60 * 60 * 1_000;
 /** How many directory names to cache, since most of them need a hash. */
-const foldersMax = 10_000;
+const maxDirectories = 10_000;
 
 /** Manages the run logs in one data directory. */
 export class RunLogs implements OutputFiles {
   readonly #path: string;
   readonly #limits: OutputLimits;
   readonly #clock: Clock;
-  readonly #settledMs: () => number;
+  readonly #trustedNowMs: () => number;
   readonly #logger: Logger;
   readonly #index: RunLogIndex;
   readonly #touched = new Set<string>();
   readonly #names = new Map<string, string>();
   #isListed = false;
-  #hasToldTrouble = false;
+  #hasReportedError = false;
   #isClosed = false;
   #cancelWait: CancelWait | undefined;
   #wakeMs = Number.POSITIVE_INFINITY;
   #nextAgeMs = 0;
 
-  constructor({ dataDir, limits, clock, settledMs, logger }: RunLogsParts) {
+  constructor({ dataDir, limits, clock, trustedNowMs, logger }: RunLogsDeps) {
     this.#path = runLogsPath(dataDir);
     this.#limits = limits;
     this.#clock = clock;
-    this.#settledMs = settledMs;
+    this.#trustedNowMs = trustedNowMs;
     this.#logger = logger;
-    this.#index = new RunLogIndex(this.#path, limits, (error) => this.#trouble(error));
+    this.#index = new RunLogIndex(this.#path, limits, (error) => this.#reportError(error));
   }
 
-  fileOf(timerId: string, runId: string): OutputFile {
-    const folder = this.#folderOf(timerId);
+  fileFor(timerId: string, runId: string): OutputFile {
+    const directory = this.#directoryOf(timerId);
     // If there are too many to track, sweep the directories that exist instead. Most runs print nothing.
-    if (this.#touched.size < foldersMax) this.#touched.add(folder);
+    if (this.#touched.size < maxDirectories) this.#touched.add(directory);
     else this.#isListed = false;
     this.#wakeWithin(sweepPauseMs);
     // Faster than `join`. Every attempt needs a path, though few print anything.
-    return { path: `${this.#path}${sep}${folder}${sep}${runLogFile(runId)}`, bytesMax: this.#limits.runBytes };
+    return { path: `${this.#path}${sep}${directory}${sep}${runLogFile(runId)}`, maxBytes: this.#limits.runBytes };
   }
 
   /** The total size of all known logs, rounded up to whole disk blocks. */
@@ -73,13 +73,13 @@ export class RunLogs implements OutputFiles {
     this.#cancelWait?.();
   }
 
-  #folderOf(timerId: string): string {
+  #directoryOf(timerId: string): string {
     const known = this.#names.get(timerId);
     if (known !== undefined) return known;
-    if (this.#names.size >= foldersMax) this.#names.clear();
-    const folder = timerFolder(timerId);
-    this.#names.set(timerId, folder);
-    return folder;
+    if (this.#names.size >= maxDirectories) this.#names.clear();
+    const directory = timerDirectoryName(timerId);
+    this.#names.set(timerId, directory);
+    return directory;
   }
 
   #wakeWithin(delayMs: number): void {
@@ -92,18 +92,18 @@ export class RunLogs implements OutputFiles {
 
   #step(): void {
     this.#wakeMs = Number.POSITIVE_INFINITY;
-    const nowMs = this.#settledMs();
+    const nowMs = this.#trustedNowMs();
     if (!this.#isListed && this.#touched.size === 0) {
-      for (const folder of this.#index.list()) this.#touched.add(folder);
+      for (const directory of this.#index.list()) this.#touched.add(directory);
       this.#isListed = true;
     }
     this.#touchAged(nowMs);
     let files = 0;
-    for (const folder of this.#touched) {
+    for (const directory of this.#touched) {
       if (files >= filesPerStep) break;
-      this.#touched.delete(folder);
+      this.#touched.delete(directory);
       // An empty or missing directory counts as one file.
-      files += 1 + this.#index.sweep(folder, nowMs);
+      files += 1 + this.#index.sweep(directory, nowMs);
     }
     if (files < filesPerStep && this.#index.isOverfull) this.#index.trim(filesPerStep - files);
     const isDone = this.#isListed && this.#touched.size === 0 && !this.#index.isOverfull;
@@ -115,12 +115,12 @@ export class RunLogs implements OutputFiles {
     const monotonicMs = this.#clock.monotonicMs();
     if (monotonicMs < this.#nextAgeMs) return;
     this.#nextAgeMs = monotonicMs + agePauseMs;
-    for (const folder of this.#index.aged(nowMs)) this.#touched.add(folder);
+    for (const directory of this.#index.aged(nowMs)) this.#touched.add(directory);
   }
 
-  #trouble(err: unknown): void {
-    if (!this.#hasToldTrouble) this.#logger.warn({ err }, "Cannot enforce the retention limits for run logs");
-    this.#hasToldTrouble = true;
+  #reportError(err: unknown): void {
+    if (!this.#hasReportedError) this.#logger.warn({ err }, "Cannot enforce the retention limits for run logs");
+    this.#hasReportedError = true;
   }
 }
 
@@ -133,23 +133,23 @@ interface RunLogEntry {
 /** Files occupy whole disk blocks, so even a tiny log counts as one. */
 const blockBytes = 4_096;
 /** Once the total limit is exceeded, prune down to this fraction of it. */
-const keptShare = 0.9;
+const pruneTargetFraction = 0.9;
 
 /** An in-memory index of all timers' logs. */
 class RunLogIndex {
   readonly #path: string;
   readonly #limits: OutputLimits;
-  readonly #onTrouble: (error: unknown) => void;
+  readonly #onError: (error: unknown) => void;
   /** Logs by directory, oldest first. */
-  readonly #folders = new Map<string, RunLogEntry[]>();
+  readonly #directories = new Map<string, RunLogEntry[]>();
   #bytes = 0;
   /** Logs to delete in order to get under the total limit, oldest last. */
-  #surplus: { readonly folder: string; readonly entry: RunLogEntry }[] = [];
+  #surplus: { readonly directory: string; readonly entry: RunLogEntry }[] = [];
 
-  constructor(path: string, limits: OutputLimits, onTrouble: (error: unknown) => void) {
+  constructor(path: string, limits: OutputLimits, onError: (error: unknown) => void) {
     this.#path = path;
     this.#limits = limits;
-    this.#onTrouble = onTrouble;
+    this.#onError = onError;
   }
 
   get bytes(): number {
@@ -168,60 +168,60 @@ class RunLogIndex {
   /** Returns the directories that have expired logs at `nowMs`. */
   aged(nowMs: number): string[] {
     const isAged = ([, logs]: [string, RunLogEntry[]]) => logs.some((log) => this.#isTooOld(log, nowMs));
-    return [...this.#folders].filter(isAged).map(([folder]) => folder);
+    return [...this.#directories].filter(isAged).map(([directory]) => directory);
   }
 
   /** Rescans a directory and deletes logs over the age or count limit. Returns the number of files it checked. */
-  sweep(folder: string, nowMs: number): number {
-    const found = this.#namesIn(join(this.#path, folder))
-      .filter((name) => runOfFile(name) !== undefined)
+  sweep(directory: string, nowMs: number): number {
+    const found = this.#namesIn(join(this.#path, directory))
+      .filter((name) => runIdOfFile(name) !== undefined)
       // Run IDs increase, so the names sort by age.
       .sort()
-      .flatMap((name) => this.#entryOf(folder, name));
+      .flatMap((name) => this.#entryOf(directory, name));
     const surplus = found.length - this.#limits.runs;
-    const kept = found.filter((log, index) => {
-      const hasToGo = index < surplus || this.#isTooOld(log, nowMs);
-      return !hasToGo || !this.#remove(folder, log.name);
+    const retained = found.filter((log, index) => {
+      const shouldRemove = index < surplus || this.#isTooOld(log, nowMs);
+      return !shouldRemove || !this.#remove(directory, log.name);
     });
-    this.#set(folder, kept);
-    if (found.length > 0 && kept.length === 0) this.#removeFolder(folder);
+    this.#set(directory, retained);
+    if (found.length > 0 && retained.length === 0) this.#removeDirectory(directory);
     return found.length;
   }
 
-  /** Deletes up to `filesMax` logs, oldest first, to get under the total limit. Returns how many it deleted. */
-  trim(filesMax: number): number {
+  /** Deletes up to `maxFiles` logs, oldest first, to get under the total limit. Returns how many it deleted. */
+  trim(maxFiles: number): number {
     if (this.#surplus.length === 0) this.#surplus = this.#findSurplus();
     let removed = 0;
-    for (; removed < filesMax; removed += 1) {
+    for (; removed < maxFiles; removed += 1) {
       const next = this.#surplus.pop();
       if (next === undefined) break;
-      const { folder, entry } = next;
-      const kept = (this.#folders.get(folder) ?? []).filter(({ name }) => name !== entry.name);
+      const { directory, entry } = next;
+      const retained = (this.#directories.get(directory) ?? []).filter(({ name }) => name !== entry.name);
       // A failure is reported, and the deletion is retried the next time the timer runs.
-      this.#remove(folder, entry.name);
-      this.#set(folder, kept);
-      if (kept.length === 0) this.#removeFolder(folder);
+      this.#remove(directory, entry.name);
+      this.#set(directory, retained);
+      if (retained.length === 0) this.#removeDirectory(directory);
     }
     return removed;
   }
 
-  #findSurplus(): { folder: string; entry: RunLogEntry }[] {
-    const all = [...this.#folders].flatMap(([folder, logs]) => logs.map((entry) => ({ folder, entry })));
+  #findSurplus(): { directory: string; entry: RunLogEntry }[] {
+    const all = [...this.#directories].flatMap(([directory, logs]) => logs.map((entry) => ({ directory, entry })));
     all.sort((a, b) => a.entry.modifiedMs - b.entry.modifiedMs);
-    let excess = this.#bytes - this.#limits.bytes * keptShare;
+    let excess = this.#bytes - this.#limits.bytes * pruneTargetFraction;
     const count = all.findIndex(({ entry }) => {
       if (excess <= 0) return true;
-      excess -= spaceOf(entry);
+      excess -= diskUsageOf(entry);
       return false;
     });
     return (count === -1 ? all : all.slice(0, count)).reverse();
   }
 
-  #set(folder: string, logs: RunLogEntry[]): void {
-    for (const log of this.#folders.get(folder) ?? []) this.#bytes -= spaceOf(log);
-    for (const log of logs) this.#bytes += spaceOf(log);
-    if (logs.length > 0) this.#folders.set(folder, logs);
-    else this.#folders.delete(folder);
+  #set(directory: string, logs: RunLogEntry[]): void {
+    for (const log of this.#directories.get(directory) ?? []) this.#bytes -= diskUsageOf(log);
+    for (const log of logs) this.#bytes += diskUsageOf(log);
+    if (logs.length > 0) this.#directories.set(directory, logs);
+    else this.#directories.delete(directory);
   }
 
   #isTooOld(log: RunLogEntry, nowMs: number): boolean {
@@ -233,41 +233,41 @@ class RunLogIndex {
       return readdirSync(path);
     } catch (error) {
       // Nothing has been printed yet, or the directory was deleted.
-      if (!isMissing(error)) this.#onTrouble(error);
+      if (!isMissing(error)) this.#onError(error);
       return [];
     }
   }
 
-  #entryOf(folder: string, name: string): RunLogEntry[] {
+  #entryOf(directory: string, name: string): RunLogEntry[] {
     try {
-      const { size, mtimeMs } = statSync(join(this.#path, folder, name));
+      const { size, mtimeMs } = statSync(join(this.#path, directory, name));
       return [{ name, bytes: size, modifiedMs: mtimeMs }];
     } catch (error) {
-      if (!isMissing(error)) this.#onTrouble(error);
+      if (!isMissing(error)) this.#onError(error);
       return [];
     }
   }
 
-  #remove(folder: string, name: string): boolean {
+  #remove(directory: string, name: string): boolean {
     try {
-      unlinkSync(join(this.#path, folder, name));
+      unlinkSync(join(this.#path, directory, name));
     } catch (error) {
       if (isMissing(error)) return true;
-      this.#onTrouble(error);
+      this.#onError(error);
       return false;
     }
     return true;
   }
 
-  #removeFolder(folder: string): void {
+  #removeDirectory(directory: string): void {
     try {
-      rmdirSync(join(this.#path, folder));
+      rmdirSync(join(this.#path, directory));
     } catch {
       // The directory isn't empty: a run has started printing, or someone added a file.
     }
   }
 }
 
-function spaceOf({ bytes }: RunLogEntry): number {
+function diskUsageOf({ bytes }: RunLogEntry): number {
   return Math.ceil(bytes / blockBytes) * blockBytes;
 }

@@ -14,7 +14,7 @@ import { isPlainObject } from "../core/options/option-parser.ts";
 import type { PgPool, PgResult } from "../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
-import { pause, within } from "../system/waiting.ts";
+import { resolvesWithin, sleep } from "../system/waiting.ts";
 import { ReservingPool } from "./reserving-pool.ts";
 
 /** Executes one statement. */
@@ -49,7 +49,7 @@ export interface DriverPool extends PgPool {
   readonly options: DriverOptions;
   readonly Client: unknown;
   query(statement: string | (Prepared & { readonly values: unknown[] }), values?: unknown[]): Promise<PgResult>;
-  on(event: "error" | "connect", listener: (subject: Client) => void): unknown;
+  on(event: "error" | "connect", listener: (client: Client) => void): unknown;
   listeners(event: "connect"): readonly ((client: Client) => void)[];
   end(): Promise<void>;
 }
@@ -57,29 +57,29 @@ export interface DriverPool extends PgPool {
 type PoolClass = new (options: object, client?: unknown) => DriverPool;
 
 /** Connections are opened on demand and closed when idle. */
-const connectionsUsual = 8;
-const unusedMs = 10_000;
+const defaultMaxConnections = 8;
+const idleConnectionMs = 10_000;
 /** Connections are recycled, because one may lead to a server that has been replaced but still responds. */
-const lifeSeconds = 300;
-const connectMs = 5_000;
+const maxLifetimeSeconds = 300;
+const connectTimeoutMs = 5_000;
 /** A suspended or partitioned server neither responds nor closes the connection. */
-const answerMs = 10_000;
-const endMsMax = 2_000;
+const queryTimeoutMs = 10_000;
+const closeTimeoutMs = 2_000;
 /** A password may be an expiring token, so we refresh it at this interval. */
-const passwordMs = 60_000;
-const passwordBytesMax = 65_536;
+const passwordRefreshMs = 60_000;
+const maxPasswordBytes = 65_536;
 /** The server aborts a transaction that's idle for this long and frees its locks, in case our process is suspended or partitioned. */
-const idleMsMax = 30_000;
+const idleTransactionTimeoutMs = 30_000;
 
 /** How long to keep retrying while the database is unavailable. The shorter limit applies if we've never connected. */
-const awayMsMax = 30_000;
-const unreachedMsMax = 1_000;
-const againMs = 200;
+const outageRetryWindowMs = 30_000;
+const firstConnectRetryWindowMs = 1_000;
+const retryDelayMs = 200;
 
 /** Value parsers by type OID, in case the application has overridden the driver's global ones. Other types stay strings. */
 const parsers: Readonly<Record<number, (text: string) => unknown>> = {
   16: (text) => text === "t",
-  17: readBytes,
+  17: parseBytea,
   23: Number,
 };
 const types = { getTypeParser: (oid: number) => parsers[oid] ?? String };
@@ -90,23 +90,23 @@ const addresses = new WeakMap<object, string>();
 /** A connection pool for one database. */
 export class Database {
   readonly #pool: PgPool;
-  readonly #own: DriverPool | undefined;
+  readonly #ownPool: DriverPool | undefined;
   /** Becomes false once a pooler routes a prepared statement to a connection that didn't prepare it. */
   #canPrepare = true;
   #password: Uint8Array | undefined;
-  #wasReached = false;
+  #hasConnected = false;
   #isClosed = false;
 
-  private constructor(pool: PgPool, own: DriverPool | undefined) {
+  private constructor(pool: PgPool, ownPool: DriverPool | undefined) {
     this.#pool = pool;
-    this.#own = own;
-    own?.on("error", ignore);
-    own?.on("connect", (client) => {
+    this.#ownPool = ownPool;
+    ownPool?.on("error", ignore);
+    ownPool?.on("connect", (client) => {
       // A new connection can fail before `connect` has even resolved.
       client.on?.("error", ignore);
       // The application may have enabled binary mode by default, and the driver then decodes bytes as UTF-8.
       Object.assign(client, { binary: false });
-      this.#wasReached = true;
+      this.#hasConnected = true;
     });
   }
 
@@ -116,26 +116,26 @@ export class Database {
    * Given a `pg.Pool`, we copy its options instead of sharing its connections. The application's requests could hold all of them while
    * waiting for Kron, which would deadlock.
    */
-  static open(place: string | PgPool, connectionsMax = connectionsUsual): Database {
+  static open(target: string | PgPool, maxConnections = defaultMaxConnections): Database {
     const limits = {
-      max: connectionsMax,
+      max: maxConnections,
       min: 0,
-      idleTimeoutMillis: unusedMs,
-      maxLifetimeSeconds: lifeSeconds,
-      connectionTimeoutMillis: connectMs,
-      query_timeout: answerMs,
+      idleTimeoutMillis: idleConnectionMs,
+      maxLifetimeSeconds: maxLifetimeSeconds,
+      connectionTimeoutMillis: connectTimeoutMs,
+      query_timeout: queryTimeoutMs,
       allowExitOnIdle: true,
       keepAlive: true,
       application_name: "kron",
       types,
     };
-    if (typeof place === "string") {
-      const own = new (loadDriver().Pool)({ connectionString: place, ...limits });
-      return new Database(own, own);
+    if (typeof target === "string") {
+      const ownPool = new (loadDriver().Pool)({ connectionString: target, ...limits });
+      return new Database(ownPool, ownPool);
     }
-    const Pool = poolClassOf(place);
-    if (Pool === undefined) return new Database(place, undefined);
-    const given = place as DriverPool;
+    const Pool = poolClassOf(target);
+    if (Pool === undefined) return new Database(target, undefined);
+    const given = target as DriverPool;
     // The password is non-enumerable, so the spread skips it.
     const own = new Pool({ ...given.options, password: given.options.password, ...limits }, given.Client);
     for (const listener of given.listeners("connect")) own.on("connect", listener);
@@ -145,46 +145,47 @@ export class Database {
   /**
    * Like `open`, for work that requests wait on. If we have to share the caller's pool, reserves one connection unless it's the only one.
    */
-  static openReserved(place: string | PgPool): Database {
-    const isShared = typeof place !== "string" && poolClassOf(place) === undefined;
-    const keepsOne = isShared && Object((place as DriverPool).options).max !== 1;
-    return keepsOne ? new Database(new ReservingPool(place), undefined) : Database.open(place);
+  static openReserved(target: string | PgPool): Database {
+    const isShared = typeof target !== "string" && poolClassOf(target) === undefined;
+    const shouldReserve = isShared && Object((target as DriverPool).options).max !== 1;
+    return shouldReserve ? new Database(new ReservingPool(target), undefined) : Database.open(target);
   }
 
-  /** Rejects with the driver's or server's error (see `isPassing`). Retries a `select` once if its connection breaks. */
+  /** Rejects with the driver's or server's error (see `isTransient`). Retries a `select` once if its connection breaks. */
   async query(text: string, values: readonly unknown[] = []): Promise<PgResult> {
-    const send = (): Promise<PgResult> => this.#inTime(this.#pool.query(text, [...values]));
-    if (this.#own === undefined || !text.startsWith("select")) return send();
-    return send().catch((error: unknown) => (isBroken(error) ? send() : Promise.reject(error)));
+    const send = (): Promise<PgResult> => this.#withTimeout(this.#pool.query(text, [...values]));
+    if (this.#ownPool === undefined || !text.startsWith("select")) return send();
+    return send().catch((error: unknown) => (isConnectionLost(error) ? send() : Promise.reject(error)));
   }
 
   /**
    * Retries `work` for up to 30 seconds while the database is unavailable. Gives up after one second if we've never connected, since the
    * address may be wrong. Rejects with the last error from `work`.
    */
-  async whenThere<Result>(work: () => Promise<Result>, signal?: AbortSignal): Promise<Result> {
+  async retryWhileUnavailable<Result>(work: () => Promise<Result>, signal?: AbortSignal): Promise<Result> {
     const clock = systemClock();
-    for (const sinceMs = clock.monotonicMs(); ; await pause(clock, againMs, signal)) {
+    for (const sinceMs = clock.monotonicMs(); ; await sleep(clock, retryDelayMs, signal)) {
       try {
         return await work();
       } catch (error) {
-        const isLate = clock.monotonicMs() - sinceMs > (this.#wasReached ? awayMsMax : unreachedMsMax);
-        if (isLate || this.#isClosed || signal?.aborted === true || !isServerAway(error)) throw error;
+        const isTimedOut =
+          clock.monotonicMs() - sinceMs > (this.#hasConnected ? outageRetryWindowMs : firstConnectRetryWindowMs);
+        if (isTimedOut || this.#isClosed || signal?.aborted === true || !isServerUnavailable(error)) throw error;
       }
     }
   }
 
   /** A caller's pool may have no timeouts, and would wait forever for a partitioned server. */
-  async #inTime<Answer>(answer: Promise<Answer>): Promise<Answer> {
-    if (this.#own !== undefined) return answer.catch((error: unknown) => this.#throwWithAddress(error));
+  async #withTimeout<Result>(pending: Promise<Result>): Promise<Result> {
+    if (this.#ownPool !== undefined) return pending.catch((error: unknown) => this.#throwWithAddress(error));
     // Ignore any error that arrives after the timeout.
-    const isThere = await within(systemClock(), answer.catch(ignore), answerMs);
-    if (!isThere) throw new Error(`No response within ${answerMs} ms`);
-    return answer;
+    const isSettled = await resolvesWithin(systemClock(), pending.catch(ignore), queryTimeoutMs);
+    if (!isSettled) throw new Error(`No response within ${queryTimeoutMs} ms`);
+    return pending;
   }
 
   #throwWithAddress(error: unknown): never {
-    const address = addressOf(this.#own?.options ?? {});
+    const address = addressOf(this.#ownPool?.options ?? {});
     if (error instanceof Error && address !== undefined) addresses.set(error, address);
     throw error;
   }
@@ -192,7 +193,7 @@ export class Database {
   async #connect(): Promise<Client> {
     const connecting = this.#pool.connect();
     try {
-      return await this.#inTime(connecting);
+      return await this.#withTimeout(connecting);
     } catch (error) {
       connecting.then((client) => client.release(), ignore);
       throw error;
@@ -201,11 +202,11 @@ export class Database {
 
   /** Like `query`, but uses a prepared statement. For hot paths. */
   async execute({ name, text }: Prepared, values: readonly unknown[]): Promise<PgResult> {
-    if (this.#own === undefined || !this.#canPrepare) return this.query(text, values);
+    if (this.#ownPool === undefined || !this.#canPrepare) return this.query(text, values);
     try {
-      return await this.#own.query({ name, text, values: [...values] });
+      return await this.#ownPool.query({ name, text, values: [...values] });
     } catch (error) {
-      if (!preparedElsewhere.has(codeOf(error))) throw error;
+      if (!preparedStatementErrorCodes.has(codeOf(error))) throw error;
       this.#canPrepare = false;
       return this.query(text, values);
     }
@@ -213,8 +214,10 @@ export class Database {
 
   /** Runs `work` in a transaction. If `work` or the database fails, rolls back and rejects with that error. */
   async transaction<Result>(work: (query: Query) => Promise<Result>): Promise<Result> {
-    const client = await this.#begin().catch((error) => (isBroken(error) ? this.#begin() : Promise.reject(error)));
-    const query: Query = (text, values = []) => this.#inTime(client.query(text, [...values]));
+    const client = await this.#begin().catch((error) =>
+      isConnectionLost(error) ? this.#begin() : Promise.reject(error),
+    );
+    const query: Query = (text, values = []) => this.#withTimeout(client.query(text, [...values]));
     let failure: Error | undefined;
     try {
       const result = await work(query);
@@ -242,8 +245,8 @@ export class Database {
     client.on?.("error", ignore);
     try {
       // The driver only accepts multiple statements in one request if there are no parameters.
-      const text = `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${idleMsMax}`;
-      await this.#inTime(client.query(text));
+      const text = `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${idleTransactionTimeoutMs}`;
+      await this.#withTimeout(client.query(text));
       return client;
     } catch (error) {
       client.release(error instanceof Error ? error : new Error(String(error)));
@@ -262,7 +265,7 @@ export class Database {
 
   /** Returns connection settings for another thread, or undefined if they depend on a function that can't cross threads. */
   forThread(): ThreadConnection | undefined {
-    const options = this.#own?.options;
+    const options = this.#ownPool?.options;
     if (options === undefined || options.stream !== undefined) return undefined;
     // The password and TLS key are non-enumerable, so the spread skips them.
     const { password, ssl } = options;
@@ -279,10 +282,10 @@ export class Database {
   }
 
   #sharePassword(read: () => Promise<string>): Uint8Array {
-    const shared = Buffer.from(new SharedArrayBuffer(passwordBytesMax));
+    const shared = Buffer.from(new SharedArrayBuffer(maxPasswordBytes));
     const renew = (): void => {
       if (this.#isClosed) return;
-      systemClock().wakeAfter(passwordMs, renew, false);
+      systemClock().wakeAfter(passwordRefreshMs, renew, false);
       // If the function fails, this thread's own connections will report it.
       read()
         .then((password) => shared.write(`${password}\0`))
@@ -296,7 +299,8 @@ export class Database {
   async close(): Promise<void> {
     this.#isClosed = true;
     if (this.#pool instanceof ReservingPool) this.#pool.end();
-    if (this.#own !== undefined) await within(systemClock(), this.#own.end().catch(ignore), endMsMax);
+    if (this.#ownPool !== undefined)
+      await resolvesWithin(systemClock(), this.#ownPool.end().catch(ignore), closeTimeoutMs);
   }
 }
 
@@ -309,10 +313,10 @@ export function onPrimary(table: string): string {
 }
 
 /** Parses a `bytea` in either `bytea_output` format. */
-function readBytes(text: string): Buffer {
+function parseBytea(text: string): Buffer {
   if (text.startsWith("\\x")) return Buffer.from(text.slice(2), "hex");
-  const letterOf = (_: string, octal?: string) => (octal ? String.fromCharCode(Number.parseInt(octal, 8)) : "\\");
-  return Buffer.from(text.replace(/\\(?:\\|(\d{3}))/g, letterOf), "latin1");
+  const unescapeByte = (_: string, octal?: string) => (octal ? String.fromCharCode(Number.parseInt(octal, 8)) : "\\");
+  return Buffer.from(text.replace(/\\(?:\\|(\d{3}))/g, unescapeByte), "latin1");
 }
 
 /** Whether the server is read-only. A standby uses a different code for statements that refer to an unlogged table. */
@@ -322,7 +326,7 @@ function isReadOnly(error: unknown): boolean {
 }
 
 /** Unknown or duplicate prepared statement. In both cases the server executed nothing. */
-const preparedElsewhere: ReadonlySet<unknown> = new Set(["26000", "42P05"]);
+const preparedStatementErrorCodes: ReadonlySet<unknown> = new Set(["26000", "42P05"]);
 
 /**
  * An unhandled `error` event would crash the process. If a connection drops between statements, the next statement gets the error anyway.
@@ -332,9 +336,9 @@ const ignore = (): void => undefined;
 /** Loads `pg` from next to Kron, or from the working directory if Kron is installed globally. */
 function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
   let failure: unknown;
-  for (const place of [import.meta.url, join(process.cwd(), "from-here.js")]) {
+  for (const target of [import.meta.url, join(process.cwd(), "from-here.js")]) {
     try {
-      const require = createRequire(place);
+      const require = createRequire(target);
       return { Pool: require("pg").Pool, path: require.resolve("pg") };
     } catch (error) {
       failure ??= error;
@@ -360,13 +364,13 @@ function addressOf({ connectionString, host, port = 5432 }: DriverOptions): stri
 }
 
 /** Whether only this connection has failed, so an immediate retry on another may succeed. */
-function isBroken(error: unknown): boolean {
-  const isEnded = /^(ECONNRESET|EPIPE|57P01|57P05)$/.test(String(codeOf(error)));
-  return isEnded || isReadOnly(error) || messageOf(error) === "Connection terminated unexpectedly";
+function isConnectionLost(error: unknown): boolean {
+  const isDisconnected = /^(ECONNRESET|EPIPE|57P01|57P05)$/.test(String(codeOf(error)));
+  return isDisconnected || isReadOnly(error) || messageOf(error) === "Connection terminated unexpectedly";
 }
 
 /** Whether the error is transient: the server was unreachable, busy, shutting down or read-only. */
-export function isPassing(error: unknown): boolean {
+export function isTransient(error: unknown): boolean {
   const code = codeOf(error);
   if (isStatementMode(error)) return false;
   // Lock, idle-in-transaction and transaction timeouts.
@@ -378,44 +382,47 @@ export function isPassing(error: unknown): boolean {
 }
 
 /** Whether an error from `throwStoreError` means the server is temporarily unavailable, as opposed to misconfigured. */
-export function isServerAway(error: unknown): boolean {
-  return isKronError(error, "KRON_STORE_FAILED") && isPassing(error.cause) && !isAboutTls(error.cause);
+export function isServerUnavailable(error: unknown): boolean {
+  return isKronError(error, "KRON_STORE_FAILED") && isTransient(error.cause) && !isTlsError(error.cause);
 }
 
 /** Wraps a failed statement's error in a user-facing `KRON_STORE_FAILED` and throws it. */
 export function throwStoreError(cause: unknown): never {
-  const why = cause instanceof AggregateError ? String(cause.errors[0]) : String((cause as Error)?.message ?? cause);
+  const reason = cause instanceof AggregateError ? String(cause.errors[0]) : String((cause as Error)?.message ?? cause);
   const address = addresses.get(Object(cause));
   const database = address === undefined ? "The database" : `The database at ${address}`;
-  throw new KronError("KRON_STORE_FAILED", `${database} ${troubleOf(cause)}: ${why}`, { cause, hint: hintFor(cause) });
+  throw new KronError("KRON_STORE_FAILED", `${database} ${describeFailure(cause)}: ${reason}`, {
+    cause,
+    hint: hintFor(cause),
+  });
 }
 
-function troubleOf(error: unknown): string {
+function describeFailure(error: unknown): string {
   if (isAtLimit(error)) return "has reached a limit";
-  return isPassing(error) && !isReadOnly(error) ? "is unreachable" : "rejected a statement";
+  return isTransient(error) && !isReadOnly(error) ? "is unreachable" : "rejected a statement";
 }
 
 function hintFor(error: unknown): string {
   const code = codeOf(error);
-  if (isRowHidden(error))
+  if (isRowSecurityViolation(error))
     return "Disable row-level security on Kron's tables, or give the user a policy that covers all rows";
   if (code === "42501") {
     return "Grant the user usage on the schema, select, insert, update and delete on all its tables, and select and update on all its sequences";
   }
-  if (isAboutTls(error)) {
+  if (isTlsError(error)) {
     return "Unlike Prisma and psql, the pg driver requires TLS and a valid certificate even with sslmode=prefer or require. Add sslrootcert=FILE to the URL to specify the CA, or use sslmode=no-verify or sslmode=disable";
   }
   if (isStatementMode(error)) return "Kron needs transactions. Set pool_mode = transaction in PgBouncer";
   if (isReadOnly(error)) return "Connect to the primary server, not a standby";
   if (isAtLimit(error)) return "Raise the limit in PostgreSQL, or reduce what other clients use";
-  if (isPassing(error))
+  if (isTransient(error))
     return "Check that PostgreSQL is running and that the host, user and password in the URL are correct";
   // Invalid credentials or an unknown database.
   return /^(28|3D)/.test(String(code)) ? "Check the user, password and database in the URL" : "Run `kron store check`";
 }
 
 /** Whether row-level security rejected a row. It shares its code with a missing privilege. */
-export function isRowHidden(error: unknown): boolean {
+export function isRowSecurityViolation(error: unknown): boolean {
   return codeOf(error) === "42501" && Object(error).routine === "ExecWithCheckOptions";
 }
 
@@ -430,7 +437,7 @@ function isStatementMode(error: unknown): boolean {
 }
 
 /** Whether the server lacks TLS, the driver rejected its certificate, or the driver can't open a certificate file. */
-function isAboutTls(error: unknown): boolean {
+function isTlsError(error: unknown): boolean {
   if ((error as NodeJS.ErrnoException | undefined)?.syscall === "open") return true;
   return /CERT|UNABLE_TO_VERIFY/.test(String(codeOf(error))) || messageOf(error).includes("does not support SSL");
 }

@@ -8,14 +8,14 @@ import type { IpcServer } from "../ipc/server.ts";
 import type { Database } from "./database.ts";
 
 /** Dependencies for `NodeListener`. */
-export interface NodeListenerParts {
+export interface NodeListenerDeps {
   /** Defaults to any free port on the local address that this machine uses to reach the database. */
   readonly listen: NetworkAddress | undefined;
   readonly database: Database;
   /** Authenticates clients as members of the store. */
   readonly secret: Uint8Array;
   /** Returns the greeting that this process sends each client. Never rejects. */
-  readonly introduce: () => Promise<object>;
+  readonly createGreeting: () => Promise<object>;
 }
 
 interface Listening {
@@ -25,13 +25,13 @@ interface Listening {
 
 /** Listens while this process is the leader, or is trying to become it. */
 export class NodeListener {
-  readonly #parts: NodeListenerParts;
+  readonly #deps: NodeListenerDeps;
   /** Undefined while the state is still loading. */
   #server: IpcServer | undefined;
   #listening: Promise<Listening> | undefined;
 
-  constructor(parts: NodeListenerParts) {
-    this.#parts = parts;
+  constructor(deps: NodeListenerDeps) {
+    this.#deps = deps;
   }
 
   /** Starts listening and returns the address. Rejects with `KRON_LISTEN_FAILED` or a database error. */
@@ -60,15 +60,15 @@ export class NodeListener {
 
   /** The host at which other nodes can reach this listener. Rejects with database errors. */
   async #findHost(): Promise<string> {
-    const { listen, database } = this.#parts;
+    const { listen, database } = this.#deps;
     if (listen === undefined) return (await database.localAddress()) ?? "127.0.0.1";
-    const isEverywhere = listen.host === "0.0.0.0" || listen.host === "::";
-    return isEverywhere ? outerHost(listen.host, await database.localAddress()) : listen.host;
+    const isWildcard = listen.host === "0.0.0.0" || listen.host === "::";
+    return isWildcard ? externalHost(listen.host, await database.localAddress()) : listen.host;
   }
 
   async #listen(): Promise<Listening> {
     const host = await this.#findHost();
-    const { listen = { host, port: 0 }, secret } = this.#parts;
+    const { listen = { host, port: 0 }, secret } = this.#deps;
     const server = await listenSecure(listen, secret, (socket) => void this.#greet(socket));
     server.unref();
     return { server, address: { host, port: (server.address() as AddressInfo).port } };
@@ -76,10 +76,10 @@ export class NodeListener {
 
   async #greet(socket: Socket): Promise<void> {
     socket.unref();
-    const about = await this.#parts.introduce();
+    const greeting = await this.#deps.createGreeting();
     if (socket.destroyed) return;
     const server = this.#server;
-    socket.write(`${JSON.stringify({ ...about, isServing: server !== undefined })}\n`);
+    socket.write(`${JSON.stringify({ ...greeting, isServing: server !== undefined })}\n`);
     if (server === undefined) socket.destroySoon();
     else server.admit(socket);
   }
@@ -91,8 +91,8 @@ export function isLoopback(host: string): boolean {
 }
 
 /** Picks an address that other machines can use when we listen on `wildcard`. Prefers `local`, the one we use to reach the database. */
-function outerHost(wildcard: string, local: string | undefined): string {
+function externalHost(wildcard: string, local: string | undefined): string {
   if (local !== undefined && !isLoopback(local) && (wildcard === "::" || isIPv4(local))) return local;
   const all = Object.values(networkInterfaces()).flat();
-  return all.find((one) => one?.family === "IPv4" && !one.internal)?.address ?? "127.0.0.1";
+  return all.find((info) => info?.family === "IPv4" && !info.internal)?.address ?? "127.0.0.1";
 }

@@ -3,47 +3,53 @@
  * don't depend on anything in the leader's directory.
  */
 
-import { lostNumbersMax } from "../core/model/record.ts";
-import type { Beginning, RuntimeJournal } from "../history/runtime-journal.ts";
+import { maxLostRecordNumbers } from "../core/model/record.ts";
+import type { JournalStartContext, RuntimeJournal } from "../history/runtime-journal.ts";
 import { prepareDirectory } from "../journal/fs/directory.ts";
-import { removeIfThere } from "../journal/fs/files.ts";
+import { removeIfExists } from "../journal/fs/files.ts";
 import type { JournalOptions, LockedLog } from "../journal/journal.ts";
-import type { CancelWait, Disk, SnapshotStore } from "../ports.ts";
+import type { CancelWait, Disk, SnapshotBackend } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/backends/snapshot-files.ts";
+import { backendKinds, olderSnapshotPath, snapshotPath } from "../snapshot/backends/snapshot-files.ts";
 import { throwStoreError } from "./database.ts";
 import { PostgresLog } from "./postgres-log.ts";
-import { type Ahead, askForReader, type ReadAhead } from "./standby.ts";
+import { requestStandby, type Standby, type StandbyState } from "./standby.ts";
 import { HistoryTable } from "./tables/history-table.ts";
 import { LeaderLease } from "./tables/leader-lease.ts";
-import { type Holding, incomplete, type LogTable, notOwner } from "./tables/log-table.ts";
+import { type LeaderTerm, type LogTable, missingDataError, notLeaderError } from "./tables/log-table.ts";
 import { hasRow, readLog } from "./tables/read-log.ts";
-import { deleteBefore, downloadCopy, findCopy, type StateCopy, uploadCopy } from "./tables/snapshots.ts";
+import {
+  deleteBefore,
+  downloadSnapshot,
+  findSnapshot,
+  type StoredSnapshot,
+  uploadSnapshot,
+} from "./tables/snapshots.ts";
 
 /**
  * A new leader takes 0.2 s to replay its first 512 KiB of entries, before the JIT warms up, and then replays about 10 MiB per second. A
  * snapshot is therefore due after 512 KiB. Snapshots are uploaded in full, so for a large state the threshold is a fraction of its size
  * instead.
  */
-const copyBytesMin = 512 << 10;
-const copyShare = 1 / 16;
-/** A snapshot costs about as much as the jobs it covers, so we postpone it while at least `busyBytes` are written per `calmMs`. */
+const minBytesBetweenSnapshots = 512 << 10;
+const snapshotSizeFraction = 1 / 16;
+/** A snapshot costs about as much as the jobs it covers, so we postpone it while at least `busyBytes` are written per `quietPeriodMs`. */
 const busyBytes = 64 << 10;
-const calmMs = 500;
+const quietPeriodMs = 500;
 /** Once a snapshot is overdue by this many bytes, we request a standby (see `standby.ts`). */
 const overdueBytes = 2 << 20;
 
 /** What we know about the log after acquiring and replaying it. */
-interface Opened {
+interface OpenedLog {
   readonly table: LogTable;
   readonly lease: LeaderLease;
-  readonly holding: Holding;
+  readonly holding: LeaderTerm;
   readonly options: JournalOptions;
   /** Size of the entries after the snapshot. */
   readonly bytes: number;
   /** Whether this process was the standby. */
   readonly wasReader: boolean;
-  readonly copy: StateCopy | undefined;
+  readonly copy: StoredSnapshot | undefined;
 }
 
 /** The log in PostgreSQL, as the leader's runtime uses it. */
@@ -51,81 +57,91 @@ export class PostgresJournal implements RuntimeJournal {
   readonly uuid: Uint8Array;
   readonly lease: LeaderLease;
   readonly archive: HistoryTable;
-  readonly #opened: Opened;
+  readonly #opened: OpenedLog;
   #log: PostgresLog | undefined;
   /** The last entry covered by the latest snapshot. */
-  #copiedSeq: number;
-  #copyCount = 0;
+  #snapshotSeq: number;
+  #uploadCount = 0;
   /** Switches to a different backend as the state grows. */
-  #store: SnapshotStore | undefined;
+  #store: SnapshotBackend | undefined;
   /** `writtenBytes` as of the latest snapshot. Starts negative, to account for entries written by earlier leaders. */
-  #copiedBytes: number;
+  #bytesAtSnapshot: number;
   /** Whether there has been a quiet period since a snapshot became due. */
-  #isCalm = false;
-  #hasAskedForReader = false;
-  #cancelCalm: CancelWait | undefined;
-  #checkAgain = (): void => undefined;
-  #stopCopying = (): void => undefined;
+  #isQuiet = false;
+  #hasRequestedStandby = false;
+  #cancelQuietCheck: CancelWait | undefined;
+  #recheckSnapshot = (): void => undefined;
+  #abortUpload = (): void => undefined;
   #isDrained = false;
 
-  private constructor(opened: Opened) {
+  private constructor(opened: OpenedLog) {
     this.#opened = opened;
     this.uuid = opened.holding.uuid;
     this.lease = opened.lease;
     this.archive = new HistoryTable(opened.table, opened.lease.epoch);
-    this.#copiedSeq = opened.copy?.seq ?? 0;
-    this.#copiedBytes = -opened.bytes;
+    this.#snapshotSeq = opened.copy?.seq ?? 0;
+    this.#bytesAtSnapshot = -opened.bytes;
   }
 
   /**
-   * Acquires the log and downloads the latest snapshot into the directory. `ended` is the epoch of a leader known to have exited, whose
-   * lease can be ignored. See `LogTable.take` for `address`.
+   * Acquires the log and downloads the latest snapshot into the directory. `exitedEpoch` is the epoch of a leader known to have exited, whose
+   * lease can be ignored. See `LogTable.acquire` for `address`.
    *
    * Rejects with `KRON_STORE_HELD` while another node is the leader, with `KRON_STORE_FAILED`, or with an error from loading the state.
    */
   static async lock(
     table: LogTable,
-    ended: number | undefined,
+    exitedEpoch: number | undefined,
     options: JournalOptions,
     address?: string,
-    readAhead?: ReadAhead,
+    standby?: Standby,
   ): Promise<LockedLog<PostgresJournal> & { readonly lease: LeaderLease }> {
     const { clock, disk, directory } = options;
-    const takenMs = clock.monotonicMs();
-    const holding = await table.take(ended, address);
-    if (holding === undefined) throw ownedError();
-    const lease = new LeaderLease(table, clock, holding.epoch, takenMs);
+    const acquiredAtMs = clock.monotonicMs();
+    const leaderTerm = await table.acquire(exitedEpoch, address);
+    if (leaderTerm === undefined) throw storeHeldError();
+    const lease = new LeaderLease(table, clock, leaderTerm.epoch, acquiredAtMs);
     const abandon = async (): Promise<void> => {
       // If this process was suspended in the meantime, the failure came from reading the next leader's entries and snapshots.
-      const isTaken = await table.head().then(
-        ({ epoch }) => epoch !== holding.epoch,
+      const isSuperseded = await table.head().then(
+        ({ epoch }) => epoch !== leaderTerm.epoch,
         () => false,
       );
       await lease.close();
-      if (isTaken) throw ownedError();
+      if (isSuperseded) throw storeHeldError();
     };
     try {
       prepareDirectory(directory, disk);
       // Snapshots from an earlier term may contain entries that the database has since lost in a failover.
-      for (const kind of storeKinds) {
-        for (const pathOf of [snapshotPath, olderSnapshotPath]) removeIfThere(disk, pathOf(directory, kind));
+      for (const kind of backendKinds) {
+        for (const pathOf of [snapshotPath, olderSnapshotPath]) removeIfExists(disk, pathOf(directory, kind));
       }
-      const newest = await findCopy(table);
-      const ahead = await usable(table, await readAhead?.finish(), newest, disk);
-      const copy = ahead === undefined ? newest : ahead.copy;
+      const newest = await findSnapshot(table);
+      const standbyState = await usableStandbyState(table, await standby?.finish(), newest, disk);
+      const copy = standbyState === undefined ? newest : standbyState.copy;
       if (copy !== undefined) {
         const path = snapshotPath(directory, copy.kind);
-        if (ahead === undefined) await downloadCopy(table, copy, disk, path);
-        else disk.rename(ahead.path, path);
+        if (standbyState === undefined) await downloadSnapshot(table, copy, disk, path);
+        else disk.rename(standbyState.path, path);
       }
-      const { uuid, seq } = holding;
+      const { uuid, seq } = leaderTerm;
       return {
-        found: { uuid, firstIndex: (copy?.seq ?? 0) + 1, durableIndex: seq, hasSegments: true, state: ahead?.state },
+        found: {
+          uuid,
+          firstIndex: (copy?.seq ?? 0) + 1,
+          durableIndex: seq,
+          hasSegments: true,
+          state: standbyState?.state,
+        },
         recover: async (_base, replay) => {
-          const { cursor, bytes } = await readLog(table, replay, { from: ahead?.cursor ?? copy });
-          if (cursor.seq !== seq) throw incomplete(`entries up to ${seq}`, cursor.seq);
-          const read = { bytes: bytes + (ahead?.bytes ?? 0), wasReader: ahead !== undefined, copy: newest };
-          return new PostgresJournal({ table, lease, holding, options, ...read });
+          const { cursor, bytes } = await readLog(table, replay, { from: standbyState?.cursor ?? copy });
+          if (cursor.seq !== seq) throw missingDataError(`entries up to ${seq}`, cursor.seq);
+          const read = {
+            bytes: bytes + (standbyState?.bytes ?? 0),
+            wasReader: standbyState !== undefined,
+            copy: newest,
+          };
+          return new PostgresJournal({ table, lease, holding: leaderTerm, options, ...read });
         },
         abandon,
         lease,
@@ -152,54 +168,54 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   get sealedBytes(): number {
-    return this.writtenBytes - this.#copiedBytes;
+    return this.writtenBytes - this.#bytesAtSnapshot;
   }
 
   isCopyDue(): boolean {
     const excessBytes = this.#excessBytes;
     if (excessBytes < 0) return false;
-    if (excessBytes >= overdueBytes && !this.#hasAskedForReader) {
-      this.#hasAskedForReader = true;
+    if (excessBytes >= overdueBytes && !this.#hasRequestedStandby) {
+      this.#hasRequestedStandby = true;
       // Without a standby, failover is just slower.
-      askForReader(this.#opened.table, this.lease.epoch, true).catch(() => undefined);
+      requestStandby(this.#opened.table, this.lease.epoch, true).catch(() => undefined);
     }
-    if (!this.#isCalm) this.#watchLoad();
-    return this.#isCalm;
+    if (!this.#isQuiet) this.#watchLoad();
+    return this.#isQuiet;
   }
 
   /** How many bytes overdue a snapshot is. Negative if none is due yet. */
   get #excessBytes(): number {
-    return this.sealedBytes - Math.max(copyBytesMin, copyShare * (this.#store?.bytes ?? 0));
+    return this.sealedBytes - Math.max(minBytesBetweenSnapshots, snapshotSizeFraction * (this.#store?.bytes ?? 0));
   }
 
   #watchLoad(): void {
-    if (this.#cancelCalm !== undefined || this.#isDrained) return;
+    if (this.#cancelQuietCheck !== undefined || this.#isDrained) return;
     const before = this.writtenBytes;
-    const look = (): void => {
-      this.#cancelCalm = undefined;
-      this.#isCalm = this.writtenBytes - before < busyBytes && this.#excessBytes >= 0;
-      this.#checkAgain();
+    const check = (): void => {
+      this.#cancelQuietCheck = undefined;
+      this.#isQuiet = this.writtenBytes - before < busyBytes && this.#excessBytes >= 0;
+      this.#recheckSnapshot();
     };
-    this.#cancelCalm = this.#opened.options.clock.wakeAfter(calmMs, look, false);
+    this.#cancelQuietCheck = this.#opened.options.clock.wakeAfter(quietPeriodMs, check, false);
   }
 
-  async begin({ engine, boot, lead, snapshot, snapshots }: Beginning): Promise<void> {
-    const { table, options, holding } = this.#opened;
+  async begin({ engine, boot, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
+    const { table, options, holding: leaderTerm } = this.#opened;
     this.#store = snapshot.store;
-    this.#checkAgain = () => snapshots.note();
+    this.#recheckSnapshot = () => snapshots.onApplied();
     this.lease.onLost(() => engine.step("yield"));
     const log = new PostgresLog({
       table,
       lease: this.lease,
       clock: options.clock,
-      sink: engine.ledger,
-      lastIndex: holding.seq,
+      sink: engine.logWriter,
+      lastIndex: leaderTerm.seq,
       isSynced: options.durability.kind !== "everysec",
     });
     this.#log = log;
-    const skipped = numbersToSkip(holding, engine.data.recordCount);
-    snapshots.noteSkipped(skipped);
-    engine.open({ log, boot, skipped, whyNotHere: notOwner });
+    const skipped = numbersToSkip(leaderTerm, engine.data.recordCount);
+    snapshots.recordSkipped(skipped);
+    engine.open({ log, boot, skipped, notLeaderError: notLeaderError });
     if (this.lease.lost === undefined) lead();
   }
 
@@ -214,33 +230,39 @@ export class PostgresJournal implements RuntimeJournal {
    */
   dropBefore(index: number, writtenBytes: number): Promise<void> {
     const copy = (): Promise<void> =>
-      this.#copyBefore(index, writtenBytes).catch((error: unknown) => {
+      this.#uploadSnapshot(index, writtenBytes).catch((error: unknown) => {
         // File system errors have a `path`.
         throw isKronError(error) || "path" in Object(error) ? error : throwStoreError(error);
       });
     return new Promise((resolve, reject) => {
-      this.#stopCopying = () =>
+      this.#abortUpload = () =>
         reject(new KronError("KRON_STOPPED", "The log was closed before the snapshot was uploaded"));
-      if (this.#isDrained) this.#stopCopying();
-      else this.#opened.table.database.whenThere(copy).then(resolve, reject);
+      if (this.#isDrained) this.#abortUpload();
+      else this.#opened.table.database.retryWhileUnavailable(copy).then(resolve, reject);
     });
   }
 
-  async #copyBefore(index: number, writtenBytes: number): Promise<void> {
+  async #uploadSnapshot(index: number, writtenBytes: number): Promise<void> {
     const { table, options } = this.#opened;
     const kind = this.#store?.kind;
     const seq = index - 1;
-    if (kind === undefined || this.lease.lost !== undefined || seq === this.#copiedSeq) return;
-    this.#copyCount += 1;
-    const wanted = { epoch: this.lease.epoch, number: this.#copyCount, seq, kind };
+    if (kind === undefined || this.lease.lost !== undefined || seq === this.#snapshotSeq) return;
+    this.#uploadCount += 1;
+    const wanted = { epoch: this.lease.epoch, number: this.#uploadCount, seq, kind };
     const isWanted = (): boolean => this.lease.lost === undefined;
-    const copy = await uploadCopy(table, wanted, options.disk, olderSnapshotPath(options.directory, kind), isWanted);
-    this.#copiedSeq = seq;
-    this.#copiedBytes = writtenBytes;
-    this.#isCalm = false;
+    const copy = await uploadSnapshot(
+      table,
+      wanted,
+      options.disk,
+      olderSnapshotPath(options.directory, kind),
+      isWanted,
+    );
+    this.#snapshotSeq = seq;
+    this.#bytesAtSnapshot = writtenBytes;
+    this.#isQuiet = false;
     await deleteBefore(table, copy);
-    await askForReader(table, this.lease.epoch, false);
-    this.#hasAskedForReader = false;
+    await requestStandby(table, this.lease.epoch, false);
+    this.#hasRequestedStandby = false;
     // The next snapshot may already be due, and there may be no further entry to trigger the check.
     this.isCopyDue();
   }
@@ -248,8 +270,8 @@ export class PostgresJournal implements RuntimeJournal {
   async drain(): Promise<void> {
     await this.#log?.close();
     this.#isDrained = true;
-    this.#cancelCalm?.();
-    this.#stopCopying();
+    this.#cancelQuietCheck?.();
+    this.#abortUpload();
     this.archive.close();
   }
 
@@ -261,15 +283,16 @@ export class PostgresJournal implements RuntimeJournal {
 /**
  * Returns the standby's state, unless the entries after it were deleted, the database has lost entries it includes, or its file is gone.
  */
-async function usable(
+async function usableStandbyState(
   table: LogTable,
-  ahead: Ahead | undefined,
-  newest: StateCopy | undefined,
+  standbyState: StandbyState | undefined,
+  newest: StoredSnapshot | undefined,
   disk: Disk,
-): Promise<Ahead | undefined> {
-  if (ahead === undefined || ahead.cursor.position < (newest?.position ?? 0)) return undefined;
-  return (ahead.copy === undefined || disk.exists(ahead.path)) && (await hasRow(table, ahead.cursor))
-    ? ahead
+): Promise<StandbyState | undefined> {
+  if (standbyState === undefined || standbyState.cursor.position < (newest?.position ?? 0)) return undefined;
+  return (standbyState.copy === undefined || disk.exists(standbyState.path)) &&
+    (await hasRow(table, standbyState.cursor))
+    ? standbyState
     : undefined;
 }
 
@@ -278,14 +301,14 @@ async function usable(
  * restored twice. To avoid reusing a number, each leader skips ahead to the current time in microseconds, which no earlier leader can have
  * reached.
  */
-function numbersToSkip({ epoch, mayLackEntries }: Holding, recordCount: number): number {
+function numbersToSkip({ epoch, mayLackEntries }: LeaderTerm, recordCount: number): number {
   if (epoch > recordCount) return epoch - recordCount;
   // The database's clock was set back.
-  return mayLackEntries ? lostNumbersMax : 0;
+  return mayLackEntries ? maxLostRecordNumbers : 0;
 }
 
 /** The error for a process that needs exclusive access to the log while another is the leader. */
-export function ownedError(): KronError {
+export function storeHeldError(): KronError {
   return new KronError("KRON_STORE_HELD", "Another process is this store's leader", {
     hint: "Stop the apps that are using the store",
   });

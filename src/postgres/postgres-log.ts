@@ -15,13 +15,13 @@ import { profileLimits } from "../journal/format/limits.ts";
 import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";
 import { codeOf, KronError, messageOf } from "../primitives/errors.ts";
 import { atEndOfTurn } from "../system/system.ts";
-import { pause, within } from "../system/waiting.ts";
-import { isPassing } from "./database.ts";
+import { resolvesWithin, sleep } from "../system/waiting.ts";
+import { isTransient } from "./database.ts";
 import type { LeaderLease } from "./tables/leader-lease.ts";
-import { type LogTable, notOwner, termOf } from "./tables/log-table.ts";
+import { type LogTable, notLeaderError, termOf } from "./tables/log-table.ts";
 
 /** Dependencies for `PostgresLog`. */
-export interface PostgresLogParts {
+export interface PostgresLogDeps {
   readonly table: LogTable;
   readonly lease: LeaderLease;
   readonly clock: Clock;
@@ -39,16 +39,16 @@ type Outcome =
   /** This process is no longer the leader. */
   | { readonly kind: "lost"; readonly isUnknown: boolean };
 
-const { batchBytesMax, pendingBytesMax } = profileLimits.standard;
-const pauseMsMin = 20;
-const pauseMsMax = 500;
-const refusedPauseMs = 100;
+const { maxBatchBytes, maxPendingBytes } = profileLimits.standard;
+const minRetryDelayMs = 20;
+const maxRetryDelayMs = 500;
+const rejectedRetryDelayMs = 100;
 /** How long shutdown waits for the database without any progress. */
-const closeMsMax = 5_000;
+const closeTimeoutMs = 5_000;
 
 /** The leader's write path to the log. */
 export class PostgresLog implements Log {
-  readonly #parts: PostgresLogParts;
+  readonly #deps: PostgresLogDeps;
   readonly #backlog: Backlog;
   readonly #term: number;
   #writtenIndex: number;
@@ -58,15 +58,15 @@ export class PostgresLog implements Log {
   #cancelFlush: CancelWait | undefined;
   #writing: Batch | undefined;
   #isClosed = false;
-  #whenIdle: (() => void)[] = [];
+  #idleWaiters: (() => void)[] = [];
 
-  constructor(parts: PostgresLogParts) {
-    this.#parts = parts;
-    this.#term = termOf(parts.lease.epoch);
-    this.#writtenIndex = parts.lastIndex;
-    const stamp = { index: parts.lastIndex, prev: 0, term: this.#term, durable: parts.lastIndex, salt: 0 };
-    this.#backlog = new Backlog(stamp, batchBytesMax);
-    parts.lease.onLost(() => this.#giveUp());
+  constructor(deps: PostgresLogDeps) {
+    this.#deps = deps;
+    this.#term = termOf(deps.lease.epoch);
+    this.#writtenIndex = deps.lastIndex;
+    const stamp = { index: deps.lastIndex, prev: 0, term: this.#term, durable: deps.lastIndex, salt: 0 };
+    this.#backlog = new Backlog(stamp, maxBatchBytes);
+    deps.lease.onLost(() => this.#rejectUnsent());
   }
 
   get pendingCount(): number {
@@ -84,13 +84,13 @@ export class PostgresLog implements Log {
 
   /** Throws `KRON_NOT_LEADER`, `KRON_BACKLOG_FULL`, `KRON_PAYLOAD_INVALID` or `KRON_STOPPED`. */
   propose(entry: Entry): void {
-    const { lost } = this.#parts.lease;
+    const { lost } = this.#deps.lease;
     if (this.#isClosed) throw new KronError("KRON_STOPPED", "The log is closed");
     if (lost !== undefined) throw lost;
-    if (this.#pendingBytes >= pendingBytesMax) {
+    if (this.#pendingBytes >= maxPendingBytes) {
       throw new KronError(
         "KRON_BACKLOG_FULL",
-        `Too many writes are waiting for the database (limit: ${pendingBytesMax} bytes)`,
+        `Too many writes are waiting for the database (limit: ${maxPendingBytes} bytes)`,
       );
     }
     this.#pendingBytes += this.#backlog.append(entry);
@@ -101,16 +101,16 @@ export class PostgresLog implements Log {
   /** Resolves once every pending proposal has been committed or rejected. */
   drain(): Promise<void> {
     if (this.#pendingCount === 0) return Promise.resolve();
-    return new Promise((resolve) => this.#whenIdle.push(resolve));
+    return new Promise((resolve) => this.#idleWaiters.push(resolve));
   }
 
   /** Waits for pending proposals as long as the database makes progress. If it stalls, the outcome of the batch in flight is unknown. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    const { clock, lease } = this.#parts;
+    const { clock, lease } = this.#deps;
     for (let before = -1; before < this.#writtenIndex; ) {
       before = this.#writtenIndex;
-      if (await within(clock, this.drain(), closeMsMax)) return;
+      if (await resolvesWithin(clock, this.drain(), closeTimeoutMs)) return;
     }
     lease.lose("The database didn't respond during shutdown");
     if (this.#writing !== undefined) this.#settle(this.#writing, { kind: "lost", isUnknown: true });
@@ -124,7 +124,7 @@ export class PostgresLog implements Log {
   }
 
   #flush(): void {
-    if (this.#writing !== undefined || this.#parts.lease.lost !== undefined) return;
+    if (this.#writing !== undefined || this.#deps.lease.lost !== undefined) return;
     const batch = this.#backlog.first();
     if (batch === undefined) return;
     this.#backlog.removeFirst();
@@ -133,37 +133,38 @@ export class PostgresLog implements Log {
   }
 
   async #write(batch: Batch): Promise<Outcome> {
-    const { table, lease, clock, isSynced } = this.#parts;
+    const { table, lease, clock, isSynced } = this.#deps;
     const seq = batch.firstIndex - 1;
-    const last = lastOf(batch);
+    const last = lastIndexOf(batch);
     const frames = batch.bytes.subarray(0, batch.frameBytes);
     // Whether an earlier attempt got no response. The server may have executed it, or still might.
-    let isOpen = false;
-    for (let pauseMs = pauseMsMin; lease.lost === undefined; pauseMs = Math.min(pauseMsMax, pauseMs * 2)) {
+    let isInDoubt = false;
+    for (let pauseMs = minRetryDelayMs; lease.lost === undefined; pauseMs = Math.min(maxRetryDelayMs, pauseMs * 2)) {
       try {
         if (await table.append(seq, last, lease.epoch, frames, isSynced)) return { kind: "written" };
-        const end = await table.endOf(lease.epoch);
+        const end = await table.findTermEnd(lease.epoch);
         if (end.isKnown && end.seq >= last) return { kind: "written" };
         lease.lose(end.isKnown && end.seq >= seq ? undefined : "The database has lost committed entries");
         return { kind: "lost", isUnknown: false };
       } catch (error) {
-        if (!isOpen && !isPassing(error)) return { kind: "refused", error: refusal(frames.length, error) };
-        isOpen = true;
-        await pause(clock, pauseMs);
+        if (!isInDoubt && !isTransient(error))
+          return { kind: "refused", error: writeRejectedError(frames.length, error) };
+        isInDoubt = true;
+        await sleep(clock, pauseMs);
       }
     }
-    const end = await table.endOf(lease.epoch).catch(() => undefined);
+    const end = await table.findTermEnd(lease.epoch).catch(() => undefined);
     if (end?.isKnown === true && end.seq >= last) return { kind: "written" };
     // Until the leader changes, the server could still execute an attempt whose connection dropped.
-    return { kind: "lost", isUnknown: end?.isOwner ?? true };
+    return { kind: "lost", isUnknown: end?.isLeader ?? true };
   }
 
   #settle(batch: Batch, outcome: Outcome): void {
     // `close` has already abandoned this batch.
     if (this.#writing !== batch) return;
-    const { table, lease, sink, clock } = this.#parts;
+    const { table, lease, sink, clock } = this.#deps;
     const { entries, firstIndex, frameBytes } = batch;
-    const last = lastOf(batch);
+    const last = lastIndexOf(batch);
     this.#writing = undefined;
     this.#pendingCount -= entries.length;
     this.#pendingBytes -= frameBytes;
@@ -171,7 +172,7 @@ export class PostgresLog implements Log {
     switch (outcome.kind) {
       case "written": {
         this.#writtenIndex = last;
-        table.noteConfirmed(lease.epoch, last);
+        table.recordConfirmed(lease.epoch, last);
         this.#writtenBytes += frameBytes;
         this.#backlog.stamp.durable = this.#writtenIndex;
         // Flush first, so that the next batch is written while we apply this one.
@@ -186,15 +187,15 @@ export class PostgresLog implements Log {
       }
       case "refused":
         this.#backlog.restamp(this.#writtenIndex, 0, 0);
-        sink.refused(entries, outcome.error);
-        this.#cancelFlush ??= clock.wakeAfter(refusedPauseMs, () => {
+        sink.rejected(entries, outcome.error);
+        this.#cancelFlush ??= clock.wakeAfter(rejectedRetryDelayMs, () => {
           this.#cancelFlush = undefined;
           this.#flush();
         });
         break;
       case "lost":
-        sink.refused(entries, outcome.isUnknown ? unknownOutcome() : notOwner());
-        this.#giveUp();
+        sink.rejected(entries, outcome.isUnknown ? unknownOutcome() : notLeaderError());
+        this.#rejectUnsent();
         break;
     }
     this.#settleIdle();
@@ -202,11 +203,11 @@ export class PostgresLog implements Log {
   }
 
   #settleIdle(): void {
-    if (this.#pendingCount === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
+    if (this.#pendingCount === 0) for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 
   /** Rejects proposals that were never sent. The batch in flight is settled separately. */
-  #giveUp(): void {
+  #rejectUnsent(): void {
     const refused: Entry[] = [];
     for (let batch = this.#backlog.first(); batch !== undefined; batch = this.#backlog.first()) {
       this.#backlog.removeFirst();
@@ -214,21 +215,21 @@ export class PostgresLog implements Log {
       this.#pendingBytes -= batch.frameBytes;
       refused.push(...batch.entries);
     }
-    if (refused.length > 0) this.#parts.sink.refused(refused, notOwner());
+    if (refused.length > 0) this.#deps.sink.rejected(refused, notLeaderError());
     this.#settleIdle();
   }
 }
 
-function lastOf({ firstIndex, entries }: Batch): number {
+function lastIndexOf({ firstIndex, entries }: Batch): number {
   return firstIndex + entries.length - 1;
 }
 
-function refusal(bytes: number, cause: unknown): KronError {
+function writeRejectedError(bytes: number, cause: unknown): KronError {
   const isFull = codeOf(cause) === "53100";
-  const why = messageOf(cause);
+  const reason = messageOf(cause);
   return new KronError(
     isFull ? "KRON_DISK_FULL" : "KRON_WRITE_REFUSED",
-    `The database rejected a ${bytes}-byte write: ${why}`,
+    `The database rejected a ${bytes}-byte write: ${reason}`,
     {
       cause,
       hint: `${isFull ? "Free up disk space on the database server" : "Run `kron store check`"}. Kron resumes automatically once the database accepts writes`,

@@ -5,30 +5,30 @@ import { join } from "node:path";
 import { apply } from "../core/apply/apply.ts";
 import { checkEntry } from "../core/model/record-shape.ts";
 import { State } from "../core/state/state.ts";
-import { History, type HistoryParts } from "../history/history.ts";
+import { History, type HistoryDeps } from "../history/history.ts";
 import { RecentBlocks } from "../history/recent-blocks.ts";
 import { nodeDisk as disk } from "../journal/fs/node-disk.ts";
-import type { JournalReading } from "../journal/reader.ts";
+import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { snapshotPath } from "../snapshot/backends/snapshot-files.ts";
-import { type ReadSnapshot, readSnapshot } from "../snapshot/read-snapshot.ts";
+import { type LoadedSnapshot, readSnapshot } from "../snapshot/read-snapshot.ts";
 import { systemClock } from "../system/system.ts";
 import { type Query, throwStoreError } from "./database.ts";
 import type { StoreNode } from "./store-node.ts";
 import { HistoryTable } from "./tables/history-table.ts";
 import type { LogTable } from "./tables/log-table.ts";
 import { type OnEntry, readLog } from "./tables/read-log.ts";
-import { downloadCopy, findCopy } from "./tables/snapshots.ts";
+import { downloadSnapshot, findSnapshot } from "./tables/snapshots.ts";
 
 /** The store as of its last entry. */
 export interface StoreReading {
   readonly state: State;
   /** The snapshot that the replay started from. The caller closes its file. */
-  readonly snapshot: ReadSnapshot;
+  readonly snapshot: LoadedSnapshot;
   /** Where that file was downloaded to. It's deleted when the node is closed. */
   readonly snapshotDir: string;
   /** The entries after the snapshot. */
-  readonly reading: JournalReading;
+  readonly reading: JournalReadResult;
   readonly hasLeader: boolean;
 }
 
@@ -38,14 +38,14 @@ export interface StoreReading {
  */
 export async function readStoreState(node: StoreNode, createReplay = replayWithHistory): Promise<StoreReading> {
   const { table } = node;
-  const { uuid, isOwned: hasLeader } = await table.head();
+  const { uuid, hasLeader } = await table.head();
   return inReadTransaction(table, async (query) => {
-    const copy = await findCopy(table, query);
+    const copy = await findSnapshot(table, query);
     const firstIndex = (copy?.seq ?? 0) + 1;
     const snapshotDir = mkdtempSync(join(node.directory, "snapshot-"));
-    let snapshot: ReadSnapshot = { state: new State(), file: undefined, cause: undefined };
+    let snapshot: LoadedSnapshot = { state: new State(), file: undefined, cause: undefined };
     if (copy !== undefined) {
-      await downloadCopy(table, copy, disk, snapshotPath(snapshotDir, copy.kind), query);
+      await downloadSnapshot(table, copy, disk, snapshotPath(snapshotDir, copy.kind), query);
       const context = { directory: snapshotDir, disk, clock: systemClock() };
       snapshot = await readSnapshot(context, { uuid, firstIndex, hasSegments: true });
     }
@@ -75,14 +75,14 @@ export function scanStoreLog(table: LogTable, visit: (...entry: Parameters<OnEnt
     const onEntry: OnEntry = (index, term, entry) => {
       isWanted &&= visit(index, term, entry);
     };
-    await readLog(table, onEntry, { from: await findCopy(table, query), query, isWanted: () => isWanted });
+    await readLog(table, onEntry, { from: await findSnapshot(table, query), query, isWanted: () => isWanted });
   });
 }
 
 /** A read-only view of the history. It queries the database on demand. */
-export function historyOfStore(table: LogTable, parts: Omit<HistoryParts, "archive">): History {
+export function historyOfStore(table: LogTable, deps: Omit<HistoryDeps, "archive">): History {
   // No leader has epoch 0, so the table rejects every write.
-  return new History({ ...parts, archive: new HistoryTable(table, 0) });
+  return new History({ ...deps, archive: new HistoryTable(table, 0) });
 }
 
 /** The leader may replace the snapshot and delete entries at any time, so both must come from one transaction. */

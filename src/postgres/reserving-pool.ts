@@ -12,7 +12,7 @@ export class ReservingPool implements PgPool {
   readonly #pool: PgPool;
   readonly #waiting: { readonly resolve: (client: Client) => void; readonly reject: (error: unknown) => void }[] = [];
   /** Connections requested from the application's pool but not yet received. */
-  #askedCount = 0;
+  #requestedCount = 0;
   #spare: Client | undefined;
   #isEnded = false;
 
@@ -54,18 +54,18 @@ export class ReservingPool implements PgPool {
 
   #next(): Promise<Client> {
     return new Promise((resolve, reject) => {
-      if (this.#waiting.push({ resolve, reject }) > this.#askedCount) void this.#ask();
+      if (this.#waiting.push({ resolve, reject }) > this.#requestedCount) void this.#request();
     });
   }
 
-  async #ask(): Promise<void> {
-    this.#askedCount += 1;
+  async #request(): Promise<void> {
+    this.#requestedCount += 1;
     try {
       this.#offer(await this.#pool.connect());
     } catch (error) {
       this.#waiting.shift()?.reject(error);
     } finally {
-      this.#askedCount -= 1;
+      this.#requestedCount -= 1;
     }
   }
 

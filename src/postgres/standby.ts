@@ -11,19 +11,19 @@ import { apply } from "../core/apply/apply.ts";
 import { checkEntry } from "../core/model/record-shape.ts";
 import { defaultStateLimits, State } from "../core/state/state.ts";
 import { RecentBlocks } from "../history/recent-blocks.ts";
-import { quietly, removeIfThere } from "../journal/fs/files.ts";
+import { ignoreErrors, removeIfExists } from "../journal/fs/files.ts";
 import { nodeDisk as disk } from "../journal/fs/node-disk.ts";
 import type { Clock, Logger } from "../ports.ts";
-import { openKind } from "../snapshot/backends/open-backend.ts";
+import { openBackend } from "../snapshot/backends/open-backend.ts";
 import { loadState } from "../snapshot/choose-snapshot.ts";
-import { pause, within } from "../system/waiting.ts";
+import { resolvesWithin, sleep } from "../system/waiting.ts";
 import { storedCounts } from "./tables/history-table.ts";
 import type { LogTable } from "./tables/log-table.ts";
 import { type LogCursor, type OnEntry, readLog } from "./tables/read-log.ts";
-import { downloadCopy, findCopy, type StateCopy } from "./tables/snapshots.ts";
+import { downloadSnapshot, findSnapshot, type StoredSnapshot } from "./tables/snapshots.ts";
 
-/** Dependencies for `ReadAhead`. */
-export interface ReadAheadParts {
+/** Dependencies for `Standby`. */
+export interface StandbyDeps {
   readonly table: LogTable;
   /** This process's private directory. */
   readonly directory: string;
@@ -34,9 +34,9 @@ export interface ReadAheadParts {
 }
 
 /** The state that a standby has built up. */
-export interface Ahead {
+export interface StandbyState {
   /** The snapshot it started from, which is stored at `path`. */
-  readonly copy: StateCopy | undefined;
+  readonly copy: StoredSnapshot | undefined;
   readonly path: string;
   /** As of `cursor`. */
   readonly state: State;
@@ -47,103 +47,103 @@ export interface Ahead {
 
 const pollMs = 250;
 /** Keeps each page small, because its entries are applied without yielding. */
-const answerBytesMax = 256 << 10;
+const maxPageBytes = 256 << 10;
 /** The standby's head start in a failover. */
-const turnMs = 500;
-const leaveMsMax = 1_000;
+const headStartMs = 500;
+const resignTimeoutMs = 1_000;
 
 /** Requests a standby, or withdraws the request. Either way, the current standby stops. Rejects with the driver's error. */
-export async function askForReader({ database, schema }: LogTable, epoch: number, isNeeded: boolean): Promise<void> {
+export async function requestStandby({ database, schema }: LogTable, epoch: number, isNeeded: boolean): Promise<void> {
   const text = `update "${schema}".head set reader = $2 where epoch = $1 and reader is distinct from $2`;
   await database.query(text, [epoch, isNeeded ? "" : null]);
 }
 
 /** Makes this process the standby when the leader requests one. */
-export class ReadAhead {
-  readonly #parts: ReadAheadParts;
-  #reading: { readonly result: Promise<Ahead | undefined>; readonly end: AbortController } | undefined;
-  #isElsewhere = false;
+export class Standby {
+  readonly #deps: StandbyDeps;
+  #following: { readonly result: Promise<StandbyState | undefined>; readonly abort: AbortController } | undefined;
+  #hasOtherStandby = false;
   #isClosed = false;
 
-  constructor(parts: ReadAheadParts) {
-    this.#parts = parts;
+  constructor(deps: StandbyDeps) {
+    this.#deps = deps;
   }
 
   /** Call with the current `head.reader` while another process is the leader. */
-  note(reader: string | null): void {
-    this.#isElsewhere = reader !== null && reader !== "" && reader !== this.#parts.id;
-    if (reader !== "" || this.#reading !== undefined || this.#isClosed) return;
-    const end = new AbortController();
-    const result = this.#read(end.signal).catch((err: unknown) => {
-      this.#parts.logger.debug({ err }, "Cannot follow the log as a standby, so failover will be slower");
+  onHeadPolled(reader: string | null): void {
+    this.#hasOtherStandby = reader !== null && reader !== "" && reader !== this.#deps.id;
+    if (reader !== "" || this.#following !== undefined || this.#isClosed) return;
+    const abort = new AbortController();
+    const result = this.#follow(abort.signal).catch((err: unknown) => {
+      this.#deps.logger.debug({ err }, "Cannot follow the log as a standby, so failover will be slower");
       return undefined;
     });
-    this.#reading = { result, end };
-    void result.then((ahead) => {
-      this.#reading = undefined;
-      if (ahead === undefined) quietly(() => removeIfThere(disk, this.#path));
+    this.#following = { result, abort };
+    void result.then((standbyState) => {
+      this.#following = undefined;
+      if (standbyState === undefined) ignoreErrors(() => removeIfExists(disk, this.#path));
     });
   }
 
   /** How long to hold back so that the standby can become leader first. Applies only once, because the standby may have exited. */
   waitMs(): number {
-    const isElsewhere = this.#isElsewhere;
-    this.#isElsewhere = false;
-    return isElsewhere ? turnMs : 0;
+    const hasOtherStandby = this.#hasOtherStandby;
+    this.#hasOtherStandby = false;
+    return hasOtherStandby ? headStartMs : 0;
   }
 
   /** Stops following the log. Resolves to the state so far if this process is the standby. */
-  async finish(): Promise<Ahead | undefined> {
-    this.#reading?.end.abort();
-    return this.#reading?.result;
+  async finish(): Promise<StandbyState | undefined> {
+    this.#following?.abort.abort();
+    return this.#following?.result;
   }
 
   /** Stops following the log, and lets another process become the standby. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    if (this.#reading === undefined) return;
-    this.#reading.end.abort();
-    const { id, clock } = this.#parts;
+    if (this.#following === undefined) return;
+    this.#following.abort.abort();
+    const { id, clock } = this.#deps;
     // If the database is unavailable, there's no standby until the leader requests one again.
-    const left = this.#replaceReader(id, "").catch(() => undefined);
-    await within(clock, left, leaveMsMax);
+    const resigned = this.#replaceStandby(id, "").catch(() => undefined);
+    await resolvesWithin(clock, resigned, resignTimeoutMs);
   }
 
   get #path(): string {
-    return join(this.#parts.directory, "kron.ahead");
+    return join(this.#deps.directory, "kron.ahead");
   }
 
-  async #replaceReader(before: string, after: string): Promise<boolean> {
-    const { database, schema } = this.#parts.table;
+  async #replaceStandby(before: string, after: string): Promise<boolean> {
+    const { database, schema } = this.#deps.table;
     const text = `update "${schema}".head set reader = $2 where reader = $1`;
     return (await database.query(text, [before, after])).rowCount === 1;
   }
 
-  async #isReader(): Promise<boolean> {
-    const { database, schema } = this.#parts.table;
+  async #isStandby(): Promise<boolean> {
+    const { database, schema } = this.#deps.table;
     const text = `select from "${schema}".head where reader = $1`;
-    return (await database.query(text, [this.#parts.id])).rowCount === 1;
+    return (await database.query(text, [this.#deps.id])).rowCount === 1;
   }
 
-  async #read(end: AbortSignal): Promise<Ahead | undefined> {
-    const { table, id, clock } = this.#parts;
-    if (!(await this.#replaceReader("", id))) {
-      this.#isElsewhere = true;
+  async #follow(abort: AbortSignal): Promise<StandbyState | undefined> {
+    const { table, id, clock } = this.#deps;
+    if (!(await this.#replaceStandby("", id))) {
+      this.#hasOtherStandby = true;
       return undefined;
     }
-    const copy = await findCopy(table);
+    const copy = await findSnapshot(table);
     const state = await this.#load(copy);
     const recent = RecentBlocks.of(state);
     const onEntry: OnEntry = (index, term, entry) => apply(state, index, term, checkEntry(entry, `index ${index}`));
     const isWanted = (): boolean => !this.#isClosed;
     let from: LogCursor | undefined = copy;
     for (let bytes = 0; ; ) {
-      const { cursor, bytes: more } = await readLog(table, onEntry, { from, answerBytesMax, isWanted });
+      const { cursor, bytes: more } = await readLog(table, onEntry, { from, maxPageBytes, isWanted });
       from = cursor;
       bytes += more;
-      await pause(clock, pollMs, end);
-      if (end.aborted) return { copy, path: this.#path, state, cursor, bytes };
-      if (!(await this.#isReader())) return undefined;
+      await sleep(clock, pollMs, abort);
+      if (abort.aborted) return { copy, path: this.#path, state, cursor, bytes };
+      if (!(await this.#isStandby())) return undefined;
       if (recent.waiting.length === 0) continue;
       // If this process becomes the leader, it should only write history that the current leader hasn't.
       const counts = await storedCounts(table);
@@ -151,12 +151,12 @@ export class ReadAhead {
     }
   }
 
-  async #load(copy: StateCopy | undefined): Promise<State> {
-    const { table, clock } = this.#parts;
+  async #load(copy: StoredSnapshot | undefined): Promise<State> {
+    const { table, clock } = this.#deps;
     if (copy === undefined) return new State();
-    removeIfThere(disk, this.#path);
-    await downloadCopy(table, copy, disk, this.#path);
-    const store = await openKind(this.#path, copy.kind, { disk, clock });
+    removeIfExists(disk, this.#path);
+    await downloadSnapshot(table, copy, disk, this.#path);
+    const store = await openBackend(this.#path, copy.kind, { disk, clock });
     try {
       return loadState(store, defaultStateLimits, { uuid: undefined, firstIndex: copy.seq + 1, hasSegments: true })
         .state;

@@ -10,58 +10,58 @@ import type { CancelWait, Clock, Logger } from "../ports.ts";
 import { type Database, throwStoreError } from "./database.ts";
 
 /** We stop using the local clock when its skew exceeds this, and go back to it once the skew falls to half. */
-const differenceMsMax = 500;
-const measureMs = 60_000;
+const maxSkewMs = 500;
+const measureIntervalMs = 60_000;
 
 /** The clock that a store's timers run on. */
 export class StoreClock implements Clock {
-  readonly #own: Clock;
+  readonly #localClock: Clock;
   readonly #database: Database;
   readonly #logger: Logger;
   /** Database time minus monotonic time. */
   #baseMs: number;
-  #differs = false;
-  #wasSaid = false;
+  #isSkewed = false;
+  #wasSkewReported = false;
   #isClosed = false;
   #cancelWait: CancelWait | undefined;
 
-  constructor(own: Clock, database: Database, logger: Logger) {
-    this.#own = own;
+  constructor(localClock: Clock, database: Database, logger: Logger) {
+    this.#localClock = localClock;
     this.#database = database;
     this.#logger = logger;
-    this.#baseMs = own.nowMs() - own.monotonicMs();
+    this.#baseMs = localClock.nowMs() - localClock.monotonicMs();
   }
 
   nowMs(): number {
-    const ownMs = this.#own.nowMs();
-    return ownMs - this.#aheadMs(ownMs);
+    const localMs = this.#localClock.nowMs();
+    return localMs - this.#aheadMs(localMs);
   }
 
   monotonicMs(): number {
-    return this.#own.monotonicMs();
+    return this.#localClock.monotonicMs();
   }
 
   wakeAfter(delayMs: number, wake: () => void, keepAlive?: boolean): CancelWait {
-    return this.#own.wakeAfter(delayMs, wake, keepAlive);
+    return this.#localClock.wakeAfter(delayMs, wake, keepAlive);
   }
 
   /** How far the local clock is ahead of this one. */
   get aheadMs(): number {
-    return this.#aheadMs(this.#own.nowMs());
+    return this.#aheadMs(this.#localClock.nowMs());
   }
 
   /** Reads the database's clock now, and then once a minute. Rejects with `KRON_STORE_FAILED`. */
   async measure(): Promise<void> {
-    this.#measureIn(measureMs);
-    const sentMs = this.#own.monotonicMs();
+    this.#scheduleMeasurement(measureIntervalMs);
+    const sentMs = this.#localClock.monotonicMs();
     const text = "select extract(epoch from clock_timestamp()) * 1000 as ms";
-    const theirsMs = Number((await this.#database.query(text).catch(throwStoreError)).rows[0]?.ms);
+    const databaseMs = Number((await this.#database.query(text).catch(throwStoreError)).rows[0]?.ms);
     // The database read its clock at some point during the call. Clamping to that range keeps a slow response from shifting the estimate.
-    this.#baseMs = Math.min(Math.max(this.#baseMs, theirsMs - this.#own.monotonicMs()), theirsMs - sentMs);
+    this.#baseMs = Math.min(Math.max(this.#baseMs, databaseMs - this.#localClock.monotonicMs()), databaseMs - sentMs);
     const { aheadMs } = this;
-    if (this.#differs === this.#wasSaid) return;
-    this.#wasSaid = this.#differs;
-    if (!this.#differs) return this.#logger.info({}, "This machine's clock is back in sync with the database");
+    if (this.#isSkewed === this.#wasSkewReported) return;
+    this.#wasSkewReported = this.#isSkewed;
+    if (!this.#isSkewed) return this.#logger.info({}, "This machine's clock is back in sync with the database");
     const difference = `${Math.abs(aheadMs)} ms ${aheadMs > 0 ? "ahead of" : "behind"}`;
     const hint = "Synchronize both machines' clocks with NTP";
     this.#logger.warn(
@@ -76,19 +76,19 @@ export class StoreClock implements Clock {
     this.#cancelWait?.();
   }
 
-  #aheadMs(ownMs: number): number {
-    const aheadMs = Math.round(ownMs - this.#own.monotonicMs() - this.#baseMs);
-    const differs = Math.abs(aheadMs) > (this.#differs ? differenceMsMax / 2 : differenceMsMax);
+  #aheadMs(localMs: number): number {
+    const aheadMs = Math.round(localMs - this.#localClock.monotonicMs() - this.#baseMs);
+    const isSkewed = Math.abs(aheadMs) > (this.#isSkewed ? maxSkewMs / 2 : maxSkewMs);
     // Measure again: if the machine was asleep, it's the monotonic clock that has fallen behind.
-    if (differs !== this.#differs) this.#measureIn(0);
-    this.#differs = differs;
-    return differs ? aheadMs : 0;
+    if (isSkewed !== this.#isSkewed) this.#scheduleMeasurement(0);
+    this.#isSkewed = isSkewed;
+    return isSkewed ? aheadMs : 0;
   }
 
-  #measureIn(ms: number): void {
+  #scheduleMeasurement(ms: number): void {
     this.#cancelWait?.();
     if (this.#isClosed) return;
     // While the database is unavailable, we keep using the last measurement.
-    this.#cancelWait = this.#own.wakeAfter(ms, () => void this.measure().catch(() => undefined), false);
+    this.#cancelWait = this.#localClock.wakeAfter(ms, () => void this.measure().catch(() => undefined), false);
   }
 }

@@ -16,28 +16,28 @@ import type { Socket } from "node:net";
 import { hostname, tmpdir } from "node:os";
 import { dirname, join, sep } from "node:path";
 import type { StoreSettings } from "../config/store-options.ts";
-import { addressText, type NetworkAddress } from "../core/options/option-parser.ts";
+import { formatAddress, type NetworkAddress } from "../core/options/option-parser.ts";
 import type { LockRuntimeJournal } from "../history/runtime-journal.ts";
 import { namespaceOf } from "../ipc/process-space.ts";
 import { dialSecure } from "../ipc/secure-socket.ts";
 import type { IpcServer } from "../ipc/server.ts";
 import { prepareDirectory } from "../journal/fs/directory.ts";
-import { quietly } from "../journal/fs/files.ts";
-import { isThere, markProcess, readBootId } from "../journal/fs/lock.ts";
+import { ignoreErrors } from "../journal/fs/files.ts";
+import { identifyProcess, isStillRunning, readBootId } from "../journal/fs/lock.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { randomId } from "../system/system.ts";
-import { pause } from "../system/waiting.ts";
+import { sleep } from "../system/waiting.ts";
 import { Database, onPrimary, type ThreadConnection, throwStoreError } from "./database.ts";
 import { isLoopback, NodeListener } from "./node-listener.ts";
-import { ownedError, PostgresJournal } from "./postgres-journal.ts";
-import { ReadAhead } from "./standby.ts";
+import { PostgresJournal, storeHeldError } from "./postgres-journal.ts";
+import { Standby } from "./standby.ts";
 import type { LeaderLease } from "./tables/leader-lease.ts";
 import { LogTable } from "./tables/log-table.ts";
 import { migrate, readSecret } from "./tables/schema.ts";
 
 /** A node's dependencies, apart from its settings. */
-export interface StoreNodeTools {
+export interface StoreNodeDeps {
   /** The real clock, even if timers use a virtual one. */
   readonly clock: Clock;
   readonly random: Random;
@@ -52,7 +52,7 @@ export interface StoreNodeTools {
 }
 
 /** How another thread can reach the leader. Plain data, so it can be cloned. */
-export interface OwnerRoute {
+export interface LeaderRoute {
   readonly owner: NetworkAddress;
   readonly secret: Uint8Array;
   /** How to look up a later leader's address. Undefined if only this thread can connect to the database. */
@@ -60,7 +60,7 @@ export interface OwnerRoute {
 }
 
 /** The leader, as published in `head.address`. */
-interface Owner extends NetworkAddress {
+interface LeaderAddress extends NetworkAddress {
   /** A random ID for its process. */
   readonly node: string;
   /** Identifies the machine, or the container if it has its own network. */
@@ -72,31 +72,31 @@ interface Owner extends NetworkAddress {
 /** The first message that a node sends each client. */
 interface Greeting {
   readonly node: string;
-  /** See `identify`. Missing if the node can't reach its database. */
+  /** See `identifyDatabase`. Missing if the node can't reach its database. */
   readonly database?: string;
   readonly application?: string;
   /** Whether an IPC session follows the greeting. */
   readonly isServing: boolean;
 }
 
-interface Reached {
+interface LeaderConnection {
   readonly epoch: number;
-  readonly owner: Owner;
+  readonly owner: LeaderAddress;
   readonly socket: Socket;
 }
 
-interface Failure {
+interface DialFailure {
   readonly epoch: number;
   readonly sinceMs: number;
-  readonly why: string;
+  readonly reason: string;
   readonly error: KronError;
 }
 
-const dialMs = 5_000;
+const dialTimeoutMs = 5_000;
 /** Long enough for a normal failover to finish without a warning. */
 const warnAfterMs = 3_000;
 /** Another process on this machine may be holding the port because it's about to become the leader. */
-const portMs = 500;
+const portRetryDelayMs = 500;
 /** How long a command waits for a leader that's starting or stopping, and how often it checks. */
 const servingWaitMs = 5_000;
 const servingCheckMs = 100;
@@ -112,47 +112,47 @@ export class StoreNode {
   readonly table: LogTable;
   #directory: string | undefined;
   readonly #settings: StoreSettings;
-  readonly #tools: StoreNodeTools;
+  readonly #deps: StoreNodeDeps;
   readonly #id: string;
   readonly #secret: Uint8Array;
   readonly #listener: NodeListener;
   readonly #loggedWarnings = new Set<string>();
   /** The lease from this process's most recent term. */
   #lease: LeaderLease | undefined;
-  #readAhead: ReadAhead | undefined;
+  #standby: Standby | undefined;
   /** The epoch of the last leader that this process connected to. */
   #joinedEpoch = 0;
   /** A leader whose lease can be ignored, because it has exited or is using a different database. */
-  #endedEpoch: number | undefined;
+  #exitedEpoch: number | undefined;
   /** Set while the leader is unreachable. */
-  #failure: Failure | undefined;
+  #failure: DialFailure | undefined;
 
-  private constructor(database: Database, secret: Uint8Array, settings: StoreSettings, tools: StoreNodeTools) {
+  private constructor(database: Database, secret: Uint8Array, settings: StoreSettings, deps: StoreNodeDeps) {
     this.table = new LogTable(database, settings.schema, settings.leaseMs);
     this.#settings = settings;
-    this.#tools = tools;
-    this.#id = randomId(tools.random);
+    this.#deps = deps;
+    this.#id = randomId(deps.random);
     this.#secret = secret;
-    const introduce = async () => ({
+    const createGreeting = async () => ({
       node: this.#id,
-      application: applicationOf(settings),
-      database: await identify(this.table).catch(() => undefined),
+      application: applicationName(settings),
+      database: await identifyDatabase(this.table).catch(() => undefined),
     });
-    this.#listener = new NodeListener({ listen: settings.listen, database, secret, introduce });
+    this.#listener = new NodeListener({ listen: settings.listen, database, secret, createGreeting });
   }
 
   /**
    * Connects to the database and creates any missing tables. Rejects with `KRON_STORE_FAILED`, `KRON_STORE_UNUSABLE` or
    * `KRON_DIR_UNUSABLE`.
    */
-  static async open(settings: StoreSettings, tools: StoreNodeTools): Promise<StoreNode> {
-    const database = Database.openReserved(settings.place);
+  static async open(settings: StoreSettings, deps: StoreNodeDeps): Promise<StoreNode> {
+    const database = Database.openReserved(settings.connection);
     try {
       const { schema } = settings;
-      const find = () => (tools.isNewRefused ? readSecret(database, schema) : migrate(database, settings, tools));
-      const secret = await database.whenThere(find, tools.signal);
-      if (secret === undefined) throw noTables(schema);
-      return new StoreNode(database, secret, settings, tools);
+      const find = () => (deps.isNewRefused ? readSecret(database, schema) : migrate(database, settings, deps));
+      const secret = await database.retryWhileUnavailable(find, deps.signal);
+      if (secret === undefined) throw noTablesError(schema);
+      return new StoreNode(database, secret, settings, deps);
     } catch (error) {
       await database.close();
       throw error;
@@ -161,26 +161,26 @@ export class StoreNode {
 
   /** This process's private directory, created on first use. Throws `KRON_DIR_UNUSABLE`. */
   get directory(): string {
-    this.#directory ??= makeDirectory();
+    this.#directory ??= createDirectory();
     return this.#directory;
   }
 
   /** Makes this process available as a standby. CLI commands don't call this. */
-  offerToRead(logger: Logger): ReadAhead {
-    this.#readAhead = new ReadAhead({
+  offerAsStandby(logger: Logger): Standby {
+    this.#standby = new Standby({
       table: this.table,
       directory: this.directory,
       id: this.#id,
-      clock: this.#tools.clock,
+      clock: this.#deps.clock,
       logger,
     });
-    return this.#readAhead;
+    return this.#standby;
   }
 
   /** The log's location, for CLI commands. Undefined if the store was given as a pool, which only the application can use. */
   get log(): { readonly url: string; readonly schema: string } | undefined {
-    const { place, schema } = this.#settings;
-    return typeof place === "string" ? { url: place, schema } : undefined;
+    const { connection, schema } = this.#settings;
+    return typeof connection === "string" ? { url: connection, schema } : undefined;
   }
 
   /**
@@ -188,7 +188,7 @@ export class StoreNode {
    * `KRON_LISTEN_FAILED` or `KRON_DIR_UNUSABLE`.
    */
   readonly lockJournal: LockRuntimeJournal = async (options) => {
-    await this.#requireFree();
+    await this.#requireNoLeader();
     prepareDirectory(this.directory, options.disk);
     // While the directory is locked, its files are restored if a temp cleaner deletes them.
     const directoryLock = options.acquireLock?.(this.directory);
@@ -200,11 +200,11 @@ export class StoreNode {
     };
     try {
       const address = JSON.stringify(await this.#listen());
-      const locked = await PostgresJournal.lock(this.table, this.#endedEpoch, options, address, this.#readAhead);
+      const locked = await PostgresJournal.lock(this.table, this.#exitedEpoch, options, address, this.#standby);
       const { lease, recover, abandon } = locked;
       this.#lease = lease;
       this.#failure = undefined;
-      stopHeartbeat = this.#tools.startHeartbeat?.(lease, this.table.database.forThread());
+      stopHeartbeat = this.#deps.startHeartbeat?.(lease, this.table.database.forThread());
       return {
         ...locked,
         abandon: () => Promise.resolve(abandon()).finally(release),
@@ -220,16 +220,16 @@ export class StoreNode {
     }
   };
 
-  async #requireFree(): Promise<void> {
-    const { epoch, isOwned } = await this.table.head();
-    if (isOwned && epoch !== this.#endedEpoch) throw ownedError();
+  async #requireNoLeader(): Promise<void> {
+    const { epoch, hasLeader } = await this.table.head();
+    if (hasLeader && epoch !== this.#exitedEpoch) throw storeHeldError();
   }
 
-  async #listen(): Promise<Owner> {
+  async #listen(): Promise<LeaderAddress> {
     const listens = await this.#listener.open().catch(async (error: unknown) => {
       if (!isKronError(error)) throwStoreError(error);
-      await pause(this.#tools.clock, portMs);
-      await this.#requireFree();
+      await sleep(this.#deps.clock, portRetryDelayMs);
+      await this.#requireNoLeader();
       throw error;
     });
     const { advertise } = this.#settings;
@@ -247,7 +247,12 @@ export class StoreNode {
     const lease = this.#lease;
     if (server !== undefined) this.#listener.serve(server);
     // The delay avoids a tight loop if this process becomes the leader again and fails the same way.
-    else this.#tools.clock.wakeAfter(portMs, () => lease?.lose("Other processes can't connect to this one"), false);
+    else
+      this.#deps.clock.wakeAfter(
+        portRetryDelayMs,
+        () => lease?.lose("Other processes can't connect to this one"),
+        false,
+      );
   }
 
   stopServing(): void {
@@ -268,7 +273,7 @@ export class StoreNode {
    * Connects to the leader, and also returns what `dialSecure` needs to open another connection. The socket is destroyed when the leader
    * loses its lease or is replaced. Rejects with `KRON_UNREACHABLE` or `KRON_STORE_FAILED`.
    */
-  async dial(): Promise<OwnerRoute & { readonly socket: Socket }> {
+  async dial(): Promise<LeaderRoute & { readonly socket: Socket }> {
     const found = await this.#reach();
     if (found === undefined) throw this.unreachable;
     this.#joinedEpoch = found.epoch;
@@ -287,12 +292,12 @@ export class StoreNode {
       if (socket.destroyed) return;
       // A database outage says nothing about the leader, so keep the connection.
       const head = await this.table.head().catch(() => undefined);
-      if (head !== undefined && (head.epoch !== epoch || !head.isOwned)) socket.destroy();
+      if (head !== undefined && (head.epoch !== epoch || !head.hasLeader)) socket.destroy();
       if (socket.destroyed) return;
-      if (head !== undefined) this.#readAhead?.note(head.reader);
+      if (head !== undefined) this.#standby?.onHeadPolled(head.reader);
       this.#watchLeader(epoch, socket);
     };
-    this.#tools.clock.wakeAfter(Math.ceil(this.table.leaseMs / 4), () => void check(), false);
+    this.#deps.clock.wakeAfter(Math.ceil(this.table.leaseMs / 4), () => void check(), false);
   }
 
   /** Opens a connection to the leader for a command; undefined if there's no leader. Rejects as `dial` does. */
@@ -301,62 +306,63 @@ export class StoreNode {
   }
 
   /** Like `#reach`, but waits for a leader that's starting or stopping. */
-  async #reachWhenServing(): Promise<Reached | undefined> {
-    const { clock } = this.#tools;
-    const untilMs = clock.monotonicMs() + servingWaitMs;
+  async #reachWhenServing(): Promise<LeaderConnection | undefined> {
+    const { clock } = this.#deps;
+    const deadlineMs = clock.monotonicMs() + servingWaitMs;
     for (let isFirst = true; ; isFirst = false) {
       try {
         const found = await this.#reach();
         // There is briefly no leader during a failover.
-        if (found !== undefined || isFirst || clock.monotonicMs() >= untilMs) return found;
+        if (found !== undefined || isFirst || clock.monotonicMs() >= deadlineMs) return found;
       } catch (error) {
-        const isChanging = this.#failure?.why === notServing && this.#failure.error === error;
-        if (!isChanging || clock.monotonicMs() >= untilMs) throw error;
+        const isChanging = this.#failure?.reason === notServing && this.#failure.error === error;
+        if (!isChanging || clock.monotonicMs() >= deadlineMs) throw error;
       }
-      await pause(clock, servingCheckMs);
+      await sleep(clock, servingCheckMs);
     }
   }
 
   /** Returns the epoch of a leader whose lease can be ignored, if any. */
-  async endedOwner(): Promise<number | undefined> {
+  async findExitedLeader(): Promise<number | undefined> {
     // An unreachable leader may still be alive.
     (await this.#reach().catch(() => undefined))?.socket.destroy();
-    return this.#endedEpoch;
+    return this.#exitedEpoch;
   }
 
   /** Connects to the leader. Resolves to undefined if there is none, or if it has exited. */
-  async #reach(): Promise<Reached | undefined> {
-    const { epoch, address, isOwned } = await this.table.head();
-    if (!isOwned || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
-    if (!isOwned || address === undefined) return undefined;
-    const owner = JSON.parse(address) as Owner;
+  async #reach(): Promise<LeaderConnection | undefined> {
+    const { epoch, address, hasLeader } = await this.table.head();
+    if (!hasLeader || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
+    if (!hasLeader || address === undefined) return undefined;
+    const leader = JSON.parse(address) as LeaderAddress;
     // We can find our own ID here if we missed the response when acquiring the log, or failed to release it.
-    const socket = owner.node === this.#id ? undefined : await this.#connect(epoch, owner);
+    const socket = leader.node === this.#id ? undefined : await this.#connect(epoch, leader);
     this.#failure = undefined;
-    if (socket === undefined) this.#endedEpoch = epoch;
-    return socket && { epoch, owner, socket };
+    if (socket === undefined) this.#exitedEpoch = epoch;
+    return socket && { epoch, owner: leader, socket };
   }
 
   /** Resolves to undefined if the leader has exited or is using a different database. */
-  async #connect(epoch: number, owner: Owner): Promise<Socket | undefined> {
-    const answer = await this.#greet(owner, owner.node);
-    if (answer.socket === undefined) {
-      if (await this.#hasEnded(epoch, owner, answer.kind)) return undefined;
-      throw this.#noteFailure(epoch, owner, answer.why, networkHint(owner));
+  async #connect(epoch: number, leader: LeaderAddress): Promise<Socket | undefined> {
+    const result = await this.#greet(leader, leader.node);
+    if (result.socket === undefined) {
+      if (await this.#hasExited(epoch, leader, result.kind)) return undefined;
+      throw this.#recordFailure(epoch, leader, result.reason, networkHint(leader));
     }
-    const { socket, greeting } = answer;
+    const { socket, greeting } = result;
     try {
       const hint = "Try again in a moment";
-      if (greeting.database === undefined) throw this.#noteFailure(epoch, owner, "it can't reach the database", hint);
-      if (greeting.database !== (await identify(this.table))) {
+      if (greeting.database === undefined)
+        throw this.#recordFailure(epoch, leader, "it can't reach the database", hint);
+      if (greeting.database !== (await identifyDatabase(this.table))) {
         const copy =
           "This database is a copy of one that another process is using, so its timers are now running in both places";
-        this.#warnOnce({ original: addressText(owner) }, copy);
+        this.#warnOnce({ original: formatAddress(leader) }, copy);
         socket.destroy();
         return undefined;
       }
-      if (!greeting.isServing || socket.destroyed) throw this.#noteFailure(epoch, owner, notServing, hint);
-      this.#compareApplications(greeting);
+      if (!greeting.isServing || socket.destroyed) throw this.#recordFailure(epoch, leader, notServing, hint);
+      this.#warnIfSchemaShared(greeting);
       return socket;
     } catch (error) {
       socket.destroy();
@@ -364,16 +370,16 @@ export class StoreNode {
     }
   }
 
-  async #greet(address: NetworkAddress, node: string): Promise<Answer> {
+  async #greet(address: NetworkAddress, node: string): Promise<DialResult> {
     try {
-      const { socket, greeting: text } = await dialSecure(address, this.#secret, this.#tools.clock, dialMs);
+      const { socket, greeting: text } = await dialSecure(address, this.#secret, this.#deps.clock, dialTimeoutMs);
       const greeting = JSON.parse(text) as Greeting;
       if (greeting.node === node) return { kind: "greeted", socket, greeting };
       socket.destroy();
-      return { kind: "other", why: "a different process is listening there" };
+      return { kind: "other", reason: "a different process is listening there" };
     } catch (error) {
       const isRefused = isKronError(error) && codeOf(error.cause) === "ECONNREFUSED";
-      return { kind: isRefused ? "refused" : "failed", why: messageOf(error) };
+      return { kind: isRefused ? "refused" : "failed", reason: messageOf(error) };
     }
   }
 
@@ -381,55 +387,59 @@ export class StoreNode {
    * Whether the leader has stopped listening, so there's no need to wait for its lease to expire. We can only tell if the address is known
    * to be right: the leader is on this machine, or we've reached it there before.
    */
-  async #hasEnded(epoch: number, { machine, listens, node }: Owner, found: Answer["kind"]): Promise<boolean> {
+  async #hasExited(
+    epoch: number,
+    { machine, listens, node }: LeaderAddress,
+    found: DialResult["kind"],
+  ): Promise<boolean> {
     if (machine !== machineId()) return epoch === this.#joinedEpoch && found === "refused";
     const here = listens === undefined ? undefined : await this.#greet(listens, node);
     here?.socket?.destroy();
     return ["refused", "other"].includes(here?.kind ?? found);
   }
 
-  #noteFailure(epoch: number, owner: Owner, why: string, hint: string): KronError {
-    const nowMs = this.#tools.clock.monotonicMs();
-    const message = `Cannot reach the leader at ${addressText(owner)}: ${why}`;
+  #recordFailure(epoch: number, leader: LeaderAddress, reason: string, hint: string): KronError {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const message = `Cannot reach the leader at ${formatAddress(leader)}: ${reason}`;
     const error = new KronError("KRON_UNREACHABLE", message, { hint });
-    this.#failure = { epoch, sinceMs: this.#failure?.sinceMs ?? nowMs, why, error };
+    this.#failure = { epoch, sinceMs: this.#failure?.sinceMs ?? nowMs, reason, error };
     if (nowMs - this.#failure.sinceMs > warnAfterMs) this.#warnOnce({ code: error.code, hint }, message);
     return error;
   }
 
-  #compareApplications({ application: theirs }: Greeting): void {
-    const own = this.#tools.logger && applicationOf(this.#settings);
+  #warnIfSchemaShared({ application: theirs }: Greeting): void {
+    const own = this.#deps.logger && applicationName(this.#settings);
     if (own === undefined || theirs === undefined || own === theirs) return;
     const message = `The apps "${own}" and "${theirs}" are both using schema ${this.table.schema}, so they share timers and tasks`;
     this.#warnOnce({ hint: twoApplicationsHint }, message);
   }
 
   #warnOnce(fields: object, message: string): void {
-    if (!this.#loggedWarnings.has(message)) this.#tools.logger?.warn({ ...fields }, message);
+    if (!this.#loggedWarnings.has(message)) this.#deps.logger?.warn({ ...fields }, message);
     this.#loggedWarnings.add(message);
   }
 
   /** Closes the database connections and removes the directory. */
   async close(): Promise<void> {
     this.stopServing();
-    await this.#readAhead?.close();
+    await this.#standby?.close();
     await this.table.database.close();
     const directory = this.#directory;
-    if (directory !== undefined) quietly(() => rmSync(directory, { recursive: true, force: true }));
+    if (directory !== undefined) ignoreErrors(() => rmSync(directory, { recursive: true, force: true }));
   }
 }
 
 /** The result of dialing a leader's address. */
-type Answer =
+type DialResult =
   | { readonly kind: "greeted"; readonly socket: Socket; readonly greeting: Greeting }
-  | { readonly kind: "refused" | "other" | "failed"; readonly socket?: undefined; readonly why: string };
+  | { readonly kind: "refused" | "other" | "failed"; readonly socket?: undefined; readonly reason: string };
 
 /** The hint for a process that may be sharing its schema by accident. */
 export const twoApplicationsHint =
   "Give each app its own schema with store.schema. If they're the same app, set the same store.application in all of its processes";
 
 /** The error for a database that Kron hasn't been set up in. */
-export function noTables(schema: string): KronError {
+export function noTablesError(schema: string): KronError {
   return new KronError("KRON_STORE_UNUSABLE", `No Kron tables found in schema ${schema}`, {
     hint: "Start your app or run `kron store migrate` to create them, or choose another schema with ?kron_schema= in the URL",
   });
@@ -440,16 +450,16 @@ export function noTables(schema: string): KronError {
  * start time. The string therefore changes on every server restart, and must be read again for each comparison. Rejects with
  * `KRON_STORE_FAILED`.
  */
-async function identify({ database, schema }: LogTable): Promise<string> {
+async function identifyDatabase({ database, schema }: LogTable): Promise<string> {
   const table = `"${schema}".head`;
   const text = `select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), oid, '${table}'::regclass::oid) as identity
     from pg_database where datname = current_database() and ${onPrimary(table)}`;
   return String((await database.query(text).catch(throwStoreError)).rows[0]?.identity);
 }
 
-function networkHint({ host, port, machine, listens }: Owner): string {
+function networkHint({ host, port, machine, listens }: LeaderAddress): string {
   if (listens !== undefined) {
-    return `That address is the leader's store.advertise option. Make sure it routes to ${addressText(listens)}, where the leader is listening, and isn't blocked by a firewall`;
+    return `That address is the leader's store.advertise option. Make sure it routes to ${formatAddress(listens)}, where the leader is listening, and isn't blocked by a firewall`;
   }
   const options =
     'Set store.listen in each process, for example to "0.0.0.0:7381", and set store.advertise if other processes reach it at a different address';
@@ -460,13 +470,13 @@ function networkHint({ host, port, machine, listens }: Owner): string {
 }
 
 /** The `application` option, or else the name in the program's `package.json`. */
-function applicationOf({ application }: StoreSettings): string | undefined {
+function applicationName({ application }: StoreSettings): string | undefined {
   let name = application;
   // For a binary such as `next`, use the package that installed it.
-  let folder = process.argv[1]?.split(`${sep}node_modules${sep}`)[0] ?? process.cwd();
-  for (; name === undefined && folder !== dirname(folder); folder = dirname(folder)) {
-    quietly(() => {
-      name = JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).name;
+  let directory = process.argv[1]?.split(`${sep}node_modules${sep}`)[0] ?? process.cwd();
+  for (; name === undefined && directory !== dirname(directory); directory = dirname(directory)) {
+    ignoreErrors(() => {
+      name = JSON.parse(readFileSync(join(directory, "package.json"), "utf8")).name;
     });
   }
   return name;
@@ -477,9 +487,9 @@ function machineId(): string {
 }
 
 /** Creates a private directory, and removes any left behind by killed processes. */
-function makeDirectory(): string {
-  const { pid, startTicks } = markProcess(process.pid);
-  quietly(removeAbandoned);
+function createDirectory(): string {
+  const { pid, startTicks } = identifyProcess(process.pid);
+  ignoreErrors(removeAbandoned);
   try {
     return mkdtempSync(join(tmpdir(), `${directoryPrefix}${pid}-${startTicks}-`));
   } catch (cause) {
@@ -494,7 +504,7 @@ function removeAbandoned(): void {
   for (const name of readdirSync(tmpdir())) {
     if (!name.startsWith(directoryPrefix)) continue;
     const [pid, startTicks] = name.slice(directoryPrefix.length).split("-").map(Number);
-    if (pid === undefined || startTicks === undefined || isThere({ pid, startTicks })) continue;
-    quietly(() => rmSync(join(tmpdir(), name), { recursive: true, force: true }));
+    if (pid === undefined || startTicks === undefined || isStillRunning({ pid, startTicks })) continue;
+    ignoreErrors(() => rmSync(join(tmpdir(), name), { recursive: true, force: true }));
   }
 }

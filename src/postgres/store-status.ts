@@ -2,10 +2,10 @@
 
 import { type Database, throwStoreError } from "./database.ts";
 import { LogTable } from "./tables/log-table.ts";
-import { findCopy } from "./tables/snapshots.ts";
+import { findSnapshot } from "./tables/snapshots.ts";
 
 /** A summary of a store. */
-export interface StoreFacts {
+export interface StoreSummary {
   readonly schema: string;
   /** Total size of the tables and their indexes. */
   readonly bytes: number;
@@ -27,24 +27,24 @@ export interface StoreProblem {
   readonly hint: string;
 }
 
-const versionMin = 12;
+const minVersion = 12;
 
 /** Summarizes the store. Rejects with `KRON_STORE_FAILED`. */
-export async function readStoreFacts(database: Database, schema: string): Promise<StoreFacts> {
+export async function readStoreSummary(database: Database, schema: string): Promise<StoreSummary> {
   const text = `select sum(pg_total_relation_size(c.oid))::text as bytes from pg_class c
     join pg_namespace n on n.oid = c.relnamespace where n.nspname = $1 and c.relkind = 'r'`;
   const { rows } = await database.query(text, [schema]).catch(throwStoreError);
   const table = new LogTable(database, schema, 0);
-  const { epoch, address, isOwned } = await table.head();
+  const { epoch, address, hasLeader } = await table.head();
   const { host, port } = JSON.parse(address ?? "{}") as { host?: string; port?: number };
-  const owner = isOwned && host !== undefined ? `${host}:${port}` : null;
+  const owner = hasLeader && host !== undefined ? `${host}:${port}` : null;
   return {
     schema,
     bytes: Number(rows[0]?.bytes ?? 0),
     owner,
     epoch,
     entries: await table.lastSeq(),
-    copiedEntries: (await findCopy(table))?.seq ?? 0,
+    copiedEntries: (await findSnapshot(table))?.seq ?? 0,
   };
 }
 
@@ -60,10 +60,10 @@ export async function findProblems(database: Database): Promise<StoreProblem[]> 
     .catch(throwStoreError);
   const { version, commit, fsync, pages, names, standbys } = rows[0] ?? {};
   const problems: (StoreProblem | false)[] = [
-    Number(version) < versionMin && {
+    Number(version) < minVersion && {
       name: "version",
       isGrave: false,
-      message: `PostgreSQL ${version} is older than ${versionMin}`,
+      message: `PostgreSQL ${version} is older than ${minVersion}`,
       hint: "Upgrade the server",
     },
     commit === "off" && {

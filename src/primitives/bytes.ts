@@ -11,10 +11,10 @@ export function copyBytes(source: DataView, from: number, target: DataView, at: 
 }
 
 /** Whether two views have the same `length` bytes at the given offsets. */
-export function sameBytes(one: DataView, at: number, other: DataView, from: number, length: number): boolean {
+export function sameBytes(a: DataView, at: number, b: DataView, from: number, length: number): boolean {
   let i = 0;
-  for (; i + 4 <= length; i += 4) if (one.getInt32(at + i) !== other.getInt32(from + i)) return false;
-  for (; i < length; i++) if (one.getUint8(at + i) !== other.getUint8(from + i)) return false;
+  for (; i + 4 <= length; i += 4) if (a.getInt32(at + i) !== b.getInt32(from + i)) return false;
+  for (; i < length; i++) if (a.getUint8(at + i) !== b.getUint8(from + i)) return false;
   return true;
 }
 
@@ -50,22 +50,23 @@ function writeWide(text: string, from: number, target: DataView, at: number): nu
       target.setUint8(to++, code);
       continue;
     }
-    const more = code < 0x800 ? 1 : code < 0x1_0000 ? 2 : 3;
-    target.setUint8(to++, ((0xff00 >> (more + 1)) & 0xff) | (code >> (6 * more)));
-    for (let shift = 6 * (more - 1); shift >= 0; shift -= 6) target.setUint8(to++, 0x80 | ((code >> shift) & 0x3f));
+    const continuationBytes = code < 0x800 ? 1 : code < 0x1_0000 ? 2 : 3;
+    target.setUint8(to++, ((0xff00 >> (continuationBytes + 1)) & 0xff) | (code >> (6 * continuationBytes)));
+    for (let shift = 6 * (continuationBytes - 1); shift >= 0; shift -= 6)
+      target.setUint8(to++, 0x80 | ((code >> shift) & 0x3f));
   }
   return to;
 }
 
 /** The longest string that's decoded with a single `fromCharCode` call. */
-const shortTextMax = 255;
+const maxFastDecodeLength = 255;
 /** Scratch arrays for decoding, one per length, since resizing an array is slow. */
 const unitLists: number[][] = [];
 
 /** Decodes what `writeUtf8` wrote to `bytes[from..to)`. */
 export function readUtf8(bytes: DataView, from: number, to: number): string {
   const length = to - from;
-  if (length > shortTextMax) return readWide(bytes, from, to);
+  if (length > maxFastDecodeLength) return readWide(bytes, from, to);
   unitLists[length] ??= Array.from({ length }, () => 0);
   const units = unitLists[length];
   for (let i = 0; i < length; i++) {
@@ -82,9 +83,9 @@ function readWide(bytes: DataView, from: number, to: number): string {
   let at = from;
   while (at < to) {
     const first = bytes.getUint8(at++);
-    const more = first < 0x80 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : 3;
-    let code = more === 0 ? first : first & (0x3f >> more);
-    for (let i = 0; i < more; i++) code = (code << 6) | (bytes.getUint8(at++) & 0x3f);
+    const continuationBytes = first < 0x80 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : 3;
+    let code = continuationBytes === 0 ? first : first & (0x3f >> continuationBytes);
+    for (let i = 0; i < continuationBytes; i++) code = (code << 6) | (bytes.getUint8(at++) & 0x3f);
     text += String.fromCodePoint(code);
   }
   return text;

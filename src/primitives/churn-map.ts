@@ -7,7 +7,7 @@
  */
 
 /** An insertion-ordered map. Entries may be deleted during iteration, but not added. */
-export class BusyMap<Key, Value> {
+export class ChurnMap<Key, Value> {
   #map = new Map<Key, Value>();
   #deleted = 0;
   #first: Key | undefined;
@@ -40,10 +40,10 @@ export class BusyMap<Key, Value> {
   delete(key: Key): boolean {
     // Looking up an object assigns it a hash, which is slower than this check.
     if (this.#map.size === 0) return false;
-    const wasThere = this.#map.delete(key);
-    if (wasThere) this.#deleted += 1;
+    const wasPresent = this.#map.delete(key);
+    if (wasPresent) this.#deleted += 1;
     if (key === this.#first) this.#first = undefined;
-    return wasThere;
+    return wasPresent;
   }
 
   clear(): void {
@@ -75,14 +75,14 @@ export class BusyMap<Key, Value> {
   }
 }
 
-/** A `NumberMap` tolerates this many deleted entries regardless of its size, so that a small one isn't compacted on every change. */
-const gapsMin = 64;
+/** A `SortedIntMap` tolerates this many deleted entries regardless of its size, so that a small one isn't compacted on every change. */
+const minGaps = 64;
 
 /**
- * A `BusyMap` for mostly ascending integer keys, such as run IDs. They're stored in a sorted array, and a lookup is usually adjacent to the
+ * A `ChurnMap` for mostly ascending integer keys, such as run IDs. They're stored in a sorted array, and a lookup is usually adjacent to the
  * previous one. Only out-of-order keys go in a map, and they come last in iteration.
  */
-export class NumberMap<Value extends object> {
+export class SortedIntMap<Value extends object> {
   #keys: number[] = [];
   /** Undefined where an entry was deleted. */
   #values: (Value | undefined)[] = [];
@@ -91,57 +91,57 @@ export class NumberMap<Value extends object> {
   #first = 0;
   /** The index of the last lookup. */
   #found = 0;
-  readonly #others = new BusyMap<number, Value>();
+  readonly #outOfOrder = new ChurnMap<number, Value>();
 
   get size(): number {
-    return this.#count + this.#others.size;
+    return this.#count + this.#outOfOrder.size;
   }
 
   get(key: number): Value | undefined {
-    const at = this.#placeOf(key);
-    return at < 0 ? this.#others.get(key) : this.#values[at];
+    const at = this.#indexOf(key);
+    return at < 0 ? this.#outOfOrder.get(key) : this.#values[at];
   }
 
   set(key: number, value: Value): void {
-    if (this.#keys.length > 2 * this.#count + gapsMin) this.#closeGaps();
+    if (this.#keys.length > 2 * this.#count + minGaps) this.#compact();
     const keys = this.#keys;
     const isLast = keys.length === 0 || key > (keys[keys.length - 1] as number);
-    if (isLast && this.#others.get(key) === undefined) {
+    if (isLast && this.#outOfOrder.get(key) === undefined) {
       keys.push(key);
       this.#values.push(value);
       this.#count += 1;
       return;
     }
-    const at = this.#placeOf(key);
-    if (at < 0) this.#others.set(key, value);
+    const at = this.#indexOf(key);
+    if (at < 0) this.#outOfOrder.set(key, value);
     else this.#values[at] = value;
   }
 
   delete(key: number): void {
-    const at = this.#placeOf(key);
+    const at = this.#indexOf(key);
     if (at < 0) {
-      this.#others.delete(key);
+      this.#outOfOrder.delete(key);
       return;
     }
     this.#values[at] = undefined;
     this.#count -= 1;
-    if (this.#count === 0 && this.#keys.length > gapsMin) this.#closeGaps();
+    if (this.#count === 0 && this.#keys.length > minGaps) this.#compact();
   }
 
   /** Returns the first value in iteration order in constant time, or undefined if the map is empty. */
   first(): Value | undefined {
-    if (this.#count === 0) return this.#others.get(this.#others.first() ?? 0);
+    if (this.#count === 0) return this.#outOfOrder.get(this.#outOfOrder.first() ?? 0);
     while (this.#values[this.#first] === undefined) this.#first += 1;
     return this.#values[this.#first];
   }
 
   *values(): Generator<Value, void> {
     for (const value of this.#values) if (value !== undefined) yield value;
-    yield* this.#others.values();
+    yield* this.#outOfOrder.values();
   }
 
   /** Returns a key's index in the arrays, or -1. */
-  #placeOf(key: number): number {
+  #indexOf(key: number): number {
     const keys = this.#keys;
     let last = keys.length - 1;
     if (this.#count === 0 || key > (keys[last] as number) || key < (keys[this.#first] as number)) return -1;
@@ -157,7 +157,7 @@ export class NumberMap<Value extends object> {
     return keys[at] === key && this.#values[at] !== undefined ? at : -1;
   }
 
-  #closeGaps(): void {
+  #compact(): void {
     const keys = this.#keys;
     const values = this.#values;
     this.#keys = [];
@@ -173,8 +173,8 @@ export class NumberMap<Value extends object> {
 }
 
 /** An insertion-ordered set. Items may be deleted during iteration, but not added. */
-export class BusySet<Item> {
-  readonly #map = new BusyMap<Item, true>();
+export class ChurnSet<Item> {
+  readonly #map = new ChurnMap<Item, true>();
 
   get size(): number {
     return this.#map.size;

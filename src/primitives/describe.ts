@@ -1,6 +1,6 @@
 /** Formats untrusted values for messages: short, quoted, and with invisible and terminal control characters escaped. */
 
-const shownLengthMax = 60;
+const maxQuotedLength = 60;
 
 /** Control characters (C0, C1, DEL), line and paragraph separators, and Unicode bidirectional controls. */
 const unsafeClass = "\\u0000-\\u001f\\u007f-\\u009f\\u061c\\u200e\\u200f\\u2028-\\u202e\\u2066-\\u2069";
@@ -43,8 +43,8 @@ export function describe(value: unknown): string {
 }
 
 /** Quotes and escapes `text`, truncating it to `maxLength` characters (60 by default). */
-export function quote(text: string, maxLength = shownLengthMax): string {
-  return JSON.stringify(cutText(text, maxLength)).replace(unsafeEverywhere, escapeCharacter);
+export function quote(text: string, maxLength = maxQuotedLength): string {
+  return JSON.stringify(truncateText(text, maxLength)).replace(unsafeEverywhere, escapeCharacter);
 }
 
 /** Escapes a character, as in `\u001b`. */
@@ -61,12 +61,12 @@ function describeObject(value: object | null): string {
 }
 
 function constructorName(value: object): string {
-  const maker: unknown = value.constructor;
+  const ctor: unknown = value.constructor;
   // The name may come from untrusted data, so only echo it if it looks like a class name.
-  return typeof maker === "function" && /^[A-Za-z_$][\w$]{0,39}$/.test(maker.name) ? maker.name : "Object";
+  return typeof ctor === "function" && /^[A-Za-z_$][\w$]{0,39}$/.test(ctor.name) ? ctor.name : "Object";
 }
 
-/** Truncates `text` to `charsMax` UTF-16 code units plus `…`, without splitting a surrogate pair. */
-export function cutText(text: string, charsMax: number): string {
-  return text.length > charsMax ? `${text.slice(0, charsMax).replace(/[\ud800-\udbff]$/, "")}…` : text;
+/** Truncates `text` to `maxChars` UTF-16 code units plus `…`, without splitting a surrogate pair. */
+export function truncateText(text: string, maxChars: number): string {
+  return text.length > maxChars ? `${text.slice(0, maxChars).replace(/[\ud800-\udbff]$/, "")}…` : text;
 }

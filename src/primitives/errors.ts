@@ -57,11 +57,11 @@ export function isKronError(error: unknown, code?: KronErrorCode): error is Kron
 }
 
 /** Whether the error means that a request got no response, and so may or may not have taken effect. */
-export function isUnanswered(error: unknown): error is KronError {
+export function isMissingResponse(error: unknown): error is KronError {
   return isKronError(error) && ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"].includes(error.code);
 }
 
-/** Wraps an `isUnanswered` error from a write as `KRON_OUTCOME_UNKNOWN`. */
+/** Wraps an `isMissingResponse` error from a write as `KRON_OUTCOME_UNKNOWN`. */
 export function outcomeUnknown(cause: KronError): KronError {
   if (cause.code === "KRON_OUTCOME_UNKNOWN") return cause;
   const hint = "Check whether the change took effect before retrying. A job with an explicit ID is only created once";

@@ -1,19 +1,19 @@
 /** Handles deadlines that are noticed late because the process was suspended or its event loop was blocked. */
 
 /** A process that's merely busy notices deadlines sooner than this. */
-const lateMsMin = 100;
-const readMsMax = 1_000;
+const minStallMs = 100;
+const maxAllowanceMs = 1_000;
 
 /**
  * Returns how long to defer a deadline that was noticed `lateMs` late, from 0 to 1,000 ms. This gives us time to read any results that
  * arrived during the stall.
  */
-export function readingMs(lateMs: number): number {
-  return lateMs < lateMsMin ? 0 : Math.min(lateMs, readMsMax);
+export function stallAllowanceMs(lateMs: number): number {
+  return lateMs < minStallMs ? 0 : Math.min(lateMs, maxAllowanceMs);
 }
 
 /** Defers a queue of deadlines after a stall, so that pending results are read first. Times are monotonic. */
-export class ReadingTime {
+export class StallAllowance {
   #untilMs = 0;
 
   /** Returns when to call `dueUntilMs`, given that the earliest deadline is `dueMs`. */
@@ -26,7 +26,7 @@ export class ReadingTime {
    * since the process may have stalled again.
    */
   dueUntilMs(dueMs: number, nowMs: number): number {
-    if (dueMs > this.#untilMs) this.#untilMs = nowMs + readingMs(nowMs - dueMs);
+    if (dueMs > this.#untilMs) this.#untilMs = nowMs + stallAllowanceMs(nowMs - dueMs);
     return nowMs < this.#untilMs ? 0 : this.#untilMs;
   }
 }

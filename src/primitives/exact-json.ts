@@ -1,6 +1,6 @@
 /** Guards against silent data loss in JSON. `JSON.parse` rounds large integers, such as 64-bit IDs. */
 
-import { cutText } from "./describe.ts";
+import { truncateText } from "./describe.ts";
 import { KronError } from "./errors.ts";
 
 /**
@@ -24,7 +24,7 @@ export function checkIntegers(text: string): void {
   for (const [token] of text.matchAll(tokens)) {
     if (token === '"') isInString = !isInString;
     if (isInString || !/^-?\d{16,}$/.test(token) || isExact(token)) continue;
-    const shown = cutText(token, 40);
+    const shown = truncateText(token, 40);
     throw new KronError("KRON_PAYLOAD_INVALID", `Expected JSON integers to fit in 53 bits, got ${shown}`, {
       hint: `Pass it as a string: "${shown}"`,
     });

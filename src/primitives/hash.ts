@@ -38,25 +38,25 @@ export function keyedHash(text: string, key: Uint32Array, hash: Uint32Array): vo
     v3 ^= word;
     for (let round = step > last ? 4 : 2; round > 0; round--) {
       v0 = (v0 + v1) | 0;
-      v1 = rotated(v1, 5) ^ v0;
+      v1 = rotateLeft(v1, 5) ^ v0;
       v2 = (v2 + v3) | 0;
-      v3 = rotated(v3, 8) ^ v2;
-      v0 = (rotated(v0, 16) + v3) | 0;
-      v3 = rotated(v3, 7) ^ v0;
+      v3 = rotateLeft(v3, 8) ^ v2;
+      v0 = (rotateLeft(v0, 16) + v3) | 0;
+      v3 = rotateLeft(v3, 7) ^ v0;
       v2 = (v2 + v1) | 0;
-      v1 = rotated(v1, 13) ^ v2;
-      v2 = rotated(v2, 16);
+      v1 = rotateLeft(v1, 13) ^ v2;
+      v2 = rotateLeft(v2, 16);
     }
     v0 ^= word;
     if (step > last) hash[step - last - 1] = v1 ^ v3;
   }
 }
 
-function rotated(word: number, bits: number): number {
+function rotateLeft(word: number, bits: number): number {
   return (word << bits) | (word >>> (32 - bits));
 }
 
 /** Returns a 12-bit hash of a task's name, enough to tell nearly all tasks apart. Tombstones store it instead of the name. */
-export function taskCheckOf(task: string | undefined): number {
+export function taskHashOf(task: string | undefined): number {
   return stableHash(task ?? "") & 0xfff;
 }

@@ -1,18 +1,18 @@
 /** Longer words aren't compared, since the cost is the product of the two lengths. */
-const wordLengthMax = 64;
+const maxWordLength = 64;
 
 /**
  * Returns the closest candidate, ignoring case, or undefined if it needs more than one edit per three letters. An edit inserts, deletes, or
  * replaces a letter, or swaps two adjacent ones.
  */
 export function nearestWord(word: string, candidates: Iterable<string>): string | undefined {
-  if (word.length === 0 || word.length > wordLengthMax) return undefined;
+  if (word.length === 0 || word.length > maxWordLength) return undefined;
   const wanted = word.toLowerCase();
   let nearest: string | undefined;
   let fewest = Math.floor(word.length / 3) + 1;
   for (const candidate of candidates) {
     if (Math.abs(candidate.length - word.length) >= fewest) continue;
-    const edits = editCount(wanted, candidate.toLowerCase());
+    const edits = editDistance(wanted, candidate.toLowerCase());
     if (edits < fewest) {
       fewest = edits;
       nearest = candidate;
@@ -21,14 +21,14 @@ export function nearestWord(word: string, candidates: Iterable<string>): string 
   return nearest;
 }
 
-/** Returns a "Did you mean" hint for the closest candidate, formatted by `show`, or undefined if none is close enough. */
+/** Returns a "Did you mean" hint for the closest candidate, formatted by `format`, or undefined if none is close enough. */
 export function didYouMean(
   word: string,
   candidates: Iterable<string>,
-  show: (candidate: string) => string = String,
+  format: (candidate: string) => string = String,
 ): string | undefined {
-  const meant = nearestWord(word, candidates);
-  return meant === undefined ? undefined : `Did you mean ${show(meant)}?`;
+  const suggestion = nearestWord(word, candidates);
+  return suggestion === undefined ? undefined : `Did you mean ${format(suggestion)}?`;
 }
 
 /** Like `didYouMean`, for run IDs. Ignores `run_` and leading zeros, which people tend to omit. */
@@ -39,7 +39,7 @@ export function didYouMeanRun(word: string, runIds: Iterable<string>): string | 
 }
 
 /** The restricted Damerau-Levenshtein distance, in which no letter is edited twice. */
-function editCount(from: string, to: string): number {
+function editDistance(from: string, to: string): number {
   let beforeLast: number[] = [];
   let last = Array.from({ length: to.length + 1 }, (_, column) => column);
   for (let row = 1; row <= from.length; row += 1) {

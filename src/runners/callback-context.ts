@@ -3,11 +3,11 @@
 import { inspect } from "node:util";
 import { splitScopedId, tenantOf } from "../core/model/ids.ts";
 import { wellFormed } from "../core/model/logged-error.ts";
-import { checkPayload, copyPayload, givenPayload } from "../core/model/payload.ts";
+import { checkPayload, copyPayload, fromLoggedPayload } from "../core/model/payload.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
-import type { AttemptHandle, AttemptOrder, Clock, ToDate } from "../ports.ts";
-import { cutText, describe } from "../primitives/describe.ts";
-import { outsideRequests } from "../system/async-context.ts";
+import type { AttemptHandle, AttemptSpec, Clock, ToDate } from "../ports.ts";
+import { describe, truncateText } from "../primitives/describe.ts";
+import { runInRootContext } from "../system/async-context.ts";
 
 /** The argument passed to a handler. You can destructure it (`({ signal, progress }) => …`) or spread it (`{ ...context, database }`). */
 export interface RunContext<Payload = unknown> {
@@ -69,79 +69,79 @@ export type Callback<Payload = unknown, Result = unknown> = (
 ) => Result | PromiseLike<NoInfer<Result>>;
 
 /** The fields needed to build a context, in any process. */
-export type ContextOrder = Omit<AttemptOrder, "slot" | "timeoutMs" | "target">;
+export type ContextSpec = Omit<AttemptSpec, "timerIndex" | "timeoutMs" | "target">;
 
 /** Receives log lines and progress from handlers, and converts timestamps to dates. */
 export interface OutputSink {
   readonly toDate: ToDate;
-  line(order: ContextOrder, level: LogLevel, message: string, fields: object | undefined, atMs: number): void;
-  progress(order: ContextOrder, fraction: number, note: string | undefined, atMs: number): void;
+  line(spec: ContextSpec, level: LogLevel, message: string, fields: object | undefined, atMs: number): void;
+  progress(spec: ContextSpec, fraction: number, note: string | undefined, atMs: number): void;
 }
 
 /** Marks a payload that hasn't been accessed yet. */
 const unread = Symbol("unread");
 
 /** Allows for rounding error when a handler adds up fractions. */
-const roundedFractionMax = 1.01;
+const maxProgressFraction = 1.01;
 
-const inspected = Symbol.for("nodejs.util.inspect.custom");
+const inspectSymbol = Symbol.for("nodejs.util.inspect.custom");
 
 /** One attempt's context. Handlers receive it through `forCallback`. */
 export class CallbackContext implements RunContext, AttemptHandle {
   readonly timerId: string;
   readonly attempt: number;
-  readonly #order: ContextOrder;
+  readonly #spec: ContextSpec;
   readonly #clock: Clock;
   readonly #output: OutputSink;
   #controller: AbortController | undefined;
-  #hasWrongProgress = false;
+  #hasWarnedAboutProgress = false;
   #abortReason: Error | undefined;
   #log: RunLog | undefined;
   #progress: RunContext["progress"] | undefined;
   #payload: unknown = unread;
 
-  constructor(order: ContextOrder, clock: Clock, output: OutputSink) {
-    this.timerId = splitScopedId(order.timerId).name;
-    this.attempt = order.attempt;
-    this.#order = order;
+  constructor(spec: ContextSpec, clock: Clock, output: OutputSink) {
+    this.timerId = splitScopedId(spec.timerId).name;
+    this.attempt = spec.attempt;
+    this.#spec = spec;
     this.#clock = clock;
     this.#output = output;
   }
 
   get tenant(): string | null {
-    return tenantOf(this.#order.timerId);
+    return tenantOf(this.#spec.timerId);
   }
 
   get runId(): string {
-    return this.#order.runId;
+    return this.#spec.runId;
   }
 
   get maxAttempts(): number {
-    return this.#order.maxAttempts;
+    return this.#spec.maxAttempts;
   }
 
   get isManual(): boolean {
-    return this.#order.isManual;
+    return this.#spec.isManual;
   }
 
   get scheduledAtMs(): number {
-    return this.#order.scheduledAtMs;
+    return this.#spec.scheduledAtMs;
   }
 
   get dueAtMs(): number {
-    return this.#order.dueAtMs;
+    return this.#spec.dueAtMs;
   }
 
   get startedAtMs(): number {
-    return this.#order.startedAtMs;
+    return this.#spec.startedAtMs;
   }
 
   get missedCount(): number {
-    return this.#order.missedCount;
+    return this.#spec.missedCount;
   }
 
   get fencingToken(): number {
-    return this.#order.fencingToken;
+    return this.#spec.fencingToken;
   }
 
   get scheduledAt(): ReturnType<ToDate> {
@@ -158,12 +158,12 @@ export class CallbackContext implements RunContext, AttemptHandle {
 
   /** Returns a copy, so that a handler's mutations can't affect later runs. */
   get payload(): unknown {
-    if (this.#payload === unread) this.#payload = givenPayload(this.#order.payload);
+    if (this.#payload === unread) this.#payload = fromLoggedPayload(this.#spec.payload);
     return this.#payload;
   }
 
   get idempotencyKey(): string {
-    return this.#order.idempotencyKey;
+    return this.#spec.idempotencyKey;
   }
 
   get signal(): AbortSignal {
@@ -185,24 +185,24 @@ export class CallbackContext implements RunContext, AttemptHandle {
   get progress(): RunContext["progress"] {
     this.#progress ??= (fraction, note) => {
       // Other schedulers accept a percentage or an object here. Warn instead of throwing, which would fail an otherwise healthy run.
-      if (!this.#hasWrongProgress && (typeof fraction !== "number" || fraction > roundedFractionMax)) {
-        this.#hasWrongProgress = true;
+      if (!this.#hasWarnedAboutProgress && (typeof fraction !== "number" || fraction > maxProgressFraction)) {
+        this.#hasWarnedAboutProgress = true;
         this.#line("warn", `Expected a number from 0 to 1 in progress(), got ${describe(fraction)}`, undefined);
       }
       const bounded = Number.isFinite(fraction) ? Math.min(1, Math.max(0, fraction)) : 0;
-      this.#output.progress(this.#order, bounded, note, this.#clock.nowMs());
+      this.#output.progress(this.#spec, bounded, note, this.#clock.nowMs());
     };
     return this.#progress;
   }
 
   /** Makes `console.log(context)` show every property, including the lazy ones. */
-  [inspected](): RunContext {
-    return { ...withOwnMembers(this) };
+  [inspectSymbol](): RunContext {
+    return { ...withOwnProperties(this) };
   }
 
   /** Returns only the data properties, for JSON loggers. */
   toJSON(): object {
-    const { signal, log, progress, ...data } = this[inspected]();
+    const { signal, log, progress, ...data } = this[inspectSymbol]();
     return data;
   }
 
@@ -210,11 +210,11 @@ export class CallbackContext implements RunContext, AttemptHandle {
   abort(reason: Error): void {
     this.#abortReason = reason;
     const controller = this.#controller;
-    if (controller !== undefined) outsideRequests(() => controller.abort(reason));
+    if (controller !== undefined) runInRootContext(() => controller.abort(reason));
   }
 
   #line(level: LogLevel, message: string, fields: object | undefined): void {
-    this.#output.line(this.#order, level, message, fields, this.#clock.nowMs());
+    this.#output.line(this.#spec, level, message, fields, this.#clock.nowMs());
   }
 }
 
@@ -223,23 +223,23 @@ export class CallbackContext implements RunContext, AttemptHandle {
  * plain object would need an `AbortSignal` for every attempt, which costs more than the rest of the run.
  */
 export function forCallback(context: CallbackContext): RunContext {
-  return new Proxy(context, likePlainObject);
+  return new Proxy(context, plainObjectTraps);
 }
 
-const likePlainObject: ProxyHandler<CallbackContext> = {
+const plainObjectTraps: ProxyHandler<CallbackContext> = {
   get(context, name) {
-    if (typeof name === "string" && !(name in context)) checkMember(name, context);
+    if (typeof name === "string" && !(name in context)) checkUnknownProperty(name, context);
     return Reflect.get(context, name) as unknown;
   },
   set: (_, name, value, receiver: object) => setOwn(receiver, name, value),
-  ownKeys: (context) => Reflect.ownKeys(withOwnMembers(context)),
+  ownKeys: (context) => Reflect.ownKeys(withOwnProperties(context)),
   getOwnPropertyDescriptor: (context, name) =>
-    Reflect.getOwnPropertyDescriptor(Object.hasOwn(context, name) ? context : withOwnMembers(context), name),
-  preventExtensions: (context) => Reflect.preventExtensions(withOwnMembers(context)),
+    Reflect.getOwnPropertyDescriptor(Object.hasOwn(context, name) ? context : withOwnProperties(context), name),
+  preventExtensions: (context) => Reflect.preventExtensions(withOwnProperties(context)),
 };
 
 /** Turns the class's getters into own properties of `context`. */
-function withOwnMembers(context: CallbackContext): RunContext {
+function withOwnProperties(context: CallbackContext): RunContext {
   for (const [name, { get }] of Object.entries(Object.getOwnPropertyDescriptors(CallbackContext.prototype))) {
     if (get !== undefined && !Object.hasOwn(context, name)) setOwn(context, name, get.call(context));
   }
@@ -254,21 +254,21 @@ function setOwn(object: object, name: string | symbol, value: unknown): boolean 
  * Throws if reading an unknown property looks like a mistake. Kron for Python passes its workers only the payload, so a ported handler may
  * read a payload field from the context, and would otherwise silently get `undefined`.
  */
-function checkMember(name: string, context: CallbackContext): void {
+function checkUnknownProperty(name: string, context: CallbackContext): void {
   const { payload } = context;
   if (typeof payload === "object" && payload !== null && Object.hasOwn(payload, name)) {
     const message = `${describe(name)} is a property of the payload, not of the handler's context`;
     throw optionError(name, message, `Use async ({ payload }) => { … payload.${name} … }`);
   }
-  const ours = name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
-  if (!(ours in context)) return;
-  throw optionError(name, `The handler's context has no property ${describe(name)}`, `Did you mean ${ours}?`);
+  const camelCaseName = name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
+  if (!(camelCaseName in context)) return;
+  throw optionError(name, `The handler's context has no property ${describe(name)}`, `Did you mean ${camelCaseName}?`);
 }
 
 // The rest of this file prepares log lines for sending to another thread or process. None of it throws.
 
-const fieldsBytesMax = 64 * 1024;
-const textCharsMax = 16 * 1024;
+const maxFieldsBytes = 64 * 1024;
+const maxTextChars = 16 * 1024;
 
 /**
  * Prepares a log line's fields for another thread. Anything cloneable, including errors, is preserved. Otherwise falls back to a string.
@@ -277,27 +277,27 @@ export function clonableFields(fields: object): object {
   try {
     return structuredClone(fields);
   } catch {
-    return { text: textOf(fields) };
+    return { text: inspectFields(fields) };
   }
 }
 
 /** Prepares a log line's fields for another process. Plain data is preserved. Otherwise falls back to a string. */
 export function plainFields(fields: object): unknown {
   try {
-    checkPayload(fields, "fields", fieldsBytesMax);
+    checkPayload(fields, "fields", maxFieldsBytes);
     // The receiver treats anything but an object as a protocol error, and JavaScript callers can pass any value.
     return copyPayload(isPlainObject(fields) || fields === null ? fields : { value: fields });
   } catch {
-    return { text: textOf(fields) };
+    return { text: inspectFields(fields) };
   }
 }
 
 /** Truncates a string and makes it valid UTF-8. */
 export function plainText(text: string): string {
-  return wellFormed(cutText(text, textCharsMax));
+  return wellFormed(truncateText(text, maxTextChars));
 }
 
-function textOf(fields: object): string {
+function inspectFields(fields: object): string {
   try {
     return plainText(inspect(fields, { depth: 4, maxStringLength: 1_000, breakLength: Number.POSITIVE_INFINITY }));
   } catch {

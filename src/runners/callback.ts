@@ -7,9 +7,9 @@ import { parsePayload, type StandardSchema } from "../core/model/payload.ts";
 import { NonRetriableError } from "../core/model/retry.ts";
 import type { TaskLimit } from "../core/policy/task-limit.ts";
 import { floatColumn } from "../core/state/column.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, AttemptSpan, Clock, Runner } from "../ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpan, AttemptSpec, Clock, Runner } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import { outsideRequests } from "../system/async-context.ts";
+import { runInRootContext } from "../system/async-context.ts";
 import { isThenable } from "../system/waiting.ts";
 import { type Callback, CallbackContext, forCallback, type OutputSink } from "./callback-context.ts";
 
@@ -26,31 +26,31 @@ export class CallbackRunner implements Runner {
   /** Running handlers per task, for tasks with a limit. A handler that outlives its timeout counts until it actually returns. */
   readonly #executing = new Map<string, number>();
   readonly #watched = new WeakMap<AttemptHandle, () => boolean>();
-  readonly #referenceOf: (slot: number) => number;
+  readonly #referenceOf: (timerIndex: number) => number;
   readonly #clock: Clock;
   readonly #output: OutputSink;
 
-  constructor(clock: Clock, output: OutputSink, referenceOf: (slot: number) => number) {
+  constructor(clock: Clock, output: OutputSink, referenceOf: (timerIndex: number) => number) {
     this.#clock = clock;
     this.#output = output;
     this.#referenceOf = referenceOf;
   }
 
-  register(slot: number, callback: Callback): void {
+  register(timerIndex: number, callback: Callback): void {
     // Fill the gaps, because V8 stores a sparse array as a hash table.
-    while (this.#callbacks.length < slot) this.#callbacks.push(undefined);
-    this.#callbacks[slot] = callback;
-    this.#references.set(slot, this.#referenceOf(slot));
+    while (this.#callbacks.length < timerIndex) this.#callbacks.push(undefined);
+    this.#callbacks[timerIndex] = callback;
+    this.#references.set(timerIndex, this.#referenceOf(timerIndex));
   }
 
-  free(slot: number, reference: number): void {
-    if (this.#references.get(slot) === reference) this.#callbacks[slot] = undefined;
+  free(timerIndex: number, reference: number): void {
+    if (this.#references.get(timerIndex) === reference) this.#callbacks[timerIndex] = undefined;
   }
 
   /** Yields each registered callback with its timer index. */
-  *all(): Iterable<readonly [slot: number, callback: Callback]> {
-    for (const [slot, callback] of this.#callbacks.entries()) {
-      if (callback !== undefined && this.canRun(slot)) yield [slot, callback];
+  *all(): Iterable<readonly [timerIndex: number, callback: Callback]> {
+    for (const [timerIndex, callback] of this.#callbacks.entries()) {
+      if (callback !== undefined && this.canRun(timerIndex)) yield [timerIndex, callback];
     }
   }
 
@@ -70,25 +70,28 @@ export class CallbackRunner implements Runner {
     return [...this.#limits.values()];
   }
 
-  roomFor(task: string): number {
+  capacityFor(task: string): number {
     const concurrency = this.#limits.get(task)?.[1] ?? 0;
     return concurrency === 0 ? Number.POSITIVE_INFINITY : concurrency - (this.#executing.get(task) ?? 0);
   }
 
-  canRun(slot: number): boolean {
-    return this.#callbacks[slot] !== undefined && this.#references.get(slot) === this.#referenceOf(slot);
+  canRun(timerIndex: number): boolean {
+    return (
+      this.#callbacks[timerIndex] !== undefined && this.#references.get(timerIndex) === this.#referenceOf(timerIndex)
+    );
   }
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
-    const context = new CallbackContext(order, this.#clock, this.#output);
-    const { target } = order;
-    const ended = target.kind === "task" && this.#limits.has(target.task) ? this.#counted(target.task, done) : done;
-    const callback = this.#callbackOf(order);
-    if (this.#clock.watch === undefined) executeCallback(callback, context, ended, order.span);
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+    const context = new CallbackContext(spec, this.#clock, this.#output);
+    const { target } = spec;
+    const onDone =
+      target.kind === "task" && this.#limits.has(target.task) ? this.#trackConcurrency(target.task, done) : done;
+    const callback = this.#callbackOf(spec);
+    if (this.#clock.watch === undefined) executeCallback(callback, context, onDone, spec.span);
     else
       this.#watched.set(
         context,
-        this.#clock.watch(() => executeCallback(callback, context, ended, order.span)),
+        this.#clock.watch(() => executeCallback(callback, context, onDone, spec.span)),
       );
     return context;
   }
@@ -99,7 +102,7 @@ export class CallbackRunner implements Runner {
   }
 
   /** Counts an attempt against the task's limit until the returned wrapper around `done` is called. */
-  #counted(task: string, done: (end: AttemptEnd) => void): (end: AttemptEnd) => void {
+  #trackConcurrency(task: string, done: (end: AttemptResult) => void): (end: AttemptResult) => void {
     this.#executing.set(task, (this.#executing.get(task) ?? 0) + 1);
     return (end) => {
       this.#executing.set(task, (this.#executing.get(task) ?? 1) - 1);
@@ -107,9 +110,9 @@ export class CallbackRunner implements Runner {
     };
   }
 
-  #callbackOf({ slot, target }: AttemptOrder): Callback | undefined {
+  #callbackOf({ timerIndex, target }: AttemptSpec): Callback | undefined {
     if (target.kind === "task") return this.#tasks.get(target.task);
-    return this.canRun(slot) ? this.#callbacks[slot] : undefined;
+    return this.canRun(timerIndex) ? this.#callbacks[timerIndex] : undefined;
   }
 }
 
@@ -117,10 +120,10 @@ export class CallbackRunner implements Runner {
 export function executeCallback(
   callback: Callback | undefined,
   context: CallbackContext,
-  done: (end: AttemptEnd) => void,
+  done: (end: AttemptResult) => void,
   span?: AttemptSpan,
 ): void {
-  const end = call(span && callback ? (given) => span.around(() => callback(given)) : callback, context);
+  const end = call(span && callback ? (context) => span.around(() => callback(context)) : callback, context);
   if (end instanceof Promise) {
     end.then(
       (result) => done({ kind: "succeeded", result }),
@@ -131,12 +134,12 @@ export function executeCallback(
   }
 }
 
-function call(callback: Callback | undefined, context: CallbackContext): AttemptEnd | Promise<unknown> {
+function call(callback: Callback | undefined, context: CallbackContext): AttemptResult | Promise<unknown> {
   try {
     if (callback === undefined) {
       throw new KronError("KRON_NOT_STARTED", `Timer "${context.timerId}" has no callback in this process`);
     }
-    const result = outsideRequests(callback, forCallback(context));
+    const result = runInRootContext(callback, forCallback(context));
     // A foreign thenable may throw or settle twice. Wrapping it in a native promise guarantees a single result.
     return isThenable(result) ? Promise.resolve(result) : { kind: "succeeded", result };
   } catch (error) {
@@ -156,16 +159,16 @@ export function withSchema(schema: StandardSchema | undefined, task: string, cal
     try {
       parsed = parsePayload(schema, context.payload, task);
     } catch (error) {
-      throw asFinal(error);
+      throw asNonRetriable(error);
     }
     if (!isThenable(parsed)) return call(parsed);
     return Promise.resolve(parsed).then(call, (error: unknown) => {
-      throw asFinal(error);
+      throw asNonRetriable(error);
     });
   };
 }
 
-function asFinal(error: unknown): unknown {
+function asNonRetriable(error: unknown): unknown {
   if (!isKronError(error, "KRON_PAYLOAD_INVALID")) return error;
   const { code, details, message } = error;
   return Object.assign(new NonRetriableError(message), { code, details });

@@ -7,12 +7,12 @@ import type { Readable } from "node:stream";
 import type { CommandTarget } from "../core/model/definition.ts";
 import { formatInstant } from "../core/time/instant.ts";
 import { commandName } from "../core/views/command-name.ts";
-import { redactCommandLine, redactedText } from "../core/views/redact-text.ts";
+import { redactCommandLine, redactedPlaceholder } from "../core/views/redact-text.ts";
 import { RunLogWriter } from "../logs/run-log-writer.ts";
 import type {
-  AttemptEnd,
   AttemptHandle,
-  AttemptOrder,
+  AttemptResult,
+  AttemptSpec,
   CancelWait,
   Clock,
   Logger,
@@ -22,30 +22,30 @@ import type {
 import { assert } from "../primitives/assert.ts";
 import { quote } from "../primitives/describe.ts";
 import { KronError } from "../primitives/errors.ts";
-import { type Expected, ownGroup, type Reaper, signalTree } from "../system/process/reaper.ts";
-import { Conditions, within } from "../system/waiting.ts";
-import { type Environment, visibleTo, withReferences } from "./environment.ts";
+import { ownGroup, type PendingChild, type Reaper, signalTree } from "../system/process/reaper.ts";
+import { Conditions, resolvesWithin } from "../system/waiting.ts";
+import { type Environment, inheritableEnvironment, resolveReferences } from "./environment.ts";
 import { findFailureReason } from "./failure-reason.ts";
 import { plainBytes } from "./plain-bytes.ts";
 
 /** How long `close` waits for killed processes to exit. */
-const closeMsMax = 2_000;
+const closeTimeoutMs = 2_000;
 
 /** The runner for `command` targets. */
 export class CommandRunner implements TargetRunner {
-  readonly #parts: CommandParts;
+  readonly #deps: CommandDeps;
   readonly #attempts = new Set<CommandAttempt>();
-  #hasToldTrouble = false;
+  #hasWarnedAboutOutput = false;
   readonly #conditions = new Conditions();
 
-  constructor(parts: Omit<CommandParts, "outputTrouble">) {
-    this.#parts = { ...parts, outputTrouble: (error) => this.#outputTrouble(error) };
+  constructor(deps: Omit<CommandDeps, "onOutputError">) {
+    this.#deps = { ...deps, onOutputError: (error) => this.#onOutputError(error) };
   }
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
-    const { target } = order;
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+    const { target } = spec;
     assert(target.kind === "command", "CommandRunner only runs command targets");
-    const attempt = new CommandAttempt(this.#parts, order, target, (end) => {
+    const attempt = new CommandAttempt(this.#deps, spec, target, (end) => {
       this.#attempts.delete(attempt);
       done(end);
       this.#conditions.check();
@@ -58,16 +58,17 @@ export class CommandRunner implements TargetRunner {
   async close(): Promise<void> {
     for (const attempt of this.#attempts) attempt.terminate();
     const idle = this.#conditions.when(() => this.#attempts.size === 0);
-    await within(this.#parts.clock, idle, closeMsMax);
+    await resolvesWithin(this.#deps.clock, idle, closeTimeoutMs);
   }
 
-  #outputTrouble(err: Error): void {
-    if (!this.#hasToldTrouble) this.#parts.logger.warn({ err }, "Cannot write command output, so it's being dropped");
-    this.#hasToldTrouble = true;
+  #onOutputError(err: Error): void {
+    if (!this.#hasWarnedAboutOutput)
+      this.#deps.logger.warn({ err }, "Cannot write command output, so it's being dropped");
+    this.#hasWarnedAboutOutput = true;
   }
 }
 
-interface CommandParts {
+interface CommandDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly output: OutputFiles;
@@ -77,17 +78,17 @@ interface CommandParts {
   /** Returns Kron's own environment. Called for every attempt. */
   readonly environment: () => Environment;
   /** Called when output can't be written to the run's log. */
-  readonly outputTrouble: (error: Error) => void;
+  readonly onOutputError: (error: Error) => void;
 }
 
 /** How much of stdout is stored in a successful run's result. */
-const stdoutBytesMax = 4 * 1024;
+const maxStdoutBytes = 4 * 1024;
 /** How much of stderr is stored with a failure, whose details must fit in 2 KiB. */
-const stderrBytesMax = 1_536;
+const maxStderrBytes = 1_536;
 /** How much of stderr is searched for the failure reason, which may be followed by a long stack trace. */
-const searchedBytesMax = 16 * 1024;
+const maxSearchedBytes = 16 * 1024;
 /** How much of that reason goes into the error message. */
-const reasonCharsMax = 300;
+const maxReasonChars = 300;
 /** How long to wait for the output streams to close after the process exits. */
 const drainMs = 1_000;
 
@@ -98,14 +99,14 @@ const drainMs = 1_000;
  * wait at most `drainMs`. Whatever remains of the group is then killed.
  */
 class CommandAttempt implements AttemptHandle {
-  readonly #parts: CommandParts;
-  readonly #order: AttemptOrder;
+  readonly #deps: CommandDeps;
+  readonly #spec: AttemptSpec;
   readonly #target: CommandTarget;
-  readonly #done: (end: AttemptEnd) => void;
+  readonly #done: (end: AttemptResult) => void;
   readonly #log: RunLogWriter;
-  readonly #stdout = new TailBuffer(stdoutBytesMax);
-  readonly #stderr = new TailBuffer(stderrBytesMax);
-  readonly #longStderr = new TailBuffer(searchedBytesMax);
+  readonly #stdout = new TailBuffer(maxStdoutBytes);
+  readonly #stderr = new TailBuffer(maxStderrBytes);
+  readonly #longStderr = new TailBuffer(maxSearchedBytes);
   readonly #directory: string;
   #child: ChildProcess | undefined;
   #release: (() => void) | undefined;
@@ -114,27 +115,27 @@ class CommandAttempt implements AttemptHandle {
   #envValues: readonly string[] = [];
   #wasKilled = false;
   #cancelDrain: CancelWait | undefined;
-  #isOver = false;
+  #isFinished = false;
 
-  constructor(parts: CommandParts, order: AttemptOrder, target: CommandTarget, done: (end: AttemptEnd) => void) {
-    this.#parts = parts;
-    this.#order = order;
+  constructor(deps: CommandDeps, spec: AttemptSpec, target: CommandTarget, done: (end: AttemptResult) => void) {
+    this.#deps = deps;
+    this.#spec = spec;
     this.#target = target;
     this.#done = done;
-    this.#directory = resolve(parts.baseDir, target.cwd ?? ".");
-    this.#log = new RunLogWriter(parts.output.fileOf(order.timerId, order.runId), {
-      attempt: order.attempt,
-      startedAtMs: order.startedAtMs,
-      onTrouble: parts.outputTrouble,
+    this.#directory = resolve(deps.baseDir, target.cwd ?? ".");
+    this.#log = new RunLogWriter(deps.output.fileFor(spec.timerId, spec.runId), {
+      attempt: spec.attempt,
+      startedAtMs: spec.startedAtMs,
+      onError: deps.onOutputError,
     });
   }
 
   /** Starts the process. `done` may be called before this returns. */
   start(): void {
-    let expected: Expected | undefined;
+    let expected: PendingChild | undefined;
     try {
-      const { environment, reaper } = this.#parts;
-      const variables = commandEnvironment(this.#target, this.#order, environment());
+      const { environment, reaper } = this.#deps;
+      const variables = commandEnvironment(this.#target, this.#spec, environment());
       this.#envValues = Object.keys(this.#target.env).map((name) => variables[name] as string);
       expected = reaper.expect();
       const [name, mark] = expected.variable;
@@ -163,9 +164,9 @@ class CommandAttempt implements AttemptHandle {
 
   #spawn(env: Record<string, string>): ChildProcess {
     const { command: argv, shell } = this.#target;
-    const [program = "", ...words] = argv;
-    const input = plainBytes(this.#order.payload);
-    const child = spawn(program, words, {
+    const [program = "", ...args] = argv;
+    const input = plainBytes(this.#spec.payload);
+    const child = spawn(program, args, {
       cwd: this.#directory,
       env,
       shell,
@@ -183,15 +184,16 @@ class CommandAttempt implements AttemptHandle {
     child.once("error", (error) => {
       // No PID means the spawn failed. Otherwise the error came from a later operation, such as sending a signal.
       if (child.pid === undefined) this.#finish({ kind: "failed", error: this.#startFailure(error) });
-      else this.#parts.logger.warn({ err: error, ...this.#names() }, "Failed to communicate with a command's process");
+      else
+        this.#deps.logger.warn({ err: error, ...this.#logFields() }, "Failed to communicate with a command's process");
     });
     this.#read(child.stdout, this.#stdout);
     this.#read(child.stderr, this.#stderr, this.#longStderr);
     child.once("exit", (exitCode, signal) => {
       this.#exit = { exitCode, signal };
-      this.#cancelDrain = this.#parts.clock.wakeAfter(drainMs, () => this.#ended());
+      this.#cancelDrain = this.#deps.clock.wakeAfter(drainMs, () => this.#onClosed());
     });
-    child.once("close", () => this.#ended());
+    child.once("close", () => this.#onClosed());
   }
 
   /** Each chunk is written before the next is read. This backpressure keeps memory use flat, however much the process prints. */
@@ -204,10 +206,10 @@ class CommandAttempt implements AttemptHandle {
     stream?.on("error", () => undefined);
   }
 
-  #ended(): void {
-    if (this.#exit === undefined || this.#isOver) return;
+  #onClosed(): void {
+    if (this.#exit === undefined || this.#isFinished) return;
     this.#signal("SIGKILL");
-    const end = attemptEnd(this.#target, {
+    const end = toAttemptResult(this.#target, {
       ...this.#exit,
       abortReason: this.#abortReason,
       wasKilled: this.#wasKilled,
@@ -219,9 +221,9 @@ class CommandAttempt implements AttemptHandle {
     this.#finish(end);
   }
 
-  #finish(end: AttemptEnd): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+  #finish(end: AttemptResult): void {
+    if (this.#isFinished) return;
+    this.#isFinished = true;
     this.#cancelDrain?.();
     this.#child?.stdin?.destroy();
     this.#child?.stdout?.destroy();
@@ -232,13 +234,16 @@ class CommandAttempt implements AttemptHandle {
   }
 
   #signal(name: "SIGTERM" | "SIGKILL"): void {
-    if (this.#child === undefined || this.#isOver) return;
+    if (this.#child === undefined || this.#isFinished) return;
     try {
       signalTree(this.#child, name);
     } catch (error) {
       // The group has no processes left.
       if ((error as NodeJS.ErrnoException).code === "ESRCH") return;
-      this.#parts.logger.warn({ err: error, signal: name, ...this.#names() }, "Failed to signal a command's process");
+      this.#deps.logger.warn(
+        { err: error, signal: name, ...this.#logFields() },
+        "Failed to signal a command's process",
+      );
     }
   }
 
@@ -246,8 +251,8 @@ class CommandAttempt implements AttemptHandle {
     return startFailure(this.#target, this.#directory, canEnter(this.#directory), error);
   }
 
-  #names(): object {
-    const { timerId, runId, attempt } = this.#order;
+  #logFields(): object {
+    const { timerId, runId, attempt } = this.#spec;
     return { timerId, runId, attempt };
   }
 }
@@ -260,35 +265,35 @@ function canEnter(path: string): boolean {
 /** Merges Kron's environment (minus its secrets), the target's `env`, and the variables that describe the run, in that order. */
 function commandEnvironment(
   target: CommandTarget,
-  order: AttemptOrder,
+  spec: AttemptSpec,
   environment: Environment,
 ): Record<string, string> {
-  const variables = visibleTo(environment);
+  const variables = inheritableEnvironment(environment);
   for (const [name, text] of Object.entries(target.env)) {
-    variables[name] = withReferences(text, environment, `env.${name}`);
+    variables[name] = resolveReferences(text, environment, `env.${name}`);
   }
-  return { ...variables, ...runVariables(order) };
+  return { ...variables, ...runVariables(spec) };
 }
 
-function runVariables(order: AttemptOrder): Record<string, string> {
+function runVariables(spec: AttemptSpec): Record<string, string> {
   return {
-    KRON_TIMER_ID: order.timerId,
-    KRON_RUN_ID: order.runId,
-    KRON_ATTEMPT: String(order.attempt),
-    KRON_MAX_ATTEMPTS: String(order.maxAttempts),
-    KRON_IS_MANUAL: order.isManual ? "1" : "0",
-    KRON_SCHEDULED_AT: formatInstant(order.scheduledAtMs),
-    KRON_DUE_AT: formatInstant(order.dueAtMs),
-    KRON_STARTED_AT: formatInstant(order.startedAtMs),
-    KRON_MISSED_COUNT: String(order.missedCount),
-    KRON_IDEMPOTENCY_KEY: order.idempotencyKey,
-    KRON_FENCING_TOKEN: String(order.fencingToken),
-    ...(order.span?.traceparent !== undefined && { TRACEPARENT: order.span.traceparent }),
+    KRON_TIMER_ID: spec.timerId,
+    KRON_RUN_ID: spec.runId,
+    KRON_ATTEMPT: String(spec.attempt),
+    KRON_MAX_ATTEMPTS: String(spec.maxAttempts),
+    KRON_IS_MANUAL: spec.isManual ? "1" : "0",
+    KRON_SCHEDULED_AT: formatInstant(spec.scheduledAtMs),
+    KRON_DUE_AT: formatInstant(spec.dueAtMs),
+    KRON_STARTED_AT: formatInstant(spec.startedAtMs),
+    KRON_MISSED_COUNT: String(spec.missedCount),
+    KRON_IDEMPOTENCY_KEY: spec.idempotencyKey,
+    KRON_FENCING_TOKEN: String(spec.fencingToken),
+    ...(spec.span?.traceparent !== undefined && { TRACEPARENT: spec.span.traceparent }),
   };
 }
 
 /** How a command's process exited. */
-interface CommandEnd {
+interface CommandExit {
   readonly exitCode: number | null;
   readonly signal: string | null;
   /** Why it was aborted, if it was. */
@@ -302,23 +307,28 @@ interface CommandEnd {
 }
 
 /** Converts a process's exit into the attempt's result. */
-function attemptEnd(target: CommandTarget, end: CommandEnd): AttemptEnd {
+function toAttemptResult(target: CommandTarget, end: CommandExit): AttemptResult {
   const { exitCode, signal, stdout, stderr } = end;
   if (exitCode === 0) return { kind: "succeeded", result: { exitCode, ...tail("stdout", stdout) } };
   const details = { exitCode, signal, ...tail("stderr", stderr) };
-  const error = endedBadly(target, end, details);
+  const error = exitError(target, end, details);
   if (end.wasKilled) return { kind: "failed", error, ending: "process-killed" };
   return end.abortReason === undefined
     ? { kind: "failed", error }
     : { kind: "failed", error, ending: "process-terminated" };
 }
 
-/** The error for a command that failed to start. `isOpen` is whether its working directory is accessible. */
-function startFailure(target: CommandTarget, directory: string, isOpen: boolean, cause: unknown): KronError {
+/** The error for a command that failed to start. `isDirectoryAccessible` is whether its working directory is accessible. */
+function startFailure(
+  target: CommandTarget,
+  directory: string,
+  isDirectoryAccessible: boolean,
+  cause: unknown,
+): KronError {
   const name = quoteCommand(target.command[0]);
   const { code } = cause as NodeJS.ErrnoException;
   const details = { exitCode: null, signal: null, directory, cause: code ?? null };
-  if (!isOpen) {
+  if (!isDirectoryAccessible) {
     const message = `Cannot start ${name}: its working directory ${quote(directory)} is missing or inaccessible`;
     return new KronError("KRON_COMMAND_FAILED", message, {
       cause,
@@ -349,22 +359,22 @@ function hintFor(code: string | undefined, { command: argv, shell }: CommandTarg
   }
 }
 
-function endedBadly(target: CommandTarget, end: CommandEnd, details: Readonly<Record<string, unknown>>): KronError {
+function exitError(target: CommandTarget, end: CommandExit, details: Readonly<Record<string, unknown>>): KronError {
   const { exitCode, signal, abortReason, longStderr, stdout, envValues } = end;
   // The abort reason is the error. How the process exited goes in its details.
   if (abortReason instanceof KronError) {
     const { code, message, hint } = abortReason;
     return new KronError(code, message, { hint, details });
   }
-  const what = signal === null ? `exit code ${exitCode}` : signal;
+  const status = signal === null ? `exit code ${exitCode}` : signal;
   // A process that was killed had no chance to explain itself, so its stdout is just progress.
   const printed = signal === null ? redactOutput(stdout.text(), envValues) : "";
   const reason = findFailureReason(redactOutput(longStderr.text(), envValues), printed);
-  const said = reason === "" ? "" : `: ${quote(reason, reasonCharsMax)}`;
+  const suffix = reason === "" ? "" : `: ${quote(reason, maxReasonChars)}`;
   const { command: argv } = target;
   // For `sh -c`, the script is more informative than the shell's name.
   const isForShell = argv.at(-2) === "-c" && /^(?:.*\/)?(?:ba|da|z|k|a)?sh$/.test(argv[0] ?? "");
-  const message = `Command ${quoteCommand(argv.at(isForShell ? -1 : 0))} failed with ${what}${said}`;
+  const message = `Command ${quoteCommand(argv.at(isForShell ? -1 : 0))} failed with ${status}${suffix}`;
   const hint = "Something outside Kron killed the process, possibly the operating system because it ran out of memory";
   return new KronError("KRON_COMMAND_FAILED", message, { details, ...(signal === "SIGKILL" && { hint }) });
 }
@@ -377,46 +387,46 @@ function quoteCommand(text = ""): string {
 /** Redacts the values of the command's `env` from its output. Skips short values such as `1` or `true`, which would match by accident. */
 function redactOutput(output: string, values: readonly string[]): string {
   const secrets = values.filter(({ length }) => length >= 6).sort((a, b) => b.length - a.length);
-  return redactCommandLine(secrets.reduce((text, secret) => text.replaceAll(secret, redactedText), output));
+  return redactCommandLine(secrets.reduce((text, secret) => text.replaceAll(secret, redactedPlaceholder), output));
 }
 
 function tail(name: "stdout" | "stderr", buffer: TailBuffer): Readonly<Record<string, unknown>> {
-  const { cutBytes } = buffer;
-  return { [name]: buffer.text(), ...(cutBytes > 0 && { [`${name}CutBytes`]: cutBytes }) };
+  const { droppedBytes } = buffer;
+  return { [name]: buffer.text(), ...(droppedBytes > 0 && { [`${name}CutBytes`]: droppedBytes }) };
 }
 
-/** Retains the last `bytesMax` bytes written to it. */
+/** Retains the last `maxBytes` bytes written to it. */
 class TailBuffer {
-  readonly #bytesMax: number;
-  #kept: Buffer = Buffer.alloc(0);
+  readonly #maxBytes: number;
+  #tail: Buffer = Buffer.alloc(0);
   #total = 0;
 
-  constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
   }
 
   /** How many bytes have been dropped from the front. */
-  get cutBytes(): number {
-    return this.#total - this.#kept.length;
+  get droppedBytes(): number {
+    return this.#total - this.#tail.length;
   }
 
   add(bytes: Uint8Array): void {
     this.#total += bytes.length;
-    const last = bytes.subarray(Math.max(0, bytes.length - this.#bytesMax));
-    const before = this.#kept.subarray(Math.max(0, this.#kept.length + last.length - this.#bytesMax));
+    const last = bytes.subarray(Math.max(0, bytes.length - this.#maxBytes));
+    const before = this.#tail.subarray(Math.max(0, this.#tail.length + last.length - this.#maxBytes));
     // Copy, so that the large buffer behind `bytes` can be freed.
-    this.#kept = Buffer.concat([before, last]);
+    this.#tail = Buffer.concat([before, last]);
   }
 
   /**
-   * Decodes the retained bytes, skipping a partial character at the start. The result is at most `bytesMax` bytes, even though invalid
+   * Decodes the retained bytes, skipping a partial character at the start. The result is at most `maxBytes` bytes, even though invalid
    * UTF-8 expands to the three-byte U+FFFD.
    */
   text(): string {
     let start = 0;
     // Skip continuation bytes (10xxxxxx). A character has at most three.
-    while (this.cutBytes > 0 && start < 3 && ((this.#kept[start] ?? 0) & 0xc0) === 0x80) start += 1;
-    const text = this.#kept.toString("utf8", start);
-    return Buffer.byteLength(text) <= this.#bytesMax ? text : text.slice(-Math.floor(this.#bytesMax / 3));
+    while (this.droppedBytes > 0 && start < 3 && ((this.#tail[start] ?? 0) & 0xc0) === 0x80) start += 1;
+    const text = this.#tail.toString("utf8", start);
+    return Buffer.byteLength(text) <= this.#maxBytes ? text : text.slice(-Math.floor(this.#maxBytes / 3));
   }
 }

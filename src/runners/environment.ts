@@ -9,15 +9,15 @@ import { KronError } from "../primitives/errors.ts";
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** Variables that are private to Kron: its tokens, and the supervisor's address. */
-const ownPattern = /^KRON_(TOKEN|CLUSTER_TOKEN|SUPERVISED)/i;
+const privatePattern = /^KRON_(TOKEN|CLUSTER_TOKEN|SUPERVISED)/i;
 // `$${env:NAME}` is an escape for the literal `${env:NAME}`.
 const referencePattern = /\$?\$\{env:([A-Za-z_][A-Za-z0-9_]*)\}/g;
 
 /** Returns `environment` without Kron's private variables. */
-export function visibleTo(environment: Environment): Record<string, string> {
+export function inheritableEnvironment(environment: Environment): Record<string, string> {
   const visible: Record<string, string> = {};
   for (const [name, value] of Object.entries(environment)) {
-    if (value !== undefined && !ownPattern.test(name)) visible[name] = value;
+    if (value !== undefined && !privatePattern.test(name)) visible[name] = value;
   }
   return visible;
 }
@@ -30,19 +30,19 @@ export function hasReference(text: string): boolean {
 /** Returns the variables that `text` refers to but that aren't available in `environment`. */
 export function missingVariables(text: string, environment: Environment): string[] {
   return [...text.matchAll(referencePattern)].flatMap(([reference, name = ""]) =>
-    reference.startsWith("$$") || (environment[name] !== undefined && !ownPattern.test(name)) ? [] : [name],
+    reference.startsWith("$$") || (environment[name] !== undefined && !privatePattern.test(name)) ? [] : [name],
   );
 }
 
-/** Replaces the references in `text` with their values. Throws `KRON_OPTION_INVALID`, naming the option `what`, if a variable isn't set. */
-export function withReferences(text: string, environment: Environment, what: string): string {
+/** Replaces the references in `text` with their values. Throws `KRON_OPTION_INVALID`, naming the option `optionName`, if a variable isn't set. */
+export function resolveReferences(text: string, environment: Environment, optionName: string): string {
   return text.replace(referencePattern, (reference, name: string) => {
     if (reference.startsWith("$$")) return reference.slice(1);
-    const value = ownPattern.test(name) ? undefined : environment[name];
+    const value = privatePattern.test(name) ? undefined : environment[name];
     if (value !== undefined) return value;
     throw new KronError("KRON_OPTION_INVALID", `Environment variable ${name} is not set`, {
-      hint: `${what} refers to it. Set it in the environment of the process that runs Kron`,
-      details: { variable: name, option: what },
+      hint: `${optionName} refers to it. Set it in the environment of the process that runs Kron`,
+      details: { variable: name, option: optionName },
     });
   });
 }

@@ -4,15 +4,15 @@
  */
 
 import { createHash } from "node:crypto";
-import { cutText } from "../core/apply/error-pattern.ts";
+import { truncateWithEllipsis } from "../core/apply/error-pattern.ts";
 import type { NotificationFormat } from "../core/model/definition.ts";
 import type { Notification } from "../core/model/notification.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Heartbeat, Logger, TargetRunner } from "../ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpec, Clock, Heartbeat, Logger, TargetRunner } from "../ports.ts";
 import { assert, unreachable } from "../primitives/assert.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
-import { readAnswer } from "../system/net/http-connections.ts";
-import { within } from "../system/waiting.ts";
-import { withReferences } from "./environment.ts";
+import { readResponse } from "../system/net/http-connections.ts";
+import { resolvesWithin } from "../system/waiting.ts";
+import { resolveReferences } from "./environment.ts";
 import { OutboundHttp, type OutboundRequest } from "./outbound-http.ts";
 import { parseRetryAfter } from "./retry-after.ts";
 
@@ -20,9 +20,9 @@ import { parseRetryAfter } from "./retry-after.ts";
 export class HookRunner implements TargetRunner {
   readonly #connections = new OutboundHttp();
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
     const stop = new AbortController();
-    this.#send(order, stop.signal).then(
+    this.#send(spec, stop.signal).then(
       (status) => done({ kind: "succeeded", result: { status } }),
       (error: unknown) => done({ kind: "failed", error }),
     );
@@ -33,19 +33,21 @@ export class HookRunner implements TargetRunner {
     this.#connections.close();
   }
 
-  async #send({ target, payload, notification, idempotencyKey }: AttemptOrder, signal: AbortSignal): Promise<number> {
+  async #send({ target, payload, notification, idempotencyKey }: AttemptSpec, signal: AbortSignal): Promise<number> {
     assert(target.kind === "http" && notification !== undefined, "HookRunner only runs notifications");
     const message = payload as Notification;
     const url = hookUrl(target.url, "notify.http");
-    const body = Buffer.from(JSON.stringify(bodyOf(notification === "auto" ? formatOf(url) : notification, message)));
+    const body = Buffer.from(
+      JSON.stringify(createBody(notification === "auto" ? detectFormat(url) : notification, message)),
+    );
     const headers = {
       "content-type": "application/json",
       "idempotency-key": idempotencyKey,
       ...Object.fromEntries(
-        target.headers.map(([name, text]) => [name, withReferences(text, process.env, "notify.headers")]),
+        target.headers.map(([name, text]) => [name, resolveReferences(text, process.env, "notify.headers")]),
       ),
     };
-    return call(this.#connections, { method: "POST", url, headers, body }, signal);
+    return sendRequest(this.#connections, { method: "POST", url, headers, body }, signal);
   }
 }
 
@@ -61,7 +63,7 @@ const hosts: readonly (readonly [Format, RegExp])[] = [
 ];
 
 /** Detects the message format from a webhook's URL. */
-export function formatOf({ hostname, pathname }: URL): Format {
+export function detectFormat({ hostname, pathname }: URL): Format {
   if (/^\/v1\/spaces\/[^/]+\/messages$/.test(pathname)) return "google-chat";
   return hosts.find(([, pattern]) => pattern.test(hostname))?.[0] ?? "json";
 }
@@ -70,7 +72,7 @@ export function formatOf({ hostname, pathname }: URL): Format {
  * Builds a notification's request body. IDs and error messages are untrusted, so they must not turn into mentions or disguised links. Link
  * previews are disabled so that the service doesn't fetch URLs found in errors.
  */
-export function bodyOf(format: Format, notification: Notification): object {
+export function createBody(format: Format, notification: Notification): object {
   const { text, event } = notification;
   switch (format) {
     case "json":
@@ -108,17 +110,17 @@ function fitLines(text: string, maxChars: number): string {
   if (text.length <= maxChars) return text;
   const lines = text.split("\n").filter((line) => line !== "");
   const maxLineChars = Math.max(1, Math.floor((maxChars + 1) / lines.length) - 1);
-  return lines.map((line) => cutText(line, maxLineChars)).join("\n");
+  return lines.map((line) => truncateWithEllipsis(line, maxLineChars)).join("\n");
 }
 
 /** The timeout for one heartbeat request, and the delays before each retry. */
-const heartbeatMsMax = 10_000;
-const retriesMs = [1_000, 5_000];
+const heartbeatTimeoutMs = 10_000;
+const retryDelaysMs = [1_000, 5_000];
 /** A heartbeat older than this is no longer meaningful, and is dropped. */
 const staleMs = 60_000;
-const waitingMax = 10_000;
+const maxPendingHeartbeats = 10_000;
 /** How long shutdown waits for pending heartbeats. */
-const closeMsMax = 2_000;
+const closeTimeoutMs = 2_000;
 
 /**
  * Sends heartbeats, in order for each URL. They're deliberately not durable jobs: a heartbeat delivered after a restart would hide the
@@ -129,7 +131,7 @@ export class Heartbeats {
   readonly #logger: Logger;
   readonly #connections = new OutboundHttp(16);
   /** The tail of each URL's queue. Removed once that heartbeat is sent or dropped. */
-  readonly #lines = new Map<string, Promise<void>>();
+  readonly #queues = new Map<string, Promise<void>>();
   #waitingCount = 0;
   #warnedAtMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
@@ -143,20 +145,20 @@ export class Heartbeats {
   /** Queues a heartbeat and returns immediately. Failures are logged at most once a minute. */
   send(heartbeat: Heartbeat): void {
     const { url } = heartbeat;
-    if (this.#waitingCount >= waitingMax) return;
+    if (this.#waitingCount >= maxPendingHeartbeats) return;
     this.#waitingCount += 1;
     const staleAtMs = this.#clock.monotonicMs() + staleMs;
-    const line = (this.#lines.get(url) ?? Promise.resolve()).then(async () => {
+    const line = (this.#queues.get(url) ?? Promise.resolve()).then(async () => {
       await this.#deliver(heartbeat, staleAtMs);
       this.#waitingCount -= 1;
-      if (this.#lines.get(url) === line) this.#lines.delete(url);
+      if (this.#queues.get(url) === line) this.#queues.delete(url);
     });
-    this.#lines.set(url, line);
+    this.#queues.set(url, line);
   }
 
   /** Waits briefly for pending heartbeats, then closes the connections. */
   async close(): Promise<void> {
-    await within(this.#clock, Promise.all(this.#lines.values()), closeMsMax);
+    await resolvesWithin(this.#clock, Promise.all(this.#queues.values()), closeTimeoutMs);
     this.#isClosed = true;
     this.#connections.close();
   }
@@ -164,18 +166,18 @@ export class Heartbeats {
   async #deliver(heartbeat: Heartbeat, staleAtMs: number): Promise<void> {
     for (let tries = 0; !this.#isClosed && this.#clock.monotonicMs() < staleAtMs; tries++) {
       const stop = new AbortController();
-      const giveUp = (): void => stop.abort(failed(`timed out after ${heartbeatMsMax / 1_000} s`));
-      const cancel = this.#clock.wakeAfter(heartbeatMsMax, giveUp, false);
+      const onTimeout = (): void => stop.abort(webhookError(`timed out after ${heartbeatTimeoutMs / 1_000} s`));
+      const cancel = this.#clock.wakeAfter(heartbeatTimeoutMs, onTimeout, false);
       try {
         const request = heartbeatRequest(heartbeat);
-        if (request !== undefined) await call(this.#connections, request, stop.signal);
+        if (request !== undefined) await sendRequest(this.#connections, request, stop.signal);
         return;
       } catch (error) {
         this.#warn(heartbeat, error);
       } finally {
         cancel();
       }
-      const waitMs = retriesMs[tries];
+      const waitMs = retryDelaysMs[tries];
       if (waitMs === undefined) return;
       await new Promise<void>((resolve) => this.#clock.wakeAfter(waitMs, resolve, false));
     }
@@ -197,8 +199,8 @@ const healthchecksPath = { start: "/start", success: "", failure: "/fail" } as c
  * Builds a heartbeat's request in the protocol that the URL's path identifies, or returns undefined if that protocol has no such step. The
  * steps of a run are paired by a UUID, which is the same for every leader.
  */
-function heartbeatRequest({ url: given, step, runKey }: Heartbeat): OutboundRequest | undefined {
-  const url = hookUrl(given, "heartbeat");
+function heartbeatRequest({ url: template, step, runKey }: Heartbeat): OutboundRequest | undefined {
+  const url = hookUrl(template, "heartbeat");
   const digits = createHash("sha256").update(runKey).digest("hex");
   const uuid = digits.replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
   const get = (query: Readonly<Record<string, string>>): OutboundRequest => {
@@ -220,28 +222,28 @@ function heartbeatRequest({ url: given, step, runKey }: Heartbeat): OutboundRequ
   return { method: "POST", url, headers: {} };
 }
 
-function hookUrl(given: string, what: string): URL {
-  const text = withReferences(given, process.env, what);
+function hookUrl(template: string, optionName: string): URL {
+  const text = resolveReferences(template, process.env, optionName);
   if (/^https?:/i.test(text) && URL.canParse(text)) return new URL(text);
-  throw new KronError("KRON_OPTION_INVALID", `${what} must be an http:// or https:// URL`);
+  throw new KronError("KRON_OPTION_INVALID", `${optionName} must be an http:// or https:// URL`);
 }
 
 /** Resolves to the status of a 2xx response. Rejects with `KRON_HTTP_FAILED`, or with the signal's reason. */
-async function call(connections: OutboundHttp, request: OutboundRequest, signal: AbortSignal): Promise<number> {
+async function sendRequest(connections: OutboundHttp, request: OutboundRequest, signal: AbortSignal): Promise<number> {
   const headers = { "user-agent": "kron", ...request.headers };
-  const { status, headers: answered } = await connections
+  const { status, headers: responseHeaders } = await connections
     .send({ ...request, headers }, signal)
-    .then((response) => readAnswer(response, 4_096))
+    .then((response) => readResponse(response, 4_096))
     .catch((error: { readonly cause?: { readonly code?: string }; readonly code?: string }) => {
       signal.throwIfAborted();
       if (isKronError(error)) throw error;
-      throw failed(`failed: ${error.cause?.code ?? error.code ?? "no response"}`);
+      throw webhookError(`failed: ${error.cause?.code ?? error.code ?? "no response"}`);
     });
   if (status >= 200 && status <= 299) return status;
-  const retryAfter = parseRetryAfter(answered);
-  throw failed(`failed with status ${status}`, { status, ...(retryAfter !== undefined && { retryAfter }) });
+  const retryAfter = parseRetryAfter(responseHeaders);
+  throw webhookError(`failed with status ${status}`, { status, ...(retryAfter !== undefined && { retryAfter }) });
 }
 
-function failed(outcome: string, details: Readonly<Record<string, unknown>> = {}): KronError {
+function webhookError(outcome: string, details: Readonly<Record<string, unknown>> = {}): KronError {
   return new KronError("KRON_HTTP_FAILED", `The webhook request ${outcome}`, { details });
 }

@@ -6,29 +6,29 @@
 import type { IncomingHttpHeaders } from "node:http";
 import type { HttpTarget } from "../core/model/definition.ts";
 import { checkPayload } from "../core/model/payload.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { parseExactJson } from "../primitives/exact-json.ts";
-import { ExchangeError, type HttpAnswer, readAnswer } from "../system/net/http-connections.ts";
-import { type Environment, withReferences } from "./environment.ts";
+import { ExchangeError, type HttpResponse, readResponse } from "../system/net/http-connections.ts";
+import { type Environment, resolveReferences } from "./environment.ts";
 import { OutboundHttp } from "./outbound-http.ts";
 import { type PlainBytes, plainBytes } from "./plain-bytes.ts";
 import { parseRetryAfter } from "./retry-after.ts";
 
 /** Dependencies for `HttpRunner`. */
-export interface HttpRunnerParts {
+export interface HttpRunnerDeps {
   /** Returns Kron's own environment. Called for every attempt. */
   readonly environment: () => Environment;
   /** A request fails after this long without data, regardless of the timer's timeout. Defaults to 5 minutes. */
   readonly idleMs?: number;
 }
 
-const idleMsDefault = 300_000;
-const redirectsMax = 5;
+const defaultIdleMs = 300_000;
+const maxRedirects = 5;
 const redirectStatuses: ReadonlySet<number> = new Set([301, 302, 303, 307, 308]);
 /** Idempotent methods (RFC 9110, 9.2.2). */
-const repeatableMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "PUT", "DELETE", "OPTIONS"]);
+const idempotentMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "PUT", "DELETE", "OPTIONS"]);
 
 /** The runner for `http` targets. */
 export class HttpRunner implements TargetRunner {
@@ -37,39 +37,39 @@ export class HttpRunner implements TargetRunner {
   readonly #connections = new OutboundHttp();
   readonly #attempts = new Map<AbortController, Promise<void>>();
 
-  constructor({ environment, idleMs = idleMsDefault }: HttpRunnerParts) {
+  constructor({ environment, idleMs = defaultIdleMs }: HttpRunnerDeps) {
     this.#environment = environment;
     this.#idleMs = idleMs;
   }
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
     const stop = new AbortController();
-    const ended = this.#execute(order, stop.signal).then((end) => {
+    const finished = this.#execute(spec, stop.signal).then((end) => {
       this.#attempts.delete(stop);
       done(end);
     });
-    this.#attempts.set(stop, ended);
-    return { abort: (reason) => stop.abort(reason), terminate: () => giveUp(stop) };
+    this.#attempts.set(stop, finished);
+    return { abort: (reason) => stop.abort(reason), terminate: () => abortRequest(stop) };
   }
 
   async close(): Promise<void> {
-    for (const stop of this.#attempts.keys()) giveUp(stop);
+    for (const stop of this.#attempts.keys()) abortRequest(stop);
     await Promise.all(this.#attempts.values());
     this.#connections.close();
   }
 
-  async #execute(order: AttemptOrder, signal: AbortSignal): Promise<AttemptEnd> {
-    const { target } = order;
+  async #execute(spec: AttemptSpec, signal: AbortSignal): Promise<AttemptResult> {
+    const { target } = spec;
     assert(target.kind === "http", "HttpRunner only runs HTTP targets");
     try {
-      return await this.#ask(target, httpRequest(target, order, this.#environment()), signal);
+      return await this.#send(target, createRequest(target, spec, this.#environment()), signal);
     } catch (error) {
       return { kind: "failed", error };
     }
   }
 
   /** Sends the request and follows redirects. Rejects with the signal's reason. */
-  async #ask(target: HttpTarget, request: HttpRequest, signal: AbortSignal, redirects = 0): Promise<AttemptEnd> {
+  async #send(target: HttpTarget, request: HttpRequest, signal: AbortSignal, redirects = 0): Promise<AttemptResult> {
     const { method, url, headers, body } = request;
     const message = { url, method, headers, body, timeout: this.#idleMs };
     try {
@@ -78,28 +78,28 @@ export class HttpRunner implements TargetRunner {
       const { location } = headers;
       // A timer can be configured to treat a redirect as success.
       if (location === undefined || !redirectStatuses.has(status) || isAccepted(target, status)) {
-        return answered(target, request, await readAnswer(response, bodyReadMax));
+        return responseResult(target, request, await readResponse(response, maxBodyReadBytes));
       }
       // Drain the body so that the connection can be reused.
-      readAnswer(response, bodyReadMax).catch(() => undefined);
-      const next = redirected(request, status, location);
-      if (next === undefined) return misdirected(request, status, "redirected to an invalid location");
-      if (redirects === redirectsMax)
-        return misdirected(request, status, `was redirected more than ${redirectsMax} times`);
-      return await this.#ask(target, next, signal, redirects + 1);
+      readResponse(response, maxBodyReadBytes).catch(() => undefined);
+      const next = followRedirect(request, status, location);
+      if (next === undefined) return redirectFailure(request, status, "redirected to an invalid location");
+      if (redirects === maxRedirects)
+        return redirectFailure(request, status, `was redirected more than ${maxRedirects} times`);
+      return await this.#send(target, next, signal, redirects + 1);
     } catch (error) {
       if (signal.aborted || isKronError(error)) throw error;
       const isExchange = error instanceof ExchangeError;
-      if (isExchange && error.isStale && repeatableMethods.has(method)) {
-        return this.#ask(target, request, signal, redirects);
+      if (isExchange && error.isStale && idempotentMethods.has(method)) {
+        return this.#send(target, request, signal, redirects);
       }
       // Anything else is an invalid header value, for example from an environment variable.
-      return unanswered(request, isExchange ? error.cause : error);
+      return networkFailure(request, isExchange ? error.cause : error);
     }
   }
 }
 
-function giveUp(stop: AbortController): void {
+function abortRequest(stop: AbortController): void {
   stop.abort(new KronError("KRON_STOPPED", "Kron aborted the request"));
 }
 
@@ -109,42 +109,46 @@ function isAccepted({ success }: HttpTarget, status: number): boolean {
 }
 
 /** How much of a response body we read. We don't wait for the rest. */
-const bodyReadMax = 64 * 1024;
+const maxBodyReadBytes = 64 * 1024;
 /** The maximum size of the body in a result, as MessagePack. Together with the headers, it must fit in 16 KiB. */
-const bodyKeptMax = 14 * 1024;
+const maxResultBodyBytes = 14 * 1024;
 /** The maximum size of the body in a failure's details, which must fit in 2 KiB. */
-const bodyFailedMax = 1_536;
-const headerCharsMax = 200;
+const maxErrorBodyBytes = 1_536;
+const maxHeaderChars = 200;
 /** The response headers stored in a result. None of them should contain secrets. */
-const headersKept = ["content-type", "content-length", "date", "etag", "location", "retry-after", "x-request-id"];
+const storedHeaderNames = ["content-type", "content-length", "date", "etag", "location", "retry-after", "x-request-id"];
 
 /** The result of an attempt that got a response. */
-function answered(target: HttpTarget, request: HttpRequest, answer: HttpAnswer): AttemptEnd {
-  const { status } = answer;
-  const headers = keptHeaders(answer.headers);
+function responseResult(target: HttpTarget, request: HttpRequest, response: HttpResponse): AttemptResult {
+  const { status } = response;
+  const headers = pickStoredHeaders(response.headers);
   if (isAccepted(target, status)) {
-    return { kind: "succeeded", result: { status, headers, ...keptBody(answer) } };
+    return { kind: "succeeded", result: { status, headers, ...storedBody(response) } };
   }
   const expected = target.success.map(([from, to]) => (from === to ? `${from}` : `${from}-${to}`)).join(", ");
   const message = `${request.method} ${publicUrl(request.url)} returned status ${status} (expected ${expected})`;
-  const retryAfter = parseRetryAfter(answer.headers);
-  const details = { status, ...(retryAfter !== undefined && { retryAfter }), ...textOf(answer, bodyFailedMax) };
+  const retryAfter = parseRetryAfter(response.headers);
+  const details = {
+    status,
+    ...(retryAfter !== undefined && { retryAfter }),
+    ...truncatedBody(response, maxErrorBodyBytes),
+  };
   return { kind: "failed", error: new KronError("KRON_HTTP_FAILED", message, { details }) };
 }
 
 /** The result of an attempt that got no response. */
-function unanswered(request: HttpRequest, cause: unknown): AttemptEnd {
+function networkFailure(request: HttpRequest, cause: unknown): AttemptResult {
   const code = codeOf(cause);
-  const why = code ?? messageOf(cause);
-  const message = `${request.method} ${publicUrl(request.url)} failed: ${why}`;
+  const reason = code ?? messageOf(cause);
+  const message = `${request.method} ${publicUrl(request.url)} failed: ${reason}`;
   const hint = hintFor(code);
   const error = new KronError("KRON_HTTP_FAILED", message, { cause, details: { cause: code ?? null }, hint });
   return { kind: "failed", error };
 }
 
 /** The result of an attempt with too many redirects or an unusable `Location`. */
-function misdirected(request: HttpRequest, status: number, why: string): AttemptEnd {
-  const message = `${request.method} ${publicUrl(request.url)} ${why} (status ${status})`;
+function redirectFailure(request: HttpRequest, status: number, reason: string): AttemptResult {
+  const message = `${request.method} ${publicUrl(request.url)} ${reason} (status ${status})`;
   return { kind: "failed", error: new KronError("KRON_HTTP_FAILED", message, { details: { status } }) };
 }
 
@@ -168,29 +172,29 @@ function hintFor(code: string | undefined): string | undefined {
   }
 }
 
-function keptHeaders(headers: IncomingHttpHeaders): Readonly<Record<string, string>> {
-  const kept: Record<string, string> = {};
-  for (const name of headersKept) {
+function pickStoredHeaders(headers: IncomingHttpHeaders): Readonly<Record<string, string>> {
+  const stored: Record<string, string> = {};
+  for (const name of storedHeaderNames) {
     const value = headers[name];
     // A location's query string may contain secrets.
     const text = name === "location" ? String(value).replace(/[?#].*$/s, "") : String(value);
-    if (value !== undefined) kept[name] = text.slice(0, headerCharsMax);
+    if (value !== undefined) stored[name] = text.slice(0, maxHeaderChars);
   }
-  return kept;
+  return stored;
 }
 
 /** Returns the body as parsed JSON if it has a JSON content type and fits in a result, and as truncated text otherwise. */
-function keptBody(answer: HttpAnswer): Readonly<Record<string, unknown>> {
-  if (answer.body.length === 0) return {};
-  const isJson = /^application\/([\w.+-]+\+)?json\b/i.test(answer.headers["content-type"] ?? "");
-  const value = isJson && !answer.isCut ? parsed(answer.body.toString("utf8")) : undefined;
-  return value === undefined ? textOf(answer, bodyKeptMax) : { body: value };
+function storedBody(response: HttpResponse): Readonly<Record<string, unknown>> {
+  if (response.body.length === 0) return {};
+  const isJson = /^application\/([\w.+-]+\+)?json\b/i.test(response.headers["content-type"] ?? "");
+  const value = isJson && !response.isTruncated ? tryParseJson(response.body.toString("utf8")) : undefined;
+  return value === undefined ? truncatedBody(response, maxResultBodyBytes) : { body: value };
 }
 
-function parsed(text: string): unknown {
+function tryParseJson(text: string): unknown {
   try {
     const value = parseExactJson(text);
-    checkPayload(value, "body", bodyKeptMax);
+    checkPayload(value, "body", maxResultBodyBytes);
     return value;
   } catch {
     // Invalid JSON, or a value that the history can't store. Fall back to text.
@@ -199,14 +203,14 @@ function parsed(text: string): unknown {
 }
 
 /** Returns the start of the body as text, and whether it was truncated. */
-function textOf({ body, isCut }: HttpAnswer, bytesMax: number): Readonly<Record<string, unknown>> {
-  let end = Math.min(body.length, bytesMax);
+function truncatedBody({ body, isTruncated }: HttpResponse, maxBytes: number): Readonly<Record<string, unknown>> {
+  let end = Math.min(body.length, maxBytes);
   // Back up over continuation bytes (10xxxxxx) to avoid splitting a character.
   while (end < body.length && end > 0 && ((body[end] ?? 0) & 0xc0) === 0x80) end -= 1;
   // Invalid UTF-8 becomes U+FFFD, which takes three bytes.
-  const text = body.toString("utf8", 0, end).slice(0, bytesMax);
-  const fits = Buffer.byteLength(text) <= bytesMax ? text : text.slice(0, Math.floor(bytesMax / 3));
-  return { body: fits, ...((isCut || fits.length < body.toString("utf8").length) && { isBodyCut: true }) };
+  const text = body.toString("utf8", 0, end).slice(0, maxBytes);
+  const fits = Buffer.byteLength(text) <= maxBytes ? text : text.slice(0, Math.floor(maxBytes / 3));
+  return { body: fits, ...((isTruncated || fits.length < body.toString("utf8").length) && { isBodyCut: true }) };
 }
 
 /** A request that's ready to send. */
@@ -230,10 +234,10 @@ const bodyHeaders = ["content-type", "content-length", "content-encoding", "cont
 /**
  * Builds an attempt's request. Throws `KRON_OPTION_INVALID` for an unset environment variable, or `KRON_HTTP_FAILED` for an invalid URL.
  */
-function httpRequest(target: HttpTarget, order: AttemptOrder, environment: Environment): HttpRequest {
-  const body = bodyOf(target, order);
-  const own = target.headers.map(
-    ([name, value]) => [name, withReferences(value, environment, `http.headers.${name}`)] as const,
+function createRequest(target: HttpTarget, spec: AttemptSpec, environment: Environment): HttpRequest {
+  const body = bodyOf(target, spec);
+  const customHeaders = target.headers.map(
+    ([name, value]) => [name, resolveReferences(value, environment, `http.headers.${name}`)] as const,
   );
   return {
     method: target.method,
@@ -243,16 +247,16 @@ function httpRequest(target: HttpTarget, order: AttemptOrder, environment: Envir
       "accept-encoding": "identity",
       "user-agent": "kron",
       ...(body.kind !== "none" && { "content-type": bodyTypes[body.kind] }),
-      "idempotency-key": headerText(order.idempotencyKey),
-      ...(order.span?.traceparent !== undefined && { traceparent: order.span.traceparent }),
-      ...Object.fromEntries(own),
+      "idempotency-key": encodeHeaderValue(spec.idempotencyKey),
+      ...(spec.span?.traceparent !== undefined && { traceparent: spec.span.traceparent }),
+      ...Object.fromEntries(customHeaders),
       ...(body.kind !== "none" && { "content-length": String(body.bytes.length) }),
-      "x-kron-timer": headerText(order.timerId),
-      "x-kron-run": order.runId,
-      "x-kron-attempt": String(order.attempt),
+      "x-kron-timer": encodeHeaderValue(spec.timerId),
+      "x-kron-run": spec.runId,
+      "x-kron-attempt": String(spec.attempt),
     },
     body: body.kind === "none" ? undefined : body.bytes,
-    secretHeaders: new Set(own.map(([name]) => name).filter((name) => !bodyHeaders.includes(name))),
+    secretHeaders: new Set(customHeaders.map(([name]) => name).filter((name) => !bodyHeaders.includes(name))),
   };
 }
 
@@ -260,16 +264,21 @@ function httpRequest(target: HttpTarget, order: AttemptOrder, environment: Envir
  * Builds the request that follows a redirect, using the same rules as `fetch`: a 303, or a 301 or 302 after a POST, becomes a GET with no
  * body. Cross-origin redirects drop `secretHeaders`. Returns undefined if `location` isn't a valid HTTP URL.
  */
-function redirected(request: HttpRequest, status: number, location: string): HttpRequest | undefined {
+function followRedirect(request: HttpRequest, status: number, location: string): HttpRequest | undefined {
   const url = URL.canParse(location, request.url.href) ? new URL(location, request.url) : undefined;
   if (url === undefined || !/^https?:$/.test(url.protocol)) return undefined;
   const { method } = request;
   const becomesGet = (status === 303 && method !== "HEAD") || ((status === 301 || status === 302) && method === "POST");
-  const isElsewhere = url.origin !== request.url.origin;
-  const left = Object.entries(request.headers).filter(
-    ([name]) => !(becomesGet && bodyHeaders.includes(name)) && !(isElsewhere && request.secretHeaders.has(name)),
+  const isCrossOrigin = url.origin !== request.url.origin;
+  const remainingHeaders = Object.entries(request.headers).filter(
+    ([name]) => !(becomesGet && bodyHeaders.includes(name)) && !(isCrossOrigin && request.secretHeaders.has(name)),
   );
-  return { ...request, url, headers: Object.fromEntries(left), ...(becomesGet && { method: "GET", body: undefined }) };
+  return {
+    ...request,
+    url,
+    headers: Object.fromEntries(remainingHeaders),
+    ...(becomesGet && { method: "GET", body: undefined }),
+  };
 }
 
 /** Strips the parts of a URL that may be secret: the username, password, query and fragment. */
@@ -277,7 +286,7 @@ function publicUrl(url: URL): string {
   return `${url.origin}${url.pathname}`;
 }
 
-function bodyOf({ method, body }: HttpTarget, { payload }: AttemptOrder): PlainBytes {
+function bodyOf({ method, body }: HttpTarget, { payload }: AttemptSpec): PlainBytes {
   if (body !== undefined) return plainBytes(body);
   // A body is meaningless with these methods, and some servers reject it.
   const hasBody = method !== "GET" && method !== "HEAD" && method !== "OPTIONS";
@@ -285,7 +294,7 @@ function bodyOf({ method, body }: HttpTarget, { payload }: AttemptOrder): PlainB
 }
 
 /** Percent-encodes characters that are allowed in a timer ID but not in a header. */
-function headerText(text: string): string {
+function encodeHeaderValue(text: string): string {
   return text.replace(/[^!-$&-~]+/g, encodeURIComponent);
 }
 

@@ -21,7 +21,7 @@ export type Middleware = (
 
 /** Validates a `middleware` option. Throws `KRON_OPTION_INVALID`. */
 export function parseMiddleware(option: unknown = []): readonly Middleware[] {
-  if (Array.isArray(option) && option.every((one) => typeof one === "function")) return [...option];
+  if (Array.isArray(option) && option.every((item) => typeof item === "function")) return [...option];
   const message = `Expected middleware to be an array of functions, got ${describe(option)}`;
   throw optionError("middleware", message, "For example: middleware: [(context, next) => next()]");
 }

@@ -10,13 +10,13 @@ export function plainBytes(value: unknown): PlainBytes {
   if (value === undefined || value === null) return { kind: "none" };
   if (typeof value === "string") return { kind: "text", bytes: Buffer.from(value, "utf8") };
   if (value instanceof Uint8Array) return { kind: "bytes", bytes: value };
-  return { kind: "json", bytes: Buffer.from(JSON.stringify(value, jsonValue), "utf8") };
+  return { kind: "json", bytes: Buffer.from(JSON.stringify(value, jsonReplacer), "utf8") };
 }
 
 /** Encodes the values that JSON lacks: bigints as strings, and bytes as base64. */
-function jsonValue(this: unknown, key: string, value: unknown): unknown {
+function jsonReplacer(this: unknown, key: string, value: unknown): unknown {
   if (typeof value === "bigint") return value.toString();
   // For a Buffer, `value` has already been through `toJSON`, so get the original from the parent object.
-  const given = (this as Readonly<Record<string, unknown>>)[key];
-  return given instanceof Uint8Array ? Buffer.from(given).toString("base64") : value;
+  const original = (this as Readonly<Record<string, unknown>>)[key];
+  return original instanceof Uint8Array ? Buffer.from(original).toString("base64") : value;
 }

@@ -3,46 +3,52 @@
 import { existsSync } from "node:fs";
 import { delimiter, isAbsolute, join, resolve } from "node:path";
 import type { CommandTarget, TargetSpec } from "../core/model/definition.ts";
-import { isDone } from "../core/model/outcome.ts";
+import { isFinishedStatus } from "../core/model/outcome.ts";
 import type { State } from "../core/state/state.ts";
 
 import { hasReference } from "./environment.ts";
 import { modulePath } from "./module/module-file.ts";
 
 /** Where to look for a target's files on this machine. */
-export interface Here {
+export interface PreflightOptions {
   readonly baseDir: string;
   /** The `PATH` of the process that will run the target. If undefined, bare program names aren't checked. */
   readonly searchPath: string | undefined;
 }
 
 /** Describes what's missing, such as `directory /srv/app not found`. Returns undefined if nothing is, or if we can't tell in advance. */
-export function missingHere(target: TargetSpec, here: Here): string | undefined {
-  if (target.kind === "command") return missingForCommand(target, here);
+export function findMissingDependency(target: TargetSpec, options: PreflightOptions): string | undefined {
+  if (target.kind === "command") return missingForCommand(target, options);
   // Relative paths are resolved from the runtime's directory, which may differ from ours.
   if (target.kind !== "module" || !/^(file:|\/)/.test(target.path)) return undefined;
-  const path = modulePath(target.path, here.baseDir);
+  const path = modulePath(target.path, options.baseDir);
   return existsSync(path) ? undefined : `module ${path} not found`;
 }
 
 /**
- * Returns a function that applies `missingHere` to a timer index, skipping empty indexes and finished timers. Each target is checked once.
+ * Returns a function that applies `findMissingDependency` to a timer index, skipping empty indexes and finished timers. Each target is checked once.
  */
-export function missingOfSlots(state: State, here: Here): (slot: number) => string | undefined {
+export function createPreflightCheck(
+  state: State,
+  options: PreflightOptions,
+): (timerIndex: number) => string | undefined {
   const found = new Map<TargetSpec, string | undefined>();
-  return (slot) => {
-    if (!state.timers.has(slot) || isDone(state.timers.status.get(slot))) return undefined;
-    const { target } = state.definitionOf(slot);
-    if (!found.has(target)) found.set(target, missingHere(target, here));
+  return (timerIndex) => {
+    if (!state.timers.has(timerIndex) || isFinishedStatus(state.timers.status.get(timerIndex))) return undefined;
+    const { target } = state.definitionOf(timerIndex);
+    if (!found.has(target)) found.set(target, findMissingDependency(target, options));
     return found.get(target);
   };
 }
 
-function missingForCommand({ command, cwd, env, shell }: CommandTarget, { searchPath }: Here): string | undefined {
+function missingForCommand(
+  { command, cwd, env, shell }: CommandTarget,
+  { searchPath }: PreflightOptions,
+): string | undefined {
   if (cwd !== undefined && isAbsolute(cwd) && !existsSync(cwd)) return `directory ${cwd} not found`;
   const [program = ""] = command;
-  const isLine = command.length === 1 && program.includes(" ");
-  const hint = isLine ? "; to run a command line, set the shell option (--shell)" : "";
+  const isCommandLine = command.length === 1 && program.includes(" ");
+  const hint = isCommandLine ? "; to run a command line, set the shell option (--shell)" : "";
   // Windows has different rules for finding programs.
   if (shell || process.platform === "win32") return undefined;
   if (program.includes("/")) {

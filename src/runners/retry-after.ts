@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from "node:http";
-import { httpDateMs, systemClock } from "../system/system.ts";
+import { parseHttpDate, systemClock } from "../system/system.ts";
 
 /**
  * Returns the delay that a response's `Retry-After` header asks for, as a decimal number of seconds, or undefined if the header is missing or
@@ -7,6 +7,6 @@ import { httpDateMs, systemClock } from "../system/system.ts";
  */
 export function parseRetryAfter({ "retry-after": value = "", date = "" }: IncomingHttpHeaders): string | undefined {
   if (/^\d+$/.test(value)) return String(Math.min(Number(value), Number.MAX_SAFE_INTEGER));
-  const delayMs = httpDateMs(value) - (httpDateMs(date) || systemClock().nowMs());
+  const delayMs = parseHttpDate(value) - (parseHttpDate(date) || systemClock().nowMs());
   return Number.isNaN(delayMs) ? undefined : String(Math.max(0, Math.ceil(delayMs / 1_000)));
 }

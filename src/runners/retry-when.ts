@@ -14,29 +14,29 @@ import type { Callback, RunContext } from "./callback-context.ts";
  * Removes `retry.when` from the options, since a function can't be stored in the log, and wraps `callback` so that it's applied to any
  * error. Throws `KRON_OPTION_INVALID`.
  */
-export function takeRetryWhen<Options extends object, Taken extends Callback | undefined>(
+export function extractRetryWhen<Options extends object, Handler extends Callback | undefined>(
   options: Options,
-  callback: Taken,
-): { readonly options: Options; readonly callback: Taken } {
+  callback: Handler,
+): { readonly options: Options; readonly callback: Handler } {
   const { retry } = options as { readonly retry?: unknown };
   // Without a handler, option validation rejects `retry.when` later.
   if (!isPlainObject(retry) || retry.when === undefined || typeof callback !== "function") return { options, callback };
   const { when, ...policy } = retry;
   if (typeof when !== "function") throw optionError("retry.when", "Expected retry.when to be a function");
-  return { options: { ...options, retry: policy }, callback: judgedBy(when as RetryWhen, callback) as Taken };
+  return { options: { ...options, retry: policy }, callback: withRetryWhen(when as RetryWhen, callback) as Handler };
 }
 
-function judgedBy(when: RetryWhen, callback: Callback): Callback {
+function withRetryWhen(when: RetryWhen, callback: Callback): Callback {
   return async (context) => {
     try {
       return await callback(context);
     } catch (error) {
-      throw await judged(error, when, context);
+      throw await applyRetryWhen(error, when, context);
     }
   };
 }
 
-async function judged(error: unknown, when: RetryWhen, context: RunContext): Promise<unknown> {
+async function applyRetryWhen(error: unknown, when: RetryWhen, context: RunContext): Promise<unknown> {
   const { signal, attempt } = context;
   // An aborted attempt hasn't failed, unless it timed out.
   if (signal.aborted && !isKronError(signal.reason, "KRON_RUN_TIMEOUT")) return error;

@@ -1,12 +1,12 @@
 /** Routes each attempt to the runner for its kind of target. The module, command and HTTP runners are loaded on first use. */
 
-import { isFunction, type TargetSpec } from "../core/model/definition.ts";
+import { isHandlerTarget, type TargetSpec } from "../core/model/definition.ts";
 import type { TaskLimit } from "../core/policy/task-limit.ts";
 import type { RunLogs } from "../logs/run-logs.ts";
 import type {
-  AttemptEnd,
   AttemptHandle,
-  AttemptOrder,
+  AttemptResult,
+  AttemptSpec,
   Clock,
   Heartbeat,
   Logger,
@@ -24,23 +24,23 @@ import { systemClock } from "../system/system.ts";
 import type { OutputSink } from "./callback-context.ts";
 import type { Heartbeats } from "./hooks.ts";
 import type { ModuleHosts } from "./module/module-hosts.ts";
-import type { RunnerParts } from "./module/module-runner.ts";
+import type { RunnerDeps } from "./module/module-runner.ts";
 
-const commandCode = lazily(() => import("./command.ts"));
-const httpCode = lazily(() => import("./http.ts"));
-const hooksCode = lazily(() => import("./hooks.ts"));
-const hostsCode = lazily(() => import("./module/module-hosts.ts"));
-const runLogsCode = lazily(() => import("../logs/run-logs.ts"));
-const reaperCode = lazily(() => import("../system/process/reaper.ts"));
+const importCommand = lazily(() => import("./command.ts"));
+const importHttp = lazily(() => import("./http.ts"));
+const importHooks = lazily(() => import("./hooks.ts"));
+const importHosts = lazily(() => import("./module/module-hosts.ts"));
+const importRunLogs = lazily(() => import("../logs/run-logs.ts"));
+const importReaper = lazily(() => import("../system/process/reaper.ts"));
 
 /** The target runners' dependencies. */
-export interface TargetParts {
+export interface TargetDeps {
   readonly dataDir: string;
   /** The base for relative paths in targets. */
   readonly baseDir: string;
   readonly outputLimits: OutputLimits;
   readonly clock: Clock;
-  /** See `RunLogsParts`. */
+  /** See `RunLogsDeps`. */
   readonly settledMs: () => number;
   readonly random: Random;
   readonly logger: Logger;
@@ -53,90 +53,90 @@ export interface TargetParts {
 }
 
 /** Creates a runtime's target runners. */
-export function makeTargetRunners(parts: TargetParts, tools: TargetTools): TargetRunners {
-  const { clock } = parts;
+export function createTargetRunners(deps: TargetDeps, resources: TargetResources): TargetRunners {
+  const { clock } = deps;
   return {
     module: new ModuleTargets(
-      new LazyRunner(() => loadThreads(parts, tools), clock),
-      new LazyRunner(() => loadHosts(parts, tools), clock),
-      { hostsAll: parts.hostModules, isVirtual: clock.onIdle !== undefined },
+      new LazyRunner(() => loadThreads(deps, resources), clock),
+      new LazyRunner(() => loadHosts(deps, resources), clock),
+      { alwaysUseHosts: deps.hostModules, isVirtual: clock.onIdle !== undefined },
     ),
-    command: new LazyRunner(() => loadCommands(parts, tools), clock),
-    http: new LazyRunner(loadRequests, clock),
-    hook: new LazyRunner(async () => new (await hooksCode()).HookRunner(), clock),
+    command: new LazyRunner(() => loadCommands(deps, resources), clock),
+    http: new LazyRunner(loadHttp, clock),
+    hook: new LazyRunner(async () => new (await importHooks()).HookRunner(), clock),
   };
 }
 
-async function loadCommands({ baseDir, clock, logger }: TargetParts, tools: TargetTools): Promise<TargetRunner> {
-  const { CommandRunner } = await commandCode();
-  const [output, reaper] = await Promise.all([tools.output(), tools.reaper()]);
+async function loadCommands({ baseDir, clock, logger }: TargetDeps, resources: TargetResources): Promise<TargetRunner> {
+  const { CommandRunner } = await importCommand();
+  const [output, reaper] = await Promise.all([resources.output(), resources.reaper()]);
   return new CommandRunner({ clock, logger, output, reaper, baseDir, environment: () => process.env });
 }
 
-async function loadRequests(): Promise<TargetRunner> {
-  const { HttpRunner } = await httpCode();
+async function loadHttp(): Promise<TargetRunner> {
+  const { HttpRunner } = await importHttp();
   return new HttpRunner({ environment: () => process.env });
 }
 
-async function loadThreads(given: TargetParts, tools: TargetTools): Promise<TargetRunner> {
+async function loadThreads(given: TargetDeps, resources: TargetResources): Promise<TargetRunner> {
   const [{ ModulePool }, { ModuleRunner }] = await Promise.all([
     import("./module/module-pool.ts"),
     import("./module/module-runner.ts"),
   ]);
-  const parts = await moduleParts(given, tools);
-  const pool = new ModulePool(parts, (message, read) => {
+  const deps = await moduleDeps(given, resources);
+  const pool = new ModulePool(deps, (message, read) => {
     read?.();
     runner.receive(message);
   });
-  const runner = new ModuleRunner(parts, pool);
+  const runner = new ModuleRunner(deps, pool);
   return runner;
 }
 
-async function loadHosts(given: TargetParts, tools: TargetTools): Promise<TargetRunner> {
-  const { ModuleHosts } = await hostsCode();
-  const [parts, reaper] = await Promise.all([moduleParts(given, tools), tools.reaper()]);
-  tools.hosts = new ModuleHosts({ ...parts, reaper });
-  return tools.hosts;
+async function loadHosts(given: TargetDeps, resources: TargetResources): Promise<TargetRunner> {
+  const { ModuleHosts } = await importHosts();
+  const [deps, reaper] = await Promise.all([moduleDeps(given, resources), resources.reaper()]);
+  resources.hosts = new ModuleHosts({ ...deps, reaper });
+  return resources.hosts;
 }
 
-async function moduleParts(
-  { baseDir, logger, output, threads }: TargetParts,
-  tools: TargetTools,
-): Promise<RunnerParts> {
-  const files = await tools.output();
-  const outputOf = ({ timerId, runId }: AttemptOrder) => files.fileOf(timerId, runId);
+async function moduleDeps(
+  { baseDir, logger, output, threads }: TargetDeps,
+  resources: TargetResources,
+): Promise<RunnerDeps> {
+  const files = await resources.output();
+  const outputOf = ({ timerId, runId }: AttemptSpec) => files.fileFor(timerId, runId);
   return { baseDir, logger, output, threads, outputOf, clock: systemClock() };
 }
 
 /** Resources shared by the target runners. Each is created when a runner first needs it. */
-export class TargetTools {
+export class TargetResources {
   /** Set when a module first needs a host. */
   hosts: ModuleHosts | undefined;
-  readonly #parts: TargetParts;
+  readonly #deps: TargetDeps;
   #logs: Promise<RunLogs> | undefined;
   #reaper: Promise<Reaper> | undefined;
   #heartbeats: Promise<Heartbeats> | undefined;
 
-  constructor(parts: TargetParts) {
-    this.#parts = parts;
+  constructor(deps: TargetDeps) {
+    this.#deps = deps;
   }
 
   /** The files that attempts write their output to. */
   output(): Promise<OutputFiles> {
-    this.#logs ??= this.#makeLogs();
+    this.#logs ??= this.#createLogs();
     return this.#logs;
   }
 
   /** Kills child processes if this process is killed. */
   reaper(): Promise<Reaper> {
-    this.#reaper ??= this.#makeReaper();
+    this.#reaper ??= this.#createReaper();
     return this.#reaper;
   }
 
   /** Sends a heartbeat in the background. */
   sendHeartbeat(heartbeat: Heartbeat): void {
-    const { logger } = this.#parts;
-    this.#heartbeats ??= hooksCode().then(({ Heartbeats }) => new Heartbeats(systemClock(), logger));
+    const { logger } = this.#deps;
+    this.#heartbeats ??= importHooks().then(({ Heartbeats }) => new Heartbeats(systemClock(), logger));
     this.#heartbeats.then(
       (heartbeats) => heartbeats.send(heartbeat),
       (err: unknown) => {
@@ -159,22 +159,22 @@ export class TargetTools {
     await heartbeats?.close();
   }
 
-  async #makeLogs(): Promise<RunLogs> {
-    const { RunLogs } = await runLogsCode();
-    const { dataDir, outputLimits, clock, settledMs, logger } = this.#parts;
-    return new RunLogs({ dataDir, limits: outputLimits, clock, settledMs, logger });
+  async #createLogs(): Promise<RunLogs> {
+    const { RunLogs } = await importRunLogs();
+    const { dataDir, outputLimits, clock, settledMs: trustedNowMs, logger } = this.#deps;
+    return new RunLogs({ dataDir, limits: outputLimits, clock, trustedNowMs, logger });
   }
 
-  async #makeReaper(): Promise<Reaper> {
-    const { Reaper } = await reaperCode();
-    const { clock, random, logger } = this.#parts;
+  async #createReaper(): Promise<Reaper> {
+    const { Reaper } = await importReaper();
+    const { clock, random, logger } = this.#deps;
     return new Reaper({ clock, random, logger });
   }
 }
 
 interface ModuleTargetsOptions {
   /** Whether to run every module in a host process, regardless of its `isolate` option. */
-  readonly hostsAll: boolean;
+  readonly alwaysUseHosts: boolean;
   /** Whether timers use a virtual clock. Threads never do. */
   readonly isVirtual: boolean;
 }
@@ -191,14 +191,14 @@ export class ModuleTargets implements TargetRunner {
     this.#options = options;
   }
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
-    const { target } = order;
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+    const { target } = spec;
     assert(target.kind === "module", "ModuleTargets only runs module targets");
     // A process memory limit requires a separate process.
-    const { hostsAll, isVirtual } = this.#options;
-    const isHosted = hostsAll || target.isolate === "process" || target.maxMemoryBytes > 0;
-    const handle = (isHosted ? this.#hosts : this.#threads).start(order, done);
-    return isVirtual ? timeless(handle) : handle;
+    const { alwaysUseHosts, isVirtual } = this.#options;
+    const isHosted = alwaysUseHosts || target.isolate === "process" || target.maxMemoryBytes > 0;
+    const handle = (isHosted ? this.#hosts : this.#threads).start(spec, done);
+    return isVirtual ? withoutDuration(handle) : handle;
   }
 
   async close(): Promise<void> {
@@ -207,7 +207,7 @@ export class ModuleTargets implements TargetRunner {
 }
 
 /** Under a virtual clock, an attempt's real duration is meaningless. All that matters is whether it has started. */
-function timeless(handle: AttemptHandle): AttemptHandle {
+function withoutDuration(handle: AttemptHandle): AttemptHandle {
   return {
     abort: (reason) => handle.abort(reason),
     terminate: () => handle.terminate?.(),
@@ -230,12 +230,12 @@ export class LazyRunner implements TargetRunner {
     this.#clock = clock;
   }
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
-    if (this.#runner !== undefined) return this.#runner.start(order, done);
-    const waiting = new WaitingAttempt(order, done, this.#clock);
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+    if (this.#runner !== undefined) return this.#runner.start(spec, done);
+    const waiting = new WaitingAttempt(spec, done, this.#clock);
     this.#loading ??= this.#loadOnce();
     this.#loading.then(
-      (runner) => waiting.begin(runner),
+      (runner) => waiting.start(runner),
       (error: unknown) => waiting.end({ kind: isKronError(error) ? "failed" : "lost", error }),
     );
     return waiting;
@@ -262,30 +262,30 @@ export class LazyRunner implements TargetRunner {
 
 /** An attempt whose runner is still loading. */
 class WaitingAttempt implements AttemptHandle {
-  readonly #order: AttemptOrder;
-  readonly #done: (end: AttemptEnd) => void;
+  readonly #spec: AttemptSpec;
+  readonly #done: (end: AttemptResult) => void;
   readonly #clock: Clock;
   #handle: AttemptHandle | undefined;
-  #beganAtMs = 0;
-  #isOver = false;
+  #startedAtMs = 0;
+  #isFinished = false;
 
-  constructor(order: AttemptOrder, done: (end: AttemptEnd) => void, clock: Clock) {
-    this.#order = order;
+  constructor(spec: AttemptSpec, done: (end: AttemptResult) => void, clock: Clock) {
+    this.#spec = spec;
     this.#done = done;
     this.#clock = clock;
   }
 
   /** Starts the attempt, unless it finished while waiting. */
-  begin(runner: TargetRunner): void {
-    if (this.#isOver) return;
-    this.#beganAtMs = this.#clock.monotonicMs();
-    this.#handle = runner.start(this.#order, this.#done);
+  start(runner: TargetRunner): void {
+    if (this.#isFinished) return;
+    this.#startedAtMs = this.#clock.monotonicMs();
+    this.#handle = runner.start(this.#spec, this.#done);
   }
 
   /** Finishes an attempt that never started. */
-  end(end: AttemptEnd): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+  end(end: AttemptResult): void {
+    if (this.#isFinished) return;
+    this.#isFinished = true;
     this.#done(end);
   }
 
@@ -301,7 +301,7 @@ class WaitingAttempt implements AttemptHandle {
   executingMs(): number | undefined {
     if (this.#handle === undefined) return undefined;
     if (this.#handle.executingMs !== undefined) return this.#handle.executingMs();
-    return this.#clock.monotonicMs() - this.#beganAtMs;
+    return this.#clock.monotonicMs() - this.#startedAtMs;
   }
 }
 
@@ -312,21 +312,21 @@ type TargetRunners = Readonly<Record<Exclude<TargetSpec["kind"], "callback" | "t
 export class RunnerSet implements Runner {
   readonly #functions: Runner;
   readonly #targets: TargetRunners;
-  readonly #targetOf: (slot: number) => TargetSpec;
-  readonly #closeTools: () => Promise<void>;
+  readonly #targetOf: (timerIndex: number) => TargetSpec;
+  readonly #closeResources: () => Promise<void>;
   #isRetired = false;
 
-  /** `functions` runs callbacks and tasks. `closeTools` releases the target runners' shared resources after they've closed. */
+  /** `functions` runs callbacks and tasks. `closeResources` releases the target runners' shared resources after they've closed. */
   constructor(
     functions: Runner,
     targets: TargetRunners,
-    targetOf: (slot: number) => TargetSpec,
-    closeTools: () => Promise<void> = () => Promise.resolve(),
+    targetOf: (timerIndex: number) => TargetSpec,
+    closeResources: () => Promise<void> = () => Promise.resolve(),
   ) {
     this.#functions = functions;
     this.#targets = targets;
     this.#targetOf = targetOf;
-    this.#closeTools = closeTools;
+    this.#closeResources = closeResources;
   }
 
   get tasks(): readonly string[] {
@@ -337,14 +337,14 @@ export class RunnerSet implements Runner {
     return this.#functions.taskLimits?.() ?? [];
   }
 
-  roomFor(task: string): number {
-    return this.#functions.roomFor?.(task) ?? Number.POSITIVE_INFINITY;
+  capacityFor(task: string): number {
+    return this.#functions.capacityFor?.(task) ?? Number.POSITIVE_INFINITY;
   }
 
   /** Always true for a task, whose runs wait until some process can execute them. */
-  canRun(slot: number): boolean {
-    const { kind } = this.#targetOf(slot);
-    return kind === "task" || (!this.#isRetired && (kind !== "callback" || this.#functions.canRun(slot)));
+  canRun(timerIndex: number): boolean {
+    const { kind } = this.#targetOf(timerIndex);
+    return kind === "task" || (!this.#isRetired && (kind !== "callback" || this.#functions.canRun(timerIndex)));
   }
 
   /** Stops accepting runs. Starts that have already been decided still go ahead. */
@@ -352,22 +352,22 @@ export class RunnerSet implements Runner {
     this.#isRetired = true;
   }
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
-    const { target } = order;
-    if (isFunction(target)) return this.#functions.start(order, done);
-    return this.#targets[target.kind === "http" && order.notification !== undefined ? "hook" : target.kind].start(
-      order,
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+    const { target } = spec;
+    if (isHandlerTarget(target)) return this.#functions.start(spec, done);
+    return this.#targets[target.kind === "http" && spec.notification !== undefined ? "hook" : target.kind].start(
+      spec,
       done,
     );
   }
 
-  free(slot: number, reference: number): void {
-    this.#functions.free?.(slot, reference);
+  free(timerIndex: number, reference: number): void {
+    this.#functions.free?.(timerIndex, reference);
   }
 
   /** Stops the target runners' remaining attempts. */
   async close(): Promise<void> {
     await Promise.all(Object.values(this.#targets).map((runner) => runner.close()));
-    await this.#closeTools();
+    await this.#closeResources();
   }
 }

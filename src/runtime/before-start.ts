@@ -17,44 +17,44 @@ import { systemClock } from "../system/system.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
 
 /** An in-memory copy of the stored state. */
-type Copy = TimerCalls & { close(): Promise<void> };
+type StateCopy = TimerCalls & { close(): Promise<void> };
 
 /** A change's scope. A change to many timers is applied on its own, because ordering is only guaranteed per timer. */
-export type ChangeOf = { readonly kind: "one"; readonly id: string } | { readonly kind: "many" };
+export type ChangeScope = { readonly kind: "one"; readonly id: string } | { readonly kind: "many" };
 
 /** A queued change. */
 type Queued =
   | { readonly kind: "schedule"; readonly registration: Registration; readonly callback: Callback | undefined }
-  | (ChangeOf & { readonly make: (timers: TimerCalls) => Promise<unknown>; isRefused: boolean });
+  | (ChangeScope & { readonly apply: (timers: TimerCalls) => Promise<unknown>; isRejected: boolean });
 
 /** The batch size in bytes. The engine rejects changes when too many are waiting for the disk. */
-const bytesAtATime = 32 << 20;
-const plainBytes = 256;
+const maxBatchBytes = 32 << 20;
+const changeOverheadBytes = 256;
 /** Half of what a connection to another process accepts. */
-const callsAtATime = 50_000;
+const maxBatchCalls = 50_000;
 /** How many times to try reading if another process is changing the files. */
-const triesMax = 4;
+const maxTries = 4;
 /** How long a loaded copy is reused for further calls. */
-const readingMs = 1_000;
+const copyTtlMs = 1_000;
 
 /** Queues changes and serves reads until the runtime starts. */
 export class BeforeStart {
   #queue: Queued[] = [];
   /** The changes that the current start has applied. */
-  #made = new Set<Queued>();
-  readonly #openCopy: () => Promise<Copy>;
+  #applied = new Set<Queued>();
+  readonly #openCopy: () => Promise<StateCopy>;
   /** The copy, and how many of the queued changes it includes. */
-  #read: { readonly copy: Copy; madeCount: number } | undefined;
+  #loaded: { readonly copy: StateCopy; appliedCount: number } | undefined;
   /** Serializes access to the copy. */
-  #turn: Promise<unknown> = Promise.resolve();
+  #lastAccess: Promise<unknown> = Promise.resolve();
 
-  constructor(openCopy: () => Promise<Copy>) {
+  constructor(openCopy: () => Promise<StateCopy>) {
     this.#openCopy = openCopy;
   }
 
   /** The number of distinct timers scheduled so far. */
   get timerCount(): number {
-    return new Set(this.#queue.flatMap((one) => (one.kind === "schedule" ? one.registration.id : []))).size;
+    return new Set(this.#queue.flatMap((queued) => (queued.kind === "schedule" ? queued.registration.id : []))).size;
   }
 
   /** Doesn't read any files, since most apps make no other calls before starting. */
@@ -63,12 +63,12 @@ export class BeforeStart {
   }
 
   /** Queues a change and resolves to its result on the copy. If the copy rejects the change, the start skips it. */
-  change<Result>(make: (timers: TimerCalls) => Promise<Result>, of: ChangeOf): Promise<Result> {
-    const queued = { ...of, make, isRefused: true };
+  change<Result>(apply: (timers: TimerCalls) => Promise<Result>, scope: ChangeScope): Promise<Result> {
+    const queued = { ...scope, apply, isRejected: true };
     const count = this.#queue.push(queued);
-    return this.#ask(count - 1, count, async (copy) => {
-      const result = await make(copy);
-      queued.isRefused = false;
+    return this.#queryCopy(count - 1, count, async (copy) => {
+      const result = await apply(copy);
+      queued.isRejected = false;
       return result;
     });
   }
@@ -81,112 +81,114 @@ export class BeforeStart {
     let named: readonly string[] | undefined;
     return this.change(
       async (timers) => {
-        const ids = named && (await existing(timers, input.tenant, named));
-        const asked = ids === undefined ? input : { ...input, ids, cursor: undefined };
-        const answer = await timers.ask("selection.change", asked);
-        const changed = answer.timers.filter((line) => line.changed).map(({ timerId }) => timerId);
+        const ids = named && (await filterExisting(timers, input.tenant, named));
+        const request = ids === undefined ? input : { ...input, ids, cursor: undefined };
+        const result = await timers.execute("selection.change", request);
+        const changed = result.timers.filter((line) => line.changed).map(({ timerId }) => timerId);
         named ??= (input.limit ?? input.cursor) === undefined ? input.ids : changed;
-        return answer;
+        return result;
       },
       { kind: "many" },
     );
   }
 
   /** Serves a read as if the runtime had started. */
-  ask<Answer>(question: (timers: TimerCalls) => Promise<Answer>): Promise<Answer> {
-    return this.#ask(this.#queue.length, this.#queue.length, question);
+  query<Result>(run: (timers: TimerCalls) => Promise<Result>): Promise<Result> {
+    return this.#queryCopy(this.#queue.length, this.#queue.length, run);
   }
 
   /** Applies the changes that this start hasn't applied yet. Rejects with the first error. */
-  async carryOut(runtime: TimerCalls & Pick<Runtime, "register">): Promise<void> {
-    await this.#inTurn(() => this.#close());
-    const made = this.#made;
+  async applyTo(runtime: TimerCalls & Pick<Runtime, "register">): Promise<void> {
+    await this.#withLock(() => this.#close());
+    const applied = this.#applied;
     const callbacks = new Map<string, Callback>();
-    for (const queued of made) {
+    for (const queued of applied) {
       if (queued.kind !== "schedule") continue;
       if (queued.callback === undefined) callbacks.delete(queued.registration.id);
       else callbacks.set(queued.registration.id, queued.callback);
     }
-    const left = this.#queue.filter((queued) => !made.has(queued));
+    const remaining = this.#queue.filter((queued) => !applied.has(queued));
     if (callbacks.size > 0) await runtime.register(callbacks);
-    await makeChanges(runtime, left, made);
+    await applyChanges(runtime, remaining, applied);
   }
 
   /** A failed start retains every change, because the next start may use a different directory. */
-  endStart(hasSucceeded: boolean): void {
+  onStartSettled(hasSucceeded: boolean): void {
     if (hasSucceeded) this.#queue = [];
-    this.#made = new Set();
+    this.#applied = new Set();
   }
 
-  /** Brings the copy up to `before` queued changes and calls `question`, after which it counts as having `after` changes. */
-  #ask<Answer>(before: number, after: number, question: (timers: TimerCalls) => Promise<Answer>): Promise<Answer> {
-    return this.#inTurn(async () => {
-      for (let tries = triesMax; ; tries -= 1) {
-        this.#read ??= await this.#open();
-        const read = this.#read;
+  /** Brings the copy up to `before` queued changes and calls `run`, after which it counts as having `after` changes. */
+  #queryCopy<Result>(before: number, after: number, run: (timers: TimerCalls) => Promise<Result>): Promise<Result> {
+    return this.#withLock(async () => {
+      for (let tries = maxTries; ; tries -= 1) {
+        this.#loaded ??= await this.#open();
+        const loaded = this.#loaded;
         try {
-          await makeChanges(read.copy, this.#queue.slice(read.madeCount, before));
-          read.madeCount = after;
-          return await question(read.copy);
+          await applyChanges(loaded.copy, this.#queue.slice(loaded.appliedCount, before));
+          loaded.appliedCount = after;
+          return await run(loaded.copy);
         } catch (error) {
           // A missing timer is no reason to discard the copy.
-          if (read.madeCount !== after || !isKronError(error, "KRON_TIMER_NOT_FOUND")) await this.#close();
+          if (loaded.appliedCount !== after || !isKronError(error, "KRON_TIMER_NOT_FOUND")) await this.#close();
           if (tries === 1 || !isKronError(error, "KRON_SNAPSHOT_FAILED")) throw error;
         }
       }
     });
   }
 
-  #inTurn<Result>(use: () => Promise<Result>): Promise<Result> {
-    const result = this.#turn.then(use);
-    this.#turn = result.catch(() => undefined);
+  #withLock<Result>(use: () => Promise<Result>): Promise<Result> {
+    const result = this.#lastAccess.then(use);
+    this.#lastAccess = result.catch(() => undefined);
     return result;
   }
 
-  async #open(): Promise<{ readonly copy: Copy; madeCount: number }> {
+  async #open(): Promise<{ readonly copy: StateCopy; appliedCount: number }> {
     const copy = await this.#openCopy();
-    const close = async () => (this.#read?.copy === copy ? this.#close() : undefined);
-    systemClock().wakeAfter(readingMs, () => void this.#inTurn(close), false);
-    return { copy, madeCount: 0 };
+    const close = async () => (this.#loaded?.copy === copy ? this.#close() : undefined);
+    systemClock().wakeAfter(copyTtlMs, () => void this.#withLock(close), false);
+    return { copy, appliedCount: 0 };
   }
 
   async #close(): Promise<void> {
-    const copy = this.#read?.copy;
-    this.#read = undefined;
+    const copy = this.#loaded?.copy;
+    this.#loaded = undefined;
     await copy?.close();
   }
 }
 
 /**
- * Applies the changes in batches as large as `timers` accepts, preserving each timer's order. A change is added to `made` once it and all
+ * Applies the changes in batches as large as `timers` accepts, preserving each timer's order. A change is added to `applied` once it and all
  * of its timer's earlier changes have been acknowledged.
  */
-async function makeChanges(timers: TimerCalls, queue: readonly Queued[], made?: Set<Queued>): Promise<void> {
+async function applyChanges(timers: TimerCalls, queue: readonly Queued[], applied?: Set<Queued>): Promise<void> {
   let waiting: Promise<unknown>[] = [];
   let bytes = 0;
   // For each timer: its latest change, and the change that must be acknowledged before any more are sent.
-  const latest = new Map<string, { readonly kind: Queued["kind"]; readonly answered: Promise<unknown> }>();
+  const latest = new Map<string, { readonly kind: Queued["kind"]; readonly acknowledged: Promise<unknown> }>();
   const awaited = new Map<string, Promise<unknown>>();
-  const send = (id: string, queued: Queued, make: () => Promise<unknown>): void => {
+  const send = (id: string, queued: Queued, apply: () => Promise<unknown>): void => {
     const before = latest.get(id);
     // An unacknowledged `cancel` gets resent, which must not happen after a later `schedule`.
-    if (queued.kind === "schedule" && before?.kind === "one") awaited.set(id, before.answered);
-    const sent = awaited.get(id)?.then(make) ?? make();
-    const answered = (before === undefined ? sent : Promise.all([before.answered, sent])).then(() => made?.add(queued));
-    latest.set(id, { kind: queued.kind, answered });
-    waiting.push(answered);
+    if (queued.kind === "schedule" && before?.kind === "one") awaited.set(id, before.acknowledged);
+    const sent = awaited.get(id)?.then(apply) ?? apply();
+    const acknowledged = (before === undefined ? sent : Promise.all([before.acknowledged, sent])).then(() =>
+      applied?.add(queued),
+    );
+    latest.set(id, { kind: queued.kind, acknowledged });
+    waiting.push(acknowledged);
   };
   for (const queued of queue) {
     if (queued.kind === "schedule") {
       const { registration, callback } = queued;
       send(registration.id, queued, () => timers.schedule(registration, callback));
       bytes += registration.payloadBytes + registration.key.length;
-    } else if (!queued.isRefused) {
+    } else if (!queued.isRejected) {
       if (queued.kind === "many") await Promise.all(waiting);
-      send(queued.kind === "one" ? queued.id : "", queued, () => unlessVoid(queued.make(timers)));
+      send(queued.kind === "one" ? queued.id : "", queued, () => ignoreIfGone(queued.apply(timers)));
     }
-    bytes += plainBytes;
-    if (queued.kind !== "many" && bytes < bytesAtATime && waiting.length < callsAtATime) continue;
+    bytes += changeOverheadBytes;
+    if (queued.kind !== "many" && bytes < maxBatchBytes && waiting.length < maxBatchCalls) continue;
     await Promise.all(waiting);
     waiting = [];
     latest.clear();
@@ -196,14 +198,19 @@ async function makeChanges(timers: TimerCalls, queue: readonly Queued[], made?: 
   await Promise.all(waiting);
 }
 
-async function existing(timers: TimerCalls, tenant: string | undefined, names: readonly string[]): Promise<string[]> {
-  const get = (name: string) => timers.ask("timer.get", { id: lookupId(tenant || null, name) ?? name, orNull: true });
+async function filterExisting(
+  timers: TimerCalls,
+  tenant: string | undefined,
+  names: readonly string[],
+): Promise<string[]> {
+  const get = (name: string) =>
+    timers.execute("timer.get", { id: lookupId(tenant || null, name) ?? name, orNull: true });
   const rows = await Promise.all(names.map(get));
   return names.filter((_, at) => rows[at] !== null);
 }
 
 /** Ignores errors from a timer that has finished since the call, or was never stored. */
-async function unlessVoid(change: Promise<unknown>): Promise<void> {
+async function ignoreIfGone(change: Promise<unknown>): Promise<void> {
   try {
     await change;
   } catch (error) {

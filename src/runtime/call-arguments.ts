@@ -1,14 +1,14 @@
 /** Validates the arguments to `Kron`'s methods. */
 
 import { parseTimerId } from "../core/model/ids.ts";
-import { checkPayload, loggedPayload } from "../core/model/payload.ts";
+import { checkPayload, toLoggedPayload } from "../core/model/payload.ts";
 import {
   optionError,
-  readDrain,
-  readFlag,
-  readOptions,
-  readText,
-  readTriggerOptions,
+  parseBoolean,
+  parseDrain,
+  parseNonEmptyString,
+  parseTriggerOptions,
+  validateOptions,
 } from "../core/options/option-parser.ts";
 import type { DurationInput } from "../core/time/duration.ts";
 import type { Registration } from "../engine/commands/registration.ts";
@@ -45,7 +45,7 @@ export interface ShutdownOptions {
 /** Validated `start` options. */
 export interface StartSettings {
   readonly dataDir: string;
-  readonly attaches: boolean;
+  readonly shouldAttach: boolean;
   readonly signals: boolean;
 }
 
@@ -53,7 +53,7 @@ const startNames: ReadonlySet<string> = new Set(["dataDir", "attach", "signals"]
 const shutdownNames: ReadonlySet<string> = new Set(["drain", "timeout"]);
 
 /** Accepts any string, since an invalid ID simply won't be found. Throws `KRON_ID_INVALID` for other types. */
-export function readId(id: unknown): string {
+export function parseId(id: unknown): string {
   return typeof id === "string" ? id : parseTimerId(id);
 }
 
@@ -61,39 +61,39 @@ export function readId(id: unknown): string {
  * Validates `trigger`'s options and copies the payload. An undefined payload means the timer's own. Throws `KRON_OPTION_INVALID` or
  * `KRON_PAYLOAD_INVALID`.
  */
-export function readTrigger(options: unknown): ReturnType<typeof readTriggerOptions> {
-  const { payload, by } = readTriggerOptions(options);
+export function parseTrigger(options: unknown): ReturnType<typeof parseTriggerOptions> {
+  const { payload, by } = parseTriggerOptions(options);
   if (payload !== undefined) checkPayload(payload, "payload");
-  return { payload: loggedPayload(payload), by };
+  return { payload: toLoggedPayload(payload), by };
 }
 
-/** Validates `start`'s options. `ownDir` is the directory passed to the constructor. Throws `KRON_OPTION_INVALID`. */
-export function readStart(
+/** Validates `start`'s options. `defaultDir` is the directory passed to the constructor. Throws `KRON_OPTION_INVALID`. */
+export function parseStartOptions(
   options: unknown,
-  ownDir: string | undefined,
+  defaultDir: string | undefined,
   supervision: Supervision | undefined,
 ): StartSettings {
-  const raw = readOptions(options, "the start options", "", startNames);
-  const { dataDir, attach = false, signals: asked = false } = raw;
-  const given = dataDir === undefined ? ownDir : readText(dataDir, "dataDir");
-  const signals = readFlag(asked, "signals");
-  const attaches = readFlag(attach, "attach");
+  const raw = validateOptions(options, "the start options", "", startNames);
+  const { dataDir, attach = false, signals: rawSignals = false } = raw;
+  const given = dataDir === undefined ? defaultDir : parseNonEmptyString(dataDir, "dataDir");
+  const signals = parseBoolean(rawSignals, "signals");
+  const shouldAttach = parseBoolean(attach, "attach");
   // Attach to the supervisor even if its directory was named explicitly.
   if (supervision !== undefined && (given === undefined || dataDirectory(given) === supervision.dataDir)) {
-    return { dataDir: supervision.dataDir, attaches: true, signals };
+    return { dataDir: supervision.dataDir, shouldAttach: true, signals };
   }
-  return { dataDir: dataDirectory(given), attaches, signals };
+  return { dataDir: dataDirectory(given), shouldAttach, signals };
 }
 
 /** Returns `shutdown`'s drain timeout in milliseconds. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
-export function readShutdown(options: unknown): number {
-  const { drain, timeout } = readOptions(options, "the shutdown options", "", shutdownNames);
-  if (timeout === undefined) return readDrain(drain, "drain");
+export function parseShutdownOptions(options: unknown): number {
+  const { drain, timeout } = validateOptions(options, "the shutdown options", "", shutdownNames);
+  if (timeout === undefined) return parseDrain(drain, "drain");
   if (drain !== undefined) throw optionError("timeout", "Pass either drain or timeout, not both", "Remove timeout");
   // A numeric string, such as one from an environment variable, also means seconds.
   const seconds = typeof timeout === "string" && /^[\d.]+$/.test(timeout.trim()) ? Number(timeout) : timeout;
   const isSeconds = typeof seconds === "number" && Number.isFinite(seconds);
-  return readDrain(isSeconds ? `${Math.round(seconds * 1_000) / 1_000}s` : seconds, "timeout");
+  return parseDrain(isSeconds ? `${Math.round(seconds * 1_000) / 1_000}s` : seconds, "timeout");
 }
 
 /** Checks that a `callback` is passed if and only if the timer needs one. Throws `KRON_OPTION_INVALID`. */
@@ -111,19 +111,19 @@ export function checkCallback({ definition }: Registration, callback: Callback |
 }
 
 /** The error for a call made after shutdown. */
-export function stopped(): KronError {
+export function stoppedError(): KronError {
   return new KronError("KRON_STOPPED", "Kron has been shut down", {
     hint: "Create a new instance with new Kron()",
   });
 }
 
 /** The error for a start that was interrupted by a shutdown. */
-export function stoppedEarly(cause?: unknown): KronError {
+export function stoppedEarlyError(cause?: unknown): KronError {
   return new KronError("KRON_STOPPED", "Kron was shut down before it finished starting", { cause });
 }
 
 /** The error for a shutdown that had to abandon `runs`. */
-export function shutdownTimeout(runs: readonly string[]): KronError {
+export function shutdownTimeoutError(runs: readonly string[]): KronError {
   const names = runs.slice(0, 5).join(", ") + (runs.length > 5 ? ` and ${runs.length - 5} more` : "");
   return new KronError("KRON_SHUTDOWN_TIMEOUT", `Shutdown timed out and abandoned ${names}`, {
     hint: "Pass context.signal to whatever the handler is waiting on, or increase drain",

@@ -6,33 +6,33 @@
 import type { Clock, Logger } from "../ports.ts";
 import { listeningServers, openRequests } from "../system/net/http-activity.ts";
 import { nextTurn, systemClock } from "../system/system.ts";
-import { pause, within, withRealTime } from "../system/waiting.ts";
+import { resolvesWithin, sleep, withRealTime } from "../system/waiting.ts";
 import type { Runtime } from "./runtime.ts";
 
 /** Dependencies for `drain`. */
-export interface DrainParts {
+export interface DrainDeps {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly calls: OpenCalls;
+  readonly calls: InFlightCalls;
   /** Whether the app is going to close its web servers. If so, we also wait for new requests until it has closed one. */
   readonly awaitsServers: () => boolean;
 }
 
-const checkMs = 10;
+const pollIntervalMs = 10;
 /** How long to wait for in-flight calls. They only take longer if the disk or another process is unresponsive. */
-const callsMsMax = 2_000;
+const callsTimeoutMs = 2_000;
 
 /** Drains `runtime` for up to `timeoutMs`, and resolves to the milliseconds remaining. Never rejects. */
-export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, parts: DrainParts): Promise<number> {
-  const { logger, calls, awaitsServers } = parts;
-  const clock = withRealTime(parts.clock);
-  const endMs = clock.monotonicMs() + timeoutMs;
-  const leftMs = (): number => Math.max(0, endMs - clock.monotonicMs());
+export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, deps: DrainDeps): Promise<number> {
+  const { logger, calls, awaitsServers } = deps;
+  const clock = withRealTime(deps.clock);
+  const deadlineMs = clock.monotonicMs() + timeoutMs;
+  const remainingMs = (): number => Math.max(0, deadlineMs - clock.monotonicMs());
   const waitWhile = async (isBusy: () => boolean): Promise<void> => {
-    while (leftMs() > 0 && isBusy()) await pause(systemClock(), checkMs);
+    while (remainingMs() > 0 && isBusy()) await sleep(systemClock(), pollIntervalMs);
   };
   const servers = listeningServers();
-  await within(clock, runtime.drain(), timeoutMs);
+  await resolvesWithin(clock, runtime.drain(), timeoutMs);
   await waitWhile(() => awaitsServers() && servers.length > 0 && servers.every(({ listening }) => listening));
   // A server that's still listening may never be idle, so we ignore requests that reach it from now on.
   const known = new Set(openRequests().map(({ response }) => response));
@@ -45,14 +45,14 @@ export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, 
       "Shutting down with HTTP requests still in flight. Any calls they make to Kron will be rejected",
     );
   }
-  await within(systemClock(), calls.whenNone(), callsMsMax);
-  return leftMs();
+  await resolvesWithin(systemClock(), calls.whenIdle(), callsTimeoutMs);
+  return remainingMs();
 }
 
 /** Counts a runtime's in-flight calls. */
-export class OpenCalls {
+export class InFlightCalls {
   #count = 0;
-  #onNone: (() => void) | undefined;
+  #onIdle: (() => void) | undefined;
 
   begin(): void {
     this.#count += 1;
@@ -60,15 +60,15 @@ export class OpenCalls {
 
   end(): void {
     this.#count -= 1;
-    if (this.#count === 0) this.#onNone?.();
+    if (this.#count === 0) this.#onIdle?.();
   }
 
   /** Resolves once no calls are in flight and the last response hasn't triggered another. Call at most once. */
-  async whenNone(): Promise<void> {
+  async whenIdle(): Promise<void> {
     await nextTurn();
     while (this.#count > 0) {
       await new Promise<void>((resolve) => {
-        this.#onNone = resolve;
+        this.#onIdle = resolve;
       });
       await nextTurn();
     }

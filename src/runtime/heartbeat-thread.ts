@@ -8,10 +8,10 @@ import { parentPort } from "node:worker_threads";
 import type { NetworkAddress } from "../core/options/option-parser.ts";
 import type { IpcClient } from "../ipc/client.ts";
 import type { DriverPool, ThreadConnection } from "../postgres/database.ts";
-import type { OwnerRoute } from "../postgres/store-node.ts";
+import type { LeaderRoute } from "../postgres/store-node.ts";
 import { RenewalTime } from "../postgres/tables/leader-lease.ts";
 import { systemClock } from "../system/system.ts";
-import { pause } from "../system/waiting.ts";
+import { sleep } from "../system/waiting.ts";
 import type { AppHeartbeat, HeartbeatMessage, LeaderHeartbeat, Route } from "./heartbeat.ts";
 
 /** No runs start anywhere while the leader is blocked, so after this many lease periods we allow a failover. */
@@ -41,7 +41,7 @@ parentPort?.on("message", ({ key, heartbeat }: HeartbeatMessage) => {
 async function keepLeaderLease(heartbeat: LeaderHeartbeat, signal: AbortSignal): Promise<void> {
   const { connection, statement, epoch, leaseMs, times } = heartbeat;
   let pool: DriverPool | undefined;
-  for (; !signal.aborted; await pause(clock, leaseMs / 10, signal)) {
+  for (; !signal.aborted; await sleep(clock, leaseMs / 10, signal)) {
     const nowMs = clock.monotonicMs();
     const ageOf = (time: number): number => nowMs - (times[time] ?? 0);
     if (ageOf(RenewalTime.main) > leaseMs * maxBlockedLeases) break;
@@ -63,7 +63,7 @@ async function keepAppLease({ appId, route, ticks, tickMs }: AppHeartbeat, signa
   };
   let lastTick = 0;
   let missedTicks = 0;
-  for (; !signal.aborted; await pause(clock, tickMs, signal)) {
+  for (; !signal.aborted; await sleep(clock, tickMs, signal)) {
     const tick = Atomics.load(ticks, 0);
     missedTicks = tick === lastTick ? missedTicks + 1 : 0;
     lastTick = tick;
@@ -87,11 +87,14 @@ async function connect(route: Route): Promise<IpcClient> {
   const options = { clock, deadlineMs };
   if (route.kind === "directory") return IpcClient.connect(route.dataDir, options);
   const { dialSecure } = await import("../ipc/secure-socket.ts");
-  return IpcClient.over((await dialSecure(await findLeader(route), route.secret, clock, deadlineMs)).socket, options);
+  return IpcClient.overSocket(
+    (await dialSecure(await findLeader(route), route.secret, clock, deadlineMs)).socket,
+    options,
+  );
 }
 
 /** The leader may have changed while the main thread was blocked. Falls back to the last known one if the database is unreachable. */
-async function findLeader({ owner, lookup }: OwnerRoute): Promise<NetworkAddress> {
+async function findLeader({ owner, lookup }: LeaderRoute): Promise<NetworkAddress> {
   if (lookup === undefined) return owner;
   const pool = openPool(lookup, lookupTimeouts);
   try {

@@ -13,15 +13,15 @@
 import { Worker } from "node:worker_threads";
 import type { Logger } from "../ports.ts";
 import type { ThreadConnection } from "../postgres/database.ts";
-import type { OwnerRoute } from "../postgres/store-node.ts";
+import type { LeaderRoute } from "../postgres/store-node.ts";
 import type { LeaderLease, SharedLease } from "../postgres/tables/leader-lease.ts";
-import { leaveDeletedFolder, ownFile } from "../system/process/package-files.ts";
+import { leaveDeletedDirectory, ownFile } from "../system/process/package-files.ts";
 import { systemClock } from "../system/system.ts";
 
 /** How the thread reaches a runtime, as plain data. */
 export type Route =
   | { readonly kind: "directory"; readonly dataDir: string }
-  | ({ readonly kind: "store" } & OwnerRoute);
+  | ({ readonly kind: "store" } & LeaderRoute);
 
 /** Renews the lease directly in the database. */
 export interface LeaderHeartbeat extends SharedLease {
@@ -124,7 +124,7 @@ function startThread(): Worker {
   if (entry === undefined) {
     throw new Error("Cannot find heartbeat-thread.js. If you bundle your app, mark kron-scheduler as external");
   }
-  leaveDeletedFolder();
+  leaveDeletedDirectory();
   // An empty `execArgv` keeps the application's `--import` and `--require` hooks out of the thread.
   const worker = new Worker(entry, { name: "kron-heartbeat", execArgv: [] });
   worker.on("error", (error) => {

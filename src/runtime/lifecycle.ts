@@ -6,10 +6,10 @@
  */
 
 import { EventEmitter } from "node:events";
-import type { AnswerOf, InputOf } from "../api/contract/operations.ts";
+import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { RuntimeView } from "../api/contract/results.ts";
-import type { ImplementedName } from "../api/handlers/handlers.ts";
-import { type KronSettings, ofConfiguration } from "../config/kron-options.ts";
+import type { HandlerName } from "../api/handlers/handlers.ts";
+import { fromConfigFile, type KronSettings } from "../config/kron-options.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import { defaultDrainMs, type NetworkAddress, optionError } from "../core/options/option-parser.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
@@ -21,25 +21,25 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { joinSupervision } from "../supervisor/supervision.ts";
 import { trackHttpActivity } from "../system/net/http-activity.ts";
-import { endBySignals } from "../system/process/stop-signals.ts";
+import { shutDownOnSignals } from "../system/process/stop-signals.ts";
 import type { Successor } from "./attached/remote-runtime.ts";
-import { BeforeStart, type ChangeOf } from "./before-start.ts";
+import { BeforeStart, type ChangeScope } from "./before-start.ts";
 import {
-  readStart,
+  parseStartOptions,
   type ShutdownOptions,
   type StartOptions,
   type StartSettings,
-  stopped,
-  stoppedEarly,
+  stoppedEarlyError,
+  stoppedError,
 } from "./call-arguments.ts";
-import { drain, OpenCalls } from "./drain.ts";
-import { type CodePlace, callingPlace, openInPlace } from "./hot-reload.ts";
+import { drain, InFlightCalls } from "./drain.ts";
+import { type CallSite, findCallSite, openWithHotReload } from "./hot-reload.ts";
 import { type LifecycleAction, type LifecycleEvent, type LifecycleState, lifecycleTable } from "./lifecycle-table.ts";
 import type { OnReplay } from "./local/engine-host.ts";
-import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./local/local-runtime.ts";
+import { LocalRuntime, type LocalRuntimeDeps } from "./local/local-runtime.ts";
 import type { Outbox } from "./modes/outbox.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
-import { refuseIfReserved } from "./storage/service-files.ts";
+import { checkNotReserved } from "./storage/service-files.ts";
 import type { Tasks } from "./tasks.ts";
 
 /** How many times a start is retried because the outcome of a queued change is unknown. */
@@ -49,7 +49,7 @@ const maxStartRetries = 5;
 const supervision = joinSupervision();
 
 /** The `Kron` instance. Signal handlers, hot reloads and the metrics endpoint go through its public methods. */
-interface Owner extends EventEmitter<KronEvents> {
+interface KronInstance extends EventEmitter<KronEvents> {
   start(options?: StartOptions): Promise<void>;
   shutdown(options?: ShutdownOptions): Promise<void>;
   runtime(): Promise<RuntimeView>;
@@ -58,7 +58,7 @@ interface Owner extends EventEmitter<KronEvents> {
 
 /** What `Lifecycle` shares with its `Kron` instance. */
 export interface LifecycleDeps {
-  readonly owner: Owner;
+  readonly owner: KronInstance;
   readonly recurrences: Recurrences;
   readonly events: EventHub;
   readonly tasks: Tasks;
@@ -68,11 +68,11 @@ export interface LifecycleDeps {
 /** Owns the current runtime, which changes when this process becomes the leader. */
 export class Lifecycle {
   /** Calls that a shutdown waits for. */
-  readonly calls = new OpenCalls();
+  readonly calls = new InFlightCalls();
   readonly beforeStart = new BeforeStart(async () => {
-    const { FilesCopy } = await import("./storage/files-engine.ts");
-    const { dataDir } = readStart({}, this.#settings.dataDir, supervision);
-    return new FilesCopy(dataDir, this.#settings, this.#deps.recurrences);
+    const { InMemoryCopy } = await import("./storage/files-engine.ts");
+    const { dataDir } = parseStartOptions({}, this.#settings.dataDir, supervision);
+    return new InMemoryCopy(dataDir, this.#settings, this.#deps.recurrences);
   });
   readonly #deps: LifecycleDeps;
   /** See `EngineOptions.declaredIds`. */
@@ -82,7 +82,7 @@ export class Lifecycle {
   #runtime: Runtime | undefined;
   #dataDir: string | undefined;
   /** Set once a start has found the directory locked by another process. */
-  #canTakeOver = false;
+  #canLead = false;
   #isService = false;
   #drainMs = (): number => defaultDrainMs;
   #isForwardingListeners = false;
@@ -91,7 +91,7 @@ export class Lifecycle {
   /** After a signal, whether the application has yet to close its web servers. Cleared when it calls `shutdown` itself. */
   #isLeftToApplication: (() => boolean) | undefined;
   /** Where `start()` was called, which is how a hot reload is recognized. */
-  #startedAt: CodePlace | undefined;
+  #startCallSite: CallSite | undefined;
   #startAbort = new AbortController();
   #starting: Promise<void> | undefined;
   /** The result of the latest `start()`. Unlike `#starting`, it also waits for a shutdown that interrupted the start. */
@@ -138,7 +138,7 @@ export class Lifecycle {
 
   /** Throws `KRON_NOT_STARTED` or `KRON_STOPPED` if there is no runtime to call. */
   requireRuntime(): Runtime {
-    if (this.#state === "stopped") throw stopped();
+    if (this.#state === "stopped") throw stoppedError();
     if (this.#runtime !== undefined) return this.#runtime;
     throw new KronError("KRON_NOT_STARTED", "Kron hasn't been started", { hint: "Call await kron.start() first" });
   }
@@ -146,7 +146,7 @@ export class Lifecycle {
   /** Calls the runtime, after waiting for a start in progress. With `calls: null`, a shutdown doesn't wait for the call. */
   async call<Result>(
     request: (runtime: Runtime) => Promise<Result>,
-    calls: OpenCalls | null = this.calls,
+    calls: InFlightCalls | null = this.calls,
   ): Promise<Result> {
     if (this.#starting !== undefined) await this.#starting;
     calls?.begin();
@@ -156,10 +156,10 @@ export class Lifecycle {
       const { outbox } = this.#deps;
       if (outbox === undefined || !isKronError(error, "KRON_TIMER_NOT_FOUND")) throw error;
       // If its transaction has only just committed, the timer may still be in the outbox.
-      const failure = await outbox.takeOver();
-      return await request(this.requireRuntime()).catch((again: unknown) => {
+      const failure = await outbox.flush();
+      return await request(this.requireRuntime()).catch((retryError: unknown) => {
         // It may be stuck there, for example because the disk is full.
-        throw isKronError(again, "KRON_TIMER_NOT_FOUND") && isKronError(failure) ? failure : again;
+        throw isKronError(retryError, "KRON_TIMER_NOT_FOUND") && isKronError(failure) ? failure : retryError;
       });
     } finally {
       calls?.end();
@@ -167,13 +167,13 @@ export class Lifecycle {
   }
 
   /** Like `call`, but reads from the files before the start. */
-  read<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
-    const query = (runtime: TimerCalls) => runtime.ask(name, input);
-    return this.#state === "new" ? this.beforeStart.ask(query) : this.call(query);
+  read<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
+    const query = (runtime: TimerCalls) => runtime.execute(name, input);
+    return this.#state === "new" ? this.beforeStart.query(query) : this.call(query);
   }
 
   /** Like `call`, but queues the change before the start. */
-  change<Result>(request: (runtime: TimerCalls) => Promise<Result>, scope: ChangeOf): Promise<Result> {
+  change<Result>(request: (runtime: TimerCalls) => Promise<Result>, scope: ChangeScope): Promise<Result> {
     return this.#state === "new" ? this.beforeStart.change(request, scope) : this.call(request);
   }
 
@@ -182,7 +182,7 @@ export class Lifecycle {
     const { id } = registration;
     if (registration.isDeclared === true && isLikeEnqueuedJob(registration.definition)) this.#declaredIds.add(id);
     // A local engine applies all pending changes before it closes, so the call doesn't need to be counted.
-    if (this.#starting === undefined && this.#runtime instanceof EmbeddedRuntime)
+    if (this.#starting === undefined && this.#runtime instanceof LocalRuntime)
       return this.#runtime.schedule(registration, callback);
     if (this.#state !== "new") return this.call((runtime) => runtime.schedule(registration, callback));
     this.beforeStart.schedule(registration, callback);
@@ -195,7 +195,7 @@ export class Lifecycle {
    */
   configureAsService(drainMs: () => number): void {
     this.#isService = true;
-    this.#settings = ofConfiguration(this.#settings);
+    this.#settings = fromConfigFile(this.#settings);
     this.#drainMs = drainMs;
   }
 
@@ -246,51 +246,52 @@ export class Lifecycle {
 
   async #start(options: StartOptions): Promise<void> {
     const { owner } = this.#deps;
-    let how: StartSettings;
+    let startSettings: StartSettings;
     try {
-      how = readStart(options, this.#settings.dataDir, supervision);
+      startSettings = parseStartOptions(options, this.#settings.dataDir, supervision);
     } catch (error) {
       this.#step("giveUp");
       throw error;
     }
-    this.#startedAt = callingPlace(owner.start);
+    this.#startCallSite = findCallSite(owner.start);
     this.#startAbort = new AbortController();
-    this.#starting = this.#openWithRetries(how);
+    this.#starting = this.#openWithRetries(startSettings);
     const onSignal = (isLeftToOthers: () => boolean): void => {
       this.#isLeftToApplication = isLeftToOthers;
     };
-    const signalHandled = how.signals && endBySignals(owner, this.#starting, this.#settings.logger, onSignal);
+    const signalHandled =
+      startSettings.signals && shutDownOnSignals(owner, this.#starting, this.#settings.logger, onSignal);
     try {
       await this.#starting;
     } finally {
       this.#starting = undefined;
-      this.beforeStart.endStart(this.#runtime !== undefined);
+      this.beforeStart.onStartSettled(this.#runtime !== undefined);
       // If a signal is terminating the process, the application should neither continue nor see an error.
       if (signalHandled) await signalHandled();
       // Rejecting before the shutdown completes could make the process exit too early.
       if (this.#isStopping) await owner.shutdown().catch(() => undefined);
     }
-    if (this.#isStopping) throw stoppedEarly();
+    if (this.#isStopping) throw stoppedEarlyError();
   }
 
-  async #openWithRetries(how: StartSettings): Promise<void> {
+  async #openWithRetries(startSettings: StartSettings): Promise<void> {
     let retriesLeft = maxStartRetries;
     try {
       for (;;) {
         try {
-          return await this.#open(how);
+          return await this.#open(startSettings);
         } catch (error) {
-          const hasJoined = this.#runtime !== undefined && how.attaches && this.#canTakeOver;
+          const hasJoined = this.#runtime !== undefined && startSettings.shouldAttach && this.#canLead;
           // The next attempt resends the changes whose outcome is unknown.
           const shouldResend = isKronError(error, "KRON_OUTCOME_UNKNOWN") && retriesLeft-- > 0;
           const joining = hasJoined || shouldResend ? await import("./attached/attach-or-lead.ts") : undefined;
           if (this.#step("startFailed") === "cleanUp") await this.#cleanUp();
           // Any other error might prompt the application to start again.
-          if (this.#isStopping) throw stoppedEarly(error);
-          if (isKronError(error, "KRON_DIR_LOCKED")) this.#canTakeOver = true;
-          if (joining === undefined || !(shouldResend || joining.isAway(error))) throw error;
+          if (this.#isStopping) throw stoppedEarlyError(error);
+          if (isKronError(error, "KRON_DIR_LOCKED")) this.#canLead = true;
+          if (joining === undefined || !(shouldResend || joining.isLeaderGone(error))) throw error;
           // The other process has exited, as happens during a deployment. Join its successor, or take its place.
-          await joining.pauseBeforeJoining(this.#startAbort.signal);
+          await joining.pauseBeforeAttaching(this.#startAbort.signal);
         }
       }
     } catch (error) {
@@ -299,25 +300,25 @@ export class Lifecycle {
     }
   }
 
-  async #open({ dataDir, attaches }: StartSettings): Promise<void> {
+  async #open({ dataDir, shouldAttach }: StartSettings): Promise<void> {
     const { tasks, outbox } = this.#deps;
     const { store, metrics } = this.#settings;
     this.#dataDir = dataDir;
     if (store !== undefined) this.#runtime = await this.#joinStore(store);
-    else this.#runtime = attaches ? await this.#joinDirectory(dataDir) : await this.#embed(dataDir);
+    else this.#runtime = shouldAttach ? await this.#joinDirectory(dataDir) : await this.#openLocal(dataDir);
     this.#step("opened");
-    tasks.giveTo(this.#runtime);
+    tasks.registerWith(this.#runtime);
     if (outbox !== undefined) await outbox.open();
     if (metrics !== undefined) await this.#serveMetrics(metrics);
-    await this.beforeStart.carryOut(this.#runtime);
+    await this.beforeStart.applyTo(this.#runtime);
     if (!this.#isService && !this.#isStopping) await this.#runtime.ready();
-    if (!this.#isStopping) outbox?.begin();
+    if (!this.#isStopping) outbox?.start();
   }
 
-  async #embed(dataDir: string, successor?: Successor, onReplay?: OnReplay): Promise<EmbeddedRuntime> {
-    if (!this.#isService) refuseIfReserved(dataDir);
-    return openInPlace(dataDir, { place: this.#startedAt, runtime: this.#deps.owner }, () =>
-      EmbeddedRuntime.open(dataDir, { ...this.#runtimeDeps(), successor, onReplay }),
+  async #openLocal(dataDir: string, successor?: Successor, onReplay?: OnReplay): Promise<LocalRuntime> {
+    if (!this.#isService) checkNotReserved(dataDir);
+    return openWithHotReload(dataDir, { place: this.#startCallSite, runtime: this.#deps.owner }, () =>
+      LocalRuntime.open(dataDir, { ...this.#runtimeDeps(), successor, onReplay }),
     );
   }
 
@@ -338,39 +339,40 @@ export class Lifecycle {
   }
 
   async #joinDirectory(dataDir: string): Promise<Runtime> {
-    if (!this.#canTakeOver) return this.#attach(dataDir);
-    const { joinOrHold } = await import("./attached/attach-or-lead.ts");
-    const strategies = { join: () => this.#attach(dataDir), hold: () => this.#embed(dataDir) };
-    return joinOrHold(strategies, this.#startAbort.signal);
+    if (!this.#canLead) return this.#attach(dataDir);
+    const { attachOrLead } = await import("./attached/attach-or-lead.ts");
+    const strategies = { join: () => this.#attach(dataDir), hold: () => this.#openLocal(dataDir) };
+    return attachOrLead(strategies, this.#startAbort.signal);
   }
 
   async #attach(dataDir: string): Promise<Runtime> {
-    const [{ Attached }, { AttachedEvents }] = await Promise.all([
+    const [{ RemoteRuntime }, { RemoteEvents }] = await Promise.all([
       import("./attached/remote-runtime.ts"),
       import("./attached/remote-events.ts"),
     ]);
     const { events } = this.#deps;
-    const remoteEvents = AttachedEvents.withLog(events, this.#settings.logger, { dataDir });
-    const runtime = await Attached.open(dataDir, {
+    const remoteEvents = RemoteEvents.withLog(events, this.#settings.logger, { dataDir });
+    const runtime = await RemoteRuntime.open(dataDir, {
       settings: this.#settings,
       events,
       remoteEvents,
       supervision,
-      takeOver: this.#canTakeOver
-        ? async (successor) => this.#takeOver(await this.#embed(dataDir, successor, remoteEvents.onReplay), successor)
+      promote: this.#canLead
+        ? async (successor) =>
+            this.#onPromoted(await this.#openLocal(dataDir, successor, remoteEvents.onReplay), successor)
         : undefined,
     });
     this.#forwardListenerChanges();
     return runtime;
   }
 
-  async #takeOver(runtime: EmbeddedRuntime, successor: Successor): Promise<Runtime> {
+  async #onPromoted(runtime: LocalRuntime, successor: Successor): Promise<Runtime> {
     if (this.#step("takeOver") === "leave") {
-      await runtime.leave();
+      await runtime.stepDown();
       return runtime;
     }
     await runtime.register(successor.callbacks);
-    this.#deps.tasks.giveTo(runtime);
+    this.#deps.tasks.registerWith(runtime);
     this.#runtime = runtime;
     this.#settings.logger.warn({ dataDir: this.#dataDir }, "The leader exited, so this process is now the leader");
     // A shutdown in progress is already waiting for this process's runs, so there is no need to await the drain.
@@ -379,7 +381,7 @@ export class Lifecycle {
     return runtime;
   }
 
-  #runtimeDeps(): EmbeddedRuntimeParts {
+  #runtimeDeps(): LocalRuntimeDeps {
     return {
       settings: this.#settings,
       recurrences: this.#deps.recurrences,
@@ -395,7 +397,7 @@ export class Lifecycle {
   #forwardListenerChanges(): void {
     if (this.#isForwardingListeners) return;
     this.#isForwardingListeners = true;
-    const notify = (): void => queueMicrotask(() => this.#runtime?.noteListeners());
+    const notify = (): void => queueMicrotask(() => this.#runtime?.onListenersChanged());
     for (const name of ["newListener", "removeListener"])
       EventEmitter.prototype.on.call(this.#deps.owner, name, notify);
   }
@@ -405,7 +407,7 @@ export class Lifecycle {
     const { owner } = this.#deps;
     this.#stopMetrics = await serveMetrics(address, (options) => owner.metrics(options), this.#settings.logger);
     // Counters start with the first query, which must come before the first run.
-    await this.requireRuntime().ask("runtime.metrics", { maxTimers: 0 });
+    await this.requireRuntime().execute("runtime.metrics", { maxTimers: 0 });
   }
 
   /** Handles a shutdown request from another process, such as the CLI. */
@@ -422,7 +424,7 @@ export class Lifecycle {
     const { outbox } = this.#deps;
     this.#stopMetrics?.();
     try {
-      if (outbox !== undefined) await outbox.end();
+      if (outbox !== undefined) await outbox.close();
       await this.#runtime?.closeNow();
     } catch (error) {
       this.#settings.logger.error({ err: error }, "Failed to close the runtime cleanly");
@@ -432,15 +434,15 @@ export class Lifecycle {
 
   async #close(drainMs: number): Promise<void> {
     try {
-      const leftMs = await drain(this.requireRuntime(), drainMs, {
+      const remainingMs = await drain(this.requireRuntime(), drainMs, {
         ...this.#settings,
         calls: this.calls,
         awaitsServers: () => this.#isLeftToApplication?.() === true,
       });
-      await this.#deps.outbox?.end();
+      await this.#deps.outbox?.close();
       this.#step("drained");
       // Look the runtime up again, since this process may have become the leader during the drain.
-      await this.requireRuntime().close(leftMs);
+      await this.requireRuntime().close(remainingMs);
     } finally {
       this.#stopMetrics?.();
       this.#step("closed");

@@ -1,9 +1,9 @@
 /** The runtime behind a `Kron` instance: either an engine in this process or a connection to one. */
 
 import type { FinishedOptions, RunResult } from "../api/contract/finished.ts";
-import type { AnswerOf, InputOf } from "../api/contract/operations.ts";
+import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { RuntimeView } from "../api/contract/results.ts";
-import type { ImplementedName } from "../api/handlers/handlers.ts";
+import type { HandlerName } from "../api/handlers/handlers.ts";
 import type { RawOptions } from "../core/options/option-parser.ts";
 import type { TaskLimit } from "../core/policy/task-limit.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
@@ -11,10 +11,10 @@ import type { Registration } from "../engine/commands/registration.ts";
 import type { Callback } from "../runners/callback-context.ts";
 
 /** The stats that `kron.runtime()` returns. */
-export type RuntimeFigures = Omit<RuntimeView, "state" | "dataDir">;
+export type RuntimeStats = Omit<RuntimeView, "state" | "dataDir">;
 
 /** A task's handler and options. */
-export interface NamedFunction {
+export interface TaskHandler {
   readonly callback: Callback;
   /** Undefined if the task has no limits. */
   readonly limit: TaskLimit | undefined;
@@ -23,7 +23,7 @@ export interface NamedFunction {
 }
 
 /** The calls that also work before `start()`. */
-export type TimerCalls = Pick<Runtime, "schedule" | "ask">;
+export type TimerCalls = Pick<Runtime, "schedule" | "execute">;
 
 /** A started runtime. See `Kron` for the methods that share a name. */
 export interface Runtime {
@@ -36,9 +36,9 @@ export interface Runtime {
   /** Registers callbacks for existing timers, ignoring any that are unknown. */
   register(byTimer: ReadonlyMap<string, Callback>): Promise<void>;
   /** Executes an operation from `src/api/handlers/handlers.ts`. IDs are tenant-scoped. */
-  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>>;
+  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>>;
   /** Registers a task's handler in this process. */
-  task(name: string, task: NamedFunction): void;
+  task(name: string, task: TaskHandler): void;
   /**
    * Creates the jobs atomically. `areIdsNew` means that Kron has just generated their IDs and hasn't sent them anywhere, which saves a
    * tombstone lookup.
@@ -47,11 +47,11 @@ export interface Runtime {
   /** Resolves to a run's result once it has finished. */
   finished(timerId: string, options: FinishedOptions): Promise<RunResult>;
   checkpoint(): Promise<void>;
-  figures(): Promise<RuntimeFigures>;
+  stats(): Promise<RuntimeStats>;
   /** Lets runs start in this process. Call it once the changes queued before the start have been applied. */
   ready(): Promise<void>;
   /** Call when the event listeners have changed. */
-  noteListeners(): void;
+  onListenersChanged(): void;
   /** Stops starting runs in this process, and resolves once its runs have finished. Calls still work. Never rejects. */
   drain(): Promise<void>;
   /** Gives runs `timeoutMs` to finish, stops the rest, and closes everything. Rejects like `kron.shutdown()`. */

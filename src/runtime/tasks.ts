@@ -2,27 +2,27 @@
 
 import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { KronSettings } from "../config/kron-options.ts";
-import { givenPayload, parsePayload } from "../core/model/payload.ts";
+import { fromLoggedPayload, parsePayload } from "../core/model/payload.ts";
 import {
   type JobOptions,
-  readEnqueue,
-  readTaskArguments,
-  readTaskOptions,
+  parseEnqueueArguments,
+  parseTaskArguments,
+  parseTaskOptions,
   type TaskSettings,
 } from "../core/options/job-options.ts";
 import { type PlainData, parseScheduleOptions, type ScheduleOptions } from "../core/options/options.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
-import { readJobTimer } from "../engine/commands/jobs.ts";
+import { parseJobRegistration } from "../engine/commands/jobs.ts";
 import type { Registration } from "../engine/commands/registration.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { withSchema } from "../runners/callback.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { withMiddleware } from "../runners/middleware.ts";
-import { takeRetryWhen } from "../runners/retry-when.ts";
+import { extractRetryWhen } from "../runners/retry-when.ts";
 import { isThenable } from "../system/waiting.ts";
 import type { Transaction } from "./modes/outbox.ts";
-import type { NamedFunction, Runtime } from "./runtime.ts";
+import type { Runtime, TaskHandler } from "./runtime.ts";
 
 /** A task returned by `kron.task`. Use it to enqueue jobs and schedule timers with a typed payload and result. */
 export interface Task<Payload = unknown, Result = unknown> {
@@ -52,7 +52,7 @@ export type TaskTimerOptions<Payload> = ScheduleOptions<Payload> & {
 
 /** An app's task registry. */
 export class Tasks {
-  readonly #tasks = new Map<string, NamedFunction & TaskSettings>();
+  readonly #tasks = new Map<string, TaskHandler & TaskSettings>();
   readonly #settings: Pick<KronSettings, "clock" | "random" | "middleware">;
   readonly #recurrences: Recurrences;
 
@@ -62,7 +62,7 @@ export class Tasks {
   }
 
   /** Registers all tasks with a runtime. */
-  giveTo(runtime: Pick<Runtime, "task">): void {
+  registerWith(runtime: Pick<Runtime, "task">): void {
     for (const [name, task] of this.#tasks) runtime.task(name, task);
   }
 
@@ -70,29 +70,29 @@ export class Tasks {
    * Adds a task from `[callback]` or `[options, callback]`, registers it with `runtime` if there is one, and returns its name. Throws
    * `KRON_OPTION_INVALID`, or any error that a timer's options can cause.
    */
-  add(name: unknown, given: readonly unknown[], runtime: Pick<Runtime, "task"> | undefined): string {
+  add(name: unknown, args: readonly unknown[], runtime: Pick<Runtime, "task"> | undefined): string {
     try {
-      return this.#add(name, given, runtime);
+      return this.#add(name, args, runtime);
     } catch (error) {
       throw withHint(error, 'Define each task once, as in kron.task("remind", async ({ payload }) => { … })');
     }
   }
 
-  #add(name: unknown, given: readonly unknown[], runtime: Pick<Runtime, "task"> | undefined): string {
-    const { task, options, callback } = readTaskArguments(name, given, this.#tasks);
-    const settings = readTaskOptions(task, options);
+  #add(name: unknown, args: readonly unknown[], runtime: Pick<Runtime, "task"> | undefined): string {
+    const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
+    const settings = parseTaskOptions(task, options);
     const handler = withMiddleware(this.#settings.middleware, task, callback as Callback);
-    const { options: attempts, callback: judged } = takeRetryWhen(settings.attempts, handler);
+    const { options: attempts, callback: withRetry } = extractRetryWhen(settings.attempts, handler);
     // Validate them as timer options now, so that errors point at this call.
     parseScheduleOptions("task", { ...attempts, task, after: 0 }, () => undefined);
-    const named = { ...settings, attempts, callback: withSchema(settings.schema, task, judged) };
-    this.#tasks.set(task, named);
-    runtime?.task(task, named);
+    const entry = { ...settings, attempts, callback: withSchema(settings.schema, task, withRetry) };
+    this.#tasks.set(task, entry);
+    runtime?.task(task, entry);
     return task;
   }
 
   /** Whether any task has a payload schema. */
-  get haveSchemas(): boolean {
+  get hasSchemas(): boolean {
     return [...this.#tasks.values()].some(({ schema }) => schema !== undefined);
   }
 
@@ -106,7 +106,7 @@ export class Tasks {
   }: Pick<Registration, "definition" | "payload">): Promise<unknown> | undefined {
     const schema = target.kind === "task" ? this.#tasks.get(target.task)?.schema : undefined;
     if (target.kind !== "task" || schema === undefined) return undefined;
-    const parsed = parsePayload(schema, givenPayload(payload), target.task);
+    const parsed = parsePayload(schema, fromLoggedPayload(payload), target.task);
     return isThenable(parsed) ? Promise.resolve(parsed) : undefined;
   }
 
@@ -120,11 +120,11 @@ export class Tasks {
   }
 
   /** Validates `enqueue`'s arguments. Throws the same errors as `schedule`. */
-  readJobs(first: unknown, more: readonly unknown[]): Registration[] {
+  parseJobs(first: unknown, rest: readonly unknown[]): Registration[] {
     const { clock, random } = this.#settings;
     try {
-      const jobs = readEnqueue([first, ...more], random);
-      return jobs.map((job) => readJobTimer(job.id, job.options, this.#recurrences, clock.nowMs()));
+      const jobs = parseEnqueueArguments([first, ...rest], random);
+      return jobs.map((job) => parseJobRegistration(job.id, job.options, this.#recurrences, clock.nowMs()));
     } catch (error) {
       const example = Array.isArray(first) ? '[{ task: "remind", payload: { to: "ada" } }]' : '"remind", { to: "ada" }';
       throw withHint(error, `For example: kron.enqueue(${example})`);

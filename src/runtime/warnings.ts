@@ -13,8 +13,8 @@ import { lazily } from "../system/process/package-files.ts";
 import { dependsOnZone, localZoneName } from "../system/zone-source.ts";
 
 /** Log lines are written synchronously, so too many would block other work. */
-const linesPerSecondMax = 10;
-const errorCharsMax = 2_000;
+const maxLinesPerSecond = 10;
+const maxErrorChars = 2_000;
 
 /** A rate-limited log of failed attempts. */
 export class FailureLog {
@@ -28,52 +28,52 @@ export class FailureLog {
   }
 
   /** Logs a failure or error event that has no listener. */
-  unheard<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
-    if (name === "run") this.note(event as RunEvent);
+  onUnhandledEvent<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
+    if (name === "run") this.onRunEvent(event as RunEvent);
     if (name !== "error") return;
     const { code, hint, message } = event as KronError;
     this.#logger.error({ code, hint }, message);
   }
 
   /** Logs a failed or timed-out attempt, and ignores other events. */
-  note(event: RunEvent): void {
+  onRunEvent(event: RunEvent): void {
     const { type, timerId, runId, attempt, atMs, error } = event;
     if (type !== "RUN_FAILED" && type !== "RUN_TIMED_OUT") return;
     const second = Math.floor(atMs / 1_000);
     if (second !== this.#second) this.#count = 0;
     this.#second = second;
     this.#count += 1;
-    if (this.#count <= linesPerSecondMax) {
-      const text = (error?.stack ?? error?.message)?.slice(0, errorCharsMax);
-      this.#logger.warn({ type, timerId, runId, attempt, error: text }, messageOf(event));
-    } else if (this.#count === linesPerSecondMax + 1) {
+    if (this.#count <= maxLinesPerSecond) {
+      const text = (error?.stack ?? error?.message)?.slice(0, maxErrorChars);
+      this.#logger.warn({ type, timerId, runId, attempt, error: text }, formatFailure(event));
+    } else if (this.#count === maxLinesPerSecond + 1) {
       this.#logger.warn({}, "Too many failed attempts to log them all. See the run history for the rest");
     }
   }
 }
 
 /** Formats a line such as `charge: attempt 1 of 3 failed, retrying in 30s`. */
-function messageOf({ type, timerId, attempt, maxAttempts = 0, atMs, retryAtMs }: RunEvent): string {
+function formatFailure({ type, timerId, attempt, maxAttempts = 0, atMs, retryAtMs }: RunEvent): string {
   // Interrupted attempts don't count toward `maxAttempts`.
   const which = attempt <= maxAttempts ? `attempt ${attempt} of ${maxAttempts}` : `attempt ${attempt}`;
   const what = type === "RUN_TIMED_OUT" ? "timed out" : "failed";
   if (retryAtMs === undefined) return `${timerId}: ${which} ${what}, giving up`;
-  const leftMs = Math.max(0, retryAtMs - atMs);
-  return `${timerId}: ${which} ${what}, retrying in ${formatDuration(leftMs < 1_000 ? leftMs : Math.round(leftMs / 1_000) * 1_000)}`;
+  const delayMs = Math.max(0, retryAtMs - atMs);
+  return `${timerId}: ${which} ${what}, retrying in ${formatDuration(delayMs < 1_000 ? delayMs : Math.round(delayMs / 1_000) * 1_000)}`;
 }
 
-const missingHereCode = lazily(() => import("../runners/preflight.ts"));
+const importPreflight = lazily(() => import("../runners/preflight.ts"));
 
 /** We don't warn about one-time timers that are due sooner than this, since a restart is unlikely to come first. */
-const waitMsMin = 60_000;
+const minDelayToWarnMs = 60_000;
 /** Each file is checked once, up to this many files. */
-const filesMax = 1_000;
+const maxCheckedFiles = 1_000;
 
 /** Warns about likely mistakes in `schedule` calls: a callback that a restart would lose, a missing file, or a `cron` with no time zone. */
-export class ScheduleNotes {
+export class ScheduleWarnings {
   readonly #settings: KronSettings;
   readonly #files = new Set<string>();
-  #hasNotedCallbacks = false;
+  #hasWarnedAboutCallbacks = false;
   #hasCheckedZone = false;
 
   constructor(settings: KronSettings) {
@@ -81,11 +81,11 @@ export class ScheduleNotes {
   }
 
   /** Warns, once, if the process could exit before a one-time timer's callback is due. */
-  noteCallback({ id, definition, atMs = 0, askedAtMs }: Registration): void {
+  checkCallback({ id, definition, atMs = 0, requestedAtMs }: Registration): void {
     const { schedule } = definition;
-    const waitMs = schedule.kind === "after" ? schedule.afterMs : atMs - askedAtMs;
-    if (this.#hasNotedCallbacks || waitMs < waitMsMin) return;
-    this.#hasNotedCallbacks = true;
+    const waitMs = schedule.kind === "after" ? schedule.afterMs : atMs - requestedAtMs;
+    if (this.#hasWarnedAboutCallbacks || waitMs < minDelayToWarnMs) return;
+    this.#hasWarnedAboutCallbacks = true;
     const [task] = id.split(":");
     const when = schedule.kind === "after" ? `after: "${formatDuration(schedule.afterMs)}"` : "at";
     this.#settings.logger.warn(
@@ -96,7 +96,7 @@ export class ScheduleNotes {
   }
 
   /** Warns, once, that a `cron` with no time zone runs in UTC if this machine is in a different zone. */
-  noteZone(timerId: string, options: unknown): void {
+  checkZone(timerId: string, options: unknown): void {
     if (this.#hasCheckedZone) return;
     const { cron, timezone } = (options ?? {}) as RawOptions;
     if (typeof cron !== "string" || timezone !== undefined || !dependsOnZone(cron)) return;
@@ -110,10 +110,10 @@ export class ScheduleNotes {
   }
 
   /** Warns about a missing file. It's not an error, because the file may still be deployed. */
-  noteTarget({ id, definition: { target } }: Registration): void {
+  checkTarget({ id, definition: { target } }: Registration): void {
     if (target.kind !== "module" && target.kind !== "command") return;
     const file = target.kind === "module" ? target.path : `${target.command[0]}\n${target.cwd}`;
-    if (this.#files.has(file) || this.#files.size >= filesMax) return;
+    if (this.#files.has(file) || this.#files.size >= maxCheckedFiles) return;
     this.#files.add(file);
     this.#checkFile(id, target).catch((err: unknown) => {
       // Kron's own files may have been replaced by an update that the app hasn't restarted for yet.
@@ -123,10 +123,10 @@ export class ScheduleNotes {
 
   async #checkFile(timerId: string, target: TargetSpec): Promise<void> {
     const { baseDir, logger } = this.#settings;
-    const { missingHere } = await missingHereCode();
+    const { findMissingDependency } = await importPreflight();
     const isRelative = target.kind === "module" && !target.path.startsWith("file:");
     const found = isRelative ? { ...target, path: resolve(baseDir, target.path) } : target;
-    const missing = missingHere(found, { baseDir, searchPath: process.env.PATH });
+    const missing = findMissingDependency(found, { baseDir, searchPath: process.env.PATH });
     if (missing !== undefined) logger.warn({ timerId }, `Timer "${timerId}" can't run yet: ${missing}`);
   }
 }

@@ -6,18 +6,18 @@
 
 import { encodeDefinition } from "../core/model/definition-codec.ts";
 import type { Run } from "../core/model/run.ts";
-import { type FrozenChanges, slotsPerPage } from "../core/state/changes.ts";
+import { type FrozenChanges, timersPerPage } from "../core/state/changes.ts";
 import type { DefinitionChanges } from "../core/state/definition-table.ts";
 import type { State } from "../core/state/state.ts";
 import { packCopy } from "../journal/format/codec.ts";
-import type { Clock, Progress, SnapshotBatch, SnapshotStore } from "../ports.ts";
+import type { Clock, Progress, SnapshotBackend, SnapshotBatch } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { ByteWriter } from "./codec/byte-codec.ts";
 import { definitionKeyOf, metaKey, pageKeyOf, payloadKeyOf, workKey } from "./codec/keys.ts";
 import { encodeMeta, type SnapshotMeta } from "./codec/meta.ts";
-import { type BacklogTaker, PageEncoder, packRun } from "./codec/page-codec.ts";
-import { encodeWork, type FrozenIds, type FrozenWork, freezeWork, writeEndedIds } from "./codec/work-codec.ts";
+import { type BacklogSink, PageEncoder, packRun } from "./codec/page-codec.ts";
+import { encodeWork, type FrozenTombstones, type FrozenWork, freezeWork, writeTombstones } from "./codec/work-codec.ts";
 
 /** Rough costs, in bytes, to charge against the time slice. */
 const definitionBytes = 256;
@@ -34,7 +34,7 @@ export interface CheckpointedHistory {
    * Enforces retention as of `nowMs`, and returns the time at which more will expire, or Infinity. Awaits `syncLog` before it drops
    * anything. Must not run concurrently with `flush` or `writeOffMissing`.
    */
-  dropOld(nowMs: number, syncLog: () => Promise<void>): Promise<number>;
+  prune(nowMs: number, syncLog: () => Promise<void>): Promise<number>;
   /** Records missing rows as permanently lost, so they're no longer reported. */
   writeOffMissing(): Promise<void>;
   /** Called when the history has outgrown its size limit. */
@@ -45,7 +45,7 @@ export interface CheckpointedHistory {
 /** Dependencies of `writeCheckpoint`. */
 export interface CheckpointContext {
   readonly state: State;
-  readonly store: SnapshotStore;
+  readonly store: SnapshotBackend;
   readonly clock: Clock;
   readonly uuid: Uint8Array;
   readonly history?: Pick<CheckpointedHistory, "cut" | "flush"> | undefined;
@@ -55,15 +55,15 @@ export interface CheckpointContext {
   readonly members?: (() => Uint8Array) | undefined;
   readonly progress?: Progress | undefined;
   /** How many of a timer's live runs to encode without yielding. Defaults to 256, and only tests change it. */
-  readonly runsAtOnce?: number;
+  readonly maxInlineRuns?: number;
 }
 
-interface Frozen {
+interface FrozenState {
   readonly meta: SnapshotMeta;
   readonly changes: FrozenChanges;
   readonly definitions: DefinitionChanges;
   readonly work: FrozenWork;
-  readonly ids: FrozenIds;
+  readonly ids: FrozenTombstones;
 }
 
 /**
@@ -73,19 +73,19 @@ interface Frozen {
 export async function writeCheckpoint(context: CheckpointContext, serial: number): Promise<SnapshotMeta> {
   const { state, store, clock } = context;
   const slice = new TimeSlice(clock);
-  let frozen: Frozen | undefined;
+  let frozen: FrozenState | undefined;
   try {
     await store.write(async (batch) => {
-      const pages = new PageWriter(state, batch, new RunBacklogs(context.runsAtOnce));
+      const pages = new PageWriter(state, batch, new RunBacklogs(context.maxInlineRuns));
       frozen = freeze(context, serial, pages);
       writeWork(batch, frozen.work);
       await writeDefinitions(batch, frozen.definitions, slice);
       await writePages(context, frozen.changes, pages, slice);
       await pages.backlogs.write(batch, slice);
-      await writeEndedIds(batch, frozen.ids, slice);
+      await writeTombstones(batch, frozen.ids, slice);
       await context.history?.flush(frozen.meta.historyCount);
       await context.synced(frozen.meta.appliedIndex);
-      pages.check();
+      pages.throwIfFailed();
       batch.put(metaKey, encodeMeta(frozen.meta));
     });
   } catch (error) {
@@ -93,12 +93,12 @@ export async function writeCheckpoint(context: CheckpointContext, serial: number
     throw error;
   }
   // `write` resolves only after its callback has completed, so `frozen` is set.
-  const { changes, meta } = frozen as unknown as Frozen;
+  const { changes, meta } = frozen as unknown as FrozenState;
   state.changes.thaw(changes, true);
   return meta;
 }
 
-function freeze(context: CheckpointContext, serial: number, pages: PageWriter): Frozen {
+function freeze(context: CheckpointContext, serial: number, pages: PageWriter): FrozenState {
   const { state, uuid, clock } = context;
   const { timers, definitions, runs } = state;
   const work = freezeWork(state);
@@ -120,7 +120,7 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     isRunning: state.isRunning,
     lastDefinitionNumber: definitions.lastNumber,
     definitionCount: definitions.size,
-    slotCount: timers.slotCount,
+    slotCount: timers.indexCount,
     timerCount: timers.size,
     runCount: runs.size,
     historyCount: state.historyCount,
@@ -130,14 +130,14 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     requestCount: work.requests.length,
     ...(context.members !== undefined && { members: context.members() }),
   };
-  const ids = { head: state.endedIds.head, ...state.endedIds.takeChanges() };
+  const ids = { head: state.tombstones.head, ...state.tombstones.takeChanges() };
   return { meta, changes, definitions: definitions.takeChanges(), work, ids };
 }
 
-function unfreeze(state: State, { changes, definitions, ids }: Frozen): void {
+function unfreeze(state: State, { changes, definitions, ids }: FrozenState): void {
   state.changes.thaw(changes, false);
   state.definitions.returnChanges(definitions);
-  state.endedIds.returnChanges(ids);
+  state.tombstones.returnChanges(ids);
 }
 
 function writeWork(batch: SnapshotBatch, work: FrozenWork): void {
@@ -148,14 +148,14 @@ function writeWork(batch: SnapshotBatch, work: FrozenWork): void {
 
 async function writeDefinitions(
   batch: SnapshotBatch,
-  { fresh, gone }: DefinitionChanges,
+  { added, removed }: DefinitionChanges,
   slice: TimeSlice,
 ): Promise<void> {
-  for (const [number, definition] of fresh) {
+  for (const [number, definition] of added) {
     batch.put(definitionKeyOf(number), packCopy(encodeDefinition(definition)));
     if (slice.spend(definitionBytes)) await slice.next();
   }
-  for (const number of gone) {
+  for (const number of removed) {
     batch.remove(definitionKeyOf(number));
     if (slice.spend(keyBytes)) await slice.next();
   }
@@ -170,7 +170,7 @@ async function writePages(
   progress?.begin("writing the snapshot", "pages", changes.pages.length);
   for (const page of changes.pages) {
     if (state.changes.isFrozen(page)) pages.write(page);
-    pages.check();
+    pages.throwIfFailed();
     progress?.add(1, "pages");
     if (slice.spend(pageBytes)) await slice.next();
   }
@@ -198,7 +198,7 @@ class PageWriter {
     this.#largePayloads = changes.largePayloads;
   }
 
-  /** Writes a frozen page. Errors are deferred to `check`, because throwing here would abort `apply`. */
+  /** Writes a frozen page. Errors are deferred to `throwIfFailed`, because throwing here would abort `apply`. */
   write(page: number): void {
     try {
       this.#write(page);
@@ -208,7 +208,7 @@ class PageWriter {
     this.#state.changes.release(page);
   }
 
-  /** Call before a run changes. Errors are deferred to `check`. */
+  /** Call before a run changes. Errors are deferred to `throwIfFailed`. */
   capture(run: Run): void {
     try {
       this.backlogs.capture(run);
@@ -218,23 +218,23 @@ class PageWriter {
   }
 
   /** Throws the first deferred error, if any. */
-  check(): void {
+  throwIfFailed(): void {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
   #write(page: number): void {
     const large = new Set<number>();
     this.#bytes.clear();
-    this.#encoder.encode(page, (slot, bytes) => {
-      large.add(slot);
+    this.#encoder.encode(page, (timerIndex, bytes) => {
+      large.add(timerIndex);
       // An unchanged payload is already in the snapshot.
-      if (this.#largePayloads.has(slot)) this.#batch.put(payloadKeyOf(slot), bytes);
+      if (this.#largePayloads.has(timerIndex)) this.#batch.put(payloadKeyOf(timerIndex), bytes);
     });
     const bytes = this.#bytes.bytes();
-    if (!this.backlogs.takePage(page, bytes)) this.#batch.put(pageKeyOf(page), bytes);
-    const end = Math.min((page + 1) * slotsPerPage, this.#state.timers.slotCount);
-    for (let slot = page * slotsPerPage; slot < end; slot++) {
-      if (this.#largePayloads.has(slot) && !large.has(slot)) this.#batch.remove(payloadKeyOf(slot));
+    if (!this.backlogs.deferPage(page, bytes)) this.#batch.put(pageKeyOf(page), bytes);
+    const end = Math.min((page + 1) * timersPerPage, this.#state.timers.indexCount);
+    for (let timerIndex = page * timersPerPage; timerIndex < end; timerIndex++) {
+      if (this.#largePayloads.has(timerIndex) && !large.has(timerIndex)) this.#batch.remove(payloadKeyOf(timerIndex));
     }
   }
 }
@@ -256,46 +256,46 @@ interface Backlog {
   next: number;
 }
 
-interface LatePage {
+interface DeferredPage {
   readonly page: number;
   readonly bytes: Uint8Array;
   readonly backlogs: readonly Backlog[];
 }
 
 /** Holds back pages until their runs have been written. */
-class RunBacklogs implements BacklogTaker {
-  readonly #pages: LatePage[] = [];
-  readonly #bySlot = new Map<number, Backlog>();
-  #found: Backlog[] = [];
+class RunBacklogs implements BacklogSink {
+  readonly #pages: DeferredPage[] = [];
+  readonly #byTimerIndex = new Map<number, Backlog>();
+  #currentBacklogs: Backlog[] = [];
   /** The most runs per timer that are encoded inline with the page. */
-  readonly runsMax: number;
+  readonly maxRuns: number;
 
-  constructor(runsMax = 256) {
-    this.runsMax = runsMax;
+  constructor(maxRuns = 256) {
+    this.maxRuns = maxRuns;
   }
 
   /** Defers a timer's runs, which belong at offset `at` in the page being encoded. */
-  add(slot: number, runs: readonly Run[], at: number): void {
+  add(timerIndex: number, runs: readonly Run[], at: number): void {
     const backlog = { at, runs, captured: new Map<Run, Uint8Array>(), next: 0 };
-    this.#found.push(backlog);
-    this.#bySlot.set(slot, backlog);
+    this.#currentBacklogs.push(backlog);
+    this.#byTimerIndex.set(timerIndex, backlog);
   }
 
   /** Holds back the page that was just encoded if it has deferred runs, and returns whether it did. */
-  takePage(page: number, bytes: Uint8Array): boolean {
-    if (this.#found.length === 0) return false;
-    this.#pages.push({ page, bytes: Uint8Array.from(bytes), backlogs: this.#found });
-    this.#found = [];
+  deferPage(page: number, bytes: Uint8Array): boolean {
+    if (this.#currentBacklogs.length === 0) return false;
+    this.#pages.push({ page, bytes: Uint8Array.from(bytes), backlogs: this.#currentBacklogs });
+    this.#currentBacklogs = [];
     return true;
   }
 
   /** Call before a run changes. */
   capture(run: Run): void {
-    const backlog = this.#bySlot.get(run.slot);
+    const backlog = this.#byTimerIndex.get(run.timerIndex);
     if (backlog === undefined || backlog.captured.has(run)) return;
     const { runs, next } = backlog;
-    const isLeft = next < runs.length && run.id >= (runs[next] as Run).id && run.id <= (runs.at(-1) as Run).id;
-    if (isLeft) backlog.captured.set(run, Uint8Array.from(packRun(run)));
+    const isUnwritten = next < runs.length && run.id >= (runs[next] as Run).id && run.id <= (runs.at(-1) as Run).id;
+    if (isUnwritten) backlog.captured.set(run, Uint8Array.from(packRun(run)));
   }
 
   /** Splices in the deferred runs and writes the pages. */
@@ -315,6 +315,6 @@ class RunBacklogs implements BacklogTaker {
       writer.raw(bytes, from);
       batch.put(pageKeyOf(page), writer.bytes());
     }
-    assert(this.#found.length === 0, "every deferred run belongs to a deferred page");
+    assert(this.#currentBacklogs.length === 0, "every deferred run belongs to a deferred page");
   }
 }

@@ -11,15 +11,15 @@
 
 import { doubledMs } from "../core/model/retry.ts";
 import type { State } from "../core/state/state.ts";
-import type { CancelWait, CheckpointTriggers, Clock, Logger, Progress, SnapshotStore } from "../ports.ts";
+import type { CancelWait, CheckpointTriggers, Clock, Logger, Progress, SnapshotBackend } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { lazily } from "../system/process/package-files.ts";
-import { waitMsMax } from "../system/system.ts";
+import { maxWaitMs } from "../system/system.ts";
 import type { CheckpointedHistory } from "./checkpoint.ts";
 import type { ReportSnapshot } from "./errors.ts";
 
-const checkpointCode = lazily(() => import("./checkpoint.ts"));
+const loadCheckpointWriter = lazily(() => import("./checkpoint.ts"));
 
 /** What checkpoints need from the journal. */
 export interface CheckpointedJournal {
@@ -35,16 +35,16 @@ export interface CheckpointedJournal {
   isCopyDue?(): boolean;
 }
 
-/** Dependencies of `CheckpointKeeper`. */
-export interface KeeperContext {
+/** Dependencies of `Checkpointer`. */
+export interface CheckpointerContext {
   readonly state: State;
-  readonly store: SnapshotStore;
+  readonly store: SnapshotBackend;
   readonly journal: CheckpointedJournal;
   readonly clock: Clock;
   readonly history?: CheckpointedHistory | undefined;
   readonly triggers: CheckpointTriggers;
   /** Returns the older generation's path for a backend kind. */
-  olderPath(kind: SnapshotStore["kind"]): string;
+  olderPath(kind: SnapshotBackend["kind"]): string;
   readonly report: ReportSnapshot;
   /** See `CheckpointContext`. */
   readonly members?: (() => Uint8Array) | undefined;
@@ -54,21 +54,21 @@ export interface KeeperContext {
   readonly isJournalDamaged?: boolean;
 }
 
-interface CheckpointBeginning {
+interface LastCheckpoint {
   /** The number of checkpoints so far. */
   readonly serial: number;
   readonly index: number;
   readonly recordCount: number;
 }
 
-const pauseMsMin = 5_000;
-const pauseMsMax = 600_000;
+const minRetryDelayMs = 5_000;
+const maxRetryDelayMs = 600_000;
 /** The shortest wait before pruning by age again, and the delay after a failure. */
 const minPruneDelayMs = 60_000;
 
 /** Schedules and serializes checkpoints and history pruning. */
-export class CheckpointKeeper {
-  readonly #context: KeeperContext;
+export class Checkpointer {
+  readonly #context: CheckpointerContext;
   #serial: number;
   #lastIndex: number;
   #lastRecords: number;
@@ -77,22 +77,22 @@ export class CheckpointKeeper {
   #cancelWake: CancelWait | undefined;
   #cancelRetry: CancelWait | undefined;
   #cancelPrune: CancelWait | undefined;
-  #isPruneWanted = false;
+  #isPrunePending = false;
   /** The trusted time used by the last prune, and the monotonic time at that moment. */
   #lastPrune: { readonly nowMs: number; readonly monotonicMs: number } | undefined;
-  #isMakingRoom = false;
-  #needsOlder: boolean;
+  #isReclaimingSpace = false;
+  #needsNewCopy: boolean;
   #failures = 0;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
   readonly #listeners = new Set<() => void>();
 
-  constructor(context: KeeperContext, begin: CheckpointBeginning) {
+  constructor(context: CheckpointerContext, last: LastCheckpoint) {
     this.#context = context;
-    this.#needsOlder = context.isJournalDamaged === true;
-    this.#serial = begin.serial;
-    this.#lastIndex = begin.index;
-    this.#lastRecords = begin.recordCount;
+    this.#needsNewCopy = context.isJournalDamaged === true;
+    this.#serial = last.serial;
+    this.#lastIndex = last.index;
+    this.#lastRecords = last.recordCount;
     if (context.history !== undefined) context.history.onFull = () => this.pruneHistory();
   }
 
@@ -115,28 +115,28 @@ export class CheckpointKeeper {
   }
 
   /** Excludes `count` record numbers that were skipped at startup from the change count. */
-  noteSkipped(count: number): void {
+  recordSkipped(count: number): void {
     this.#lastRecords += count;
   }
 
   /** Starts or schedules a checkpoint if one is needed. Cheap enough to call after every batch of entries. */
-  note(): void {
+  onApplied(): void {
     const { state, journal, clock, triggers } = this.#context;
     const isCopyDue = journal.isCopyDue?.() === true;
     if (this.#isClosed || this.#running !== undefined || (state.appliedIndex === this.#lastIndex && !isCopyDue)) return;
     if (isCopyDue || this.#isDue()) {
-      if (clock.monotonicMs() >= this.#notBeforeMs) void this.#runReported(false);
+      if (clock.monotonicMs() >= this.#notBeforeMs) void this.#checkpointInBackground(false);
     } else {
-      this.#cancelWake ??= clock.wakeAfter(Math.min(triggers.everyMs, waitMsMax), () => this.#onWake(), false);
+      this.#cancelWake ??= clock.wakeAfter(Math.min(triggers.everyMs, maxWaitMs), () => this.#onWake(), false);
     }
   }
 
   /** Ensures that the snapshot covers everything applied so far. Rejects if the checkpoint fails. */
   async checkpoint(): Promise<void> {
-    const wanted = this.#context.state.appliedIndex;
+    const targetIndex = this.#context.state.appliedIndex;
     // A checkpoint that's already running may have started before the latest change.
     await this.#whenIdle(async () => {
-      if (this.#lastIndex < wanted) await this.#write(false);
+      if (this.#lastIndex < targetIndex) await this.#write(false);
     });
   }
 
@@ -153,15 +153,15 @@ export class CheckpointKeeper {
 
   /** Verifies the history and enforces its limits, as soon as no checkpoint is running. Failures are reported. */
   pruneHistory(): void {
-    if (this.#isPruneWanted) return;
-    this.#isPruneWanted = true;
+    if (this.#isPrunePending) return;
+    this.#isPrunePending = true;
     const prune = async (): Promise<void> => {
-      this.#isPruneWanted = false;
-      await this.#dropHistory();
+      this.#isPrunePending = false;
+      await this.#pruneHistory();
     };
-    // It only rejects after a shutdown. `note` does nothing while we're busy, so a checkpoint may be due by then.
+    // It only rejects after a shutdown. `onApplied` does nothing while we're busy, so a checkpoint may be due by then.
     this.#whenIdle(prune).then(
-      () => this.note(),
+      () => this.onApplied(),
       () => undefined,
     );
   }
@@ -170,27 +170,27 @@ export class CheckpointKeeper {
    * Frees space on a full or nearly full disk, by writing a checkpoint and dropping every segment it covers. Failures are reported, and
    * retried with backoff.
    */
-  makeRoom(): void {
-    if (this.#isMakingRoom) return;
-    this.#isMakingRoom = true;
-    void this.#makeRoom();
+  reclaimSpace(): void {
+    if (this.#isReclaimingSpace) return;
+    this.#isReclaimingSpace = true;
+    void this.#reclaimSpace();
   }
 
-  async #makeRoom(): Promise<void> {
+  async #reclaimSpace(): Promise<void> {
     while (this.#running !== undefined) await this.#running.catch(() => undefined);
-    if (!this.#isClosed) await this.#runReported(true);
-    this.#isMakingRoom = false;
+    if (!this.#isClosed) await this.#checkpointInBackground(true);
+    this.#isReclaimingSpace = false;
     if (this.#isClosed || this.#failures === 0) return;
     const { clock } = this.#context;
     const waitMs = Math.max(0, this.#notBeforeMs - clock.monotonicMs());
-    this.#cancelRetry = clock.wakeAfter(waitMs, () => this.makeRoom(), false);
+    this.#cancelRetry = clock.wakeAfter(waitMs, () => this.reclaimSpace(), false);
   }
 
   /** Writes a final checkpoint and closes the history. A failed checkpoint is reported, not thrown. */
   async close(): Promise<void> {
     this.#stop();
     await this.#running?.catch(() => undefined);
-    if (this.#context.state.appliedIndex > this.#lastIndex) await this.#runReported(false);
+    if (this.#context.state.appliedIndex > this.#lastIndex) await this.#checkpointInBackground(false);
     await this.#context.history?.close();
   }
 
@@ -219,7 +219,7 @@ export class CheckpointKeeper {
   #isDue(): boolean {
     const { state, journal, triggers } = this.#context;
     return (
-      this.#needsOlder ||
+      this.#needsNewCopy ||
       state.recordCount - this.#lastRecords >= triggers.records ||
       journal.writtenBytes - this.#lastBytes >= triggers.bytes
     );
@@ -228,16 +228,16 @@ export class CheckpointKeeper {
   #onWake(): void {
     this.#cancelWake = undefined;
     if (this.#running === undefined && this.#context.clock.monotonicMs() >= this.#notBeforeMs)
-      void this.#runReported(false);
+      void this.#checkpointInBackground(false);
   }
 
-  async #runReported(isCompacting: boolean): Promise<void> {
+  async #checkpointInBackground(isCompacting: boolean): Promise<void> {
     try {
       await this.#run(() => this.#write(isCompacting));
     } catch (cause) {
       if (isKronError(cause, "KRON_STOPPED")) return;
       const { clock, report } = this.#context;
-      this.#notBeforeMs = clock.monotonicMs() + doubledMs(pauseMsMin, this.#failures, pauseMsMax);
+      this.#notBeforeMs = clock.monotonicMs() + doubledMs(minRetryDelayMs, this.#failures, maxRetryDelayMs);
       this.#failures += 1;
       if (this.#failures === 1) report({ kind: "checkpoint-failed", cause });
     }
@@ -256,7 +256,7 @@ export class CheckpointKeeper {
     this.#cancelWake?.();
     this.#cancelWake = undefined;
     const { state, store, journal, clock, history, triggers, progress, logger } = this.#context;
-    const beganMs = clock.monotonicMs();
+    const startedAtMs = clock.monotonicMs();
     const bytes = journal.writtenBytes;
     const context = {
       state,
@@ -269,10 +269,10 @@ export class CheckpointKeeper {
       progress,
     };
     // Loaded lazily to keep it off the startup path.
-    const { writeCheckpoint } = await checkpointCode();
+    const { writeCheckpoint } = await loadCheckpointWriter();
     // Prune the history even if the checkpoint fails, since the cause may be a full disk.
-    const meta = await writeCheckpoint(context, this.#serial).finally(() => this.#dropHistory());
-    const tookMs = Math.round(clock.monotonicMs() - beganMs);
+    const meta = await writeCheckpoint(context, this.#serial).finally(() => this.#pruneHistory());
+    const tookMs = Math.round(clock.monotonicMs() - startedAtMs);
     const entries = meta.appliedIndex - this.#lastIndex;
     logger?.debug({ snapshotIndex: meta.appliedIndex, entries, bytes: store.bytes, tookMs }, "Wrote a checkpoint");
     this.#serial = meta.serial;
@@ -282,11 +282,11 @@ export class CheckpointKeeper {
     this.#failures = 0;
     this.#notBeforeMs = Number.NEGATIVE_INFINITY;
     for (const listener of this.#listeners) listener();
-    const needsOlder = this.#needsOlder;
-    this.#needsOlder = false;
-    const isWanted = isCompacting || needsOlder || journal.isCopyDue?.() === true;
+    const needsNewCopy = this.#needsNewCopy;
+    this.#needsNewCopy = false;
+    const isCopyRequired = isCompacting || needsNewCopy || journal.isCopyDue?.() === true;
     // Unless a copy is required, only make one if it frees at least as much space as it uses.
-    if (!isWanted && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
+    if (!isCopyRequired && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
     progress?.begin("copying the snapshot", "bytes");
     await store.copyTo(this.#context.olderPath(store.kind));
     logger?.debug(
@@ -297,20 +297,20 @@ export class CheckpointKeeper {
   }
 
   /** Reports failures instead of throwing, so they can't prevent journal segments from being dropped. */
-  async #dropHistory(): Promise<void> {
+  async #pruneHistory(): Promise<void> {
     const { state, history, journal, clock, report } = this.#context;
     if (history === undefined) return;
     const nowMs = this.#trustedNowMs();
     let delayMs = 0;
     try {
-      delayMs = (await history.dropOld(nowMs, () => journal.synced(state.appliedIndex))) - nowMs;
+      delayMs = (await history.prune(nowMs, () => journal.synced(state.appliedIndex))) - nowMs;
     } catch (cause) {
       if (!isKronError(cause, "KRON_STOPPED")) report({ kind: "history-not-dropped", cause });
     }
     this.#cancelPrune?.();
     if (this.#isClosed || delayMs === Number.POSITIVE_INFINITY) return;
     // An idle scheduler writes no checkpoints, but its history still expires.
-    const waitMs = Math.min(Math.max(delayMs + 1, minPruneDelayMs), waitMsMax);
+    const waitMs = Math.min(Math.max(delayMs + 1, minPruneDelayMs), maxWaitMs);
     this.#cancelPrune = clock.wakeAfter(waitMs, () => this.pruneHistory(), false);
   }
 
@@ -323,7 +323,7 @@ export class CheckpointKeeper {
     const monotonicMs = clock.monotonicMs();
     const last = this.#lastPrune;
     const measuredMs = last === undefined ? 0 : Math.min(clock.nowMs(), last.nowMs + monotonicMs - last.monotonicMs);
-    const nowMs = Math.max(state.lived.settledMs(state.atMs, clock.nowMs()), measuredMs);
+    const nowMs = Math.max(state.clockHistory.trustedNowMs(state.atMs, clock.nowMs()), measuredMs);
     this.#lastPrune = { nowMs, monotonicMs };
     return nowMs;
   }

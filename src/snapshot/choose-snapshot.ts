@@ -1,24 +1,24 @@
 /** Chooses which snapshot generation to load, using `sourceTable`. Startup and read-only commands share these rules. */
 
-import { refuseLater } from "../core/model/record-shape.ts";
+import { rejectNewerVersion } from "../core/model/record-shape.ts";
 import { State, type StateLimits } from "../core/state/state.ts";
 import type { Base, Damage } from "../journal/format/base.ts";
 import { readJournal } from "../journal/reader.ts";
 import { decide, type FactsOf, sourceTable } from "../journal/recovery-table.ts";
-import type { Disk, SnapshotStore } from "../ports.ts";
+import type { Disk, SnapshotBackend } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import { storeKinds } from "./backends/snapshot-files.ts";
+import { backendKinds } from "./backends/snapshot-files.ts";
 import type { SnapshotMeta } from "./codec/meta.ts";
 import { loadSnapshot, readMeta } from "./load.ts";
 
 /** What we know about the journal in the snapshot's directory. */
-export interface JournalBeside {
+export interface JournalSummary {
   readonly uuid: Uint8Array | undefined;
   /** The first entry it contains. */
   readonly firstIndex: number;
   /** If there are no segments, even entry 1 is missing. */
   readonly hasSegments: boolean;
-  /** See `FoundJournal`. If set, the snapshot doesn't need to be loaded again. */
+  /** See `JournalInfo`. If set, the snapshot doesn't need to be loaded again. */
   readonly state?: State | undefined;
 }
 
@@ -43,14 +43,14 @@ export interface Generations<Newest, Older> {
   /** Opens the newest snapshot, if there is one. */
   newest(): Promise<Generation<Newest>>;
   /** Opens the older generation of the given kind. Resolves to undefined if there is none, or if the journal doesn't continue from it. */
-  older(kind: SnapshotStore["kind"]): Promise<Generation<Older> | undefined>;
+  older(kind: SnapshotBackend["kind"]): Promise<Generation<Older> | undefined>;
 }
 
 /**
  * The chosen source. `cause` is what's wrong with the newest snapshot, and `damage` is any damage found in the journal after the chosen
  * source.
  */
-export type Choice<Newest, Older> = { readonly cause: unknown; readonly damage?: Damage | undefined } & (
+export type GenerationChoice<Newest, Older> = { readonly cause: unknown; readonly damage?: Damage | undefined } & (
   | { readonly kind: "newest"; readonly opened: Newest }
   | { readonly kind: "older-snapshot"; readonly opened: Older }
   | { readonly kind: "journal" }
@@ -64,42 +64,42 @@ type SourceFacts = FactsOf<typeof sourceTable>;
  */
 export async function chooseGeneration<Newest, Older>(
   generations: Generations<Newest, Older>,
-  journal: JournalBeside,
-): Promise<Choice<Newest, Older>> {
-  const { fact, newest, cause } = await examineNewest(generations);
+  journal: JournalSummary,
+): Promise<GenerationChoice<Newest, Older>> {
+  const { fact, newest, cause } = await tryOpenNewest(generations);
   let older: Generation<Older> | undefined;
   let damage: Damage | undefined;
   let facts: Partial<SourceFacts> = { newest: fact };
-  let kept: Generation<unknown> | undefined;
-  const isOpen = (): boolean => decide(sourceTable, facts) === undefined;
-  const reach = (base: Base | undefined): "all" | "part" => {
+  let chosen: Generation<unknown> | undefined;
+  const isUndecided = (): boolean => decide(sourceTable, facts) === undefined;
+  const coverage = (base: Base | undefined): "all" | "part" => {
     damage = damageAfter(generations, base);
     return damage === undefined ? "all" : "part";
   };
   try {
-    if (isOpen() && fact !== "foreign") {
+    if (isUndecided() && fact !== "foreign") {
       older = await openOlder(generations);
-      facts = { ...facts, older: older === undefined ? "none" : reach(older.base) };
+      facts = { ...facts, older: older === undefined ? "none" : coverage(older.base) };
     }
-    const hasBeginning = journal.firstIndex === 1 && journal.hasSegments;
-    if (isOpen()) facts = { ...facts, journal: hasBeginning ? reach(undefined) : "none" };
+    const startsAtFirstEntry = journal.firstIndex === 1 && journal.hasSegments;
+    if (isUndecided()) facts = { ...facts, journal: startsAtFirstEntry ? coverage(undefined) : "none" };
     const decision = decide(sourceTable, facts);
     if (decision === "older" && older !== undefined) {
-      kept = older;
-      return { kind: "older-snapshot", opened: older.opened, cause: cause ?? noNewest(), damage };
+      chosen = older;
+      return { kind: "older-snapshot", opened: older.opened, cause: cause ?? newestMissingError(), damage };
     }
     // If there's no file, "newest" is the empty state before entry 1.
     if (decision === "journal" && fact !== "missing") return { kind: "journal", cause, damage };
     if (newest === undefined) throw cause;
-    kept = newest;
+    chosen = newest;
     return { kind: "newest", opened: newest.opened, cause };
   } finally {
-    for (const one of [newest, older]) if (one !== kept) await one?.close();
+    for (const generation of [newest, older]) if (generation !== chosen) await generation?.close();
   }
 }
 
 /** Tries to open the newest snapshot, and classifies the result for `sourceTable`. */
-async function examineNewest<Newest>(
+async function tryOpenNewest<Newest>(
   generations: Generations<Newest, unknown>,
 ): Promise<{ readonly fact: SourceFacts["newest"]; readonly newest?: Generation<Newest>; readonly cause?: unknown }> {
   try {
@@ -113,7 +113,7 @@ async function examineNewest<Newest>(
 }
 
 async function openOlder<Older>(generations: Generations<unknown, Older>): Promise<Generation<Older> | undefined> {
-  for (const kind of storeKinds) {
+  for (const kind of backendKinds) {
     try {
       const opened = await generations.older(kind);
       if (opened !== undefined) return opened;
@@ -130,7 +130,7 @@ function damageAfter(
   { directory, disk }: Pick<Generations<unknown, unknown>, "directory" | "disk">,
   base: Base | undefined,
 ): Damage | undefined {
-  const { verdict } = readJournal(directory, disk, refuseLater, { base });
+  const { verdict } = readJournal(directory, disk, rejectNewerVersion, { base });
   if (verdict.kind !== "corrupt") return undefined;
   const { kind: _, ...damage } = verdict;
   return damage;
@@ -149,45 +149,45 @@ export function isUnusable(error: unknown): boolean {
  * dropped. Also throws `KRON_SNAPSHOT_FOREIGN` if it belongs to another journal, and `KRON_DATA_VERSION`.
  */
 export function loadState(
-  store: SnapshotStore | undefined,
+  store: SnapshotBackend | undefined,
   limits: StateLimits | undefined,
-  journal: JournalBeside,
+  journal: JournalSummary,
 ): LoadedState {
   const state = journal.state ?? new State(limits);
   const meta = store === undefined ? undefined : readMeta(store);
   if (store === undefined || meta === undefined) {
-    if (journal.firstIndex > 1) throw missing(journal.firstIndex - 1);
+    if (journal.firstIndex > 1) throw missingSnapshotError(journal.firstIndex - 1);
     return { state, meta: undefined };
   }
-  checkOwner(meta, journal);
+  checkJournalId(meta, journal);
   if (journal.state === undefined) loadSnapshot(store, meta, state);
   return { state, meta };
 }
 
 /** Whether the journal continues from a snapshot. It doesn't if the segments in between have been dropped. */
-export function connects(meta: SnapshotMeta | undefined, journal: JournalBeside): boolean {
+export function isContinuedBy(meta: SnapshotMeta | undefined, journal: JournalSummary): boolean {
   return (meta?.appliedIndex ?? 0) + 1 >= journal.firstIndex;
 }
 
-function noNewest(): KronError {
+function newestMissingError(): KronError {
   return new KronError("KRON_SNAPSHOT_CORRUPT", "The newest snapshot is missing, but an older one exists");
 }
 
 /** Runs before loading, so a snapshot from another journal is reported as foreign even if it's also damaged. */
-function checkOwner(meta: SnapshotMeta, { uuid }: JournalBeside): void {
+function checkJournalId(meta: SnapshotMeta, { uuid }: JournalSummary): void {
   if (uuid === undefined || Buffer.compare(uuid, meta.uuid) === 0) return;
-  const [expected, got] = [uuid, meta.uuid].map((bytes) => Buffer.from(bytes).toString("hex"));
+  const [expected, actual] = [uuid, meta.uuid].map((bytes) => Buffer.from(bytes).toString("hex"));
   throw new KronError(
     "KRON_SNAPSHOT_FOREIGN",
-    `The snapshot belongs to journal ${got}, not to this directory's journal ${expected}`,
+    `The snapshot belongs to journal ${actual}, not to this directory's journal ${expected}`,
     {
       hint: "Put back a matching snapshot and journal, or move the directory aside and restore a backup with `kron restore`",
-      details: { journal: expected, snapshot: got },
+      details: { journal: expected, snapshot: actual },
     },
   );
 }
 
-function missing(lastIndex: number): KronError {
+function missingSnapshotError(lastIndex: number): KronError {
   const message = `The journal starts at entry ${lastIndex + 1}, and the snapshot of entries 1 to ${lastIndex} is missing`;
   return new KronError("KRON_SNAPSHOT_CORRUPT", message, {
     hint: "Put the snapshot back, or move the directory aside and restore a backup with `kron restore`",

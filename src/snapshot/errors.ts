@@ -39,11 +39,11 @@ export type SnapshotNotice =
 /** Receives notices. Must not throw. */
 export type ReportSnapshot = (notice: SnapshotNotice) => void;
 
-const wayOut = "Run `kron doctor`. The older snapshot or a backup may still have this data";
+const corruptHint = "Run `kron doctor`. The older snapshot or a backup may still have this data";
 
 /** Creates a `KRON_SNAPSHOT_CORRUPT` error for the file at `path`. */
 export function corruptError(path: string, what: string, cause?: unknown): KronError {
-  return new KronError("KRON_SNAPSHOT_CORRUPT", `${what} in ${path}`, { hint: wayOut, details: { path }, cause });
+  return new KronError("KRON_SNAPSHOT_CORRUPT", `${what} in ${path}`, { hint: corruptHint, details: { path }, cause });
 }
 
 /** Creates the error for a failed read of `path`. An I/O error counts as damage. */
@@ -57,16 +57,16 @@ export function readError(path: string, cause: unknown): KronError {
 export function writeError(path: string, cause: unknown): KronError {
   if (isKronError(cause)) return cause;
   const code = codeOf(cause);
-  if (code === "ENOSPC" || code === "EDQUOT") return fullError(path, cause);
+  if (code === "ENOSPC" || code === "EDQUOT") return diskFullError(path, cause);
   return new KronError("KRON_SNAPSHOT_FAILED", `Cannot write ${path}`, { cause, details: { path } });
 }
 
-function fullError(path: string, cause: unknown): KronError {
+function diskFullError(path: string, cause: unknown): KronError {
   return new KronError("KRON_DISK_FULL", `Cannot write ${path}: the disk is full`, { cause, details: { path } });
 }
 
 /** Creates the error for a snapshot that should contain `what` but doesn't. */
-export function missing(what: string): KronError {
+export function incompleteSnapshotError(what: string): KronError {
   return new KronError("KRON_SNAPSHOT_CORRUPT", `The snapshot is damaged: it's missing ${what}`, {
     hint: "Run `kron doctor`, or restore the latest backup with `kron restore`",
   });
@@ -79,10 +79,10 @@ const mapFull = -30792;
  * LMDB reports a partial write as EIO, just like a failing disk, so we treat EIO as a full disk if there's less free space than this. That
  * doesn't detect an exhausted quota.
  */
-const freeBytesMin = 1024 * 1024;
+const minFreeBytes = 1024 * 1024;
 
 /** Converts a failed LMDB write to `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`. */
-export function lmdbFailure(path: string, result: Exclude<LmdbResult, { kind: "done" }>): KronError {
+export function lmdbWriteError(path: string, result: Exclude<LmdbResult, { kind: "done" }>): KronError {
   if (result.kind === "unavailable") {
     return new KronError("KRON_SNAPSHOT_FAILED", `Cannot load lmdb: ${result.reason}`, {
       hint: 'Install lmdb, or use `snapshot: "file"`',
@@ -91,16 +91,16 @@ export function lmdbFailure(path: string, result: Exclude<LmdbResult, { kind: "d
   const { code, message } = result;
   const cause = Object.assign(new Error(message), { code });
   const isFull = code === ENOSPC || code === EDQUOT || code === mapFull;
-  if (isFull || (code === EIO && hasNoSpace(dirname(path)))) return fullError(path, cause);
+  if (isFull || (code === EIO && isLowOnSpace(dirname(path)))) return diskFullError(path, cause);
   return new KronError("KRON_SNAPSHOT_FAILED", `Cannot write ${path}: ${message}`, { cause, details: { path } });
 }
 
 /** Whether the failure came from the disk, and so may be temporary, rather than from LMDB itself. */
-export function isDiskTrouble(result: LmdbResult): boolean {
+export function isDiskError(result: LmdbResult): boolean {
   return result.kind === "failed" && (result.code === ENOSPC || result.code === EDQUOT || result.code === EIO);
 }
 
-function hasNoSpace(directory: string): boolean {
+function isLowOnSpace(directory: string): boolean {
   const space = diskSpace(directory);
-  return space !== undefined && space.freeBytes < freeBytesMin;
+  return space !== undefined && space.freeBytes < minFreeBytes;
 }

@@ -5,19 +5,19 @@
 
 import { digest } from "../core/state/digest.ts";
 import type { State } from "../core/state/state.ts";
-import type { SnapshotStore } from "../ports.ts";
+import type { SnapshotBackend } from "../ports.ts";
 import { isKronError } from "../primitives/errors.ts";
-import { olderSnapshotPath, snapshotPath, storeKinds } from "./backends/snapshot-files.ts";
-import { connects, isUnusable, type JournalBeside, loadState } from "./choose-snapshot.ts";
-import { everything } from "./codec/keys.ts";
+import { backendKinds, olderSnapshotPath, snapshotPath } from "./backends/snapshot-files.ts";
+import { isContinuedBy, isUnusable, type JournalSummary, loadState } from "./choose-snapshot.ts";
+import { allKeys } from "./codec/keys.ts";
 import type { SnapshotMeta } from "./codec/meta.ts";
 import { readMeta } from "./load.ts";
-import { openForReading, type ReadingContext } from "./read-snapshot.ts";
+import { openForReading, type ReadSnapshotOptions } from "./read-snapshot.ts";
 
 /** The result of inspecting one snapshot file. */
-export interface ExaminedSnapshot {
+export interface InspectedSnapshot {
   readonly path: string;
-  readonly kind: SnapshotStore["kind"];
+  readonly kind: SnapshotBackend["kind"];
   readonly generation: "newest" | "older";
   readonly fileBytes: number;
   /** `KRON_SNAPSHOT_CORRUPT` or `KRON_SNAPSHOT_FOREIGN` if the file can't be loaded. */
@@ -31,66 +31,69 @@ export interface ExaminedSnapshot {
 }
 
 /** Inspects all snapshot files. The newest generation comes first, and within a generation, LMDB comes before the plain file. */
-export async function examineSnapshots(context: ReadingContext, journal: JournalBeside): Promise<ExaminedSnapshot[]> {
-  const found: ExaminedSnapshot[] = [];
+export async function inspectSnapshots(
+  context: ReadSnapshotOptions,
+  journal: JournalSummary,
+): Promise<InspectedSnapshot[]> {
+  const found: InspectedSnapshot[] = [];
   for (const generation of ["newest", "older"] as const) {
-    for (const kind of storeKinds) {
+    for (const kind of backendKinds) {
       const path = (generation === "newest" ? snapshotPath : olderSnapshotPath)(context.directory, kind);
       if (!context.disk.exists(path)) continue;
-      found.push(await examineFile(context, journal, path, kind, generation));
+      found.push(await inspectFile(context, journal, path, kind, generation));
     }
   }
   return found;
 }
 
 /** Returns the newest-generation snapshot. If both kinds exist, picks the one with the higher index. */
-export function newestOf(found: readonly ExaminedSnapshot[]): ExaminedSnapshot | undefined {
+export function newestOf(found: readonly InspectedSnapshot[]): InspectedSnapshot | undefined {
   const newest = found.filter(({ generation }) => generation === "newest");
-  return newest.reduce<ExaminedSnapshot | undefined>((one, other) => (isNewer(other, one) ? other : one), undefined);
+  return newest.reduce<InspectedSnapshot | undefined>((one, other) => (isNewer(other, one) ? other : one), undefined);
 }
 
 /** Returns the older generation, if it's intact and the journal continues from it. */
-export function olderOf(found: readonly ExaminedSnapshot[], journal: JournalBeside): ExaminedSnapshot | undefined {
+export function olderOf(found: readonly InspectedSnapshot[], journal: JournalSummary): InspectedSnapshot | undefined {
   return found.find(({ generation, digest: loaded, meta }) => {
-    return generation === "older" && loaded !== undefined && connects(meta, journal);
+    return generation === "older" && loaded !== undefined && isContinuedBy(meta, journal);
   });
 }
 
 /** Loads the state from an inspected file. See `loadState` for errors. */
-export async function loadExamined(
-  { path, kind }: ExaminedSnapshot,
-  context: ReadingContext,
-  journal: JournalBeside,
+export async function loadInspected(
+  { path, kind }: InspectedSnapshot,
+  context: ReadSnapshotOptions,
+  journal: JournalSummary,
 ): Promise<{ readonly state: State; readonly meta: SnapshotMeta | undefined }> {
-  const store = await openForReading(path, kind, context);
+  const backend = await openForReading(path, kind, context);
   try {
-    return loadState(store, context.limits, journal);
+    return loadState(backend, context.limits, journal);
   } finally {
-    await store.close();
+    await backend.close();
   }
 }
 
-function isNewer(one: ExaminedSnapshot, than: ExaminedSnapshot | undefined): boolean {
-  return than === undefined || (one.meta?.appliedIndex ?? 0) > (than.meta?.appliedIndex ?? 0);
+function isNewer(one: InspectedSnapshot, other: InspectedSnapshot | undefined): boolean {
+  return other === undefined || (one.meta?.appliedIndex ?? 0) > (other.meta?.appliedIndex ?? 0);
 }
 
-async function examineFile(
-  context: ReadingContext,
-  journal: JournalBeside,
+async function inspectFile(
+  context: ReadSnapshotOptions,
+  journal: JournalSummary,
   path: string,
-  kind: SnapshotStore["kind"],
-  generation: ExaminedSnapshot["generation"],
-): Promise<ExaminedSnapshot> {
+  kind: SnapshotBackend["kind"],
+  generation: InspectedSnapshot["generation"],
+): Promise<InspectedSnapshot> {
   const file = { path, kind, generation, fileBytes: context.disk.stat(path)?.bytes ?? 0 };
   let meta: SnapshotMeta | undefined;
-  let store: SnapshotStore | undefined;
+  let backend: SnapshotBackend | undefined;
   try {
-    store = await openForReading(path, kind, context);
-    meta = readMeta(store);
-    const { state } = loadState(store, context.limits, journal);
+    backend = await openForReading(path, kind, context);
+    meta = readMeta(backend);
+    const { state } = loadState(backend, context.limits, journal);
     if (meta === undefined) return { ...file, error: undefined, meta, digest: undefined };
     const verified = { values: 0, bytes: 0 };
-    store.visit(everything, (key, value) => {
+    backend.visit(allKeys, (key, value) => {
       verified.values += 1;
       verified.bytes += key.length + value.length;
       return true;
@@ -100,6 +103,6 @@ async function examineFile(
     if (!isUnusable(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
     return { ...file, error, meta, digest: undefined };
   } finally {
-    await store?.close();
+    await backend?.close();
   }
 }

@@ -2,20 +2,20 @@
 
 import { decodeDefinition } from "../core/model/definition-codec.ts";
 import type { Run } from "../core/model/run.ts";
-import { slotsPerPage } from "../core/state/changes.ts";
+import { timersPerPage } from "../core/state/changes.ts";
 import type { State } from "../core/state/state.ts";
 import { unpackValue } from "../journal/format/codec.ts";
-import type { SnapshotStore } from "../ports.ts";
+import type { SnapshotBackend } from "../ports.ts";
 import { ByteReader } from "./codec/byte-codec.ts";
 import { definitionsAndPages, isDefinitionKey, metaKey, numberOfKey, payloadKeyOf, workKey } from "./codec/keys.ts";
 import { decodeMeta, type SnapshotMeta } from "./codec/meta.ts";
 import { PageDecoder, restorePayload } from "./codec/page-codec.ts";
-import { loadEndedIds, restoreWork } from "./codec/work-codec.ts";
-import { missing } from "./errors.ts";
+import { loadTombstones, restoreWork } from "./codec/work-codec.ts";
+import { incompleteSnapshotError } from "./errors.ts";
 
 /** Reads a snapshot's metadata, or returns undefined if it's empty. Throws the same errors as `decodeMeta`. */
-export function readMeta(store: SnapshotStore): SnapshotMeta | undefined {
-  const bytes = store.get(metaKey);
+export function readMeta(backend: SnapshotBackend): SnapshotMeta | undefined {
+  const bytes = backend.get(metaKey);
   return bytes === undefined ? undefined : decodeMeta(bytes);
 }
 
@@ -23,35 +23,37 @@ export function readMeta(store: SnapshotStore): SnapshotMeta | undefined {
  * Loads the snapshot described by `meta` into a fresh `state`. Throws `KRON_SNAPSHOT_CORRUPT`, or an error from decoding a definition.
  * After a failure, the state is unusable.
  */
-export function loadSnapshot(store: SnapshotStore, meta: SnapshotMeta, state: State): void {
-  const retired: [slot: number, retiredBy: number][] = [];
+export function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state: State): void {
+  const retired: [timerIndex: number, retiredBy: number][] = [];
   const large: number[] = [];
   const runs: Run[] = [];
   const pages = new PageDecoder(state, {
-    largePayload: (slot) => large.push(slot),
-    retired: (slot, retiredBy) => retired.push([slot, retiredBy]),
+    largePayload: (timerIndex) => large.push(timerIndex),
+    retired: (timerIndex, retiredBy) => retired.push([timerIndex, retiredBy]),
     run: (run) => runs.push(run),
   });
   let page = 0;
-  store.visit(definitionsAndPages, (key, value) => {
+  backend.visit(definitionsAndPages, (key, value) => {
     if (isDefinitionKey(key)) {
       state.definitions.restore(numberOfKey(key), decodeDefinition(unpackValue(value, 0, value.length)));
       return true;
     }
-    if (numberOfKey(key) !== page || state.timers.slotCount !== page * slotsPerPage) throw missing(`page ${page}`);
+    if (numberOfKey(key) !== page || state.timers.indexCount !== page * timersPerPage)
+      throw incompleteSnapshotError(`page ${page}`);
     pages.decode(page, new ByteReader(value, `page ${page}`));
     page += 1;
     return true;
   });
-  if (!state.timers.linkRestored()) throw missing("a unique ID for every timer");
-  if (state.definitions.size !== meta.definitionCount) throw missing("a definition");
-  for (const slot of large) loadPayload(store, state, slot);
-  for (const [slot, retiredBy] of retired.sort(([, one], [, other]) => one - other)) state.retired.add(slot, retiredBy);
-  restoreWork(state, meta, store.get(workKey));
+  if (!state.timers.linkRestored()) throw incompleteSnapshotError("a unique ID for every timer");
+  if (state.definitions.size !== meta.definitionCount) throw incompleteSnapshotError("a definition");
+  for (const timerIndex of large) loadPayload(backend, state, timerIndex);
+  for (const [timerIndex, retiredBy] of retired.sort(([, one], [, other]) => one - other))
+    state.retired.add(timerIndex, retiredBy);
+  restoreWork(state, meta, backend.get(workKey));
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
-  countUsers(state);
-  loadEndedIds(store, state.endedIds);
-  takeMeta(state, meta);
+  restoreDefinitionRefCounts(state);
+  loadTombstones(backend, state.tombstones);
+  applyMeta(state, meta);
 }
 
 function addRun(state: State, run: Run): void {
@@ -61,30 +63,31 @@ function addRun(state: State, run: Run): void {
   if (run.worker === 0) return;
   state.leasedCount += 1;
   const worker = state.workers.get(run.worker);
-  if (worker === undefined) throw missing(`the worker for run ${run.id}`);
+  if (worker === undefined) throw incompleteSnapshotError(`the worker for run ${run.id}`);
   worker.runningCount += 1;
 }
 
-function loadPayload(store: SnapshotStore, state: State, slot: number): void {
-  const bytes = store.get(payloadKeyOf(slot));
-  if (bytes === undefined) throw missing(`the payload for timer index ${slot}`);
-  restorePayload(state, slot, unpackValue(bytes, 0, bytes.length), true);
+function loadPayload(backend: SnapshotBackend, state: State, timerIndex: number): void {
+  const bytes = backend.get(payloadKeyOf(timerIndex));
+  if (bytes === undefined) throw incompleteSnapshotError(`the payload for timer index ${timerIndex}`);
+  restorePayload(state, timerIndex, unpackValue(bytes, 0, bytes.length), true);
 }
 
-function countUsers(state: State): void {
+function restoreDefinitionRefCounts(state: State): void {
   const { timers, definitions } = state;
-  for (let slot = 0; slot < timers.slotCount; slot++) {
-    if (!timers.has(slot)) continue;
-    if (!definitions.restoreUser(timers.definition.get(slot))) throw missing(`the definition for timer index ${slot}`);
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    if (!timers.has(timerIndex)) continue;
+    if (!definitions.restoreUser(timers.definition.get(timerIndex)))
+      throw incompleteSnapshotError(`the definition for timer index ${timerIndex}`);
   }
 }
 
-function takeMeta(state: State, meta: SnapshotMeta): void {
+function applyMeta(state: State, meta: SnapshotMeta): void {
   const { timers, runs, definitions } = state;
-  if (timers.slotCount !== meta.slotCount || timers.size !== meta.timerCount) throw missing("a page");
-  if (runs.size !== meta.runCount) throw missing("a run");
+  if (timers.indexCount !== meta.slotCount || timers.size !== meta.timerCount) throw incompleteSnapshotError("a page");
+  if (runs.size !== meta.runCount) throw incompleteSnapshotError("a run");
   // Any free list position that no page filled in is still undefined.
-  if (timers.freeSlots.includes(undefined as unknown as number)) throw missing("a free list entry");
+  if (timers.freeIndexes.includes(undefined as unknown as number)) throw incompleteSnapshotError("a free list entry");
   definitions.restoreLastNumber(meta.lastDefinitionNumber);
   state.appliedIndex = meta.appliedIndex;
   state.appliedTerm = meta.appliedTerm;

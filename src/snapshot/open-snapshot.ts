@@ -5,23 +5,23 @@
 
 import type { State, StateLimits } from "../core/state/state.ts";
 import { corruptError } from "../journal/format/base.ts";
-import type { Clock, Disk, SnapshotStore } from "../ports.ts";
+import type { Clock, Disk, SnapshotBackend } from "../ports.ts";
 import { lazily } from "../system/process/package-files.ts";
-import { openKind, openStore, type StoreWish } from "./backends/open-backend.ts";
-import { olderSnapshotPath, setAside, snapshotPath, storeKinds } from "./backends/snapshot-files.ts";
-import { chooseGeneration, type JournalBeside, type LoadedState, loadState } from "./choose-snapshot.ts";
+import { type BackendPreference, openBackend, openSnapshotBackend } from "./backends/open-backend.ts";
+import { backendKinds, olderSnapshotPath, quarantine, snapshotPath } from "./backends/snapshot-files.ts";
+import { chooseGeneration, type JournalSummary, type LoadedState, loadState } from "./choose-snapshot.ts";
 import type { ReportSnapshot } from "./errors.ts";
 import { readMeta } from "./load.ts";
 
 /** Only needed when the newest snapshot is unusable. */
-const readingCode = lazily(() => import("./read-snapshot.ts"));
+const loadSnapshotReader = lazily(() => import("./read-snapshot.ts"));
 
 /** Options for `openSnapshot`. */
 export interface SnapshotContext {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
-  readonly wish: StoreWish;
+  readonly preference: BackendPreference;
   /** Defaults to `State`'s own limits. */
   readonly limits?: StateLimits | undefined;
   readonly report: ReportSnapshot;
@@ -29,7 +29,7 @@ export interface SnapshotContext {
 
 /** A loaded snapshot, open for further checkpoints. */
 export interface OpenedSnapshot {
-  readonly store: SnapshotStore;
+  readonly store: SnapshotBackend;
   readonly state: State;
   /** The position that the journal must continue from. Undefined if there's no snapshot yet. */
   readonly base: { readonly index: number; readonly term: number; readonly uuid: Uint8Array } | undefined;
@@ -45,7 +45,7 @@ export interface OpenedSnapshot {
  * Opens the snapshot in a directory that the caller has locked. Rejects with `KRON_SNAPSHOT_CORRUPT` or `KRON_JOURNAL_CORRUPT` if
  * acknowledged state would be lost. Can also reject with `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or `KRON_SNAPSHOT_FAILED`.
  */
-export async function openSnapshot(context: SnapshotContext, journal: JournalBeside): Promise<OpenedSnapshot> {
+export async function openSnapshot(context: SnapshotContext, journal: JournalSummary): Promise<OpenedSnapshot> {
   const { directory, disk, clock, limits } = context;
   const generations = {
     directory,
@@ -54,8 +54,8 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalBes
       const opened = await open(context, journal);
       return { opened, base: opened.base, close: () => opened.store.close() };
     },
-    older: async (kind: SnapshotStore["kind"]) => {
-      const { baseOf, readOlder } = await readingCode();
+    older: async (kind: SnapshotBackend["kind"]) => {
+      const { baseOf, readOlder } = await loadSnapshotReader();
       const older = await readOlder({ directory, disk, clock, limits }, kind, journal);
       await older?.file?.store.close();
       return older && { opened: kind, base: baseOf(older), close: () => undefined };
@@ -64,53 +64,53 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalBes
   const choice = await chooseGeneration(generations, journal);
   // Startup is going to fail anyway, so leave every file where it is.
   if (choice.damage !== undefined) throw corruptError(directory, choice.damage);
-  if (choice.kind === "journal") replace(context, choice.cause, choice.kind);
-  else if (choice.kind === "older-snapshot") await putBack(context, choice.opened, choice.cause);
+  if (choice.kind === "journal") quarantineNewest(context, choice.cause, choice.kind);
+  else if (choice.kind === "older-snapshot") await restoreOlder(context, choice.opened, choice.cause);
   else return choice.opened;
   return await open(context, journal);
 }
 
 /** Replaces the newest snapshot with a copy of the older generation. */
-async function putBack(context: SnapshotContext, kind: SnapshotStore["kind"], cause: unknown): Promise<void> {
+async function restoreOlder(context: SnapshotContext, kind: SnapshotBackend["kind"], cause: unknown): Promise<void> {
   const { directory, disk, clock } = context;
-  const older = await openKind(olderSnapshotPath(directory, kind), kind, { disk, clock });
+  const older = await openBackend(olderSnapshotPath(directory, kind), kind, { disk, clock });
   try {
-    replace(context, cause, "older-snapshot");
+    quarantineNewest(context, cause, "older-snapshot");
     await older.copyTo(snapshotPath(directory, kind));
   } finally {
     await older.close();
   }
 }
 
-async function open(context: SnapshotContext, journal: JournalBeside): Promise<OpenedSnapshot> {
-  const { directory, disk, clock, wish, limits, report } = context;
-  const store = await openStore(directory, {
+async function open(context: SnapshotContext, journal: JournalSummary): Promise<OpenedSnapshot> {
+  const { directory, disk, clock, preference, limits, report } = context;
+  const store = await openSnapshotBackend(directory, {
     disk,
     clock,
-    wish,
-    age: (one) => readMeta(one)?.appliedIndex ?? 0,
+    wish: preference,
+    age: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,
     onPlainFile: (reason) => report({ kind: "snapshot-in-plain-file", reason }),
   });
   try {
-    return openedFrom(store, loadState(store, limits, journal));
+    return toOpenedSnapshot(store, loadState(store, limits, journal));
   } catch (error) {
     await store.close();
     throw error;
   }
 }
 
-function openedFrom(store: SnapshotStore, { state, meta }: LoadedState): OpenedSnapshot {
+function toOpenedSnapshot(store: SnapshotBackend, { state, meta }: LoadedState): OpenedSnapshot {
   if (meta === undefined)
     return { store, state, base: undefined, serial: 0, members: undefined, index: 0, recordCount: 0 };
   const { appliedIndex: index, appliedTerm: term, uuid, serial, recordCount, members } = meta;
   return { store, state, base: { index, term, uuid }, serial, members, index, recordCount };
 }
 
-function replace(context: SnapshotContext, cause: unknown, rebuiltFrom: "older-snapshot" | "journal"): void {
+function quarantineNewest(context: SnapshotContext, cause: unknown, rebuiltFrom: "older-snapshot" | "journal"): void {
   const { directory, disk, clock, report } = context;
-  for (const kind of storeKinds) {
+  for (const kind of backendKinds) {
     const path = snapshotPath(directory, kind);
     if (!disk.exists(path)) continue;
-    report({ kind: "snapshot-set-aside", path: setAside(disk, path, clock.nowMs()), cause, rebuiltFrom });
+    report({ kind: "snapshot-set-aside", path: quarantine(disk, path, clock.nowMs()), cause, rebuiltFrom });
   }
 }

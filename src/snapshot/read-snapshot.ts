@@ -5,15 +5,15 @@
 
 import type { State, StateLimits } from "../core/state/state.ts";
 import type { Base } from "../journal/format/base.ts";
-import type { Clock, Disk, SnapshotStore } from "../ports.ts";
-import { openKind, openNewest } from "./backends/open-backend.ts";
+import type { Clock, Disk, SnapshotBackend } from "../ports.ts";
+import { openBackend, openNewest } from "./backends/open-backend.ts";
 import { olderSnapshotPath } from "./backends/snapshot-files.ts";
-import { chooseGeneration, connects, type Generation, type JournalBeside, loadState } from "./choose-snapshot.ts";
+import { chooseGeneration, type Generation, isContinuedBy, type JournalSummary, loadState } from "./choose-snapshot.ts";
 import type { SnapshotMeta } from "./codec/meta.ts";
 import { readMeta } from "./load.ts";
 
 /** Options for reading a snapshot. */
-export interface ReadingContext {
+export interface ReadSnapshotOptions {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
@@ -23,13 +23,13 @@ export interface ReadingContext {
 
 /** An open snapshot file and its metadata. */
 export interface SnapshotFile {
-  readonly store: SnapshotStore;
+  readonly store: SnapshotBackend;
   readonly generation: "newest" | "older";
   readonly meta: SnapshotMeta;
 }
 
 /** The result of `readSnapshot`. */
-export interface ReadSnapshot {
+export interface LoadedSnapshot {
   /** Empty if there's no usable snapshot. */
   readonly state: State;
   /** The file that the state came from. The caller must close its `store`. */
@@ -42,11 +42,11 @@ export interface ReadSnapshot {
  * Reads the snapshot that startup would choose. Rejects with `KRON_SNAPSHOT_CORRUPT` if neither generation is usable and the journal alone
  * isn't enough. Can also reject with `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or `KRON_SNAPSHOT_FAILED`.
  */
-export async function readSnapshot(context: ReadingContext, journal: JournalBeside): Promise<ReadSnapshot> {
-  const readNewest = async (): Promise<ReadSnapshot> => {
+export async function readSnapshot(context: ReadSnapshotOptions, journal: JournalSummary): Promise<LoadedSnapshot> {
+  const readNewest = async (): Promise<LoadedSnapshot> => {
     const store = await openNewest(context.directory, {
       disk: context.disk,
-      age: (one) => readMeta(one)?.appliedIndex ?? 0,
+      age: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,
       open: (path, kind) => openForReading(path, kind, context),
     });
     return await load(store, "newest", context, journal);
@@ -67,46 +67,46 @@ export async function readSnapshot(context: ReadingContext, journal: JournalBesi
   return { ...opened, cause: choice.cause };
 }
 
-function generationOf(opened: ReadSnapshot): Generation<ReadSnapshot> {
+function generationOf(opened: LoadedSnapshot): Generation<LoadedSnapshot> {
   return { opened, base: baseOf(opened), close: () => opened.file?.store.close() };
 }
 
 /** Returns the position that the journal continues from, or undefined if there's no snapshot. */
-export function baseOf({ file }: ReadSnapshot): Base | undefined {
+export function baseOf({ file }: LoadedSnapshot): Base | undefined {
   if (file === undefined) return undefined;
   return { index: file.meta.appliedIndex, term: file.meta.appliedTerm, uuid: file.meta.uuid };
 }
 
-/** Opens a snapshot file read-only, which is safe with a concurrent writer. See `openKind` for errors. */
+/** Opens a snapshot file read-only, which is safe with a concurrent writer. See `openBackend` for errors. */
 export async function openForReading(
   path: string,
-  kind: SnapshotStore["kind"],
-  { disk, clock }: Pick<ReadingContext, "disk" | "clock">,
-): Promise<SnapshotStore> {
-  return await openKind(path, kind, { disk, clock, readOnly: true });
+  kind: SnapshotBackend["kind"],
+  { disk, clock }: Pick<ReadSnapshotOptions, "disk" | "clock">,
+): Promise<SnapshotBackend> {
+  return await openBackend(path, kind, { disk, clock, readOnly: true });
 }
 
 /** Loads the older generation of the given kind. Returns undefined if there is none, or if the journal doesn't continue from it. */
 export async function readOlder(
-  context: ReadingContext,
-  kind: SnapshotStore["kind"],
-  journal: JournalBeside,
-): Promise<ReadSnapshot | undefined> {
+  context: ReadSnapshotOptions,
+  kind: SnapshotBackend["kind"],
+  journal: JournalSummary,
+): Promise<LoadedSnapshot | undefined> {
   const path = olderSnapshotPath(context.directory, kind);
   if (!context.disk.exists(path)) return undefined;
   const older = await load(await openForReading(path, kind, context), "older", context, journal);
-  if (connects(older.file?.meta, journal)) return older;
+  if (isContinuedBy(older.file?.meta, journal)) return older;
   await older.file?.store.close();
   return undefined;
 }
 
 /** Loads the state from `store`. Closes it if it's empty or loading fails. */
 async function load(
-  store: SnapshotStore | undefined,
+  store: SnapshotBackend | undefined,
   generation: SnapshotFile["generation"],
-  { limits }: ReadingContext,
-  journal: JournalBeside,
-): Promise<ReadSnapshot> {
+  { limits }: ReadSnapshotOptions,
+  journal: JournalSummary,
+): Promise<LoadedSnapshot> {
   try {
     const { state, meta } = loadState(store, limits, journal);
     if (store !== undefined && meta !== undefined) {

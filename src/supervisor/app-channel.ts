@@ -98,7 +98,7 @@ interface Pipe {
   writeUtf8String(request: object, text: string, socket: object): number;
 }
 
-const lineCharsMax = 4_096;
+const maxLineChars = 4_096;
 /** Any local user can connect to an abstract socket. */
 const unauthenticatedLimits = { maxConnections: 256, timeoutMs: 30_000 };
 
@@ -116,7 +116,7 @@ export class AppChannel {
     this.path = channelPath(`kron-${randomId(random)}`);
     this.#unauthenticated = new UnauthenticatedConnections(clock, unauthenticatedLimits);
     this.#accept = accept;
-    this.#server = createServer({ pauseOnConnect: true }, (accepted) => this.#take(accepted));
+    this.#server = createServer({ pauseOnConnect: true }, (accepted) => this.#onConnection(accepted));
     // Without the channel, an app just binds its own sockets.
     this.#server.on("error", () => undefined);
     this.#server.listen(this.path).unref();
@@ -128,8 +128,8 @@ export class AppChannel {
     if (this.path.startsWith("/")) rmSync(this.path, { force: true });
   }
 
-  #take(accepted: Socket): void {
-    const { socket, sendWith } = isPlain ? { socket: accepted.resume() } : passingSockets(accepted);
+  #onConnection(accepted: Socket): void {
+    const { socket, sendWith } = isPlain ? { socket: accepted.resume() } : enableSocketPassing(accepted);
     const peer: AppPeer = {
       send: (message, handle) => {
         if (socket.destroyed) return;
@@ -152,7 +152,7 @@ export class AppChannel {
         this.#unauthenticated.markAuthenticated(socket);
         listener.message(message);
       }
-      if (rest.length > lineCharsMax) peer.close();
+      if (rest.length > maxLineChars) peer.close();
     });
     // `close` always follows an error.
     socket.on("error", () => undefined).on("end", peer.close);
@@ -182,7 +182,7 @@ function parseLine(line: string): (AppMessage & { readonly key?: unknown }) | un
  * Upgrades a connection so that it can pass sockets. Node only supports that on a child process's IPC channel, using a handle created in
  * IPC mode, so we open a second handle on the same descriptor.
  */
-function passingSockets(accepted: Socket): { socket: Socket; sendWith(line: string, handle: object): void } {
+function enableSocketPassing(accepted: Socket): { socket: Socket; sendWith(line: string, handle: object): void } {
   const first = (accepted as unknown as { _handle: Pipe })._handle;
   const { WriteWrap } = (process as unknown as { binding(name: string): { WriteWrap: new () => object } }).binding(
     "stream_wrap",
@@ -196,7 +196,7 @@ function passingSockets(accepted: Socket): { socket: Socket; sendWith(line: stri
     close.call(pipe, done);
     // The first handle will close the same descriptor number again, so make sure that another thread hasn't reused it.
     if (occupy(fd)) accepted.destroy();
-    else keptHandles.push(accepted.unref());
+    else leakedHandles.push(accepted.unref());
   };
   return {
     socket: new Socket({ handle: pipe, readable: true, writable: true } as object),
@@ -207,7 +207,7 @@ function passingSockets(accepted: Socket): { socket: Socket; sendWith(line: stri
 }
 
 /** Handles whose descriptor number has been reused for another file. They must never be closed. */
-const keptHandles: Socket[] = [];
+const leakedHandles: Socket[] = [];
 
 /**
  * Opens /dev/null as descriptor `fd`, or returns false if that number is taken. Relies on the OS always assigning the lowest free number.

@@ -10,7 +10,7 @@ import { isKronError, messageOf } from "../primitives/errors.ts";
 import type { ChildPolicy, ChildReport, ChildState } from "./child/child.ts";
 import { ChildDriver, type ChildProcesses } from "./child/child-driver.ts";
 import { MemoryGuard, residentBytes } from "./memory-guard.ts";
-import type { PathWatch } from "./path-watch.ts";
+import type { PathWatcher } from "./path-watch.ts";
 import type { SuperviseSettings } from "./supervise-options.ts";
 
 /** Options for `AppInstances`. */
@@ -40,8 +40,8 @@ export class AppInstances {
   #isStopping = false;
   #hasFailed = false;
   /** The reload or restart in progress, and the next one, which is shared by all requests made in the meantime. */
-  #renewing: Promise<void> | undefined;
-  #renewingNext: Promise<void> | undefined;
+  #rollout: Promise<void> | undefined;
+  #nextRollout: Promise<void> | undefined;
 
   constructor(options: AppInstancesOptions) {
     this.#options = options;
@@ -51,7 +51,7 @@ export class AppInstances {
           processes,
           policy: options.policy,
           clock: options.clock,
-          report: (report, pid) => this.#reported(instance, report, pid),
+          report: (report, pid) => this.#onReport(instance, report, pid),
         }),
     );
   }
@@ -86,7 +86,7 @@ export class AppInstances {
    * reload. With `mayRestart`, an instance is restarted instead if its new process can't run alongside the old one.
    */
   reload(mayRestart = false): Promise<void> {
-    return this.#renew((driver) =>
+    return this.#roll((driver) =>
       driver.reload().catch((error: unknown) => {
         if (mayRestart && isBlocked(error)) return this.#restartInstead(driver);
         throw error;
@@ -96,7 +96,7 @@ export class AppInstances {
 
   /** Stops and starts each instance in turn. Rejects like `reload`. */
   restart(): Promise<void> {
-    return this.#renew((driver) => driver.restart());
+    return this.#roll((driver) => driver.restart());
   }
 
   /** Disables automatic restarts and stops any instances that aren't ready. The rest keep running until `stop`. */
@@ -118,20 +118,20 @@ export class AppInstances {
   }
 
   /** Resolves once no processes are left and none will be restarted. */
-  async whenOver(): Promise<void> {
-    await Promise.all(this.#drivers.map((driver) => driver.whenOver()));
+  async whenFinished(): Promise<void> {
+    await Promise.all(this.#drivers.map((driver) => driver.whenFinished()));
   }
 
   /**
-   * Reloads an instance that has exceeded `bytesMax`, or restarts it if the new process can't run alongside the old one. If the new process
+   * Reloads an instance that has exceeded `maxBytes`, or restarts it if the new process can't run alongside the old one. If the new process
    * fails for any other reason, a restart might fail too, so the old one stays until it reaches twice the limit.
    */
-  noteMemoryHigh(instance: number, bytes: number, bytesMax: number): void {
+  onMemoryHigh(instance: number, bytes: number, maxBytes: number): void {
     const driver = this.#drivers[instance];
     driver
-      ?.noteMemoryHigh(bytes)
+      ?.onMemoryHigh(bytes)
       .then(async (error) => {
-        if (isBlocked(error) || (error !== undefined && bytes >= 2 * bytesMax)) await this.#restartInstead(driver);
+        if (isBlocked(error) || (error !== undefined && bytes >= 2 * maxBytes)) await this.#restartInstead(driver);
       })
       // The failure has already been logged.
       .catch(() => undefined);
@@ -143,29 +143,29 @@ export class AppInstances {
     await driver.restart();
   }
 
-  #renew(renew: (driver: ChildDriver) => Promise<void>): Promise<void> {
-    if (this.#renewing === undefined) {
-      this.#renewing = this.#renewEach(renew).finally(() => {
-        this.#renewing = undefined;
+  #roll(replace: (driver: ChildDriver) => Promise<void>): Promise<void> {
+    if (this.#rollout === undefined) {
+      this.#rollout = this.#rollEach(replace).finally(() => {
+        this.#rollout = undefined;
       });
-      return this.#renewing;
+      return this.#rollout;
     }
-    this.#renewingNext ??= this.#renewing
+    this.#nextRollout ??= this.#rollout
       .catch(() => undefined)
       .then(() => {
-        this.#renewingNext = undefined;
-        return this.#renew(renew);
+        this.#nextRollout = undefined;
+        return this.#roll(replace);
       });
-    return this.#renewingNext;
+    return this.#nextRollout;
   }
 
   /** Instances that exited on their own are started last. They may exit again immediately, so we don't wait for them. */
-  async #renewEach(renew: (driver: ChildDriver) => Promise<void>): Promise<void> {
-    for (const driver of this.#drivers) if (driver.state !== "stopped" || this.#isStopping) await renew(driver);
+  async #rollEach(replace: (driver: ChildDriver) => Promise<void>): Promise<void> {
+    for (const driver of this.#drivers) if (driver.state !== "stopped" || this.#isStopping) await replace(driver);
     if (!this.#isStopping) this.start();
   }
 
-  #reported(instance: number, report: ChildReport, pid: number | undefined): void {
+  #onReport(instance: number, report: ChildReport, pid: number | undefined): void {
     if (report.what === "failed") this.#hasFailed = true;
     this.#options.report(instance, report, pid);
     const driver = this.#drivers[instance];
@@ -194,8 +194,8 @@ function isBlocked(error: unknown): boolean {
   return isKronError(error, "KRON_APP_FAILED") && error.details?.isBlocked === true;
 }
 
-/** Options for `Watching`. */
-export interface WatchingOptions {
+/** Options for `ReloadWatcher`. */
+export interface ReloadWatcherOptions {
   readonly dataDir: string;
   readonly app: SuperviseSettings;
   readonly runtime: { readonly clock: Clock };
@@ -205,19 +205,19 @@ export interface WatchingOptions {
 }
 
 /** The interval between memory checks. */
-const checkMs = 1_000;
-const codeFile = /\.([cm]?[jt]s|[jt]sx|node|wasm)$|[/\\]package\.json$/;
+const memoryCheckIntervalMs = 1_000;
+const codeFilePattern = /\.([cm]?[jt]s|[jt]sx|node|wasm)$|[/\\]package\.json$/;
 
 /** Watches an app's files and memory use, and triggers reloads. */
-export class Watching {
+export class ReloadWatcher {
   readonly #instances: AppInstances;
-  readonly #options: WatchingOptions;
+  readonly #options: ReloadWatcherOptions;
   readonly #guards: readonly MemoryGuard[];
-  #paths: PathWatch | undefined;
+  #paths: PathWatcher | undefined;
   #cancelCheck: CancelWait | undefined;
   #isStopped = false;
 
-  constructor(instances: AppInstances, options: WatchingOptions) {
+  constructor(instances: AppInstances, options: ReloadWatcherOptions) {
     this.#instances = instances;
     this.#options = options;
     const { instances: count, maxMemoryBytes } = options.app;
@@ -228,7 +228,7 @@ export class Watching {
   /** Resolves once any further file change is guaranteed to be detected. Never rejects. */
   async start(): Promise<void> {
     const { app, print } = this.#options;
-    if (this.#guards.length > 0) this.#lookLater();
+    if (this.#guards.length > 0) this.#scheduleCheck();
     if (app.watchPaths === undefined) return;
     await this.#watchFiles(app.watchPaths).catch((error: unknown) =>
       print(`cannot watch files: ${messageOf(error)}`, "warn"),
@@ -243,7 +243,7 @@ export class Watching {
 
   async #watchFiles(paths: readonly string[]): Promise<void> {
     const { app, runtime, dataDir, print, reload } = this.#options;
-    const { PathWatch } = await import("./path-watch.ts");
+    const { PathWatcher: PathWatch } = await import("./path-watch.ts");
     if (this.#isStopped) return;
     const changed = (path: string): void => {
       // A build has deleted the script, and will write it again.
@@ -259,7 +259,7 @@ export class Watching {
       this.#paths = new PathWatch({
         paths,
         ignore: app.watchIgnore,
-        includesFile: app.isWatchingCodeOnly ? (path) => path === app.script || codeFile.test(path) : undefined,
+        includesFile: app.isWatchingCodeOnly ? (path) => path === app.script || codeFilePattern.test(path) : undefined,
         dataDir,
         clock: runtime.clock,
         warn,
@@ -269,8 +269,8 @@ export class Watching {
     });
   }
 
-  #lookLater(): void {
-    this.#cancelCheck = this.#options.runtime.clock.wakeAfter(checkMs, () => void this.#check(), false);
+  #scheduleCheck(): void {
+    this.#cancelCheck = this.#options.runtime.clock.wakeAfter(memoryCheckIntervalMs, () => void this.#check(), false);
   }
 
   async #check(): Promise<void> {
@@ -278,10 +278,10 @@ export class Watching {
       if (pid === undefined || state !== "ready") continue;
       const bytes = await residentBytes(pid);
       const nowMs = this.#options.runtime.clock.monotonicMs();
-      if (bytes !== undefined && this.#guards[instance]?.isTooMuch(pid, bytes, nowMs) === true && !this.#isStopped) {
-        this.#instances.noteMemoryHigh(instance, bytes, this.#options.app.maxMemoryBytes ?? 0);
+      if (bytes !== undefined && this.#guards[instance]?.shouldReload(pid, bytes, nowMs) === true && !this.#isStopped) {
+        this.#instances.onMemoryHigh(instance, bytes, this.#options.app.maxMemoryBytes ?? 0);
       }
     }
-    if (!this.#isStopped) this.#lookLater();
+    if (!this.#isStopped) this.#scheduleCheck();
   }
 }

@@ -5,8 +5,8 @@
 
 import type { Readable, Writable } from "node:stream";
 import type { Clock } from "../ports.ts";
-import { within } from "../system/waiting.ts";
-import { backgroundOf, type ColourDepth, type TerminalEnvironment, toneCode } from "../text/palette.ts";
+import { resolvesWithin } from "../system/waiting.ts";
+import { backgroundOf, type ColorDepth, type TerminalEnvironment, toneCode } from "../text/palette.ts";
 
 /** Options for `AppOutput`. */
 export interface AppOutputOptions {
@@ -15,7 +15,7 @@ export interface AppOutputOptions {
   readonly stderr: Writable;
   readonly clock: Clock;
   /** Writes bytes to the log file. */
-  readonly keep: (bytes: Uint8Array) => void;
+  readonly writeToLog: (bytes: Uint8Array) => void;
   /** Whether to print in color. If so, the log file gets whole lines with their color codes stripped. */
   readonly useColor: boolean;
   /** Whether output goes to the systemd journal, which reads each line's priority from its prefix. */
@@ -23,19 +23,19 @@ export interface AppOutputOptions {
 }
 
 /** Longer lines are split. */
-const lineBytesMax = 64 * 1024;
+const maxLineBytes = 64 * 1024;
 const lineFeed = 0x0a;
 const tones = ["info", "warn", "good", "accent", "bad"] as const;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: it finds escape codes
 const colorCodes = /\u001b\[[\d;:]*m/g;
 /** How long `close` waits for streams that one of the app's processes has left open. */
-const closeMs = 1_000;
+const closeTimeoutMs = 1_000;
 
 /**
  * Returns the environment variable that makes an app print colors at `depth` even though its output isn't a terminal
  * (https://force-color.org). Returns nothing in production, or if the user has set a preference.
  */
-export function colorVariables(depth: ColourDepth, environment: TerminalEnvironment): TerminalEnvironment {
+export function colorVariables(depth: ColorDepth, environment: TerminalEnvironment): TerminalEnvironment {
   const { FORCE_COLOR, NO_COLOR, NODE_DISABLE_COLORS, NODE_ENV } = environment;
   if (depth === "none" || NODE_ENV === "production" || (FORCE_COLOR ?? NO_COLOR ?? NODE_DISABLE_COLORS) !== undefined)
     return {};
@@ -53,21 +53,21 @@ export class AppOutput {
   }
 
   /** Consumes one of an instance's streams until it closes. */
-  take(instance: number, stream: "stdout" | "stderr", readable: Readable): void {
-    const { [stream]: target, keep, useColor } = this.#options;
+  consume(instance: number, stream: "stdout" | "stderr", readable: Readable): void {
+    const { [stream]: target, writeToLog, useColor } = this.#options;
     const prefix = this.#prefix(instance, stream);
     const show = (bytes: Buffer): void => {
       if (bytes.length === 0) return;
       // Latin-1 round-trips every other byte unchanged.
-      if (useColor) keep(Buffer.from(bytes.toString("latin1").replace(colorCodes, ""), "latin1"));
-      target.write(this.#lines(prefix, bytes));
+      if (useColor) writeToLog(Buffer.from(bytes.toString("latin1").replace(colorCodes, ""), "latin1"));
+      target.write(this.#formatLines(prefix, bytes));
     };
     let rest: Buffer = Buffer.alloc(0);
     readable.on("data", (chunk: Buffer) => {
-      if (!useColor) keep(chunk);
+      if (!useColor) writeToLog(chunk);
       const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
       const lines = bytes.lastIndexOf(lineFeed) + 1;
-      const end = bytes.length - lines > lineBytesMax ? bytes.length : lines;
+      const end = bytes.length - lines > maxLineBytes ? bytes.length : lines;
       // Copy, because the chunk is part of a pooled buffer.
       rest = Buffer.from(bytes.subarray(end));
       show(bytes.subarray(0, end));
@@ -87,12 +87,12 @@ export class AppOutput {
   /** Call after the app has exited. Resolves once its remaining output has been printed and stored. */
   async close(): Promise<void> {
     const closed = Promise.all(this.#open.values());
-    await within(this.#options.clock, closed, closeMs);
+    await resolvesWithin(this.#options.clock, closed, closeTimeoutMs);
     for (const readable of this.#open.keys()) readable.destroy();
     await closed;
   }
 
-  #lines(prefix: string, bytes: Buffer): string {
+  #formatLines(prefix: string, bytes: Buffer): string {
     let text = "";
     for (let start = 0; start < bytes.length; ) {
       const feed = bytes.indexOf(lineFeed, start);

@@ -55,10 +55,10 @@ const outputVariable = "KRON_APP_OUTPUT";
 const loadedEvent = Symbol.for("kron.loaded");
 /** While draining, idle connections are closed after this long. A request that arrives sooner gets a `connection: close` response. */
 const idleMs = 1_000;
-const checkMs = 1_000;
-const busyMsMax = 100;
+const idleCheckIntervalMs = 1_000;
+const maxBusyMs = 100;
 /** How long `listen()` waits for the supervisor before the app binds the socket itself. */
-const answerMsMax = 30_000;
+const bindTimeoutMs = 30_000;
 // Captured now, because an app may replace these for testing or tracing.
 const { connect } = net.Socket.prototype;
 const { setImmediate, setInterval, setTimeout } = globalThis;
@@ -110,7 +110,7 @@ class Connection {
     this.send({ kron: "bind", binding });
     const bytes = Buffer.alloc(1_024);
     const pause = new Int32Array(new SharedArrayBuffer(4));
-    for (let waitedMs = 0; waitedMs < answerMsMax; waitedMs += 1) {
+    for (let waitedMs = 0; waitedMs < bindTimeoutMs; waitedMs += 1) {
       try {
         const { address } = JSON.parse(bytes.toString("utf8", 0, readSync(this.#pipe.fd, bytes)));
         this.socket.ref();
@@ -146,14 +146,14 @@ if (settings.isPlain) {
   }
 }
 if (mayBeMain) {
-  if (settings.whenIdle && settings.managerParentPid !== process.ppid) tellWhenIdle();
+  if (settings.whenIdle && settings.managerParentPid !== process.ppid) reportWhenIdle();
   sigterm = delaySigterm();
-  passTermAsInt();
+  forwardSigtermAsSigint();
   // Under a command such as `npm start`, the first process is the one with the pipes to the supervisor.
   if (settings.parentPid !== null || process.env[outputVariable] === undefined)
     process.env[outputVariable] = [1, 2].map(identityOf).join(" ");
 }
-if (isMainThread) writeOutputAtOnce();
+if (isMainThread) makeOutputBlocking();
 
 /** Returns this thread's state connection. */
 function state(): Connection {
@@ -166,10 +166,10 @@ function state(): Connection {
  * safe because it always reads. The app's forks do the same, because they share these pipes, and Node changes the mode for both processes
  * when it opens them.
  */
-function writeOutputAtOnce(): void {
-  const ofSupervisor = process.env[outputVariable]?.split(" ") ?? [];
+function makeOutputBlocking(): void {
+  const supervisorPipes = process.env[outputVariable]?.split(" ") ?? [];
   for (const file of [1, 2]) {
-    if (!ofSupervisor.includes(identityOf(file))) continue;
+    if (!supervisorPipes.includes(identityOf(file))) continue;
     const stream = (file === 1 ? process.stdout : process.stderr) as { _handle?: { setBlocking?(is: boolean): void } };
     stream._handle?.setBlocking?.(true);
   }
@@ -181,7 +181,7 @@ function identityOf(file: number): string {
 }
 
 /** pm2 stops apps with SIGINT. If the app listens for SIGINT but not SIGTERM, deliver SIGTERM as SIGINT. */
-function passTermAsInt(): void {
+function forwardSigtermAsSigint(): void {
   const pass = (): void => void process.emit("SIGINT", "SIGINT");
   const update = (): void => {
     // Discount the signal-exit package, which listens for both but only to detect the process exiting.
@@ -207,12 +207,12 @@ function usesKron(): boolean {
   return process.env[supervisionVariable] === undefined;
 }
 
-function tellListening(connection: Connection): void {
+function reportListening(connection: Connection): void {
   connection.send({ kron: "listening", isReady: settings.whenListening && !usesKron() });
 }
 
 /** An app counts as loaded after one nearly idle second, no matter how slow the machine is. */
-function tellWhenIdle(): void {
+function reportWhenIdle(): void {
   // Bun doesn't implement this.
   const activeMs = (): number => performance.eventLoopUtilization?.().active ?? 0;
   let beforeMs = activeMs();
@@ -220,10 +220,10 @@ function tellWhenIdle(): void {
   const check = setInterval(() => {
     const busyMs = activeMs() - beforeMs;
     beforeMs += busyMs;
-    if (busyMs > busyMsMax) return;
+    if (busyMs > maxBusyMs) return;
     clearInterval(check);
     if (settings.withKron || !usesKron()) state().send({ kron: "up" });
-  }, checkMs).unref();
+  }, idleCheckIntervalMs).unref();
 }
 
 interface DelayedSigterm {
@@ -286,7 +286,7 @@ function watchServers(): void {
   net.Server.prototype.emit = function (this: NetServer, ...args: unknown[]): boolean {
     if (args[0] === "listening") {
       sigterm?.hold();
-      tellListening(state());
+      reportListening(state());
     }
     return Reflect.apply(emit, this, args);
   };
@@ -303,7 +303,7 @@ function shareServers(): void {
     const bound = connection?.bind([name, port, addressType, flags ?? 0]);
     if (connection === undefined || bound === undefined) {
       begin();
-      if (this._handle) tellListening(state());
+      if (this._handle) reportListening(state());
       return;
     }
     sigterm?.hold();
@@ -314,20 +314,20 @@ function shareServers(): void {
 /** Tracks a server's open HTTP/2 sessions until it closes. */
 function sessionsOf(server: NetServer): ReadonlySet<Http2Session> {
   const sessions = new Set<Http2Session>();
-  const note = (session: Http2Session): void => {
+  const track = (session: Http2Session): void => {
     sessions.add(session);
     session.once("close", () => sessions.delete(session));
   };
-  server.on("session", note).once("close", () => server.off("session", note));
+  server.on("session", track).once("close", () => server.off("session", track));
   return sessions;
 }
 
 /** The socket arrives asynchronously. Until then the server gets a placeholder handle, so that it behaves as if it were listening. */
 function listenOnShared(server: Server, connection: Connection, bound: Partial<AddressInfo>, begin: () => void): void {
   let mode = 0;
-  let isLeaving = false;
+  let isDraining = false;
   let shared: Handle | undefined;
-  const substitute = {
+  const placeholder = {
     getsockname: bound.port === undefined ? undefined : (out: object) => Object.assign(out, bound) && 0,
     fchmod: (wanted: number): number => {
       mode = wanted;
@@ -337,27 +337,27 @@ function listenOnShared(server: Server, connection: Connection, bound: Partial<A
     ref: () => undefined,
     unref: () => undefined,
   };
-  server._handle = substitute;
+  server._handle = placeholder;
   const sessions = sessionsOf(server);
   const arrived = holdConnects();
   connection.onMessage = (message, handle) => {
     queueMicrotask(arrived);
     if (message?.kron === "leave") {
-      isLeaving = true;
+      isDraining = true;
       sigterm?.expect();
       // A `node:cluster` primary has detached the socket from its server.
       if (!server._handle) shared?.close();
-      void leave(server, sessions).then(() => connection.socket.destroy());
-    } else if (server._handle !== substitute) {
+      void drainServer(server, sessions).then(() => connection.socket.destroy());
+    } else if (server._handle !== placeholder) {
       if (message?.kron === "socket") handle?.close();
     } else {
       connection.socket.unref();
       shared = handle;
       server._handle = handle ?? null;
-      afterClose(handle, () => isLeaving || connection.release());
+      afterClose(handle, () => isDraining || connection.release());
       begin();
       if (mode !== 0) server._handle?.fchmod?.(mode);
-      if (server._handle) tellListening(connection);
+      if (server._handle) reportListening(connection);
     }
   };
 }
@@ -379,10 +379,10 @@ function holdConnects(): () => void {
     const handle = postponed && Reflect.get(this, "_handle");
     for (const name of handle?.connect6 === undefined ? [] : ["connect", "connect6"]) {
       const begin = handle[name].bind(handle);
-      handle[name] = (request: ConnectRequest, ...place: unknown[]): number => {
-        if (postponed === undefined) return begin(request, ...place);
+      handle[name] = (request: ConnectRequest, ...address: unknown[]): number => {
+        if (postponed === undefined) return begin(request, ...address);
         postponed.push(() => {
-          const status = this.destroyed ? 0 : begin(request, ...place);
+          const status = this.destroyed ? 0 : begin(request, ...address);
           if (status !== 0) request.oncomplete(status, handle, request);
         });
         return 0;
@@ -409,7 +409,7 @@ function afterClose(handle: Handle | undefined, closed: () => void): void {
 }
 
 /** Stops accepting connections, and resolves once the last existing one has closed. */
-function leave(server: NetServer, sessions: ReadonlySet<Http2Session>): Promise<void> {
+function drainServer(server: NetServer, sessions: ReadonlySet<Http2Session>): Promise<void> {
   const closed = new Promise<void>((resolve) => server.once("close", resolve));
   // Bypass the HTTP server's `close`, which drops idle connections immediately even though a request may be on its way.
   net.Server.prototype.close.call(server);

@@ -14,7 +14,7 @@ import { basename, dirname, join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import type { Clock, Random } from "../ports.ts";
-import { type Expected, liveGroups, ownGroup, poll, signalGroup, signalTree } from "../system/process/reaper.ts";
+import { liveGroups, ownGroup, type PendingChild, poll, signalGroup, signalTree } from "../system/process/reaper.ts";
 import { randomId } from "../system/system.ts";
 import {
   type AppMessage,
@@ -44,7 +44,7 @@ export interface AppProcessesOptions {
   readonly random: Random;
   readonly clock: Clock;
   /** Registers an upcoming process with the reaper, which kills it if this process dies. */
-  readonly expect: () => Expected;
+  readonly expect: () => PendingChild;
   /** Receives a new process's streams, and must consume them. */
   readonly output: (stream: "stdout" | "stderr", readable: Readable) => void;
   /** `drain` stops sending runs to the process with this key. `gone` marks its attempts as interrupted. */
@@ -61,7 +61,7 @@ export class AppProcesses implements ChildProcesses {
   /** A process stays here until all of its descendants have exited. */
   readonly #processes = new Map<string, AppProcess>();
   /** Whether the previous process signaled readiness explicitly or by listening. If so, we expect the same from the next one. */
-  #givesSign: boolean | undefined;
+  #signalsReadiness: boolean | undefined;
 
   constructor(options: AppProcessesOptions) {
     this.#options = options;
@@ -71,13 +71,13 @@ export class AppProcesses implements ChildProcesses {
     return this.#processes.get(key);
   }
 
-  withPid(pid: number | undefined): AppProcess | undefined {
+  findByPid(pid: number | undefined): AppProcess | undefined {
     return [...this.#processes.values()].find((process) => process.pid === pid);
   }
 
   async drain(process: ChildProcessHandle): Promise<void> {
     const app = process as AppProcess;
-    await Promise.all([this.#options.drain(app.key), app.leave()]);
+    await Promise.all([this.#options.drain(app.key), app.drainConnections()]);
   }
 
   /** Kills every process and its descendants. */
@@ -87,7 +87,7 @@ export class AppProcesses implements ChildProcesses {
 
   /** Resolves once every process started so far is gone, along with its descendants. */
   async whenGone(): Promise<void> {
-    await Promise.all([...this.#processes.values()].map((process) => process.endAll()));
+    await Promise.all([...this.#processes.values()].map((process) => process.stopAll()));
   }
 
   spawn(listener: ChildProcessListener): AppProcess {
@@ -97,11 +97,11 @@ export class AppProcesses implements ChildProcesses {
     const process = new AppProcess(this.#options, key, listener, {
       rule: {
         whenListening: !waitReady,
-        whenIdle: !waitReady && this.#givesSign !== true,
-        withKron: this.#givesSign === false,
+        whenIdle: !waitReady && this.#signalsReadiness !== true,
+        withKron: this.#signalsReadiness === false,
       },
-      noteSign: (isSign) => {
-        this.#givesSign = isSign;
+      recordReadiness: (isExplicit) => {
+        this.#signalsReadiness = isExplicit;
       },
       socketsNeeded: () => Math.max(...[...this.#processes.values()].map(({ servedCount }) => servedCount)),
       gone: () => {
@@ -119,7 +119,7 @@ export class AppProcesses implements ChildProcesses {
 interface Instance {
   readonly rule: Pick<ChannelSettings, "whenListening" | "whenIdle" | "withKron">;
   /** Records how the process became ready: by signaling or listening (true), or just by going idle (false). */
-  noteSign(isSign: boolean): void;
+  recordReadiness(isExplicit: boolean): void;
   /** How many shared sockets the process being replaced is listening on. */
   socketsNeeded(): number;
   /** Called once the process and all of its descendants are gone. */
@@ -137,11 +137,11 @@ interface Peer {
 }
 
 /** A SIGTERM sent to the whole service reaches the supervisor within this time. If none does, the signal was meant for the app alone. */
-const signalMs = 250;
+const signalGraceMs = 250;
 /** How long a wrapper command gets to flush its output and exit after its main process has. */
-const commandEndMs = 1_000;
+const commandExitTimeoutMs = 1_000;
 /** How long to wait for killed processes to exit. */
-const killedMsMax = 5_000;
+const killTimeoutMs = 5_000;
 const lastOutputBytes = 8_192;
 /** What programs typically print when another process holds a resource they need. */
 const blockedPattern =
@@ -162,11 +162,11 @@ export class AppProcess implements ChildProcessHandle {
   readonly #peers = new Set<Peer>();
   readonly #exited: Promise<void>;
   #readiness: "starting" | "lacks-sockets" | "ready" = "starting";
-  #left: Promise<void> | undefined;
-  #whenLeft: () => void = () => undefined;
-  #isAskedToEnd = false;
+  #drained: Promise<void> | undefined;
+  #resolveDrained: () => void = () => undefined;
+  #isStopRequested = false;
   #hasExited = false;
-  #ended: Promise<void> | undefined;
+  #descendantsGone: Promise<void> | undefined;
   #lastOutput: Buffer = Buffer.alloc(0);
 
   constructor(options: AppProcessesOptions, key: string, listener: ChildProcessListener, instance: Instance) {
@@ -191,7 +191,7 @@ export class AppProcess implements ChildProcessHandle {
         // This event also fires for failed signals and a broken IPC channel.
         if (child.pid === undefined) resolve({ code: undefined, signal: undefined, error, isFailure: true });
       });
-    }).then((exit) => this.#noteExit(exit));
+    }).then((exit) => this.#onExit(exit));
   }
 
   /** The main process's PID. */
@@ -206,14 +206,15 @@ export class AppProcess implements ChildProcessHandle {
 
   /** How many shared sockets it's listening on if it's the instance's active process, and 0 otherwise. */
   get servedCount(): number {
-    const serves = this.#readiness === "ready" && this.#left === undefined && !this.#isAskedToEnd && !this.#hasExited;
+    const serves =
+      this.#readiness === "ready" && this.#drained === undefined && !this.#isStopRequested && !this.#hasExited;
     return serves ? this.#sharedCount() : 0;
   }
 
-  /** Records that the process signaled readiness or, if `isSign` is false, went idle. */
-  ready(isSign = true): void {
+  /** Records that the process signaled readiness or, if `isExplicit` is false, went idle. */
+  ready(isExplicit = true): void {
     if (this.#hasExited) return;
-    if (isSign || this.#readiness === "starting") this.#instance.noteSign(isSign);
+    if (isExplicit || this.#readiness === "starting") this.#instance.recordReadiness(isExplicit);
     if (this.#readiness === "starting") this.#readiness = "lacks-sockets";
     this.checkReady();
   }
@@ -227,20 +228,20 @@ export class AppProcess implements ChildProcessHandle {
   }
 
   /** Tells the process to stop accepting connections. Resolves once it has none left or has exited. */
-  leave(): Promise<void> {
-    this.#left ??= new Promise((resolve) => {
-      this.#whenLeft = resolve;
+  drainConnections(): Promise<void> {
+    this.#drained ??= new Promise((resolve) => {
+      this.#resolveDrained = resolve;
       for (const { connection } of this.#listening()) connection.send({ kron: "leave" });
       if (this.#listening().length === 0) resolve();
     });
-    return this.#left;
+    return this.#drained;
   }
 
   /** Asks the main process to exit, or kills it. Its descendants get their own timeout afterward. */
   signal(how: "term" | "kill"): void {
     const mains = this.#mains();
     if (how === "term") {
-      this.#isAskedToEnd = true;
+      this.#isStopRequested = true;
       for (const { connection } of mains) connection.send({ kron: "end" });
       if (mains.length === 0) this.#child.kill("SIGTERM");
     } else if (this.#options.app.isCommand || !ownGroup.detached) this.killAll();
@@ -255,10 +256,10 @@ export class AppProcess implements ChildProcessHandle {
   }
 
   /** Resolves once the process and its descendants are gone. Call only after it has exited or been asked to. */
-  async endAll(): Promise<void> {
+  async stopAll(): Promise<void> {
     if (this.#hasExited) this.signal("term");
     await this.#exited;
-    await this.#ended;
+    await this.#descendantsGone;
   }
 
   /** Accepts a connection from one of the app's threads. */
@@ -266,19 +267,19 @@ export class AppProcess implements ChildProcessHandle {
     const peer: Peer = { connection, isLoading: false, isListening: false };
     this.#peers.add(peer);
     return {
-      message: (message) => this.#take(peer, message),
+      message: (message) => this.#onMessage(peer, message),
       closed: () => {
         this.#peers.delete(peer);
         this.#releaseSocket(peer, "ended");
         // The wrapper command may not exit on its own, for example if it's a file watcher.
         const wasLastMain = peer.pid !== undefined && peer.pid !== this.#child.pid && this.#mains().length === 0;
-        if (wasLastMain && this.#isAskedToEnd)
-          this.#options.clock.wakeAfter(commandEndMs, () => this.#child.kill("SIGTERM"), false);
+        if (wasLastMain && this.#isStopRequested)
+          this.#options.clock.wakeAfter(commandExitTimeoutMs, () => this.#child.kill("SIGTERM"), false);
       },
     };
   }
 
-  #take(peer: Peer, message: AppMessage): void {
+  #onMessage(peer: Peer, message: AppMessage): void {
     switch (message.kron) {
       case "loading":
       case "up":
@@ -289,7 +290,7 @@ export class AppProcess implements ChildProcessHandle {
         peer.pid = message.pid;
         break;
       case "signalled":
-        this.#noteSignal(peer);
+        this.#onSigterm(peer);
         break;
       case "bind":
         this.#bind(peer, message.binding);
@@ -299,29 +300,29 @@ export class AppProcess implements ChildProcessHandle {
         break;
       case "listening":
         peer.isListening = peer.shared !== undefined;
-        if (peer.isListening && this.#left !== undefined) peer.connection.send({ kron: "leave" });
+        if (peer.isListening && this.#drained !== undefined) peer.connection.send({ kron: "leave" });
         if (message.isReady) this.ready();
         else this.checkReady();
         break;
       default:
         // If the process was told to drain, a replacement will want the socket.
-        this.#releaseSocket(peer, this.#left === undefined ? "closed" : "ended");
+        this.#releaseSocket(peer, this.#drained === undefined ? "closed" : "ended");
     }
   }
 
-  #noteSignal({ connection }: Peer): void {
+  #onSigterm({ connection }: Peer): void {
     const { clock, isStopping } = this.#options;
     const pass = (): void => {
-      if (this.#isAskedToEnd || !isStopping()) connection.send({ kron: "end" });
+      if (this.#isStopRequested || !isStopping()) connection.send({ kron: "end" });
     };
-    if (this.#isAskedToEnd) pass();
-    else clock.wakeAfter(signalMs, pass, false);
+    if (this.#isStopRequested) pass();
+    else clock.wakeAfter(signalGraceMs, pass, false);
   }
 
   #bind(peer: Peer, binding: Binding): void {
     // A second server on the same port in the same app must fail as it normally would.
     const isTaken = [...this.#peers].some(({ shared }) => String(shared?.binding) === String(binding));
-    const socket = isTaken ? undefined : this.#options.sockets.use(binding);
+    const socket = isTaken ? undefined : this.#options.sockets.acquire(binding);
     if (socket === undefined) {
       peer.connection.close();
       return;
@@ -332,11 +333,11 @@ export class AppProcess implements ChildProcessHandle {
     peer.connection.send({ kron: "bound", address });
   }
 
-  #releaseSocket(peer: Peer, why: "closed" | "ended"): void {
-    if (peer.shared !== undefined) this.#options.sockets.release(peer.shared.binding, why);
+  #releaseSocket(peer: Peer, reason: "closed" | "ended"): void {
+    if (peer.shared !== undefined) this.#options.sockets.release(peer.shared.binding, reason);
     peer.shared = undefined;
     peer.isListening = false;
-    if (this.#listening().length === 0) this.#whenLeft();
+    if (this.#listening().length === 0) this.#resolveDrained();
   }
 
   #mains(): Peer[] {
@@ -355,18 +356,18 @@ export class AppProcess implements ChildProcessHandle {
     return this.#child.pid === undefined ? [] : liveGroups(this.#child.pid, this.#mark);
   }
 
-  async #noteExit(exit: ExitInfo): Promise<void> {
+  async #onExit(exit: ExitInfo): Promise<void> {
     this.#hasExited = true;
-    this.#ended = this.#endOthers();
+    this.#descendantsGone = this.#stopDescendants();
     // After a crash, the next process starts immediately. After a planned stop we wait for the descendants, which may hold something it
     // needs. We also wait if a wrapper command exited before its main process.
-    if (this.#isAskedToEnd || this.#mains().some(({ pid }) => pid !== this.#child.pid)) await this.#ended;
+    if (this.#isStopRequested || this.#mains().some(({ pid }) => pid !== this.#child.pid)) await this.#descendantsGone;
     const output = this.#lastOutput.toString("utf8");
     this.#listener.exited({ ...exit, isBlocked: blockedPattern.test(output) && !codeErrorPattern.test(output) });
   }
 
   /** Sends SIGTERM to the process's remaining descendants, and kills them after the stop timeout. */
-  async #endOthers(): Promise<void> {
+  async #stopDescendants(): Promise<void> {
     const { clock, app, instance, warn } = this.#options;
     const groups = this.#groups();
     const areGone = (): boolean => this.#groups().length === 0;
@@ -374,14 +375,14 @@ export class AppProcess implements ChildProcessHandle {
     if (groups.length > 0 && !(await poll(clock, app.policy.stopTimeoutMs, areGone))) {
       warn(`killing child processes of app-${instance} that didn't exit in time`);
       this.killAll();
-      await poll(clock, killedMsMax, areGone);
+      await poll(clock, killTimeoutMs, areGone);
     }
     this.#release();
     for (const { connection } of this.#peers) connection.close();
     this.#instance.gone();
   }
 
-  #start({ variable: [markName, mark] }: Expected): ChildProcess {
+  #start({ variable: [markName, mark] }: PendingChild): ChildProcess {
     const { app, preload, channelPath, environment, dataDir, instance, output } = this.#options;
     const { key } = this;
     const nodeArgs = ["--require", preload.path(), ...app.nodeArgs];

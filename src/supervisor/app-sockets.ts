@@ -30,16 +30,16 @@ type Bind = (
 const { _createServerHandle: bind } = net as unknown as { readonly _createServerHandle: Bind };
 
 /** How long connections are queued when no process is accepting or starting. After that they're refused. */
-const unusedMs = 5_000;
-const pathBytesMax = process.platform === "linux" ? 107 : 103;
+const unusedTimeoutMs = 5_000;
+const maxPathBytes = process.platform === "linux" ? 107 : 103;
 
-interface Shared {
+interface SharedSocket {
   /** -1 for a Unix socket. */
   readonly port: number;
   /** A Unix socket's file. */
   readonly path: string | undefined;
   readonly socket: BoundSocket;
-  users: number;
+  refCount: number;
   cancelClose: CancelWait | undefined;
 }
 
@@ -47,7 +47,7 @@ interface Shared {
 export class AppSockets {
   readonly #clock: Clock;
   readonly #isStarting: () => boolean;
-  readonly #sockets = new Map<string, Shared>();
+  readonly #sockets = new Map<string, SharedSocket>();
 
   /** `isStarting` returns whether an app process is starting, or is about to replace one that exited. */
   constructor(clock: Clock, isStarting: () => boolean) {
@@ -56,32 +56,32 @@ export class AppSockets {
   }
 
   /** Acquires a reference to the socket for `binding`, or returns undefined if it can't be bound. */
-  use(binding: Binding): BoundSocket | undefined {
+  acquire(binding: Binding): BoundSocket | undefined {
     const key = JSON.stringify(binding);
     let shared = this.#sockets.get(key);
     if (shared === undefined) {
       const [address, port, type, flags] = binding;
       // After a restart, an app may bind the same port with different options.
-      for (const [other, { port: taken, users }] of this.#sockets)
-        if (taken === port && port > 0 && users === 0) this.#close(other);
+      for (const [other, { port: taken, refCount }] of this.#sockets)
+        if (taken === port && port > 0 && refCount === 0) this.#close(other);
       shared = port === -1 ? bindPath(address ?? "") : bindPort(address, port, type, flags);
       if (shared === undefined) return undefined;
       this.#sockets.set(key, shared);
     }
     restoreFile(shared);
     shared.cancelClose?.();
-    shared.users += 1;
+    shared.refCount += 1;
     return shared.socket;
   }
 
   /** Releases a reference. `closed` means that the process closed its server, and `ended` that it's exiting and may be replaced. */
-  release(binding: Binding, why: "closed" | "ended"): void {
+  release(binding: Binding, reason: "closed" | "ended"): void {
     const key = JSON.stringify(binding);
     const shared = this.#sockets.get(key);
     if (shared === undefined) return;
-    shared.users -= 1;
-    if (shared.users > 0) restoreFile(shared);
-    else if (why === "closed") this.#close(key);
+    shared.refCount -= 1;
+    if (shared.refCount > 0) restoreFile(shared);
+    else if (reason === "closed") this.#close(key);
     else this.#closeLater(key, shared);
   }
 
@@ -89,8 +89,8 @@ export class AppSockets {
     for (const key of this.#sockets.keys()) this.#close(key);
   }
 
-  #closeLater(key: string, shared: Shared): void {
-    shared.cancelClose = this.#clock.wakeAfter(unusedMs, () => {
+  #closeLater(key: string, shared: SharedSocket): void {
+    shared.cancelClose = this.#clock.wakeAfter(unusedTimeoutMs, () => {
       if (this.#isStarting()) this.#closeLater(key, shared);
       else this.#close(key);
     });
@@ -108,26 +108,26 @@ export class AppSockets {
   }
 }
 
-function bindPort(address: string | null, port: number, addressType: number, flags: number): Shared | undefined {
+function bindPort(address: string | null, port: number, addressType: number, flags: number): SharedSocket | undefined {
   const socket = bind(address, port, addressType, undefined, flags);
   if (typeof socket === "number") return undefined;
   // libuv only reports a port in use on listen(). Without this check, the socket would listen on a random port.
   const name: { port?: number } = {};
   socket.getsockname?.(name);
-  if (name.port === port) return newShared(port, undefined, socket);
+  if (name.port === port) return createSharedSocket(port, undefined, socket);
   socket.close();
   return undefined;
 }
 
-function bindPath(name: string): Shared | undefined {
+function bindPath(name: string): SharedSocket | undefined {
   const [port, addressType] = [-1, -1];
   // An abstract socket has no file.
   if (name.startsWith("\0")) {
     const socket = bind(name, port, addressType, undefined);
-    return typeof socket === "number" ? undefined : newShared(port, undefined, socket);
+    return typeof socket === "number" ? undefined : createSharedSocket(port, undefined, socket);
   }
   const path = shortPath(name);
-  if (Buffer.byteLength(path) >= pathBytesMax) return undefined;
+  if (Buffer.byteLength(path) >= maxPathBytes) return undefined;
   const spare = spareName(path);
   try {
     // Left behind by a killed supervisor.
@@ -139,7 +139,7 @@ function bindPath(name: string): Shared | undefined {
   if (typeof socket === "number") return undefined;
   try {
     linkSync(spare, path);
-    return newShared(port, path, socket);
+    return createSharedSocket(port, path, socket);
   } catch {
     // The name is taken, or the file system has no hard links. The app will bind it itself and get the real error.
     socket.close();
@@ -147,13 +147,13 @@ function bindPath(name: string): Shared | undefined {
   }
 }
 
-function newShared(port: number, path: string | undefined, socket: BoundSocket): Shared {
-  return { port, path, socket, users: 0, cancelClose: undefined };
+function createSharedSocket(port: number, path: string | undefined, socket: BoundSocket): SharedSocket {
+  return { port, path, socket, refCount: 0, cancelClose: undefined };
 }
 
 /** Socket paths have a length limit, so a long one is made relative to the working directory. */
 function shortPath(path: string): string {
-  return Buffer.byteLength(path) < pathBytesMax ? path : relative(".", path);
+  return Buffer.byteLength(path) < maxPathBytes ? path : relative(".", path);
 }
 
 function spareName(path: string): string {
@@ -161,7 +161,7 @@ function spareName(path: string): string {
 }
 
 /** Restores a Unix socket's name if the app has deleted it. */
-function restoreFile({ path }: Shared): void {
+function restoreFile({ path }: SharedSocket): void {
   if (path === undefined) return;
   try {
     linkSync(spareName(path), path);

@@ -20,8 +20,8 @@ export function linkedDirectory(script: string, cwd = process.cwd(), pwd = proce
 
 /** Makes `path` absolute. If it's inside the working directory, the result starts with `directory`, that directory's symlinked name. */
 export function resolveLinked(directory: string, path: string): string {
-  const way = relative(".", path);
-  return way.split(sep)[0] === ".." ? resolve(path) : join(directory, way);
+  const relativePath = relative(".", path);
+  return relativePath.split(sep)[0] === ".." ? resolve(path) : join(directory, relativePath);
 }
 
 function realPathOf(path: string): string | undefined {

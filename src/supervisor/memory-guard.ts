@@ -1,34 +1,34 @@
 /**
  * Decides when an instance is using too much memory. It takes several consecutive checks over the limit, so that a brief spike doesn't
- * count. There's then a cooldown of `quietMs`, so that an app that always needs more isn't reloaded constantly.
+ * count. There's then a cooldown of `cooldownMs`, so that an app that always needs more isn't reloaded constantly.
  */
 
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 
 /** How many consecutive checks must be over the limit. */
-export const overMin = 3;
+export const minChecksOverLimit = 3;
 /** The minimum time between memory-triggered reloads of one instance. */
-export const quietMs = 60_000;
+export const cooldownMs = 60_000;
 
 /** Tracks one instance's memory use. Times are monotonic. */
 export class MemoryGuard {
-  readonly #bytesMax: number;
+  readonly #maxBytes: number;
   #pid: number | undefined;
   #overCount = 0;
-  #saidAtMs = Number.NEGATIVE_INFINITY;
+  #triggeredAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
   }
 
   /** Records a sample of resident memory for `pid`, and returns whether the process should be reloaded. */
-  isTooMuch(pid: number, bytes: number, nowMs: number): boolean {
+  shouldReload(pid: number, bytes: number, nowMs: number): boolean {
     if (pid !== this.#pid) this.#overCount = 0;
     this.#pid = pid;
-    this.#overCount = bytes > this.#bytesMax ? this.#overCount + 1 : 0;
-    if (this.#overCount < overMin || nowMs - this.#saidAtMs < quietMs) return false;
-    this.#saidAtMs = nowMs;
+    this.#overCount = bytes > this.#maxBytes ? this.#overCount + 1 : 0;
+    if (this.#overCount < minChecksOverLimit || nowMs - this.#triggeredAtMs < cooldownMs) return false;
+    this.#triggeredAtMs = nowMs;
     this.#overCount = 0;
     return true;
   }
@@ -42,11 +42,11 @@ export async function residentBytes(pid: number): Promise<number | undefined> {
     return kibibytes === undefined ? undefined : Number(kibibytes) * 1_024;
   } catch {
     // Either this isn't Linux, or the process has exited.
-    return process.platform === "linux" ? undefined : askPs(pid);
+    return process.platform === "linux" ? undefined : residentBytesFromPs(pid);
   }
 }
 
-function askPs(pid: number): Promise<number | undefined> {
+function residentBytesFromPs(pid: number): Promise<number | undefined> {
   return new Promise((resolve) => {
     execFile("ps", ["-o", "rss=", "-p", String(pid)], { timeout: 5_000 }, (error, stdout) => {
       const kibibytes = Number.parseInt(stdout, 10);

@@ -9,8 +9,8 @@ import { type FSWatcher, watch } from "chokidar";
 import type { CancelWait, Clock } from "../ports.ts";
 import { messageOf } from "../primitives/errors.ts";
 
-/** Options for `PathWatch`. */
-export interface PathWatchOptions {
+/** Options for `PathWatcher`. */
+export interface PathWatcherOptions {
   /** Absolute paths of files and directories. */
   readonly paths: readonly string[];
   /** The `--watch-ignore` patterns. */
@@ -27,15 +27,15 @@ export interface PathWatchOptions {
 }
 
 /** The debounce delay. Editors write a file in several steps, and builds write many files. */
-const quietMs = 300;
-const checkMs = 1_000;
+const debounceMs = 300;
+const pollIntervalMs = 1_000;
 const ignoredNames = ["node_modules", ".*", "*~", "*.log", "#*#"];
 /** The system is out of watches or file descriptors. */
 const limitCodes = ["ENOSPC", "EMFILE", "ENFILE"];
 
 /** Watches paths for changes until it's closed. */
-export class PathWatch {
-  readonly #options: PathWatchOptions;
+export class PathWatcher {
+  readonly #options: PathWatcherOptions;
   readonly #isIgnored: (path: string) => boolean;
   /** The files that this process's output is redirected to, as with `> out.txt`. */
   readonly #ownOutput = [1, 2].map((file) => identityOf(fstatSync(file)));
@@ -47,11 +47,11 @@ export class PathWatch {
   #cancelReport: CancelWait | undefined;
   #cancelCheck: CancelWait | undefined;
 
-  constructor(options: PathWatchOptions) {
+  constructor(options: PathWatcherOptions) {
     this.#options = options;
-    this.#isIgnored = ignoredPaths(options.paths, options.ignore);
-    this.#begin();
-    this.#checkLater();
+    this.#isIgnored = createIgnoreMatcher(options.paths, options.ignore);
+    this.#start();
+    this.#scheduleCheck();
   }
 
   close(): void {
@@ -60,7 +60,7 @@ export class PathWatch {
     this.#closeWatcher();
   }
 
-  #begin(): void {
+  #start(): void {
     const { paths, includesFile, clock, warn, ready } = this.#options;
     const sinceMs = clock.nowMs();
     this.#closeWatcher();
@@ -72,7 +72,11 @@ export class PathWatch {
         (stats?.isFile() === true && includesFile?.(path) === false),
       alwaysStat: true,
       ignorePermissionErrors: true,
-      ...(this.#isPolling && { backend: "polling", pollingInterval: checkMs, pollingBinaryInterval: checkMs }),
+      ...(this.#isPolling && {
+        backend: "polling",
+        pollingInterval: pollIntervalMs,
+        pollingBinaryInterval: pollIntervalMs,
+      }),
     });
     this.#watcher = watcher;
     let isScanning = true;
@@ -82,9 +86,9 @@ export class PathWatch {
       this.#isReady = true;
     });
     watcher.on("add", (path, stats) => {
-      if (!isScanning || (stats?.ctimeMs ?? 0) > sinceMs + 1) this.#note(path);
+      if (!isScanning || (stats?.ctimeMs ?? 0) > sinceMs + 1) this.#onChange(path);
     });
-    watcher.on("change", (path) => this.#note(path)).on("unlink", (path) => this.#note(path));
+    watcher.on("change", (path) => this.#onChange(path)).on("unlink", (path) => this.#onChange(path));
     watcher.on("error", (error) => {
       if (this.#isPolling || !limitCodes.includes(String((error as NodeJS.ErrnoException).code))) {
         warn(`changes may be missed: ${messageOf(error)}`);
@@ -94,7 +98,7 @@ export class PathWatch {
         "too many files for the system to watch, so polling once a second instead; use --watch-ignore to exclude some",
       );
       this.#isPolling = true;
-      this.#begin();
+      this.#start();
     });
   }
 
@@ -106,19 +110,19 @@ export class PathWatch {
   /** Whether Kron itself writes to this path. A symlink may give the data directory a second path. */
   #isOwn(path: string, stats: Stats | undefined): boolean {
     const { dataDir } = this.#options;
-    if (partBelow(dataDir, path) !== undefined) return true;
+    if (relativeInside(dataDir, path) !== undefined) return true;
     if (stats === undefined) return false;
     if (stats.isDirectory()) return identityOf(stats) === identityAt(dataDir);
     return this.#ownOutput.includes(identityOf(stats));
   }
 
-  #checkLater(): void {
+  #scheduleCheck(): void {
     const check = (): void => {
       const path = this.#followReplaced();
-      if (path !== undefined) this.#note(path);
-      this.#checkLater();
+      if (path !== undefined) this.#onChange(path);
+      this.#scheduleCheck();
     };
-    this.#cancelCheck = this.#options.clock.wakeAfter(checkMs, check, false);
+    this.#cancelCheck = this.#options.clock.wakeAfter(pollIntervalMs, check, false);
   }
 
   /**
@@ -127,22 +131,22 @@ export class PathWatch {
   #followReplaced(): string | undefined {
     const { paths } = this.#options;
     const replaced = paths.find((path, at) => ![undefined, this.#identities[at]].includes(identityAt(path)));
-    if (replaced !== undefined) this.#begin();
+    if (replaced !== undefined) this.#start();
     return replaced;
   }
 
-  #note(path: string): void {
+  #onChange(path: string): void {
     if (!this.#isReady) return;
     const { paths, clock, changed } = this.#options;
     const report = (): void => {
       // A new watcher can miss a change during its scan, so debounce again to cover it.
-      if (this.#followReplaced() !== undefined) this.#note(path);
+      if (this.#followReplaced() !== undefined) this.#onChange(path);
       // Don't report while a build has the directory deleted. The new files will trigger a report.
-      else if (paths.some((given) => partBelow(given, path) !== undefined && identityAt(given) !== undefined))
+      else if (paths.some((root) => relativeInside(root, path) !== undefined && identityAt(root) !== undefined))
         changed(path);
     };
     this.#cancelReport?.();
-    this.#cancelReport = clock.wakeAfter(quietMs, report, false);
+    this.#cancelReport = clock.wakeAfter(debounceMs, report, false);
   }
 }
 
@@ -151,25 +155,25 @@ export class PathWatch {
  * other pattern is a path relative to the working directory. `*` and `?` match within a name, and `**` matches across directories.
  * Directories above `paths` aren't matched against names.
  */
-export function ignoredPaths(paths: readonly string[], patterns: readonly string[]): (path: string) => boolean {
+export function createIgnoreMatcher(paths: readonly string[], patterns: readonly string[]): (path: string) => boolean {
   const trimmed = [...ignoredNames, ...patterns].map((pattern) =>
-    slashed(pattern).replace(/^\*\*\/(?=[^/]+\/?$)|(?<=.)\/$/g, ""),
+    toForwardSlashes(pattern).replace(/^\*\*\/(?=[^/]+\/?$)|(?<=.)\/$/g, ""),
   );
   const names = trimmed
     .filter((pattern) => !pattern.includes("/"))
     .map((name) => new RegExp(`(^|/)${globSource(name)}(/|$)`));
-  const places = trimmed
+  const pathPatterns = trimmed
     .filter((pattern) => pattern.includes("/"))
-    .map((place) => new RegExp(`^${globSource(slashed(resolve(place)))}(/|$)`));
+    .map((pathPattern) => new RegExp(`^${globSource(toForwardSlashes(resolve(pathPattern)))}(/|$)`));
   // The working directory's path has its symlinks resolved, but the watched paths may not.
-  const roots = paths.map((given) => ({ given, real: existsSync(given) ? realpathSync(given) : given }));
+  const roots = paths.map((root) => ({ given: root, real: existsSync(root) ? realpathSync(root) : root }));
   return (path) => {
-    const verdicts = roots.flatMap(({ given, real }) => {
-      const part = partBelow(given, path);
+    const verdicts = roots.flatMap(({ given: root, real }) => {
+      const part = relativeInside(root, path);
       if (part === undefined) return [];
-      const forms = [path, join(real, part)].map(slashed);
-      const isInPlace = places.some((place) => forms.some((form) => place.test(form)));
-      return [part !== "" && (isInPlace || names.some((name) => name.test(part)))];
+      const forms = [path, join(real, part)].map(toForwardSlashes);
+      const matchesPath = pathPatterns.some((pathPattern) => forms.some((form) => pathPattern.test(form)));
+      return [part !== "" && (matchesPath || names.some((name) => name.test(part)))];
     });
     return verdicts.length > 0 && verdicts.every(Boolean);
   };
@@ -177,16 +181,16 @@ export function ignoredPaths(paths: readonly string[], patterns: readonly string
 
 function globSource(glob: string): string {
   const sources: Readonly<Record<string, string>> = { "**/": "(.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]" };
-  return glob.replace(/\*\*\/?|[*?.+^$()[\]{}|\\]/g, (sign) => sources[sign] ?? `\\${sign}`);
+  return glob.replace(/\*\*\/?|[*?.+^$()[\]{}|\\]/g, (token) => sources[token] ?? `\\${token}`);
 }
 
-/** Returns `path` relative to `folder`, with forward slashes, or undefined if it's outside. */
-function partBelow(folder: string, path: string): string | undefined {
-  const part = slashed(relative(folder, path));
+/** Returns `path` relative to `directory`, with forward slashes, or undefined if it's outside. */
+function relativeInside(directory: string, path: string): string | undefined {
+  const part = toForwardSlashes(relative(directory, path));
   return /^\.\.(\/|$)/.test(part) || isAbsolute(part) ? undefined : part;
 }
 
-function slashed(path: string): string {
+function toForwardSlashes(path: string): string {
   return path.replaceAll(sep, "/");
 }
 

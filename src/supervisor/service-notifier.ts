@@ -10,13 +10,13 @@
 
 import { execFile } from "node:child_process";
 import type { CancelWait, Clock, Logger } from "../ports.ts";
-import { machineMonotonicUs, waitMsMax } from "../system/system.ts";
+import { machineMonotonicUs, maxWaitMs } from "../system/system.ts";
 
 /** Sends one message of `NAME=value` lines to the socket at `address`. Rejects if systemd didn't receive it. */
 export type SendNotice = (address: string, lines: readonly string[]) => Promise<void>;
 
 /** A notifier's dependencies. */
-export interface NotifierParts {
+export interface NotifierDeps {
   /** systemd's variables are deleted from this object. */
   readonly environment: Record<string, string | undefined>;
   readonly pid: number;
@@ -26,14 +26,14 @@ export interface NotifierParts {
   readonly send?: SendNotice;
 }
 
-const waitingMax = 16;
-const sendMsMax = 10_000;
+const maxQueuedMessages = 16;
+const sendTimeoutMs = 10_000;
 
 /** Sends a message with `systemd-notify`, which exits once systemd has read it. */
 export const sendNotice: SendNotice = (address, lines) => {
   const env = { PATH: process.env.PATH, NOTIFY_SOCKET: address };
   return new Promise((resolve, reject) => {
-    execFile("systemd-notify", lines, { env, timeout: sendMsMax }, (error) => {
+    execFile("systemd-notify", lines, { env, timeout: sendTimeoutMs }, (error) => {
       if (error === null) resolve();
       else reject(error);
     });
@@ -48,13 +48,13 @@ export class ServiceNotifier {
   readonly #sendNotice: SendNotice;
   readonly #watchdogMs: number;
   /** Messages are sent one at a time, so that they arrive in order. */
-  readonly #waiting: (readonly string[])[] = [];
+  readonly #queue: (readonly string[])[] = [];
   #isSending = false;
   #isFailing = false;
   #cancelWatchdog: CancelWait | undefined;
   #status = "";
 
-  constructor({ environment, pid, clock, logger, send = sendNotice }: NotifierParts) {
+  constructor({ environment, pid, clock, logger, send = sendNotice }: NotifierDeps) {
     this.#clock = clock;
     this.#logger = logger;
     this.#sendNotice = send;
@@ -64,11 +64,11 @@ export class ServiceNotifier {
     const isOurs = watchdogPid === undefined || watchdogPid === String(pid);
     const us = /^[1-9]\d{0,15}$/.test(watchdogUs ?? "") && isOurs ? Number(watchdogUs) : 0;
     // Half the timeout, as sd_watchdog_enabled(3) recommends.
-    this.#watchdogMs = address === "" ? 0 : Math.min(waitMsMax, Math.floor(us / 2_000));
+    this.#watchdogMs = address === "" ? 0 : Math.min(maxWaitMs, Math.floor(us / 2_000));
   }
 
   /** Whether systemd is expecting messages. */
-  get isOn(): boolean {
+  get isEnabled(): boolean {
     return this.#address !== "";
   }
 
@@ -100,8 +100,8 @@ export class ServiceNotifier {
     if (this.#watchdogMs < 1 || this.#cancelWatchdog !== undefined) return;
     const tick = (): void => {
       // One queued ping is enough. More would push other messages out of the queue.
-      const isWaiting = this.#waiting.some(([line]) => line === "WATCHDOG=1");
-      if (isAlive() && !isWaiting) this.#send("WATCHDOG=1");
+      const isQueued = this.#queue.some(([line]) => line === "WATCHDOG=1");
+      if (isAlive() && !isQueued) this.#send("WATCHDOG=1");
       this.#cancelWatchdog = this.#clock.wakeAfter(this.#watchdogMs, tick, false);
     };
     tick();
@@ -113,15 +113,15 @@ export class ServiceNotifier {
   }
 
   #send(...lines: readonly string[]): void {
-    if (!this.isOn) return;
-    if (this.#waiting.length >= waitingMax) this.#waiting.shift();
-    this.#waiting.push(lines);
+    if (!this.isEnabled) return;
+    if (this.#queue.length >= maxQueuedMessages) this.#queue.shift();
+    this.#queue.push(lines);
     if (!this.#isSending) void this.#flush();
   }
 
   async #flush(): Promise<void> {
     this.#isSending = true;
-    for (let lines = this.#waiting.shift(); lines !== undefined; lines = this.#waiting.shift()) {
+    for (let lines = this.#queue.shift(); lines !== undefined; lines = this.#queue.shift()) {
       try {
         await this.#sendNotice(this.#address, lines);
         this.#isFailing = false;

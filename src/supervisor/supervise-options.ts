@@ -2,7 +2,14 @@
 
 import { availableParallelism } from "node:os";
 import { basename, resolve } from "node:path";
-import { numberIn, optionError, readChoice, readCount, readSize, readText } from "../core/options/option-parser.ts";
+import {
+  optionError,
+  parseChoice,
+  parseInteger,
+  parseNonEmptyString,
+  parseSize,
+  toNumberIfNumeric,
+} from "../core/options/option-parser.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import { KronError } from "../primitives/errors.ts";
 import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child/child.ts";
@@ -48,19 +55,19 @@ export interface SuperviseSettings {
 
 /** Programs that start Node.js, and can be supervised in place of a script. */
 export const nodeCommands = ["npm", "npx", "pnpm", "yarn", "node"];
-const instancesMax = 64;
-const timeoutMsMax = 86_400_000;
+const maxInstances = 64;
+const maxTimeoutMs = 86_400_000;
 const restartsMax = 1_000_000;
-const memoryBytesMin = 16 * 1024 * 1024;
+const minMemoryBytes = 16 * 1024 * 1024;
 
 /** Parses the options. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`, naming the offending option. */
-export function readSuperviseOptions(
+export function parseSuperviseOptions(
   script: string,
   args: readonly string[],
   options: SuperviseOptions,
   node: { readonly version: string; readonly stripsTypes: boolean },
 ): SuperviseSettings {
-  const workingDirectory = linkedDirectory(readText(script, "the app"));
+  const workingDirectory = linkedDirectory(parseNonEmptyString(script, "the app"));
   const isCommand = nodeCommands.includes(basename(script));
   const path = isCommand ? script : resolveLinked(workingDirectory, script);
   const watchPaths = options.watchPath ?? [];
@@ -71,47 +78,47 @@ export function readSuperviseOptions(
     workingDirectory,
     args,
     nodeArgs: [...typescriptArgs(path, options.nodeArg ?? [], node), ...(options.nodeArg ?? [])],
-    instances: options.instances === undefined ? 1 : readInstances(options.instances),
-    watchPaths: isWatched ? readWatchPaths(isCommand ? workingDirectory : resolve(path, ".."), watchPaths) : undefined,
+    instances: options.instances === undefined ? 1 : parseInstances(options.instances),
+    watchPaths: isWatched ? parseWatchPaths(isCommand ? workingDirectory : resolve(path, ".."), watchPaths) : undefined,
     isWatchingCodeOnly: watchPaths.length === 0,
-    watchIgnore: readWatchIgnore(options.watchIgnore ?? [], isWatched),
+    watchIgnore: parseWatchIgnore(options.watchIgnore ?? [], isWatched),
     maxMemoryBytes:
-      options.maxMemory === undefined ? undefined : readSize(options.maxMemory, "--max-memory", memoryBytesMin),
-    policy: readPolicy(options),
+      options.maxMemory === undefined ? undefined : parseSize(options.maxMemory, "--max-memory", minMemoryBytes),
+    policy: parsePolicy(options),
   };
 }
 
-function readPolicy(options: SuperviseOptions): ChildPolicy {
+function parsePolicy(options: SuperviseOptions): ChildPolicy {
   const { restart, maxRestarts, restartDelay, readyTimeout } = options;
-  const wait = (value: string | undefined, what: string, otherwiseMs: number): number =>
-    value === undefined ? otherwiseMs : parseDuration(value, what, { minMs: 1, maxMs: timeoutMsMax });
-  const standard = defaultChildPolicy;
+  const duration = (value: string | undefined, flag: string, defaultMs: number): number =>
+    value === undefined ? defaultMs : parseDuration(value, flag, { minMs: 1, maxMs: maxTimeoutMs });
+  const defaults = defaultChildPolicy;
   return {
-    ...standard,
-    restart: readChoice(restart ?? standard.restart, "--restart", restartPolicies),
-    restartsMax: readCount(numberIn(maxRestarts) ?? standard.restartsMax, "--max-restarts", 0, restartsMax),
-    backoffBaseMs: wait(restartDelay, "--restart-delay", standard.backoffBaseMs),
-    readyTimeoutMs: wait(readyTimeout, "--ready-timeout", standard.readyTimeoutMs),
+    ...defaults,
+    restart: parseChoice(restart ?? defaults.restart, "--restart", restartPolicies),
+    maxRestarts: parseInteger(toNumberIfNumeric(maxRestarts) ?? defaults.maxRestarts, "--max-restarts", 0, restartsMax),
+    backoffBaseMs: duration(restartDelay, "--restart-delay", defaults.backoffBaseMs),
+    readyTimeoutMs: duration(readyTimeout, "--ready-timeout", defaults.readyTimeoutMs),
     waitReady: options.waitReady === true,
   };
 }
 
-function readWatchPaths(folder: string, paths: readonly string[]): readonly string[] {
-  if (paths.length === 0) return [folder];
-  return paths.map((path) => resolve(readText(path, "--watch-path")));
+function parseWatchPaths(directory: string, paths: readonly string[]): readonly string[] {
+  if (paths.length === 0) return [directory];
+  return paths.map((path) => resolve(parseNonEmptyString(path, "--watch-path")));
 }
 
-function readWatchIgnore(patterns: readonly string[], isWatched: boolean): readonly string[] {
+function parseWatchIgnore(patterns: readonly string[], isWatched: boolean): readonly string[] {
   if (patterns.length > 0 && !isWatched) {
     throw optionError("--watch-ignore", "--watch-ignore requires --watch or --watch-path", "Add --watch");
   }
-  return patterns.map((pattern) => readText(pattern, "--watch-ignore"));
+  return patterns.map((pattern) => parseNonEmptyString(pattern, "--watch-ignore"));
 }
 
 /** As in pm2, `max` and 0 mean one instance per CPU, and -1 means one fewer. */
-function readInstances(text: string): number {
-  if (!/^(max|0|-[1-9]\d?)$/.test(text)) return readCount(numberIn(text), "--instances", 1, instancesMax);
-  return Math.max(1, Math.min(instancesMax, availableParallelism() + (Number(text) || 0)));
+function parseInstances(text: string): number {
+  if (!/^(max|0|-[1-9]\d?)$/.test(text)) return parseInteger(toNumberIfNumeric(text), "--instances", 1, maxInstances);
+  return Math.max(1, Math.min(maxInstances, availableParallelism() + (Number(text) || 0)));
 }
 
 /**

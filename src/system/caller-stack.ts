@@ -8,16 +8,16 @@
 
 import { isKronError, KronError, watchNewErrors } from "../primitives/errors.ts";
 
-type Callable = ((...given: never[]) => unknown) | (abstract new (...given: never[]) => unknown);
+type Callable = ((...args: never[]) => unknown) | (abstract new (...args: never[]) => unknown);
 
 /** The outermost Kron function that the application is currently calling. */
-let called: Callable | undefined;
+let activeEntryPoint: Callable | undefined;
 /** Errors whose stack already starts in the application. */
 const attributed = new WeakSet<KronError>();
 
 watchNewErrors((error) => {
-  if (called === undefined || error.code === "KRON_INTERNAL") return;
-  Error.captureStackTrace(error, called);
+  if (activeEntryPoint === undefined || error.code === "KRON_INTERNAL") return;
+  Error.captureStackTrace(error, activeEntryPoint);
   attributed.add(error);
 });
 
@@ -29,14 +29,14 @@ export function withCallerStacks<Target extends object>(
   for (const name of names) {
     const method: unknown = Object.getOwnPropertyDescriptor(target, name)?.value;
     if (typeof method !== "function" || name === "constructor") continue;
-    function call(this: unknown, ...given: unknown[]): unknown {
-      if (called !== undefined) return Reflect.apply(method as Callable, this, given);
-      called = call;
+    function call(this: unknown, ...args: unknown[]): unknown {
+      if (activeEntryPoint !== undefined) return Reflect.apply(method as Callable, this, args);
+      activeEntryPoint = call;
       try {
-        const result: unknown = Reflect.apply(method as Callable, this, given);
+        const result: unknown = Reflect.apply(method as Callable, this, args);
         return result instanceof Promise ? result.then(undefined, throwToAwaiter) : result;
       } finally {
-        called = undefined;
+        activeEntryPoint = undefined;
       }
     }
     Object.defineProperty(target, name, { value: Object.defineProperty(call, "name", { value: method.name }) });
@@ -45,8 +45,8 @@ export function withCallerStacks<Target extends object>(
 }
 
 /** For constructors and plain functions: gives a caught error the stack of whoever called `type`, and returns it. */
-export function withStackOfCall(error: unknown, type: Callable): unknown {
-  if (called === undefined && isKronError(error) && error.code !== "KRON_INTERNAL")
+export function withCallerStack(error: unknown, type: Callable): unknown {
+  if (activeEntryPoint === undefined && isKronError(error) && error.code !== "KRON_INTERNAL")
     Error.captureStackTrace(error, type);
   return error;
 }

@@ -10,8 +10,8 @@ import { type LogLevel, logLevels, logRanks } from "../core/model/run-details.ts
 import { optionError } from "../core/options/option-parser.ts";
 import type { Logger } from "../ports.ts";
 import { quote, unsafeOnTerminal } from "../primitives/describe.ts";
-import { backgroundOf, colourDepth, toneCode } from "../text/palette.ts";
-import { outsideRequests } from "./async-context.ts";
+import { backgroundOf, colorDepth, toneCode } from "../text/palette.ts";
+import { runInRootContext } from "./async-context.ts";
 import { ownFile } from "./process/package-files.ts";
 import { writeStandard } from "./process/standard-streams.ts";
 import { systemClock } from "./system.ts";
@@ -40,10 +40,10 @@ const stderr = 2;
  * throws. Throws `KRON_OPTION_INVALID` for any other value.
  */
 export function parseLogger(option: unknown): Logger {
-  if (option === false) return defaultLogger({ KRON_LOG_LEVEL: "silent" });
-  if (option === undefined) return unfailing(defaultLogger());
+  if (option === false) return createDefaultLogger({ KRON_LOG_LEVEL: "silent" });
+  if (option === undefined) return neverThrowing(createDefaultLogger());
   const missing = ["debug", "info", "warn", "error"].find((method) => typeof Object(option)[method] !== "function");
-  if (missing === undefined) return unfailing(option as Logger);
+  if (missing === undefined) return neverThrowing(option as Logger);
   const message = `logger must be a pino-compatible logger, but it has no ${missing}() method`;
   throw optionError("logger", message, "Pass pino(), or false to turn logging off");
 }
@@ -53,32 +53,32 @@ export function parseLogger(option: unknown): Logger {
  * `fatal`, or `silent`. An unknown level logs a warning and falls back to `warn`. `KRON_LOG_FORMAT` overrides the format that `logFormat`
  * would detect.
  */
-export function defaultLogger(environment: Readonly<Record<string, string | undefined>> = process.env): Logger {
+export function createDefaultLogger(environment: Readonly<Record<string, string | undefined>> = process.env): Logger {
   const wanted = environment.KRON_LOG_LEVEL || "warn";
-  const level = logLevels.find((one) => one === wanted.toLowerCase());
-  const logger = stderrLogger(level ?? "warn", lineFormat(environment));
+  const level = logLevels.find((candidate) => candidate === wanted.toLowerCase());
+  const logger = createStderrLogger(level ?? "warn", lineFormat(environment));
   if (level === undefined)
     logger.warn({ expected: logLevels }, `Unknown KRON_LOG_LEVEL ${quote(wanted)}; using "warn"`);
   const { KRON_LOG_FORMAT: format } = environment;
-  if (format && givenFormat(format) === undefined)
+  if (format && parseLogFormat(format) === undefined)
     logger.warn({ expected: logFormats }, `Unknown KRON_LOG_FORMAT ${quote(format)}; ignoring it`);
   return logger;
 }
 
 /** Returns the format from `KRON_LOG_FORMAT`, or else the one that suits wherever stderr is going. */
 export function logFormat(environment: Readonly<Record<string, string | undefined>>): LogFormat {
-  const format = givenFormat(environment.KRON_LOG_FORMAT);
+  const format = parseLogFormat(environment.KRON_LOG_FORMAT);
   if (format !== undefined) return format;
   if (isJournalStream(environment.JOURNAL_STREAM)) return "journal";
   return isatty(stderr) ? "text" : "json";
 }
 
-function givenFormat(name: string | undefined): LogFormat | undefined {
-  return logFormats.find((one) => one === name?.toLowerCase());
+function parseLogFormat(name: string | undefined): LogFormat | undefined {
+  return logFormats.find((candidate) => candidate === name?.toLowerCase());
 }
 
 /** Creates a logger that writes lines at `level` or above to stderr. */
-export function stderrLogger(level: LogLevel, format: LineFormat): Logger {
+export function createStderrLogger(level: LogLevel, format: LineFormat): Logger {
   const clock = systemClock();
   const isLevelEnabled = (lineLevel: LogLine["level"]): boolean => logRanks[lineLevel] >= logRanks[level];
   const log = (lineLevel: LogLine["level"]) => (fields: object, message: string) => {
@@ -92,10 +92,10 @@ export function stderrLogger(level: LogLevel, format: LineFormat): Logger {
  * Wraps `logger` so that it never throws. We often log from places, such as the journal's commit callback, where an exception would take
  * the runtime down just because the output was closed.
  */
-export function unfailing(logger: Logger): Logger {
+export function neverThrowing(logger: Logger): Logger {
   const log = (level: LogLine["level"]) => (fields: object, message: string) => {
     try {
-      outsideRequests(() => logger[level](fields, message));
+      runInRootContext(() => logger[level](fields, message));
     } catch {
       // The logger itself failed, so there's nowhere to report this.
     }
@@ -132,9 +132,9 @@ function lineFormat(environment: Readonly<Record<string, string | undefined>>): 
   const kron = ownFile("../", () => import.meta.url) ?? "/kron-scheduler/";
   if (format === "json") return (line) => jsonLine(line, kron);
   const isJournal = format === "journal";
-  const depth = isJournal ? "none" : colourDepth(environment, isatty(stderr), undefined);
+  const depth = isJournal ? "none" : colorDepth(environment, isatty(stderr), undefined);
   return (line) => {
-    const [first = "", ...others] = logText(line, { directory: process.cwd(), kron });
+    const [first = "", ...others] = formatLogLine(line, { directory: process.cwd(), kron });
     const prefix = isJournal ? journalPriorities[line.level] : "";
     const code =
       depth === "none" ? "" : toneCode(line.level === "error" ? "bad" : "warn", depth, backgroundOf(environment));
@@ -176,36 +176,36 @@ function jsonValue(_key: string, value: unknown): unknown {
 }
 
 /** The directories used to tidy stack traces. Paths are shown relative to `directory`, and frames under `kron` are omitted. */
-interface LogPlaces {
+interface LogDirectories {
   readonly directory: string;
   readonly kron: string;
 }
 
 /** Fields that the message or error already covers, or that only machines need. */
-const shownMembers: ReadonlySet<string> = new Set(["error", "err", "type", "timerId", "runId", "attempt", "hint"]);
+const omittedFields: ReadonlySet<string> = new Set(["error", "err", "type", "timerId", "runId", "attempt", "hint"]);
 /** Error codes that may indicate a bug in Kron: misuse of a Node.js API, or an internal error. */
-const faultCode = /^(ERR_|KRON_INTERNAL$)/;
+const bugCodePattern = /^(ERR_|KRON_INTERNAL$)/;
 const framePattern = /^\s+at /;
-const framePlace = /([^/\\():\s]+:\d+):\d+\)?$/;
+const frameLocation = /([^/\\():\s]+:\d+):\d+\)?$/;
 
 /**
  * Formats `line` as text. The first line has the message, the error, and its location in the application: `charge: attempt 1 of 3 failed,
  * next in 30s: Error: payment gateway down (app.mjs:12)`. Stack frames follow, then any hint.
  */
-export function logText({ fields, message }: LogLine, places: LogPlaces): string[] {
+export function formatLogLine({ fields, message }: LogLine, directories: LogDirectories): string[] {
   const { error, err = error, hint, timerId } = fields as Readonly<Record<string, unknown>>;
   const { code, hint: advice = hint } = Object(err) as Readonly<Record<string, unknown>>;
-  const [reason = "", ...stack] = errorText(err).split("\n");
-  const frames = appFrames(stack, places.kron, code === undefined || faultCode.test(String(code))).map((frame) =>
-    frame.replace("file://", "").replace(`${places.directory}/`, ""),
+  const [reason = "", ...stack] = formatError(err).split("\n");
+  const frames = appFrames(stack, directories.kron, code === undefined || bugCodePattern.test(String(code))).map(
+    (frame) => frame.replace("file://", "").replace(`${directories.directory}/`, ""),
   );
-  const place = framePlace.exec(frames.find((frame) => framePattern.test(frame)) ?? "")?.[1];
-  const more = fieldsText(fields);
+  const location = frameLocation.exec(frames.find((frame) => framePattern.test(frame)) ?? "")?.[1];
+  const more = formatFields(fields);
   const namesTimer = message.startsWith(`${timerId}: `) || message.includes(`"${timerId}"`);
   const first = [
     namesTimer ? message : `${timerId ?? "kron"}: ${message}`,
     reason === "" ? "" : `: ${reason}`,
-    place === undefined ? "" : ` (${place})`,
+    location === undefined ? "" : ` (${location})`,
     more === "" ? "" : ` ${more}`,
   ].join("");
   const hints = typeof advice === "string" ? [`  hint: ${advice}`] : [];
@@ -213,28 +213,28 @@ export function logText({ fields, message }: LogLine, places: LogPlaces): string
 }
 
 /** Formats a line's fields as `name=value`, omitting those that the message or error already covers. */
-export function fieldsText(fields: object): string {
-  const shown = Object.entries(fields).filter(([name, value]) => !shownMembers.has(name) && value !== undefined);
-  return shown.map(([name, value]) => `${name}=${valueText(value)}`).join(" ");
+export function formatFields(fields: object): string {
+  const shown = Object.entries(fields).filter(([name, value]) => !omittedFields.has(name) && value !== undefined);
+  return shown.map(([name, value]) => `${name}=${formatValue(value)}`).join(" ");
 }
 
-function errorText(error: unknown): string {
+function formatError(error: unknown): string {
   if (error instanceof Error) return error.stack ?? String(error);
-  return error === undefined || error === null ? "" : typeof error === "string" ? error : valueText(error);
+  return error === undefined || error === null ? "" : typeof error === "string" ? error : formatValue(error);
 }
 
 /**
  * Strips Kron's and Node's frames from a stack. If no others remain, the error may be a bug in Kron, so they're kept. That doesn't apply to
  * most errors with a code, such as a full disk.
  */
-function appFrames(stack: readonly string[], kron: string, mayBeFault: boolean): readonly string[] {
+function appFrames(stack: readonly string[], kron: string, mayBeBug: boolean): readonly string[] {
   const isOwn = (frame: string): boolean =>
     framePattern.test(frame) && (frame.includes(kron) || frame.includes("node:"));
   const kept = stack.filter((frame) => !isOwn(frame));
-  return !mayBeFault || kept.some((frame) => framePattern.test(frame)) ? kept : stack;
+  return !mayBeBug || kept.some((frame) => framePattern.test(frame)) ? kept : stack;
 }
 
-function valueText(value: unknown): string {
+function formatValue(value: unknown): string {
   if (value instanceof Error) return inspect(value.message);
   if (typeof value === "string" && /^[^\s"]+$/.test(value)) return value;
   return inspect(value, { breakLength: Number.POSITIVE_INFINITY });

@@ -12,11 +12,11 @@ const { clearImmediate, clearTimeout, setImmediate, setTimeout } = globalThis;
 const sinceStartMs = performance.now.bind(performance);
 
 /** The longest delay `wakeAfter` accepts. Node fires longer timeouts immediately. */
-export const waitMsMax = 2 ** 31 - 1;
+export const maxWaitMs = 2 ** 31 - 1;
 
 /** Requests up to this size are for IDs and are served from a pool. Secrets are longer. */
-const fewBytesMax = 12;
-const drawnBytes = 6_000;
+const maxPooledBytes = 12;
+const poolBytes = 6_000;
 
 /** The machine's monotonic time minus `performance.now()`, whose origin differs per thread. */
 const originMs = readOriginMs();
@@ -29,26 +29,26 @@ const originMs = readOriginMs();
  * waking.
  */
 export function systemClock(): Clock {
-  return { nowMs: () => Date.now(), monotonicMs: () => sinceStartMs() + originMs, wakeAfter: waitFor };
+  return { nowMs: () => Date.now(), monotonicMs: () => sinceStartMs() + originMs, wakeAfter: wakeAfter };
 }
 
 /** Returns a cryptographically secure source of randomness. */
 export function systemRandom(): Random {
   // Every job needs a random ID and a system call takes microseconds, so short IDs are drawn from a pool.
-  let drawn = new Uint8Array(0);
+  let pool = new Uint8Array(0);
   let at = 0;
   const draw = (count: number): Uint8Array => {
     // Copy it, because a small Buffer may share a pool that other code can read.
-    if (count > fewBytesMax) return new Uint8Array(randomBytes(count));
-    if (at + count > drawn.length) {
-      drawn = new Uint8Array(randomBytes(drawnBytes));
+    if (count > maxPooledBytes) return new Uint8Array(randomBytes(count));
+    if (at + count > pool.length) {
+      pool = new Uint8Array(randomBytes(poolBytes));
       at = 0;
     }
     const bytes = new Uint8Array(count);
     // For this few bytes, a loop is several times faster than `slice` and `fill`.
     for (let i = 0; i < count; i++, at++) {
-      bytes[i] = drawn[at] as number;
-      drawn[at] = 0;
+      bytes[i] = pool[at] as number;
+      pool[at] = 0;
     }
     return bytes;
   };
@@ -56,7 +56,7 @@ export function systemRandom(): Random {
 }
 
 /** Returns a unique ID or secret: `bytes` random bytes, hex-encoded. */
-export function randomId(random: Random, bytes = fewBytesMax): string {
+export function randomId(random: Random, bytes = maxPooledBytes): string {
   return Buffer.from(random.bytes(bytes)).toString("hex");
 }
 
@@ -71,7 +71,7 @@ export function toDate(ms: number): Date {
 }
 
 /** Parses an HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT` into epoch milliseconds. Returns NaN for anything else. */
-export function httpDateMs(text: string): number {
+export function parseHttpDate(text: string): number {
   return text.endsWith(" GMT") ? Date.parse(text) : Number.NaN;
 }
 
@@ -95,19 +95,19 @@ function readOriginMs(): number {
   let origin = 0;
   let narrowestMs = Number.POSITIVE_INFINITY;
   // We may be preempted between the two reads, so take the tightest of several samples.
-  for (let look = 0; look < 8; look++) {
+  for (let sample = 0; sample < 8; sample++) {
     const beforeMs = performance.now();
     const machineMs = Number(process.hrtime.bigint()) / 1e6;
-    const tookMs = performance.now() - beforeMs;
-    if (tookMs >= narrowestMs) continue;
-    narrowestMs = tookMs;
-    origin = machineMs - beforeMs - tookMs / 2;
+    const elapsedMs = performance.now() - beforeMs;
+    if (elapsedMs >= narrowestMs) continue;
+    narrowestMs = elapsedMs;
+    origin = machineMs - beforeMs - elapsedMs / 2;
   }
   return origin;
 }
 
-function waitFor(delayMs: number, wake: () => void, keepAlive = true): CancelWait {
-  assert(delayMs >= 0 && delayMs <= waitMsMax, "the delay is between 0 and 2^31 - 1 ms");
+function wakeAfter(delayMs: number, wake: () => void, keepAlive = true): CancelWait {
+  assert(delayMs >= 0 && delayMs <= maxWaitMs, "the delay is between 0 and 2^31 - 1 ms");
   // Node truncates fractions, which would fire the timeout early.
   const timer = setTimeout(wake, Math.ceil(delayMs));
   if (!keepAlive) timer.unref();

@@ -5,7 +5,7 @@ import { nextTurn } from "./system.ts";
 
 const sliceMs = 2;
 /** A slice also ends after this many bytes, because a virtual clock doesn't advance on its own. */
-const sliceBytesMax = 1024 * 1024;
+const maxSliceBytes = 1024 * 1024;
 
 /** Tracks the current slice of one long-running operation. */
 export class TimeSlice {
@@ -20,7 +20,7 @@ export class TimeSlice {
 
   /** True when it's time to call `next`. */
   get isOver(): boolean {
-    return this.#bytes >= sliceBytesMax || this.#clock.monotonicMs() >= this.#endMs;
+    return this.#bytes >= maxSliceBytes || this.#clock.monotonicMs() >= this.#endMs;
   }
 
   /** Records that `bytes` were processed, and returns `isOver`. */

@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import * as zlib from "node:zlib";
 import { KronError } from "../primitives/errors.ts";
 
-let found: { readonly version: string; readonly folder: string | undefined } | undefined;
+let found: { readonly version: string; readonly directory: string | undefined } | undefined;
 
 /** Returns the version from `package.json`, or `unknown` if a bundler left that file out. */
 export function packageVersion(): string {
@@ -15,15 +15,15 @@ export function packageVersion(): string {
 }
 
 /** Returns the `npm install` argument for this package: its directory, whether that's a clone or inside `node_modules`. */
-export function installable(): string {
+export function installSpecifier(): string {
   found ??= findPackage();
-  return found.folder ?? "kron-scheduler";
+  return found.directory ?? "kron-scheduler";
 }
 
 /**
  * Throws `KRON_PLATFORM_UNSUPPORTED` if Node.js is too old, since package managers only warn. `crc32` is the newest API that Kron needs.
  */
-export function checkNode(crc32: unknown = zlib.crc32, nodeVersion: string = process.version): void {
+export function checkNodeVersion(crc32: unknown = zlib.crc32, nodeVersion: string = process.version): void {
   if (typeof crc32 === "function") return;
   const message = `Kron requires Node.js 20.19+, 22.13+, or 24+, but this is ${nodeVersion}`;
   throw new KronError("KRON_PLATFORM_UNSUPPORTED", message);
@@ -36,11 +36,11 @@ function findPackage(): NonNullable<typeof found> {
       const url = new URL(path, import.meta.url);
       const { name, version } = JSON.parse(readFileSync(url, "utf8")) as { name?: unknown; version?: unknown };
       if (name === "kron-scheduler" && typeof version === "string") {
-        return { version, folder: dirname(fileURLToPath(url)) };
+        return { version, directory: dirname(fileURLToPath(url)) };
       }
     } catch {
       // Try the next location.
     }
   }
-  return { version: "unknown", folder: undefined };
+  return { version: "unknown", directory: undefined };
 }

@@ -1,32 +1,32 @@
 /** Helpers for sleeping, polling, and timeouts. */
 
 import type { CancelWait, Clock } from "../ports.ts";
-import { readingMs } from "../primitives/event-loop-stall.ts";
+import { stallAllowanceMs } from "../primitives/event-loop-stall.ts";
 import { systemClock } from "./system.ts";
 
 /** Resolves after `ms`, or as soon as `signal` is aborted. */
-export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
+export function sleep(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted === true) {
       resolve();
       return;
     }
-    const over = (): void => {
+    const finish = (): void => {
       cancelWait();
-      signal?.removeEventListener("abort", over);
+      signal?.removeEventListener("abort", finish);
       resolve();
     };
-    const cancelWait = clock.wakeAfter(ms, over);
-    signal?.addEventListener("abort", over);
+    const cancelWait = clock.wakeAfter(ms, finish);
+    signal?.addEventListener("abort", finish);
   });
 }
 
 /** Resolves to whether `promise` resolves within `ms`. The promise must not reject. */
-export function within(clock: Clock, promise: Promise<unknown>, ms: number): Promise<boolean> {
+export function resolvesWithin(clock: Clock, promise: Promise<unknown>, ms: number): Promise<boolean> {
   return new Promise((resolve) => {
     const endMs = clock.monotonicMs() + ms;
     let cancelWait = clock.wakeAfter(ms, () => {
-      cancelWait = clock.wakeAfter(readingMs(clock.monotonicMs() - endMs), () => resolve(false));
+      cancelWait = clock.wakeAfter(stallAllowanceMs(clock.monotonicMs() - endMs), () => resolve(false));
     });
     void promise.then(() => {
       cancelWait();
@@ -36,15 +36,15 @@ export function within(clock: Clock, promise: Promise<unknown>, ms: number): Pro
 }
 
 /** Polls `isDone` every 10 ms, and resolves to whether it returned true within `ms`. */
-export async function until(clock: Clock, isDone: () => boolean, ms: number): Promise<boolean> {
+export async function pollUntil(clock: Clock, isDone: () => boolean, ms: number): Promise<boolean> {
   const endMs = clock.monotonicMs() + ms;
   while (!isDone()) {
     const lateMs = clock.monotonicMs() - endMs;
     if (lateMs > 0) {
-      await pause(clock, readingMs(lateMs));
+      await sleep(clock, stallAllowanceMs(lateMs));
       return isDone();
     }
-    await pause(clock, 10);
+    await sleep(clock, 10);
   }
   return true;
 }
@@ -64,28 +64,28 @@ export class Conditions {
   }
 }
 
-const checksPerSilence = 10;
+const checksPerTimeout = 10;
 
 /**
  * Detects when another thread or process has gone quiet for too long. It counts checks rather than time, so a machine suspend or a blocked
  * event loop counts as a single check, and messages that arrived in the meantime are read before the next one. Doesn't keep the process
  * alive.
  */
-export class Silence {
+export class IdleTimeout {
   #checkCount = 0;
   #cancelWait: CancelWait | undefined;
 
-  /** Calls `onSilent` once if `noteMessage` isn't called for `ms` (or up to 10% longer). */
-  constructor(clock: Clock, ms: number, onSilent: () => void) {
+  /** Calls `onTimeout` once if `reset` isn't called for `ms` (or up to 10% longer). */
+  constructor(clock: Clock, ms: number, onTimeout: () => void) {
     const check = (): void => {
       this.#checkCount += 1;
-      if (this.#checkCount > checksPerSilence) onSilent();
-      else this.#cancelWait = clock.wakeAfter(ms / checksPerSilence, check, false);
+      if (this.#checkCount > checksPerTimeout) onTimeout();
+      else this.#cancelWait = clock.wakeAfter(ms / checksPerTimeout, check, false);
     };
     check();
   }
 
-  noteMessage(): void {
+  reset(): void {
     this.#checkCount = 0;
   }
 
@@ -108,11 +108,11 @@ export function withRealTime(clock: Clock): Clock {
       const cancel = (): void => {
         for (const cancelOne of cancels) cancelOne();
       };
-      const over = (): void => {
+      const finish = (): void => {
         cancel();
         wake();
       };
-      const cancels = [clock, real].map((one) => one.wakeAfter(delayMs, over, keepAlive));
+      const cancels = [clock, real].map((source) => source.wakeAfter(delayMs, finish, keepAlive));
       return cancel;
     },
   };

@@ -10,7 +10,7 @@ import { KronError } from "../primitives/errors.ts";
 import { didYouMean } from "../primitives/suggest.ts";
 
 /** IANA names are far shorter than this. Longer strings are rejected before they reach `Intl`. */
-const zoneNameCharactersMax = 64;
+const maxZoneNameLength = 64;
 
 /** Returns the time zones that this Node.js build supports. */
 export function systemZones(): Zones {
@@ -34,23 +34,23 @@ export function intlOffsetSource(): OffsetSource {
   let latestName: string | undefined;
   let latest: Intl.DateTimeFormat | undefined;
 
-  const formatter = (zone: string, what = "timezone"): Intl.DateTimeFormat => {
+  const formatter = (zone: string, label = "timezone"): Intl.DateTimeFormat => {
     if (latest === undefined || latestName !== zone) {
-      latest = makeFormatter(zone, what);
+      latest = createFormatter(zone, label);
       latestName = zone;
     }
     return latest;
   };
 
   return {
-    offsetMs: (zone, atMs) => readOffsetMs(formatter(zone).format(atMs)),
-    canonicalName: (zone, what) => formatter(zone, what).resolvedOptions().timeZone,
+    offsetMs: (zone, atMs) => parseOffsetMs(formatter(zone).format(atMs)),
+    canonicalName: (zone, label) => formatter(zone, label).resolvedOptions().timeZone,
   };
 }
 
-function makeFormatter(zone: string, what: string): Intl.DateTimeFormat {
+function createFormatter(zone: string, label: string): Intl.DateTimeFormat {
   // Only some Node versions accept "+02:00", and a schedule must mean the same thing on all of them.
-  const plausible = zone.length > 0 && zone.length <= zoneNameCharactersMax && !/^[+-]/.test(zone);
+  const plausible = zone.length > 0 && zone.length <= maxZoneNameLength && !/^[+-]/.test(zone);
   if (plausible) {
     try {
       // Formatting only the seconds is a third faster than formatting the default date.
@@ -59,26 +59,26 @@ function makeFormatter(zone: string, what: string): Intl.DateTimeFormat {
       // Unknown zone. The error below is clearer than the RangeError.
     }
   }
-  throw new KronError("KRON_ZONE_INVALID", `Expected ${what} to be an IANA time zone, got ${quoted(zone)}`, {
+  throw new KronError("KRON_ZONE_INVALID", `Expected ${label} to be an IANA time zone, got ${quoted(zone)}`, {
     hint: hintFor(zone),
-    details: { zone: zone.slice(0, zoneNameCharactersMax) },
+    details: { zone: zone.slice(0, maxZoneNameLength) },
   });
 }
 
 function quoted(text: string): string {
-  return JSON.stringify(text.length > zoneNameCharactersMax ? `${text.slice(0, zoneNameCharactersMax)}…` : text);
+  return JSON.stringify(text.length > maxZoneNameLength ? `${text.slice(0, maxZoneNameLength)}…` : text);
 }
 
 function hintFor(zone: string): string {
   const names = ["UTC", ...Intl.supportedValuesOf("timeZone")];
   const city = `/${zone.toLowerCase().replaceAll(" ", "_")}`;
-  const inCity = names.find((name) => name.toLowerCase().endsWith(city));
-  if (inCity !== undefined) return `Did you mean ${JSON.stringify(inCity)}?`;
+  const cityMatch = names.find((name) => name.toLowerCase().endsWith(city));
+  if (cityMatch !== undefined) return `Did you mean ${JSON.stringify(cityMatch)}?`;
   return didYouMean(zone, names, JSON.stringify) ?? 'Use a name such as "Europe/Riga" or "UTC"';
 }
 
 /** Parses the offset in a string like `30 GMT-00:44:30`. A bare `GMT` means zero. */
-function readOffsetMs(text: string): number {
+function parseOffsetMs(text: string): number {
   const at = text.lastIndexOf("GMT") + 3;
   if (at >= text.length) return 0;
   const [hours = "0", minutes = "0", seconds = "0"] = text.slice(at + 1).split(":");

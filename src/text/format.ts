@@ -1,12 +1,12 @@
 /** Formats counts, sizes, and durations, and measures terminal text. Shared by the CLI and the terminal UI. */
 
 /** Formats an integer with thousands separators: `12,345`. */
-export function groupedNumber(count: number): string {
+export function formatCount(count: number): string {
   return String(Math.round(count)).replace(/\B(?=(\d{3})+$)/g, ",");
 }
 
 /** Formats a size: `512 bytes`, `64.0 KiB`, `1.2 GiB`. */
-export function bytesText(bytes: number): string {
+export function formatBytes(bytes: number): string {
   const names = ["KiB", "MiB", "GiB", "TiB"];
   let value = bytes;
   let unit = "bytes";
@@ -26,10 +26,10 @@ const units: readonly (readonly [name: string, ms: number])[] = [
 ];
 
 /**
- * Formats a duration in its two largest units, rounded down to seconds: `2d 4h`, `3m`, `45s`. With `isSteady`, the second unit always has
+ * Formats a duration in its two largest units, rounded down to seconds: `2d 4h`, `3m`, `45s`. With `isFixedWidth`, the second unit always has
  * two digits (`3m 00s`), so that a countdown keeps its width.
  */
-export function durationText(ms: number, isSteady = false): string {
+export function formatShortDuration(ms: number, isFixedWidth = false): string {
   const at = units.findIndex(([, unitMs]) => ms >= unitMs);
   const [large, small] = at < 0 ? [] : units.slice(at);
   if (large === undefined) return "0s";
@@ -38,16 +38,16 @@ export function durationText(ms: number, isSteady = false): string {
   if (small === undefined) return text;
   const [smallName, smallMs] = small;
   const count = Math.floor((ms % largeMs) / smallMs);
-  if (isSteady) return `${text} ${String(count).padStart(2, "0")}${smallName}`;
+  if (isFixedWidth) return `${text} ${String(count).padStart(2, "0")}${smallName}`;
   return count === 0 ? text : `${text} ${count}${smallName}`;
 }
 
 /** Formats an attempt's duration: `0.8ms`, `25ms`, `3.2s`, `2m 5s`. */
-export function tookText(ms: number): string {
+export function formatElapsed(ms: number): string {
   if (ms < 10) return `${ms.toFixed(1)}ms`;
   if (ms < 1_000) return `${Math.round(ms)}ms`;
   if (ms < 60_000) return `${(ms / 1_000).toFixed(1)}s`;
-  return durationText(ms);
+  return formatShortDuration(ms);
 }
 
 /** Returns how many terminal columns `text` occupies. It must be printable. */
@@ -60,25 +60,25 @@ export function displayWidth(text: string): number {
 }
 
 /** Truncates `text` to `width` columns, ending with an ellipsis if anything was cut. */
-export function fitted(text: string, width: number): string {
+export function truncateToWidth(text: string, width: number): string {
   if (displayWidth(text) <= width) return text;
   if (width < 1) return "";
   let used = 0;
-  let fits = "";
+  let prefix = "";
   for (const character of text) {
     const next = characterWidth(character);
     if (used + next > width - 1) break;
     used += next;
-    fits += character;
+    prefix += character;
   }
-  return `${fits}…`;
+  return `${prefix}…`;
 }
 
 /**
  * Wraps `text` at spaces into lines of at most `width` columns. A longer word, such as a path or checksum, gets its own line, or is split
  * if `breaksWords` is set. Leading spaces and spaces within a line are preserved.
  */
-export function wrapped(text: string, width: number, breaksWords = false): string[] {
+export function wrapText(text: string, width: number, breaksWords = false): string[] {
   const lines: string[] = [];
   let line = "";
   for (const [, spaces, word] of text.matchAll(/( *)([^ ]+)/g)) {
@@ -89,7 +89,7 @@ export function wrapped(text: string, width: number, breaksWords = false): strin
     }
     while (breaksWords && width > 1 && displayWidth(line) > width) {
       // The extra space guarantees truncation, so the result always ends in an ellipsis that we can drop.
-      const start = fitted(`${line} `, width + 1).slice(0, -1);
+      const start = truncateToWidth(`${line} `, width + 1).slice(0, -1);
       lines.push(start);
       line = line.slice(start.length);
     }
@@ -119,6 +119,6 @@ function characterWidth(character: string): number {
 }
 
 /** Formats a count with its noun: `1 segment`, `2 segments`. */
-export function counted(count: number, noun: string): string {
+export function pluralize(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }

@@ -4,7 +4,7 @@
 export type Tone = "plain" | "dim" | "strong" | "title" | "good" | "warn" | "bad" | "info" | "accent";
 
 /** How many colors a terminal supports. */
-export type ColourDepth = "none" | "8" | "256" | "true";
+export type ColorDepth = "none" | "8" | "256" | "true";
 
 /** The environment variables that describe a terminal's capabilities. */
 export type TerminalEnvironment = Readonly<Record<string, string | undefined>>;
@@ -13,20 +13,20 @@ export type TerminalEnvironment = Readonly<Record<string, string | undefined>>;
 export type Background = "dark" | "light" | "unknown";
 
 /** The style of a highlighted row. */
-export type RowLook = "bar" | "selected";
+export type RowStyle = "bar" | "selected";
 
-type Palette = Readonly<Record<Tone | RowLook, string>>;
+type Palette = Readonly<Record<Tone | RowStyle, string>>;
 
 // ECMA-48 SGR codes: 1 is bold, 2 is faint, 7 is reverse, 30-37 and 90-97 are the 16 basic colors, and 38;5;n and 48;5;n set a 256-color
 // foreground and background. Every color has a WCAG 2 contrast ratio of at least 4.5, even in highlighted rows. No color achieves that on
 // both light and dark backgrounds.
 const simple = { plain: "", dim: "2", strong: "1", title: "1", bar: "7", selected: "7" };
-const noColours: Palette = { ...simple, good: "", warn: "1", bad: "1", info: "", accent: "1" };
-const few: Readonly<Record<"dark" | "light", Palette>> = {
+const noColors: Palette = { ...simple, good: "", warn: "1", bad: "1", info: "", accent: "1" };
+const basicPalettes: Readonly<Record<"dark" | "light", Palette>> = {
   dark: { ...simple, title: "1;36", good: "32", warn: "93", bad: "91", info: "36", accent: "95" },
   light: { ...simple, good: "", warn: "35", bad: "31", info: "34", accent: "35" },
 };
-const many: Readonly<Record<"dark" | "light", Palette>> = {
+const extendedPalettes: Readonly<Record<"dark" | "light", Palette>> = {
   dark: {
     ...simple,
     dim: "38;5;248",
@@ -72,17 +72,19 @@ export function toneOf(word: string): Tone {
  * Returns the SGR parameters for a tone in line-oriented output, such as `1;36`, or "" for plain text. If the background is unknown,
  * colored text gets its own dark background.
  */
-export function toneCode(tone: Tone, depth: ColourDepth, background: Background): string {
-  const isColourless = tone === "plain" || tone === "dim" || tone === "strong" || tone === "title";
-  return background === "unknown" && isColourless ? noColours[tone] : cellCode(tone, depth, background);
+export function toneCode(tone: Tone, depth: ColorDepth, background: Background): string {
+  const isColorless = tone === "plain" || tone === "dim" || tone === "strong" || tone === "title";
+  return background === "unknown" && isColorless ? noColors[tone] : cellCode(tone, depth, background);
 }
 
 /** Like `toneCode`, for a cell in a full-screen UI. If the background is unknown, every cell gets a dark one. */
-export function cellCode(tone: Tone, depth: ColourDepth, background: Background, look?: RowLook): string {
+export function cellCode(tone: Tone, depth: ColorDepth, background: Background, rowStyle?: RowStyle): string {
   const palette =
-    depth === "none" ? noColours : (depth === "8" ? few : many)[background === "light" ? "light" : "dark"];
+    depth === "none"
+      ? noColors
+      : (depth === "8" ? basicPalettes : extendedPalettes)[background === "light" ? "light" : "dark"];
   const own = background !== "unknown" || depth === "none" ? "" : depth === "8" ? "40;37" : "48;5;234;38;5;252";
-  const row = look === undefined ? "" : palette[look];
+  const row = rowStyle === undefined ? "" : palette[rowStyle];
   // In reverse video, the foreground color would become the background.
   return [own, row, row === "7" ? "" : palette[tone]].filter((code) => code !== "").join(";");
 }
@@ -95,8 +97,8 @@ export function backgroundOf({ KRON_THEME, COLORFGBG = "", TERM }: TerminalEnvir
 }
 
 /** Parses a terminal's OSC 11 response, such as `rgb:ffff/ffff/dddd`. Returns "unknown" if neither palette would be readable on it. */
-export function answeredBackground(answer: string): Background {
-  const [, ...parts] = /rgba?:([\da-f]{1,4})\/([\da-f]{1,4})\/([\da-f]{1,4})/i.exec(answer) ?? [];
+export function parseBackgroundResponse(response: string): Background {
+  const [, ...parts] = /rgba?:([\da-f]{1,4})\/([\da-f]{1,4})\/([\da-f]{1,4})/i.exec(response) ?? [];
   const [red = Number.NaN, green = 0, blue = 0] = parts.map(
     (hex) => (Number.parseInt(hex, 16) / (16 ** hex.length - 1)) ** 2.2,
   );
@@ -105,7 +107,7 @@ export function answeredBackground(answer: string): Background {
 }
 
 /** Infers a terminal's color depth from its environment. */
-export function terminalDepth({ TERM = "", COLORTERM = "", OS }: TerminalEnvironment): ColourDepth {
+export function terminalDepth({ TERM = "", COLORTERM = "", OS }: TerminalEnvironment): ColorDepth {
   if (TERM === "dumb" || TERM.startsWith("vt1") || TERM.startsWith("vt2")) return "none";
   if (/^(truecolor|24bit)$/i.test(COLORTERM)) return "true";
   // Windows consoles don't set TERM.
@@ -121,7 +123,7 @@ export function hasUnicode({ LC_ALL, LC_CTYPE, LANG }: TerminalEnvironment): boo
 }
 
 /** Replaces Kron's own symbols with ASCII. Truncated text keeps its width. */
-export function withAsciiSigns(text: string): string {
+export function toAsciiSymbols(text: string): string {
   return text
     .replace(/(?<![^\s"=])…/g, "...")
     .replaceAll("…", "~")
@@ -131,7 +133,7 @@ export function withAsciiSigns(text: string): string {
 /**
  * Returns the color depth to use. `--color` and `--no-color` take precedence, then `NO_COLOR` (https://no-color.org), then `FORCE_COLOR`.
  */
-export function colourDepth(env: TerminalEnvironment, isTerminal: boolean, flag: boolean | undefined): ColourDepth {
+export function colorDepth(env: TerminalEnvironment, isTerminal: boolean, flag: boolean | undefined): ColorDepth {
   if (flag === false) return "none";
   const { NO_COLOR = "", FORCE_COLOR } = env;
   if (flag === undefined && NO_COLOR !== "") return "none";
@@ -144,7 +146,7 @@ export function colourDepth(env: TerminalEnvironment, isTerminal: boolean, flag:
   return isTerminal ? own : "none";
 }
 
-function forcedDepth(text: string, own: ColourDepth): ColourDepth {
+function forcedDepth(text: string, own: ColorDepth): ColorDepth {
   switch (text) {
     case "0":
     case "false":

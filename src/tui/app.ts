@@ -6,8 +6,8 @@ import type { Input, Screen } from "./blessed-screen.ts";
 import { layout } from "./layout/layout.ts";
 import type { Row } from "./layout/row.ts";
 import { type Effect, initialModel, type Model, type TuiEvent, type ViewName } from "./model/model.ts";
-import { update, wantsOf } from "./model/update.ts";
-import { Feeder } from "./poller.ts";
+import { subscriptionsFor, update } from "./model/update.ts";
+import { Poller } from "./poller.ts";
 import type { Source } from "./source.ts";
 
 /** Options for `Tui`. */
@@ -16,7 +16,7 @@ export interface TuiOptions {
   readonly zone: Zone;
   readonly screen: Screen;
   readonly connect: () => Promise<Source>;
-  /** See `FeederOptions.holder`. */
+  /** See `PollerOptions.holder`. */
   readonly holder?: (() => number | undefined) | undefined;
   /** The initial view. Defaults to the overview. */
   readonly view?: ViewName | undefined;
@@ -26,27 +26,27 @@ export interface TuiOptions {
 
 const frameMs = 100;
 /** Minimum time between frames after user input. Other changes use `frameMs`. */
-const typedMs = 30;
+const inputFrameMs = 30;
 const tickMs = 1_000;
 
 /** The terminal dashboard behind `kron tui`. */
 export class Tui {
   readonly #options: TuiOptions;
-  readonly #feeder: Feeder;
+  readonly #poller: Poller;
   #model: Model;
-  #shown: readonly Row[] = [];
+  #renderedRows: readonly Row[] = [];
   #cancelFrame: CancelWait | undefined;
   #frameDueMs = Number.POSITIVE_INFINITY;
   #lastFrameMs = Number.NEGATIVE_INFINITY;
   #cancelTick: CancelWait | undefined;
-  #isOver = false;
-  #whenOver: () => void = () => undefined;
+  #isStopped = false;
+  #onStopped: () => void = () => undefined;
 
   constructor(options: TuiOptions) {
     const { clock, zone, screen, connect, holder, view = "overview" } = options;
     this.#options = options;
     this.#model = { ...initialModel(zone, clock.nowMs(), screen.columns, screen.rows), view };
-    this.#feeder = new Feeder({ clock, connect, holder, dispatch: (event) => this.dispatch(event) });
+    this.#poller = new Poller({ clock, connect, holder, dispatch: (event) => this.dispatch(event) });
   }
 
   /**
@@ -54,40 +54,40 @@ export class Tui {
    * keeps trying to connect to a running scheduler.
    */
   async run(source: Source, isLive = true): Promise<void> {
-    const over = new Promise<void>((resolve) => {
-      this.#whenOver = resolve;
+    const stopped = new Promise<void>((resolve) => {
+      this.#onStopped = resolve;
     });
     this.#enter();
-    this.#feeder.start(source, isLive);
+    this.#poller.start(source, isLive);
     this.#tick();
-    await over;
-    await this.#feeder.stop();
+    await stopped;
+    await this.#poller.stop();
   }
 
   /** Restores the terminal and makes `run` resolve. */
   stop(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isStopped) return;
+    this.#isStopped = true;
     for (const cancel of [this.#cancelFrame, this.#cancelTick]) cancel?.();
     this.#options.screen.leave();
-    this.#whenOver();
+    this.#onStopped();
   }
 
   /** Applies an event to the model, runs its effects, and schedules a frame. */
   dispatch(event: TuiEvent, delayMs = frameMs): void {
-    if (this.#isOver) return;
+    if (this.#isStopped) return;
     const { model, effects } = update(this.#model, event);
     const isChanged = model !== this.#model;
     // Render the first stats immediately.
     const isFirst = model.stats !== undefined && this.#model.stats === undefined;
     this.#model = model;
-    for (const effect of effects) this.#do(effect);
-    if (!isChanged || this.#isOver) return;
-    this.#feeder.want(wantsOf(model));
-    this.#showWithin(isFirst ? 0 : delayMs);
+    for (const effect of effects) this.#runEffect(effect);
+    if (!isChanged || this.#isStopped) return;
+    this.#poller.want(subscriptionsFor(model));
+    this.#scheduleRender(isFirst ? 0 : delayMs);
   }
 
-  #do(effect: Effect): void {
+  #runEffect(effect: Effect): void {
     switch (effect.kind) {
       case "quit":
         this.stop();
@@ -96,15 +96,15 @@ export class Tui {
         void this.#suspend();
         break;
       default:
-        void this.#feeder.act(effect.action);
+        void this.#poller.act(effect.action);
     }
   }
 
   #enter(): void {
     const { screen } = this.#options;
-    const resized = (): void => this.dispatch({ kind: "resize", columns: screen.columns, rows: screen.rows });
-    screen.enter((input) => this.#take(input), resized);
-    this.#showWithin(0);
+    const onResize = (): void => this.dispatch({ kind: "resize", columns: screen.columns, rows: screen.rows });
+    screen.enter((input) => this.#onInput(input), onResize);
+    this.#scheduleRender(0);
   }
 
   async #suspend(): Promise<void> {
@@ -112,7 +112,7 @@ export class Tui {
     if (suspend === undefined) return;
     screen.leave();
     await suspend();
-    if (this.#isOver) return;
+    if (this.#isStopped) return;
     this.#enter();
     this.dispatch({ kind: "resize", columns: screen.columns, rows: screen.rows }, 0);
   }
@@ -125,41 +125,41 @@ export class Tui {
     this.#cancelTick = clock.wakeAfter(tickMs - (nowMs % tickMs), () => this.#tick());
   }
 
-  #take(input: Input): void {
-    if (input.kind === "key") this.dispatch({ kind: "key", key: input.key }, typedMs);
-    else if (input.kind === "click") this.#clicked(input.column, input.row);
-    else this.#pasted(input.text);
+  #onInput(input: Input): void {
+    if (input.kind === "key") this.dispatch({ kind: "key", key: input.key }, inputFrameMs);
+    else if (input.kind === "click") this.#onClick(input.column, input.row);
+    else this.#onPaste(input.text);
   }
 
   /** Pasted text is ignored outside the filter and the palette, where each character would trigger a shortcut. */
-  #pasted(text: string): void {
+  #onPaste(text: string): void {
     for (const key of text.replace(/[\r\n].*/s, "")) {
       const { kind } = this.#model.overlay;
-      if (kind === "filter" || kind === "palette") this.dispatch({ kind: "key", key }, typedMs);
+      if (kind === "filter" || kind === "palette") this.dispatch({ kind: "key", key }, inputFrameMs);
     }
   }
 
-  #clicked(column: number, row: number): void {
-    const hits = this.#shown[row]?.hits ?? [];
+  #onClick(column: number, row: number): void {
+    const hits = this.#renderedRows[row]?.hits ?? [];
     const [, , hit] = hits.find(([from, to]) => column >= from && column < to) ?? [];
-    if (hit !== undefined) this.dispatch({ kind: "hit", hit }, typedMs);
+    if (hit !== undefined) this.dispatch({ kind: "hit", hit }, inputFrameMs);
   }
 
-  #showWithin(delayMs: number): void {
+  #scheduleRender(delayMs: number): void {
     const { clock } = this.#options;
     const nowMs = clock.monotonicMs();
     const atMs = Math.max(nowMs, this.#lastFrameMs + delayMs);
     if (atMs >= this.#frameDueMs) return;
     this.#cancelFrame?.();
     this.#frameDueMs = atMs;
-    this.#cancelFrame = clock.wakeAfter(atMs - nowMs, () => this.#show());
+    this.#cancelFrame = clock.wakeAfter(atMs - nowMs, () => this.#render());
   }
 
-  #show(): void {
+  #render(): void {
     const { clock, screen } = this.#options;
     this.#frameDueMs = Number.POSITIVE_INFINITY;
     this.#lastFrameMs = clock.monotonicMs();
-    this.#shown = layout(this.#model, this.#model.columns, this.#model.rows);
-    screen.show(this.#shown);
+    this.#renderedRows = layout(this.#model, this.#model.columns, this.#model.rows);
+    screen.show(this.#renderedRows);
   }
 }

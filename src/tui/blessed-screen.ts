@@ -3,7 +3,7 @@
  * exit, even after an error.
  *
  * blessed dates from 2015 and needs three workarounds: we bypass the system's terminfo files, whose format has since changed; we feed it
- * one key at a time (`TypedPieces`); and we rewrite its color codes on output (`Looks`).
+ * one key at a time (`InputTokenizer`); and we rewrite its color codes on output (`StyleTable`).
  */
 
 import { EventEmitter } from "node:events";
@@ -12,12 +12,12 @@ import blessed, { type Cell, type Key, type Line, type MouseEvent, type Screen a
 import type { CancelWait, Clock } from "../ports.ts";
 import { displayWidth } from "../text/format.ts";
 import {
-  answeredBackground,
   type Background,
   backgroundOf,
-  type ColourDepth,
+  type ColorDepth,
   cellCode,
   hasUnicode,
+  parseBackgroundResponse,
   type TerminalEnvironment,
 } from "../text/palette.ts";
 import type { Row } from "./layout/row.ts";
@@ -33,29 +33,29 @@ export interface Screen {
   readonly columns: number;
   readonly rows: number;
   /** Enters full-screen mode and starts reporting input and resizes. */
-  enter(input: (input: Input) => void, resized: () => void): void;
+  enter(input: (input: Input) => void, onResize: () => void): void;
   show(rows: readonly Row[]): void;
   /** Restores the terminal. Safe to call more than once. */
   leave(): void;
 }
 
-const columnsDefault = 80;
-const rowsDefault = 24;
+const defaultColumns = 80;
+const defaultRows = 24;
 /** A path that doesn't exist, which makes blessed fall back to its bundled xterm terminfo. That works for all modern terminals. */
 const terminal = "/xterm-256color";
 /** "Default color" in a blessed attribute, which has nine bits each for foreground and background. */
-const noColour = 0x1ff;
-const noColours = (noColour << 9) | noColour;
+const noColor = 0x1ff;
+const defaultAttribute = (noColor << 9) | noColor;
 /** The lowest color that blessed emits as a 256-color index. */
-const firstColour = 16;
+const firstColor = 16;
 const ESC = "\u001b";
 const BEL = "\u0007";
-const colourCodes = new RegExp(`${ESC}\\[38;5;(\\d+)m`, "g");
+const colorCodes = new RegExp(`${ESC}\\[38;5;(\\d+)m`, "g");
 
 /** How long to render without color while waiting for the terminal to report its background. */
-const backgroundMsMax = 200;
+const backgroundTimeoutMs = 200;
 
-const plainLetters: ReadonlyMap<string, string> = new Map(
+const asciiFallbacks: ReadonlyMap<string, string> = new Map(
   ["▁_", "▂.", "▃,", "▄-", "▅=", "▆+", "▇*", "█#", "░.", "─-", "│|", "┌+", "┐+", "└+", "┘+", "●o", "✗x", "◌.", "○-"]
     .concat(["·.", "›>", "…~", "▏_", "↵^", "←<", "→>", "↑^", "↓v", "▲^", "▼v"])
     .map((pair) => [pair[0] ?? "", pair[1] ?? ""]),
@@ -66,16 +66,16 @@ export class BlessedScreen implements Screen {
   readonly #stdin: ReadStream;
   readonly #stdout: WriteStream;
   readonly #clock: Clock;
-  readonly #depth: ColourDepth;
+  readonly #depth: ColorDepth;
   readonly #isUnicode: boolean;
-  readonly #looks = new Looks();
+  readonly #styles = new StyleTable();
   /** Undefined until the terminal responds or the query times out. */
   #background: Background | undefined;
-  #cancelAsking: CancelWait | undefined;
+  #cancelBackgroundQuery: CancelWait | undefined;
   #rows: readonly Row[] = [];
   #window: Window | undefined;
 
-  constructor(stdin: ReadStream, stdout: WriteStream, clock: Clock, env: TerminalEnvironment, depth: ColourDepth) {
+  constructor(stdin: ReadStream, stdout: WriteStream, clock: Clock, env: TerminalEnvironment, depth: ColorDepth) {
     this.#stdin = stdin;
     this.#stdout = stdout;
     this.#clock = clock;
@@ -86,20 +86,20 @@ export class BlessedScreen implements Screen {
   }
 
   get columns(): number {
-    return this.#stdout.columns || columnsDefault;
+    return this.#stdout.columns || defaultColumns;
   }
 
   get rows(): number {
-    return this.#stdout.rows || rowsDefault;
+    return this.#stdout.rows || defaultRows;
   }
 
-  enter(input: (input: Input) => void, resized: () => void): void {
+  enter(input: (input: Input) => void, onResize: () => void): void {
     if (this.#window !== undefined) return;
-    const typed = new TypedPieces(this.#stdin, this.#clock, input, (answer) =>
-      this.#useBackground(answeredBackground(answer)),
+    const tokenizer = new InputTokenizer(this.#stdin, this.#clock, input, (oscResponse) =>
+      this.#setBackground(parseBackgroundResponse(oscResponse)),
     );
-    const output = new Output(this.#stdout, this, this.#looks);
-    const program = blessed.program({ input: typed, output, terminal, forceUnicode: true, buffer: true });
+    const output = new Output(this.#stdout, this, this.#styles);
+    const program = blessed.program({ input: tokenizer, output, terminal, forceUnicode: true, buffer: true });
     // We don't need the alternate character set for line drawing.
     program.tput.brokenACS = true;
     const window = blessed.screen({ program });
@@ -108,20 +108,20 @@ export class BlessedScreen implements Screen {
     program.resetMode("?7");
     program.setMode("?2004");
     program.setMouse({ vt200Mouse: true, sgrMouse: true }, true);
-    program.on("keypress", (letter: string | undefined, key: Key) => {
-      const name = keyOf(letter, key);
+    program.on("keypress", (char: string | undefined, key: Key) => {
+      const name = keyName(char, key);
       if (name !== "") input({ kind: "key", key: name });
     });
     program.on("mouse", ({ action, button, x, y }: MouseEvent) => {
       if (action.startsWith("wheel")) input({ kind: "key", key: action });
       else if (action === "mousedown" && button === "left") input({ kind: "click", column: x, row: y });
     });
-    program.on("resize", resized);
+    program.on("resize", onResize);
     const resize = (): boolean => output.emit("resize");
     this.#stdout.on("resize", resize);
     window.once("destroy", () => {
       this.#window = undefined;
-      this.#cancelAsking?.();
+      this.#cancelBackgroundQuery?.();
       this.#stdout.off("resize", resize);
       program.disableMouse();
       program.resetMode("?2004");
@@ -131,7 +131,7 @@ export class BlessedScreen implements Screen {
     if (this.#background !== undefined) return;
     // OSC 11 queries the background color.
     this.#stdout.write(`${ESC}]11;?${BEL}`);
-    this.#cancelAsking = this.#clock.wakeAfter(backgroundMsMax, () => this.#useBackground("unknown"));
+    this.#cancelBackgroundQuery = this.#clock.wakeAfter(backgroundTimeoutMs, () => this.#setBackground("unknown"));
   }
 
   show(rows: readonly Row[]): void {
@@ -149,36 +149,36 @@ export class BlessedScreen implements Screen {
     this.#window?.destroy();
   }
 
-  #useBackground(background: Background): void {
-    this.#cancelAsking?.();
+  #setBackground(background: Background): void {
+    this.#cancelBackgroundQuery?.();
     this.#background = background;
     this.show(this.#rows);
   }
 
   /** Copies a row into blessed's line buffer. `shown` holds the cells currently on the terminal. */
   #fill(line: Line, shown: readonly Cell[], row: Row): void {
-    const cells = this.#cellsOf(row);
-    if (line.every(([look, letter], at) => look === cells[at]?.[0] && letter === cells[at]?.[1])) return;
+    const cells = this.#toCells(row);
+    if (line.every(([look, char], at) => look === cells[at]?.[0] && char === cells[at]?.[1])) return;
     // The row may predate a resize, and the line must keep its length.
     const fitting = cells.slice(0, line.length);
     line.splice(0, fitting.length, ...fitting);
     line.dirty = true;
     // blessed assumes one column per character. When that's not true, force a redraw of the whole line.
-    if (cells.some(([, letter]) => letter.length !== 1)) for (const cell of shown) cell[1] = "\0";
+    if (cells.some(([, char]) => char.length !== 1)) for (const cell of shown) cell[1] = "\0";
   }
 
-  #cellsOf({ spans, look }: Row): Cell[] {
+  #toCells({ spans, look }: Row): Cell[] {
     const depth = this.#background === undefined ? "none" : this.#depth;
     const cells: Cell[] = [];
     for (const [text, tone] of spans) {
-      const colour = this.#looks.numberOf(cellCode(tone, depth, this.#background ?? "unknown", look));
-      for (const letter of this.#isUnicode ? text : asciiOf(text)) {
-        const width = displayWidth(letter);
+      const color = this.#styles.attributeFor(cellCode(tone, depth, this.#background ?? "unknown", look));
+      for (const char of this.#isUnicode ? text : toAscii(text)) {
+        const width = displayWidth(char);
         const before = cells.at(-1);
-        if (width > 0) cells.push([colour, letter]);
-        else if (before !== undefined) before[1] += letter;
+        if (width > 0) cells.push([color, char]);
+        else if (before !== undefined) before[1] += char;
         // A wide character occupies a second, empty cell.
-        if (width > 1) cells.push([colour, ""]);
+        if (width > 1) cells.push([color, ""]);
       }
     }
     return cells;
@@ -186,19 +186,19 @@ export class BlessedScreen implements Screen {
 }
 
 /** Maps our escape codes to placeholder colors and back, because blessed supports neither true color nor dim text. */
-class Looks {
+class StyleTable {
   readonly #codes: string[] = [];
 
   /** Returns the blessed attribute that stands in for these escape codes. */
-  numberOf(codes: string): number {
+  attributeFor(codes: string): number {
     const known = this.#codes.indexOf(codes);
     const at = known < 0 ? this.#codes.push(codes) - 1 : known;
-    return codes === "" ? noColours : (noColours & ~(noColour << 9)) | ((firstColour + at) << 9);
+    return codes === "" ? defaultAttribute : (defaultAttribute & ~(noColor << 9)) | ((firstColor + at) << 9);
   }
 
   /** Replaces the placeholder colors in blessed's output with the real escape codes. */
-  putInto(text: string): string {
-    return text.replace(colourCodes, (_, colour) => `${ESC}[${this.#codes[Number(colour) - firstColour]}m`);
+  restoreCodes(text: string): string {
+    return text.replace(colorCodes, (_, color) => `${ESC}[${this.#codes[Number(color) - firstColor]}m`);
   }
 }
 
@@ -208,13 +208,13 @@ class Output extends EventEmitter {
   readonly writable = true;
   readonly #stdout: WriteStream;
   readonly #size: Pick<Screen, "columns" | "rows">;
-  readonly #looks: Looks;
+  readonly #styles: StyleTable;
 
-  constructor(stdout: WriteStream, size: Pick<Screen, "columns" | "rows">, looks: Looks) {
+  constructor(stdout: WriteStream, size: Pick<Screen, "columns" | "rows">, styles: StyleTable) {
     super();
     this.#stdout = stdout;
     this.#size = size;
-    this.#looks = looks;
+    this.#styles = styles;
   }
 
   get columns(): number {
@@ -227,18 +227,18 @@ class Output extends EventEmitter {
 
   /** Wraps each write in synchronized output (mode 2026) to avoid flicker. Terminals that don't support it ignore the codes. */
   write(text: string): boolean {
-    return this.#stdout.write(`${ESC}[?2026h${this.#looks.putInto(text)}${ESC}[?2026l`);
+    return this.#stdout.write(`${ESC}[?2026h${this.#styles.restoreCodes(text)}${ESC}[?2026l`);
   }
 }
 
-function asciiOf(text: string): string {
-  return text.replace(/[^ -~]/gu, (letter) => plainLetters.get(letter) ?? "?");
+function toAscii(text: string): string {
+  return text.replace(/[^ -~]/gu, (char) => asciiFallbacks.get(char) ?? "?");
 }
 
 /** Returns our name for a key, or an empty string if it should be ignored. */
-function keyOf(letter: string | undefined, { name, ctrl, shift }: Key): string {
-  if (letter !== undefined && letter >= " " && (letter < "\u007f" || letter > "\u009f")) return letter;
-  if (letter !== undefined && ctrl === true) return `ctrl-${name}`;
+function keyName(char: string | undefined, { name, ctrl, shift }: Key): string {
+  if (char !== undefined && char >= " " && (char < "\u007f" || char > "\u009f")) return char;
+  if (char !== undefined && ctrl === true) return `ctrl-${name}`;
   if (name === "tab" && shift === true) return "shift-tab";
   // blessed reports Enter twice, the second time as "return".
   return name === "linefeed" ? "enter" : name === "return" ? "" : (name ?? "");
@@ -246,12 +246,15 @@ function keyOf(letter: string | undefined, { name, ctrl, shift }: Key): string {
 
 /** ESC counts as the Escape key if nothing follows within this time. */
 const escapeMs = 60;
-const pasteLengthMax = 10_000;
+const maxPasteLength = 10_000;
 /** Matches an OSC 11 response, without its terminator. */
 const answer = `\\][^${BEL}${ESC}]{0,64}`;
 /** Matches an incomplete escape sequence at the end of the input. */
-const beginning = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*|O|${answer}${ESC}?)?$`);
-const pieces = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*[@-~]|O[@-~]|${answer}(?:${BEL}|${ESC}\\\\))?|[^${ESC}]`, "gu");
+const partialSequence = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*|O|${answer}${ESC}?)?$`);
+const tokenPattern = new RegExp(
+  `${ESC}(?:\\[[<?]?[\\d;]*[@-~]|O[@-~]|${answer}(?:${BEL}|${ESC}\\\\))?|[^${ESC}]`,
+  "gu",
+);
 const known = new RegExp(
   `^(?:[^${ESC}\\0]|${ESC}(?:\\[\\d*(?:;\\d+)?[A-Za-z~^$]|\\[<\\d+;\\d+;\\d+[Mm]|O[A-Za-z])?)$`,
   "u",
@@ -262,23 +265,28 @@ const known = new RegExp(
  * for letters. Pastes and emoji, which it doesn't support, bypass it and go straight to `input`. See ECMA-48 and the xterm control
  * sequences (SGR mouse mode 1006, bracketed paste 2004).
  */
-class TypedPieces extends EventEmitter {
+class InputTokenizer extends EventEmitter {
   readonly #stdin: ReadStream;
   readonly #clock: Clock;
   readonly #input: (input: Input) => void;
-  readonly #answered: (answer: string) => void;
-  readonly #push = (text: string): void => this.#take(text);
+  readonly #onOscResponse: (oscResponse: string) => void;
+  readonly #push = (text: string): void => this.#onData(text);
   /** Buffered input that may be the start of an escape sequence. */
-  #begun = "";
+  #partial = "";
   #paste: string | undefined;
   #cancelWait: CancelWait | undefined;
 
-  constructor(stdin: ReadStream, clock: Clock, input: (input: Input) => void, answered: (answer: string) => void) {
+  constructor(
+    stdin: ReadStream,
+    clock: Clock,
+    input: (input: Input) => void,
+    onOscResponse: (oscResponse: string) => void,
+  ) {
     super();
     this.#stdin = stdin;
     this.#clock = clock;
     this.#input = input;
-    this.#answered = answered;
+    this.#onOscResponse = onOscResponse;
   }
 
   get isRaw(): boolean {
@@ -302,34 +310,34 @@ class TypedPieces extends EventEmitter {
     this.#stdin.off("data", this.#push).pause();
   }
 
-  #take(text: string): void {
+  #onData(text: string): void {
     this.#cancelWait?.();
-    const all = this.#begun + text;
-    this.#begun = beginning.exec(all)?.[0] ?? "";
-    for (const [piece] of all.slice(0, all.length - this.#begun.length).matchAll(pieces)) this.#emit(piece);
-    if (this.#begun !== "") this.#cancelWait = this.#clock.wakeAfter(escapeMs, () => this.#end());
+    const all = this.#partial + text;
+    this.#partial = partialSequence.exec(all)?.[0] ?? "";
+    for (const [token] of all.slice(0, all.length - this.#partial.length).matchAll(tokenPattern)) this.#emit(token);
+    if (this.#partial !== "") this.#cancelWait = this.#clock.wakeAfter(escapeMs, () => this.#flushPartial());
   }
 
   /** Called when a partial sequence times out. */
-  #end(): void {
-    const isEscape = this.#begun === ESC;
-    this.#begun = "";
+  #flushPartial(): void {
+    const isEscape = this.#partial === ESC;
+    this.#partial = "";
     if (isEscape) this.#emit(ESC);
   }
 
-  #emit(piece: string): void {
-    if (piece === `${ESC}[200~`) {
+  #emit(token: string): void {
+    if (token === `${ESC}[200~`) {
       this.#paste = "";
-    } else if (piece.startsWith(`${ESC}]11;`)) {
-      this.#answered(piece);
+    } else if (token.startsWith(`${ESC}]11;`)) {
+      this.#onOscResponse(token);
     } else if (this.#paste === undefined) {
-      if (piece.length === 2 && piece[0] !== ESC) this.#input({ kind: "key", key: piece });
-      else if (known.test(piece)) this.emit("data", piece);
-    } else if (piece === `${ESC}[201~`) {
+      if (token.length === 2 && token[0] !== ESC) this.#input({ kind: "key", key: token });
+      else if (known.test(token)) this.emit("data", token);
+    } else if (token === `${ESC}[201~`) {
       this.#input({ kind: "paste", text: this.#paste });
       this.#paste = undefined;
-    } else if (this.#paste.length < pasteLengthMax && piece[0] !== ESC) {
-      this.#paste += piece;
+    } else if (this.#paste.length < maxPasteLength && token[0] !== ESC) {
+      this.#paste += token;
     }
   }
 }

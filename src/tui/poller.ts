@@ -2,12 +2,12 @@
 
 import type { CancelWait, Clock } from "../ports.ts";
 import { codeOf, messageOf } from "../primitives/errors.ts";
-import type { Answered, TuiEvent } from "./model/model.ts";
-import type { Wants } from "./model/update.ts";
-import type { Action, DataName, EventFacts, EventsQuery, Source } from "./source.ts";
+import type { ResponseEvent, TuiEvent } from "./model/model.ts";
+import type { Subscriptions } from "./model/update.ts";
+import type { Action, EventInfo, EventsQuery, QueryName, Source } from "./source.ts";
 
-/** Options for `Feeder`. */
-export interface FeederOptions {
+/** Options for `Poller`. */
+export interface PollerOptions {
   readonly clock: Clock;
   readonly connect: () => Promise<Source>;
   /** Returns the PID of an unresponsive process that holds the data directory's lock, if any. */
@@ -15,10 +15,10 @@ export interface FeederOptions {
   readonly dispatch: (event: TuiEvent) => void;
 }
 
-const retryMsMin = 100;
-const retryMsMax = 1_000;
+const minRetryMs = 100;
+const maxRetryMs = 1_000;
 /** Minimum polling interval for each query. */
-const everyMs: Readonly<Record<DataName, number>> = {
+const intervalMs: Readonly<Record<QueryName, number>> = {
   timers: 1_000,
   outcomes: 2_000,
   failures: 1_000,
@@ -31,38 +31,38 @@ const everyMs: Readonly<Record<DataName, number>> = {
 };
 
 /** Owns the connection, and turns responses into `TuiEvent`s. */
-export class Feeder {
-  readonly #options: FeederOptions;
-  readonly #polls: ReadonlyMap<DataName, Poll>;
+export class Poller {
+  readonly #options: PollerOptions;
+  readonly #polls: ReadonlyMap<QueryName, Poll>;
   #source: Source | undefined;
   #streams = new AbortController();
   #reader: EventReader | undefined;
   #readerKey = "";
-  #wants: Wants = {};
+  #subscriptions: Subscriptions = {};
   #cancelWait: CancelWait | undefined;
-  #retryMs = retryMsMin;
+  #retryMs = minRetryMs;
   #isStopped = false;
 
-  constructor(options: FeederOptions) {
+  constructor(options: PollerOptions) {
     this.#options = options;
     const { clock } = options;
-    const poll = (name: DataName): Poll =>
-      new Poll({ clock, everyMs: everyMs[name], ask: (query, signal) => this.#ask(name, query, signal) });
-    this.#polls = new Map((Object.keys(everyMs) as DataName[]).map((name) => [name, poll(name)]));
+    const poll = (name: QueryName): Poll =>
+      new Poll({ clock, intervalMs: intervalMs[name], runQuery: (query, signal) => this.#fetch(name, query, signal) });
+    this.#polls = new Map((Object.keys(intervalMs) as QueryName[]).map((name) => [name, poll(name)]));
   }
 
   /** Starts polling `source`. If it isn't live, keeps trying to connect, and switches over on success. */
   start(source: Source, isLive = true): void {
-    this.#connected(source, isLive);
+    this.#onConnected(source, isLive);
     if (!isLive) this.#retryLater();
   }
 
   /** Sets the queries to poll. */
-  want(wants: Wants): void {
-    this.#wants = wants;
+  want(subscriptions: Subscriptions): void {
+    this.#subscriptions = subscriptions;
     if (this.#source === undefined) return;
-    for (const [name, poll] of this.#polls) poll.want(wants[name]);
-    this.#wantEvents(wants.events);
+    for (const [name, poll] of this.#polls) poll.want(subscriptions[name]);
+    this.#subscribeToEvents(subscriptions.events);
   }
 
   /** Runs an action, dispatches its result, and refreshes the affected lists. */
@@ -75,68 +75,68 @@ export class Feeder {
     } catch (error) {
       dispatch({ kind: "failed", text: messageOf(error) });
     }
-    for (const name of ["timers", "runs", "detail"] as const) this.#polls.get(name)?.hurry();
+    for (const name of ["timers", "runs", "detail"] as const) this.#polls.get(name)?.refresh();
   }
 
   /** Stops polling and closes the connection. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancelWait?.();
-    this.#drop();
+    this.#stopStreams();
     await this.#source?.close();
   }
 
-  #connected(source: Source, isLive = true): void {
+  #onConnected(source: Source, isLive = true): void {
     const { dispatch } = this.#options;
-    const files = this.#source;
-    if (files !== undefined) {
-      this.#drop();
-      void files.close();
+    const diskSource = this.#source;
+    if (diskSource !== undefined) {
+      this.#stopStreams();
+      void diskSource.close();
     }
     this.#source = source;
-    this.#retryMs = retryMsMin;
+    this.#retryMs = minRetryMs;
     this.#streams = new AbortController();
-    source.onClose((why) => this.#lost(source, why));
+    source.onClose((reason) => this.#onDisconnected(source, reason));
     void this.#readStats(source, this.#streams.signal);
     if (isLive) dispatch({ kind: "connected" });
-    else this.#tellOfFiles();
-    this.want(this.#wants);
+    else this.#reportOffline();
+    this.want(this.#subscriptions);
   }
 
-  #tellOfFiles(): void {
+  #reportOffline(): void {
     const { dispatch, holder } = this.#options;
     dispatch({ kind: "files", holder: holder?.() });
   }
 
-  #lost(source: Source, why: string): void {
+  #onDisconnected(source: Source, reason: string): void {
     if (this.#source !== source) return;
     this.#source = undefined;
-    this.#drop();
+    this.#stopStreams();
     if (this.#isStopped) return;
-    this.#options.dispatch({ kind: "lost", why });
+    this.#options.dispatch({ kind: "lost", why: reason });
     this.#retryLater();
   }
 
-  #drop(): void {
+  #stopStreams(): void {
     this.#streams.abort();
     for (const poll of this.#polls.values()) poll.stop();
-    this.#wantEvents(undefined);
+    this.#subscribeToEvents(undefined);
   }
 
   #retryLater(): void {
     this.#cancelWait = this.#options.clock.wakeAfter(this.#retryMs, () => void this.#retry());
-    this.#retryMs = Math.min(retryMsMax, this.#retryMs * 2);
+    this.#retryMs = Math.min(maxRetryMs, this.#retryMs * 2);
   }
 
   async #retry(): Promise<void> {
     try {
       const source = await this.#options.connect();
       if (this.#isStopped) await source.close();
-      else this.#connected(source);
+      else this.#onConnected(source);
     } catch (error) {
       if (this.#isStopped) return;
       if (this.#source === undefined) this.#options.dispatch({ kind: "lost", why: messageOf(error) });
-      else this.#tellOfFiles();
+      else this.#reportOffline();
       this.#retryLater();
     }
   }
@@ -155,24 +155,26 @@ export class Feeder {
    * Runs a query and resolves to the time the scheduler spent on it. Reports errors, unless the query was cancelled or the connection has
    * changed.
    */
-  async #ask(name: DataName, query: unknown, signal: AbortSignal): Promise<number> {
+  async #fetch(name: QueryName, query: unknown, signal: AbortSignal): Promise<number> {
     const { dispatch } = this.#options;
     const source = this.#source;
     if (source === undefined) return 0;
     try {
-      const answer = await source.ask(name, query as never, signal);
-      dispatch({ kind: name, query, answer } as Answered);
-      return "scanMs" in answer ? answer.scanMs : 0;
+      const response = await source.query(name, query as never, signal);
+      dispatch({ kind: name, query, answer: response } as ResponseEvent);
+      return "scanMs" in response ? response.scanMs : 0;
     } catch (error) {
       if (this.#source === source && codeOf(error) !== "KRON_CANCELLED") {
-        const why = messageOf(error);
-        dispatch(name === "detail" ? { kind: "noDetail", id: query as string, why } : { kind: "failed", text: why });
+        const reason = messageOf(error);
+        dispatch(
+          name === "detail" ? { kind: "noDetail", id: query as string, why: reason } : { kind: "failed", text: reason },
+        );
       }
       return 0;
     }
   }
 
-  #wantEvents(query: EventsQuery | undefined): void {
+  #subscribeToEvents(query: EventsQuery | undefined): void {
     const key = query === undefined ? "" : JSON.stringify([query.timerId, query.types]);
     if (key === this.#readerKey) return;
     this.#readerKey = key;
@@ -180,9 +182,9 @@ export class Feeder {
     this.#reader = undefined;
     if (query === undefined || this.#source === undefined) return;
     const { clock, dispatch } = this.#options;
-    const take = (items: Parameters<ConstructorParameters<typeof EventReader>[2]>[0]): void =>
+    const onBatch = (items: Parameters<ConstructorParameters<typeof EventReader>[2]>[0]): void =>
       dispatch({ kind: "events", timerId: query.timerId, items });
-    this.#reader = new EventReader(clock, (signal) => (this.#source as Source).events(query, signal), take);
+    this.#reader = new EventReader(clock, (signal) => (this.#source as Source).events(query, signal), onBatch);
   }
 }
 
@@ -190,87 +192,87 @@ export class Feeder {
 // buffers a bounded number, drops the rest, and reports how many it dropped.
 
 const batchMs = 100;
-const batchMax = 50;
+const maxBatchSize = 50;
 
 /** Reads one event stream until it's stopped or ends. */
 class EventReader {
   readonly #clock: Clock;
-  readonly #take: (items: readonly EventFacts[]) => void;
+  readonly #onBatch: (items: readonly EventInfo[]) => void;
   readonly #controller = new AbortController();
-  #batch: EventFacts[] = [];
-  #isArmed = false;
-  #whenHanded: (() => void) | undefined;
+  #batch: EventInfo[] = [];
+  #isFlushScheduled = false;
+  #onFlushed: (() => void) | undefined;
 
   constructor(
     clock: Clock,
-    open: (signal: AbortSignal) => AsyncIterable<EventFacts>,
-    take: (items: readonly EventFacts[]) => void,
+    open: (signal: AbortSignal) => AsyncIterable<EventInfo>,
+    onBatch: (items: readonly EventInfo[]) => void,
   ) {
     this.#clock = clock;
-    this.#take = take;
+    this.#onBatch = onBatch;
     void this.#read(open(this.#controller.signal));
   }
 
   stop(): void {
     this.#controller.abort();
-    this.#whenHanded?.();
+    this.#onFlushed?.();
   }
 
-  async #read(events: AsyncIterable<EventFacts>): Promise<void> {
+  async #read(events: AsyncIterable<EventInfo>): Promise<void> {
     try {
       for await (const event of events) {
         if (this.#controller.signal.aborted) return;
         this.#batch.push(event);
-        this.#arm();
-        if (this.#batch.length >= batchMax) await this.#handed();
+        this.#scheduleFlush();
+        if (this.#batch.length >= maxBatchSize) await this.#waitForFlush();
       }
     } catch {
       // Either we aborted the stream or the connection was lost, which `onClose` reports.
     }
   }
 
-  #handed(): Promise<void> {
+  #waitForFlush(): Promise<void> {
     return new Promise((resolve) => {
-      this.#whenHanded = resolve;
+      this.#onFlushed = resolve;
     });
   }
 
-  #arm(): void {
-    if (this.#isArmed) return;
-    this.#isArmed = true;
-    this.#clock.wakeAfter(batchMs, () => this.#hand(), false);
+  #scheduleFlush(): void {
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
+    this.#clock.wakeAfter(batchMs, () => this.#flush(), false);
   }
 
-  #hand(): void {
-    this.#isArmed = false;
+  #flush(): void {
+    this.#isFlushScheduled = false;
     const items = this.#batch;
     this.#batch = [];
-    if (!this.#controller.signal.aborted) this.#take(items);
-    this.#whenHanded?.();
+    if (!this.#controller.signal.aborted) this.#onBatch(items);
+    this.#onFlushed?.();
   }
 }
 
-/** `ask` resolves to the time the scheduler spent on the query, in milliseconds. */
+/** `query` resolves to the time the scheduler spent on the query, in milliseconds. */
 interface PollOptions {
   readonly clock: Clock;
-  readonly everyMs: number;
-  readonly ask: (want: unknown, signal: AbortSignal) => Promise<number>;
+  readonly intervalMs: number;
+  readonly runQuery: (want: unknown, signal: AbortSignal) => Promise<number>;
 }
 
 /** Wait this multiple of a query's cost before repeating it, so each poll uses at most 5% of the scheduler's time. */
-const pauseShare = 20;
-const pauseMsMin = 50;
+const cooldownFactor = 20;
+const minCooldownMs = 50;
 
 /** Repeats one query, with at most one request in flight. */
 class Poll {
   readonly #options: PollOptions;
-  #want: unknown;
+  #query: unknown;
   #key = "";
   /** The key of the most recently sent request. */
-  #askedKey = "";
+  #sentKey = "";
   #controller: AbortController | undefined;
   #cancelWait: CancelWait | undefined;
-  #freeAtMs = Number.NEGATIVE_INFINITY;
+  #cooldownUntilMs = Number.NEGATIVE_INFINITY;
   #costMs = 0;
 
   constructor(options: PollOptions) {
@@ -280,19 +282,19 @@ class Poll {
   /** Sets the query, or stops polling if it's undefined. */
   want(want: unknown): void {
     const key = want === undefined ? "" : JSON.stringify(want);
-    this.#want = want;
+    this.#query = want;
     if (key === this.#key) return;
     this.#key = key;
     if (want === undefined) {
       this.stop();
       return;
     }
-    this.#askAfter(this.#freeAtMs);
+    this.#scheduleFetch(this.#cooldownUntilMs);
   }
 
   /** Polls again as soon as the cooldown allows, because something may have changed. */
-  hurry(): void {
-    if (this.#want !== undefined) this.#askAfter(this.#freeAtMs);
+  refresh(): void {
+    if (this.#query !== undefined) this.#scheduleFetch(this.#cooldownUntilMs);
   }
 
   /** Stops polling and aborts any request in flight. */
@@ -301,31 +303,33 @@ class Poll {
     this.#controller = undefined;
     this.#cancelWait?.();
     this.#cancelWait = undefined;
-    this.#want = undefined;
+    this.#query = undefined;
     this.#key = "";
   }
 
-  #askAfter(atMs: number): void {
+  #scheduleFetch(atMs: number): void {
     if (this.#controller !== undefined) return;
     this.#cancelWait?.();
     const { clock } = this.#options;
     const delayMs = Math.max(0, atMs - clock.monotonicMs());
-    this.#cancelWait = clock.wakeAfter(delayMs, () => void this.#ask());
+    this.#cancelWait = clock.wakeAfter(delayMs, () => void this.#fetch());
   }
 
-  async #ask(): Promise<void> {
-    const want = this.#want;
+  async #fetch(): Promise<void> {
+    const want = this.#query;
     if (want === undefined) return;
-    const { clock, everyMs, ask } = this.#options;
+    const { clock, intervalMs: everyMs, runQuery } = this.#options;
     const controller = new AbortController();
     this.#controller = controller;
-    this.#askedKey = this.#key;
+    this.#sentKey = this.#key;
     const startMs = clock.monotonicMs();
-    this.#costMs = await ask(want, controller.signal);
+    this.#costMs = await runQuery(want, controller.signal);
     if (this.#controller !== controller) return;
     this.#controller = undefined;
     const endMs = clock.monotonicMs();
-    this.#freeAtMs = endMs + Math.max(pauseMsMin, this.#costMs * pauseShare);
-    this.#askAfter(this.#key === this.#askedKey ? Math.max(this.#freeAtMs, startMs + everyMs) : this.#freeAtMs);
+    this.#cooldownUntilMs = endMs + Math.max(minCooldownMs, this.#costMs * cooldownFactor);
+    this.#scheduleFetch(
+      this.#key === this.#sentKey ? Math.max(this.#cooldownUntilMs, startMs + everyMs) : this.#cooldownUntilMs,
+    );
   }
 }

@@ -15,7 +15,7 @@ export type Action =
   | { readonly kind: "journal.compact" | "supervisor.reload" };
 
 /** An action awaiting confirmation, and its prompt. */
-export interface Question {
+export interface Confirmation {
   readonly question: string;
   readonly action: Action;
 }
@@ -31,45 +31,45 @@ export interface EventsQuery {
 }
 
 /** The polled queries. Each method's parameter is the query, and its return type is the response. */
-export interface Answers {
+export interface Queries {
   timers(query: TimersQuery): TimersWindow;
   /** How each timer's last runs ended, oldest first. Reading history is slow, so this is polled separately, for visible rows only. */
   outcomes(timerIds: readonly string[]): ReadonlyMap<string, readonly RunOutcome[]>;
   /** The timers that failed most recently, newest first. */
-  failures(count: number): { readonly failures: readonly FailureFacts[]; readonly scanMs: number };
+  failures(count: number): { readonly failures: readonly FailureInfo[]; readonly scanMs: number };
   timeline(range: { readonly horizonMs: number; readonly buckets: number }): Forecast;
   /** The first page of unfinished runs, and whether there are more. */
-  runs(all: true): { readonly runs: readonly RunFacts[]; readonly isPart: boolean };
-  tasks(all: true): { readonly tasks: readonly TaskFacts[]; readonly scanMs: number };
-  detail(timerId: string): DetailFacts;
+  runs(all: true): { readonly runs: readonly RunInfo[]; readonly isPart: boolean };
+  tasks(all: true): { readonly tasks: readonly TaskInfo[]; readonly scanMs: number };
+  detail(timerId: string): TimerDetail;
   /** `serial` distinguishes repeated searches for the same text. */
-  search(query: { readonly words: string; readonly serial: number }): FoundList;
+  search(query: { readonly words: string; readonly serial: number }): SearchResults;
 }
 
 /** The name of a polled query. */
-export type DataName = keyof Answers;
+export type QueryName = keyof Queries;
 /** The parameters of a query. */
-export type Query<Name extends DataName> = Parameters<Answers[Name]>[0];
+export type Query<Name extends QueryName> = Parameters<Queries[Name]>[0];
 /** The response to a query. Expensive queries include `scanMs`, the time the scheduler spent on them. */
-export type Answer<Name extends DataName> = ReturnType<Answers[Name]>;
+export type QueryResult<Name extends QueryName> = ReturnType<Queries[Name]>;
 
 /** A connection to the scheduler. Every call rejects once the connection is lost. */
 export interface Source {
   stats(signal: AbortSignal): AsyncIterable<RuntimeStats>;
-  events(query: EventsQuery, signal: AbortSignal): AsyncIterable<EventFacts>;
-  ask<Name extends DataName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<Answer<Name>>;
+  events(query: EventsQuery, signal: AbortSignal): AsyncIterable<EventInfo>;
+  query<Name extends QueryName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<QueryResult<Name>>;
   /** Runs an action. Resolves to a one-line result, or to a confirmation prompt after a dry run. Rejects if the action fails. */
-  act(action: Action): Promise<string | Question>;
+  act(action: Action): Promise<string | Confirmation>;
   /** Registers a listener that's called once when the connection closes. */
-  onClose(listener: (why: string) => void): void;
+  onClose(listener: (reason: string) => void): void;
   close(): Promise<void>;
 }
 
 /** A cluster node. */
-export type NodeFacts = NonNullable<RuntimeStats["status"]["cluster"]>["nodes"][number];
+export type NodeInfo = NonNullable<RuntimeStats["status"]["cluster"]>["nodes"][number];
 
 /** The timer fields shown in lists. */
-export interface TimerFacts
+export interface TimerInfo
   extends Pick<
     TimerView,
     "id" | "state" | "nextRunAtMs" | "nextRetryAtMs" | "lastFinishedAtMs" | "lastOutcome" | "lastDurationMs"
@@ -78,7 +78,7 @@ export interface TimerFacts
 }
 
 /** A row in the timer list. */
-export interface TimerListRow extends TimerFacts {
+export interface TimerListRow extends TimerInfo {
   /** A pagination cursor for this row. */
   readonly cursor: string;
 }
@@ -95,8 +95,8 @@ export interface Forecast {
 }
 
 /** A timer whose last run failed or needed more than one attempt. */
-export interface FailureFacts {
-  readonly timer: TimerFacts;
+export interface FailureInfo {
+  readonly timer: TimerInfo;
   readonly atMs: number;
   /** A one-line summary of the error. `lines` has the full text and stack trace. */
   readonly error: string;
@@ -124,7 +124,7 @@ export interface TimersWindow extends Pick<TimerTable, "offset" | "total" | "sca
 }
 
 /** A finished occurrence in a timer's history. */
-export interface HistoryFacts {
+export interface HistoryInfo {
   readonly outcome: string;
   readonly isManual: boolean;
   readonly finishedAtMs: number;
@@ -142,22 +142,22 @@ export interface HistoryFacts {
 }
 
 /** The data for the timer detail view. */
-export interface DetailFacts {
-  readonly timer: TimerFacts;
+export interface TimerDetail {
+  readonly timer: TimerInfo;
   /** The timer's definition, as label and value pairs. */
   readonly lines: readonly (readonly [name: string, value: string])[];
   readonly nextRunsMs: readonly number[];
   readonly isFixedDelay: boolean;
-  readonly history: readonly HistoryFacts[];
-  readonly runs: readonly RunFacts[];
-  readonly output: OutputFacts | undefined;
+  readonly history: readonly HistoryInfo[];
+  readonly runs: readonly RunInfo[];
+  readonly output: OutputTail | undefined;
   /** The last error with its stack trace, or empty if there is none. */
   readonly errorLines: readonly string[];
 }
 
 /** Search results. */
-export interface FoundList {
-  readonly items: readonly FoundFacts[];
+export interface SearchResults {
+  readonly items: readonly SearchResult[];
   /** Whether there may be more results. */
   readonly isPart: boolean;
   /** Why finished runs may be missing from the results. */
@@ -167,7 +167,7 @@ export interface FoundList {
 }
 
 /** A run or job that matched a search. */
-export interface FoundFacts {
+export interface SearchResult {
   readonly timerId: string;
   /** The outcome if it has finished, otherwise the state. */
   readonly state: string;
@@ -180,18 +180,18 @@ export interface FoundFacts {
 }
 
 /** The tail of a run's output. */
-export interface OutputFacts {
+export interface OutputTail {
   readonly runId: string;
   readonly lines: readonly string[];
 }
 
 /** A task and the processes that have registered it, each shown as `pid 4711` or a worker's name. */
-export interface TaskFacts extends Omit<TaskView, "pids" | "workers"> {
+export interface TaskInfo extends Omit<TaskView, "pids" | "workers"> {
   readonly holders: readonly string[];
 }
 
 /** An unfinished run. */
-export type RunFacts = Pick<
+export type RunInfo = Pick<
   RunView,
   | "runId"
   | "timerId"
@@ -206,7 +206,7 @@ export type RunFacts = Pick<
 >;
 
 /** An event, formatted for display. */
-export interface EventFacts {
+export interface EventInfo {
   /** The event type. `DROPPED` marks a gap in the stream, and its `text` says how many events were lost. */
   readonly type: string;
   readonly atMs: number | undefined;

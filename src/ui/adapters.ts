@@ -6,11 +6,11 @@ import { optionError } from "../core/options/option-parser.ts";
 import { messageOf } from "../primitives/errors.ts";
 import { checkIntegers } from "../primitives/exact-json.ts";
 import { nextTurn } from "../system/system.ts";
-import type { Answer, Arrival } from "./handler.ts";
+import type { DashboardRequest, DashboardResponse } from "./handler.ts";
 
 /** The part of `Handler` that the adapters use. */
-interface Answering<Native> {
-  answer(arrival: Arrival<Native>): Promise<Answer>;
+interface RequestHandler<Native> {
+  handle(arrival: DashboardRequest<Native>): Promise<DashboardResponse>;
 }
 
 /** A `node:http` request and its response. */
@@ -25,13 +25,16 @@ export interface NodeExchange<Native> {
 }
 
 /** Handles a `node:http` request. Never rejects. */
-export async function answerNode<Native>(handler: Answering<Native>, exchange: NodeExchange<Native>): Promise<void> {
+export async function handleNodeRequest<Native>(
+  handler: RequestHandler<Native>,
+  exchange: NodeExchange<Native>,
+): Promise<void> {
   const { native, request, response, parsed, closing } = exchange;
-  const gone = new AbortController();
-  response.once("close", () => gone.abort());
-  if (response.destroyed) gone.abort();
-  const signal = closing === undefined ? gone.signal : AbortSignal.any([gone.signal, closing]);
-  const { status, headers, body } = await handler.answer({
+  const disconnected = new AbortController();
+  response.once("close", () => disconnected.abort());
+  if (response.destroyed) disconnected.abort();
+  const signal = closing === undefined ? disconnected.signal : AbortSignal.any([disconnected.signal, closing]);
+  const { status, headers, body } = await handler.handle({
     native,
     signal,
     method: request.method ?? "GET",
@@ -40,7 +43,7 @@ export async function answerNode<Native>(handler: Answering<Native>, exchange: N
       (request.headers[name] ?? request.headers[`:${name === "host" ? "authority" : name}`])?.toString(),
     json: async (maxBytes) =>
       request.readableEnded
-        ? reread(parsed, maxBytes)
+        ? parseConsumedBody(parsed, maxBytes)
         : readJson(request.iterator({ destroyOnReturn: false }), maxBytes),
   });
   try {
@@ -58,7 +61,7 @@ export async function answerNode<Native>(handler: Answering<Native>, exchange: N
       if (!response.write(line)) await once(response, "drain", { signal });
     }
     // Session middleware saves on `end()`. A long-lived stream's copy of the session is stale, and saving it could undo a logout.
-    if (!gone.signal.aborted) response.end();
+    if (!disconnected.signal.aborted) response.end();
   } catch {
     // The browser disconnected, or the framework has already responded.
     response.destroy();
@@ -66,12 +69,12 @@ export async function answerNode<Native>(handler: Answering<Native>, exchange: N
 }
 
 /** Handles a Fetch API request. Never rejects. */
-export async function answerFetch(handler: Answering<Request>, request: Request): Promise<Response> {
+export async function handleFetchRequest(handler: RequestHandler<Request>, request: Request): Promise<Response> {
   const url = new URL(request.url);
-  const gone = new AbortController();
-  const { status, headers, body } = await handler.answer({
+  const disconnected = new AbortController();
+  const { status, headers, body } = await handler.handle({
     native: request,
-    signal: AbortSignal.any([request.signal, gone.signal]),
+    signal: AbortSignal.any([request.signal, disconnected.signal]),
     method: request.method,
     query: url.searchParams,
     // Leave compression to the framework or the server in front of it.
@@ -85,19 +88,19 @@ export async function answerFetch(handler: Answering<Request>, request: Request)
   const lines = new ReadableStream<Uint8Array>({
     async pull(controller) {
       const { done, value } = await body.next();
-      if (gone.signal.aborted) return;
+      if (disconnected.signal.aborted) return;
       if (done === true) controller.close();
       else controller.enqueue(Buffer.from(value));
     },
     async cancel() {
-      gone.abort();
+      disconnected.abort();
       await body.return();
     },
   });
   return new Response(lines, { status, headers });
 }
 
-function reread(parsed: unknown, maxBytes: number): unknown {
+function parseConsumedBody(parsed: unknown, maxBytes: number): unknown {
   return typeof parsed === "string" || parsed instanceof Uint8Array
     ? readJson([Buffer.from(parsed)], maxBytes)
     : parsed;

@@ -39,7 +39,7 @@ export interface Session {
 export type Pulse = OutputOf<"pulse">;
 
 /** The body of every error response. A 401 includes `login`. If the pulse stream fails, this is its last line. */
-export interface Refused {
+export interface ErrorBody {
   readonly error: { readonly code: KronErrorCode; readonly message: string; readonly hint?: string | undefined };
   readonly login?: Login;
 }

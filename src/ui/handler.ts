@@ -7,24 +7,24 @@
  */
 
 import { type Operation, operations } from "../api/contract/operations.ts";
-import { readInput } from "../api/contract/params.ts";
-import type { ImplementedName } from "../api/handlers/handlers.ts";
-import { lookupId, parseTimerId, type Tenant, withName } from "../core/model/ids.ts";
+import { parseInput } from "../api/contract/params.ts";
+import type { HandlerName } from "../api/handlers/handlers.ts";
+import { lookupId, parseTimerId, type Tenant, withoutTenant } from "../core/model/ids.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-parser.ts";
 import { TenantQuota } from "../core/policy/fair-share.ts";
 import { applicationTargets } from "../core/policy/privileges.ts";
 import type { Clock, Logger } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
 import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";
-import { refusalOf } from "../server/http/call.ts";
-import { isOurHost, isOwnOrigin } from "../server/http/gate.ts";
+import { toHttpError } from "../server/http/call.ts";
+import { isAllowedHostName, isOwnOrigin } from "../server/http/gate.ts";
 import { packageVersion } from "../system/version.ts";
-import { pause } from "../system/waiting.ts";
-import type { Login, Refused, Session } from "./browser-protocol.ts";
-import { fileAnswer, securityHeaders } from "./page.ts";
+import { sleep } from "../system/waiting.ts";
+import type { ErrorBody, Login, Session } from "./browser-protocol.ts";
+import { securityHeaders, serveAsset } from "./page.ts";
 
 /** A framework-independent request. `Native` is the framework's own request type. */
-export interface Arrival<Native> {
+export interface DashboardRequest<Native> {
   readonly native: Native;
   readonly method: string;
   readonly query: URLSearchParams;
@@ -37,7 +37,7 @@ export interface Arrival<Native> {
 }
 
 /** A framework-independent response. A generator body is streamed line by line. */
-export interface Answer {
+export interface DashboardResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: string | Uint8Array | AsyncGenerator<string, void>;
@@ -55,16 +55,16 @@ export interface Viewer {
  * The allowlist of operations that the browser may call. None of them creates a timer or changes a definition, so a stolen login can't be
  * used to run arbitrary code.
  */
-export const callable = [
+export const allowedOperations = [
   ...(["timer.get", "timer.next", "timer.history", "run.list", "run.status"] as const),
   ...(["timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.retry"] as const),
   ...(["run.cancel", "run.retry", "selection.change", "all.pause", "all.resume"] as const),
   ...(["overview", "timeline", "timer.table", "failure.list", "run.explain", "process.list"] as const),
   ...(["search", "tenant.list", "pulse"] as const),
-] satisfies readonly ImplementedName[];
+] satisfies readonly HandlerName[];
 
-/** The name of an operation in `callable`. */
-export type CallableName = (typeof callable)[number];
+/** The name of an operation in `allowedOperations`. */
+export type CallableName = (typeof allowedOperations)[number];
 
 /** A call as the browser sent it, before validation. */
 export interface DashboardCall {
@@ -75,7 +75,7 @@ export interface DashboardCall {
 }
 
 /** Supplies the handler with authentication and access to the scheduler. */
-export interface Backend<Native, Who extends Viewer = Viewer> {
+export interface Backend<Native, ViewerType extends Viewer = Viewer> {
   readonly login: Login;
   /**
    * Allowed host names, in addition to IP addresses and localhost. Undefined allows any name, for when a TLS certificate vouches for it.
@@ -86,78 +86,79 @@ export interface Backend<Native, Who extends Viewer = Viewer> {
   readonly logger: Pick<Logger, "error">;
   about(): Pick<Session, "title" | "source">;
   /** Authenticates a request. Rejects with `KRON_UNAUTHORIZED`. */
-  admit(arrival: Arrival<Native>): Who | Promise<Who>;
+  authenticate(request: DashboardRequest<Native>): ViewerType | Promise<ViewerType>;
   /** Exchanges a one-time link's secret for a token. Throws `KRON_UNAUTHORIZED`. */
   redeem?(link: unknown): string;
   /** Executes an operation. IDs are tenant-qualified, and streaming operations resolve to an array. */
   ask(name: CallableName, input: object, signal: AbortSignal): Promise<unknown>;
   /** Audits a call, with its error if it failed. The response waits for this. */
-  record?(viewer: Who, call: DashboardCall, error: unknown): Promise<void>;
+  record?(viewer: ViewerType, call: DashboardCall, error: unknown): Promise<void>;
 }
 
 const maxBodyBytes = 1024 * 1024;
 /** The only body that is read before authentication. */
 const maxLoginBytes = 1024;
-const callsMax = 64;
-const pulsesMax = 500;
+const maxConcurrentCalls = 64;
+const maxPulseStreams = 500;
 const pulseMs = 1_000;
 const deadlineMs = 60_000;
 /** With app-provided login, open streams are reauthenticated after this many pulses. Tokens are checked before every pulse. */
 const pulsesPerCheck = 5;
-const listedMax = 500;
+const maxListItems = 500;
 /** The time budget for incremental queries. The browser shows the partial result and polls for the rest. */
 const waitMs = 300;
 
 /** Handles the requests for one dashboard. */
 export class Handler<Native, Who extends Viewer = Viewer> {
   readonly #backend: Backend<Native, Who>;
-  readonly #calls = new TenantQuota(callsMax);
-  readonly #streams = new TenantQuota(pulsesMax);
+  readonly #calls = new TenantQuota(maxConcurrentCalls);
+  readonly #streams = new TenantQuota(maxPulseStreams);
 
   constructor(backend: Backend<Native, Who>) {
     this.#backend = backend;
   }
 
   /** Never rejects. */
-  async answer(arrival: Arrival<Native>): Promise<Answer> {
+  async handle(request: DashboardRequest<Native>): Promise<DashboardResponse> {
     try {
-      return await this.#route(arrival);
+      return await this.#route(request);
     } catch (error) {
-      const { status, refused } = this.#refusal(error, arrival.signal);
-      return json(refused, status);
+      const { status, errorBody } = this.#toErrorResponse(error, request.signal);
+      return json(errorBody, status);
     }
   }
 
-  async #route(arrival: Arrival<Native>): Promise<Answer> {
-    const { method, query } = arrival;
+  async #route(request: DashboardRequest<Native>): Promise<DashboardResponse> {
+    const { method, query } = request;
     const backend = this.#backend;
-    if (!isForUs(arrival, backend))
-      return json(refusedAs("KRON_FORBIDDEN", "Unknown host name", hostHints[backend.login]), 421);
-    if (method === "GET" || method === "HEAD") return fileAnswer(query.get("file"), arrival);
-    if (method !== "POST") return json(refusedAs("KRON_OPTION_INVALID", `Expected GET or POST, got ${method}`), 405);
-    if (!isFromOurPage(arrival, backend)) {
+    if (!isAllowedHost(request, backend))
+      return json(createErrorBody("KRON_FORBIDDEN", "Unknown host name", hostHints[backend.login]), 421);
+    if (method === "GET" || method === "HEAD") return serveAsset(query.get("file"), request);
+    if (method !== "POST")
+      return json(createErrorBody("KRON_OPTION_INVALID", `Expected GET or POST, got ${method}`), 405);
+    if (!isSameOrigin(request, backend)) {
       const hint = "If you use a proxy, make sure it forwards the Host header";
       throw new KronError("KRON_FORBIDDEN", "Cross-site requests aren't allowed", { hint });
     }
     if (query.has("login") && backend.redeem !== undefined) {
-      const body = await arrival.json(maxLoginBytes);
+      const body = await request.json(maxLoginBytes);
       return json({ token: backend.redeem(isPlainObject(body) ? body.link : undefined) });
     }
-    const viewer = await backend.admit(arrival);
+    const viewer = await backend.authenticate(request);
     if (query.has("session")) return json(this.#session(viewer));
-    if (query.has("pulse")) return this.#openPulse(arrival, viewer);
-    const name = callable.find((one) => one === query.get("call"));
+    if (query.has("pulse")) return this.#openPulse(request, viewer);
+    const name = allowedOperations.find((one) => one === query.get("call"));
     if (name === undefined) {
       throw optionError("call", `Unknown dashboard operation: ${describe(query.get("call"))}`);
     }
-    const body = arrival.json(maxBodyBytes);
+    const body = request.json(maxBodyBytes);
     const call = { name, tenant: query.get("tenant"), input: await body.catch(() => undefined) };
-    const output = await this.#call(arrival, viewer, name, body).catch(async (error: unknown) => {
-      if (!arrival.signal.aborted || operations[name].kind === "change") await backend.record?.(viewer, call, error);
+    const output = await this.#call(request, viewer, name, body).catch(async (error: unknown) => {
+      if (!request.signal.aborted || operations[name].kind === "change") await backend.record?.(viewer, call, error);
       throw error;
     });
     await backend.record?.(viewer, call, undefined);
-    return json(operations[name].kind === "stream" ? { items: output } : withName(output));
+    return json(operations[name].kind === "stream" ? { items: output } : withoutTenant(output));
   }
 
   #session({ name, canChange, tenant }: Viewer): Session {
@@ -166,7 +167,12 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     return { login: this.#backend.login, name, canChange, tenant, ...shown, version: packageVersion() };
   }
 
-  async #call(arrival: Arrival<Native>, viewer: Viewer, name: CallableName, body: Promise<unknown>): Promise<unknown> {
+  async #call(
+    request: DashboardRequest<Native>,
+    viewer: Viewer,
+    name: CallableName,
+    body: Promise<unknown>,
+  ): Promise<unknown> {
     const { role, scope }: Operation = operations[name];
     if (role !== "reader" && !viewer.canChange) {
       const details = { requiredRole: role };
@@ -177,70 +183,74 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     if (scope === "server" && viewer.tenant !== null) {
       throw new KronError("KRON_FORBIDDEN", `${name} requires access to all tenants`);
     }
-    const input = scopedInput(name, await body, tenantOf(arrival, viewer), viewer);
+    const input = scopedInput(name, await body, resolveTenant(request, viewer), viewer);
     // Reauthenticate, since the body may have arrived long after the headers.
-    if (this.#backend.login === "token") await this.#backend.admit(arrival);
+    if (this.#backend.login === "token") await this.#backend.authenticate(request);
     if (!this.#calls.tryAcquire(viewer.tenant)) throw tooMany("concurrent dashboard requests");
     try {
-      return await this.#ask(name, input, arrival.signal);
+      return await this.#callWithDeadline(name, input, request.signal);
     } finally {
       this.#calls.release(viewer.tenant);
     }
   }
 
-  #ask(name: CallableName, input: object, signal: AbortSignal): Promise<unknown> {
+  #callWithDeadline(name: CallableName, input: object, signal: AbortSignal): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const late = (): void => reject(new KronError("KRON_DEADLINE", `${name} timed out after ${deadlineMs} ms`));
-      const cancel = this.#backend.clock.wakeAfter(deadlineMs, late, false);
+      const onTimeout = (): void => reject(new KronError("KRON_DEADLINE", `${name} timed out after ${deadlineMs} ms`));
+      const cancel = this.#backend.clock.wakeAfter(deadlineMs, onTimeout, false);
       void this.#backend.ask(name, input, signal).then(resolve, reject).finally(cancel);
     });
   }
 
-  #openPulse(arrival: Arrival<Native>, viewer: Viewer): Answer {
-    const input = { tenant: tenantOf(arrival, viewer) ?? "" };
+  #openPulse(request: DashboardRequest<Native>, viewer: Viewer): DashboardResponse {
+    const input = { tenant: resolveTenant(request, viewer) ?? "" };
     if (!this.#streams.canAcquire(viewer.tenant)) throw tooMany("open dashboards");
     // Stop proxies and compression middleware from buffering the stream.
     const unbuffered = { "cache-control": "no-store, no-transform", "x-accel-buffering": "no" };
     const headers = { ...securityHeaders, ...unbuffered, "content-type": "application/x-ndjson" };
-    return { status: 200, headers, body: this.#pulses(arrival, input, viewer.tenant) };
+    return { status: 200, headers, body: this.#pulses(request, input, viewer.tenant) };
   }
 
   async *#pulses(
-    arrival: Arrival<Native>,
+    request: DashboardRequest<Native>,
     input: { readonly tenant: string },
-    owner: Tenant,
+    viewerTenant: Tenant,
   ): AsyncGenerator<string, void> {
-    const { signal } = arrival;
+    const { signal } = request;
     // Acquired here because `finally` never runs if the generator isn't started. When this loses a race, the browser reconnects.
-    if (!this.#streams.tryAcquire(owner)) return;
+    if (!this.#streams.tryAcquire(viewerTenant)) return;
     try {
       for (let count = 1; !signal.aborted; count++) {
-        yield `${JSON.stringify(await this.#ask("pulse", input, signal))}\n`;
-        await pause(this.#backend.clock, pulseMs, signal);
+        yield `${JSON.stringify(await this.#callWithDeadline("pulse", input, signal))}\n`;
+        await sleep(this.#backend.clock, pulseMs, signal);
         if (signal.aborted || (count % pulsesPerCheck > 0 && this.#backend.login === "application")) continue;
-        const viewer = await this.#backend.admit(arrival);
-        if ((tenantOf(arrival, viewer) ?? "") !== input.tenant) return;
+        const viewer = await this.#backend.authenticate(request);
+        if ((resolveTenant(request, viewer) ?? "") !== input.tenant) return;
       }
     } catch (error) {
-      if (!signal.aborted) yield `${JSON.stringify(this.#refusal(error, signal).refused)}\n`;
+      if (!signal.aborted) yield `${JSON.stringify(this.#toErrorResponse(error, signal).errorBody)}\n`;
     } finally {
-      this.#streams.release(owner);
+      this.#streams.release(viewerTenant);
     }
   }
 
   /** Converts an error to a response. Unexpected errors are logged, and their messages are hidden from the browser. */
-  #refusal(error: unknown, signal: AbortSignal): { readonly status: number; readonly refused: Refused } {
+  #toErrorResponse(error: unknown, signal: AbortSignal): { readonly status: number; readonly errorBody: ErrorBody } {
     if (!isKronError(error)) {
       if (!signal.aborted) this.#backend.logger.error({ err: error }, "Dashboard request failed");
-      return { status: 500, refused: refusedAs("KRON_INTERNAL", "Internal error. See the server log for details") };
+      return {
+        status: 500,
+        errorBody: createErrorBody("KRON_INTERNAL", "Internal error. See the server log for details"),
+      };
     }
-    const refused = refusedAs(error.code, error.message, error.hint);
-    if (error.code === "KRON_UNAUTHORIZED") return { status: 401, refused: { ...refused, login: this.#backend.login } };
-    return { status: awayCodes.includes(error.code) ? 503 : refusalOf(error).status, refused };
+    const errorBody = createErrorBody(error.code, error.message, error.hint);
+    if (error.code === "KRON_UNAUTHORIZED")
+      return { status: 401, errorBody: { ...errorBody, login: this.#backend.login } };
+    return { status: unavailableCodes.includes(error.code) ? 503 : toHttpError(error).status, errorBody };
   }
 }
 
-const awayCodes: readonly KronErrorCode[] = [
+const unavailableCodes: readonly KronErrorCode[] = [
   "KRON_UNREACHABLE",
   "KRON_DISCONNECTED",
   "KRON_NOT_STARTED",
@@ -254,24 +264,24 @@ const hostHints: Readonly<Record<Login, string>> = {
 };
 
 /**
- * Guards against DNS rebinding (see `isOurHost`). Kron doesn't know a host app's domain names, so in that mode it serves the page, which
+ * Guards against DNS rebinding (see `isAllowedHostName`). Kron doesn't know a host app's domain names, so in that mode it serves the page, which
  * contains no data, under any name. It also accepts calls from any HTTPS origin, whose certificate vouches for the name.
  */
-function isForUs(
-  { method, header }: Arrival<unknown>,
+function isAllowedHost(
+  { method, header }: DashboardRequest<unknown>,
   { hostNames, login }: Pick<Backend<unknown>, "hostNames" | "login">,
 ): boolean {
   if (hostNames === undefined) return true;
   const origin = header("origin");
-  if (login !== "application") return isOurHost(header("host"), hostNames);
+  if (login !== "application") return isAllowedHostName(header("host"), hostNames);
   if (method !== "POST" || origin?.startsWith("https://") === true) return true;
   // A proxy may rewrite `Host`, but not `Origin`.
-  return isOurHost(origin?.replace("http://", "") ?? header("host"), hostNames);
+  return isAllowedHostName(origin?.replace("http://", "") ?? header("host"), hostNames);
 }
 
 /** Guards against CSRF. Browsers send `x-kron` cross-site only if CORS allows it, and they report where each request came from. */
-function isFromOurPage(
-  { header }: Arrival<unknown>,
+function isSameOrigin(
+  { header }: DashboardRequest<unknown>,
   { hostNames, login }: Pick<Backend<unknown>, "hostNames" | "login">,
 ): boolean {
   if (header("x-kron") === undefined) return false;
@@ -285,34 +295,34 @@ function isFromOurPage(
 }
 
 /** Returns the viewer's token as an `Authorization` value. The page sends `x-kron-token`, but a proxy that logs users in may send either. */
-export function authorizationOf({ header }: Pick<Arrival<unknown>, "header">): string | undefined {
+export function getAuthorization({ header }: Pick<DashboardRequest<unknown>, "header">): string | undefined {
   const token = header("x-kron-token");
   return token === undefined ? header("authorization") : `Bearer ${token}`;
 }
 
 /** Returns the tenant that a request targets. Throws `KRON_FORBIDDEN` or `KRON_ID_INVALID`. */
-function tenantOf({ query }: Arrival<unknown>, viewer: Viewer): Tenant {
-  const named = query.get("tenant") || null;
-  if (viewer.tenant === null) return named && parseTimerId(named);
-  if (named === null || named === viewer.tenant) return viewer.tenant;
-  throw new KronError("KRON_FORBIDDEN", `You don't have access to tenant ${describe(named)}`);
+function resolveTenant({ query }: DashboardRequest<unknown>, viewer: Viewer): Tenant {
+  const requested = query.get("tenant") || null;
+  if (viewer.tenant === null) return requested && parseTimerId(requested);
+  if (requested === null || requested === viewer.tenant) return viewer.tenant;
+  throw new KronError("KRON_FORBIDDEN", `You don't have access to tenant ${describe(requested)}`);
 }
 
 /** Validates an operation's input and restricts it to `tenant`. */
 function scopedInput(name: CallableName, given: unknown, tenant: Tenant, viewer: Viewer): RawOptions {
-  const input: Record<string, unknown> = { ...readInput(name, given) };
+  const input: Record<string, unknown> = { ...parseInput(name, given) };
   const { properties } = operations[name].input.json;
-  for (const member of ["id", "timerId"]) {
-    const id = input[member];
+  for (const field of ["id", "timerId"]) {
+    const id = input[field];
     // The empty ID never matches a timer.
-    if (typeof id === "string") input[member] = lookupId(tenant, id) ?? "";
+    if (typeof id === "string") input[field] = lookupId(tenant, id) ?? "";
   }
   // Without a tenant, `all.pause` and `all.resume` apply to every tenant. Other operations see only timers that have no tenant.
   if ("tenant" in properties) input.tenant = tenant ?? (name.startsWith("all.") ? undefined : "");
   if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;
   if ("targets" in properties) input.targets = applicationTargets;
   if ("by" in properties) input.by = viewer.name?.slice(0, 100) ?? "dashboard";
-  if (operations[name].kind === "stream") input.limit = Math.min(Number(input.limit ?? listedMax), listedMax);
+  if (operations[name].kind === "stream") input.limit = Math.min(Number(input.limit ?? maxListItems), maxListItems);
   return input;
 }
 
@@ -322,21 +332,21 @@ function tooMany(what: string): KronError {
   });
 }
 
-function refusedAs(code: KronErrorCode, message: string, hint?: string): Refused {
+function createErrorBody(code: KronErrorCode, message: string, hint?: string): ErrorBody {
   return { error: { code, message, hint } };
 }
 
-function json(value: unknown, status = 200): Answer {
+function json(value: unknown, status = 200): DashboardResponse {
   const headers = {
     ...securityHeaders,
     "cache-control": "no-store",
     "content-type": "application/json; charset=utf-8",
   };
-  return { status, headers, body: JSON.stringify(value ?? null, jsonValue) };
+  return { status, headers, body: JSON.stringify(value ?? null, jsonReplacer) };
 }
 
 /** A `JSON.stringify` replacer for payload values that JSON can't represent. */
-function jsonValue(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {
+function jsonReplacer(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {
   const given = this[key];
   if (given instanceof Uint8Array) return { base64: Buffer.from(given).toString("base64") };
   return typeof value === "bigint" ? value.toString() : value;

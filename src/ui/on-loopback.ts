@@ -11,11 +11,11 @@ import { KronError, messageOf } from "../primitives/errors.ts";
 import { markAuthenticated } from "../server/http/connection-limits.ts";
 import { makeServer } from "../server/http/node-server.ts";
 import { systemClock } from "../system/system.ts";
-import { answerNode } from "./adapters.ts";
-import { authorizationOf, type Backend, Handler } from "./handler.ts";
+import { handleNodeRequest } from "./adapters.ts";
+import { type Backend, getAuthorization, Handler } from "./handler.ts";
 
 /** Options for `listenOnLoopback`. */
-export interface LoopbackParts extends Pick<Backend<IncomingMessage>, "about" | "ask" | "logger"> {
+export interface LoopbackDeps extends Pick<Backend<IncomingMessage>, "about" | "ask" | "logger"> {
   /** 0 picks a free port. */
   readonly port: number;
   /** The local user's name. */
@@ -32,41 +32,41 @@ export interface LoopbackDashboard {
   close(): Promise<void>;
 }
 
-const tokensMax = 100;
+const maxTokens = 100;
 
 /** Starts the server. Rejects with `KRON_LISTEN_FAILED`. */
-export async function listenOnLoopback(parts: LoopbackParts): Promise<LoopbackDashboard> {
-  const { port, name, canChange, onLink } = parts;
+export async function listenOnLoopback(deps: LoopbackDeps): Promise<LoopbackDashboard> {
+  const { port, name, canChange, onLink } = deps;
   // Compare hashes, so timing reveals nothing about the secrets.
   const tokens = new Set<string>();
   let linkHash = "";
   const nextLink = (): string => {
-    const secret = newSecret();
-    linkHash = hashOf(secret);
+    const secret = generateSecret();
+    linkHash = sha256(secret);
     return `http://127.0.0.1:${(server.address() as AddressInfo).port}/#link=${secret}`;
   };
   const handler = new Handler<IncomingMessage>({
-    ...parts,
+    ...deps,
     login: "link",
     hostNames: new Set(),
     clock: systemClock(),
-    admit({ header, native }) {
-      if (!tokens.has(hashOf(authorizationOf({ header }) ?? ""))) throw unauthorized("Not logged in");
+    authenticate({ header, native }) {
+      if (!tokens.has(sha256(getAuthorization({ header }) ?? ""))) throw unauthorized("Not logged in");
       markAuthenticated(native.socket, null);
       return { name, canChange, tenant: null };
     },
     redeem(secret) {
-      if (typeof secret !== "string" || hashOf(secret) !== linkHash)
+      if (typeof secret !== "string" || sha256(secret) !== linkHash)
         throw unauthorized("This link is invalid or has already been used");
-      const token = newSecret();
-      tokens.add(hashOf(`Bearer ${token}`));
-      for (const oldest of tokens) if (tokens.size > tokensMax) tokens.delete(oldest);
+      const token = generateSecret();
+      tokens.add(sha256(`Bearer ${token}`));
+      for (const oldest of tokens) if (tokens.size > maxTokens) tokens.delete(oldest);
       onLink(nextLink());
       return token;
     },
   });
   const server = makeServer(
-    (request, response) => void answerNode(handler, { native: request, request, response }),
+    (request, response) => void handleNodeRequest(handler, { native: request, request, response }),
     undefined,
   );
   try {
@@ -88,11 +88,11 @@ export async function listenOnLoopback(parts: LoopbackParts): Promise<LoopbackDa
   };
 }
 
-function newSecret(): string {
+function generateSecret(): string {
   return randomBytes(24).toString("base64url");
 }
 
-function hashOf(secret: string): string {
+function sha256(secret: string): string {
   return createHash("sha256").update(secret).digest("hex");
 }
 

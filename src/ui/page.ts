@@ -33,16 +33,16 @@ const page = `<!doctype html>
 </html>
 `;
 
-interface File {
+interface Asset {
   readonly type: string;
   /** Shared by all responses. Node would copy a string for each client that is slow to read it. */
   readonly bytes: Buffer;
   /** The ETag and gzipped body are computed on first use. */
-  tag?: string;
-  packed?: Promise<Uint8Array>;
+  etag?: string;
+  gzipped?: Promise<Uint8Array>;
 }
 
-const files = new Map<string | null, File>([
+const files = new Map<string | null, Asset>([
   [null, { type: "text/html", bytes: Buffer.from(page) }],
   ["kron.js", { type: "text/javascript", bytes: Buffer.from(script) }],
   ["kron.css", { type: "text/css", bytes: Buffer.from(style) }],
@@ -50,7 +50,7 @@ const files = new Map<string | null, File>([
 ]);
 
 /** Returns the response for the asset `name`, or for the HTML page if `name` is null. */
-export async function fileAnswer(
+export async function serveAsset(
   name: string | null,
   { header }: { header(name: string): string | undefined },
 ): Promise<{
@@ -60,11 +60,11 @@ export async function fileAnswer(
 }> {
   const file = files.get(name);
   if (file === undefined) return { status: 404, headers: securityHeaders, body: "" };
-  file.tag ??= `W/"${createHash("sha256").update(file.bytes).digest("base64url").slice(0, 22)}"`;
-  const caching = { "cache-control": "no-cache", etag: file.tag, vary: "accept-encoding" };
+  file.etag ??= `W/"${createHash("sha256").update(file.bytes).digest("base64url").slice(0, 22)}"`;
+  const caching = { "cache-control": "no-cache", etag: file.etag, vary: "accept-encoding" };
   const headers = { ...securityHeaders, ...caching, "content-type": `${file.type}; charset=utf-8` };
-  if (header("if-none-match") === file.tag) return { status: 304, headers, body: "" };
+  if (header("if-none-match") === file.etag) return { status: 304, headers, body: "" };
   if (!/\bgzip\b/.test(header("accept-encoding") ?? "")) return { status: 200, headers, body: file.bytes };
-  file.packed ??= promisify(gzip)(file.bytes);
-  return { status: 200, headers: { ...headers, "content-encoding": "gzip" }, body: await file.packed };
+  file.gzipped ??= promisify(gzip)(file.bytes);
+  return { status: 200, headers: { ...headers, "content-encoding": "gzip" }, body: await file.gzipped };
 }

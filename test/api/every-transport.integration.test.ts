@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
 import { type Callback, Client, Worker } from "../../src/client.ts";
 import { processName } from "../../src/system/process/process-name.ts";
-import { kronBeside } from "../bin/kron-process.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { until } from "../support/deadline.ts";
 import { quiet } from "../support/quiet.ts";
@@ -21,7 +21,7 @@ let attached: Kron;
 /** Too long for the tag table's compact byte encoding. */
 const manyTags = ["a", ...["x", "y", "z"].map((letter) => letter.repeat(99))];
 
-type Way = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "run" | "nextRuns" | "search">;
+type Transport = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "run" | "nextRuns" | "search">;
 
 test.before(async () => {
   await rig.start();
@@ -30,32 +30,47 @@ test.before(async () => {
 });
 test.after(async () => {
   await attached.shutdown();
-  await rig.end();
+  await rig.dispose();
 });
 
-async function answersOf(way: Way) {
-  const timers = await way.list();
-  const runs = await way.runs();
-  const each = timers.map(async ({ id }) => [await way.status(id), await way.history(id), await way.nextRuns(id, 2)]);
+async function queryAll(transport: Transport) {
+  const timers = await transport.list();
+  const runs = await transport.runs();
+  const each = timers.map(async ({ id }) => [
+    await transport.status(id),
+    await transport.history(id),
+    await transport.nextRuns(id, 2),
+  ]);
   return {
     timers,
     runs,
     each: await Promise.all(each),
-    run: await way.run(runs[0]?.runId ?? ""),
-    filtered: [await way.list({ state: "retrying", prefix: "f", task: "fail" }), await way.runs({ timerId: "null" })],
-    tagged: [await way.list({ tags: ["a"] }), await way.list({ tags: ["a", "b:1"] })].map((found) => found.length),
+    run: await transport.run(runs[0]?.runId ?? ""),
+    filtered: [
+      await transport.list({ state: "retrying", prefix: "f", task: "fail" }),
+      await transport.runs({ timerId: "null" }),
+    ],
+    tagged: [await transport.list({ tags: ["a"] }), await transport.list({ tags: ["a", "b:1"] })].map(
+      (found) => found.length,
+    ),
     found: [
-      (await way.search("scheduled retrying tag:a")).items,
-      (await way.search("tag:a tag:b:1 error:no ab:1")).items,
-      (await way.search("succeeded")).items,
+      (await transport.search("scheduled retrying tag:a")).items,
+      (await transport.search("tag:a tag:b:1 error:no ab:1")).items,
+      (await transport.search("succeeded")).items,
     ],
-    ranges: [await way.history("null", { limit: 1, since: 0 }), await way.history("null", { before: new Date(0) })],
+    ranges: [
+      await transport.history("null", { limit: 1, since: 0 }),
+      await transport.history("null", { before: new Date(0) }),
+    ],
     missing: [
-      await way.status("none"),
-      await codeOf(() => way.history("none")),
-      await codeOf(() => way.runs({ timerId: "none" })),
+      await transport.status("none"),
+      await codeOf(() => transport.history("none")),
+      await codeOf(() => transport.runs({ timerId: "none" })),
     ],
-    wrong: [await codeOf(() => way.list({ stat: "dead" } as object)), await codeOf(() => way.runs("null" as never))],
+    wrong: [
+      await codeOf(() => transport.list({ stat: "dead" } as object)),
+      await codeOf(() => transport.runs("null" as never)),
+    ],
   };
 }
 
@@ -77,12 +92,12 @@ test("every transport returns the same timers, runs and history", async () => {
     await until(async () => (await timers.status("fails"))?.state === "retrying", "the first attempt has failed");
   }
   await Promise.all([worker.shutdown(), working]);
-  const printed = async (...words: string[]) =>
-    JSON.parse((await kronBeside([...words, "--json", "--data-dir", dataDir])).stdout);
-  const { timers: listed } = await printed("timer", "list");
+  const cliJson = async (...args: string[]) =>
+    JSON.parse((await kronAsync([...args, "--json", "--data-dir", dataDir])).stdout);
+  const { timers: listed } = await cliJson("timer", "list");
   using root = new Client(rig.address, { token: adminToken });
   using acme = new Client(rig.address, { token: adminToken, tenant: "acme" });
-  const expected = [await answersOf(attached), await answersOf(attached.tenant("acme"))] as const;
+  const expected = [await queryAll(attached), await queryAll(attached.tenant("acme"))] as const;
   const [own, { timers, runs, each }] = expected;
   equal(
     timers.map(({ id, tenant, state, payload }) => [id, tenant, state, payload]),
@@ -99,7 +114,7 @@ test("every transport returns the same timers, runs and history", async () => {
   equal(own.tagged, [2, 1]);
   equal([runs[0]?.failures[0]?.workerId, (timers[0]?.options.retry || undefined)?.base], ["w", "1h 30m"]);
   is(JSON.stringify(each).includes('"result":null,"workerId":"w"'), true);
-  equal([await answersOf(root), await answersOf(acme)], expected, "over HTTP");
+  equal([await queryAll(root), await queryAll(acme)], expected, "over HTTP");
   const all = [...timers, ...own.timers];
   equal(await root.list({ allTenants: true }), all, "across all tenants");
   equal(listed, JSON.parse(JSON.stringify(all, (_, value) => value ?? null)), "through the CLI");
@@ -108,32 +123,32 @@ test("every transport returns the same timers, runs and history", async () => {
   await attached.checkpoint();
   cpSync(dataDir, copy, { recursive: true, filter: (path) => !/\.(sock|lock|service)$/.test(path) });
   const kron = make({ dataDir: copy });
-  equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "offline");
+  equal([await queryAll(kron), await queryAll(kron.tenant("acme"))], expected, "offline");
   await kron.start();
-  equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "in-process");
+  equal([await queryAll(kron), await queryAll(kron.tenant("acme"))], expected, "in-process");
   await kron.shutdown();
 });
 
 test("records a run's process, log lines, progress and initiator wherever it executes", async () => {
-  const work: Callback = ({ log, progress }) => {
+  const handler: Callback = ({ log, progress }) => {
     log.info("skipped line 17", { token: "hidden", at: new Date(0) });
     progress(1, "all");
   };
   const embedded = make();
   await embedded.start();
-  const worker = new Worker(rig.address, { token: adminToken, logger: quiet }).task("remote", work);
+  const worker = new Worker(rig.address, { token: adminToken, logger: quiet }).task("remote", handler);
   const working = worker.run();
   using client = new Client(rig.address, { token: adminToken, tenant: "facts" });
-  for (const kron of [embedded, attached]) kron.task("local", work);
-  const ways = [
+  for (const kron of [embedded, attached]) kron.task("local", handler);
+  const transports = [
     [embedded, "local", /^ada$/],
     [attached.tenant("facts"), "local", /^ada$/],
     [client, "remote", /^token \S+ for ada$/],
   ] as const;
-  for (const [way, task, by] of ways) {
-    await (way as Client).schedule(task, { task, every: "1h" });
-    await (await (way as Client).trigger(task, { by: "ada" })).finished();
-    const { entry } = (await way.search({ task, text: "LINE 17" })).items[0] ?? {};
+  for (const [transport, task, by] of transports) {
+    await (transport as Client).schedule(task, { task, every: "1h" });
+    await (await (transport as Client).trigger(task, { by: "ada" })).finished();
+    const { entry } = (await transport.search({ task, text: "LINE 17" })).items[0] ?? {};
     equal(entry?.process, processName());
     equal(
       [entry?.log?.map(({ message }) => message), entry?.progress],
@@ -150,27 +165,33 @@ test("update() changes only the given options on every transport", async () => {
   const embedded = make();
   await embedded.start();
   using client = new Client(rig.address, { token: adminToken, tenant: "client" });
-  const ways = [embedded, embedded.tenant("own"), attached.tenant("socket"), client];
-  for (const way of ways) {
+  const transports = [embedded, embedded.tenant("own"), attached.tenant("socket"), client];
+  for (const transport of transports) {
     const first = { task: "mail", cron: "0 9 1 1 *", timezone: "Asia/Tokyo", timeout: "5s", payload: 1 };
-    await (way as Client).schedule("t", { ...first, retry: { base: "2s" } });
-    await way.update("t", { cron: "0 10 1 1 *", timeout: null, maxAttempts: 7, grace: undefined });
-    const { options, payload } = await way.update("t", { retry: { backoff: "fixed" } });
+    await (transport as Client).schedule("t", { ...first, retry: { base: "2s" } });
+    await transport.update("t", { cron: "0 10 1 1 *", timeout: null, maxAttempts: 7, grace: undefined });
+    const { options, payload } = await transport.update("t", { retry: { backoff: "fixed" } });
     const { maxAttempts, base, backoff } = options.retry || {};
     equal([options.cron, options.timezone, options.timeout, payload], ["0 10 1 1 *", "Asia/Tokyo", undefined, 1]);
     equal([maxAttempts, base, backoff], [7, "2s", "fixed"]);
-    const once = await way.update("t", { at: new Date("2090-01-01"), jitter: "1h", payload: null });
-    const again = await way.update("t", { timeout: "1m" });
+    const once = await transport.update("t", { at: new Date("2090-01-01"), jitter: "1h", payload: null });
+    const again = await transport.update("t", { timeout: "1m" });
     equal([again.options.at, again.nextRunAtMs, again.payload], ["2090-01-01T00:00:00.000Z", once.nextRunAtMs, null]);
-    const refusals = [await codeOf(() => way.update("t", { task: null })), await codeOf(() => way.update("none", {}))];
-    is(await codeOf(() => way.update("t", { http: { url: "http://a/", body: new Date() } })), "KRON_PAYLOAD_INVALID");
-    await way.cancel("t");
+    const errorCodes = [
+      await codeOf(() => transport.update("t", { task: null })),
+      await codeOf(() => transport.update("none", {})),
+    ];
     is(
-      await codeOf(() => (way as Client).schedule("t", { task: "t", after: 0, tags: "a" as never })),
+      await codeOf(() => transport.update("t", { http: { url: "http://a/", body: new Date() } })),
+      "KRON_PAYLOAD_INVALID",
+    );
+    await transport.cancel("t");
+    is(
+      await codeOf(() => (transport as Client).schedule("t", { task: "t", after: 0, tags: "a" as never })),
       "KRON_OPTION_INVALID",
     );
-    refusals.push(await codeOf(() => way.update("t", { timeout: "1s" })));
-    equal(refusals, ["KRON_OPTION_INVALID", "KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE"]);
+    errorCodes.push(await codeOf(() => transport.update("t", { timeout: "1s" })));
+    equal(errorCodes, ["KRON_OPTION_INVALID", "KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE"]);
   }
   await embedded.shutdown();
 });
@@ -180,12 +201,12 @@ test("changeSelection() affects only the caller's tenant on every transport", as
   await embedded.start();
   using client = new Client(rig.address, { token: adminToken, tenant: "many" });
   using root = new Client(rig.address, { token: adminToken });
-  const ways = [embedded, embedded.tenant("own"), attached.tenant("more"), client, root];
-  for (const way of ways)
-    for (const id of ["s:1", "s:2"]) await (way as Client).schedule(id, { task: "t", every: "1h" });
-  for (const way of ways) {
-    await way.pause("s:2");
-    equal(await way.changeSelection("pause", { prefix: "s:" }), {
+  const transports = [embedded, embedded.tenant("own"), attached.tenant("more"), client, root];
+  for (const transport of transports)
+    for (const id of ["s:1", "s:2"]) await (transport as Client).schedule(id, { task: "t", every: "1h" });
+  for (const transport of transports) {
+    await transport.pause("s:2");
+    equal(await transport.changeSelection("pause", { prefix: "s:" }), {
       action: "pause",
       isDryRun: false,
       matchedCount: 2,
@@ -196,13 +217,16 @@ test("changeSelection() affects only the caller's tenant on every transport", as
         { timerId: "s:2", changed: false, reason: "Already paused" },
       ],
     });
-    is(await codeOf(() => way.changeSelection("cancel", { ids: ["many␟s:1"] })), "KRON_TIMER_NOT_FOUND");
+    is(await codeOf(() => transport.changeSelection("cancel", { ids: ["many␟s:1"] })), "KRON_TIMER_NOT_FOUND");
     for (const selection of [{}, { all: false }, { prefix: "" }, { prefix: "", all: true }, { tags: [], prefix: "s:" }])
-      is(await codeOf(() => way.changeSelection("cancel", selection)), "KRON_OPTION_INVALID");
-    is(await codeOf(() => way.changeSelection("cancel", { prefix: "s:", task: null as never })), "KRON_OPTION_INVALID");
+      is(await codeOf(() => transport.changeSelection("cancel", selection)), "KRON_OPTION_INVALID");
+    is(
+      await codeOf(() => transport.changeSelection("cancel", { prefix: "s:", task: null as never })),
+      "KRON_OPTION_INVALID",
+    );
   }
   await embedded.shutdown();
-  const resume = (...words: string[]) => kronBeside(["timer", "resume", ...words, "--data-dir", dataDir]);
+  const resume = (...args: string[]) => kronAsync(["timer", "resume", ...args, "--data-dir", dataDir]);
   is((await resume("--prefix", "")).exitCode, 2);
   equal((await resume("s:1", "many␟s:1")).stdout, "s:1: resumed\nmany␟s:1: resumed\n2 timers resumed\n");
   const { stdout } = await resume("--state", "paused", "--limit", "1", "--dry-run");
@@ -231,14 +255,14 @@ test("the kron: ID prefix is reserved on every transport", async () => {
   is(await codeOf(() => embedded.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");
   await embedded.start();
   using client = new Client(rig.address, { token: adminToken, tenant: "reserved" });
-  for (const way of [embedded, attached.tenant("reserved"), client] as Client[]) {
+  for (const transport of [embedded, attached.tenant("reserved"), client] as Client[]) {
     // Generated IDs normally start with the task name, but these names would make an invalid ID.
-    for (const task of ["kron", "kron:x", "a␟b"]) match((await way.enqueue(task)).timerId, /^job:/);
-    is(await codeOf(() => way.enqueue("kron", null, { id })), "KRON_ID_INVALID");
-    is(await codeOf(() => way.enqueue([{ task: "other", id }])), "KRON_ID_INVALID");
-    is(await codeOf(() => way.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");
+    for (const task of ["kron", "kron:x", "a␟b"]) match((await transport.enqueue(task)).timerId, /^job:/);
+    is(await codeOf(() => transport.enqueue("kron", null, { id })), "KRON_ID_INVALID");
+    is(await codeOf(() => transport.enqueue([{ task: "other", id }])), "KRON_ID_INVALID");
+    is(await codeOf(() => transport.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");
   }
-  is((await kronBeside(["timer", "add", id, "--after", "1h", "--task", "t", "--data-dir", dataDir])).exitCode, 2);
+  is((await kronAsync(["timer", "add", id, "--after", "1h", "--task", "t", "--data-dir", dataDir])).exitCode, 2);
 
   embedded.task("fail", { retry: false, onDead: "refund" }, () => Promise.reject(new Error("declined")));
   await (await embedded.enqueue("fail")).finished();
@@ -248,8 +272,8 @@ test("the kron: ID prefix is reserved on every transport", async () => {
   const exported = join(rig.directory, "reserved.jsonl");
   const line = { kind: "timer", id, options: { task: "refund", after: "1h" } };
   writeFileSync(exported, `{"kind":"export","format":1}\n${JSON.stringify(line)}\n`);
-  is((await kronBeside(["import", exported, "--data-dir", stateDir])).exitCode, 0);
-  match((await kronBeside(["timer", "list", "--data-dir", stateDir])).stdout, `imported:${id}`);
+  is((await kronAsync(["import", exported, "--data-dir", stateDir])).exitCode, 0);
+  match((await kronAsync(["timer", "list", "--data-dir", stateDir])).stdout, `imported:${id}`);
   await embedded.shutdown();
 });
 

@@ -1,13 +1,13 @@
 import * as assert from "uvu/assert";
 import { suite } from "../support/suite.ts";
-import { parsedCommand } from "./command-tree.ts";
+import { resolveCommand } from "./command-tree.ts";
 
 const test = suite("command aliases");
 
 test("accepts Kron for Python's command names", () => {
   const lines = ["job list", "job status a", "job history a", "log compact", "timer rm a", "top"];
   assert.equal(
-    lines.map((line) => parsedCommand(line.split(" "))),
+    lines.map((line) => resolveCommand(line.split(" "))),
     ["timer list", "timer status", "timer history", "journal compact", "timer cancel", "tui"].map(
       (name) => `kron ${name}`,
     ),

@@ -10,7 +10,7 @@ import { quiet } from "../support/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 
 const [dataDir = "", snapshot = "auto"] = process.argv.slice(2);
-const timersMax = 5_000;
+const maxTimers = 5_000;
 const runtime = new Kron({
   dataDir,
   logger: quiet,
@@ -27,8 +27,8 @@ await runtime.schedule(
 await runtime.schedule("endless", { after: "1ms" }, () => new Promise(() => undefined));
 await runtime.start();
 for (let n = 1; ; n++) {
-  const id = `n-${((n - 1) % timersMax) + 1}`;
+  const id = `n-${((n - 1) % maxTimers) + 1}`;
   await runtime.schedule(id, { every: "1h", payload: { n, text: "y".repeat(n % 500) } }, () => undefined);
   // Print rarely enough that unread output fits in the pipe buffer.
-  if (n % 50 === 0) writeSync(1, `${Math.min(n, timersMax)}\n`);
+  if (n % 50 === 0) writeSync(1, `${Math.min(n, maxTimers)}\n`);
 }

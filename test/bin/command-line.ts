@@ -9,7 +9,7 @@ import * as assert from "uvu/assert";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { filesBelow } from "../support/copy-directory.ts";
+import { filesUnder } from "../support/copy-directory.ts";
 import { quiet } from "../support/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
@@ -33,7 +33,7 @@ let batch: KronBatch | undefined;
 export function kron(args: readonly string[], env: Readonly<Record<string, string>> = {}, input = ""): Result {
   if (input === "") {
     batch ??= new KronBatch();
-    return batch.runNow(args, env);
+    return batch.runSync(args, env);
   }
   const { KRON_HOME: _home, FORCE_COLOR: _force, NO_COLOR: _no, ...rest } = process.env;
   const { path, variables } = programFor(args);
@@ -46,7 +46,7 @@ export function kron(args: readonly string[], env: Readonly<Record<string, strin
   return { exitCode: status, stdout, stderr };
 }
 
-const watched = new Set<string>();
+const instrumentedCommands = new Set<string>();
 
 /**
  * Picks the build and environment for a command. Coverage doubles a command's run time, so only the first use of each combination of
@@ -54,8 +54,8 @@ const watched = new Set<string>();
  */
 export function programFor(args: readonly string[]): { readonly path: string; readonly variables: NodeJS.ProcessEnv } {
   const kind = args.filter((arg) => /^[a-z-]+$/.test(arg)).join(" ");
-  if (watched.has(kind)) return { path: shippedPath, variables: { NODE_V8_COVERAGE: undefined } };
-  watched.add(kind);
+  if (instrumentedCommands.has(kind)) return { path: shippedPath, variables: { NODE_V8_COVERAGE: undefined } };
+  instrumentedCommands.add(kind);
   return { path: programPath, variables: {} };
 }
 
@@ -68,23 +68,23 @@ export function kronJson(args: readonly string[], exitCode = 0): Record<string, 
   return value;
 }
 
-const made: string[] = [];
+const scratchDirectories: string[] = [];
 
 /** Creates a temporary directory that's removed when the process exits. */
 export function scratchDirectory(): string {
-  if (made.length === 0) {
+  if (scratchDirectories.length === 0) {
     process.on("exit", () => {
-      for (const path of made) rmSync(path, { recursive: true, force: true });
+      for (const path of scratchDirectories) rmSync(path, { recursive: true, force: true });
     });
   }
   const path = mkdtempSync(join(tmpdir(), "kron-cli-"));
-  made.push(path);
+  scratchDirectories.push(path);
   return path;
 }
 
 /** Captures a directory's contents and metadata, to prove that a command didn't modify it. */
 export function fingerprint(directory: string): object {
-  const files = filesBelow(directory).map((name) => {
+  const files = filesUnder(directory).map((name) => {
     const path = join(directory, name);
     const { mtimeMs, ctimeMs, mode, size } = statSync(path);
     return {
@@ -101,7 +101,7 @@ export function fingerprint(directory: string): object {
 }
 
 /** A disk that completes syncs within a few event loop iterations, so the virtual clock waits for them. */
-export const promptDisk: Disk = {
+export const fastSyncDisk: Disk = {
   ...nodeDisk,
   syncData(file, done) {
     nodeDisk.syncDataNow(file);
@@ -110,13 +110,13 @@ export const promptDisk: Disk = {
 };
 
 /** The `--now` value to use with `exampleDirectory`, whose last write is at 2026-03-30T01:30:00Z. */
-export const lookedAt = "2026-03-30T02:00:00Z";
+export const exampleNow = "2026-03-30T02:00:00Z";
 
 /** Creates a data directory with six timers and 27.5 hours of history, spanning Riga's spring DST transition. */
 export async function exampleDirectory(): Promise<string> {
   const dataDir = join(scratchDirectory(), "data");
   const clock = new VirtualClock("2026-03-28T22:00:00Z");
-  const runtime = new Kron({ dataDir, clock, disk: promptDisk, logger: quiet });
+  const runtime = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet });
   const payload = { count: 1n, bytes: new Uint8Array([104, 105]), text: "ü\u202e" };
   await runtime.schedule("nightly", { cron: "30 3 * * *", timezone: "Europe/Riga", payload }, () => "ok");
   await runtime.schedule("flaky", { every: "10h", overlap: "skip", retry: { maxAttempts: 2 } }, () => {

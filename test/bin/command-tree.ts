@@ -1,30 +1,30 @@
 /** Helpers to walk the CLI's command tree, and to parse command lines without executing them. */
 
 import type { KronCommand } from "../../bin/command.ts";
-import { makeProgram } from "../../bin/program.ts";
+import { createProgram } from "../../bin/program.ts";
 
 /** Returns every visible command by its full path, starting with the root. */
-export function allCommands(program: KronCommand = makeProgram()): Map<string, KronCommand> {
+export function allCommands(program: KronCommand = createProgram()): Map<string, KronCommand> {
   const found = new Map<string, KronCommand>();
   const visit = (command: KronCommand): void => {
     found.set(command.path, command);
-    for (const one of command.createHelp().visibleCommands(command)) visit(one as KronCommand);
+    for (const subcommand of command.createHelp().visibleCommands(command)) visit(subcommand as KronCommand);
   };
   visit(program);
   return found;
 }
 
 /** Returns the path of the command that `words` resolves to. Throws the same usage errors as the CLI. */
-export function parsedCommand(words: readonly string[]): string {
-  const program = makeProgram();
+export function resolveCommand(words: readonly string[]): string {
+  const program = createProgram();
   let reached: KronCommand | undefined;
   for (const command of allCommands(program).values()) {
     command.configureOutput({ writeErr: () => undefined, outputError: () => undefined });
     // Command groups get no action, so they still require a subcommand.
-    const isNoun = command.commands.length > 0 && command.registeredArguments.length === 0;
-    if (isNoun) continue;
-    command.action((...given: unknown[]) => {
-      reached = given.at(-1) as KronCommand;
+    const isGroup = command.commands.length > 0 && command.registeredArguments.length === 0;
+    if (isGroup) continue;
+    command.action((...args: unknown[]) => {
+      reached = args.at(-1) as KronCommand;
     });
   }
   program.parse(words, { from: "user" });

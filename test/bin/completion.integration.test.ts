@@ -56,7 +56,7 @@ function inShell(name: string, title: string, body: () => void | Promise<void>, 
 }
 
 /** Returns bash's completions for each line, using a single bash process. */
-function bashOffers(lines: readonly string[]): string[][] {
+function bashCompletions(lines: readonly string[]): string[][] {
   const script = `source "$HOME/kron.bash"
 for COMP_LINE in "$@"; do
   COMP_POINT=\${#COMP_LINE} COMPREPLY=()
@@ -74,19 +74,22 @@ done`;
   return blocks.map((block) => block.split("\n").filter((line) => line !== ""));
 }
 
-type Case = readonly [line: string, offers: readonly string[]];
+type Case = readonly [line: string, completions: readonly string[]];
 
 /** Asserts the completions for each line. Completion gives up when `kron` takes more than two seconds, so mismatches are retried. */
-async function expectOffers(ask: (lines: readonly string[]) => string[][], expected: readonly Case[]): Promise<void> {
-  const first = ask(expected.map(([line]) => line));
-  const textOf = (offers: readonly string[]): string => [...offers].sort().join("\n");
-  for (const [index, [line, wanted]] of expected.entries()) {
-    let offers = first[index] ?? [];
-    const look = (): boolean => {
-      if (textOf(offers) !== textOf(wanted)) [offers = []] = ask([line]);
-      return textOf(offers) === textOf(wanted);
+async function expectCompletions(
+  getCompletions: (lines: readonly string[]) => string[][],
+  expected: readonly Case[],
+): Promise<void> {
+  const first = getCompletions(expected.map(([line]) => line));
+  const textOf = (completions: readonly string[]): string => [...completions].sort().join("\n");
+  for (const [index, [line, expectedWords]] of expected.entries()) {
+    let completions = first[index] ?? [];
+    const isComplete = (): boolean => {
+      if (textOf(completions) !== textOf(expectedWords)) [completions = []] = getCompletions([line]);
+      return textOf(completions) === textOf(expectedWords);
     };
-    await until(look, () => `${line} completes to ${wanted.join()} (got ${offers.join()})`);
+    await until(isComplete, () => `${line} completes to ${expectedWords.join()} (got ${completions.join()})`);
   }
 }
 
@@ -111,7 +114,7 @@ const cases: readonly Case[] = [
 ];
 
 inShell("bash", "completes commands, options, option values, and IDs", () =>
-  expectOffers(bashOffers, [
+  expectCompletions(bashCompletions, [
     ...cases,
     // bash starts a new word after the equals sign.
     ["kron timer list --state=dea", ["dead"]],
@@ -120,7 +123,7 @@ inShell("bash", "completes commands, options, option values, and IDs", () =>
 );
 
 inShell("bash", "matches quoted IDs and keeps the word's quoting style", () =>
-  expectOffers(bashOffers, [
+  expectCompletions(bashCompletions, [
     ["kron timer status it", ['it\\\'s\\ \\$HOME\\ \\"x\\"\\ \\`y\\`']],
     ["kron timer status 'it", ["it'\\''s $HOME \"x\" `y`"]],
     ['kron timer status "it', ['it\'s \\$HOME \\"x\\" \\`y\\`']],
@@ -137,7 +140,7 @@ inShell("bash", "matches quoted IDs and keeps the word's quoting style", () =>
 );
 
 /** Returns fish's completions for each line. */
-function fishOffers(lines: readonly string[]): string[][] {
+function fishCompletions(lines: readonly string[]): string[][] {
   const script = `source $HOME/kron.fish\nfor line in $argv\ncomplete -C $line\necho .\nend`;
   const { status, stdout, stderr } = spawnSync("fish", ["--no-config", "-c", script, ...lines], {
     env,
@@ -155,7 +158,7 @@ function fishOffers(lines: readonly string[]): string[][] {
 }
 
 inShell("fish", "completes commands, options, option values, and IDs", () =>
-  expectOffers(fishOffers, [
+  expectCompletions(fishCompletions, [
     ...cases,
     ["kron timer list --state=dea", ["--state=dead"]],
     ["kron timer status it", ['it\'s $HOME "x" `y`']],
@@ -171,7 +174,7 @@ async function typeInto(shell: string, args: readonly string[], setup: string): 
   const complete = async (text: string, pattern: RegExp): Promise<void> => {
     terminal.type(text);
     let pressedMs = Number.NEGATIVE_INFINITY;
-    const look = (): boolean => {
+    const isComplete = (): boolean => {
       if (pattern.test(terminal.screen)) return true;
       if (performance.now() - pressedMs > 4_000) {
         terminal.press("Tab");
@@ -179,7 +182,7 @@ async function typeInto(shell: string, args: readonly string[], setup: string): 
       }
       return false;
     };
-    await until(look, () => `${pattern} appears in\n${terminal.screen}`);
+    await until(isComplete, () => `${pattern} appears in\n${terminal.screen}`);
   };
   const enter = async (text: string, pattern: RegExp): Promise<void> => {
     await terminal.shows(/ready> *$/m);
@@ -260,20 +263,20 @@ inShell(
 
 test("never prints errors or modifies the data directory, even for invalid input", () => {
   const before = fingerprint(dataDir);
-  const offers = (...args: string[]): string[] => {
+  const completions = (...args: string[]): string[] => {
     const { exitCode, stdout, stderr } = kron(["__complete", "fish", "--", "kron", ...args]);
     assert.equal([exitCode, stderr], [0, ""], args.join(" "));
     return stdout.split("\n").filter((line) => line !== "");
   };
   const at = ["--data-dir", dataDir];
-  assert.equal(offers("timer", "status", ...at, "nightly-"), ["timers", "nightly-report\tscheduled"]);
-  assert.equal(offers("run", "list", ...at, "--timer", "-"), ["timers", "-dash\tscheduled"]);
-  assert.equal(offers("run", "cancel", ...at, ""), ["runs"]);
-  assert.equal(offers("run", "logs", "nightly", ...at, "--run", ""), ["logs"]);
-  assert.equal(offers("timer", "frobnicate", ...at, ""), ["anything"]);
-  assert.equal(offers("timer", "status", "--data-dir", join(home, "nowhere"), ""), ["timers"]);
-  assert.equal(offers("timer", "status", `--data-dir=${programPath}`, ""), ["timers"]);
-  assert.equal(offers("timer", "add", "x", "--every", "1h", "--", "ba"), ["files"]);
+  assert.equal(completions("timer", "status", ...at, "nightly-"), ["timers", "nightly-report\tscheduled"]);
+  assert.equal(completions("run", "list", ...at, "--timer", "-"), ["timers", "-dash\tscheduled"]);
+  assert.equal(completions("run", "cancel", ...at, ""), ["runs"]);
+  assert.equal(completions("run", "logs", "nightly", ...at, "--run", ""), ["logs"]);
+  assert.equal(completions("timer", "frobnicate", ...at, ""), ["anything"]);
+  assert.equal(completions("timer", "status", "--data-dir", join(home, "nowhere"), ""), ["timers"]);
+  assert.equal(completions("timer", "status", `--data-dir=${programPath}`, ""), ["timers"]);
+  assert.equal(completions("timer", "add", "x", "--every", "1h", "--", "ba"), ["files"]);
   assert.not(existsSync(join(home, "nowhere")));
   assert.equal(fingerprint(dataDir), before);
 });
@@ -281,11 +284,11 @@ test("never prints errors or modifies the data directory, even for invalid input
 test("completes timer and run IDs from a live runtime", async () => {
   const live = join(scratchDirectory(), "data");
   runtime = await startRuntime(live);
-  const asked = (...args: string[]): string =>
+  const complete = (...args: string[]): string =>
     kron(["__complete", "fish", "--", "kron", "--data-dir", live, ...args]).stdout;
-  assert.is(asked("timer", "status", "fl"), "timers\nflaky\tscheduled\n");
+  assert.is(complete("timer", "status", "fl"), "timers\nflaky\tscheduled\n");
   assert.is(kron(["timer", "trigger", "endless", "--data-dir", live]).exitCode, 0);
-  assert.match(asked("run", "cancel", "run_"), /^run_\w+\trunning \(endless\)\n/m);
+  assert.match(complete("run", "cancel", "run_"), /^run_\w+\trunning \(endless\)\n/m);
 });
 
 test.run();

@@ -11,7 +11,7 @@ const test = suite("files from another data directory");
 
 type SnapshotKind = "lmdb" | "file";
 
-const refusals = ["KRON_SNAPSHOT_FOREIGN", "KRON_JOURNAL_CORRUPT"];
+const rejectionCodes = ["KRON_SNAPSHOT_FOREIGN", "KRON_JOURNAL_CORRUPT"];
 const names = { lmdb: "kron.snapshot", file: "kron.snapshot.pages" } as const;
 const directories = new Map<string, string>();
 
@@ -89,13 +89,13 @@ function filesOf(dataDir: string): string[] {
     .sort();
 }
 
-async function assertRefused(dataDir: string, what: string, codes = refusals): Promise<void> {
+async function assertRejected(dataDir: string, label: string, codes = rejectionCodes): Promise<void> {
   const before = filesOf(dataDir);
   const code = await startCode(dataDir);
-  assert.ok(codes.includes(code), `${what}: ${code}`);
-  assert.equal(filesOf(dataDir), before, what);
+  assert.ok(codes.includes(code), `${label}: ${code}`);
+  assert.equal(filesOf(dataDir), before, label);
   const doctor = kron(["doctor", "--data-dir", dataDir]);
-  assert.is(doctor.exitCode, 6, `${what}: ${doctor.stdout}${doctor.stderr}`);
+  assert.is(doctor.exitCode, 6, `${label}: ${doctor.stdout}${doctor.stderr}`);
 }
 
 test.before(async () => {
@@ -113,14 +113,14 @@ for (const kind of ["lmdb", "file"] as const) {
   test(`rejects a foreign ${kind} snapshot`, async () => {
     const dataDir = copyOf(kind, "ours");
     copyFileSync(join(copyOf(kind, "theirs"), name), join(dataDir, name));
-    await assertRefused(dataDir, name);
+    await assertRejected(dataDir, name);
   });
 
   test(`rejects a foreign ${kind} snapshot in a directory that has none of its own`, async () => {
     const dataDir = copyOf(kind, "ours");
     for (const file of [name, `${name}.1`]) rmSync(join(dataDir, file));
     copyFileSync(join(copyOf(kind, "theirs"), name), join(dataDir, name));
-    await assertRefused(dataDir, name);
+    await assertRejected(dataDir, name);
   });
 
   test(`rejects or ignores a foreign snapshot from the other backend next to our ${kind} snapshot`, async () => {
@@ -129,8 +129,8 @@ for (const kind of ["lmdb", "file"] as const) {
     copyFileSync(join(copyOf(other, "theirs"), names[other]), join(dataDir, names[other]));
     const code = await startCode(dataDir);
     // If it isn't newer than ours, it's ignored and then replaced at the next checkpoint.
-    assert.ok([...refusals, "none"].includes(code), code);
-    if (code === "none") assert.is(await timersOf(dataDir), 800);
+    assert.ok([...rejectionCodes, "none"].includes(code), code);
+    if (code === "none") assert.is(await countTimers(dataDir), 800);
   });
 
   test(`never falls back to a foreign older ${kind} snapshot`, async () => {
@@ -139,16 +139,16 @@ for (const kind of ["lmdb", "file"] as const) {
     const damaged = copyOf(kind, "ours");
     copyDirectory(dataDir, damaged);
     writeFileSync(join(damaged, name), "not a snapshot at all");
-    await assertRefused(damaged, `${name}.1`, ["KRON_SNAPSHOT_CORRUPT"]);
+    await assertRejected(damaged, `${name}.1`, ["KRON_SNAPSHOT_CORRUPT"]);
     const report = kron(["doctor", "--data-dir", dataDir]);
     assert.is(report.exitCode, 6, report.stdout);
     assert.match(report.stdout, /older-snapshot-foreign/);
     assert.is(await startCode(dataDir), "none");
-    assert.is(await timersOf(dataDir), 800);
+    assert.is(await countTimers(dataDir), 800);
   });
 }
 
-async function timersOf(dataDir: string): Promise<number> {
+async function countTimers(dataDir: string): Promise<number> {
   const started = runtime(dataDir);
   await started.start();
   const count = (await started.list()).length;
@@ -159,7 +159,7 @@ async function timersOf(dataDir: string): Promise<number> {
 test("rejects a foreign active segment", async () => {
   const dataDir = copyOf("lmdb", "ours");
   copyFileSync(join(copyOf("lmdb", "theirs"), "kron.aof"), join(dataDir, "kron.aof"));
-  await assertRefused(dataDir, "kron.aof");
+  await assertRejected(dataDir, "kron.aof");
 });
 
 test("rejects a foreign sealed segment if startup has to read it", async () => {
@@ -173,17 +173,17 @@ test("rejects a foreign sealed segment if startup has to read it", async () => {
     const older = copyOf("lmdb", "ours");
     copyDirectory(dataDir, older);
     writeFileSync(join(older, "kron.snapshot"), "not a snapshot at all");
-    await assertRefused(older, `${name} after the older snapshot`);
+    await assertRejected(older, `${name} after the older snapshot`);
     codes.push(await startCode(dataDir));
   }
-  assert.ok(refusals.includes(codes.at(-1) ?? ""), codes.join(" "));
+  assert.ok(rejectionCodes.includes(codes.at(-1) ?? ""), codes.join(" "));
   assert.is(codes[0], "none");
 });
 
 test("rejects a foreign sync marker", async () => {
   const dataDir = copyOf("lmdb", "ours");
   copyFileSync(join(copyOf("lmdb", "theirs"), "kron.sync"), join(dataDir, "kron.sync"));
-  await assertRefused(dataDir, "kron.sync");
+  await assertRejected(dataDir, "kron.sync");
 });
 
 test("rejects an entire foreign journal paired with our snapshot", async () => {
@@ -193,14 +193,14 @@ test("rejects an entire foreign journal paired with our snapshot", async () => {
   for (const file of ["kron.aof", "kron.sync", ...sealedOf(theirs)]) {
     copyFileSync(join(theirs, file), join(dataDir, file));
   }
-  await assertRefused(dataDir, "journal");
+  await assertRejected(dataDir, "journal");
 });
 
 test("rejects a foreign snapshot with no journal", async () => {
   const theirs = copyOf("lmdb", "theirs");
   for (const file of readdirSync(theirs)) if (file !== "kron.snapshot") rmSync(join(theirs, file));
   assert.ok(existsSync(join(theirs, "kron.snapshot")));
-  assert.ok(refusals.includes(await startCode(theirs)));
+  assert.ok(rejectionCodes.includes(await startCode(theirs)));
 });
 
 test.run();

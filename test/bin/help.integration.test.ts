@@ -1,9 +1,9 @@
 import * as assert from "uvu/assert";
-import { wrappedCommand } from "../../bin/help.ts";
-import { makeProgram } from "../../bin/program.ts";
+import { wrapCommandLine } from "../../bin/help.ts";
+import { createProgram } from "../../bin/program.ts";
 import { suite } from "../support/suite.ts";
 import { kron } from "./command-line.ts";
-import { allCommands, parsedCommand, shellWords } from "./command-tree.ts";
+import { allCommands, resolveCommand, shellWords } from "./command-tree.ts";
 
 const test = suite("CLI help");
 const commands = allCommands();
@@ -17,25 +17,27 @@ test("every command and option has a description", () => {
 });
 
 test("every command has at least one example that invokes it", () => {
-  for (const [path, { examples, commands: within }] of commands) {
+  for (const [path, { examples, commands: subcommands }] of commands) {
     assert.ok(examples.length > 0, path);
     for (const { line, does } of examples) {
       assert.ok(does.length > 5, path);
       const reached = shellWords(line)
         .filter(([program]) => program === "kron")
-        .map(([, ...words]) => parsedCommand(words));
+        .map(([, ...words]) => resolveCommand(words));
       assert.ok(reached.length > 0, line);
-      const isOwn = reached.some((one) => one === path || (within.length > 0 && one.startsWith(`${path} `)));
+      const isOwn = reached.some(
+        (resolved) => resolved === path || (subcommands.length > 0 && resolved.startsWith(`${path} `)),
+      );
       assert.ok(isOwn, `${line} is an example for ${path}, but resolves to ${reached}`);
     }
   }
 });
 
 test("the example check catches invalid command lines", () => {
-  assert.throws(() => parsedCommand(["timer", "lst"]), /Unknown command: kron timer lst/);
-  assert.throws(() => parsedCommand(["timer", "list", "--stat", "dead"]), /Unknown option: --stat/);
-  assert.throws(() => parsedCommand(["timer", "status"]), /Missing required argument/);
-  assert.is(parsedCommand(["timer", "rm", "a"]), "kron timer cancel");
+  assert.throws(() => resolveCommand(["timer", "lst"]), /Unknown command: kron timer lst/);
+  assert.throws(() => resolveCommand(["timer", "list", "--stat", "dead"]), /Unknown option: --stat/);
+  assert.throws(() => resolveCommand(["timer", "status"]), /Missing required argument/);
+  assert.is(resolveCommand(["timer", "rm", "a"]), "kron timer cancel");
   assert.equal(shellWords("a 'b c' | kron \"d\" > e"), [
     ["a", "b c"],
     ["kron", "d"],
@@ -67,15 +69,15 @@ test("wrapping an example doesn't change the command", () => {
   for (const { examples } of commands.values()) {
     for (const { line } of examples) {
       for (const width of [30, 50, 80]) {
-        assert.equal(shellWords(wrappedCommand(line, width).join("\n")), shellWords(line), `${width}: ${line}`);
+        assert.equal(shellWords(wrapCommandLine(line, width).join("\n")), shellWords(line), `${width}: ${line}`);
       }
     }
   }
 });
 
 test("commands are grouped and listed before the options", () => {
-  const help = makeProgram().helpInformation();
-  const places = [
+  const help = createProgram().helpInformation();
+  const positions = [
     "Get started:",
     "Timers and jobs:",
     "Monitoring:",
@@ -88,10 +90,10 @@ test("commands are grouped and listed before the options", () => {
     "Examples:",
     "Exit codes:",
   ].map((title) => help.indexOf(`\n${title}\n`));
-  assert.ok(places.every((place) => place > 0));
+  assert.ok(positions.every((position) => position > 0));
   assert.equal(
-    places,
-    [...places].sort((a, b) => a - b),
+    positions,
+    [...positions].sort((a, b) => a - b),
   );
   assert.not.match(help, /\nCommands:/, "every command has a group");
 });

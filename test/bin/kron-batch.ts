@@ -35,20 +35,20 @@ export interface BatchRequest {
 }
 
 /** The file descriptors on which the child reads requests and writes exit codes. */
-export const requestsFile = 3;
-export const answersFile = 4;
+export const requestFd = 3;
+export const responseFd = 4;
 
-const answerBytesMax = 16;
+const maxResponseBytes = 16;
 
 /** Runs one command at a time in a lazily started child process, which exits with this one. */
 export class KronBatch {
   readonly #directory = mkdtempSync(join(tmpdir(), "kron-batch-"));
-  readonly #answer = Buffer.alloc(answerBytesMax);
-  #pipes: { readonly requests: number; readonly answers: number } | undefined;
+  readonly #response = Buffer.alloc(maxResponseBytes);
+  #pipes: { readonly requests: number; readonly responses: number } | undefined;
 
   constructor() {
-    const made = spawnSync("mkfifo", [this.#path("requests"), this.#path("answers")]);
-    if (made.status !== 0) throw new Error(`Cannot create named pipes: ${made.error ?? made.stderr}`);
+    const mkfifo = spawnSync("mkfifo", [this.#path("requests"), this.#path("answers")]);
+    if (mkfifo.status !== 0) throw new Error(`Cannot create named pipes: ${mkfifo.error ?? mkfifo.stderr}`);
     process.once("exit", () => {
       this.end();
       rmSync(this.#directory, { recursive: true, force: true });
@@ -57,14 +57,14 @@ export class KronBatch {
 
   /** Runs a command without blocking this process. */
   async run(args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Result> {
-    const answers = this.#ask({ args, env });
-    const { bytesRead } = await promisify(read)(answers, this.#answer, 0, answerBytesMax, null);
+    const responses = this.#send({ args, env });
+    const { bytesRead } = await promisify(read)(responses, this.#response, 0, maxResponseBytes, null);
     return this.#result(bytesRead);
   }
 
   /** Runs a command, blocking this process until it finishes. */
-  runNow(args: readonly string[], env: Readonly<Record<string, string>> = {}): Result {
-    return this.#result(readSync(this.#ask({ args, env }), this.#answer));
+  runSync(args: readonly string[], env: Readonly<Record<string, string>> = {}): Result {
+    return this.#result(readSync(this.#send({ args, env }), this.#response));
   }
 
   /** Stops the child process. The next command starts a new one. */
@@ -72,20 +72,20 @@ export class KronBatch {
     if (this.#pipes === undefined) return;
     closeSync(this.#pipes.requests);
     // Wait for the child to exit, since it may still be writing coverage data.
-    while (readSync(this.#pipes.answers, this.#answer) > 0);
-    closeSync(this.#pipes.answers);
+    while (readSync(this.#pipes.responses, this.#response) > 0);
+    closeSync(this.#pipes.responses);
     this.#pipes = undefined;
   }
 
-  #ask(request: BatchRequest): number {
+  #send(request: BatchRequest): number {
     this.#pipes ??= this.#start();
     writeSync(this.#pipes.requests, `${JSON.stringify(request)}\n`);
-    return this.#pipes.answers;
+    return this.#pipes.responses;
   }
 
   #result(length: number): Result {
-    const [exitCode, hasEnded] = this.#answer.toString("latin1", 0, length).split(" ");
-    if (exitCode === "" || hasEnded !== undefined) this.end();
+    const [exitCode, hasExited] = this.#response.toString("latin1", 0, length).split(" ");
+    if (exitCode === "" || hasExited !== undefined) this.end();
     const printed = ["stdout", "stderr"].map((name) => {
       const text = readFileSync(this.#path(name), "utf8");
       if (text !== "") truncateSync(this.#path(name));
@@ -95,18 +95,18 @@ export class KronBatch {
     return { exitCode: exitCode === "" ? null : Number(exitCode), stdout, stderr };
   }
 
-  #start(): { readonly requests: number; readonly answers: number } {
+  #start(): { readonly requests: number; readonly responses: number } {
     const { KRON_HOME: _home, FORCE_COLOR: _force, NO_COLOR: _no, ...env } = process.env;
     const requests = this.#open("requests");
-    const answers = this.#open("answers");
+    const responses = this.#open("answers");
     const files = ["stdout", "stderr"].map((name) => openSync(this.#path(name), "a"));
     const child = spawn(process.execPath, [repositoryPath("dist/test/bin/kron-batch-child.js")], {
       env: { ...env, TZ: "UTC" },
-      stdio: ["ignore", ...files, requests.reader, answers.writer],
+      stdio: ["ignore", ...files, requests.reader, responses.writer],
     });
     child.unref();
-    for (const file of [...files, requests.reader, answers.writer]) closeSync(file);
-    return { requests: requests.writer, answers: answers.reader };
+    for (const file of [...files, requests.reader, responses.writer]) closeSync(file);
+    return { requests: requests.writer, responses: responses.reader };
   }
 
   /** Opens both ends of a named pipe. Opening either alone would block, so hold a read-write descriptor meanwhile. */

@@ -12,8 +12,8 @@ export class KronProcess {
   readonly child: ChildProcessByStdio<null, Readable, Readable>;
   stdout = "";
   stderr = "";
-  readonly #ended: Promise<{ readonly exitCode: number | null; readonly signal: string | null }>;
-  #notice: () => void = () => undefined;
+  readonly #exited: Promise<{ readonly exitCode: number | null; readonly signal: string | null }>;
+  #notify: () => void = () => undefined;
 
   /** `launcher` is a wrapper command, with its arguments, that execs `kron`. */
   constructor(
@@ -32,57 +32,57 @@ export class KronProcess {
     });
     this.child.stdout.setEncoding("utf8").on("data", (text: string) => {
       this.stdout += text;
-      this.#notice();
+      this.#notify();
     });
     this.child.stderr.setEncoding("utf8").on("data", (text: string) => {
       this.stderr += text;
-      this.#notice();
+      this.#notify();
     });
-    this.#ended = new Promise((resolve, reject) => {
+    this.#exited = new Promise((resolve, reject) => {
       this.child.once("error", reject);
       this.child.once("close", (exitCode, signal) => {
         resolve({ exitCode, signal });
-        this.#notice();
+        this.#notify();
       });
     });
     running.add(this.child);
-    void this.#ended.finally(() => running.delete(this.child)).catch(() => undefined);
+    void this.#exited.finally(() => running.delete(this.child)).catch(() => undefined);
   }
 
   /** Resolves once stderr matches `pattern`, starting at offset `from`. Rejects if the process exits first. */
-  async said(pattern: RegExp, from = 0): Promise<void> {
-    await this.#has(pattern, () => this.stderr.slice(from));
+  async waitForStderr(pattern: RegExp, from = 0): Promise<void> {
+    await this.#waitFor(pattern, () => this.stderr.slice(from));
   }
 
   /** Waits for stdout to match `pattern` and returns the first capture group. Rejects if the process exits first. */
-  async printed(pattern: RegExp): Promise<string | undefined> {
-    await this.#has(pattern, () => this.stdout);
+  async waitForStdout(pattern: RegExp): Promise<string | undefined> {
+    await this.#waitFor(pattern, () => this.stdout);
     return pattern.exec(this.stdout)?.[1];
   }
 
-  async #has(pattern: RegExp, text: () => string): Promise<void> {
-    let hasEnded = false;
-    void this.#ended.finally(() => {
-      hasEnded = true;
-      this.#notice();
+  async #waitFor(pattern: RegExp, text: () => string): Promise<void> {
+    let hasExited = false;
+    void this.#exited.finally(() => {
+      hasExited = true;
+      this.#notify();
     });
     while (!pattern.test(text())) {
-      if (hasEnded) throw new Error(`The process exited before printing ${pattern}: ${this.stderr}`);
+      if (hasExited) throw new Error(`The process exited before printing ${pattern}: ${this.stderr}`);
       await new Promise<void>((resolve) => {
-        this.#notice = resolve;
+        this.#notify = resolve;
       });
     }
   }
 
-  async ended(): Promise<{ readonly exitCode: number | null; readonly signal: string | null }> {
-    return await this.#ended;
+  async exited(): Promise<{ readonly exitCode: number | null; readonly signal: string | null }> {
+    return await this.#exited;
   }
 }
 
 /** Runs `kron` to completion without blocking this process, which may be hosting the runtime that it connects to. */
-export async function kronBeside(args: readonly string[], env: Environment = {}): Promise<Result> {
+export async function kronAsync(args: readonly string[], env: Environment = {}): Promise<Result> {
   const run = new KronProcess(args, { env });
-  const { exitCode } = await run.ended();
+  const { exitCode } = await run.exited();
   return { exitCode, stdout: run.stdout, stderr: run.stderr };
 }
 

@@ -96,22 +96,22 @@ test("usage errors are JSON with --json", () => {
   for (const args of [["jbo"], ["timer", "list", "--sate", "dead"], ["job"], ["run", "list", "--state", "x"]]) {
     const { exitCode, stdout, stderr } = kron([...args, "--json"]);
     assert.equal([exitCode, stdout], [2, ""], args.join(" "));
-    const told = JSON.parse(stderr) as { exitCode: number; error: { message: string } };
-    assert.is(told.exitCode, 2);
-    assert.match(told.error.message, /^Expected |^Unknown |requires a subcommand$/);
+    const report = JSON.parse(stderr) as { exitCode: number; error: { message: string } };
+    assert.is(report.exitCode, 2);
+    assert.match(report.error.message, /^Expected |^Unknown |requires a subcommand$/);
   }
 });
 
 test("color respects the terminal, --no-color, NO_COLOR, and FORCE_COLOR", async () => {
   const dataDir = await exampleDirectory();
-  const look = ["doctor", "--data-dir", dataDir];
+  const doctorArgs = ["doctor", "--data-dir", dataDir];
   const hasColor = (args: string[], env: Record<string, string> = {}): boolean =>
     kron(args, env).stdout.includes("\u001b[");
-  assert.not(hasColor(look), "no terminal");
-  assert.ok(hasColor(look, { FORCE_COLOR: "1" }));
-  assert.not(hasColor([...look, "--no-color"], { FORCE_COLOR: "1" }));
-  assert.not(hasColor(look, { FORCE_COLOR: "1", NO_COLOR: "1" }));
-  assert.not(hasColor(look, { FORCE_COLOR: "0" }));
+  assert.not(hasColor(doctorArgs), "no terminal");
+  assert.ok(hasColor(doctorArgs, { FORCE_COLOR: "1" }));
+  assert.not(hasColor([...doctorArgs, "--no-color"], { FORCE_COLOR: "1" }));
+  assert.not(hasColor(doctorArgs, { FORCE_COLOR: "1", NO_COLOR: "1" }));
+  assert.not(hasColor(doctorArgs, { FORCE_COLOR: "0" }));
 });
 
 test("permission errors get a hint", () => {

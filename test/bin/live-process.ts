@@ -18,19 +18,19 @@ export class LiveProcess {
   readonly lines: string[] = [];
   stderr = "";
   #waiting: (() => void)[] = [];
-  readonly #ended: Promise<number | null>;
+  readonly #exited: Promise<number | null>;
 
   constructor(child: ChildProcess) {
     this.child = child;
     started.add(child);
-    if (child.stdout !== null) createInterface(child.stdout).on("line", (line) => this.#said(line));
+    if (child.stdout !== null) createInterface(child.stdout).on("line", (line) => this.#onLine(line));
     child.stderr?.on("data", (text: Buffer) => {
       this.stderr += text.toString("utf8");
       this.#notify();
     });
-    this.#ended = once(child, "close").then(([code]) => {
+    this.#exited = once(child, "close").then(([code]) => {
       started.delete(child);
-      this.#said(undefined);
+      this.#onLine(undefined);
       return code as number | null;
     });
   }
@@ -38,7 +38,7 @@ export class LiveProcess {
   /** Resolves with the first matching stdout line, including lines already printed. Rejects if the process exits without one. */
   async line(pattern: RegExp): Promise<string> {
     for (;;) {
-      const line = this.lines.find((one) => pattern.test(one));
+      const line = this.lines.find((candidate) => pattern.test(candidate));
       if (line !== undefined) return line;
       if (!started.has(this.child))
         throw new Error(`The process exited before printing ${pattern}: ${this.lines.join(" | ")}`);
@@ -47,7 +47,7 @@ export class LiveProcess {
   }
 
   /** Resolves once stderr matches `pattern`. Rejects if the process exits first. */
-  async said(pattern: RegExp): Promise<void> {
+  async waitForStderr(pattern: RegExp): Promise<void> {
     while (!pattern.test(this.stderr)) {
       if (!started.has(this.child)) throw new Error(`The process exited before printing ${pattern}: ${this.stderr}`);
       await this.next();
@@ -60,16 +60,16 @@ export class LiveProcess {
   }
 
   /** Resolves with the exit code, or null if the process was killed by a signal. */
-  end(): Promise<number | null> {
-    return this.#ended;
+  exited(): Promise<number | null> {
+    return this.#exited;
   }
 
   async kill(): Promise<void> {
     this.child.kill("SIGKILL");
-    await this.#ended;
+    await this.#exited;
   }
 
-  #said(line: string | undefined): void {
+  #onLine(line: string | undefined): void {
     if (line !== undefined) this.lines.push(line);
     this.#notify();
   }
@@ -101,8 +101,8 @@ export function spawnKron(args: readonly string[]): LiveProcess {
 }
 
 /** Runs `kron` to completion without blocking this process. */
-export async function kronAside(args: readonly string[]): Promise<Result> {
+export async function spawnKronAndWait(args: readonly string[]): Promise<Result> {
   const command = spawnKron(args);
-  const exitCode = await command.end();
+  const exitCode = await command.exited();
   return { exitCode, stdout: command.lines.join("\n"), stderr: command.stderr };
 }

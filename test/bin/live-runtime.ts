@@ -8,9 +8,9 @@
 import { quiet } from "../support/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 
-const [dataDir, how] = process.argv.slice(2);
-const often = { checkpoint: { records: 50, size: 65_536 }, segmentSize: 65_536 };
-const runtime = new Kron({ dataDir, logger: quiet, ...(how === "checkpoints" && often) });
+const [dataDir, mode] = process.argv.slice(2);
+const frequentCheckpoints = { checkpoint: { records: 50, size: 65_536 }, segmentSize: 65_536 };
+const runtime = new Kron({ dataDir, logger: quiet, ...(mode === "checkpoints" && frequentCheckpoints) });
 await runtime.schedule("busy", { every: "10ms", overlap: "allow", concurrency: 4 }, () => "x".repeat(2_000));
 const started = new Promise<void>((resolve) => {
   void runtime.schedule("endless", { after: "1ms" }, () => {
@@ -21,7 +21,7 @@ const started = new Promise<void>((resolve) => {
 await runtime.start();
 await started;
 process.stdin.on("end", () => process.exit(0)).resume();
-if (how === "checkpoints") {
+if (mode === "checkpoints") {
   const payload = "p".repeat(1_000);
   const keepTriggering = (): void => {
     const runs = Array.from({ length: 20 }, () => runtime.trigger("busy", { payload }).catch(() => undefined));

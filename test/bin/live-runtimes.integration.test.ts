@@ -10,7 +10,7 @@ import { systemClock } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { kron, kronJson, scratchDirectory } from "./command-line.ts";
-import { kronAside, LiveProcess, spawnKron, startRuntime } from "./live-process.ts";
+import { LiveProcess, spawnKron, spawnKronAndWait, startRuntime } from "./live-process.ts";
 
 const test = suite("runtime commands");
 const dataDir = join(scratchDirectory(), "data");
@@ -98,12 +98,12 @@ test("journal compact goes through the runtime", () => {
 test("events -f streams new events until interrupted", async () => {
   const feed = spawnKron(["events", "-f", "--jsonl", "--timer", "quick", "--type", "RUN_SUCCEEDED,RUN_DUE", ...at]);
   // We can't tell when the feed has subscribed, so keep triggering runs until an event arrives.
-  let isTold = false;
-  const told = feed.line(/RUN_SUCCEEDED/).finally(() => {
-    isTold = true;
+  let hasEvent = false;
+  const firstEvent = feed.line(/RUN_SUCCEEDED/).finally(() => {
+    hasEvent = true;
   });
-  while (!isTold) await kronAside(["timer", "trigger", "quick", ...at]);
-  const event = JSON.parse(await told) as Record<string, unknown>;
+  while (!hasEvent) await spawnKronAndWait(["timer", "trigger", "quick", ...at]);
+  const event = JSON.parse(await firstEvent) as Record<string, unknown>;
   assert.equal([event.version, event.type, event.timerId], [1, "RUN_SUCCEEDED", "quick"]);
   await feed.kill();
   const last = kron(["events", "-n", "2", "--timer", "quick", ...at]).stdout.split("\n");
@@ -121,7 +121,7 @@ test("handles concurrent commands", async () => {
     ["runtime", "status"],
     ["run", "list"],
   ];
-  const results = await Promise.all([...commands, ...commands].map((args) => kronAside([...args, ...at])));
+  const results = await Promise.all([...commands, ...commands].map((args) => spawnKronAndWait([...args, ...at])));
   assert.equal(
     results.map(({ exitCode }) => exitCode),
     results.map(() => 0),
@@ -130,11 +130,11 @@ test("handles concurrent commands", async () => {
 
 test("shutdown lists the interrupted runs, and the process exits cleanly", async () => {
   json("timer", "trigger", "endless");
-  const { exitCode, stdout, stderr } = await kronAside(["runtime", "shutdown", "--drain", "100ms", ...at]);
+  const { exitCode, stdout, stderr } = await spawnKronAndWait(["runtime", "shutdown", "--drain", "100ms", ...at]);
   assert.is(exitCode, 7, stderr);
   assert.match(stdout, new RegExp(`^Kron \\(process ${runtime.child.pid}\\) has stopped, interrupting \\d+ runs?:`));
   assert.match(stdout, /^ {2}run_\w+ \(endless\)$/m);
-  assert.is(await runtime.end(), 0);
+  assert.is(await runtime.exited(), 0);
   assert.equal(runtime.lines.slice(-2), ["shutdown 100", "exit 0 stopped"]);
   assert.is((json("doctor").runtime as { state: string }).state, "stopped");
 });
@@ -142,18 +142,18 @@ test("shutdown lists the interrupted runs, and the process exits cleanly", async
 test("a connected client doesn't keep an idle process alive", async () => {
   const directory = join(scratchDirectory(), "data");
   const path = repositoryPath("dist/test/bin/unheld-runtime.js");
-  const unheld = new LiveProcess(spawn(process.execPath, [path, directory], { stdio: ["pipe", "pipe", "inherit"] }));
-  await unheld.line(/^ready$/);
+  const idle = new LiveProcess(spawn(process.execPath, [path, directory], { stdio: ["pipe", "pipe", "inherit"] }));
+  await idle.line(/^ready$/);
   const client = await IpcClient.connect(directory, { clock: systemClock() });
-  const gone = new Promise<void>((resolve) => client.onClose(() => resolve()));
-  const fedUp = client
+  const closed = new Promise<void>((resolve) => client.onClose(() => resolve()));
+  const streamError = client
     .stream("events")
     .next()
     .catch((error: unknown) => error);
-  unheld.child.stdin?.end();
-  assert.is(await unheld.end(), 0);
-  await gone;
-  assert.ok(isKronError(await fedUp, "KRON_DISCONNECTED"));
+  idle.child.stdin?.end();
+  assert.is(await idle.exited(), 0);
+  await closed;
+  assert.ok(isKronError(await streamError, "KRON_DISCONNECTED"));
 });
 
 test("commands that need a runtime exit with 4 when Kron is stopped", () => {
@@ -195,8 +195,8 @@ test("timer add writes directly to the directory while Kron is stopped", () => {
   assert.is(json("timer", "add", "later", "--after", "5m", "--http", "http://127.0.0.1:9/").action, "updated");
   assert.is(json("timer", "add", "later", "--after", "9m", "--http", "http://127.0.0.1:9/").action, "updated");
   assert.is(timer("later").state, "scheduled");
-  const said = kron(["timer", "add", "other", "--every", "1h", ...at, "--", "true"]);
-  assert.match(said.stderr, /^note: Kron isn't running in /);
+  const result = kron(["timer", "add", "other", "--every", "1h", ...at, "--", "true"]);
+  assert.match(result.stderr, /^note: Kron isn't running in /);
   const missing = kron(["timer", "add", "other", "--every", "1h", "--module", "/srv/none.js", ...at]);
   assert.match(missing.stderr, /\nnote: module \/srv\/none.js not found; the timer will fail until that's fixed\n$/);
   assert.equal(json("doctor").problems, []);
@@ -218,9 +218,9 @@ test("changing only the payload preserves the due time for --at, --every, and --
   const first = nextRuns(1);
   assert.ok(first.flat().every(Boolean));
   assert.equal(nextRuns(2), first);
-  const beside = await startRuntime(directory);
+  const live = await startRuntime(directory);
   assert.equal(nextRuns(3), first);
-  await beside.kill();
+  await live.kill();
   assert.equal(nextRuns(4), first);
 });
 

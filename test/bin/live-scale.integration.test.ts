@@ -3,7 +3,7 @@
 import { copyFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { askTimer } from "../../src/api/contract/call-operation.ts";
+import { fetchTimer } from "../../src/api/contract/call-operation.ts";
 import type { Caller } from "../../src/api/contract/operations.ts";
 import type { TimerRow } from "../../src/core/views/views.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
@@ -12,7 +12,7 @@ import { systemClock } from "../../src/system/system.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
 import { suite } from "../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "./command-line.ts";
-import { kronAside, type LiveProcess, spawnKron, startRuntime } from "./live-process.ts";
+import { type LiveProcess, spawnKron, spawnKronAndWait, startRuntime } from "./live-process.ts";
 
 const test = suite("CLI at scale");
 const count = 30_000;
@@ -35,11 +35,11 @@ function connect(): Promise<IpcClient> {
 
 /** Returns how many times the `ticker` timer has succeeded. */
 async function ticks(client: IpcClient): Promise<number> {
-  return (await askTimer(client as Caller, "ticker")).timer.succeededCount;
+  return (await fetchTimer(client as Caller, "ticker")).timer.succeededCount;
 }
 
 /** Resolves once `ticker` has run three more times. */
-async function ticksOn(client: IpcClient): Promise<void> {
+async function waitForTicks(client: IpcClient): Promise<void> {
   const before = await ticks(client);
   while ((await ticks(client)) < before + 3) await new Promise((resolve) => setTimeout(resolve, 10));
 }
@@ -64,7 +64,7 @@ test("streams 30,000 timers in pages while jobs keep running", async () => {
 });
 
 test("timer list prints every timer once, in order", async () => {
-  const { exitCode, stdout, stderr } = await kronAside(["timer", "list", "--json", ...at]);
+  const { exitCode, stdout, stderr } = await spawnKronAndWait(["timer", "list", "--json", ...at]);
   assert.equal([exitCode, stderr], [0, ""]);
   const { timers, runtime: seen } = JSON.parse(stdout) as { timers: { id: string }[]; runtime: { via: string } };
   assert.is(seen.via, "socket");
@@ -73,18 +73,18 @@ test("timer list prints every timer once, in order", async () => {
 });
 
 test("a stalled client doesn't delay other clients", async () => {
-  const lazy = await connect();
-  const stream = lazy.stream("timer.list", null, { window: 1 });
+  const stalled = await connect();
+  const stream = stalled.stream("timer.list", null, { window: 1 });
   const firstPage = (await stream.next()).value as { items: readonly TimerRow[] };
-  const feed = lazy.stream("events", null, { window: 1 });
+  const feed = stalled.stream("events", null, { window: 1 });
   await feed.next();
   const busy = await connect();
-  await ticksOn(busy);
+  await waitForTicks(busy);
   assert.is(((await busy.call("runtime.status")) as { state: string }).state, "running");
   let rest = firstPage.items.length;
   for await (const page of stream) rest += (page as { items: readonly TimerRow[] }).items.length;
   assert.is(rest, count + others.length, "the stalled client gets the rest when it resumes");
-  await Promise.all([lazy.close(), busy.close()]);
+  await Promise.all([stalled.close(), busy.close()]);
 });
 
 test("keeps running timers after clients disconnect mid-stream", async () => {
@@ -95,7 +95,7 @@ test("keeps running timers after clients disconnect mid-stream", async () => {
     await stream.next();
     await gone.close();
   }
-  await ticksOn(busy);
+  await waitForTicks(busy);
   await busy.close();
 });
 

@@ -13,8 +13,8 @@ let runtime: ChildProcess | undefined;
 test.before(async () => {
   const path = repositoryPath("dist/test/bin/live-runtime.js");
   runtime = spawn(process.execPath, [path, dataDir], { stdio: ["pipe", "pipe", "inherit"] });
-  const [said] = await once(runtime.stdout as NodeJS.EventEmitter, "data");
-  assert.is(String(said), "ready\n");
+  const [firstOutput] = await once(runtime.stdout as NodeJS.EventEmitter, "data");
+  assert.is(String(firstOutput), "ready\n");
 });
 
 test.after(() => {

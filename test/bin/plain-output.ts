@@ -3,7 +3,7 @@ import type { OutputOptions } from "../../bin/format/output.ts";
 /** Options for output that isn't a terminal: no truncation, color, or progress. Set `isJson` for JSON output. */
 export const plainOutput: OutputOptions = {
   isJson: false,
-  isLines: false,
+  isJsonLines: false,
   depth: "none",
   messageDepth: "none",
   width: undefined,

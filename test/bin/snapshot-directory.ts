@@ -32,19 +32,19 @@ export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<stri
   await runtime.schedule("flaky", { every: "1d", retry: { maxAttempts: 1 }, payload: "p".repeat(1_000) }, () => {
     throw new Error("boom");
   });
-  let left = 0;
-  let whenIdle = (): void => undefined;
+  let remaining = 0;
+  let onIdle = (): void => undefined;
   runtime.on("run", ({ type }) => {
-    if (type === "RUN_SUCCEEDED" || type === "RUN_DEAD") left -= 1;
-    if (left === 0) whenIdle();
+    if (type === "RUN_SUCCEEDED" || type === "RUN_DEAD") remaining -= 1;
+    if (remaining === 0) onIdle();
   });
   await runtime.start();
   for (let done = 0; done < busyRuns; done += 50) {
     const ids = [...Array.from({ length: 50 }, () => "busy"), ...(done < 500 ? ["own", "flaky"] : [])];
     const idle = new Promise<void>((resolve) => {
-      whenIdle = resolve;
+      onIdle = resolve;
     });
-    left = ids.length;
+    remaining = ids.length;
     await Promise.all(ids.map((id) => runtime.trigger(id, { payload: "p".repeat(600) })));
     await idle;
     if (done % 250 === 0) await runtime.checkpoint();

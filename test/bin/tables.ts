@@ -1,15 +1,15 @@
 /** Sample data and helpers for the golden table tests. */
 
-import { optionsTable, type ShownOption } from "../../bin/commands/config/config-print.ts";
+import { optionsTable, type ResolvedOption } from "../../bin/commands/config/config-print.ts";
 import { stepsTable } from "../../bin/commands/config/sync.ts";
 import { pendingTable } from "../../bin/commands/data/doctor.ts";
 import { historyTable, runsTable, timersTable } from "../../bin/commands/timers/timers.ts";
 import { type Table, tableLines } from "../../bin/format/table.ts";
-import { labelledZone } from "../../bin/format/times.ts";
+import { withZoneLabels } from "../../bin/format/times.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import type { SyncStep } from "../../src/core/plan/sync-plan.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
-import { readRegistration } from "../../src/engine/commands/registration.ts";
+import { parseRegistration } from "../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { StateLab } from "../support/state-lab.ts";
@@ -20,14 +20,14 @@ export const widths: readonly (number | undefined)[] = [40, 60, 80, 120, 200, un
 
 const zones = systemZones();
 const recurrences = new Recurrences(zones);
-const zone = labelledZone(zones.get("Europe/Berlin"));
+const zone = withZoneLabels(zones.get("Europe/Berlin"));
 const minute = 60_000;
 const hour = 60 * minute;
 /** Shortly before clocks go back in Berlin, so that 02:30 is ambiguous. */
 const nowMs = Date.UTC(2026, 9, 24, 23, 30);
 
 function definitionOf(options: ScheduleOptions) {
-  return readRegistration("any", options, recurrences, nowMs).definition;
+  return parseRegistration("any", options, recurrences, nowMs).definition;
 }
 
 function timer(id: string, options: ScheduleOptions, more: Partial<TimerView>): TimerRow {
@@ -145,7 +145,7 @@ const runs: readonly RunView[] = [
 ];
 
 const declared = (id: string, options: ScheduleOptions) => {
-  const { definition, key, payload, payloadBytes } = readRegistration(id, options, recurrences, nowMs);
+  const { definition, key, payload, payloadBytes } = parseRegistration(id, options, recurrences, nowMs);
   return { id, definition, key, payload, payloadBytes, atMs: undefined, options };
 };
 
@@ -164,14 +164,14 @@ const steps: readonly SyncStep[] = [
   { kind: "refuse", id: "app", why: "callback", source: "" },
 ];
 
-const shown: Readonly<Record<string, ShownOption>> = {
+const shown: Readonly<Record<string, ResolvedOption>> = {
   concurrency: { value: 64, origin: "default", place: "" },
   dataDir: { value: "/var/lib/kron/a-directory-with-a-rather-long-name", origin: "flag", place: "--data-dir" },
   timezone: { value: "Europe/Berlin", origin: "environment", place: "KRON_TZ" },
 };
 
 const due = {
-  slot: 0,
+  timerIndex: 0,
   timerId: "backup:nightly",
   firstAtMs: nowMs - 2 * hour,
   lastAtMs: nowMs - hour,

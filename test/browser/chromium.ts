@@ -3,14 +3,14 @@
 import { existsSync } from "node:fs";
 import { type Browser, chromium } from "playwright-core";
 
-const places = [
+const candidates = [
   process.env.CHROMIUM,
   ...["chromium", "chromium-browser", "google-chrome"].map((name) => `/usr/bin/${name}`),
   "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome",
 ];
 
 /** The path to Chromium, or undefined if it isn't installed. */
-export const chromiumPath = places.find((path) => path !== undefined && existsSync(path));
+export const chromiumPath = candidates.find((path) => path !== undefined && existsSync(path));
 
 /** Launches headless Chromium. */
 export function startChromium(): Promise<Browser> {

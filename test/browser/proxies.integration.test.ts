@@ -5,11 +5,11 @@ import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import * as assert from "uvu/assert";
 import { dashboard } from "../../src/ui.ts";
-import { kronBeside } from "../bin/kron-process.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
-import { ask } from "../server/http/http-rig.ts";
+import { send } from "../server/http/http-rig.ts";
 import { until } from "../support/deadline.ts";
-import { make, silent } from "../support/runtimes.ts";
+import { make, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { portOf } from "../ui/browser-rig.ts";
 import { chromiumPath, startChromium } from "./chromium.ts";
@@ -38,7 +38,7 @@ test("polls for updates behind a proxy that buffers responses", async () => {
   await behind(proxyTo(appPort, { isBuffering: true }), async (page, host) => {
     await page.goto(`http://${host}/#/timers`);
     await page.getByText("Live", { exact: true }).waitFor();
-    await kron.schedule("added-later", { every: "1h" }, silent);
+    await kron.schedule("added-later", { every: "1h" }, noop);
     await page.getByRole("link", { name: "added-later" }).waitFor();
   });
 });
@@ -69,10 +69,10 @@ test("accepts a server token behind basic authentication", async () => {
   try {
     await rig.start();
     const dataDir = join(rig.directory, "data");
-    const created = await kronBeside(["token", "create", "ada", "--role", "reader", "--json", "--data-dir", dataDir]);
+    const created = await kronAsync(["token", "create", "ada", "--role", "reader", "--json", "--data-dir", dataDir]);
     const { token } = JSON.parse(created.stdout);
     const port = Number(rig.address.split(":")[1]);
-    await until(async () => (await ask(port, "GET", "/v1/timers", { token })).status === 200, "the token is loaded");
+    await until(async () => (await send(port, "GET", "/v1/timers", { token })).status === 200, "the token is loaded");
     await behind(basicAuth(proxyTo(port)), async (page, host) => {
       await page.goto(`http://${host}/ui`);
       await page.getByLabel("Token").fill(token);
@@ -80,7 +80,7 @@ test("accepts a server token behind basic authentication", async () => {
       await page.getByText("Live", { exact: true }).waitFor();
     });
   } finally {
-    await rig.end();
+    await rig.dispose();
   }
 });
 

@@ -9,11 +9,11 @@ import { join } from "node:path";
 import type { Browser, Locator, Page, Request } from "playwright-core";
 import * as assert from "uvu/assert";
 import type { ProcessList } from "../../src/api/dashboard/responses.ts";
-import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
-import { ask } from "../server/http/http-rig.ts";
+import { send } from "../server/http/http-rig.ts";
 import { until } from "../support/deadline.ts";
-import { freshDirectory, make, removeDirectories, silent } from "../support/runtimes.ts";
+import { freshDirectory, make, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { chromiumPath, inBerlin, startChromium } from "./chromium.ts";
 import { Shop } from "./shop.ts";
@@ -24,11 +24,11 @@ const test = (name: string, body: () => Promise<void>): void =>
     ? all.skip(name, "Chromium is not installed")
     : all(name, async () => {
         await body();
-        assert.equal(troubles.splice(0), []);
+        assert.equal(pageErrors.splice(0), []);
       });
 
 const axeSource = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
-const troubles: string[] = [];
+const pageErrors: string[] = [];
 const shop = new Shop();
 let browser: Browser;
 let page: Page;
@@ -38,9 +38,9 @@ if (chromiumPath !== undefined) {
     [browser] = await Promise.all([startChromium(), shop.open().then(() => shop.grow(1_000))]);
     page = await browser.newPage({ ...inBerlin, viewport: { width: 1_280, height: 720 } });
     page.setDefaultTimeout(90_000);
-    page.on("pageerror", (error) => troubles.push(String(error.stack)));
-    page.on("request", (request) => request.url().startsWith("http://127.0.0.1:") || troubles.push(request.url()));
-    page.on("console", (line) => /Content Security|Trusted/.test(line.text()) && troubles.push(line.text()));
+    page.on("pageerror", (error) => pageErrors.push(String(error.stack)));
+    page.on("request", (request) => request.url().startsWith("http://127.0.0.1:") || pageErrors.push(request.url()));
+    page.on("console", (line) => /Content Security|Trusted/.test(line.text()) && pageErrors.push(line.text()));
     await page.addInitScript(axeSource);
   });
   all.after(async () => {
@@ -99,11 +99,11 @@ for (const [route, ...texts] of screens) {
   test(`#/${route} shows the expected content, fits 360 pixels, and passes axe-core in both themes`, async () => {
     await open(route);
     for (const text of texts) await sees(text);
-    await isAccessible();
+    await assertAccessible();
     await page.emulateMedia({ colorScheme: "dark" });
     await page.setViewportSize({ width: 360, height: 720 });
     await until(() => page.evaluate<boolean>("document.documentElement.scrollWidth <= 360"), "the page fits");
-    await isAccessible();
+    await assertAccessible();
     await page.emulateMedia({ colorScheme: "light" });
     await page.setViewportSize({ width: 1_280, height: 720 });
   });
@@ -146,7 +146,7 @@ test("shows unresponsive workers and cluster nodes", async () => {
     "1,000,000",
   ])
     await sees(text);
-  await isAccessible();
+  await assertAccessible();
   await page.unrouteAll();
 });
 
@@ -209,13 +209,13 @@ test("the URL stores the time zone and filters, and Back restores the scroll pos
 });
 
 test("the chosen theme survives a reload", async () => {
-  const paper = () => page.evaluate("getComputedStyle(document.documentElement).backgroundColor");
+  const background = () => page.evaluate("getComputedStyle(document.documentElement).backgroundColor");
   await button("Toggle theme").click();
   await page.reload();
   await heading("Timers");
-  assert.is(await paper(), "rgb(17, 19, 20)");
+  assert.is(await background(), "rgb(17, 19, 20)");
   await button("Toggle theme").click();
-  assert.is(await paper(), "rgb(251, 251, 250)");
+  assert.is(await background(), "rgb(251, 251, 250)");
 });
 
 test("the cron editor highlights the invalid part of an expression", async () => {
@@ -251,7 +251,7 @@ test("holds back new rows while the pointer is over the list, and reuses existin
   await open("timers?q=s");
   const row = await page.locator("tbody tr").nth(3).elementHandle();
   await row?.hover();
-  await shop.kron.schedule("soon", { after: "30s" }, silent);
+  await shop.kron.schedule("soon", { after: "30s" }, noop);
   await button("1 new").waitFor();
   assert.is(await link("soon").count(), 0);
   await button("1 new").click();
@@ -279,7 +279,7 @@ test("previews the effect of pausing and resuming everything", async () => {
   await button("Pause all…").click();
   const { passedCount, runCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
   await sees(`${passedCount} runs will come due before 10:41. ${runCount} will run afterward, and 4 will be missed.`);
-  await isAccessible();
+  await assertAccessible();
   await page.getByLabel("Reason").fill("Warehouse moves");
   await button("Pause all").click();
   await heading("Paused until 10:41.");
@@ -298,7 +298,7 @@ test("mutes and retries a failure group", async () => {
   await group.getByRole("button", { name: "Mute" }).click();
   await sees("1 needs attention");
   await group.getByRole("button", { name: "Unmute" }).click();
-  shop.isMended = true;
+  shop.isFixed = true;
   await confirm("Retry 4 runs…", "Retry 4 runs");
   await sees("You retried 4 runs");
   await shop.clock.advance("5s");
@@ -342,7 +342,7 @@ test("keeps its data and disables actions while disconnected", async () => {
   await sees("Offline since 09:4");
   await heading("vacuum");
   assert.ok(await button("Run now").isDisabled());
-  await isAccessible();
+  await assertAccessible();
   await shop.listen();
   await page.getByText("Live", { exact: true }).waitFor();
   assert.ok(await button("Run now").isEnabled());
@@ -367,7 +367,7 @@ test("a reader gets no action buttons, and an anonymous visitor sees only the lo
   shop.access = false;
   await page.reload();
   await heading("Log in to Kron");
-  await isAccessible();
+  await assertAccessible();
   shop.access = { role: "operator", name: "ada" };
   await button("Reload").click();
   await heading("stock-import failed");
@@ -375,16 +375,16 @@ test("a reader gets no action buttons, and an anonymous visitor sees only the lo
 
 test("shows the login after a logout, even if the stream is open and the app responds with a redirect", async () => {
   const isCall = ({ search }: URL): boolean => search !== "";
-  let isOut = true;
+  let isLoggedOut = true;
   await page.route(isCall, (route) =>
-    isOut ? route.fulfill({ status: 302, headers: { location: "/login" } }) : route.fallback(),
+    isLoggedOut ? route.fulfill({ status: 302, headers: { location: "/login" } }) : route.fallback(),
   );
   try {
     await page.goto(`${shop.url}#/timers`);
     await heading("Log in to Kron");
     // Stay logged out until the click navigates. Otherwise a background call could succeed and remove the button.
     page.once("framenavigated", () => {
-      isOut = false;
+      isLoggedOut = false;
     });
     await button("Reload").click();
     await heading("Timers");
@@ -408,11 +408,11 @@ test("the same flow works a night later with 100,000 timers", async () => {
 test("kron ui requires its login link, and shows data from disk while Kron isn't running", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
-  await kron.schedule("report", { cron: "0 3 1 1 *" }, silent);
+  await kron.schedule("report", { cron: "0 3 1 1 *" }, noop);
   await kron.start();
   await kron.shutdown();
   const ui = new KronProcess(["ui", "--data-dir", dataDir, "--allow-changes"]);
-  const url = new URL((await ui.printed(/Dashboard: (\S+)\n/)) ?? "");
+  const url = new URL((await ui.waitForStdout(/Dashboard: (\S+)\n/)) ?? "");
   await page.goto(url.origin);
   await sees("Each link works only once.");
   await page.goto(url.href);
@@ -423,14 +423,14 @@ test("kron ui requires its login link, and shows data from disk while Kron isn't
   await link("Timers").click();
   await link("report").waitFor();
   ui.child.kill("SIGINT");
-  await ui.ended();
+  await ui.exited();
 });
 
 test("a server prompts for a token, then opens the shared view", async () => {
   const rig = new ServerRig();
   try {
     await rig.start();
-    const made = await kronBeside([
+    const created = await kronAsync([
       "token",
       "create",
       "ada",
@@ -440,14 +440,14 @@ test("a server prompts for a token, then opens the shared view", async () => {
       "--data-dir",
       join(rig.directory, "data"),
     ]);
-    const { token } = JSON.parse(made.stdout);
+    const { token } = JSON.parse(created.stdout);
     const port = Number(rig.address.split(":")[1]);
-    await until(async () => (await ask(port, "GET", "/v1/timers", { token })).status === 200, "the token is read");
+    await until(async () => (await send(port, "GET", "/v1/timers", { token })).status === 200, "the token is read");
     await page.goto(`http://127.0.0.1:${port}/ui#/processes`);
     await page.getByLabel("Token").fill("wrong");
     await button("Log in").click();
     await sees("Invalid token.");
-    await isAccessible();
+    await assertAccessible();
     await page.getByLabel("Token").fill(token);
     await button("Log in").click();
     await heading("Processes");
@@ -455,7 +455,7 @@ test("a server prompts for a token, then opens the shared view", async () => {
     await heading("Log in to Kron");
     assert.is(await page.evaluate("localStorage.length"), 0);
   } finally {
-    await rig.end();
+    await rig.dispose();
   }
 });
 
@@ -513,13 +513,13 @@ function link(name: string): Locator {
 }
 
 /** Opens a dialog, confirms it, and waits for it to close. */
-async function confirm(opener: string, yes: string): Promise<void> {
+async function confirm(opener: string, confirmLabel: string): Promise<void> {
   await button(opener).click();
-  await button(yes).click();
+  await button(confirmLabel).click();
   await page.getByRole("dialog").waitFor({ state: "detached" });
 }
 
-async function isAccessible(): Promise<void> {
+async function assertAccessible(): Promise<void> {
   const found =
     "({ violations }) => violations.map(({ id, nodes }) => [id, ...nodes.slice(0, 3).map(({ html }) => html)].join(' '))";
   assert.equal(await page.evaluate(`axe.run({ resultTypes: ["violations"], preload: false }).then(${found})`), []);

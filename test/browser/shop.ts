@@ -12,7 +12,7 @@ import type { AddressInfo } from "node:net";
 import { Kron, type ScheduleOptions } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { type DashboardAccess, dashboard } from "../../src/ui.ts";
-import { freshDirectory, silent } from "../support/runtimes.ts";
+import { freshDirectory, noop } from "../support/runtimes.ts";
 
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
@@ -63,12 +63,12 @@ export class Shop {
   /** The payloads of successful `stock-import` runs. */
   readonly imported: unknown[] = [];
   /** Whether `invoice-pdf` has been fixed to handle orders without a company. */
-  isMended = false;
+  isFixed = false;
   kron: Kron;
   readonly #dataDir = freshDirectory();
   readonly #server: Server;
   readonly #isBusy: boolean;
-  #awayMs: readonly [from: number, to: number] = [at(24, 1, 45), at(24, 3, 10)];
+  #outageMs: readonly [from: number, to: number] = [at(24, 1, 45), at(24, 3, 10)];
   #port = 0;
   #timerCount = 0;
   #seed = 1;
@@ -102,12 +102,12 @@ export class Shop {
     const rows = [...frequent, ...(this.#isBusy ? busy : [])];
     this.#timerCount = nightly.length + rows.length;
     await this.#declare(rows);
-    await this.#work(at(23, 14, 3));
+    await this.#simulateOrders(at(23, 14, 3));
     await this.kron.pause("review-request");
     await this.#restart([...nightly, ...rows], at(23, 14, 3) + 8_000);
-    await this.#work(at(24, 4, 12));
+    await this.#simulateOrders(at(24, 4, 12));
     await this.#restart([...nightly, ...rows], at(24, 4, 47));
-    await this.#work(at(24, 9, 41));
+    await this.#simulateOrders(at(24, 9, 41));
     await this.listen();
   }
 
@@ -119,14 +119,14 @@ export class Shop {
         cron: `0 0 ${number % 5 < 2 ? 25 : 1 + (number % 20)} * *`,
         tags: ["billing"],
       });
-      await Promise.all(numbers.map((number) => this.kron.schedule(`renew:${number}`, options(number), silent)));
+      await Promise.all(numbers.map((number) => this.kron.schedule(`renew:${number}`, options(number), noop)));
     }
     this.#timerCount = count;
   }
 
   /** Advances to the next morning, through another supplier outage. */
   async failAgain(): Promise<void> {
-    this.#awayMs = [at(25, 1, 45), at(25, 4, 10)];
+    this.#outageMs = [at(25, 1, 45), at(25, 4, 10)];
     await this.clock.advanceTo(at(25, 10, 41));
   }
 
@@ -149,7 +149,7 @@ export class Shop {
   }
 
   #newKron(): Kron {
-    const logger = { debug: silent, info: silent, warn: silent, error: silent };
+    const logger = { debug: noop, info: noop, warn: noop, error: noop };
     const options = {
       durability: "everysec",
       snapshot: "file",
@@ -174,15 +174,15 @@ export class Shop {
   async #start(rows: readonly Row[]): Promise<void> {
     const { kron, clock } = this;
     kron.task<{ to: string }>("mail", { retry: false }, async ({ payload }) => {
-      await this.#take(0.005);
+      await this.#sleep(0.005);
       if (payload.to.startsWith("gone")) throw new Error(`550 5.1.1 <${payload.to}> mailbox unavailable`);
     });
     kron.task<{ company?: { vatId: string } }>("invoice-pdf", { retry: false }, async ({ payload }) => {
-      await this.#take(0.03);
-      return this.isMended ? payload.company?.vatId : (payload.company as { vatId: string }).vatId;
+      await this.#sleep(0.03);
+      return this.isFixed ? payload.company?.vatId : (payload.company as { vatId: string }).vatId;
     });
-    kron.task("thumbnail", silent);
-    if (clock.nowMs() < at(24, 4)) kron.task("erp-order", silent);
+    kron.task("thumbnail", noop);
+    if (clock.nowMs() < at(24, 4)) kron.task("erp-order", noop);
     await this.#declare(rows);
     await kron.start();
   }
@@ -194,11 +194,11 @@ export class Shop {
         { cron, tags: [tag], ...more } as ScheduleOptions,
         async ({ payload, log, signal }) => {
           if (id === "stock-import") log.info("connecting to the supplier");
-          if (tag === "stock" && this.#isSupplierAway()) {
-            await this.#take(1);
+          if (tag === "stock" && this.#isSupplierDown()) {
+            await this.#sleep(1);
             throw Object.assign(new Error("connect ETIMEDOUT 10.20.0.14:22"), { code: "ETIMEDOUT" });
           }
-          await Promise.race([this.#take(minutes), once(signal, "abort")]);
+          await Promise.race([this.#sleep(minutes), once(signal, "abort")]);
           signal.throwIfAborted();
           if (id === "stock-import") this.imported.push(payload);
         },
@@ -206,21 +206,21 @@ export class Shop {
     }
   }
 
-  #isSupplierAway(): boolean {
+  #isSupplierDown(): boolean {
     const nowMs = this.clock.nowMs();
-    return nowMs >= this.#awayMs[0] && nowMs < this.#awayMs[1];
+    return nowMs >= this.#outageMs[0] && nowMs < this.#outageMs[1];
   }
 
   /** Simulates customer orders, with more traffic by day than at night. */
-  async #work(untilMs: number): Promise<void> {
+  async #simulateOrders(untilMs: number): Promise<void> {
     const { clock } = this;
     const stepMs = this.#isBusy ? 5 * minuteMs : hourMs;
     for (let atMs = Math.ceil(clock.nowMs() / stepMs) * stepMs; atMs < untilMs; atMs += stepMs) {
       await clock.advanceTo(atMs);
       const hour = (atMs / hourMs + 2) % 24;
-      const count = (most: number): number =>
+      const count = (peak: number): number =>
         Math.ceil(
-          (this.#isBusy ? most : 2) *
+          (this.#isBusy ? peak : 2) *
             Math.max(0.05, Math.sin(((hour - 6) / 17.5) * Math.PI)) *
             (0.6 + 0.8 * this.#random()),
         );
@@ -250,9 +250,9 @@ export class Shop {
   }
 
   /** Waits roughly `minutes`. Short runs get no jitter, so they finish together and the clock stops less often. */
-  #take(minutes: number): Promise<void> {
-    const share = minutes < 0.1 ? 1 : 0.85 + 0.3 * this.#random();
-    return new Promise((resolve) => this.clock.wakeAfter(minutes * minuteMs * share, resolve));
+  #sleep(minutes: number): Promise<void> {
+    const factor = minutes < 0.1 ? 1 : 0.85 + 0.3 * this.#random();
+    return new Promise((resolve) => this.clock.wakeAfter(minutes * minuteMs * factor, resolve));
   }
 
   #random(): number {

@@ -8,7 +8,7 @@ import * as assert from "uvu/assert";
 import { Kron } from "../../src/index.ts";
 import { dashboard } from "../../src/ui.ts";
 import { KronProcess } from "../bin/kron-process.ts";
-import { end, startApplication } from "../postgres/applications.ts";
+import { killApplication, startApplication } from "../postgres/applications.ts";
 import { Stores } from "../postgres/stores.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
@@ -39,7 +39,7 @@ test.skipRest(missing);
 
 test("every screen works for existing and new tenants, and survives a failover", async () => {
   const store = `${stores.url}?schema=shown`;
-  const owner = await startApplication(stores.url, "shown", "1h", ["acme"]);
+  const leader = await startApplication(stores.url, "shown", "1h", ["acme"]);
   const kron = new Kron({ store: { url: stores.url, schema: "shown", lease: "1h" }, logger: quiet });
   const server = createServer(dashboard(kron, { authorize: () => "operator" })).listen(0, "127.0.0.1");
   const ui = new KronProcess(["ui", "--store", store, "--allow-changes"]);
@@ -51,12 +51,12 @@ test("every screen works for existing and new tenants, and survives a failover",
       await timers.schedule("digest", { task: "fail", every: "1h", retry: false });
       await timers.trigger("digest");
     }
-    const troubles: unknown[] = [];
-    const link = (await ui.printed(/Dashboard: (\S+)\n/)) ?? "";
+    const pageErrors: unknown[] = [];
+    const link = (await ui.waitForStdout(/Dashboard: (\S+)\n/)) ?? "";
     const pages: Page[] = [];
     for (const url of [link, `http://127.0.0.1:${(server.address() as AddressInfo).port}/`]) {
       const page = await browser.newPage(inBerlin);
-      page.on("pageerror", (error) => troubles.push(error)).setDefaultTimeout(60_000);
+      page.on("pageerror", (error) => pageErrors.push(error)).setDefaultTimeout(60_000);
       await page.goto(url);
       await page.locator("main h1").waitFor();
       pages.push(page);
@@ -66,7 +66,7 @@ test("every screen works for existing and new tenants, and survives a failover",
     await allShow("now?tenant=globex", "No timers yet.");
     await kron.tenant("globex").schedule("welcome", { task: "fail", every: "1h" });
     await allShow("timers?tenant=globex", "welcome");
-    await end(owner);
+    await killApplication(leader);
     await allShow("processes", "1 process, healthy.");
     await allShow("processes?tenant=acme", "This tenant has no workers.");
     for (const tenant of ["", "acme"]) {
@@ -83,12 +83,12 @@ test("every screen works for existing and new tenants, and survives a failover",
     }
     await kron.shutdown();
     await shows(pages[0] as Page, "now?tenant=acme", "Kron isn't running.");
-    assert.equal(troubles, []);
+    assert.equal(pageErrors, []);
   } finally {
     await browser.close();
     ui.child.kill("SIGINT");
     server.close();
-    await Promise.all([ui.ended(), end(owner), kron.shutdown()]);
+    await Promise.all([ui.exited(), killApplication(leader), kron.shutdown()]);
   }
 });
 

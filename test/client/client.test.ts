@@ -38,62 +38,65 @@ const run = {
 };
 
 /** Runs `call` against a server that responds with `json`, and returns the result along with the request it sent. */
-async function sent(json: unknown, call: () => Promise<unknown>) {
+async function capture(json: unknown, call: () => Promise<unknown>) {
   replies.push({ json });
   const result = await call();
-  const asked = server.asked.at(-1);
-  return { result, line: `${asked?.method} ${asked?.path}`, body: asked?.body };
+  const request = server.asked.at(-1);
+  return { result, line: `${request?.method} ${request?.path}`, body: request?.body };
 }
 
 test("schedule() converts options to snake_case but leaves the payload untouched", async () => {
   const payload = { camelCase: { next_at: 1 } };
   const options = { cron: "0 8 * * *", dayMatch: "and", retry: { maxAttempts: 5 }, task: "mail", payload } as const;
-  const { result, line, body } = await sent(timer, () => client.schedule("a/b ü", options));
+  const { result, line, body } = await capture(timer, () => client.schedule("a/b ü", options));
   assert.is(line, "PUT /v1/timers/a%2Fb%20%C3%BC");
   assert.equal(body, { cron: "0 8 * * *", day_match: "and", retry: { max_attempts: 5 }, task: "mail", payload });
-  const { timerId, action, timer: made } = result as Awaited<ReturnType<typeof client.schedule>>;
+  const { timerId, action, timer: created } = result as Awaited<ReturnType<typeof client.schedule>>;
   assert.equal([timerId, action], ["digest", "created"]);
-  assert.equal([made.id, made.tenant, made.state, made.runningCount], ["digest", null, "waiting", 1]);
-  assert.equal([made.createdAtMs, made.nextRunAtMs, made.retriesIn7Days], [Date.UTC(2026, 0, 1), undefined, 2]);
-  assert.equal(made.payload, { snake_case: 1, created_at: "as it is" });
-  assert.equal(made.options, {
+  assert.equal([created.id, created.tenant, created.state, created.runningCount], ["digest", null, "waiting", 1]);
+  assert.equal(
+    [created.createdAtMs, created.nextRunAtMs, created.retriesIn7Days],
+    [Date.UTC(2026, 0, 1), undefined, 2],
+  );
+  assert.equal(created.payload, { snake_case: 1, created_at: "as it is" });
+  assert.equal(created.options, {
     cron: "0 8 * * *",
     dayMatch: "and",
     retry: { maxAttempts: 5 },
     task: "mail",
-    payload: made.payload,
+    payload: created.payload,
   });
 });
 
 test("schedule() serializes dates and sends ifAbsent as a query parameter", async () => {
   const options = { at: new Date(0), task: "mail" };
-  const { line, body } = await sent(timer, () => client.schedule("once", options, { ifAbsent: true }));
+  const { line, body } = await capture(timer, () => client.schedule("once", options, { ifAbsent: true }));
   assert.is(line, "PUT /v1/timers/once?if_absent=true");
   assert.equal(body, { at: "1970-01-01T00:00:00.000Z", task: "mail" });
 });
 
 test("pause(), resume(), cancel() and update() send the right requests and report whether anything changed", async () => {
   const changed = { timer_id: "a", changed: true };
-  assert.equal(await sent(changed, () => client.pause("a")), {
+  assert.equal(await capture(changed, () => client.pause("a")), {
     result: { timerId: "a", changed: true },
     line: "POST /v1/timers/a/pause",
     body: undefined,
   });
-  assert.equal((await sent({ ...changed, changed: false }, () => client.resume("a"))).result, {
+  assert.equal((await capture({ ...changed, changed: false }, () => client.resume("a"))).result, {
     timerId: "a",
     changed: false,
   });
-  assert.equal((await sent(changed, () => client.resume("a", { catchUp: true }))).body, { catch_up: true });
-  assert.is((await sent(changed, () => client.cancel("a", { abort: true }))).line, "DELETE /v1/timers/a?abort=true");
-  const { line, body } = await sent(timer, () => client.update("a", { every: "1m", timeout: null }));
+  assert.equal((await capture(changed, () => client.resume("a", { catchUp: true }))).body, { catch_up: true });
+  assert.is((await capture(changed, () => client.cancel("a", { abort: true }))).line, "DELETE /v1/timers/a?abort=true");
+  const { line, body } = await capture(timer, () => client.update("a", { every: "1m", timeout: null }));
   assert.match(line, /^PATCH \/v1\/timers\/a\?request_id=/);
   assert.equal(body, { every: "1m", timeout: null });
 });
 
 test("trigger() reuses its request ID when it retries", async () => {
   replies.push("hangUp");
-  const answer = { timer_id: "a", run_id: "run_1", state: "waiting" };
-  const { result } = await sent(answer, () => client.trigger("a", { payload: 5 }));
+  const response = { timer_id: "a", run_id: "run_1", state: "waiting" };
+  const { result } = await capture(response, () => client.trigger("a", { payload: 5 }));
   assert.equal(result, { timerId: "a", runId: "run_1", state: "waiting" });
   const [first, second] = server.asked.slice(-2).map(({ body }) => body as { request_id: string; payload: number });
   assert.is(first?.payload, 5);
@@ -102,13 +105,13 @@ test("trigger() reuses its request ID when it retries", async () => {
 
 test("enqueue() generates the job ID up front and reuses it when it retries", async () => {
   replies.push("hangUp");
-  const answer = [{ timer_id: "mail:1", action: "created" }];
-  const job = await sent(answer, () => client.enqueue("mail", { createdAt: 1 }, { maxAttempts: 2 }));
+  const response = [{ timer_id: "mail:1", action: "created" }];
+  const job = await capture(response, () => client.enqueue("mail", { createdAt: 1 }, { maxAttempts: 2 }));
   assert.equal([job.result, job.line], [{ timerId: "mail:1", action: "created" }, "POST /v1/jobs"]);
   const [first, second] = server.asked.slice(-2).map(({ body }) => (body as { jobs: { id: string }[] }).jobs[0]);
   assert.match(first?.id ?? "", /^mail:[\w-]{12}$/);
   assert.equal(first, { id: second?.id, task: "mail", payload: { createdAt: 1 }, max_attempts: 2 });
-  const several = await sent(answer, () => client.enqueue([{ task: "mail", id: "mail:1" }]));
+  const several = await capture(response, () => client.enqueue([{ task: "mail", id: "mail:1" }]));
   assert.equal(several.result, [{ timerId: "mail:1", action: "created" }]);
   assert.equal(several.body, { jobs: [{ task: "mail", id: "mail:1" }] });
 });
@@ -126,7 +129,7 @@ test("list() follows pagination links to the end", async () => {
 });
 
 test("converts runs and workers to the library's field names", async () => {
-  const runs = await sent([run], () => client.runs({ timerId: "digest" }));
+  const runs = await capture([run], () => client.runs({ timerId: "digest" }));
   assert.is(runs.line, "GET /v1/runs?limit=1000&all_tenants=false&timer_id=digest");
   const [first] = runs.result as Awaited<ReturnType<typeof client.runs>>;
   assert.equal(first, {
@@ -138,26 +141,26 @@ test("converts runs and workers to the library's field names", async () => {
     leaseEndsAtMs: undefined,
     progress: undefined,
   });
-  assert.is((await sent(null, () => client.run("run_1"))).result, undefined);
-  assert.is((await sent(null, () => client.status("a"))).result, undefined);
-  const stopping = await sent({ run_id: "run_1", state: "stopping" }, () => client.cancelRun("run_1"));
+  assert.is((await capture(null, () => client.run("run_1"))).result, undefined);
+  assert.is((await capture(null, () => client.status("a"))).result, undefined);
+  const stopping = await capture({ run_id: "run_1", state: "stopping" }, () => client.cancelRun("run_1"));
   assert.equal(stopping.result, { runId: "run_1", state: "stopping" });
   const worker = { id: "w", tenant_id: null, running_count: 3, last_seen_at: "1970-01-01T00:00:01Z" };
-  assert.equal((await sent([worker], () => client.workers())).result, [
+  assert.equal((await capture([worker], () => client.workers())).result, [
     { id: "w", tenant: null, runningCount: 3, lastSeenAtMs: 1_000 },
   ]);
   const due = ["1970-01-01T00:00:01Z"];
-  assert.equal((await sent(due, () => client.nextRuns("a", 1))).result, [new Date(1_000)]);
+  assert.equal((await capture(due, () => client.nextRuns("a", 1))).result, [new Date(1_000)]);
 });
 
 test("a tenant client sends its tenant ID with each request", async () => {
   using shop = new Client(server.address, { token: "secret", tenant: "shop" });
-  assert.is((await sent(null, () => shop.status("a"))).line, "GET /v1/timers/a?tenant_id=shop");
+  assert.is((await capture(null, () => shop.status("a"))).line, "GET /v1/timers/a?tenant_id=shop");
 });
 
 test("trims a token's trailing newline and rejects empty or malformed tokens", async () => {
   using other = new Client(server.address, { token: "from-a-file\n" });
-  await sent(null, () => other.status("digest"));
+  await capture(null, () => other.status("digest"));
   assert.is(server.asked.at(-1)?.token, "Bearer from-a-file");
   assert.throws(() => new Client(server.address, { token: "" }), /^Expected a token, got an empty string$/);
   assert.throws(
@@ -167,7 +170,7 @@ test("trims a token's trailing newline and rejects empty or malformed tokens", a
 });
 
 test("rejects invalid arguments without sending a request", async () => {
-  const wrong: readonly [string, () => Promise<unknown>][] = [
+  const invalidCalls: readonly [string, () => Promise<unknown>][] = [
     ["KRON_PAYLOAD_INVALID", () => client.trigger("a", { payload: new Uint8Array(1) })],
     ["KRON_PAYLOAD_INVALID", () => client.trigger("a", { payload: [1n] })],
     ["KRON_OPTION_INVALID", () => client.trigger("a", { to: "ada" } as object)],
@@ -180,7 +183,7 @@ test("rejects invalid arguments without sending a request", async () => {
     ["KRON_ID_INVALID", () => client.status("\ud800")],
   ];
   const before = server.asked.length;
-  for (const [code, call] of wrong) {
+  for (const [code, call] of invalidCalls) {
     const error: unknown = await call().catch((thrown: unknown) => thrown);
     assert.ok(isKronError(error), code);
     assert.is((error as KronError).code, code);

@@ -9,12 +9,12 @@ import { importedModules, repositoryPath } from "../tooling/source-files.ts";
 const test = suite("client entry point");
 
 test("imports no third-party packages", () => {
-  const texts = new Map<string, string>();
+  const sources = new Map<string, string>();
   const packages = new Set<string>();
   const load = (path: string): void => {
-    if (texts.has(path)) return;
+    if (sources.has(path)) return;
     const text = readFileSync(path, "utf8");
-    texts.set(path, text);
+    sources.set(path, text);
     // Dynamic imports don't count.
     for (const name of importedModules(text.replace(/\bimport\([^)]*\)/g, ""))) {
       if (name.startsWith(".")) load(join(dirname(path), name));

@@ -5,7 +5,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from "node:net";
 
 /** A request that the server received. */
-export interface Asked {
+export interface ReceivedRequest {
   readonly method: string;
   readonly path: string;
   readonly token: string | undefined;
@@ -13,7 +13,7 @@ export interface Asked {
   readonly socketPort: number;
 }
 
-/** A response to send. `hangUp` drops the connection, and undefined never responds. */
+/** A response to send. `onHangup` drops the connection, and undefined never responds. */
 export type Reply =
   | {
       readonly status?: number;
@@ -26,19 +26,19 @@ export type Reply =
 
 /** An HTTP server on a free local port. */
 export class HttpDouble {
-  readonly asked: Asked[] = [];
+  readonly asked: ReceivedRequest[] = [];
   /** `127.0.0.1:port`. */
   address = "";
   readonly #server: Server;
-  readonly #answer: (asked: Asked) => Reply | Promise<Reply>;
+  readonly #respond: (asked: ReceivedRequest) => Reply | Promise<Reply>;
 
-  private constructor(answer: (asked: Asked) => Reply | Promise<Reply>) {
-    this.#answer = answer;
+  private constructor(respond: (asked: ReceivedRequest) => Reply | Promise<Reply>) {
+    this.#respond = respond;
     this.#server = createServer((request, response) => void this.#handle(request, response));
   }
 
-  static async listen(answer: (asked: Asked) => Reply | Promise<Reply>): Promise<HttpDouble> {
-    const double = new HttpDouble(answer);
+  static async listen(respond: (asked: ReceivedRequest) => Reply | Promise<Reply>): Promise<HttpDouble> {
+    const double = new HttpDouble(respond);
     double.#server.listen(0, "127.0.0.1");
     await once(double.#server, "listening");
     double.address = `127.0.0.1:${(double.#server.address() as AddressInfo).port}`;
@@ -56,7 +56,7 @@ export class HttpDouble {
     const chunks: Buffer[] = [];
     for await (const chunk of request) chunks.push(chunk as Buffer);
     const text = Buffer.concat(chunks).toString();
-    const asked: Asked = {
+    const asked: ReceivedRequest = {
       method: request.method ?? "",
       path: request.url ?? "",
       token: request.headers.authorization,
@@ -64,7 +64,7 @@ export class HttpDouble {
       socketPort: request.socket.remotePort ?? 0,
     };
     this.asked.push(asked);
-    const reply = await this.#answer(asked);
+    const reply = await this.#respond(asked);
     if (reply === "hangUp") request.socket.destroy();
     else if (reply !== undefined) {
       response.writeHead(reply.status ?? 200, { "content-type": "application/json", ...reply.headers });

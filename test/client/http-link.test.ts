@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { createServer as createSecureServer } from "node:https";
 import { type AddressInfo, createServer } from "node:net";
 import * as assert from "uvu/assert";
-import { readAddresses } from "../../src/client/connection-options.ts";
+import { parseAddresses } from "../../src/client/connection-options.ts";
 import { type ApiRequest, HttpLink } from "../../src/client/http-link.ts";
 import type { Clock } from "../../src/ports.ts";
 import { isKronError, type KronError } from "../../src/primitives/errors.ts";
@@ -19,11 +19,11 @@ const test = suite("HTTP client retries and failover");
 
 const open: { close(): unknown }[] = [];
 test.afterEach(async () => {
-  for (const one of open.splice(0)) await one.close();
+  for (const resource of open.splice(0)) await resource.close();
 });
 
-async function serve(answer: Parameters<typeof HttpDouble.listen>[0]): Promise<HttpDouble> {
-  const double = await HttpDouble.listen(answer);
+async function serve(respond: Parameters<typeof HttpDouble.listen>[0]): Promise<HttpDouble> {
+  const double = await HttpDouble.listen(respond);
   open.push(double);
   return double;
 }
@@ -60,7 +60,7 @@ function linkTo(...servers: string[]): HttpLink {
 
 function linkThrough(connections: HttpConnections, ...servers: string[]): HttpLink {
   open.push(connections);
-  const addresses = readAddresses(servers);
+  const addresses = parseAddresses(servers);
   return new HttpLink({ addresses, connections, token: () => "secret", clock, random: systemRandom() });
 }
 
@@ -104,16 +104,16 @@ test("follows a follower's redirect and caches the leader's address", async () =
 
 test("keeps retrying through an election in which nodes redirect to each other", async () => {
   const nodes: HttpDouble[] = [];
-  let asked = 0;
-  const answer = (): Reply => {
-    asked += 1;
-    const other = asked === 1 ? null : nodes[asked % 2]?.address;
-    return asked < 5 ? { status: 409, json: { error: "not_leader", leader_http: other } } : { json: "done" };
+  let requestCount = 0;
+  const respond = (): Reply => {
+    requestCount += 1;
+    const other = requestCount === 1 ? null : nodes[requestCount % 2]?.address;
+    return requestCount < 5 ? { status: 409, json: { error: "not_leader", leader_http: other } } : { json: "done" };
   };
-  nodes.push(await serve(answer), await serve(answer));
+  nodes.push(await serve(respond), await serve(respond));
   const link = linkTo(...nodes.map(({ address }) => address));
   assert.is(await link.request(post), "done");
-  assert.is(asked, 5);
+  assert.is(requestCount, 5);
 });
 
 test("falls back to the configured addresses when the leader goes away", async () => {
@@ -131,15 +131,15 @@ test("falls back to the configured addresses when the leader goes away", async (
 
 test("retries a follower that redirects to a dead leader until a new one is elected", async () => {
   const dead = await deadAddress();
-  let refusals = 6;
+  let redirectsLeft = 6;
   const follower = await serve(() => {
-    refusals -= 1;
-    return refusals < 0 ? { json: "new" } : { status: 409, json: { error: "not_leader", leader_http: dead } };
+    redirectsLeft -= 1;
+    return redirectsLeft < 0 ? { json: "new" } : { status: 409, json: { error: "not_leader", leader_http: dead } };
   });
   const link = linkTo(dead, follower.address);
   assert.is(await link.request(post), "new");
 
-  refusals = 40;
+  redirectsLeft = 40;
   const many = Array.from({ length: 16 }, () => link.request(post));
   assert.equal(new Set(await Promise.all(many)), new Set(["new"]), "also with many concurrent requests");
 });
@@ -199,32 +199,36 @@ test("doesn't suggest https:// once the server has responded over plain HTTP", a
 });
 
 test("fails over from an unresponsive server", async () => {
-  const frozen = await serve(() => undefined);
+  const hung = await serve(() => undefined);
   const server = await serve(() => ({ json: "here" }));
-  const link = linkTo(frozen.address, server.address);
-  const failure = failureOf(link.request({ ...post, answerMs }));
-  await expire(answerMs, () => frozen.asked.length === 1);
+  const link = linkTo(hung.address, server.address);
+  const failure = failureOf(link.request({ ...post, responseTimeoutMs: answerMs }));
+  await expire(answerMs, () => hung.asked.length === 1);
   await expire(deadlineMs, () => true);
   assert.is((await failure).code, "KRON_OUTCOME_UNKNOWN");
   assert.is(server.asked.length, 0, "a request that can't be repeated isn't sent twice");
   assert.is(await link.request(post), "here");
 
-  const response = linkTo(frozen.address, server.address).request({ ...get, answerMs });
-  await expire(answerMs, () => frozen.asked.length === 2);
+  const response = linkTo(hung.address, server.address).request({ ...get, responseTimeoutMs: answerMs });
+  await expire(answerMs, () => hung.asked.length === 2);
   assert.is(await response, "here", "a repeatable request fails over transparently");
 });
 
 test("forwards through a follower when the leader is unreachable, and keeps doing so", async () => {
   const leader = await serve(() => undefined);
-  const refusal = { status: 409, json: { error: "not_leader", leader_http: leader.address } };
-  const follower = await serve(({ path }) => (path.endsWith("?forward=true") ? { json: "done" } : refusal));
+  const redirect = { status: 409, json: { error: "not_leader", leader_http: leader.address } };
+  const follower = await serve(({ path }) => (path.endsWith("?forward=true") ? { json: "done" } : redirect));
   for (const addresses of [[follower.address], [leader.address, follower.address]]) {
     const link = linkTo(...addresses);
     const before = leader.asked.length;
-    const response = link.request({ ...post, isRepeatable: true, answerMs });
+    const response = link.request({ ...post, isRepeatable: true, responseTimeoutMs: answerMs });
     await expire(answerMs, () => leader.asked.length > before);
     assert.is(await response, "done");
-    assert.is(await link.request({ ...post, answerMs }), "done", "a redirected request is safe to resend");
+    assert.is(
+      await link.request({ ...post, responseTimeoutMs: answerMs }),
+      "done",
+      "a redirected request is safe to resend",
+    );
     assert.is(leader.asked.length, before + 1);
   }
 });
@@ -232,30 +236,30 @@ test("forwards through a follower when the leader is unreachable, and keeps doin
 test("a non-repeatable request fails over if it never connected", async () => {
   // Accepts connections but never completes the TLS handshake, so nothing can be sent.
   let isAccepted = false;
-  const silent = createServer((socket) => {
+  const unresponsive = createServer((socket) => {
     isAccepted = true;
     open.push({ close: () => socket.destroy() });
   });
-  silent.listen(0, "127.0.0.1");
-  await once(silent, "listening");
-  open.push(silent);
+  unresponsive.listen(0, "127.0.0.1");
+  await once(unresponsive, "listening");
+  open.push(unresponsive);
   const server = await serve(() => ({ json: "here" }));
-  const cut = `https://127.0.0.1:${(silent.address() as AddressInfo).port}`;
-  const response = linkTo(cut, server.address).request({ ...post, answerMs });
+  const unreachable = `https://127.0.0.1:${(unresponsive.address() as AddressInfo).port}`;
+  const response = linkTo(unreachable, server.address).request({ ...post, responseTimeoutMs: answerMs });
   await expire(answerMs, () => isAccepted);
   assert.is(await response, "here");
 });
 
 test("retries after a lost response only if the request is repeatable", async () => {
-  let asked = 0;
+  let requestCount = 0;
   const server = await serve(() => {
-    asked += 1;
-    return asked % 2 === 1 ? "hangUp" : { json: asked };
+    requestCount += 1;
+    return requestCount % 2 === 1 ? "hangUp" : { json: requestCount };
   });
   const link = linkTo(server.address);
   assert.is(await link.request(get), 2);
   assert.is((await failureOf(link.request(post))).code, "KRON_OUTCOME_UNKNOWN");
-  assert.is(asked, 3);
+  assert.is(requestCount, 3);
 });
 
 test("reports an unknown outcome if the server exits before responding", async () => {
@@ -319,9 +323,9 @@ test("a request fails at its deadline or when its signal aborts", async () => {
   await expire(deadlineMs, () => server.asked.length === 1);
   assert.is((await failure).code, "KRON_DEADLINE");
   const controller = new AbortController();
-  const asking = failureOf(link.request({ ...get, signal: controller.signal }));
+  const pending = failureOf(link.request({ ...get, signal: controller.signal }));
   controller.abort();
-  assert.is((await asking).code, "KRON_CANCELLED");
+  assert.is((await pending).code, "KRON_CANCELLED");
   assert.is((await failureOf(link.request({ ...get, signal: controller.signal }))).code, "KRON_CANCELLED");
 });
 

@@ -1,57 +1,57 @@
-/** A test-controlled server for `TaskWorker`. It implements `WorkerWire` with no network or state machine. */
+/** A test-controlled server for `TaskWorker`. It implements `WorkerTransport` with no network or state machine. */
 
 import type {
   Claim,
-  HeartbeatAnswer,
+  HeartbeatResponse,
   ProgressReport,
   Report,
   ReportResult,
-  StopOrder,
+  StopRequest,
 } from "../../src/api/contract/work-api.ts";
-import type { WorkerIntroduction, WorkerWire, WorkRequest } from "../../src/client/task-worker.ts";
+import type { WorkerRegistrationInfo, WorkerTransport, WorkRequest } from "../../src/client/task-worker.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 
-interface Waiting {
+interface PendingPoll {
   readonly wish: WorkRequest;
   readonly answer: (claims: readonly Claim[]) => void;
 }
 
 /** Records what the worker sends, and lets the test script the responses. */
-export class ScriptedServer implements WorkerWire {
-  readonly registered: WorkerIntroduction[] = [];
+export class ScriptedServer implements WorkerTransport {
+  readonly registered: WorkerRegistrationInfo[] = [];
   readonly reported: Report[] = [];
   readonly progress: ProgressReport[] = [];
-  readonly wishes: WorkRequest[] = [];
+  readonly polls: WorkRequest[] = [];
   heartbeats = 0;
   /** The run IDs that the worker listed in its last heartbeat. */
   held: readonly string[] = [];
   isClosed = false;
   /** While this is set, every request fails with it. */
-  trouble: KronError | undefined;
+  failure: KronError | undefined;
   /** Whether to drop claim responses. */
-  losesClaims = false;
-  knows = true;
-  stop: StopOrder[] = [];
+  dropsClaims = false;
+  knowsWorker = true;
+  stop: StopRequest[] = [];
   /** Reports with these fencing tokens are rejected. */
   readonly fenced = new Set<number>();
   readonly #due: Claim[] = [];
-  readonly #waiting: Waiting[] = [];
-  readonly #answers = new Map<string, readonly Claim[]>();
+  readonly #waiting: PendingPoll[] = [];
+  readonly #responses = new Map<string, readonly Claim[]>();
   #lastToken = 0;
 
   /** Makes `count` runs of `task` due, and returns them. */
-  offer(task: string, count = 1, more: Partial<Claim> = {}): Claim[] {
+  offer(task: string, count = 1, overrides: Partial<Claim> = {}): Claim[] {
     const claims = Array.from({ length: count }, () => {
       this.#lastToken += 1;
-      return claimOf(task, this.#lastToken, more);
+      return claimOf(task, this.#lastToken, overrides);
     });
     this.#due.push(...claims);
-    this.#giveOut();
+    this.#dispatch();
     return claims;
   }
 
-  async register(worker: WorkerIntroduction): Promise<void> {
-    this.#check();
+  async register(worker: WorkerRegistrationInfo): Promise<void> {
+    this.#throwIfFailing();
     this.registered.push(worker);
   }
 
@@ -59,19 +59,19 @@ export class ScriptedServer implements WorkerWire {
     _workerId: string,
     progress: readonly ProgressReport[],
     holds: readonly string[],
-  ): Promise<HeartbeatAnswer> {
-    this.#check();
+  ): Promise<HeartbeatResponse> {
+    this.#throwIfFailing();
     this.held = holds;
     this.heartbeats += 1;
     this.progress.push(...progress);
-    return { known: this.knows, stop: this.stop };
+    return { known: this.knowsWorker, stop: this.stop };
   }
 
-  claim(wish: WorkRequest, signal: AbortSignal): Promise<readonly Claim[]> {
-    this.wishes.push(wish);
-    const before = this.#answers.get(wish.requestId);
+  claim(request: WorkRequest, signal: AbortSignal): Promise<readonly Claim[]> {
+    this.polls.push(request);
+    const before = this.#responses.get(request.requestId);
     return new Promise((resolve, reject) => {
-      if (this.trouble !== undefined) reject(this.trouble);
+      if (this.failure !== undefined) reject(this.failure);
       else if (before !== undefined) resolve(before);
       else {
         const cancel = (): void => {
@@ -80,30 +80,30 @@ export class ScriptedServer implements WorkerWire {
           reject(new KronError("KRON_CANCELLED", "Taken back"));
         };
         const waiting = {
-          wish,
+          wish: request,
           answer: (claims: readonly Claim[]): void => {
-            this.#answers.set(wish.requestId, claims);
+            this.#responses.set(request.requestId, claims);
             signal.removeEventListener("abort", cancel);
-            if (this.losesClaims) reject(new KronError("KRON_DISCONNECTED", "Lost on the way"));
+            if (this.dropsClaims) reject(new KronError("KRON_DISCONNECTED", "Lost on the way"));
             else resolve(claims);
           },
         };
         this.#waiting.push(waiting);
         signal.addEventListener("abort", cancel);
-        this.#giveOut();
+        this.#dispatch();
       }
     });
   }
 
   async report(_workerId: string, reports: readonly Report[]): Promise<readonly ReportResult[]> {
-    this.#check();
+    this.#throwIfFailing();
     this.reported.push(...reports);
     return reports.map(({ fencingToken }) =>
       this.fenced.has(fencingToken) ? { ok: false, reason: "stale-token" } : { ok: true },
     );
   }
 
-  carries(result: unknown): boolean {
+  canSend(result: unknown): boolean {
     return !(result instanceof Uint8Array);
   }
 
@@ -111,7 +111,7 @@ export class ScriptedServer implements WorkerWire {
     this.isClosed = true;
   }
 
-  #giveOut(): void {
+  #dispatch(): void {
     while (this.#due.length > 0) {
       const waiting = this.#waiting.shift();
       if (waiting === undefined) return;
@@ -119,12 +119,12 @@ export class ScriptedServer implements WorkerWire {
     }
   }
 
-  #check(): void {
-    if (this.trouble !== undefined) throw this.trouble;
+  #throwIfFailing(): void {
+    if (this.failure !== undefined) throw this.failure;
   }
 }
 
-function claimOf(task: string, fencingToken: number, more: Partial<Claim>): Claim {
+function claimOf(task: string, fencingToken: number, overrides: Partial<Claim>): Claim {
   return {
     timerId: `${task}-timer`,
     tenantId: null,
@@ -141,6 +141,6 @@ function claimOf(task: string, fencingToken: number, more: Partial<Claim>): Clai
     missedCount: 0,
     leaseMs: 30_000,
     timeoutMs: 0,
-    ...more,
+    ...overrides,
   };
 }

@@ -4,8 +4,8 @@ import { EventEmitter } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { checkKronOptions } from "../../src/config/kron-options.ts";
-import { readNodeFlags } from "../../src/runtime/modes/node-options.ts";
+import { parseKronOptions } from "../../src/config/kron-options.ts";
+import { parseNodeFlags } from "../../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../../src/runtime/modes/server-node.ts";
 
 const ignore = (): void => undefined;
@@ -26,12 +26,12 @@ export class ServerRig {
   async start(): Promise<void> {
     this.#node = await ServerNode.start({
       dataDir: join(this.directory, "data"),
-      runtime: checkKronOptions({ logger: silent, snapshot: "file" }),
-      node: readNodeFlags({ http: this.address, clusterToken: adminToken }, {}),
+      runtime: parseKronOptions({ logger: silent, snapshot: "file" }),
+      node: parseNodeFlags({ http: this.address, clusterToken: adminToken }, {}),
       events: new EventEmitter(),
-      wantsUsualRuns: false,
+      wantsRoutineRuns: false,
       drainMs: 0,
-      onAskedToStop: ignore,
+      onStopRequested: ignore,
     });
     this.address = this.#node.url.slice("http://".length);
   }
@@ -41,7 +41,7 @@ export class ServerRig {
     this.#node = undefined;
   }
 
-  async end(): Promise<void> {
+  async dispose(): Promise<void> {
     await this.stop();
     rmSync(this.directory, { recursive: true });
   }

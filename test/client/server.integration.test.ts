@@ -24,17 +24,17 @@ test.afterEach(async () => {
 });
 test.after(async () => {
   client.close();
-  await rig.end();
+  await rig.dispose();
 });
 
-function workerOf(options: WorkerOptions = {}): Worker {
+function createWorker(options: WorkerOptions = {}): Worker {
   const worker = new Worker(rig.address, { token: adminToken, logger: silent, ...options });
   workers.push(worker);
   return worker;
 }
 
 /** Waits until the timer has a history entry, and returns the newest. */
-async function ended(id: string) {
+async function waitForResult(id: string) {
   for (;;) {
     const [newest] = await client.history(id);
     if (newest !== undefined) return newest;
@@ -44,7 +44,7 @@ async function ended(id: string) {
 
 test("jobs inherit the tags of a worker's task across server restarts, but not from other tenants", async () => {
   await client.enqueue("parcel", 1, { id: "parcel:early", tags: ["own"] });
-  const worker = workerOf().task("parcel", { tags: ["post", "eu"] }, () => undefined);
+  const worker = createWorker().task("parcel", { tags: ["post", "eu"] }, () => undefined);
   assert.is(await worker.runOnce(), true);
   await rig.stop();
   await rig.start();
@@ -65,7 +65,7 @@ test("jobs inherit the tags of a worker's task across server restarts, but not f
   assert.equal(await tagsOfJobs(), ["post,eu", "post,eu,own"]);
   await client.enqueue("parcel", 3, { id: "parcel:last" });
   assert.is(
-    await workerOf()
+    await createWorker()
       .task("parcel", () => undefined)
       .runOnce(),
     true,
@@ -75,10 +75,10 @@ test("jobs inherit the tags of a worker's task across server restarts, but not f
 
 test("the search endpoint accepts late=true and explains invalid tags and outcomes", async () => {
   const get = async (path: string): Promise<string> => {
-    const answer = await fetch(`http://${rig.address}/v1/${path}`, {
+    const response = await fetch(`http://${rig.address}/v1/${path}`, {
       headers: { authorization: `Bearer ${adminToken}` },
     });
-    return `${answer.status} ${await answer.text()}`;
+    return `${response.status} ${await response.text()}`;
   };
   assert.match(await get("search?late=true"), /^200 /);
   assert.match(await get("search?outcome=dead"), /^400 .*Use one of SUCCEEDED, DEAD/);
@@ -88,7 +88,7 @@ test("the search endpoint accepts late=true and explains invalid tags and outcom
 
 test("a worker executes a run and its result appears in the history", async () => {
   const id = "digest";
-  const worker = workerOf();
+  const worker = createWorker();
   const seen: RunContext[] = [];
   worker.task("mail", (context) => {
     seen.push(context);
@@ -100,7 +100,7 @@ test("a worker executes a run and its result appears in the history", async () =
   const retry = { maxAttempts: 2, base: 1 };
   const { action } = await client.schedule(id, { after: 1, task: "mail", payload, retry });
   assert.is(action, "created");
-  const { outcome, attempts, result, failures, workerId } = await ended(id);
+  const { outcome, attempts, result, failures, workerId } = await waitForResult(id);
   assert.equal([outcome, attempts, result, workerId], ["SUCCEEDED", 2, { sent: 3 }, worker.id]);
   assert.equal([failures[0]?.error.name, failures[0]?.error.message], ["TypeError", "No such box"]);
   assert.equal(seen[0]?.payload, payload);
@@ -111,18 +111,18 @@ test("a worker executes a run and its result appears in the history", async () =
 });
 
 test("each schedule() with after runs once, and another task's ID is rejected", async () => {
-  const worker = workerOf();
+  const worker = createWorker();
   const keys = new Set<string>();
   worker.task("index", ({ idempotencyKey }) => void keys.add(idempotencyKey));
   void worker.run();
   const send = async (method: string, query: string, body: object): Promise<unknown> => {
     const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
-    const answer = await fetch(`http://${rig.address}/v1/timers/page${query}`, {
+    const response = await fetch(`http://${rig.address}/v1/timers/page${query}`, {
       method,
       headers,
       body: JSON.stringify(body),
     });
-    return ((await answer.json()) as { action: string }).action;
+    return ((await response.json()) as { action: string }).action;
   };
   const options = { task: "index", after: 0 };
   const calls = [
@@ -147,7 +147,7 @@ test("each schedule() with after runs once, and another task's ID is rejected", 
 
 test("distinguishes null from undefined in payloads and results", async () => {
   const seen: unknown[] = [];
-  const worker = workerOf().task("echo", ({ payload }) => {
+  const worker = createWorker().task("echo", ({ payload }) => {
     seen.push(payload);
     return payload;
   });
@@ -163,7 +163,7 @@ test("distinguishes null from undefined in payloads and results", async () => {
 });
 
 test("a worker executes the jobs of its registered tasks", async () => {
-  const worker = workerOf().task("double", ({ payload }) => Number(payload) * 2);
+  const worker = createWorker().task("double", ({ payload }) => Number(payload) * 2);
   void worker.run();
   const job = await client.enqueue<number, number>("double", 21);
   assert.is((await job.finished()).result?.toFixed(1), "42.0");
@@ -175,12 +175,12 @@ test("a worker executes the jobs of its registered tasks", async () => {
     { timerId: "one", action: "created" },
     { timerId: "two", action: "created" },
   ]);
-  assert.equal([(await ended("one")).result, (await ended("two")).result], [2, 4]);
+  assert.equal([(await waitForResult("one")).result, (await waitForResult("two")).result], [2, 4]);
   assert.is((await client.enqueue("double", 1, { id: "one" })).action, "unchanged");
 });
 
 test("a worker's tasks enforce their concurrency limits, rate limits and payload schemas", async () => {
-  const worker = workerOf();
+  const worker = createWorker();
   const payload = z.object({ size: z.number() });
   const counts = { began: 0, under: 0, most: 0 };
   worker.task("resize", { concurrency: 1, rate: "4/1h", payload }, async ({ payload: { size } }) => {
@@ -213,7 +213,7 @@ test("a worker's tasks enforce their concurrency limits, rate limits and payload
 
 test("a worker calls retry.when for each error", async () => {
   const when = (_error: unknown, attempt: number): number | false => (attempt === 2 ? false : 1);
-  const worker = workerOf().task("judged", { retry: { when } }, ({ attempt }) => {
+  const worker = createWorker().task("judged", { retry: { when } }, ({ attempt }) => {
     throw new TypeError(`Attempt ${attempt}`);
   });
   assert.throws(() => worker.task("other", { retry: { maxAttempts: 5 } as never }, () => undefined), /retry/);
@@ -223,14 +223,14 @@ test("a worker calls retry.when for each error", async () => {
 });
 
 test("a worker's middleware wraps its tasks", async () => {
-  const worker = workerOf({ middleware: [async ({ task }, next) => `${task}(${await next()})`] });
+  const worker = createWorker({ middleware: [async ({ task }, next) => `${task}(${await next()})`] });
   void worker.task("wrapped", () => "result").run();
   assert.is((await (await client.enqueue("wrapped")).finished()).result, "wrapped(result)");
 });
 
 test("cancelling a run aborts its signal on the worker", async () => {
   const id = "long";
-  const worker = workerOf({ lease: "6s" });
+  const worker = createWorker({ lease: "6s" });
   let reason: unknown;
   worker.task("long", ({ signal, progress }) => {
     progress(0.5);
@@ -247,13 +247,13 @@ test("cancelling a run aborts its signal on the worker", async () => {
   while (run?.state !== "running") [run] = await client.runs({ timerId: id });
   assert.is(run.workerId, worker.id);
   assert.equal(await client.cancelRun(run.runId), { timerId: id, runId: run.runId, state: "stopping" });
-  assert.is((await ended(id)).outcome, "CANCELLED");
+  assert.is((await waitForResult(id)).outcome, "CANCELLED");
   assert.is(isKronError(reason) ? reason.code : reason, "KRON_CANCELLED");
 });
 
 test("a run survives a server restart and reports its result afterward", async () => {
   const id = "lasting";
-  const worker = workerOf();
+  const worker = createWorker();
   let finish: () => void = () => undefined;
   worker.task("lasting", () => new Promise<void>((resolve) => (finish = resolve)));
   void worker.run();
@@ -262,21 +262,21 @@ test("a run survives a server restart and reports its result afterward", async (
   await rig.stop();
   finish();
   await rig.start();
-  const { outcome, attempts } = await ended(id);
+  const { outcome, attempts } = await waitForResult(id);
   assert.equal([outcome, attempts], ["SUCCEEDED", 1]);
 });
 
 test("finished() waits for a job or run, even across a server restart", async () => {
   const job = await client.enqueue("greet", "ada");
-  const end = job.finished();
+  const finished = job.finished();
   const signal = AbortSignal.timeout(1);
   assert.is(await job.finished({ signal }).catch((error: unknown) => error), signal.reason);
   await rig.stop();
   await rig.start();
-  void workerOf()
+  void createWorker()
     .task("greet", ({ payload }) => `Hello ${payload}`)
     .run();
-  assert.equal(await end, { outcome: "SUCCEEDED", result: "Hello ada", error: undefined });
+  assert.equal(await finished, { outcome: "SUCCEEDED", result: "Hello ada", error: undefined });
   const { runId } = await client.trigger(job.timerId, { payload: "eve" });
   assert.is((await client.finished(runId)).result, "Hello eve");
   assert.is((await client.finished(job.timerId, { runId })).result, "Hello eve");
@@ -290,11 +290,11 @@ test("finished() waits for a job or run, even across a server restart", async ()
 
 test("events() streams live and resumes after a server restart", async () => {
   const seen: string[] = [];
-  const worker = workerOf().task("tell", () => undefined);
+  const worker = createWorker().task("tell", () => undefined);
   void worker.run();
-  const ending = new AbortController();
+  const controller = new AbortController();
   const reading = (async () => {
-    for await (const { type, timerId, tenant } of client.events({ timerId: "told", signal: ending.signal })) {
+    for await (const { type, timerId, tenant } of client.events({ timerId: "told", signal: controller.signal })) {
       assert.is(tenant, null);
       seen.push(`${type} ${timerId}`);
       if (type === "RUN_SUCCEEDED") return;
@@ -309,8 +309,8 @@ test("events() streams live and resumes after a server restart", async () => {
   await client.trigger("told");
   await reading;
   assert.ok(seen.includes("RUN_CLAIMED told"), seen.join());
-  const { signal } = ending;
-  ending.abort();
+  const { signal } = controller;
+  controller.abort();
   for await (const _ of client.events({ signal })) assert.unreachable();
 });
 
@@ -322,20 +322,20 @@ test("a worker suspended past its lease is fenced after another worker completes
     `import { existsSync } from "node:fs";\nexport async function slow() { ${waits} return "late"; }\n`,
   );
   const env = { KRON_TOKEN: adminToken };
-  const frozen = new KronProcess(["worker", "start", module, "--server", rig.address, "--lease", "1s"], { env });
-  await frozen.said(/Worker started/);
+  const suspended = new KronProcess(["worker", "start", module, "--server", rig.address, "--lease", "1s"], { env });
+  await suspended.waitForStderr(/Worker started/);
   await client.schedule("slow", { after: 1, task: "slow", retry: { maxAttempts: 2, base: 1 } });
   while ((await client.runs({ timerId: "slow" }))[0]?.state !== "running");
-  frozen.child.kill("SIGSTOP");
-  const worker = workerOf().task("slow", () => "in time");
+  suspended.child.kill("SIGSTOP");
+  const worker = createWorker().task("slow", () => "in time");
   void worker.run();
-  const { outcome, attempts, result, failures } = await ended("slow");
+  const { outcome, attempts, result, failures } = await waitForResult("slow");
   assert.equal([outcome, attempts, result, failures[0]?.outcome], ["SUCCEEDED", 2, "in time", "LOST"]);
   writeFileSync(go, "");
-  frozen.child.kill("SIGCONT");
-  await frozen.said(/rejected a run's result/);
-  frozen.child.kill("SIGTERM");
-  assert.is((await frozen.ended()).exitCode, 0);
+  suspended.child.kill("SIGCONT");
+  await suspended.waitForStderr(/rejected a run's result/);
+  suspended.child.kill("SIGTERM");
+  assert.is((await suspended.exited()).exitCode, 0);
   assert.is((await client.history("slow")).length, 1);
 });
 

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import type { Claim } from "../../src/api/contract/work-api.ts";
-import { TaskWorker, type TaskWorkerParts } from "../../src/client/task-worker.ts";
-import type { AttemptEnd } from "../../src/ports.ts";
+import { TaskWorker, type TaskWorkerDeps } from "../../src/client/task-worker.ts";
+import type { AttemptResult } from "../../src/ports.ts";
 import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { systemRandom } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
@@ -12,15 +12,15 @@ const test = suite("task worker");
 
 interface Started {
   readonly claim: Claim;
-  readonly done: (end: AttemptEnd) => void;
+  readonly done: (result: AttemptResult) => void;
   aborted: Error | undefined;
 }
 
-const succeeded: AttemptEnd = { kind: "succeeded", result: undefined };
+const succeeded: AttemptResult = { kind: "succeeded", result: undefined };
 const unreachable = new KronError("KRON_UNREACHABLE", "Nothing answers");
 
 /** Creates a worker whose runs finish when the test calls `done`, or immediately if the second argument is true. */
-function rig(more: Partial<TaskWorkerParts> = {}, ends = false) {
+function rig(overrides: Partial<TaskWorkerDeps> = {}, finishesImmediately = false) {
   const clock = new VirtualClock();
   const server = new ScriptedServer();
   const started: Started[] = [];
@@ -32,21 +32,21 @@ function rig(more: Partial<TaskWorkerParts> = {}, ends = false) {
     concurrency: 4,
     leaseMs: 30_000,
     graceMs: 5_000,
-    wire: server,
+    transport: server,
     clock,
     random: systemRandom(),
     logger: { debug: log, info: log, warn: log, error: log },
     execute(claim, done) {
       const run: Started = { claim, done, aborted: undefined };
       started.push(run);
-      if (ends) done(succeeded);
+      if (finishesImmediately) done(succeeded);
       return {
         abort: (reason) => {
           run.aborted = reason;
         },
       };
     },
-    ...more,
+    ...overrides,
   });
   return { clock, server, started, lines, worker };
 }
@@ -89,10 +89,10 @@ test("executes every run without exceeding the concurrency limit", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   server.offer("mail", 11);
-  for (let ended = 0; ended < 11; ended += 1) {
+  for (let finishedCount = 0; finishedCount < 11; finishedCount += 1) {
     await clock.settle();
-    assert.is(started.length, Math.min(11, ended + 4));
-    started[ended]?.done(succeeded);
+    assert.is(started.length, Math.min(11, finishedCount + 4));
+    started[finishedCount]?.done(succeeded);
   }
   await clock.settle();
   assert.is(server.reported.length, 11);
@@ -105,7 +105,7 @@ test("claims and reports fast jobs in batches", async () => {
   worker.work();
   await clock.settle();
   assert.is(new Set(server.reported.map(({ runId }) => runId)).size, 10_000);
-  assert.ok(server.wishes.length < 50, `${server.wishes.length} requests`);
+  assert.ok(server.polls.length < 50, `${server.polls.length} requests`);
   await worker.stop(0);
 });
 
@@ -136,7 +136,7 @@ test("aborts runs exactly when the server has been unreachable for a full lease"
   worker.work();
   server.offer("mail");
   await clock.settle();
-  server.trouble = unreachable;
+  server.failure = unreachable;
   await clock.advance(29_990);
   assert.is(started[0]?.aborted, undefined);
   await clock.advance(20);
@@ -145,7 +145,7 @@ test("aborts runs exactly when the server has been unreachable for a full lease"
   started[0]?.done(succeeded);
   await clock.advance("1m");
   assert.is(server.reported.length, 0);
-  server.trouble = undefined;
+  server.failure = undefined;
   await clock.advance("20s");
   assert.is(server.reported.length, 1);
   await worker.stop(0);
@@ -153,17 +153,17 @@ test("aborts runs exactly when the server has been unreachable for a full lease"
 
 test("survives server outages, logs each one once, and resumes afterward", async () => {
   const { clock, server, started, lines, worker } = rig();
-  server.trouble = unreachable;
+  server.failure = unreachable;
   const registering = worker.register();
   await clock.advance("10m");
-  server.trouble = undefined;
+  server.failure = undefined;
   await clock.advance("20s");
   await registering;
   worker.work();
-  server.trouble = unreachable;
+  server.failure = unreachable;
   server.offer("mail");
   await clock.advance("10m");
-  server.trouble = undefined;
+  server.failure = undefined;
   await clock.advance("20s");
   assert.is(started.length, 1);
   assert.is(lines.filter((line) => line.startsWith("Request to the server failed")).length, 2);
@@ -173,7 +173,7 @@ test("survives server outages, logs each one once, and resumes afterward", async
 
 test("register() rejects on a permanent error", async () => {
   const { server, worker } = rig();
-  server.trouble = new KronError("KRON_UNAUTHORIZED", "Unknown token");
+  server.failure = new KronError("KRON_UNAUTHORIZED", "Unknown token");
   const error = await worker.register().catch((thrown: unknown) => thrown);
   assert.is(codeOf(error), "KRON_UNAUTHORIZED");
   await worker.stop(0);
@@ -181,15 +181,15 @@ test("register() rejects on a permanent error", async () => {
 
 test("retries a lost claim response with the same request ID", async () => {
   const { clock, server, started, worker } = rig();
-  server.losesClaims = true;
+  server.dropsClaims = true;
   worker.work();
   server.offer("mail", 3);
   await clock.settle();
   assert.is(started.length, 0);
-  server.losesClaims = false;
+  server.dropsClaims = false;
   await clock.advance("1s");
   assert.is(started.length, 3);
-  assert.is(server.wishes[0]?.requestId, server.wishes[1]?.requestId);
+  assert.is(server.polls[0]?.requestId, server.polls[1]?.requestId);
   for (const { done } of started) done(succeeded);
   await worker.stop(1_000);
 });
@@ -201,11 +201,11 @@ test("after a suspension, aborts active runs and releases stale claims", async (
   await clock.settle();
   // Simulate a suspension: time passes while no poll response or heartbeat gets through.
   const frozen = server.offer.bind(server);
-  server.trouble = unreachable;
+  server.failure = unreachable;
   await clock.advance("31s");
   assert.is(codeOf(started[0]?.aborted), "KRON_LEASE_LOST");
-  server.trouble = undefined;
-  worker.take(frozen("other", 1), clock.monotonicMs() - 30_000);
+  server.failure = undefined;
+  worker.startClaims(frozen("other", 1), clock.monotonicMs() - 30_000);
   await clock.settle();
   assert.is(started.filter(({ claim }) => claim.task === "other" && claim.fencingToken === 2).length <= 1, true);
   assert.ok(server.reported.some(({ outcome, fencingToken }) => outcome === "released" && fencingToken === 2));
@@ -256,9 +256,9 @@ test("sends each run's latest progress within a second", async () => {
   worker.work();
   const [claim] = server.offer("mail");
   await clock.settle();
-  worker.note(1, { fraction: 0.1 });
-  worker.note(1, { fraction: 0.2 });
-  worker.note(99, { fraction: 0.3 });
+  worker.recordProgress(1, { fraction: 0.1 });
+  worker.recordProgress(1, { fraction: 0.2 });
+  worker.recordProgress(99, { fraction: 0.3 });
   await clock.advance("1s");
   assert.equal(server.progress, [{ runId: claim?.runId, fencingToken: 1, progress: { fraction: 0.2 } }]);
   started[0]?.done(succeeded);
@@ -269,10 +269,10 @@ test("re-registers when the server no longer knows the worker", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   server.offer("mail");
-  server.knows = false;
+  server.knowsWorker = false;
   await clock.advance("5s");
   assert.is(server.registered.length, 1);
-  server.knows = true;
+  server.knowsWorker = true;
   started[0]?.done(succeeded);
   await worker.stop(1_000);
 });
@@ -310,7 +310,7 @@ test("stop() doesn't wait forever for an unreachable server", async () => {
   worker.work();
   server.offer("mail");
   await clock.settle();
-  server.trouble = unreachable;
+  server.failure = unreachable;
   started[0]?.done(succeeded);
   const stopping = worker.stop(1_000).catch((error: unknown) => error);
   await clock.advance("3s");

@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import { isKronError, KronError, type RunContext, Worker, type WorkerOptions } from "../../src/client.ts";
 import { processName } from "../../src/system/process/process-name.ts";
 import { suite } from "../support/suite.ts";
-import { type Asked, HttpDouble, type Reply } from "./http-double.ts";
+import { HttpDouble, type ReceivedRequest, type Reply } from "./http-double.ts";
 
 const test = suite("worker over HTTP");
 
@@ -32,17 +32,17 @@ const run = {
 };
 
 /** Starts a server that returns one of `runs` per poll, then leaves further polls hanging. */
-async function serve(runs: unknown[], more: (asked: Asked) => Reply | undefined = () => undefined) {
+async function serve(runs: unknown[], override: (request: ReceivedRequest) => Reply | undefined = () => undefined) {
   const reported: unknown[] = [];
-  const double = await HttpDouble.listen((asked) => {
-    const reply = more(asked);
+  const double = await HttpDouble.listen((request) => {
+    const reply = override(request);
     if (reply !== undefined) return reply;
-    if (asked.path === "/v1/workers/poll") {
+    if (request.path === "/v1/workers/poll") {
       const next = runs.shift();
       return next === undefined ? undefined : { json: { runs: [next] } };
     }
-    if (asked.path !== "/v1/runs/complete") return { json: { ok: true } };
-    const { runs: ended } = asked.body as { readonly runs: readonly unknown[] };
+    if (request.path !== "/v1/runs/complete") return { json: { ok: true } };
+    const { runs: ended } = request.body as { readonly runs: readonly unknown[] };
     reported.push(...ended);
     return { json: { runs: ended.map(() => ({ ok: true })) } };
   });
@@ -50,7 +50,7 @@ async function serve(runs: unknown[], more: (asked: Asked) => Reply | undefined 
   return { double, reported };
 }
 
-function workerOf(double: HttpDouble, options: WorkerOptions = {}): Worker {
+function createWorker(double: HttpDouble, options: WorkerOptions = {}): Worker {
   const worker = new Worker(`http://${double.address}`, { token: "secret", id: "w1", ...options });
   open.unshift(() => worker.shutdown({ drain: 100 }));
   return worker;
@@ -58,7 +58,7 @@ function workerOf(double: HttpDouble, options: WorkerOptions = {}): Worker {
 
 test("passes the standard run context to a handler and reports its result", async () => {
   const { double, reported } = await serve([run]);
-  const worker = workerOf(double);
+  const worker = createWorker(double);
   const seen: RunContext<{ to: string }>[] = [];
   worker.task<{ to: string }>("mail", (context) => {
     seen.push(context);
@@ -82,7 +82,7 @@ test("passes the standard run context to a handler and reports its result", asyn
 
 test("run() processes jobs until shutdown() cancels the pending poll", async () => {
   const { double, reported } = await serve([run, { ...run, fencing_token: 42 }]);
-  const worker = workerOf(double);
+  const worker = createWorker(double);
   let ended = 0;
   const both = new Promise<void>((resolve) => {
     worker.task("mail", async () => {
@@ -103,7 +103,7 @@ test("run() processes jobs until shutdown() cancels the pending poll", async () 
 
 test("run() rejects if registration fails permanently", async () => {
   const { double } = await serve([], () => ({ status: 401, json: { error: "unauthorized" } }));
-  const worker = workerOf(double).task("mail", () => undefined);
+  const worker = createWorker(double).task("mail", () => undefined);
   const error: unknown = await worker.run().catch((thrown: unknown) => thrown);
   assert.ok(isKronError(error, "KRON_UNAUTHORIZED"));
 });
@@ -112,7 +112,7 @@ test("runOnce() returns false if no run arrives in time or the worker shuts down
   const { double } = await serve([], ({ path }) =>
     path === "/v1/workers/poll" && double.asked.length === 2 ? { json: { runs: [] } } : undefined,
   );
-  const worker = workerOf(double).task("mail", () => undefined);
+  const worker = createWorker(double).task("mail", () => undefined);
   assert.is(await worker.runOnce({ wait: "1s" }), false);
   const waiting = worker.runOnce();
   await worker.shutdown();
@@ -124,7 +124,7 @@ test("heartbeats carry progress updates and cancellations", async () => {
   const { double, reported } = await serve([run], ({ path }) =>
     path === "/v1/workers/heartbeat" ? { json: { ok: true, known: true, stop } } : undefined,
   );
-  const worker = workerOf(double);
+  const worker = createWorker(double);
   worker.task("mail", ({ signal, progress }) => {
     progress(0.5, "half of it");
     return new Promise((_, reject) => {
@@ -132,8 +132,8 @@ test("heartbeats carry progress updates and cancellations", async () => {
     });
   });
   await worker.runOnce();
-  const beat = double.asked.find(({ path }) => path === "/v1/workers/heartbeat")?.body;
-  assert.equal(beat, {
+  const heartbeat = double.asked.find(({ path }) => path === "/v1/workers/heartbeat")?.body;
+  assert.equal(heartbeat, {
     worker_id: "w1",
     holds: [run.run_id],
     progress: [{ run_id: run.run_id, fencing_token: 41, progress: { fraction: 0.5, note: "half of it" } }],
@@ -142,7 +142,7 @@ test("heartbeats carry progress updates and cancellations", async () => {
 });
 
 test("rejects invalid options and task definitions immediately", () => {
-  const wrong: (() => unknown)[] = [
+  const invalid: (() => unknown)[] = [
     () => new Worker("ftp://a"),
     () => new Worker("a", { token: "two words" }),
     () => new Worker("a", { concurrency: 0 }),
@@ -151,7 +151,7 @@ test("rejects invalid options and task definitions immediately", () => {
     () => new Worker("a").task("mail", undefined as unknown as () => void),
     () => new Worker("a").task("mail", () => 1).task("mail", () => 2),
   ];
-  for (const make of wrong) assert.throws(make, (error: unknown) => error instanceof KronError);
+  for (const create of invalid) assert.throws(create, (error: unknown) => error instanceof KronError);
 });
 
 test.run();

@@ -39,33 +39,33 @@ test.after(async () => {
 });
 
 test("a node that catches up from a snapshot has the full history when it becomes leader", async () => {
-  const [first, second, away] = nodes as [ServerProcess, ServerProcess, ServerProcess];
-  const { cluster } = (await away.command("server", "nodes")) as { cluster: { nodeId: number } };
-  await away.kill();
+  const [first, second, lagging] = nodes as [ServerProcess, ServerProcess, ServerProcess];
+  const { cluster } = (await lagging.command("server", "nodes")) as { cluster: { nodeId: number } };
+  await lagging.kill();
   await (await client.enqueue("refund", { order: 42 }, { id: "refund:42", retry: false })).finished();
   // The state retains only the latest 10,000 finished jobs. The payloads fill the journal's first segment.
   const payload = "x".repeat(350);
-  for (let made = 0; made < 12_000; made += 1_000) {
-    const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "mail", id: `mail:${made + n}`, payload }));
+  for (let offset = 0; offset < 12_000; offset += 1_000) {
+    const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "mail", id: `mail:${offset + n}`, payload }));
     await (await client.enqueue(jobs)).at(-1)?.finished();
   }
   await client.pauseAll({ for: "2h", reason: "move" });
   const { next: cursor } = await client.search({ task: "mail", limit: 3 });
   const secondPage = await client.search({ task: "mail", limit: 3, cursor });
-  const isMissed = async () =>
+  const isUnresponsive = async () =>
     (await nodesOf(await leaderOf([first, second]))).find(({ health }) => health === "silent");
-  await until(isMissed, "the leader reports the node as unresponsive");
+  await until(isUnresponsive, "the leader reports the node as unresponsive");
   for (const node of [first, second]) await node.command("journal", "compact");
 
-  await away.restart();
+  await lagging.restart();
   await until(async () => {
     const leader = await leaderOf(nodes);
-    if (leader === away) return leader;
+    if (leader === lagging) return leader;
     // The transfer is rejected until the node has caught up.
     await leader.command("server", "transfer", String(cluster.nodeId)).catch(() => undefined);
     return undefined;
   }, "the restarted node is the leader");
-  ok(/too far behind/.test(away.process.stderr), "the node fetched a snapshot");
+  ok(/too far behind/.test(lagging.process.stderr), "the node fetched a snapshot");
   await first.kill();
 
   equal(await client.search({ task: "mail", limit: 3, cursor }), secondPage);
@@ -76,7 +76,7 @@ test("a node that catches up from a snapshot has the full history when it become
   is((await client.enqueue("mail", undefined, { id: "mail:7" })).action, "unchanged");
   // A follower forwards the change to the leader.
   is(((await second.command("timer", "retry", "--tag", "money")) as { changedCount: number }).changedCount, 1);
-  is((await away.status())?.pauses[0]?.reason, "move");
+  is((await lagging.status())?.pauses[0]?.reason, "move");
   is((await client.resumeAll()).waitingCount, 1);
   is((await client.finished("refund:42")).outcome, "SUCCEEDED");
   equal(refunded, [{ order: 42 }]);

@@ -13,7 +13,7 @@ import { parseArgs } from "node:util";
 import { Seeded } from "../support/seeded.ts";
 import { ClusterLab } from "./cluster-lab.ts";
 import { faults } from "./faults.ts";
-import { GateNetwork } from "./gate-network.ts";
+import { ProxyNetwork } from "./gate-network.ts";
 import { machineFaults } from "./machine-faults.ts";
 import { MachineNetwork } from "./machine-network.ts";
 
@@ -32,52 +32,55 @@ if (![rounds, count].every((one) => Number.isSafeInteger(one) && one > 0) || !Nu
 
 if (values.machines) {
   // Importing this module restarts the process in its own network namespace.
-  const { whyNoNetwork } = await import("../support/own-network.ts");
-  if (whyNoNetwork !== undefined) throw new Error(`Cannot use --machines here: ${whyNoNetwork}`);
+  const { networkSkipReason } = await import("../support/own-network.ts");
+  if (networkSkipReason !== undefined) throw new Error(`Cannot use --machines here: ${networkSkipReason}`);
 }
 
 console.log(`seed ${seed}, ${rounds} rounds of ${count} faults`);
-const sum = new Map<string, number>();
+const totals = new Map<string, number>();
 for (let round = 0; round < rounds; round += 1) {
-  for (const [what, number] of await live(seed + round)) sum.set(what, (sum.get(what) ?? 0) + number);
+  for (const [what, number] of await runRound(seed + round)) totals.set(what, (totals.get(what) ?? 0) + number);
 }
-const missing = [...sum].filter(([, number]) => number === 0).map(([what]) => `no ${what}`);
+const missing = [...totals].filter(([, number]) => number === 0).map(([what]) => `no ${what}`);
 console.log(missing.length === 0 ? "no problems found" : `FAILED: the workload was too light: ${missing.join(", ")}`);
 if (missing.length > 0) process.exitCode = 1;
 
 /** Runs one round on a new cluster, and returns its workload counts by name. */
-async function live(ownSeed: number): Promise<[what: string, number: number][]> {
+async function runRound(roundSeed: number): Promise<[what: string, number: number][]> {
   const startedMs = performance.now();
-  const random = new Seeded(ownSeed);
+  const random = new Seeded(roundSeed);
   const nodes = random.pick([3, 3, 5]);
-  const struck: string[] = [];
+  const injected: string[] = [];
   const syncMs = random.pick([0, 0, 20]);
-  const wire = values.machines ? new MachineNetwork() : undefined;
+  const machineNetwork = values.machines ? new MachineNetwork() : undefined;
   const { slowLink, ...others } = faults;
-  const possible = Object.entries({ ...others, ...(wire === undefined ? { slowLink } : machineFaults(wire)) });
-  const lab = await ClusterLab.start(nodes, random, syncMs, wire ?? new GateNetwork());
+  const possible = Object.entries({
+    ...others,
+    ...(machineNetwork === undefined ? { slowLink } : machineFaults(machineNetwork)),
+  });
+  const lab = await ClusterLab.start(nodes, random, syncMs, machineNetwork ?? new ProxyNetwork());
   try {
-    const done = await lab.telling(async () => {
-      while (struck.length < count) {
-        const [name, strike] = random.pick(possible);
-        struck.push(name);
-        await strike(lab);
+    const done = await lab.withLogsOnFailure(async () => {
+      while (injected.length < count) {
+        const [name, inject] = random.pick(possible);
+        injected.push(name);
+        await inject(lab);
       }
-      return lab.account();
+      return lab.stopAndVerify();
     });
     const tally = Object.entries(done);
     const seconds = Math.round((performance.now() - startedMs) / 1_000);
     console.log(
-      `seed ${ownSeed}: ${nodes} nodes${syncMs > 0 ? " on slow disks" : ""}, ${tally.map(([what, number]) => `${number} ${what}`).join(", ")}, in ${seconds} s`,
+      `seed ${roundSeed}: ${nodes} nodes${syncMs > 0 ? " on slow disks" : ""}, ${tally.map(([what, number]) => `${number} ${what}`).join(", ")}, in ${seconds} s`,
     );
     return tally;
   } catch (error) {
     console.log(
-      `FAILED: npm run cluster -- --rounds 1 --seed ${ownSeed} --faults ${count}${values.machines ? " --machines" : ""}\n${struck.join("\n")}`,
+      `FAILED: npm run cluster -- --rounds 1 --seed ${roundSeed} --faults ${count}${values.machines ? " --machines" : ""}\n${injected.join("\n")}`,
     );
     throw error;
   } finally {
     await lab.close();
-    wire?.close();
+    machineNetwork?.close();
   }
 }

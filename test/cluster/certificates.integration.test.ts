@@ -2,7 +2,7 @@
 
 import { is, match } from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";
@@ -33,34 +33,34 @@ async function start(certificate: string | undefined, join?: string): Promise<St
   return { run, raft, dataDir };
 }
 
-async function refusal(certificate: string | undefined, join: string): Promise<string> {
+async function stderrOfFailedJoin(certificate: string | undefined, join: string): Promise<string> {
   const { run } = await start(certificate, join);
-  is.not((await run.ended()).exitCode, 0);
+  is.not((await run.exited()).exitCode, 0);
   return run.stderr;
 }
 
 test("nodes with the same CA form a cluster, and other nodes are rejected with a reason on both sides", async () => {
   const first = await start("nodes");
-  await first.run.printed(/listening on (.+)\n/);
+  await first.run.waitForStdout(/listening on (.+)\n/);
   const second = await start("any", first.raft);
-  await second.run.printed(/listening on (.+)\n/);
+  await second.run.waitForStdout(/listening on (.+)\n/);
   await until(async () => {
-    const { stdout } = await kronBeside(["server", "nodes", "--data-dir", first.dataDir]);
+    const { stdout } = await kronAsync(["server", "nodes", "--data-dir", first.dataDir]);
     return /voter/.test(stdout) || undefined;
   }, "both nodes are voters");
 
-  match(await refusal("stranger", first.raft), /isn't valid for the cluster's CA/);
-  await first.run.said(/isn't valid for the cluster's CA.*Rejected a connection/);
-  match(await refusal(undefined, first.raft), /certificates from the same CA or none at all/);
+  match(await stderrOfFailedJoin("stranger", first.raft), /isn't valid for the cluster's CA/);
+  await first.run.waitForStderr(/isn't valid for the cluster's CA.*Rejected a connection/);
+  match(await stderrOfFailedJoin(undefined, first.raft), /certificates from the same CA or none at all/);
 
   const open = await start(undefined);
-  await open.run.printed(/listening on (.+)\n/);
-  match(await refusal("any", open.raft), /TLS handshake with \S+ failed/);
-  await open.run.said(/Rejected a connection/);
+  await open.run.waitForStdout(/listening on (.+)\n/);
+  match(await stderrOfFailedJoin("any", open.raft), /TLS handshake with \S+ failed/);
+  await open.run.waitForStderr(/Rejected a connection/);
 
   for (const { run } of [second, first, open]) {
     run.child.kill("SIGTERM");
-    is((await run.ended()).exitCode, 0, run.stderr);
+    is((await run.exited()).exitCode, 0, run.stderr);
   }
 });
 

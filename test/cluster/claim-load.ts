@@ -5,12 +5,12 @@
 
 import { randomUUID } from "node:crypto";
 import type { Claim } from "../../src/api/contract/work-api.ts";
-import { readConnection } from "../../src/client/connection-options.ts";
-import { HttpWorkerWire, ServerCalls } from "../../src/client/server-calls.ts";
+import { parseConnectionOptions } from "../../src/client/connection-options.ts";
+import { HttpWorkerTransport, ServerCalls } from "../../src/client/server-calls.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { Seeded } from "../support/seeded.ts";
-import { type Call, CallRecorder, findInexplicable } from "./linear-order.ts";
+import { type Call, CallRecorder, findViolation } from "./linear-order.ts";
 import { waitMs } from "./server-cluster.ts";
 
 /** A worker's request about a run. */
@@ -37,7 +37,7 @@ export function stepRun(state: string, { input: { kind, token }, output }: Claim
 
 /** Returns the first call that violates linearizability, if any. */
 export function findDoubleHold(calls: readonly ClaimCall[]): ClaimCall | undefined {
-  return findInexplicable(calls, "0", stepRun);
+  return findViolation(calls, "0", stepRun);
 }
 
 const leaseMs = 1_000;
@@ -49,7 +49,7 @@ export class ClaimLoad {
   readonly #recorder = new CallRecorder<ClaimInput, ClaimOutput>();
   readonly #random: Seeded;
   readonly #workers: Promise<void>[];
-  #isEnded = false;
+  #isStopped = false;
 
   constructor(urls: readonly string[], token: string, task: string, random: Seeded) {
     this.#random = random;
@@ -60,7 +60,7 @@ export class ClaimLoad {
 
   /** Stops the workers and returns their recorded calls, grouped by run. */
   async end(): Promise<readonly (readonly ClaimCall[])[]> {
-    this.#isEnded = true;
+    this.#isStopped = true;
     await Promise.all(this.#workers);
     const byRun = new Map<string, ClaimCall[]>();
     for (const call of this.#recorder.calls) {
@@ -71,14 +71,14 @@ export class ClaimLoad {
   }
 
   async #work(id: string, urls: readonly string[], token: string, task: string): Promise<void> {
-    const wire = new HttpWorkerWire(new ServerCalls(readConnection(urls, { token }), systemClock()));
+    const wire = new HttpWorkerTransport(new ServerCalls(parseConnectionOptions(urls, { token }), systemClock()));
     const register = (): Promise<true> => wire.register({ id, tasks: [task], leaseMs }).then(() => true);
     // Registering sets the lease duration, which would otherwise default to 30 seconds.
-    while (!this.#isEnded && (await answered(register)) === undefined);
-    while (!this.#isEnded) {
-      const wish = { workerId: id, tasks: [task], max: 1, waitMs: waitForWorkMs, requestId: randomUUID() };
+    while (!this.#isStopped && (await tryRequest(register)) === undefined);
+    while (!this.#isStopped) {
+      const request = { workerId: id, tasks: [task], max: 1, waitMs: waitForWorkMs, requestId: randomUUID() };
       const call = this.#recorder.begin(id);
-      const [claim] = (await answered(() => wire.claim(wish, new AbortController().signal))) ?? [];
+      const [claim] = (await tryRequest(() => wire.claim(request, new AbortController().signal))) ?? [];
       if (claim === undefined) continue;
       call.end({ kind: "claim", runId: claim.runId, token: claim.fencingToken }, "ok");
       await this.#execute(id, wire, claim);
@@ -86,20 +86,20 @@ export class ClaimLoad {
     await wire.close();
   }
 
-  async #execute(id: string, wire: HttpWorkerWire, { runId, fencingToken }: Claim): Promise<void> {
+  async #execute(id: string, wire: HttpWorkerTransport, { runId, fencingToken }: Claim): Promise<void> {
     const input = { kind: "report", runId, token: fencingToken } as const;
     // Outlast the lease, so the run goes to another worker.
     if (this.#random.chance(0.2)) await waitMs(leaseMs * 1.5);
     const call = this.#recorder.begin(id);
     const report = { outcome: "succeeded", runId, fencingToken } as const;
-    const [result] = (await answered(() => wire.report(id, [report], randomUUID()))) ?? [];
+    const [result] = (await tryRequest(() => wire.report(id, [report], randomUUID()))) ?? [];
     if (result === undefined) call.lose(input);
     else call.end(input, result.ok ? "ok" : "refused");
   }
 }
 
 /** Returns the result of `act`. On a `KronError`, pauses briefly and returns undefined. */
-async function answered<Result>(act: () => Promise<Result>): Promise<Result | undefined> {
+async function tryRequest<Result>(act: () => Promise<Result>): Promise<Result | undefined> {
   try {
     return await act();
   } catch (error) {

@@ -9,28 +9,34 @@ import { Client, isKronError, type KronErrorCode, type ScheduleOptions, Worker }
 import { until } from "../support/deadline.ts";
 import type { Seeded } from "../support/seeded.ts";
 import { ClaimLoad, findDoubleHold } from "./claim-load.ts";
-import { GateNetwork } from "./gate-network.ts";
+import { ProxyNetwork } from "./gate-network.ts";
 import type { Call } from "./linear-order.ts";
 import type { NodeNetwork } from "./node-network.ts";
-import { checkGrid, checkOccurrences, checkOnce, Executions } from "./occurrence-account.ts";
+import { checkJob, checkOccurrences, checkRecurringTimer, Executions } from "./occurrence-account.ts";
 import { leaderOf, type ServerProcess, slowDisk, startCluster, token, waitMs } from "./server-cluster.ts";
-import { findLie, RegisterLoad } from "./timer-register.ts";
+import { findRegisterViolation, RegisterLoad } from "./timer-register.ts";
 
 const everyMs = 250;
-const grids = ["grid-1", "grid-2", "grid-3"];
+const recurringIds = ["grid-1", "grid-2", "grid-3"];
 const claimed = "claimed";
-const workersCount = 3;
+const workerCount = 3;
 /** If a leader dies before responding to a claim, the run is retried when its lease expires. Allow that any number of times. */
 const retry = { maxAttempts: 1_000, base: 10, backoff: "fixed" } as const;
-const steadily = { every: everyMs, retry, overlap: "allow", history: { count: 10_000 }, misfire: "all" } as const;
+const recurringOptions = {
+  every: everyMs,
+  retry,
+  overlap: "allow",
+  history: { count: 10_000 },
+  misfire: "all",
+} as const;
 /** Errors after which an idempotent change is retried: no node is reachable, the response was lost, or the leader's disk is full. */
-const passing: readonly KronErrorCode[] = ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_DISK_FULL"];
-const linesTold = 20;
-const lineCharsTold = 500;
+const transientCodes: readonly KronErrorCode[] = ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_DISK_FULL"];
+const maxLogLines = 20;
+const maxLogLineChars = 500;
 const changePauseMs = 50;
 
 /** Workload counts, for the test output. */
-export interface Tally {
+export interface WorkloadCounts {
   readonly timers: number;
   readonly occurrences: number;
   readonly calls: number;
@@ -51,7 +57,7 @@ export class ClusterLab {
   readonly #changes: Promise<void>;
   readonly #registers: RegisterLoad;
   readonly #claims: ClaimLoad;
-  #isEnding = false;
+  #isStopping = false;
 
   private constructor(network: NodeNetwork, nodes: readonly ServerProcess[], client: Client, random: Seeded) {
     this.network = network;
@@ -59,16 +65,16 @@ export class ClusterLab {
     this.client = client;
     this.random = random;
     const urls = nodes.map(({ url }) => url);
-    this.#workers = urls.slice(0, workersCount).map((_, at) => {
+    this.#workers = urls.slice(0, workerCount).map((_, at) => {
       const addresses = [...urls.slice(at), ...urls.slice(0, at)];
-      return new Worker(addresses, { token, lease: "5s", logger: silent }).task("note", this.#executions.callback);
+      return new Worker(addresses, { token, lease: "5s", logger: silent }).task("note", this.#executions.handler);
     });
     this.#working = Promise.all(this.#workers.map((worker) => worker.run()));
-    this.#changes = this.#makeTimers();
+    this.#changes = this.#createTimers();
     this.#registers = new RegisterLoad(urls, token, random);
     this.#claims = new ClaimLoad(urls, token, "claim", random);
     // `account` rethrows any error.
-    Promise.all([this.#changes, this.#working]).catch(quiet);
+    Promise.all([this.#changes, this.#working]).catch(noop);
   }
 
   /** Starts `count` nodes and the workload. On every node but the first, each sync takes an extra `syncMs`. */
@@ -76,18 +82,18 @@ export class ClusterLab {
     count: number,
     random: Seeded,
     syncMs = 0,
-    network: NodeNetwork = new GateNetwork(),
+    network: NodeNetwork = new ProxyNetwork(),
   ): Promise<ClusterLab> {
     const nodes = await startCluster(network, count, syncMs === 0 ? {} : slowDisk(syncMs));
-    return ClusterLab.over(network, nodes, random);
+    return ClusterLab.forCluster(network, nodes, random);
   }
 
   /** Starts the workload on an existing cluster. */
-  static async over(network: NodeNetwork, nodes: readonly ServerProcess[], random: Seeded): Promise<ClusterLab> {
+  static async forCluster(network: NodeNetwork, nodes: readonly ServerProcess[], random: Seeded): Promise<ClusterLab> {
     const urls = nodes.map(({ url }) => url);
     const client = new Client(urls, { token, deadline: "60s" });
-    for (const id of grids) await client.schedule(id, { ...steadily, task: "note" });
-    await client.schedule(claimed, { ...steadily, task: "claim" });
+    for (const id of recurringIds) await client.schedule(id, { ...recurringOptions, task: "note" });
+    await client.schedule(claimed, { ...recurringOptions, task: "claim" });
     return new ClusterLab(network, nodes, client, random);
   }
 
@@ -98,7 +104,7 @@ export class ClusterLab {
   }
 
   /** Proves that the cluster is making progress, by scheduling a job and waiting for it to finish. */
-  async works(): Promise<void> {
+  async checkProgress(): Promise<void> {
     const id = `proof-${this.random.int(0, 2 ** 31)}`;
     await this.schedule(id, { after: 1, task: "note", retry });
     this.#acknowledged.push(id);
@@ -111,29 +117,30 @@ export class ClusterLab {
       try {
         return await this.client.schedule(id, options);
       } catch (error) {
-        if (isKronError(error) && passing.includes(error.code)) return undefined;
+        if (isKronError(error) && transientCodes.includes(error.code)) return undefined;
         throw error;
       }
     }, `${id} is acknowledged`);
   }
 
   /** Stops the workload, verifies the invariants, and shuts the nodes down. Every node must be running and reachable. */
-  async account(): Promise<Tally> {
+  async stopAndVerify(): Promise<WorkloadCounts> {
     const { client, nodes } = this;
-    this.#isEnding = true;
+    this.#isStopping = true;
     await this.#changes;
-    for (const id of [...grids, claimed]) await client.pause(id);
+    for (const id of [...recurringIds, claimed]) await client.pause(id);
     await until(async () => ((await client.runs()).length === 0 ? true : undefined), "all runs have finished");
     const registers = await this.#registers.end();
-    for (const calls of registers) explain(findLie(calls), calls);
+    for (const calls of registers) throwIfViolated(findRegisterViolation(calls), calls);
     const claims = await this.#claims.end();
-    for (const calls of claims) explain(findDoubleHold(calls), calls);
+    for (const calls of claims) throwIfViolated(findDoubleHold(calls), calls);
     await this.#stopWorkers();
 
     let occurrences = (await checkOccurrences(client, claimed, everyMs)).length;
-    for (const id of grids) occurrences += (await checkGrid(client, id, everyMs, this.#executions)).length;
-    ok(occurrences > grids.length);
-    await Promise.all(this.#acknowledged.map((id) => checkOnce(client, id, this.#executions)));
+    for (const id of recurringIds)
+      occurrences += (await checkRecurringTimer(client, id, everyMs, this.#executions)).length;
+    ok(occurrences > recurringIds.length);
+    await Promise.all(this.#acknowledged.map((id) => checkJob(client, id, this.#executions)));
 
     const digests = await until(async () => {
       const found = await Promise.all(nodes.map(digestOf));
@@ -141,18 +148,18 @@ export class ClusterLab {
     }, "all nodes have applied the same index");
     equal(new Set(digests.map(({ digest }) => digest)).size, 1, "all nodes have the same state");
     for (const { process } of nodes) process.child.kill("SIGTERM");
-    for (const { process } of nodes) is((await process.ended()).exitCode, 0, process.stderr);
+    for (const { process } of nodes) is((await process.exited()).exitCode, 0, process.stderr);
     return { timers: this.#acknowledged.length, occurrences, claims: claims.length, calls: registers.flat().length };
   }
 
   /** Runs `act`. If it throws, prints the tail of each node's log, leaving out event lines. */
-  async telling<Result>(act: () => Promise<Result>): Promise<Result> {
+  async withLogsOnFailure<Result>(act: () => Promise<Result>): Promise<Result> {
     try {
       return await act();
     } catch (error) {
       for (const { url, process } of this.nodes) {
         const lines = process.stderr.split("\n").filter((line) => !/"msg":"[A-Z]+_/.test(line));
-        console.log([url, ...lines.slice(-linesTold).map((line) => line.slice(0, lineCharsTold))].join("\n"));
+        console.log([url, ...lines.slice(-maxLogLines).map((line) => line.slice(0, maxLogLineChars))].join("\n"));
       }
       throw error;
     }
@@ -160,8 +167,8 @@ export class ClusterLab {
 
   /** Stops the workload and kills any remaining nodes. */
   async close(): Promise<void> {
-    this.#isEnding = true;
-    this.network.mend();
+    this.#isStopping = true;
+    this.network.heal();
     await Promise.allSettled([this.#stopWorkers(), this.#changes, this.#registers.end(), this.#claims.end()]);
     for (const { client } of [this, ...this.nodes]) client.close();
     await Promise.all(this.nodes.map((node) => node.kill()));
@@ -173,8 +180,8 @@ export class ClusterLab {
   }
 
   /** Keeps scheduling jobs that are due immediately. */
-  async #makeTimers(): Promise<void> {
-    for (let number = 0; !this.#isEnding; number += 1) {
+  async #createTimers(): Promise<void> {
+    for (let number = 0; !this.#isStopping; number += 1) {
       const id = `once-${number}`;
       await this.schedule(id, { at: Date.now(), task: "note", retry });
       this.#acknowledged.push(id);
@@ -183,10 +190,13 @@ export class ClusterLab {
   }
 }
 
-function explain(lie: Call<unknown, unknown> | undefined, calls: readonly Call<unknown, unknown>[]): void {
-  if (lie === undefined) return;
-  const story = calls.toSorted((one, other) => one.beganAt - other.beganAt).map((call) => JSON.stringify(call));
-  throw new Error(`Not linearizable at ${JSON.stringify(lie)}:\n${story.join("\n")}`);
+function throwIfViolated(
+  violation: Call<unknown, unknown> | undefined,
+  calls: readonly Call<unknown, unknown>[],
+): void {
+  if (violation === undefined) return;
+  const trace = calls.toSorted((one, other) => one.beganAt - other.beganAt).map((call) => JSON.stringify(call));
+  throw new Error(`Not linearizable at ${JSON.stringify(violation)}:\n${trace.join("\n")}`);
 }
 
 /** Forces a checkpoint on the node, and returns the snapshot's index and digest as reported by `kron doctor`. */
@@ -201,5 +211,5 @@ async function digestOf(node: ServerProcess): Promise<{ readonly appliedIndex: n
   return { appliedIndex, digest };
 }
 
-const quiet = (): void => undefined;
-const silent = { debug: quiet, info: quiet, warn: quiet, error: quiet };
+const noop = (): void => undefined;
+const silent = { debug: noop, info: noop, warn: noop, error: noop };

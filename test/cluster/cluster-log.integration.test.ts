@@ -5,7 +5,7 @@ import { readFileSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { equal, is, ok, throws } from "uvu/assert";
-import { messageOf } from "../../src/raft/core/message.ts";
+import { createMessage } from "../../src/raft/core/message.ts";
 import { entryOf } from "../journal/harness.ts";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
@@ -16,7 +16,7 @@ const test = suite("cluster over TCP");
 const addressOf = (node: TcpNode): string => node.log.address;
 const entries = Array.from({ length: 500 }, (_, at) => entryOf(at + 1, 50));
 
-async function threeNodes(): Promise<TcpNode[]> {
+async function startThreeNodes(): Promise<TcpNode[]> {
   const first = await TcpNode.start();
   await until(() => first.isLeading, "the first node is the leader");
   const second = await TcpNode.start({ join: [addressOf(first)] });
@@ -27,12 +27,12 @@ async function threeNodes(): Promise<TcpNode[]> {
 }
 
 test("nodes join, become voters, replicate entries, and continue after the first leader leaves", async () => {
-  const nodes = await threeNodes();
+  const nodes = await startThreeNodes();
   const [first, second, third] = nodes as [TcpNode, TcpNode, TcpNode];
   for (const entry of entries) first.log.propose(entry);
   await until(() => nodes.every(({ lastEntry }) => lastEntry?.[1]?.[1] === 500), "every node has all the entries");
   is(second.committedCount, first.committedCount);
-  is(await first.log.membership.handOver(third.journal.identity.id), 3);
+  is(await first.log.membership.transferLeadership(third.journal.identity.id), 3);
   await until(() => third.isLeading, "node 3 leads");
   await third.log.membership.remove(1);
   await until(() => second.log.membership.members.confState.voters.length === 2, "node 1 has left");
@@ -43,33 +43,33 @@ test("nodes join, become voters, replicate entries, and continue after the first
 });
 
 test("followers connect to each other while the leader is still up", async () => {
-  const nodes = await threeNodes();
-  const isReached = ({ log }: TcpNode): boolean =>
+  const nodes = await startThreeNodes();
+  const isFullyConnected = ({ log }: TcpNode): boolean =>
     log.view().nodes.length === 3 && log.view().nodes.every(({ isUp }) => isUp);
-  await until(() => nodes.every(isReached), "every pair of nodes is connected");
+  await until(() => nodes.every(isFullyConnected), "every pair of nodes is connected");
   for (const { log, journal } of nodes)
-    log.answerRequests("cluster.missing", async (params) => [params, journal.identity.id]);
-  const answers = await until(async () => {
-    const found = await nodes[1]?.log.askNodes("cluster.missing", "here");
+    log.handleRequests("cluster.missing", async (params) => [params, journal.identity.id]);
+  const responses = await until(async () => {
+    const found = await nodes[1]?.log.broadcast("cluster.missing", "here");
     return found?.size === 3 ? found : undefined;
   }, "all nodes respond");
-  for (const id of [1, 2, 3]) equal(answers.get(id), ["here", id]);
+  for (const id of [1, 2, 3]) equal(responses.get(id), ["here", id]);
   for (const node of nodes) await node.remove();
 });
 
 test("a node that discovers it has lost entries fails instead of just dropping the connection", async () => {
-  const [first, second, third] = (await threeNodes()) as [TcpNode, TcpNode, TcpNode];
+  const [first, second, third] = (await startThreeNodes()) as [TcpNode, TcpNode, TcpNode];
   const { term } = second.log.membership.status;
   // A leader only sends a commit index that this node has acknowledged, so the node must have lost entries.
-  second.log.receive([messageOf({ type: "MsgHeartbeat", from: 1, to: 2, term: term + 1, commit: 1_000_000 })]);
+  second.log.receive([createMessage({ type: "MsgHeartbeat", from: 1, to: 2, term: term + 1, commit: 1_000_000 })]);
   is(second.failure?.code, "KRON_JOURNAL_CORRUPT");
-  throws(() => third.log.receive([messageOf({ type: "MsgHup", from: 1, to: 3 })]), /local-only message/);
+  throws(() => third.log.receive([createMessage({ type: "MsgHup", from: 1, to: 3 })]), /local-only message/);
   is(third.failure, undefined);
   for (const node of [first, second, third]) await node.remove();
 });
 
 test("a node that lost its files can't rejoin with its old ID", async () => {
-  const nodes = await threeNodes();
+  const nodes = await startThreeNodes();
   const [first, second, third] = nodes as [TcpNode, TcpNode, TcpNode];
   const address = addressOf(third);
   await third.stop();
@@ -78,16 +78,16 @@ test("a node that lost its files can't rejoin with its old ID", async () => {
   const { nodeDisk } = await import("../../src/journal/fs/node-disk.ts");
   const wiped = join(third.directory, "wiped");
   createReplica(wiped, { disk: nodeDisk }, { ...third.journal.identity, incarnation: new Uint8Array(16).fill(9) });
-  const back = await TcpNode.start({ directory: wiped, address, join: [addressOf(first)] });
-  await until(() => back.replacedBy !== undefined, "the node learns that it was replaced");
-  equal([back.replacedBy?.code, second.replacedBy], ["KRON_NODE_REPLACED", undefined]);
-  await back.stop();
+  const rejoined = await TcpNode.start({ directory: wiped, address, join: [addressOf(first)] });
+  await until(() => rejoined.replacedBy !== undefined, "the node learns that it was replaced");
+  equal([rejoined.replacedBy?.code, second.replacedBy], ["KRON_NODE_REPLACED", undefined]);
+  await rejoined.stop();
   rmSync(third.directory, { recursive: true });
   for (const node of [first, second]) await node.remove();
 });
 
 test("membership changes preserve a quorum when a node repeatedly loses its disk", async () => {
-  const [first, second, third] = (await threeNodes()) as [TcpNode, TcpNode, TcpNode];
+  const [first, second, third] = (await startThreeNodes()) as [TcpNode, TcpNode, TcpNode];
   const address = addressOf(third);
   const { membership } = first.log;
   let last = third;
@@ -96,7 +96,7 @@ test("membership changes preserve a quorum when a node repeatedly loses its disk
     const removal = membership.remove(2);
     // A message from the dead node may arrive late.
     const { term } = membership.status;
-    first.log.receive([messageOf({ type: "MsgHeartbeatResp", from: number - 1, to: 1, term })]);
+    first.log.receive([createMessage({ type: "MsgHeartbeatResp", from: number - 1, to: 1, term })]);
     await rejects(removal, { code: "KRON_CONFLICT", message: /with node \d down/ });
     // A new directory at the same address joins as a new node and replaces the old one.
     last = await TcpNode.start({ address, join: [addressOf(first)] });
@@ -120,12 +120,12 @@ test("with TLS, a node can only connect under an ID that its certificate allows"
   let certificate = tlsOf("other");
   const wrong = await TcpNode.start({ join: [addressOf(first)], tls: () => certificate() });
   await until(() => first.log.membership.members.nodes.size === 3, "node 3 is a member");
-  const isThere = (): boolean => {
+  const isReplicated = (): boolean => {
     // On a busy machine, a leader change may drop the proposal, so keep proposing.
     [first, joined].find(({ isLeading }) => isLeading)?.log.propose(entryOf(1));
     return joined.lastEntry?.[1]?.[1] === 1;
   };
-  await until(isThere, "node 2 has the entry");
+  await until(isReplicated, "node 2 has the entry");
   is(wrong.committedCount, 0);
   certificate = tlsOf("any");
   await until(() => wrong.lastEntry?.[1]?.[1] === 1, "node 3 has the entry after renewing its certificate");
@@ -140,7 +140,7 @@ test("rejects connections with the wrong key or invalid frames", async () => {
   await rejects(TcpNode.start({ join: [addressOf(first)], key }), { code: "KRON_UNAUTHORIZED" });
   await rejects(TcpNode.start({ key: new Uint8Array(8) }), { code: "KRON_OPTION_INVALID" });
   const [host = "", port = ""] = addressOf(first).split(":");
-  const answer = await new Promise<string>((resolve) => {
+  const response = await new Promise<string>((resolve) => {
     const socket = connect(Number(port), host, () =>
       socket.write("GET / HTTP/1.1\r\nHost: somebody\r\n\r\n".repeat(4)),
     );
@@ -149,7 +149,7 @@ test("rejects connections with the wrong key or invalid frames", async () => {
     socket.on("error", () => undefined);
     socket.on("close", () => resolve(Buffer.concat(chunks).toString("latin1")));
   });
-  is(answer, "", "the node sends no response");
+  is(response, "", "the node sends no response");
   ok(first.isLeading);
   await first.remove();
 });

@@ -8,22 +8,22 @@ import { equal, is, ok } from "uvu/assert";
 import { ClusteredJournal } from "../../src/cluster/clustered-journal.ts";
 import type { ClusterSettings } from "../../src/cluster/membership.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
-import { noteBehind } from "../../src/cluster/replace-state.ts";
-import { checkKronOptions } from "../../src/config/kron-options.ts";
+import { markBehind } from "../../src/cluster/replace-state.ts";
+import { parseKronOptions } from "../../src/config/kron-options.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import { digest } from "../../src/core/state/digest.ts";
-import { readRegistration } from "../../src/engine/commands/registration.ts";
+import { parseRegistration } from "../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
-import { Embedded } from "../../src/runtime/local/engine-host.ts";
+import { EngineHost } from "../../src/runtime/local/engine-host.ts";
 import { systemClock, systemRandom, toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { readAll } from "../history/history-lab.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
-import { importNext, leapingClock, nextFormat } from "../support/next-version.ts";
+import { importNext, nextFormat, steppableClock } from "../support/next-version.ts";
 import { suite } from "../support/suite.ts";
 import { silent, testKey } from "./tcp-rig.ts";
 
@@ -31,14 +31,14 @@ const test = suite("clustered runtime");
 const context = { disk: nodeDisk, clock: systemClock(), random: systemRandom() };
 
 /** The modules that a node loads. A test can swap them to run another version of Kron. */
-const thisVersion = { prepareNode, Embedded, ClusteredJournal };
-const { clock: engineClock, leap } = leapingClock();
+const thisVersion = { prepareNode, EngineHost, ClusteredJournal };
+const { clock: engineClock, leap } = steppableClock();
 
 /** The `info` lines from all nodes, each prefixed with its node ID. */
-const told: string[] = [];
+const infoLines: string[] = [];
 const logger = {
   ...silent,
-  info: ({ node }: { node?: number }, message: string) => void told.push(`${node}: ${message}`),
+  info: ({ node }: { node?: number }, message: string) => void infoLines.push(`${node}: ${message}`),
 };
 
 class Node {
@@ -46,7 +46,7 @@ class Node {
   readonly directory: string;
   readonly settings: ClusterSettings;
   readonly failures: unknown[] = [];
-  embedded!: Embedded;
+  embedded!: EngineHost;
   journal!: ClusteredJournal;
 
   constructor(directory: string, settings: ClusterSettings) {
@@ -54,7 +54,7 @@ class Node {
     this.settings = settings;
   }
 
-  static async make(others: readonly Node[] = [], directory?: string, version = thisVersion): Promise<Node> {
+  static async create(others: readonly Node[] = [], directory?: string, version = thisVersion): Promise<Node> {
     const address = `127.0.0.1:${await freePort()}`;
     // A long election timeout keeps a busy machine from deposing a healthy leader.
     const timing = { heartbeatMs: 50, electionMs: 3_000 };
@@ -76,10 +76,10 @@ class Node {
   }
 
   async start(): Promise<void> {
-    const { prepareNode, Embedded, ClusteredJournal } = this.version;
+    const { prepareNode, EngineHost, ClusteredJournal } = this.version;
     await prepareNode(this.directory, this.settings, context);
-    this.embedded = await Embedded.open(this.directory, {
-      settings: checkKronOptions({ orphanAfter: "1h", snapshot: "file", logger, clock: engineClock }),
+    this.embedded = await EngineHost.open(this.directory, {
+      settings: parseKronOptions({ orphanAfter: "1h", snapshot: "file", logger, clock: engineClock }),
       recurrences: new Recurrences(systemZones()),
       events: { has: () => true, emit: (name, event) => void (name === "error" && this.failures.push(event)) },
       output: { toDate, line: () => undefined, progress: () => undefined },
@@ -96,7 +96,7 @@ class Node {
 
   schedule(id: string, options: ScheduleOptions, callback: Callback = () => undefined): Promise<unknown> {
     const { recurrences } = this.embedded.engine;
-    return this.embedded.schedule(readRegistration(id, options, recurrences, engineClock.nowMs()), callback);
+    return this.embedded.schedule(parseRegistration(id, options, recurrences, engineClock.nowMs()), callback);
   }
 
   /** Schedules a job and waits for it to finish. */
@@ -122,29 +122,32 @@ class Node {
 
 test("an embedded data directory can seed a cluster, which continues without the first node", async () => {
   const directory = mkdtempSync(join(tmpdir(), "kron-founder-"));
-  const settings = checkKronOptions({ snapshot: "file", logger: silent });
-  const own = await Embedded.open(directory, {
+  const settings = parseKronOptions({ snapshot: "file", logger: silent });
+  const standalone = await EngineHost.open(directory, {
     settings,
     recurrences: new Recurrences(systemZones()),
     events: { has: () => false, emit: () => undefined },
     output: { toDate, line: () => undefined, progress: () => undefined },
   });
-  const { recurrences } = own.engine;
-  await own.schedule(readRegistration("old", { every: "1h" }, recurrences, context.clock.nowMs()), () => undefined);
-  await own.commands.trigger("old", undefined, 0);
-  await until(() => own.history.count === 1, "the timer has run");
+  const { recurrences } = standalone.engine;
+  await standalone.schedule(
+    parseRegistration("old", { every: "1h" }, recurrences, context.clock.nowMs()),
+    () => undefined,
+  );
+  await standalone.commands.trigger("old", undefined, 0);
+  await until(() => standalone.history.count === 1, "the timer has run");
   // Compact, so the first entries exist only in a snapshot.
-  await own.snapshots.compact();
-  await own.close(1_000);
+  await standalone.snapshots.compact();
+  await standalone.close(1_000);
 
-  const first = await Node.make([], directory);
+  const first = await Node.create([], directory);
   await until(() => first.isLeading, "the first node is the leader");
   await first.schedule("new", { every: "1h" });
-  const second = await Node.make([first]);
-  const third = await Node.make([second]);
+  const second = await Node.create([first]);
+  const third = await Node.create([second]);
   await until(() => first.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
   await rejects(second.schedule("refused", { every: "1h" }), { code: "KRON_NOT_LEADER" });
-  equal(told.filter((line) => /started|cluster leader/.test(line)).sort(), [
+  equal(infoLines.filter((line) => /started|cluster leader/.test(line)).sort(), [
     "1: The engine has started",
     "1: This node is now the cluster leader and is running the timers",
     "2: The engine has started",
@@ -152,25 +155,25 @@ test("an embedded data directory can seed a cluster, which continues without the
   ]);
   const nodes = [first, second, third];
   await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all nodes have the same state");
-  ok(second.embedded.engine.data.timers.slotOf("old") !== undefined);
+  ok(second.embedded.engine.data.timers.indexOf("old") !== undefined);
   equal(await third.rows(), ["1 old"]);
 
   await first.schedule("read", { every: "1h" });
   await third.embedded.cluster?.catchUp(10_000);
-  ok(third.embedded.engine.data.timers.slotOf("read") !== undefined, "a follower sees acknowledged writes");
+  ok(third.embedded.engine.data.timers.indexOf("read") !== undefined, "a follower sees acknowledged writes");
 
   const view = third.embedded.cluster?.view();
   equal([view?.nodeId, view?.leaderId, view?.nodes.map(({ role }) => role)], [3, 1, ["leader", "voter", "voter"]]);
   equal(view?.nodes[1]?.health, null, "a follower doesn't know another follower's health");
-  const isWell = (): boolean =>
+  const isHealthy = (): boolean =>
     first.embedded.cluster?.view().nodes.every(({ health, lag }) => health === "ok" && lag === 0) ?? false;
-  await until(isWell, "the leader reports every node as healthy");
-  const led = first.embedded.cluster?.view();
-  for (const { id, term, match, clockOffsetMs } of led?.nodes ?? []) {
-    equal([id, term, match], [id, led?.term, led?.commitIndex]);
+  await until(isHealthy, "the leader reports every node as healthy");
+  const leaderView = first.embedded.cluster?.view();
+  for (const { id, term, match, clockOffsetMs } of leaderView?.nodes ?? []) {
+    equal([id, term, match], [id, leaderView?.term, leaderView?.commitIndex]);
     ok(Math.abs(clockOffsetMs ?? Number.NaN) < 1_000, "all nodes share this machine's clock");
   }
-  is(await third.embedded.cluster?.handOver(2), 2, "any node can request a transfer");
+  is(await third.embedded.cluster?.transferLeadership(2), 2, "any node can request a transfer");
   await until(() => second.isLeading, "node 2 leads");
 
   await first.embedded.close(5_000);
@@ -191,12 +194,12 @@ test("an embedded data directory can seed a cluster, which continues without the
 });
 
 test("a node that has fallen behind the compacted journal fetches a snapshot when it restarts", async () => {
-  const first = await Node.make();
+  const first = await Node.create();
   await until(() => first.isLeading, "the first node is the leader");
-  const second = await Node.make([first]);
+  const second = await Node.create([first]);
   await until(() => first.journal.membership?.members.confState.voters.length === 2, "both nodes are voters");
   // It takes three nodes to keep a quorum while one is down.
-  const third = await Node.make([first]);
+  const third = await Node.create([first]);
   await until(() => first.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
   await first.run("seen");
   await until(() => third.embedded.history.count === 1, "node 3 has a history row");
@@ -229,7 +232,7 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
     await until(() => third.digest === leader.digest, "node 3 has the timer");
     const index = leader.embedded.engine.data.appliedIndex;
     await third.embedded.close(5_000);
-    noteBehind(third.directory, nodeDisk);
+    markBehind(third.directory, nodeDisk);
     await third.start();
     // The snapshot from the previous fetch is missing entries that this node has acknowledged since, so it mustn't be reused.
     ok(third.embedded.snapshots.snapshotIndex >= index, `the snapshot includes ${id}`);
@@ -245,7 +248,7 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
 });
 
 test("an interrupted join resumes with the same node ID", async () => {
-  const first = await Node.make();
+  const first = await Node.create();
   await until(() => first.isLeading, "the first node is the leader");
   const address = `127.0.0.1:${await freePort()}`;
   const settings = { ...first.settings, listen: address, address, join: [first.settings.listen] };
@@ -267,9 +270,9 @@ test("an interrupted join resumes with the same node ID", async () => {
 test("the leader upgrades the format only once all members support it, then rejects older nodes", async () => {
   const paths = ["cluster/open-node.js", "runtime/local/engine-host.js", "cluster/clustered-journal.js"];
   const next: typeof thisVersion = Object.assign({}, ...(await Promise.all(paths.map((path) => importNext(path)))));
-  const leader = await Node.make([], undefined, next);
+  const leader = await Node.create([], undefined, next);
   await until(() => leader.isLeading, "the first node is the leader");
-  const [newer, older] = [await Node.make([leader], undefined, next), await Node.make([leader])];
+  const [newer, older] = [await Node.create([leader], undefined, next), await Node.create([leader])];
   await until(() => leader.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
   const formatAfterWake = async (id: string): Promise<number> => {
     let hasRun = false;
@@ -278,7 +281,7 @@ test("the leader upgrades the format only once all members support it, then reje
     });
     await until(
       () => hasRun,
-      () => `${id} runs. Its node is ${leader.embedded.engine.state}, after:\n${told.slice(-20).join("\n")}`,
+      () => `${id} runs. Its node is ${leader.embedded.engine.state}, after:\n${infoLines.slice(-20).join("\n")}`,
     );
     return leader.embedded.engine.data.format;
   };
@@ -296,16 +299,16 @@ test("the leader upgrades the format only once all members support it, then reje
   await until(() => older.digest === leader.digest, "the upgraded node has caught up");
   await older.embedded.close(1_000);
   older.version = thisVersion;
-  const refusal = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
-  await rejects(older.start(), refusal);
+  const versionError = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
+  await rejects(older.start(), versionError);
   // This copy predates the upgrade, so the node can only learn the format from its peers.
   const unaware = new Node(before, older.settings);
   await unaware.start();
   const { engine } = unaware.embedded;
-  await until(() => engine.ledger.failure !== undefined, "the node is rejected");
-  await rejects(Promise.reject(engine.ledger.failure), refusal);
+  await until(() => engine.logWriter.failure !== undefined, "the node is rejected");
+  await rejects(Promise.reject(engine.logWriter.failure), versionError);
   const joining = mkdtempSync(join(tmpdir(), "kron-clustered-"));
-  await rejects(Node.make([leader], joining), refusal);
+  await rejects(Node.create([leader], joining), versionError);
   is(leader.journal.membership?.members.lastId, 3);
   await Promise.allSettled([unaware, newer, leader].map((node) => node.embedded.close(1_000)));
   for (const directory of [before, joining, older.directory, newer.directory, leader.directory])

@@ -29,7 +29,11 @@ test("a new leader reports unknown lag for a node that it hasn't heard from", ()
     progress: new Map([1, 2, 3].map((id) => [id, progressAt(id === 1 ? 100 : 0)])),
   };
   // Node 2 has just joined, so its log really is empty.
-  const view = clusterView(status, members, { isUp: () => false, isHeard: (id) => id === 2, clockOf: () => undefined });
+  const view = clusterView(status, members, {
+    isUp: () => false,
+    isResponsive: (id) => id === 2,
+    clockOffsetOf: () => undefined,
+  });
   equal(
     view.nodes.map(({ health, match, lag }) => [health, match, lag]),
     [

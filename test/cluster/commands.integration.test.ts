@@ -2,7 +2,7 @@
 
 import { equal, is, match, ok } from "uvu/assert";
 import type { ProcessList, Pulse, TimerTable } from "../../src/api/dashboard/responses.ts";
-import { kronBeside } from "../bin/kron-process.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";
@@ -42,9 +42,9 @@ test("a follower forwards changes to the leader and reads its own writes", async
   equal(await timersAt(follower), [["report", "scheduled"]]);
   await other.command("timer", "pause", "report");
   equal(await timersAt(other), [["report", "paused"]]);
-  const refused = await kronBeside(["timer", "trigger", "raport", "--data-dir", follower.dataDir]);
-  is(refused.exitCode, 3);
-  match(refused.stderr, /"raport" not found[\s\S]*hint: .*"report"/);
+  const rejected = await kronAsync(["timer", "trigger", "raport", "--data-dir", follower.dataDir]);
+  is(rejected.exitCode, 3);
+  match(rejected.stderr, /"raport" not found[\s\S]*hint: .*"report"/);
 });
 
 test("a follower's dashboard shows the cluster and forwards changes", async () => {
@@ -64,7 +64,7 @@ test("a follower's dashboard shows the cluster and forwards changes", async () =
 
 test("a command timer stores no working directory unless --cwd is given", async () => {
   const add = ["timer", "add", "backup", "--every", "1h", "--data-dir", follower.dataDir];
-  const here = await kronBeside([...add, "--", "./backup.sh"]);
+  const here = await kronAsync([...add, "--", "./backup.sh"]);
   is(here.exitCode, 0, here.stderr);
   match(here.stderr, /note: the command will run in the leader's working directory/);
   const cwdOf = async (): Promise<unknown> => {
@@ -74,7 +74,7 @@ test("a command timer stores no working directory unless --cwd is given", async 
     return timer.options.cwd;
   };
   is(await cwdOf(), undefined);
-  is((await kronBeside([...add, "--cwd", "/", "--", "./bin/sh"])).stderr, "");
+  is((await kronAsync([...add, "--cwd", "/", "--", "./bin/sh"])).stderr, "");
   is(await cwdOf(), "/");
   await other.command("timer", "cancel", "backup");
 });

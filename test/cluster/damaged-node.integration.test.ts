@@ -24,7 +24,7 @@ test("a damaged node restores its state from the cluster at startup", async () =
   await damaged.kill();
   damage(damaged);
   await damaged.restart();
-  await damaged.process.said(/node's files are damaged(.|\n)*Restored this node's state/);
+  await damaged.process.waitForStderr(/node's files are damaged(.|\n)*Restored this node's state/);
   await waitForTimer(damaged, "before");
   const { problems } = (await damaged.command("doctor")) as { readonly problems: readonly unknown[] };
   equal(problems, []);
@@ -41,14 +41,14 @@ test("an entry acknowledged only by a damaged node and an unreachable leader isn
   damage(damaged);
 
   await behind.restart();
-  damaged.begin();
-  await damaged.process.said(/Cannot fetch the cluster state from a leader yet/);
+  damaged.spawn();
+  await damaged.process.waitForStderr(/Cannot fetch the cluster state from a leader yet/);
   is((await behind.status())?.role === "Leader", false, "the lagging node can't win an election");
   damaged.process.child.kill("SIGTERM");
-  is((await damaged.process.ended()).exitCode, 0, "the damaged node keeps waiting until it's stopped");
+  is((await damaged.process.exited()).exitCode, 0, "the damaged node keeps waiting until it's stopped");
 
-  damaged.begin();
-  await damaged.process.said(/node's files are damaged/);
+  damaged.spawn();
+  await damaged.process.waitForStderr(/node's files are damaged/);
   await leader.restart();
   await damaged.listening();
   for (const node of nodes) await waitForTimer(node, "acknowledged");

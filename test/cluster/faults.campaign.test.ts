@@ -26,33 +26,41 @@ test("nodes are named after their IDs", async () => {
   );
   equal(names.sort(), ["n1", "n2", "n3"]);
 });
-test("a leader killed near a due time rejoins after a restart", () => lab.telling(() => faults.leaderKilled(lab)));
-test("the cluster recovers after all nodes are killed at once", () => lab.telling(() => faults.allKilled(lab)));
-test("a suspended leader is replaced, and rejoins when it resumes", () => lab.telling(() => faults.leaderFrozen(lab)));
+test("a leader killed near a due time rejoins after a restart", () =>
+  lab.withLogsOnFailure(() => faults.leaderKilled(lab)));
+test("the cluster recovers after all nodes are killed at once", () =>
+  lab.withLogsOnFailure(() => faults.allKilled(lab)));
+test("a suspended leader is replaced, and rejoins when it resumes", () =>
+  lab.withLogsOnFailure(() => faults.leaderSuspended(lab)));
 test("a partitioned leader rejects changes, and rejoins when the partition heals", () =>
-  lab.telling(() => faults.leaderCutOff(lab)));
-test("a leader that can't send or can't receive is replaced", () => lab.telling(() => faults.leaderMuteOrDeaf(lab)));
-test("the cluster makes progress while two nodes can't reach each other", () => lab.telling(() => faults.pairCut(lab)));
-test("the cluster makes progress with a slow link to one node", () => lab.telling(() => faults.slowLink(lab)));
-test("the cluster recovers from random link and node faults", () => lab.telling(() => faults.unrest(lab)));
-test("the cluster makes progress during a rolling restart", () => lab.telling(() => faults.rollingRestart(lab)));
+  lab.withLogsOnFailure(() => faults.leaderPartitioned(lab)));
+test("a leader that can't send or can't receive is replaced", () =>
+  lab.withLogsOnFailure(() => faults.oneWayPartition(lab)));
+test("the cluster makes progress while two nodes can't reach each other", () =>
+  lab.withLogsOnFailure(() => faults.partialPartition(lab)));
+test("the cluster makes progress with a slow link to one node", () =>
+  lab.withLogsOnFailure(() => faults.slowLink(lab)));
+test("the cluster recovers from random link and node faults", () =>
+  lab.withLogsOnFailure(() => faults.randomFaults(lab)));
+test("the cluster makes progress during a rolling restart", () =>
+  lab.withLogsOnFailure(() => faults.rollingRestart(lab)));
 test("the cluster makes progress after one node joins and another leaves", () =>
-  lab.telling(() => faults.joinAndLeave(lab)));
+  lab.withLogsOnFailure(() => faults.joinAndLeave(lab)));
 test("no acknowledged change is lost, every occurrence has one outcome, and all nodes have the same state", async () => {
-  console.log(JSON.stringify(await lab.telling(() => lab.account())));
+  console.log(JSON.stringify(await lab.withLogsOnFailure(() => lab.stopAndVerify())));
 });
 test.after(() => lab.close());
 
 test("a five-node cluster survives losing its leader and one other node", async () => {
   const cluster = await ClusterLab.start(5, random);
-  await cluster.telling(async () => {
+  await cluster.withLogsOnFailure(async () => {
     const { leader, others } = await cluster.roles();
     const lost = [leader, random.pick(others)];
     await Promise.all(lost.map((node) => node.kill()));
     await leaderOf(cluster.nodes.filter((node) => !lost.includes(node)));
-    await cluster.works();
+    await cluster.checkProgress();
     await Promise.all(lost.map((node) => node.restart()));
-    await cluster.account();
+    await cluster.stopAndVerify();
   });
   await cluster.close();
 });

@@ -8,49 +8,49 @@ import { unpackValue } from "../../src/journal/format/codec.ts";
 import { frameHeaderBytes } from "../../src/journal/format/frame.ts";
 import { freePort } from "../support/free-port.ts";
 import { SlowLink } from "../support/link.ts";
-import type { NodeNetwork, NodePlace } from "./node-network.ts";
+import type { NodeEndpoints, NodeNetwork } from "./node-network.ts";
 
 const host = "127.0.0.1";
 
 /** Allocates loopback addresses for a node with no proxy in front of it. */
-export async function openPlace(): Promise<NodePlace> {
+export async function allocateEndpoints(): Promise<NodeEndpoints> {
   const [http, raft] = [`${host}:${await freePort()}`, `${host}:${await freePort()}`];
   return { http, raft, address: raft, launcher: [] };
 }
 
 /** Identifies each node by the address of its proxy. */
-export class GateNetwork implements NodeNetwork {
+export class ProxyNetwork implements NodeNetwork {
   readonly #links = new Map<string, SlowLink>();
 
-  async place(): Promise<NodePlace> {
-    const place = await openPlace();
+  async place(): Promise<NodeEndpoints> {
+    const place = await allocateEndpoints();
     return { ...place, address: await this.#open(place.raft) };
   }
 
-  cut(from: NodePlace, to: NodePlace): void {
+  cut(from: NodeEndpoints, to: NodeEndpoints): void {
     this.#link(from.address, to.address).cut();
   }
 
-  delay(from: NodePlace, to: NodePlace, ms: number): void {
+  delay(from: NodeEndpoints, to: NodeEndpoints, ms: number): void {
     this.#link(from.address, to.address).delayMs = ms;
   }
 
-  mend(): void {
-    for (const link of this.#links.values()) link.mend();
+  heal(): void {
+    for (const link of this.#links.values()) link.restore();
   }
 
   /** Starts a proxy to the node listening on `raft`, and returns the address that other nodes should use. */
   async #open(raft: string): Promise<string> {
-    const gate = createServer((near) => {
+    const proxy = createServer((near) => {
       near.on("error", ignore);
       near.once("data", (hello: Buffer) => {
-        this.#join(near, hello, connect({ host, port: Number(raft.split(":")[1]) }), addressOf(gate));
+        this.#join(near, hello, connect({ host, port: Number(raft.split(":")[1]) }), addressOf(proxy));
       });
     });
     // The proxy never needs closing, because its connections end when the nodes exit.
-    gate.unref();
-    await new Promise<void>((resolve) => gate.listen(0, host, resolve));
-    return addressOf(gate);
+    proxy.unref();
+    await new Promise<void>((resolve) => proxy.listen(0, host, resolve));
+    return addressOf(proxy);
   }
 
   #link(from: string, to: string): SlowLink {
@@ -63,19 +63,19 @@ export class GateNetwork implements NodeNetwork {
   #join(near: Socket, hello: Buffer, far: Socket, to: string): void {
     near.pause();
     near.unshift(hello);
-    this.#link(diallerOf(hello), to).join(near, far);
+    this.#link(parseSender(hello), to).join(near, far);
   }
 }
 
 /** Parses the sender's address from a handshake. Returns an empty string if there is none, as in a join request. */
-function diallerOf(hello: Buffer): string {
+function parseSender(hello: Buffer): string {
   const fields = unpackValue(hello, frameHeaderBytes, frameHeaderBytes + hello.readUInt32LE(4));
   const address: unknown = Array.isArray(fields) ? fields[7] : undefined;
   return typeof address === "string" ? address : "";
 }
 
-function addressOf(gate: Server): string {
-  const address = gate.address();
+function addressOf(proxy: Server): string {
+  const address = proxy.address();
   return `${host}:${typeof address === "object" && address !== null ? address.port : 0}`;
 }
 

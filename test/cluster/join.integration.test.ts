@@ -9,50 +9,53 @@ import { suite } from "../support/suite.ts";
 import { token } from "./server-cluster.ts";
 
 const test = suite("kron server join");
-const folder = scratchDirectory();
-const local = async (): Promise<string> => `127.0.0.1:${await freePort()}`;
+const directory = scratchDirectory();
+const freeAddress = async (): Promise<string> => `127.0.0.1:${await freePort()}`;
 
 /** Runs `kron server …` with the data directory `name` and a free HTTP port. */
-async function server(name: string, raft: string, ...words: readonly string[]): Promise<KronProcess> {
-  const place = ["--data-dir", join(folder, name), "--http", await local(), "--raft", raft];
-  return new KronProcess(["server", ...words, ...place], { env: { KRON_CLUSTER_TOKEN: token } });
+async function server(name: string, raft: string, ...args: readonly string[]): Promise<KronProcess> {
+  const place = ["--data-dir", join(directory, name), "--http", await freeAddress(), "--raft", raft];
+  return new KronProcess(["server", ...args, ...place], { env: { KRON_CLUSTER_TOKEN: token } });
 }
 
 async function listening(run: KronProcess): Promise<KronProcess> {
-  await run.printed(/listening on (.+)\n/);
+  await run.waitForStdout(/listening on (.+)\n/);
   return run;
 }
 
-async function end(run: KronProcess): Promise<void> {
+async function stop(run: KronProcess): Promise<void> {
   run.child.kill("SIGTERM");
-  is((await run.ended()).exitCode, 0, run.stderr);
+  is((await run.exited()).exitCode, 0, run.stderr);
 }
 
-async function refusal(run: KronProcess): Promise<string> {
-  is.not((await run.ended()).exitCode, 0);
+async function stderrOfFailure(run: KronProcess): Promise<string> {
+  is.not((await run.exited()).exitCode, 0);
   return run.stderr;
 }
 
 test("joins through the first reachable node, and restarts with the same command when none is reachable", async () => {
-  const [one, two, nobody] = [await local(), await local(), await local()];
+  const [one, two, unreachable] = [await freeAddress(), await freeAddress(), await freeAddress()];
   const first = await listening(await server("one", one, "start"));
-  const second = await listening(await server("two", two, "join", nobody, one));
-  await end(second);
-  await end(first);
-  await end(await listening(await server("two", two, "join", nobody, one)));
+  const second = await listening(await server("two", two, "join", unreachable, one));
+  await stop(second);
+  await stop(first);
+  await stop(await listening(await server("two", two, "join", unreachable, one)));
 });
 
 test("rejects a data directory from another cluster", async () => {
-  const [one, other] = [await local(), await local()];
+  const [one, other] = [await freeAddress(), await freeAddress()];
   const first = await listening(await server("first", one, "start"));
-  await end(await listening(await server("other", other, "start")));
-  match(await refusal(await server("other", other, "join", one)), /Cannot join.*belongs to a different cluster/);
-  await end(first);
+  await stop(await listening(await server("other", other, "start")));
+  match(
+    await stderrOfFailure(await server("other", other, "join", one)),
+    /Cannot join.*belongs to a different cluster/,
+  );
+  await stop(first);
 });
 
 test("reports missing or invalid options before sending a request", async () => {
-  const run = async (words: readonly string[], env = {}): Promise<string> =>
-    refusal(new KronProcess(["server", "join", ...words, "--data-dir", join(folder, "new")], { env }));
+  const run = async (args: readonly string[], env = {}): Promise<string> =>
+    stderrOfFailure(new KronProcess(["server", "join", ...args, "--data-dir", join(directory, "new")], { env }));
   match(await run(["10.0.0.1:7380"]), /requires --raft with an address.*\n.*10\.0\.0\.2:7380/);
   match(await run(["10.0.0.1", "--raft", "10.0.0.2:7380"]), /the node to join to be host:port, got "10\.0\.0\.1"/);
   match(await run(["10.0.0.1:7380", "--raft", "127.0.0.1:0"]), /requires a cluster token/);

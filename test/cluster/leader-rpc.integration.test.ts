@@ -4,7 +4,7 @@ import { rejects } from "node:assert/strict";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { equal, is } from "uvu/assert";
-import { askFromOutside, clusterAt } from "../../src/cluster/leader-rpc.ts";
+import { callLeaderAsNonMember, discoverClusterId } from "../../src/cluster/leader-rpc.ts";
 import type { Clock } from "../../src/ports.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { freePort } from "../support/free-port.ts";
@@ -16,15 +16,15 @@ const system = systemClock();
 /** Skips retry delays, which are under a second, but leaves timeouts alone. */
 const clock: Clock = { ...system, wakeAfter: (ms, wake, keeps) => system.wakeAfter(ms < 1_000 ? 0 : ms, wake, keeps) };
 const context = { clock, random: systemRandom() };
-const asking = (join: readonly string[]) => ({ join, key: testKey, tls: undefined, logger: silent });
+const settingsFor = (join: readonly string[]) => ({ join, key: testKey, tls: undefined, logger: silent });
 
 test("uses the first node that responds", async () => {
   const node = await TcpNode.start();
-  const nobody = `127.0.0.1:${await freePort()}`;
-  const settings = asking([nobody, node.log.address]);
-  equal((await askFromOutside(settings, context, "end", []))[0], "done");
-  is(await clusterAt(settings, context), Buffer.from(node.journal.uuid).toString("hex"));
-  is(await clusterAt(asking([nobody]), context), undefined);
+  const unreachable = `127.0.0.1:${await freePort()}`;
+  const settings = settingsFor([unreachable, node.log.address]);
+  equal((await callLeaderAsNonMember(settings, context, "end", []))[0], "done");
+  is(await discoverClusterId(settings, context), Buffer.from(node.journal.uuid).toString("hex"));
+  is(await discoverClusterId(settingsFor([unreachable]), context), undefined);
   await node.remove();
 });
 
@@ -32,12 +32,12 @@ test("lists every address in the error when no Kron node responds", async () => 
   const web = createServer();
   await new Promise<void>((resolve) => web.listen(0, "127.0.0.1", resolve));
   const other = `127.0.0.1:${(web.address() as AddressInfo).port}`;
-  const nobody = `127.0.0.1:${await freePort()}`;
+  const unreachable = `127.0.0.1:${await freePort()}`;
   const warnings: string[] = [];
   const logger = { ...silent, warn: (_: object, line: string) => void warnings.push(line) };
-  await rejects(askFromOutside({ ...asking([nobody, other]), logger }, context, "join", []), {
+  await rejects(callLeaderAsNonMember({ ...settingsFor([unreachable, other]), logger }, context, "join", []), {
     code: "KRON_UNREACHABLE",
-    message: new RegExp(`^Cannot reach a cluster node at ${nobody}, ${other}: .*something other than a Kron node`),
+    message: new RegExp(`^Cannot reach a cluster node at ${unreachable}, ${other}: .*something other than a Kron node`),
     hint: /the --raft address/,
   });
   equal(warnings, ["Waiting for the cluster leader to respond"]);

@@ -15,38 +15,38 @@ test.before(async () => {
 });
 
 test("a node restarted after a long outage restores the quorum and fetches a snapshot from the only other node", async () => {
-  const away = await followerOf(nodes);
-  await away.kill();
-  await moveOn("stopped", away);
-  const others = nodes.filter((node) => node !== away);
+  const lagging = await followerOf(nodes);
+  await lagging.kill();
+  await leaveBehind("stopped", lagging);
+  const others = nodes.filter((node) => node !== lagging);
   const lost = await followerOf(others);
   await lost.kill();
-  await away.restart();
-  const asked = new AbortController();
-  const refusals = refusalsOf(away, asked.signal);
-  const left = nodes.filter((node) => node !== lost);
-  await addTimer(left, "again");
+  await lagging.restart();
+  const polling = new AbortController();
+  const errorCodes = collectReadinessErrors(lagging, polling.signal);
+  const remaining = nodes.filter((node) => node !== lost);
+  await addTimer(remaining, "again");
   // The node fetches one snapshot, then reopens its data directory.
-  await away.process.said(/too far behind(.|\n)*Server is listening again/);
-  asked.abort();
-  ok((await refusals).has("KRON_NODE_BEHIND"), "/readyz reports the lag while the node reopens its directory");
-  await checkCaughtUp("stopped", away);
+  await lagging.process.waitForStderr(/too far behind(.|\n)*Server is listening again/);
+  polling.abort();
+  ok((await errorCodes).has("KRON_NODE_BEHIND"), "/readyz reports the lag while the node reopens its directory");
+  await checkCaughtUp("stopped", lagging);
   await lost.restart();
   await checkCaughtUp("stopped", lost);
 });
 
 test("a node that was suspended catches up without a restart", async () => {
-  const away = await followerOf(nodes);
+  const lagging = await followerOf(nodes);
   // The previous test may have made the same process reopen its directory.
-  away.process.stderr = "";
-  away.process.child.kill("SIGSTOP");
+  lagging.process.stderr = "";
+  lagging.process.child.kill("SIGSTOP");
   try {
-    await moveOn("frozen", away);
+    await leaveBehind("frozen", lagging);
   } finally {
-    away.process.child.kill("SIGCONT");
+    lagging.process.child.kill("SIGCONT");
   }
   // The node may not need a snapshot, because the entries could still be in its socket buffers.
-  await checkCaughtUp("frozen", away);
+  await checkCaughtUp("frozen", lagging);
 });
 
 test.after(async () => {
@@ -63,9 +63,9 @@ async function followerOf(all: readonly ServerProcess[]): Promise<ServerProcess>
   return follower;
 }
 
-/** Writes and compacts enough entries that `away` can no longer catch up from the other nodes' journals. */
-async function moveOn(name: string, away: ServerProcess): Promise<void> {
-  const others = nodes.filter((node) => node !== away);
+/** Writes and compacts enough entries that `lagging` can no longer catch up from the other nodes' journals. */
+async function leaveBehind(name: string, lagging: ServerProcess): Promise<void> {
+  const others = nodes.filter((node) => node !== lagging);
   for (let number = 0; number < 20; number += 1) await addTimer(others, `${name}-${number}`, payload);
   await until(async () => {
     return (await nodesSeenBy(await leaderOf(others))).some(({ health }) => health === "silent");
@@ -74,11 +74,11 @@ async function moveOn(name: string, away: ServerProcess): Promise<void> {
 }
 
 /** Polls `/readyz` until `signal` aborts, and returns the error codes from its 503 responses. */
-async function refusalsOf({ url }: ServerProcess, signal: AbortSignal): Promise<ReadonlySet<unknown>> {
+async function collectReadinessErrors({ url }: ServerProcess, signal: AbortSignal): Promise<ReadonlySet<unknown>> {
   const codes = new Set<unknown>();
   while (!signal.aborted) {
-    const answer = await fetch(`${url}/readyz`).catch(() => undefined);
-    if (answer?.status === 503) codes.add(((await answer.json()) as { code?: unknown }).code);
+    const response = await fetch(`${url}/readyz`).catch(() => undefined);
+    if (response?.status === 503) codes.add(((await response.json()) as { code?: unknown }).code);
   }
   return codes;
 }

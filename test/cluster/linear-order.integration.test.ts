@@ -3,7 +3,7 @@
 import { is } from "uvu/assert";
 import { suite } from "../support/suite.ts";
 import { type ClaimCall, type ClaimInput, findDoubleHold } from "./claim-load.ts";
-import { findLie, type RegisterCall, type RegisterInput, type RegisterOutput } from "./timer-register.ts";
+import { findRegisterViolation, type RegisterCall, type RegisterInput, type RegisterOutput } from "./timer-register.ts";
 
 const test = suite("linearizability checker");
 const never = Number.POSITIVE_INFINITY;
@@ -16,30 +16,30 @@ function call(beganAt: number, endedAt: number, input: RegisterInput, output?: R
   return { by: "", input, output, beganAt, endedAt };
 }
 
-function isExplained(...calls: readonly RegisterCall[]): boolean {
-  return findLie(calls) === undefined;
+function isLinearizable(...calls: readonly RegisterCall[]): boolean {
+  return findRegisterViolation(calls) === undefined;
 }
 
 test("sequential calls take effect in order", () => {
   const created = call(1, 2, first, "was not there");
-  is(isExplained(created, call(3, 4, get, "read 1/1")), true);
-  is(isExplained(created, call(3, 4, get, "read nothing")), false, "a stale read");
-  is(isExplained(created, call(3, 4, second, "was there"), call(5, 6, get, "read 1/1")), false, "a lost change");
-  is(isExplained(created, call(3, 4, { kind: "DELETE" }, "was not there")), false, "a stale not-found response");
+  is(isLinearizable(created, call(3, 4, get, "read 1/1")), true);
+  is(isLinearizable(created, call(3, 4, get, "read nothing")), false, "a stale read");
+  is(isLinearizable(created, call(3, 4, second, "was there"), call(5, 6, get, "read 1/1")), false, "a lost change");
+  is(isLinearizable(created, call(3, 4, { kind: "DELETE" }, "was not there")), false, "a stale not-found response");
   is(
-    isExplained(created, call(3, 4, second, "was there"), call(5, 6, first, "was so")),
+    isLinearizable(created, call(3, 4, second, "was there"), call(5, 6, first, "was so")),
     false,
     "a stale unchanged response",
   );
-  is(isExplained(call(1, 2, get, "read 1/1"), call(3, 4, first, "was not there")), false, "a read before the write");
+  is(isLinearizable(call(1, 2, get, "read 1/1"), call(3, 4, first, "was not there")), false, "a read before the write");
 });
 
 test("concurrent calls may take effect in any order, but all readers see the same one", () => {
   const both = [call(1, 10, first, "was not there"), call(2, 9, second, "was there")];
-  is(isExplained(...both, call(11, 12, get, "read 2/2")), true);
-  is(isExplained(...both, call(11, 12, get, "read 1/1")), false, "the second write saw the first");
+  is(isLinearizable(...both, call(11, 12, get, "read 2/2")), true);
+  is(isLinearizable(...both, call(11, 12, get, "read 1/1")), false, "the second write saw the first");
   is(
-    isExplained(...both, call(3, 4, get, "read 2/2"), call(5, 6, get, "read 1/1")),
+    isLinearizable(...both, call(3, 4, get, "read 2/2"), call(5, 6, get, "read 1/1")),
     false,
     "the reads go back in time",
   );
@@ -48,35 +48,44 @@ test("concurrent calls may take effect in any order, but all readers see the sam
 test("updating one field preserves the other", () => {
   const patch = { kind: "PATCH", timeout: 7 } as const;
   const calls = [call(1, 2, first, "was not there"), call(3, 10, second, "was there"), call(4, 9, patch, "was there")];
-  is(isExplained(...calls, call(11, 12, get, "read 2/7")), true);
-  is(isExplained(...calls, call(11, 12, get, "read 2/2")), true);
-  is(isExplained(...calls, call(11, 12, get, "read 1/7")), false, "the patch reverted the other write");
+  is(isLinearizable(...calls, call(11, 12, get, "read 2/7")), true);
+  is(isLinearizable(...calls, call(11, 12, get, "read 2/2")), true);
+  is(isLinearizable(...calls, call(11, 12, get, "read 1/7")), false, "the patch reverted the other write");
 });
 
 test("a write with no response takes effect at any later time or never, but not twice", () => {
   const lost = [call(1, 2, first, "was not there"), call(3, never, second)];
-  is(isExplained(...lost, call(5, 6, get, "read 1/1")), true);
-  is(isExplained(...lost, call(5, 6, get, "read 1/1"), call(7, 8, get, "read 2/2")), true);
+  is(isLinearizable(...lost, call(5, 6, get, "read 1/1")), true);
+  is(isLinearizable(...lost, call(5, 6, get, "read 1/1"), call(7, 8, get, "read 2/2")), true);
   const third = call(7, 8, { kind: "PUT", payload: 3, timeout: 3 }, "was there");
-  is(isExplained(...lost, call(5, 6, get, "read 2/2"), third, call(9, 10, get, "read 2/2")), false);
+  is(isLinearizable(...lost, call(5, 6, get, "read 2/2"), third, call(9, 10, get, "read 2/2")), false);
 });
 
 test("a run has one holder at a time and finishes once", () => {
-  const told = (beganAt: number, kind: ClaimInput["kind"], token: number, output?: "ok" | "refused"): ClaimCall => {
+  const claimCall = (
+    beganAt: number,
+    kind: ClaimInput["kind"],
+    token: number,
+    output?: "ok" | "refused",
+  ): ClaimCall => {
     const endedAt = output === undefined ? never : beganAt + 1;
     return { by: "", input: { kind, runId: "r", token }, output, beganAt, endedAt };
   };
-  const isFair = (...calls: readonly ClaimCall[]): boolean => findDoubleHold(calls) === undefined;
-  is(isFair(told(1, "claim", 4, "ok"), told(3, "claim", 6, "ok"), told(5, "report", 6, "ok")), true);
-  is(isFair(told(1, "claim", 4, "ok"), told(3, "claim", 6, "ok"), told(5, "report", 4, "ok")), false, "a stale holder");
-  is(isFair(told(1, "claim", 4, "ok"), told(3, "claim", 4, "ok")), false, "a reused token");
+  const isValid = (...calls: readonly ClaimCall[]): boolean => findDoubleHold(calls) === undefined;
+  is(isValid(claimCall(1, "claim", 4, "ok"), claimCall(3, "claim", 6, "ok"), claimCall(5, "report", 6, "ok")), true);
   is(
-    isFair(told(1, "claim", 4, "ok"), told(3, "report", 4, "ok"), told(5, "claim", 6, "ok")),
+    isValid(claimCall(1, "claim", 4, "ok"), claimCall(3, "claim", 6, "ok"), claimCall(5, "report", 4, "ok")),
+    false,
+    "a stale holder",
+  );
+  is(isValid(claimCall(1, "claim", 4, "ok"), claimCall(3, "claim", 4, "ok")), false, "a reused token");
+  is(
+    isValid(claimCall(1, "claim", 4, "ok"), claimCall(3, "report", 4, "ok"), claimCall(5, "claim", 6, "ok")),
     false,
     "a claim after the run finished",
   );
   is(
-    isFair(told(1, "claim", 4, "ok"), told(3, "report", 4), told(5, "claim", 6, "ok")),
+    isValid(claimCall(1, "claim", 4, "ok"), claimCall(3, "report", 4), claimCall(5, "claim", 6, "ok")),
     true,
     "a report with an unknown outcome",
   );

@@ -19,46 +19,46 @@ export interface Call<Input, Output> {
 export type Step<Input, Output> = (state: string, call: Call<Input, Output>) => string | undefined;
 
 /** One possible linearization of the history so far. */
-interface Explanation {
+interface Linearization {
   readonly state: string;
   /** Sorted indexes of the calls that have taken effect but haven't returned. */
   readonly done: readonly number[];
 }
 
 /** Returns the first call whose response no ordering can explain, or undefined if the history is linearizable. */
-export function findInexplicable<Input, Output>(
+export function findViolation<Input, Output>(
   calls: readonly Call<Input, Output>[],
   initial: string,
   step: Step<Input, Output>,
 ): Call<Input, Output> | undefined {
-  const under = new Set<number>();
-  let explanations: readonly Explanation[] = [{ state: initial, done: [] }];
+  const inFlight = new Set<number>();
+  let linearizations: readonly Linearization[] = [{ state: initial, done: [] }];
   const events = calls.flatMap(({ beganAt, endedAt }, at) => [
     { at, time: beganAt, isEnd: false },
     { at, time: endedAt, isEnd: true },
   ]);
   for (const { at, time, isEnd } of events.sort((one, other) => one.time - other.time)) {
     if (time === Number.POSITIVE_INFINITY) break;
-    if (!isEnd) under.add(at);
+    if (!isEnd) inFlight.add(at);
     else {
-      explanations = explanationsOf(at, explanations, (state) =>
-        [...under].map((next) => [next, step(state, calls[next] as Call<Input, Output>)] as const),
+      linearizations = linearize(at, linearizations, (state) =>
+        [...inFlight].map((next) => [next, step(state, calls[next] as Call<Input, Output>)] as const),
       );
-      under.delete(at);
-      if (explanations.length === 0) return calls[at];
+      inFlight.delete(at);
+      if (linearizations.length === 0) return calls[at];
     }
   }
   return undefined;
 }
 
 /** Returns every linearization in which call `ended` has taken effect, possibly after other calls in flight. */
-function explanationsOf(
+function linearize(
   ended: number,
-  before: readonly Explanation[],
+  before: readonly Linearization[],
   stepsFrom: (state: string) => readonly (readonly [number, string | undefined])[],
-): readonly Explanation[] {
+): readonly Linearization[] {
   const seen = new Set<string>();
-  const found = new Map<string, Explanation>();
+  const found = new Map<string, Linearization>();
   const open = [...before];
   for (let one = open.pop(); one !== undefined; one = open.pop()) {
     const { state, done } = one;

@@ -1,12 +1,12 @@
 /** Faults that need a `MachineNetwork`, in addition to those in `faults.ts`. Each one restores the cluster before it returns. */
 
 import type { ClusterLab } from "./cluster-lab.ts";
-import { isWell } from "./faults.ts";
+import { waitUntilHealthy } from "./faults.ts";
 import type { MachineNetwork } from "./machine-network.ts";
 import { leaderOf, waitMs } from "./server-cluster.ts";
 
 const flaps = 8;
-const flapMsMax = 400;
+const maxFlapMs = 400;
 
 /** Returns the faults, bound to `network`. */
 export function machineFaults(network: MachineNetwork) {
@@ -16,32 +16,32 @@ export function machineFaults(network: MachineNetwork) {
       const { leader, others } = await lab.roles();
       network.unplug(leader.place);
       await leaderOf(others);
-      await lab.works();
+      await lab.checkProgress();
       await leader.kill();
-      network.mend();
+      network.heal();
       await leader.restart();
-      await isWell(lab, leader);
+      await waitUntilHealthy(lab, leader);
     },
 
-    async cableLoose(lab: ClusterLab) {
+    async linkFlapping(lab: ClusterLab) {
       const node = lab.random.pick(lab.nodes);
       for (let left = flaps; left > 0; left -= 1) {
         network.unplug(node.place);
-        await waitMs(lab.random.int(0, flapMsMax));
-        network.mend();
-        await waitMs(lab.random.int(0, flapMsMax));
+        await waitMs(lab.random.int(0, maxFlapMs));
+        network.heal();
+        await waitMs(lab.random.int(0, maxFlapMs));
       }
-      await lab.works();
-      await isWell(lab, node);
+      await lab.checkProgress();
+      await waitUntilHealthy(lab, node);
     },
 
     /** The cluster is healthy, but clients can only reach the followers. */
     async leaderHidden(lab: ClusterLab) {
       const { leader } = await lab.roles();
       network.hide(leader.place);
-      await lab.works();
-      network.mend();
-      await isWell(lab, leader);
+      await lab.checkProgress();
+      network.heal();
+      await waitUntilHealthy(lab, leader);
     },
   } satisfies Readonly<Record<string, (lab: ClusterLab) => Promise<void>>>;
 }

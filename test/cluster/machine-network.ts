@@ -11,10 +11,10 @@ import { type ChildProcessByStdio, execFileSync, spawn } from "node:child_proces
 import { once } from "node:events";
 import type { Socket } from "node:net";
 import type { Readable, Writable } from "node:stream";
-import type { NodeNetwork, NodePlace } from "./node-network.ts";
+import type { NodeEndpoints, NodeNetwork } from "./node-network.ts";
 
 /** An unassigned MAC address. Frames sent to it are dropped. */
-const nobody = "02:00:00:00:00:fe";
+const blackHoleMac = "02:00:00:00:00:fe";
 const subnet = "10.77.0";
 const ownNumber = 254;
 
@@ -39,12 +39,12 @@ export class MachineNetwork implements NodeNetwork {
     ip("link set wire up");
   }
 
-  async place(): Promise<NodePlace> {
+  async place(): Promise<NodeEndpoints> {
     this.#last += 1;
     const number = this.#last;
-    const holder = await holdNetwork();
+    const holder = await createNamespace();
     const machine = { number, holder };
-    ip(`link add port${number} type veth peer name eth0 address ${hardwareOf(number)} netns ${holder.pid}`);
+    ip(`link add port${number} type veth peer name eth0 address ${macAddressOf(number)} netns ${holder.pid}`);
     ip(`link set port${number} master wire up`);
     ip(`address add ${subnet}.${number}/24 dev eth0`, machine);
     for (const name of ["lo", "eth0"]) ip(`link set ${name} up`, machine);
@@ -54,27 +54,27 @@ export class MachineNetwork implements NodeNetwork {
     return { http: `${host}:7379`, raft: address, address, launcher: launcherOf(machine) };
   }
 
-  cut(from: NodePlace, to: NodePlace): void {
-    this.#lose(this.#machineOf(from), this.#machineOf(to));
+  cut(from: NodeEndpoints, to: NodeEndpoints): void {
+    this.#dropPackets(this.#machineOf(from), this.#machineOf(to));
   }
 
   delay(): void {
-    // Not supported, because few systems can add latency to an interface. Use `GateNetwork` instead.
+    // Not supported, because few systems can add latency to an interface. Use `ProxyNetwork` instead.
   }
 
   /** Drops packets to a node from the clients, which run in this process. Other nodes can still reach it. */
-  hide(place: NodePlace): void {
-    this.#lose(undefined, this.#machineOf(place));
+  hide(place: NodeEndpoints): void {
+    this.#dropPackets(undefined, this.#machineOf(place));
   }
 
   /** Takes a machine's link down. */
-  unplug(place: NodePlace): void {
+  unplug(place: NodeEndpoints): void {
     const { number } = this.#machineOf(place);
     ip(`link set port${number} down`);
     this.#repairs.set(`port${number}`, () => ip(`link set port${number} up`));
   }
 
-  mend(): void {
+  heal(): void {
     for (const repair of this.#repairs.values()) repair();
     this.#repairs.clear();
   }
@@ -89,16 +89,16 @@ export class MachineNetwork implements NodeNetwork {
   }
 
   /** Drops all packets from `from` to `to`. If `from` is undefined, the sender is this process. */
-  #lose(from: Machine | undefined, to: Machine): void {
+  #dropPackets(from: Machine | undefined, to: Machine): void {
     if (from === to) return;
     const device = from === undefined ? "wire" : "eth0";
-    const send = (hardware: string): void =>
-      ip(`neighbour replace ${subnet}.${to.number} lladdr ${hardware} nud permanent dev ${device}`, from);
-    send(nobody);
-    this.#repairs.set(`${from?.number} ${to.number}`, () => send(hardwareOf(to.number)));
+    const send = (mac: string): void =>
+      ip(`neighbour replace ${subnet}.${to.number} lladdr ${mac} nud permanent dev ${device}`, from);
+    send(blackHoleMac);
+    this.#repairs.set(`${from?.number} ${to.number}`, () => send(macAddressOf(to.number)));
   }
 
-  #machineOf({ address }: NodePlace): Machine {
+  #machineOf({ address }: NodeEndpoints): Machine {
     const machine = this.#machines.get(address);
     if (machine === undefined) throw new Error(`${address} is not on this network`);
     return machine;
@@ -106,7 +106,7 @@ export class MachineNetwork implements NodeNetwork {
 }
 
 /** Creates a network namespace that lasts until this process exits, however it exits. */
-async function holdNetwork(): Promise<Holder> {
+async function createNamespace(): Promise<Holder> {
   const holder = spawn("unshare", ["--net", "cat"], { stdio: ["pipe", "pipe", "ignore"] });
   holder.stdin.write("?");
   // Once `cat` echoes, the namespace exists.
@@ -120,11 +120,11 @@ function launcherOf({ holder }: Machine): readonly string[] {
 }
 
 /** Runs `ip` in a machine's namespace, or in this process's by default. */
-function ip(words: string, machine?: Machine): void {
-  const [command = "", ...rest] = [...(machine === undefined ? [] : launcherOf(machine)), "ip", ...words.split(" ")];
+function ip(args: string, machine?: Machine): void {
+  const [command = "", ...rest] = [...(machine === undefined ? [] : launcherOf(machine)), "ip", ...args.split(" ")];
   execFileSync(command, rest, { stdio: ["ignore", "ignore", "inherit"] });
 }
 
-function hardwareOf(number: number): string {
+function macAddressOf(number: number): string {
   return `02:00:00:00:00:${number.toString(16).padStart(2, "0")}`;
 }

@@ -1,7 +1,7 @@
 /** A cluster whose nodes run in separate network namespaces, where faults drop packets silently. */
 
 import "../support/own-network.ts";
-import { whyNoNetwork } from "../support/own-network.ts";
+import { networkSkipReason } from "../support/own-network.ts";
 import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 import { ClusterLab } from "./cluster-lab.ts";
@@ -11,7 +11,7 @@ import { MachineNetwork } from "./machine-network.ts";
 
 const test = suite("cluster with packet loss", 120_000);
 
-test.skipRest(whyNoNetwork);
+test.skipRest(networkSkipReason);
 
 const random = new Seeded(seedFromEnvironment());
 console.log(`KRON_SEED=${random.seed}`);
@@ -24,13 +24,14 @@ test.before(async () => {
   lab = await ClusterLab.start(3, random, 0, network);
 });
 test("an unplugged leader is replaced, and rejoins after a restart", () =>
-  lab.telling(() => machines.leaderUnplugged(lab)));
-test("a leader that loses packets in one direction is replaced", () => lab.telling(() => faults.leaderMuteOrDeaf(lab)));
-test("the cluster recovers from a flapping link", () => lab.telling(() => machines.cableLoose(lab)));
+  lab.withLogsOnFailure(() => machines.leaderUnplugged(lab)));
+test("a leader that loses packets in one direction is replaced", () =>
+  lab.withLogsOnFailure(() => faults.oneWayPartition(lab)));
+test("the cluster recovers from a flapping link", () => lab.withLogsOnFailure(() => machines.linkFlapping(lab)));
 test("clients make progress when they can reach every node but the leader", () =>
-  lab.telling(() => machines.leaderHidden(lab)));
+  lab.withLogsOnFailure(() => machines.leaderHidden(lab)));
 test("no acknowledged change is lost, every occurrence has one outcome, and all nodes have the same state", async () => {
-  console.log(JSON.stringify(await lab.telling(() => lab.account())));
+  console.log(JSON.stringify(await lab.withLogsOnFailure(() => lab.stopAndVerify())));
 });
 test.after(() => lab.close());
 

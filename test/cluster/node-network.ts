@@ -4,7 +4,7 @@
  */
 
 /** A node's addresses, and how to launch it. */
-export interface NodePlace {
+export interface NodeEndpoints {
   /** The `host:port` to listen on for clients. `raft` is the one for other nodes. */
   readonly http: string;
   readonly raft: string;
@@ -17,11 +17,11 @@ export interface NodePlace {
 /** A network whose links can be cut. */
 export interface NodeNetwork {
   /** Allocates addresses for a new node. */
-  place(): Promise<NodePlace>;
+  place(): Promise<NodeEndpoints>;
   /** Blocks traffic from `from` to `to` without closing any connections. */
-  cut(from: NodePlace, to: NodePlace): void;
+  cut(from: NodeEndpoints, to: NodeEndpoints): void;
   /** Adds latency to traffic from `from` to `to`. Does nothing if the network doesn't support it. */
-  delay(from: NodePlace, to: NodePlace, ms: number): void;
+  delay(from: NodeEndpoints, to: NodeEndpoints, ms: number): void;
   /** Restores all links. */
-  mend(): void;
+  heal(): void;
 }

@@ -15,7 +15,7 @@ export class Executions {
   readonly #byTimer = new Map<string, Execution[]>();
 
   /** A task handler. It returns the fencing token, so a run's result identifies the attempt that produced it. */
-  readonly callback = ({ timerId, runId, attempt, fencingToken }: RunContext): number => {
+  readonly handler = ({ timerId, runId, attempt, fencingToken }: RunContext): number => {
     const executions = this.#byTimer.get(timerId) ?? [];
     executions.push({ runId, attempt, fencingToken });
     this.#byTimer.set(timerId, executions);
@@ -27,11 +27,11 @@ export class Executions {
   }
 }
 
-const historyMax = 10_000;
+const maxHistory = 10_000;
 
 /** Asserts that the timer's history covers every occurrence exactly once, and returns it oldest first. */
 export async function checkOccurrences(client: Client, id: string, everyMs: number): Promise<readonly HistoryEntry[]> {
-  const history = (await client.history(id, { limit: historyMax })).toSorted(
+  const history = (await client.history(id, { limit: maxHistory })).toSorted(
     (a, b) => a.scheduledAtMs - b.scheduledAtMs,
   );
   let dueMs = history[0]?.scheduledAtMs ?? Number.NaN;
@@ -44,7 +44,7 @@ export async function checkOccurrences(client: Client, id: string, everyMs: numb
 }
 
 /** Like `checkOccurrences`, but also checks each run against the workers' executions. */
-export async function checkGrid(
+export async function checkRecurringTimer(
   client: Client,
   id: string,
   everyMs: number,
@@ -56,7 +56,7 @@ export async function checkGrid(
 }
 
 /** Asserts that the job succeeded and has exactly one outcome. */
-export async function checkOnce(client: Client, id: string, executions: Executions): Promise<void> {
+export async function checkJob(client: Client, id: string, executions: Executions): Promise<void> {
   const history = await client.history(id);
   equal(
     history.map(({ outcome }) => outcome),
@@ -73,14 +73,14 @@ function checkRuns(id: string, history: readonly HistoryEntry[], executions: Exe
   for (const { runId, outcome, result, fencingToken } of history) {
     if (runId === undefined) continue;
     is(outcome, "SUCCEEDED", `${id} ${runId}: the handler never fails`);
-    const own = all.filter((execution) => execution.runId === runId);
-    const last = own.reduce((a, b) => (b.attempt > a.attempt ? b : a));
+    const attempts = all.filter((execution) => execution.runId === runId);
+    const last = attempts.reduce((a, b) => (b.attempt > a.attempt ? b : a));
     equal(
       [result, fencingToken],
       [last.fencingToken, last.fencingToken],
       `${id} ${runId}: the result is from the last attempt`,
     );
-    for (const one of own) {
+    for (const one of attempts) {
       ok(one.attempt === last.attempt || one.fencingToken < last.fencingToken, `${id} ${runId}: tokens increase`);
     }
   }

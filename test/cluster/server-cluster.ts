@@ -2,27 +2,27 @@
 
 import { join } from "node:path";
 import { Client, type ServerStatus } from "../../src/client.ts";
-import { founderId } from "../../src/raft/log/members.ts";
+import { bootstrapNodeId } from "../../src/raft/log/members.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import { GateNetwork } from "./gate-network.ts";
-import type { NodeNetwork, NodePlace } from "./node-network.ts";
+import { ProxyNetwork } from "./gate-network.ts";
+import type { NodeEndpoints, NodeNetwork } from "./node-network.ts";
 
 /** The token that all nodes and clients use. */
 export const token = "shared-by-all-nodes";
 
-interface ServerParts {
+interface ServerOptions {
   readonly dataDir: string;
   readonly env: Readonly<Record<string, string>>;
-  readonly place: NodePlace;
+  readonly place: NodeEndpoints;
   /** The nodes to join. Empty for the first node. */
-  readonly members: readonly NodePlace[];
+  readonly members: readonly NodeEndpoints[];
 }
 
 /** Returns environment variables that add `ms` to each of a server's disk syncs. */
-export function slowDisk(ms: number): ServerParts["env"] {
+export function slowDisk(ms: number): ServerOptions["env"] {
   const preload = repositoryPath("dist/test/cluster/slow-syncs.js");
   return { NODE_OPTIONS: `--import=${preload}`, SLOW_SYNC_MS: String(ms) };
 }
@@ -32,12 +32,12 @@ export class ServerProcess {
   readonly dataDir: string;
   readonly client: Client;
   readonly url: string;
-  readonly place: NodePlace;
+  readonly place: NodeEndpoints;
   readonly #args: readonly string[];
-  readonly #env: ServerParts["env"];
+  readonly #env: ServerOptions["env"];
   process: KronProcess;
 
-  constructor({ dataDir, env, place, members }: ServerParts) {
+  constructor({ dataDir, env, place, members }: ServerOptions) {
     const { http, raft, address } = place;
     this.dataDir = dataDir;
     this.place = place;
@@ -55,7 +55,7 @@ export class ServerProcess {
 
   /** Resolves once the server is accepting requests. */
   async listening(): Promise<void> {
-    await this.process.printed(/listening on (.+)\n/);
+    await this.process.waitForStdout(/listening on (.+)\n/);
   }
 
   /** Returns the server's status, or undefined if it doesn't respond. */
@@ -65,17 +65,17 @@ export class ServerProcess {
 
   async kill(): Promise<void> {
     this.process.child.kill("SIGKILL");
-    await this.process.ended();
+    await this.process.exited();
   }
 
   /** Starts a new process and waits until it's listening. The previous one must have exited. */
   async restart(): Promise<void> {
-    this.begin();
+    this.spawn();
     await this.listening();
   }
 
   /** Like `restart`, but doesn't wait. */
-  begin(): void {
+  spawn(): void {
     this.process = this.#start();
   }
 
@@ -85,7 +85,7 @@ export class ServerProcess {
 
   /** Runs a CLI command against this server's data directory, and returns its parsed JSON output. */
   async command(...args: readonly string[]): Promise<unknown> {
-    const { exitCode, stdout, stderr } = await kronBeside([...args, "--json", "--data-dir", this.dataDir]);
+    const { exitCode, stdout, stderr } = await kronAsync([...args, "--json", "--data-dir", this.dataDir]);
     if (exitCode !== 0) throw new Error(`kron ${args.join(" ")} exited with code ${exitCode}: ${stderr}${stdout}`);
     return JSON.parse(stdout);
   }
@@ -95,7 +95,7 @@ export class ServerProcess {
 export async function startServer(
   network: NodeNetwork,
   members: readonly ServerProcess[],
-  { dataDir = join(scratchDirectory(), ".kron"), env = {} }: Partial<Pick<ServerParts, "dataDir" | "env">> = {},
+  { dataDir = join(scratchDirectory(), ".kron"), env = {} }: Partial<Pick<ServerOptions, "dataDir" | "env">> = {},
 ): Promise<ServerProcess> {
   const places = members.map((member) => member.place);
   const server = new ServerProcess({ dataDir, env, place: await network.place(), members: places });
@@ -105,31 +105,31 @@ export async function startServer(
 
 /** Starts a cluster, and resolves once all nodes are voters and the first is the leader. `env` applies to every node but the first. */
 export async function startCluster(
-  network: NodeNetwork = new GateNetwork(),
+  network: NodeNetwork = new ProxyNetwork(),
   count = 3,
-  env: ServerParts["env"] = {},
+  env: ServerOptions["env"] = {},
 ): Promise<readonly ServerProcess[]> {
   const first = await startServer(network, []);
   const others = Array.from({ length: count - 1 }, () => startServer(network, [first], { env }));
   const nodes = [first, ...(await Promise.all(others))];
-  await haveVotes(nodes);
-  await founderLeads(nodes);
+  await waitForVoters(nodes);
+  await ensureFirstNodeLeads(nodes);
   return nodes;
 }
 
 /** Transfers leadership to the first node if necessary. On a busy machine, another node may have won an election. */
-export async function founderLeads(nodes: readonly ServerProcess[]): Promise<void> {
+export async function ensureFirstNodeLeads(nodes: readonly ServerProcess[]): Promise<void> {
   await until(async () => {
     const leader = await leaderOf(nodes);
     if (leader === nodes[0]) return leader;
     // If the transfer fails, the next poll tries again.
-    await leader.command("server", "transfer", String(founderId)).catch(() => undefined);
+    await leader.command("server", "transfer", String(bootstrapNodeId)).catch(() => undefined);
     return undefined;
   }, "the first node is the leader");
 }
 
 /** Resolves once the voters are exactly `nodes`. */
-export async function haveVotes(nodes: readonly ServerProcess[]): Promise<void> {
+export async function waitForVoters(nodes: readonly ServerProcess[]): Promise<void> {
   const wanted = nodes.map(({ url }) => url).sort();
   await until(
     async () => {
@@ -147,7 +147,7 @@ export async function haveVotes(nodes: readonly ServerProcess[]): Promise<void> 
 }
 
 /** One node's view of another. */
-interface SeenNode {
+interface NodeView {
   readonly id: number;
   readonly http: string;
   readonly role: string;
@@ -157,24 +157,24 @@ interface SeenNode {
 }
 
 /** Returns the cluster's nodes as `server` sees them, or an empty array if it doesn't respond. */
-export async function nodesOf(server: ServerProcess): Promise<readonly SeenNode[]> {
-  const status: (ServerStatus & { readonly nodes?: readonly SeenNode[] }) | undefined = await server.status();
+export async function nodesOf(server: ServerProcess): Promise<readonly NodeView[]> {
+  const status: (ServerStatus & { readonly nodes?: readonly NodeView[] }) | undefined = await server.status();
   return status?.nodes ?? [];
 }
 
 /** Waits until one of `nodes` is the leader and ready for writes, and returns it. */
 export async function leaderOf(nodes: readonly ServerProcess[]): Promise<ServerProcess> {
   let all: readonly (ServerStatus | undefined)[] = [];
-  const look = async (): Promise<ServerProcess | undefined> => {
+  const findLeader = async (): Promise<ServerProcess | undefined> => {
     all = await Promise.all(nodes.map((node) => node.status()));
     return nodes.find((_, at) => all[at]?.role === "Leader" && all[at].state === "ready");
   };
   // A timeout here points to a cluster bug that may be hard to reproduce, so include each node's status and log.
-  const seen = (): string =>
+  const describeNodes = (): string =>
     nodes
       .map(({ url, process }, at) => `${url}: ${JSON.stringify(all[at])}\n${process.stderr.slice(-2_000)}`)
       .join("\n");
-  return until(look, () => `there is a leader\n${seen()}`);
+  return until(findLeader, () => `there is a leader\n${describeNodes()}`);
 }
 
 /**

@@ -6,9 +6,9 @@ import { syncBuiltinESMExports } from "node:module";
 const { fdatasync } = fs;
 const delayMs = Number(process.env.SLOW_SYNC_MS);
 
-function slowly(file: number, done: fs.NoParamCallback): void {
+function slowFdatasync(file: number, done: fs.NoParamCallback): void {
   fdatasync(file, (error) => setTimeout(() => done(error), delayMs));
 }
 
-fs.fdatasync = Object.assign(slowly, { __promisify__: fdatasync.__promisify__ });
+fs.fdatasync = Object.assign(slowFdatasync, { __promisify__: fdatasync.__promisify__ });
 syncBuiltinESMExports();

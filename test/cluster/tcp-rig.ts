@@ -8,19 +8,19 @@ import type { ClusterSettings } from "../../src/cluster/membership.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
 import type { Entry } from "../../src/core/model/record.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
-import { type OpenedReplica, openReplica } from "../../src/journal/replica/replica.ts";
+import { type FileReplicaJournal, openReplica } from "../../src/journal/replica/replica.ts";
 import type { LogSink } from "../../src/ports.ts";
 import type { KronError } from "../../src/primitives/errors.ts";
-import { founderId, membersOf } from "../../src/raft/log/members.ts";
+import { bootstrapNodeId, loadMembers } from "../../src/raft/log/members.ts";
 import type { Timing } from "../../src/raft/log/node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { freePort } from "../support/free-port.ts";
 
 const clock = systemClock();
 const random = systemRandom();
-const quiet = (): void => undefined;
+const noop = (): void => undefined;
 /** A logger that drops all lines. */
-export const silent = { debug: quiet, info: quiet, warn: quiet, error: quiet };
+export const silent = { debug: noop, info: noop, warn: noop, error: noop };
 
 /** The cluster key that nodes use by default. */
 export const testKey = new Uint8Array(32).fill(42);
@@ -39,7 +39,7 @@ export interface TcpNodeOptions {
 /** A node that tracks its role, its failures and the entries it commits. */
 export class TcpNode implements LogSink {
   readonly directory: string;
-  journal!: OpenedReplica;
+  journal!: FileReplicaJournal;
   log!: ClusterLog;
   committedCount = 0;
   /** The last entry that has records. Membership changes, which can be committed at any time, are ignored. */
@@ -72,7 +72,7 @@ export class TcpNode implements LogSink {
     if (isNew && others.length > 0) {
       await prepareNode(node.directory, settings, { disk: nodeDisk, clock, random });
     }
-    const founder = others.length > 0 ? undefined : { id: founderId, incarnation: random.bytes(16) };
+    const founder = others.length > 0 ? undefined : { id: bootstrapNodeId, incarnation: random.bytes(16) };
     node.journal = await openReplica(
       {
         directory: node.directory,
@@ -93,7 +93,7 @@ export class TcpNode implements LogSink {
     node.log = await ClusterLog.open({
       settings,
       journal: node.journal,
-      members: membersOf(node.journal),
+      members: loadMembers(node.journal),
       clock,
       random,
       sink: node,
@@ -131,7 +131,7 @@ export class TcpNode implements LogSink {
     this.onCommitted();
   }
 
-  refused(): void {
+  rejected(): void {
     // Tests only check what was committed.
   }
 

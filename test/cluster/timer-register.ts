@@ -3,7 +3,7 @@
  * due. Writes are never retried, because a retry could take effect twice.
  */
 
-import { readAddresses } from "../../src/client/connection-options.ts";
+import { parseAddresses } from "../../src/client/connection-options.ts";
 import { type ApiRequest, HttpLink } from "../../src/client/http-link.ts";
 import { parseDuration } from "../../src/core/time/duration.ts";
 import type { TimerView } from "../../src/core/views/views.ts";
@@ -11,7 +11,7 @@ import { isKronError, type KronErrorCode } from "../../src/primitives/errors.ts"
 import { HttpConnections } from "../../src/system/net/http-connections.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import type { Seeded } from "../support/seeded.ts";
-import { type Call, CallRecorder, findInexplicable } from "./linear-order.ts";
+import { type Call, CallRecorder, findViolation } from "./linear-order.ts";
 import { waitMs } from "./server-cluster.ts";
 
 /** An operation on the register. `PUT` sets both fields, and `PATCH` sets only the timeout. */
@@ -29,30 +29,35 @@ const nothing = "nothing";
 
 /** Returns the register's state after a call, or undefined if the call's output is impossible in `state`. */
 export function stepRegister(state: string, { input, output }: RegisterCall): string | undefined {
-  const isThere = state !== nothing;
+  const exists = state !== nothing;
   if (input.kind === "GET") return output === undefined || output === `read ${state}` ? state : undefined;
   if (output === "was so")
     return input.kind === "PUT" && state === `${input.payload}/${input.timeout}` ? state : undefined;
-  if (output !== undefined && output !== (isThere ? "was there" : "was not there")) return undefined;
+  if (output !== undefined && output !== (exists ? "was there" : "was not there")) return undefined;
   if (input.kind === "PUT") return `${input.payload}/${input.timeout}`;
-  if (input.kind === "DELETE" || !isThere) return nothing;
+  if (input.kind === "DELETE" || !exists) return nothing;
   return `${state.split("/")[0]}/${input.timeout}`;
 }
 
 /** Returns the first call that violates linearizability, if any. */
-export function findLie(calls: readonly RegisterCall[]): RegisterCall | undefined {
-  return findInexplicable(calls, nothing, stepRegister);
+export function findRegisterViolation(calls: readonly RegisterCall[]): RegisterCall | undefined {
+  return findViolation(calls, nothing, stepRegister);
 }
 
 /** Errors that guarantee nothing changed, then errors that leave the outcome unknown. Any other error is a bug. */
-const refusals: readonly KronErrorCode[] = ["KRON_UNREACHABLE", "KRON_NOT_LEADER", "KRON_STOPPED", "KRON_DISK_FULL"];
-const riddles: readonly KronErrorCode[] = ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"];
+const definiteErrors: readonly KronErrorCode[] = [
+  "KRON_UNREACHABLE",
+  "KRON_NOT_LEADER",
+  "KRON_STOPPED",
+  "KRON_DISK_FULL",
+];
+const indefiniteErrors: readonly KronErrorCode[] = ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"];
 const deadlineMs = 8_000;
 /** Far enough in the future that the timer is never due. */
 const at = "2099-01-01T00:00:00Z";
-const callsMax = 100;
+const maxCalls = 100;
 /** Each call with an unknown outcome doubles the checker's search space. */
-const lostMax = 5;
+const maxLostCalls = 5;
 const pauseMs = 20;
 
 type Recorder = CallRecorder<RegisterInput, RegisterOutput>;
@@ -66,7 +71,7 @@ export class RegisterLoad {
   readonly #random: Seeded;
   readonly #token: string;
   #number = 0;
-  #isEnded = false;
+  #isStopped = false;
   #clients: Promise<void>[];
 
   constructor(urls: readonly string[], token: string, random: Seeded) {
@@ -79,7 +84,7 @@ export class RegisterLoad {
 
   /** Stops the clients and returns their calls, grouped by timer. Rejects if a client hit an unexpected error. */
   async end(): Promise<readonly (readonly RegisterCall[])[]> {
-    this.#isEnded = true;
+    this.#isStopped = true;
     await Promise.all(this.#clients);
     return this.#recorders.map(({ calls }) => calls);
   }
@@ -87,16 +92,16 @@ export class RegisterLoad {
   async #work(name: string, urls: readonly string[], url: string): Promise<void> {
     const connections = new HttpConnections();
     const parts = { connections, clock: systemClock(), random: systemRandom(), token: () => this.#token };
-    const writes = new HttpLink({ ...parts, addresses: readAddresses(urls) });
-    const reads = new HttpLink({ ...parts, addresses: readAddresses(url) });
-    while (!this.#isEnded) {
+    const writes = new HttpLink({ ...parts, addresses: parseAddresses(urls) });
+    const reads = new HttpLink({ ...parts, addresses: parseAddresses(url) });
+    while (!this.#isStopped) {
       const recorder = this.#recorder();
-      const input = this.#draw();
+      const input = this.#randomInput();
       const request = requestOf(`/v1/timers/register-${this.#recorders.length}`, input);
       const call = recorder.begin(name);
-      const answer = await ask(input.kind === "GET" ? reads : writes, request);
-      if (answer === "unknown") call.lose(input);
-      else if (answer !== "refused") call.end(input, answer);
+      const response = await send(input.kind === "GET" ? reads : writes, request);
+      if (response === "unknown") call.lose(input);
+      else if (response !== "refused") call.end(input, response);
       await waitMs(pauseMs);
     }
     connections.close();
@@ -104,13 +109,13 @@ export class RegisterLoad {
 
   #recorder(): Recorder {
     const last = this.#recorders.at(-1);
-    if (last !== undefined && last.calls.length < callsMax && last.lostCount < lostMax) return last;
+    if (last !== undefined && last.calls.length < maxCalls && last.lostCount < maxLostCalls) return last;
     const next: Recorder = new CallRecorder();
     this.#recorders.push(next);
     return next;
   }
 
-  #draw(): RegisterInput {
+  #randomInput(): RegisterInput {
     // Sometimes repeat the previous values, to cover writes that change nothing.
     if (this.#random.chance(0.8)) this.#number += 1;
     const [payload, timeout] = [this.#number, this.#number];
@@ -131,25 +136,25 @@ function fields({ payload, timeout }: { readonly payload: number; readonly timeo
   return { payload, timeout };
 }
 
-async function ask(link: HttpLink, request: ApiRequest): Promise<RegisterOutput | "unknown" | "refused"> {
+async function send(link: HttpLink, request: ApiRequest): Promise<RegisterOutput | "unknown" | "refused"> {
   try {
     return outputOf(request.method, await link.request(request));
   } catch (error) {
     if (isKronError(error, "KRON_TIMER_NOT_FOUND") || isKronError(error, "KRON_TIMER_STATE")) return "was not there";
     if (!isKronError(error)) throw error;
-    if (refusals.includes(error.code)) return "refused";
-    if (riddles.includes(error.code)) return request.method === "GET" ? "refused" : "unknown";
+    if (definiteErrors.includes(error.code)) return "refused";
+    if (indefiniteErrors.includes(error.code)) return request.method === "GET" ? "refused" : "unknown";
     throw error;
   }
 }
 
-function outputOf(method: ApiRequest["method"], answer: unknown): RegisterOutput {
+function outputOf(method: ApiRequest["method"], response: unknown): RegisterOutput {
   if (method === "PATCH") return "was there";
-  const { action, changed } = (answer ?? {}) as { readonly action?: string; readonly changed?: boolean };
+  const { action, changed } = (response ?? {}) as { readonly action?: string; readonly changed?: boolean };
   if (method === "PUT") return action === "created" ? "was not there" : action === "updated" ? "was there" : "was so";
   if (method === "DELETE") return changed === true ? "was there" : "was not there";
-  if (answer === null || answer === undefined) return "read nothing";
-  const { state, payload, options } = answer as TimerView;
+  if (response === null || response === undefined) return "read nothing";
+  const { state, payload, options } = response as TimerView;
   return state === "cancelled"
     ? "read nothing"
     : `read ${Number(payload)}/${parseDuration(options.timeout, "timeout")}`;

@@ -3,7 +3,7 @@
 import * as assert from "uvu/assert";
 import type { ConfigProblem } from "../../src/config/config-timers.ts";
 import { defineConfig } from "../../src/config/kron-options.ts";
-import { type CheckedConfig, checkConfig } from "../../src/config/read-config.ts";
+import { type ValidatedConfig, validateConfig } from "../../src/config/read-config.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";
@@ -11,15 +11,15 @@ import { suite } from "../support/suite.ts";
 const test = suite("config validation");
 const zones = systemZones();
 
-type Given = { flags?: Record<string, string>; environment?: Record<string, string> };
+type Overrides = { flags?: Record<string, string>; environment?: Record<string, string> };
 
-function check(exported: unknown, { flags = {}, environment = {} }: Given = {}): CheckedConfig {
-  return checkConfig({ file: "/x/kron.config.js", exported, flags, environment }, zones);
+function check(exported: unknown, { flags = {}, environment = {} }: Overrides = {}): ValidatedConfig {
+  return validateConfig({ file: "/x/kron.config.js", exported, flags, environment }, zones);
 }
 
-function problems(exported: unknown, given: Given = {}): readonly ConfigProblem[] {
+function problems(exported: unknown, overrides: Overrides = {}): readonly ConfigProblem[] {
   try {
-    check(exported, given);
+    check(exported, overrides);
   } catch (error) {
     assert.ok(isKronError(error, "KRON_CONFIG_INVALID"), String(error));
     return error.details?.problems as readonly ConfigProblem[];
@@ -27,14 +27,15 @@ function problems(exported: unknown, given: Given = {}): readonly ConfigProblem[
   return [];
 }
 
-const paths = (exported: unknown, given?: Given): string[] => problems(exported, given).map(({ path }) => path);
+const paths = (exported: unknown, overrides?: Overrides): string[] =>
+  problems(exported, overrides).map(({ path }) => path);
 
 test("defineConfig() returns its argument", () => {
   const config = { timers: { backup: { every: "1h", command: ["true"] } } } as const;
   assert.is(defineConfig(config), config);
 });
 
-test("checkConfig() accepts every option that a file can set", () => {
+test("validateConfig() accepts every option that a file can set", () => {
   const { runtime, drainMs, logLevel, name, timezone } = check({
     dataDir: "d",
     baseDir: "b",
@@ -71,7 +72,7 @@ test("flags override environment variables, which override the file", () => {
     KRON_PROFILE: "edge",
   };
   const config = check(file, { environment, flags: { drain: "3s" } });
-  const origins = [...config.layers].map(([option, { origin, place }]) => [option, origin, place]);
+  const origins = [...config.layers].map(([option, { origin, location }]) => [option, origin, location]);
   assert.equal(
     origins.sort(([a = ""], [b = ""]) => (a < b ? -1 : 1)),
     [
@@ -96,7 +97,7 @@ test("reports an invalid flag or environment variable by its own name", () => {
 });
 
 test("reports all problems at once, each with its path", () => {
-  const wrong = {
+  const invalid = {
     concurrensy: 5,
     logger: {},
     checkpoint: { every: "soon" },
@@ -116,8 +117,8 @@ test("reports all problems at once, each with its path", () => {
       fine: { every: "5m", http: "http://x", payload: { n: 1 } },
     },
   };
-  const found = problems(wrong);
-  const told = new Set(found.map(({ path }) => path));
+  const found = problems(invalid);
+  const reported = new Set(found.map(({ path }) => path));
   for (const path of [
     ...["concurrensy", "logger", "checkpoint.every", "timers.backup.cron", "timers.backup.command"],
     ...[
@@ -129,9 +130,9 @@ test("reports all problems at once, each with its path", () => {
     ],
     ...["timers.typo.evry", "timers.both.cron", "timers.both.module", "timers.both.cwd", "timers.shell.shell"],
   ])
-    assert.ok(told.has(path), `${path} is missing from ${[...told].join(" ")}`);
-  assert.not(told.has("timers.fine"));
-  assert.not(told.has("timers.shell.command"), "a string command is valid when shell is set");
+    assert.ok(reported.has(path), `${path} is missing from ${[...reported].join(" ")}`);
+  assert.not(reported.has("timers.fine"));
+  assert.not(reported.has("timers.shell.command"), "a string command is valid when shell is set");
   assert.match(found[0]?.hint ?? "", /concurrency/);
   assert.match(found[1]?.hint ?? "", /new Kron/);
 });

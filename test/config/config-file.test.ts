@@ -30,7 +30,7 @@ async function load(path?: string): Promise<unknown> {
   return (await loadConfigFile({ path, directory, clock }))?.exported;
 }
 
-async function refusal(path?: string): Promise<KronError> {
+async function loadError(path?: string): Promise<KronError> {
   try {
     await load(path);
   } catch (error) {
@@ -74,40 +74,40 @@ test("loads TypeScript if Node can strip types, and otherwise suggests .mjs", as
   write("package.json", '{"type":"module"}');
   write("kron.config.ts", "const many: number = 1;\nexport default { concurrency: many };");
   if (stripsTypes) assert.equal(await load(), { concurrency: 1 });
-  else assert.match((await refusal()).hint ?? "", /kron\.config\.mjs/);
+  else assert.match((await loadError()).hint ?? "", /kron\.config\.mjs/);
 });
 
 test("resolves kron-scheduler relative to the config, and explains how to install it if it's missing", async () => {
   const text = 'import { defineConfig } from "kron-scheduler";\nexport default defineConfig({ concurrency: 1 });';
   write("kron.config.mjs", text);
-  assert.match((await refusal()).hint ?? "", /Run `npm install \/.*` in .*without defineConfig/);
+  assert.match((await loadError()).hint ?? "", /Run `npm install \/.*` in .*without defineConfig/);
   mkdirSync(join(directory, "node_modules"));
   symlinkSync(repositoryPath("."), join(directory, "node_modules", "kron-scheduler"));
   assert.equal(await load(), { concurrency: 1 });
 });
 
 test("rejects a missing file, an unsupported format or multiple configs", async () => {
-  assert.match((await refusal("absent.json")).message, /Config file not found/);
-  assert.match((await refusal(".")).message, /not a regular file/);
-  assert.match((await refusal(write("kron.config.yaml", "a: 1"))).message, /got \.yaml/);
+  assert.match((await loadError("absent.json")).message, /Config file not found/);
+  assert.match((await loadError(".")).message, /not a regular file/);
+  assert.match((await loadError(write("kron.config.yaml", "a: 1"))).message, /got \.yaml/);
   write("kron.config.json", "{}");
   write("kron.config.mjs", "export default {};");
-  const error = await refusal();
+  const error = await loadError();
   assert.match(error.message, /more than one config file in .*: kron\.config\.mjs and kron\.config\.json/);
   assert.match(error.hint ?? "", /--config/);
 });
 
 test("reports why a file failed to load", async () => {
-  assert.match((await refusal(write("a.json", '{"a":}'))).message, /Invalid JSON in .*a\.json/);
-  assert.match((await refusal(write("b.mjs", "throw new Error('boom');"))).message, /Cannot load .*b\.mjs: boom/);
-  assert.match((await refusal(write("c.mjs", "export const x = 1;"))).message, /no default export/);
-  assert.match((await refusal(write("d.mjs", "export default {"))).message, /Cannot load .*d\.mjs: /);
+  assert.match((await loadError(write("a.json", '{"a":}'))).message, /Invalid JSON in .*a\.json/);
+  assert.match((await loadError(write("b.mjs", "throw new Error('boom');"))).message, /Cannot load .*b\.mjs: boom/);
+  assert.match((await loadError(write("c.mjs", "export const x = 1;"))).message, /no default export/);
+  assert.match((await loadError(write("d.mjs", "export default {"))).message, /Cannot load .*d\.mjs: /);
 });
 
 test("rejects a world-writable file", async () => {
   const path = write("kron.config.json", "{}");
   chmodSync(path, 0o666);
-  const error = await refusal();
+  const error = await loadError();
   assert.match(error.message, /world-writable/);
   assert.is(error.hint, `chmod o-w ${path}`);
 });

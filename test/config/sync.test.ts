@@ -4,10 +4,10 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { type ConfiguredTimer, readConfigTimers } from "../../src/config/config-timers.ts";
+import { type ConfiguredTimer, parseConfigTimers } from "../../src/config/config-timers.ts";
 import {
-  fileMarks,
-  marksName,
+  createFileMarkStore,
+  marksFileName,
   readMarks,
   type SyncRequest,
   type SyncResult,
@@ -15,7 +15,7 @@ import {
   type TimerStore,
 } from "../../src/config/sync.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
-import type { RecordedTimer } from "../../src/core/plan/sync-plan.ts";
+import type { StoredTimer } from "../../src/core/plan/sync-plan.ts";
 import { redactDefinition } from "../../src/core/views/redact.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
@@ -25,7 +25,7 @@ const test = suite("config sync");
 const recurrences = new Recurrences(systemZones());
 const every: ScheduleOptions = { every: "1h", command: ["true"] };
 let dataDir = "";
-let timers = new Map<string, RecordedTimer>();
+let timers = new Map<string, StoredTimer>();
 
 test.beforeEach(() => {
   dataDir = mkdtempSync(join(tmpdir(), "kron-sync-"));
@@ -34,7 +34,7 @@ test.beforeEach(() => {
 test.afterEach(() => rmSync(dataDir, { recursive: true, force: true }));
 
 function configured(options: Record<string, ScheduleOptions>): readonly ConfiguredTimer[] {
-  return readConfigTimers(options, undefined, recurrences).timers;
+  return parseConfigTimers(options, undefined, recurrences).timers;
 }
 
 /** Returns a store that throws after applying `failAt` changes. */
@@ -57,17 +57,17 @@ function store(failAt = Number.POSITIVE_INFINITY): TimerStore & { readonly appli
 
 function run(
   declared: Record<string, ScheduleOptions>,
-  more: Partial<SyncRequest> = {},
-  at: TimerStore = store(),
+  overrides: Partial<SyncRequest> = {},
+  target: TimerStore = store(),
 ): Promise<SyncResult> {
   const request = {
-    markStore: fileMarks(dataDir),
+    markStore: createFileMarkStore(dataDir),
     source: "main",
     timers: configured(declared),
     prune: false,
     adopt: false,
   };
-  return syncTimers({ ...request, isDryRun: false, onRefused: "stop", ...more }, at);
+  return syncTimers({ ...request, isDryRun: false, onRejected: "stop", ...overrides }, target);
 }
 
 const kinds = ({ steps }: SyncResult): string[] => steps.map(({ kind, id }) => `${kind} ${id}`);
@@ -76,20 +76,20 @@ const marked = (source = "main"): string[] => [...(readMarks(dataDir).get(source
 test("creates and marks timers, and a second sync writes nothing", async () => {
   assert.equal(kinds(await run({ a: every, b: every })), ["create a", "create b"]);
   assert.equal(marked(), ["a", "b"]);
-  const { mtimeMs, ino, mode } = statSync(join(dataDir, marksName));
+  const { mtimeMs, ino, mode } = statSync(join(dataDir, marksFileName));
   assert.is(mode & 0o777, 0o600);
   const again = store();
   assert.equal(kinds(await run({ a: every, b: every }, {}, again)), ["unchanged a", "unchanged b"]);
   assert.equal(again.applied, []);
-  const after = statSync(join(dataDir, marksName));
+  const after = statSync(join(dataDir, marksFileName));
   assert.equal([after.mtimeMs, after.ino], [mtimeMs, ino]);
 });
 
 test("a dry run changes nothing", async () => {
-  const at = store();
-  const result = await run({ a: every }, { isDryRun: true }, at);
+  const target = store();
+  const result = await run({ a: every }, { isDryRun: true }, target);
   assert.is(result.isDone, false);
-  assert.equal(at.applied, []);
+  assert.equal(target.applied, []);
   assert.equal(marked(), []);
 });
 
@@ -134,11 +134,11 @@ test("doesn't prune a timer that was recreated outside the config", async () => 
 test("one config can't take another's timers without adopt", async () => {
   await run({ a: every });
   const other = { source: "other" };
-  const refused = await run({ a: every, b: every }, other);
-  assert.equal(kinds(refused), ["refuse a", "create b"]);
-  assert.is(refused.isDone, false);
+  const conflicting = await run({ a: every, b: every }, other);
+  assert.equal(kinds(conflicting), ["refuse a", "create b"]);
+  assert.is(conflicting.isDone, false);
   assert.is(timers.size, 1, "one conflict stops the whole sync");
-  assert.is((await run({ a: every, b: every }, { ...other, onRefused: "skip" })).isDone, true);
+  assert.is((await run({ a: every, b: every }, { ...other, onRejected: "skip" })).isDone, true);
   assert.equal([marked(), marked("other")], [["a"], ["b"]]);
   await run({ a: every, b: every }, { ...other, adopt: true });
   assert.equal([marked(), marked("other")], [[], ["a", "b"]]);
@@ -154,11 +154,11 @@ test("doesn't recreate a one-time timer that ran and was evicted", async () => {
 });
 
 test("leaves it to the store to compare redacted secrets", async () => {
-  const hidden = (at: TimerStore): TimerStore => ({
-    ...at,
+  const hidden = (target: TimerStore): TimerStore => ({
+    ...target,
     recorded: async (ids) =>
       new Map(
-        [...(await at.recorded(ids))].map(([id, timer]) => {
+        [...(await target.recorded(ids))].map(([id, timer]) => {
           return [id, { ...timer, definition: redactDefinition(timer.definition), hidesSecrets: true }];
         }),
       ),
@@ -182,8 +182,8 @@ test("an unreadable marks file stops the sync with a recovery hint", async () =>
     '{"version":1,"sources":{"m":[]}}',
     '{"version":1,"sources":{"m":{"a":1}}}',
   ]) {
-    writeFileSync(join(dataDir, marksName), text);
-    const before = readFileSync(join(dataDir, marksName), "utf8");
+    writeFileSync(join(dataDir, marksFileName), text);
+    const before = readFileSync(join(dataDir, marksFileName), "utf8");
     await run({ a: every }).then(
       () => assert.unreachable(text),
       (error: { code?: string; hint?: string }) => {
@@ -191,7 +191,7 @@ test("an unreadable marks file stops the sync with a recovery hint", async () =>
         assert.match(error.hint ?? "", /Delete the file/);
       },
     );
-    assert.is(readFileSync(join(dataDir, marksName), "utf8"), before);
+    assert.is(readFileSync(join(dataDir, marksFileName), "utf8"), before);
   }
 });
 

@@ -13,8 +13,8 @@ export interface Declaration {
   readonly members: ReadonlyMap<string, string>;
 }
 
-const folder = "dist/types";
-const read = (name: string): string => readFileSync(repositoryPath(`${folder}/${name}.d.cts`), "utf8");
+const typesDirectory = "dist/types";
+const read = (name: string): string => readFileSync(repositoryPath(`${typesDirectory}/${name}.d.cts`), "utf8");
 
 /** Returns an entry point's named exports, sorted by name. The default export is an alias of one of them, so it's skipped. */
 export function exportsOf(entry: "index" | "client" | "testing"): Declaration[] {
@@ -25,13 +25,13 @@ export function exportsOf(entry: "index" | "client" | "testing"): Declaration[] 
   const declared = `${text}\n${read("types")}`;
   return names
     .filter((name) => name !== "" && !name.endsWith(" as default"))
-    .map((name) => readDeclaration(declared, name))
+    .map((name) => parseDeclaration(declared, name))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-function readDeclaration(text: string, name: string): Declaration {
+function parseDeclaration(text: string, name: string): Declaration {
   const found = new RegExp(`^(?:declare )?(class|function|const|interface|type) ${name}\\b(.*)`, "m").exec(text);
-  if (found === null) throw new Error(`${folder} has no declaration of ${name}`);
+  if (found === null) throw new Error(`${typesDirectory} has no declaration of ${name}`);
   const [, word, first = ""] = found;
   const kind = word as Declaration["kind"];
   const body = text.slice(found.index).replace(/\/\*\*[\s\S]*?\*\//g, "");
@@ -48,7 +48,7 @@ function inheritedMembers(text: string, heading: string): ReadonlyMap<string, st
   const found = /^ extends (\w+) (?:implements|\{)|extends Omit<(\w+), ([^>]*)>/.exec(heading);
   const base = found?.[1] ?? found?.[2] ?? "";
   if (found === null || !new RegExp(`^(?:declare )?(?:class|interface) ${base}\\b`, "m").test(text)) return new Map();
-  const { kind, members } = readDeclaration(text, base);
+  const { kind, members } = parseDeclaration(text, base);
   if (kind === "interface" && new RegExp(`^export type \\{[^}]*\\b${base}\\b`, "m").test(text)) return new Map();
   return new Map([...members].filter(([name]) => name !== "constructor" && !found[3]?.includes(`"${name}"`)));
 }

@@ -14,16 +14,16 @@ export interface Exclusion {
 export const excluded: readonly Exclusion[] = [
   { page: "README.md", what: "npm ci && npm start", why: "run in a fresh clone by test/registry/first-commands" },
   { page: "README.md", what: "npm ci && npm test", why: "run in a fresh clone by test/registry/first-commands" },
-  ...["npm init -y", "npm install ../kron", "node app.mjs &", "kill -9 $!", "npx kron "].map((what) => ({
+  ...["npm init -y", "npm install ../kron", "node app.mjs &", "kill -9 $!", "npx kron "].map((prefix) => ({
     page: "docs/quickstart.md",
-    what,
+    what: prefix,
     why: "run in a single shell session, with background jobs, by test/docs/five-minutes.ts",
   })),
   ...[
     { page: "docs/operations/troubleshooting.md", what: "kron " },
     { page: "docs/operations/production.md", what: "kron " },
     { page: "docs/operations/cluster-runbooks.md", what: "kron " },
-  ].map((one) => ({ ...one, why: "run in the block's scenario by scenes.integration.test.ts" })),
+  ].map((exclusion) => ({ ...exclusion, why: "run in the block's scenario by scenes.integration.test.ts" })),
   { page: "docs/migrate/crontab.md", what: "crontab -l >", why: "would delete the crontab of whoever runs the tests" },
   {
     page: "docs/guide/cli.md",
@@ -47,7 +47,7 @@ export const excluded: readonly Exclusion[] = [
     },
     { what: "docker run", why: "requires Docker" },
     { what: "kron --store", why: "requires a database; covered by test/postgres/commands.integration.test.ts" },
-  ].map((one) => ({ ...one, page: "docs/operations/postgres.md" })),
+  ].map((exclusion) => ({ ...exclusion, page: "docs/operations/postgres.md" })),
   {
     page: "docs/guide/recipes.md",
     what: "import { createServer }",

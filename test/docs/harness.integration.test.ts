@@ -8,17 +8,17 @@ import { scratchDirectory } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
-import { type Block, readCommands, readPage } from "./markdown.ts";
-import { isOutputAsShown } from "./output.ts";
-import { compilePages, type SetPage } from "./project.ts";
-import { withMachineAt } from "./scratch.ts";
+import { type Block, parseCommands, parsePage } from "./markdown.ts";
+import { matchesDocumentedOutput } from "./output.ts";
+import { type ConfiguredPage, compilePages } from "./project.ts";
+import { redirectSystemPaths } from "./scratch.ts";
 
 const test = suite("docs harness");
 
 const fence = "```";
 
-function pageOf(text: string): SetPage {
-  return { ...readPage("page.md", text), name: "page", setup: {}, names: new Map() };
+function pageOf(text: string): ConfiguredPage {
+  return { ...parsePage("page.md", text), name: "page", setup: {}, names: new Map() };
 }
 
 function blockOf(kind: string, text: string): Block {
@@ -56,7 +56,7 @@ test("rejects blocks that would go unchecked", () => {
 test("splits an sh block into commands, handling comments, continuations, and heredocs", () => {
   const sh = "# first\na 1\n\nb \\\n  2 # why\ncat > f <<EOF\nx\n\nEOF\nc";
   assert.equal(
-    readCommands(blockOf("sh", sh)).map(({ command, line }) => [line, command]),
+    parseCommands(blockOf("sh", sh)).map(({ command, line }) => [line, command]),
     [
       [3, "a 1"],
       [5, "b \\\n  2 # why"],
@@ -67,22 +67,24 @@ test("splits an sh block into commands, handling comments, continuations, and he
 });
 
 test("splits a console block at prompts and captures each command's output", () => {
-  assert.equal(readCommands(blockOf("console", "$ a\none\ntwo\n$ b")), [
+  assert.equal(parseCommands(blockOf("console", "$ a\none\ntwo\n$ b")), [
     { command: "a", line: 2, output: "one\ntwo\n" },
     { command: "b", line: 5, output: "" },
   ]);
 });
 
 test("compares output line by line, ignoring values that vary between runs", () => {
-  assert.ok(isOutputAsShown("a …\n…\nz\n", "a b\nc\nd\nz\n"));
-  assert.ok(isOutputAsShown("run_0000000001 at 2026-01-01T00:00:00Z", "run_00000000zz  at 2027-12-31T23:59:59.9Z\n"));
-  assert.ok(isOutputAsShown("run_… took 3ms, due in 2h", "run_00000000zz took 12.5ms, due in 5m 3s"));
-  assert.not(isOutputAsShown("a …\nz\n", "a b\nc\nz\n"));
-  assert.not(isOutputAsShown("a\n", "a\nb\n"));
-  assert.not(isOutputAsShown("a\n", ""));
-  assert.not(isOutputAsShown("", "a\n"));
-  assert.not(isOutputAsShown("done: 3 create", "done: 2 create"));
-  assert.not(isOutputAsShown("every 2h", "every 3h"));
+  assert.ok(matchesDocumentedOutput("a …\n…\nz\n", "a b\nc\nd\nz\n"));
+  assert.ok(
+    matchesDocumentedOutput("run_0000000001 at 2026-01-01T00:00:00Z", "run_00000000zz  at 2027-12-31T23:59:59.9Z\n"),
+  );
+  assert.ok(matchesDocumentedOutput("run_… took 3ms, due in 2h", "run_00000000zz took 12.5ms, due in 5m 3s"));
+  assert.not(matchesDocumentedOutput("a …\nz\n", "a b\nc\nz\n"));
+  assert.not(matchesDocumentedOutput("a\n", "a\nb\n"));
+  assert.not(matchesDocumentedOutput("a\n", ""));
+  assert.not(matchesDocumentedOutput("", "a\n"));
+  assert.not(matchesDocumentedOutput("done: 3 create", "done: 2 create"));
+  assert.not(matchesDocumentedOutput("every 2h", "every 3h"));
 });
 
 test("reports compile errors at their line in the page", () => {
@@ -95,7 +97,7 @@ test("reports compile errors at their line in the page", () => {
 
 test("redirects system paths and leaves other paths alone", () => {
   assert.is(
-    withMachineAt("/r", 'a /etc/x "/var/lib/y" ./etc/z /usr/bin/env'),
+    redirectSystemPaths("/r", 'a /etc/x "/var/lib/y" ./etc/z /usr/bin/env'),
     'a /r/etc/x "/r/var/lib/y" ./etc/z /usr/bin/env',
   );
 });
@@ -109,13 +111,13 @@ test("processes started by a page exit when the test process is killed", async (
     await new ShellSession(".", { HOME: process.cwd() }).type({ command, output: ["pid …"] });
   `;
   const cwd = scratchDirectory();
-  const owner = spawn(process.execPath, ["--input-type=module", "-e", program], { cwd });
-  const said = join(cwd, "pids");
+  const parent = spawn(process.execPath, ["--input-type=module", "-e", program], { cwd });
+  const pidFile = join(cwd, "pids");
   const pids = await until(() => {
-    const found = existsSync(said) ? [...readFileSync(said, "utf8").matchAll(/^pid (\d+)$/gm)] : [];
+    const found = existsSync(pidFile) ? [...readFileSync(pidFile, "utf8").matchAll(/^pid (\d+)$/gm)] : [];
     return found.length === 2 && found.map(([, pid]) => Number(pid));
   }, "two processes");
-  owner.kill("SIGKILL");
+  parent.kill("SIGKILL");
   await until(() => !pids.some(isAlive), "both processes to exit");
 });
 

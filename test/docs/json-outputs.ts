@@ -1,19 +1,19 @@
 /** Collects the CLI's JSON output and turns it into a TypeScript program that assigns each output to its documented type. */
 
 import * as assert from "uvu/assert";
-import { parsedCommand } from "../bin/command-tree.ts";
+import { resolveCommand } from "../bin/command-tree.ts";
 import { KronBatch } from "../bin/kron-batch.ts";
 import { tablesOf } from "./declarations.ts";
 
 /** The TypeScript types of a command's `--json` output and of each of its `--jsonl` lines. */
-export interface PrintedTypes {
+export interface OutputTypes {
   readonly json: string;
   readonly line: string | undefined;
 }
 
 /** Reads the documented types from a page's tables, keyed by command. A cell like "`kron timer pause`, `resume`" names two commands. */
-export function typesOfCommands(path: string): Map<string, PrintedTypes> {
-  const types = new Map<string, PrintedTypes>();
+export function typesOfCommands(path: string): Map<string, OutputTypes> {
+  const types = new Map<string, OutputTypes>();
   for (const [commands = "", json = "", line = ""] of [...tablesOf(path).values()].flat()) {
     const names = [...commands.matchAll(/`([^`]+)`/g)].map(([, name = ""]) => name);
     const first = names[0] ?? "";
@@ -31,12 +31,12 @@ function typeNames(cell: string): string {
 
 /** Runs commands and records their output. */
 export class JsonOutputs {
-  readonly #types: ReadonlyMap<string, PrintedTypes>;
-  readonly #printed: { readonly command: string; readonly type: string; readonly value: string }[] = [];
+  readonly #types: ReadonlyMap<string, OutputTypes>;
+  readonly #outputs: { readonly command: string; readonly type: string; readonly value: string }[] = [];
   readonly #seen = new Set<string>();
   readonly #batch = new KronBatch();
 
-  constructor(types: ReadonlyMap<string, PrintedTypes>) {
+  constructor(types: ReadonlyMap<string, OutputTypes>) {
     this.#types = types;
   }
 
@@ -56,12 +56,12 @@ export class JsonOutputs {
   async printFailure(args: readonly string[], expectedCode: number): Promise<void> {
     const { exitCode, stderr } = await this.#batch.run(["--json", ...args]);
     assert.is(exitCode, expectedCode, stderr);
-    this.#printed.push({ command: `kron ${args.join(" ")}`, type: "json.Failure", value: stderr.trimEnd() });
+    this.#outputs.push({ command: `kron ${args.join(" ")}`, type: "json.Failure", value: stderr.trimEnd() });
   }
 
   /** Parses and records a command's output. Call it directly for commands that were run some other way. */
-  keep(args: readonly string[], stdout: string): Record<string, unknown>[] {
-    const command = parsedCommand(args);
+  record(args: readonly string[], stdout: string): Record<string, unknown>[] {
+    const command = resolveCommand(args);
     const types = this.#types.get(command);
     const isLines = args.includes("--jsonl");
     const type = (isLines ? types?.line : undefined) ?? types?.json;
@@ -70,7 +70,7 @@ export class JsonOutputs {
     return values.map((value) => {
       const parsed = JSON.parse(value) as Record<string, unknown>;
       assert.is(parsed.version, 1, args.join(" "));
-      this.#printed.push({ command: `kron ${args.join(" ")}`, type, value: JSON.stringify(parsed) });
+      this.#outputs.push({ command: `kron ${args.join(" ")}`, type, value: JSON.stringify(parsed) });
       this.#seen.add(`${command} ${type}`);
       return parsed;
     });
@@ -92,19 +92,19 @@ export class JsonOutputs {
 
   /** Returns the program: an import of the module `types`, then one output per line. `commandAt` maps a line number back to its command. */
   program(types: string): { readonly text: string; readonly commandAt: (line: number) => string } {
-    const lines = this.#printed.map(({ type, value }, at) => {
+    const lines = this.#outputs.map(({ type, value }, at) => {
       // JSON Lines items also have a `version`, which only the types of whole documents declare.
       return `export const output${at}: ${type} & { version: 1 } = ${value};`;
     });
     return {
       text: [`import type * as json from "${types}";`, ...lines].join("\n"),
-      commandAt: (line) => this.#printed[line - 2]?.command ?? "",
+      commandAt: (line) => this.#outputs[line - 2]?.command ?? "",
     };
   }
 
   async #run(args: readonly string[], expectedCode: number): Promise<Record<string, unknown>[]> {
     const { exitCode, stdout, stderr } = await this.#batch.run(args);
     assert.is(exitCode, expectedCode, `${args.join(" ")}: ${stdout}${stderr}`);
-    return stdout === "" ? [] : this.keep(args, stdout);
+    return stdout === "" ? [] : this.record(args, stdout);
   }
 }

@@ -4,8 +4,8 @@ import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { ok } from "uvu/assert";
 import { timerChanges } from "../../src/api/contract/operations.ts";
-import { lookedAt } from "../bin/command-line.ts";
-import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { exampleNow } from "../bin/command-line.ts";
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import type { JsonOutputs } from "./json-outputs.ts";
@@ -37,137 +37,137 @@ export async function printFromFiles(outputs: JsonOutputs, dataDir: string, dire
   const config = file("kron.config.json", '{"timers":{"new":{"every":"1h","command":["true"]}}}');
   const crontab = file("crontab.txt", "MAILTO=ada\n*/7 * * * * true\n");
   const invalid = file("invalid.txt", "* * * * true\n");
-  const here = ["--data-dir", dataDir, "--now", lookedAt];
-  await outputs.print(["timer", "list", ...here]);
-  await outputs.printLines(["timer", "list", ...here]);
-  await outputs.print(["timer", "status", "nightly", ...here]);
-  await outputs.print(["timer", "history", "flaky", ...here]);
-  await outputs.printLines(["timer", "history", "fixed", ...here]);
-  await outputs.print(["history", ...here]);
-  await outputs.printLines(["history", ...here]);
-  await outputs.print(["search", "-n", "5", ...here]);
-  await outputs.printLines(["search", "dead", ...here]);
-  await outputs.print(["timer", "next", "nightly", ...here]);
-  await outputs.printLines(["timer", "next", "nightly", ...here]);
-  await outputs.print(["pause", "--all", "--for", "2h", "--reason", "move", "--dry-run", ...here]);
-  await outputs.print(["resume", "--all", "--dry-run", ...here]);
+  const targetArgs = ["--data-dir", dataDir, "--now", exampleNow];
+  await outputs.print(["timer", "list", ...targetArgs]);
+  await outputs.printLines(["timer", "list", ...targetArgs]);
+  await outputs.print(["timer", "status", "nightly", ...targetArgs]);
+  await outputs.print(["timer", "history", "flaky", ...targetArgs]);
+  await outputs.printLines(["timer", "history", "fixed", ...targetArgs]);
+  await outputs.print(["history", ...targetArgs]);
+  await outputs.printLines(["history", ...targetArgs]);
+  await outputs.print(["search", "-n", "5", ...targetArgs]);
+  await outputs.printLines(["search", "dead", ...targetArgs]);
+  await outputs.print(["timer", "next", "nightly", ...targetArgs]);
+  await outputs.printLines(["timer", "next", "nightly", ...targetArgs]);
+  await outputs.print(["pause", "--all", "--for", "2h", "--reason", "move", "--dry-run", ...targetArgs]);
+  await outputs.print(["resume", "--all", "--dry-run", ...targetArgs]);
   await outputs.print(["explain", "30 3 * * *", "--tz", "Europe/Riga"]);
-  await outputs.print(["doctor", ...here]);
-  await outputs.print(["journal", "verify", ...here]);
-  await outputs.print(["journal", "dump", ...here]);
-  await outputs.print(["journal", "repair", ...here]);
-  await outputs.print(["config", "print", "--config", config, ...here]);
-  await outputs.print(["sync", "--dry-run", "--config", config, ...here]);
+  await outputs.print(["doctor", ...targetArgs]);
+  await outputs.print(["journal", "verify", ...targetArgs]);
+  await outputs.print(["journal", "dump", ...targetArgs]);
+  await outputs.print(["journal", "repair", ...targetArgs]);
+  await outputs.print(["config", "print", "--config", config, ...targetArgs]);
+  await outputs.print(["sync", "--dry-run", "--config", config, ...targetArgs]);
   const notify = file("notify.json", '{"notify":[{"command":["true"]},{"task":"page"}]}');
-  await outputs.print(["notify", "test", "--config", notify, ...here], 1);
-  await outputs.print(["import", "crontab", crontab, "--dry-run", ...here]);
-  await outputs.print(["import", "crontab", invalid, ...here], 2);
-  await outputs.print(["import", invalid, ...here], 2);
-  await outputs.printFailure(["timer", "status", "nigthly", ...here], 3);
-  await outputs.print(["install-service", "--dry-run", ...here]);
-  await outputs.print(["token", "create", "ci", "--role", "reader", ...here]);
-  await outputs.print(["token", "list", ...here]);
-  await outputs.printLines(["token", "list", ...here]);
-  await outputs.print(["token", "revoke", "ci", ...here]);
+  await outputs.print(["notify", "test", "--config", notify, ...targetArgs], 1);
+  await outputs.print(["import", "crontab", crontab, "--dry-run", ...targetArgs]);
+  await outputs.print(["import", "crontab", invalid, ...targetArgs], 2);
+  await outputs.print(["import", invalid, ...targetArgs], 2);
+  await outputs.printFailure(["timer", "status", "nigthly", ...targetArgs], 3);
+  await outputs.print(["install-service", "--dry-run", ...targetArgs]);
+  await outputs.print(["token", "create", "ci", "--role", "reader", ...targetArgs]);
+  await outputs.print(["token", "list", ...targetArgs]);
+  await outputs.printLines(["token", "list", ...targetArgs]);
+  await outputs.print(["token", "revoke", "ci", ...targetArgs]);
   copyFileSync(repositoryPath("test/golden/audit/kron.audit.jsonl"), join(dataDir, "kron.audit.jsonl"));
-  await outputs.print(["audit", "verify", ...here]);
-  await outputs.print(["audit", "tail", "--no-follow", ...here]);
-  await outputs.print(["audit", "query", ...here]);
+  await outputs.print(["audit", "verify", ...targetArgs]);
+  await outputs.print(["audit", "tail", "--no-follow", ...targetArgs]);
+  await outputs.print(["audit", "query", ...targetArgs]);
   const backup = join(directory, "backup.kron");
-  await outputs.print(["backup", backup, ...here]);
+  await outputs.print(["backup", backup, ...targetArgs]);
   await outputs.print(["restore", backup, "--data-dir", join(directory, "restored")]);
-  await outputs.print(["journal", "compact", ...here]);
-  await outputs.print(["timer", "add", "added", "--every", "1h", "--http", "http://localhost:1/", ...here]);
-  await outputs.print(["enqueue", "double", "5", "--id", "job", ...here]);
-  await outputs.print(["timer", "status", "job", ...here]);
-  const { stdout } = await kronBeside(["export", ...here]);
+  await outputs.print(["journal", "compact", ...targetArgs]);
+  await outputs.print(["timer", "add", "added", "--every", "1h", "--http", "http://localhost:1/", ...targetArgs]);
+  await outputs.print(["enqueue", "double", "5", "--id", "job", ...targetArgs]);
+  await outputs.print(["timer", "status", "job", ...targetArgs]);
+  const { stdout } = await kronAsync(["export", ...targetArgs]);
   await outputs.print(["import", "--data-dir", join(directory, "fresh"), file("export.jsonl", stdout)]);
 }
 
 /** Runs the PostgreSQL store commands. */
 export async function printFromStore(outputs: JsonOutputs): Promise<void> {
   const server = await PostgresServer.start("fsync=off");
-  const here = ["--store", server.url];
+  const targetArgs = ["--store", server.url];
   try {
-    await outputs.print(["store", "migrate", ...here]);
-    await outputs.print(["store", "status", ...here]);
-    await outputs.print(["store", "check", ...here], 6);
+    await outputs.print(["store", "migrate", ...targetArgs]);
+    await outputs.print(["store", "status", ...targetArgs]);
+    await outputs.print(["store", "check", ...targetArgs], 6);
   } finally {
     await server.remove();
   }
 }
 
 /** Runs the commands that need a running supervised app, and records the events they cause. */
-export async function printBesideRuntime(outputs: JsonOutputs, directory: string): Promise<void> {
-  const here = ["--data-dir", join(directory, "data")];
+export async function printWithRuntime(outputs: JsonOutputs, directory: string): Promise<void> {
+  const targetArgs = ["--data-dir", join(directory, "data")];
   writeFileSync(join(directory, "app.mjs"), app);
-  const supervisor = new KronProcess(["supervise", "app.mjs", ...here], { cwd: directory });
-  await supervisor.said(/ready/);
-  const follow = ["--jsonl", "events", "-f", ...here];
+  const supervisor = new KronProcess(["supervise", "app.mjs", ...targetArgs], { cwd: directory });
+  await supervisor.waitForStderr(/ready/);
+  const follow = ["--jsonl", "events", "-f", ...targetArgs];
   const events = new KronProcess(follow);
-  await outputs.print(["runtime", "status", ...here]);
-  await outputs.print(["runtime", "trust-clock", ...here]);
-  await outputs.print(["ps", ...here]);
-  await outputs.printLines(["ps", ...here]);
+  await outputs.print(["runtime", "status", ...targetArgs]);
+  await outputs.print(["runtime", "trust-clock", ...targetArgs]);
+  await outputs.print(["ps", ...targetArgs]);
+  await outputs.printLines(["ps", ...targetArgs]);
   for (const { verb, example } of timerChanges) {
-    await outputs.print(["timer", "add", "changed", "--every", "1h", ...here, "--", "true"]);
-    await outputs.print(["timer", verb, "changed", ...example, ...here]);
+    await outputs.print(["timer", "add", "changed", "--every", "1h", ...targetArgs, "--", "true"]);
+    await outputs.print(["timer", verb, "changed", ...example, ...targetArgs]);
   }
-  await outputs.print(["timer", "pause", "--all", "--dry-run", ...here]);
-  await outputs.print(["timer", "trigger", "quick", "--wait", "--payload", "5", ...here]);
-  await outputs.print(["timer", "trigger", "flaky", "--wait", ...here], 1);
-  await outputs.print(["enqueue", "double", "5", "--wait", ...here]);
-  await outputs.print(["task", "list", ...here]);
-  await outputs.printLines(["task", "list", ...here]);
-  await outputs.print(["timer", "retry", "flaky", ...here]);
-  await outputs.print(["timer", "status", "flaky", ...here]);
-  const { runId } = await outputs.print(["timer", "trigger", "endless", ...here]);
-  await outputs.print(["run", "list", ...here]);
-  await outputs.printLines(["run", "list", ...here]);
-  await outputs.print(["run", "cancel", String(runId), ...here]);
-  await outputs.print(["timer", "update", "changed", "--every", "2h", ...here]);
-  await outputs.print(["timer", "add", "echo", "--every", "1h", ...here, "--", "echo", "hello"]);
-  await outputs.print(["timer", "trigger", "echo", "--wait", ...here]);
-  await outputs.print(["run", "logs", "echo", ...here]);
-  await outputs.print(["logs", ...here]);
-  await outputs.print(["reload", ...here]);
-  await outputs.print(["restart", ...here]);
-  await outputs.print(["doctor", ...here]);
-  await outputs.print(["runtime", "shutdown", ...here]);
-  await supervisor.ended();
+  await outputs.print(["timer", "pause", "--all", "--dry-run", ...targetArgs]);
+  await outputs.print(["timer", "trigger", "quick", "--wait", "--payload", "5", ...targetArgs]);
+  await outputs.print(["timer", "trigger", "flaky", "--wait", ...targetArgs], 1);
+  await outputs.print(["enqueue", "double", "5", "--wait", ...targetArgs]);
+  await outputs.print(["task", "list", ...targetArgs]);
+  await outputs.printLines(["task", "list", ...targetArgs]);
+  await outputs.print(["timer", "retry", "flaky", ...targetArgs]);
+  await outputs.print(["timer", "status", "flaky", ...targetArgs]);
+  const { runId } = await outputs.print(["timer", "trigger", "endless", ...targetArgs]);
+  await outputs.print(["run", "list", ...targetArgs]);
+  await outputs.printLines(["run", "list", ...targetArgs]);
+  await outputs.print(["run", "cancel", String(runId), ...targetArgs]);
+  await outputs.print(["timer", "update", "changed", "--every", "2h", ...targetArgs]);
+  await outputs.print(["timer", "add", "echo", "--every", "1h", ...targetArgs, "--", "echo", "hello"]);
+  await outputs.print(["timer", "trigger", "echo", "--wait", ...targetArgs]);
+  await outputs.print(["run", "logs", "echo", ...targetArgs]);
+  await outputs.print(["logs", ...targetArgs]);
+  await outputs.print(["reload", ...targetArgs]);
+  await outputs.print(["restart", ...targetArgs]);
+  await outputs.print(["doctor", ...targetArgs]);
+  await outputs.print(["runtime", "shutdown", ...targetArgs]);
+  await supervisor.exited();
   events.child.kill();
-  await events.ended();
+  await events.exited();
   // The process was killed, so its last line may be incomplete.
   const lines = events.stdout.slice(0, events.stdout.lastIndexOf("\n") + 1);
   ok(lines !== "", `kron events printed nothing: ${events.stderr}`);
-  outputs.keep(follow, lines);
+  outputs.record(follow, lines);
 }
 
 /** Runs the commands that need a server and a worker. */
-export async function printBesideServer(outputs: JsonOutputs, directory: string): Promise<void> {
-  const here = ["--data-dir", join(directory, "data")];
+export async function printWithServer(outputs: JsonOutputs, directory: string): Promise<void> {
+  const targetArgs = ["--data-dir", join(directory, "data")];
   const token = "shared-by-all-nodes";
   const cluster = ["--raft", "127.0.0.1:0", "--cluster-token", token];
-  const server = new KronProcess(["server", "start", "--http", "127.0.0.1:0", ...cluster, ...here]);
-  await server.printed(/listening/);
+  const server = new KronProcess(["server", "start", "--http", "127.0.0.1:0", ...cluster, ...targetArgs]);
+  await server.waitForStdout(/listening/);
   writeFileSync(join(directory, "tasks.mjs"), "export default { double: ({ payload }) => payload * 2 };\n");
-  const worker = new KronProcess(["worker", "start", "tasks.mjs", ...here], {
+  const worker = new KronProcess(["worker", "start", "tasks.mjs", ...targetArgs], {
     cwd: directory,
     env: { KRON_TOKEN: token },
   });
-  await outputs.print(["enqueue", "double", "5", "--id", "job", "--wait", ...here]);
-  await outputs.print(["timer", "history", "job", ...here]);
-  await outputs.print(["timer", "add", "waits", "--every", "1h", "--task", "missing", ...here]);
-  await outputs.print(["timer", "trigger", "waits", ...here]);
-  await outputs.print(["search", ...here]);
-  await outputs.print(["run", "list", ...here]);
-  await outputs.print(["events", ...here]);
+  await outputs.print(["enqueue", "double", "5", "--id", "job", "--wait", ...targetArgs]);
+  await outputs.print(["timer", "history", "job", ...targetArgs]);
+  await outputs.print(["timer", "add", "waits", "--every", "1h", "--task", "missing", ...targetArgs]);
+  await outputs.print(["timer", "trigger", "waits", ...targetArgs]);
+  await outputs.print(["search", ...targetArgs]);
+  await outputs.print(["run", "list", ...targetArgs]);
+  await outputs.print(["events", ...targetArgs]);
   worker.child.kill();
-  await worker.ended();
-  await outputs.print(["server", "status", ...here]);
-  await outputs.print(["server", "nodes", ...here]);
-  await outputs.print(["server", "transfer", "1", ...here]);
-  await outputs.print(["server", "leave", "7", ...here]);
-  await outputs.print(["server", "shutdown", ...here]);
-  await server.ended();
+  await worker.exited();
+  await outputs.print(["server", "status", ...targetArgs]);
+  await outputs.print(["server", "nodes", ...targetArgs]);
+  await outputs.print(["server", "transfer", "1", ...targetArgs]);
+  await outputs.print(["server", "leave", "7", ...targetArgs]);
+  await outputs.print(["server", "shutdown", ...targetArgs]);
+  await server.exited();
 }

@@ -12,13 +12,13 @@ import { postgresMissing } from "../support/postgres-server.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { JsonOutputs, typesOfCommands } from "./json-outputs.ts";
-import { printBesideRuntime, printBesideServer, printFromFiles, printFromStore } from "./json-scenes.ts";
-import { readPage } from "./markdown.ts";
+import { printFromFiles, printFromStore, printWithRuntime, printWithServer } from "./json-scenes.ts";
+import { parsePage } from "./markdown.ts";
 import { compilePages } from "./project.ts";
 
 const test = suite("docs/guide/json-output.md");
 const path = "docs/guide/json-output.md";
-const page = readPage(path, readFileSync(repositoryPath(path), "utf8"));
+const page = parsePage(path, readFileSync(repositoryPath(path), "utf8"));
 const types = typesOfCommands(path);
 // Timer subcommands that are generated from operations all share one output type.
 const changeTypes = types.get("kron timer pause");
@@ -26,7 +26,7 @@ if (changeTypes !== undefined) for (const { verb } of timerChanges) types.set(`k
 const outputs = new JsonOutputs(types);
 
 /** Interactive and long-running commands, and those that only print plain text. */
-const without = [
+const commandsWithoutJson = [
   "kron tui",
   "kron mcp",
   "kron ui",
@@ -48,7 +48,7 @@ test("documents every command that has JSON output", () => {
   );
   const missing = commands
     .map(([name]) => name)
-    .filter((name) => !types.has(name) && !without.some((one) => name.startsWith(one)));
+    .filter((name) => !types.has(name) && !commandsWithoutJson.some((prefix) => name.startsWith(prefix)));
   assert.equal(missing, []);
   assert.equal(
     [...types.keys()].filter((name) => !allCommands().has(name)),
@@ -61,8 +61,8 @@ test("offline commands print the documented JSON", async () => {
 });
 
 test("commands that query a running scheduler print the documented JSON", async () => {
-  await printBesideRuntime(outputs, scratchDirectory());
-  await printBesideServer(outputs, scratchDirectory());
+  await printWithRuntime(outputs, scratchDirectory());
+  await printWithServer(outputs, scratchDirectory());
 });
 
 if (postgresMissing !== undefined) test.skip("store commands print the documented JSON", postgresMissing);
@@ -80,8 +80,8 @@ test("every documented type is exercised, and every output matches its type", ()
     { ...page, name: "json", setup: {}, names: new Map() },
     { path: "outputs", blocks: [block], problems: [], name: "outputs", setup: {}, names: new Map() },
   ]);
-  const told = problems.map((problem) => problem.replace(/^outputs:(\d+)/, (_, line) => commandAt(Number(line))));
-  assert.equal(told, []);
+  const errors = problems.map((problem) => problem.replace(/^outputs:(\d+)/, (_, line) => commandAt(Number(line))));
+  assert.equal(errors, []);
 });
 
 test.run();

@@ -16,12 +16,12 @@ export const blockKinds = {
 } as const;
 
 /** How a block is checked: run as code, run command by command, parsed or written as data, or only displayed. */
-export type Treatment = (typeof blockKinds)[keyof typeof blockKinds];
+export type BlockHandling = (typeof blockKinds)[keyof typeof blockKinds];
 
 /** A fenced block. `line` is the 1-based number of its first content line. */
 export interface Block {
   readonly kind: keyof typeof blockKinds;
-  readonly treatment: Treatment;
+  readonly treatment: BlockHandling;
   /** From `file=…` in the info string. The block is written to this path in the page's directory before anything runs. */
   readonly file: string | undefined;
   readonly line: number;
@@ -37,7 +37,7 @@ export interface Page {
 }
 
 /** Parses `text`, the Markdown source of the page at `path`. */
-export function readPage(path: string, text: string): Page {
+export function parsePage(path: string, text: string): Page {
   const blocks: Block[] = [];
   const problems: string[] = [];
   const lines = text.split("\n");
@@ -49,12 +49,12 @@ export function readPage(path: string, text: string): Page {
       continue;
     }
     const [, indent = "", marks = "", info = ""] = fence;
-    const begins = at + 1;
+    const startLine = at + 1;
     do at += 1;
     while (at < lines.length && !(lines[at] ?? "").trim().startsWith(marks));
-    const body = lines.slice(begins, at).map((line) => (line.startsWith(indent) ? line.slice(indent.length) : line));
-    const block = readBlock(info, begins + 1, body.join("\n"));
-    if (typeof block === "string") problems.push(`${begins}: ${block}`);
+    const body = lines.slice(startLine, at).map((line) => (line.startsWith(indent) ? line.slice(indent.length) : line));
+    const block = parseBlock(info, startLine + 1, body.join("\n"));
+    if (typeof block === "string") problems.push(`${startLine}: ${block}`);
     else add(blocks, block);
   }
   return { path, blocks, problems };
@@ -72,7 +72,7 @@ function add(blocks: Block[], block: Block): void {
   blocks[at] = { ...first, text: `${first.text}${"\n".repeat(gap)}${block.text}` };
 }
 
-function readBlock(info: string, line: number, text: string): Block | string {
+function parseBlock(info: string, line: number, text: string): Block | string {
   const [kind = "", ...words] = info.trim().split(/\s+/);
   if (!isKind(kind)) return `expected a block of a known kind (${Object.keys(blockKinds).join(", ")}), got "${kind}"`;
   const file = words.find((word) => word.startsWith("file="))?.slice("file=".length);
@@ -83,7 +83,7 @@ function readBlock(info: string, line: number, text: string): Block | string {
   }
   const treatment = blockKinds[kind];
   if (treatment === "shown") {
-    const command = text.split("\n").find((one) => /^(\$ |(npx )?kron [a-z]|npm [a-z]|node )/.test(one));
+    const command = text.split("\n").find((line) => /^(\$ |(npx )?kron [a-z]|npm [a-z]|node )/.test(line));
     if (command !== undefined) return `a command in a block of text is not run; make it sh or console: ${command}`;
   }
   return { kind, treatment, file, line, text };
@@ -105,7 +105,7 @@ export interface Command {
  * Splits a block into commands. In `sh`, each line is a command, except for comments, continuations, and heredocs. In `console`, a command
  * starts with `$ `, and the lines up to the next prompt are its output.
  */
-export function readCommands({ kind, line, text }: Block): Command[] {
+export function parseCommands({ kind, line, text }: Block): Command[] {
   const commands: { command: string; line: number; output: string | undefined }[] = [];
   const lines = text.split("\n");
   for (let at = 0; at < lines.length; at += 1) {
@@ -116,14 +116,17 @@ export function readCommands({ kind, line, text }: Block): Command[] {
       if (kind === "console" && last !== undefined) last.output += `${first}\n`;
       continue;
     }
-    const begins = line + at;
+    const startLine = line + at;
     let command = kind === "console" ? first.slice(2) : first;
-    const until = /<<-?\s*['"]?(\w+)/.exec(command)?.[1];
-    while (at + 1 < lines.length && (until === undefined ? command.endsWith("\\") : (lines[at] ?? "") !== until)) {
+    const heredocDelimiter = /<<-?\s*['"]?(\w+)/.exec(command)?.[1];
+    while (
+      at + 1 < lines.length &&
+      (heredocDelimiter === undefined ? command.endsWith("\\") : (lines[at] ?? "") !== heredocDelimiter)
+    ) {
       at += 1;
       command += `\n${lines[at] ?? ""}`;
     }
-    commands.push({ command, line: begins, output: kind === "console" ? "" : undefined });
+    commands.push({ command, line: startLine, output: kind === "console" ? "" : undefined });
   }
   return commands;
 }

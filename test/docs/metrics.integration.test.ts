@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
 import { VirtualClock } from "../../src/testing.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { kronAside } from "../bin/live-process.ts";
+import { spawnKronAndWait } from "../bin/live-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { findProgram } from "../support/postgres-server.ts";
 import { make } from "../support/runtimes.ts";
@@ -19,21 +19,21 @@ const rulesPath = repositoryPath("docs/prometheus-alerts.yml");
 const dashboard = JSON.parse(read("grafana-dashboard.json")) as { panels: { targets: { expr: string }[] }[] };
 const queries = dashboard.panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
 const promtool = findProgram("promtool");
-let ofServer = "";
+let serverMetrics = "";
 
 test.before(async () => {
   const rig = new ServerRig();
   await rig.start();
-  const answer = await fetch(`http://${rig.address}/metrics`, { headers: { authorization: `Bearer ${adminToken}` } });
-  ofServer = await answer.text();
-  await rig.end();
+  const response = await fetch(`http://${rig.address}/metrics`, { headers: { authorization: `Bearer ${adminToken}` } });
+  serverMetrics = await response.text();
+  await rig.dispose();
 });
 
 /** Runs promtool and asserts that it succeeds. `file` is written as JSON (which is valid YAML) and passed as the last argument. */
-function check(words: readonly string[], { input = "", file }: { input?: string; file?: object }): void {
+function check(args: readonly string[], { input = "", file }: { input?: string; file?: object }): void {
   const path = join(scratchDirectory(), "input.yml");
   if (file !== undefined) writeFileSync(path, JSON.stringify(file));
-  const { status, stdout, stderr } = spawnSync(promtool ?? "", [...words, ...(file ? [path] : [])], { input });
+  const { status, stdout, stderr } = spawnSync(promtool ?? "", [...args, ...(file ? [path] : [])], { input });
   is(status, 0, `${stdout}${stderr}`);
 }
 
@@ -50,7 +50,7 @@ async function shopMetrics(): Promise<string> {
   await kron.schedule("backup", { cron: "0 3 * * *" }, () => undefined);
   await kron.tenant('a "b" \\').schedule("digest", { cron: "0 4 * * *", task: "missing" });
   await kron.start();
-  await kronAside(["runtime", "trust-clock", "--data-dir", dataDir]);
+  await spawnKronAndWait(["runtime", "trust-clock", "--data-dir", dataDir]);
   await kron.enqueue("mail");
   await clock.advance("30h");
   return await kron.metrics();
@@ -60,7 +60,7 @@ test("alert rules and the dashboard only use metrics that exist", () => {
   const used = [read("prometheus-alerts.yml"), ...queries].join("\n").match(/\bkron_\w+[a-z]\b/g) ?? [];
   ok(used.length > 20);
   equal(
-    used.filter((name) => !ofServer.includes(`# HELP ${name.replace(/_bucket$/, "")} `)),
+    used.filter((name) => !serverMetrics.includes(`# HELP ${name.replace(/_bucket$/, "")} `)),
     [],
   );
 });
@@ -69,7 +69,7 @@ if (promtool === undefined)
   test.skip("promtool accepts the metrics, rules, and dashboard queries", "promtool is not installed");
 else {
   test("promtool accepts the metrics, rules, and dashboard queries", async () => {
-    for (const input of [ofServer, await shopMetrics()]) check(["check", "metrics"], { input });
+    for (const input of [serverMetrics, await shopMetrics()]) check(["check", "metrics"], { input });
     check(["check", "rules", rulesPath], {});
     const rules = queries.map((expr, at) => ({
       record: `panel${at}`,
@@ -91,8 +91,8 @@ else {
       'alertname="KronJobsWait", task="missing"',
       'alertname="KronTimerIsOverdue", timer="digest"',
     ].map((labels) => ({ labels: `{${labels}}`, value: 1 }));
-    const asked = { expr: "count by (alertname, timer, task) (ALERTS)", eval_time: "30h", exp_samples: firing };
-    const tests = [{ interval: "5m", input_series: series, promql_expr_test: [asked] }];
+    const query = { expr: "count by (alertname, timer, task) (ALERTS)", eval_time: "30h", exp_samples: firing };
+    const tests = [{ interval: "5m", input_series: series, promql_expr_test: [query] }];
     check(["test", "rules"], { file: { rule_files: [rulesPath], evaluation_interval: "1h", tests } });
   });
 

@@ -15,30 +15,30 @@ const volatile: readonly (readonly [RegExp, string])[] = [
 ];
 
 /**
- * Whether `got` matches the documented output `expected`, line by line. Ignores extra whitespace and differences in times, run IDs, PIDs,
+ * Whether `actual` matches the documented output `expected`, line by line. Ignores extra whitespace and differences in times, run IDs, PIDs,
  * sizes, and durations. `…` matches anything within a line or, on a line of its own, any number of lines.
  */
-export function isOutputAsShown(expected: string, got: string): boolean {
+export function matchesDocumentedOutput(expected: string, actual: string): boolean {
   const pattern = linesOf(expected)
-    .map((line) => (line === "…" ? "(?:.*\\n)*?" : `${line.split("…").map(escaped).join(".*")}\\n`))
+    .map((line) => (line === "…" ? "(?:.*\\n)*?" : `${line.split("…").map(escapeRegExp).join(".*")}\\n`))
     .join("");
   return new RegExp(`^${pattern}$`).test(
-    linesOf(got)
+    linesOf(actual)
       .map((line) => `${line}\n`)
       .join(""),
   );
 }
 
 function linesOf(text: string): string[] {
-  let steady = text;
-  for (const [pattern, word] of volatile) steady = steady.replace(pattern, word);
-  return steady
+  let normalized = text;
+  for (const [pattern, placeholder] of volatile) normalized = normalized.replace(pattern, placeholder);
+  return normalized
     .split("\n")
     .map((line) => line.replace(/[ \t]+/g, " ").trim())
     .filter((line) => line !== "");
 }
 
 /** Escapes `text` for use in a regular expression. */
-export function escaped(text: string): string {
+export function escapeRegExp(text: string): string {
   return text.replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
 }

@@ -12,9 +12,9 @@ export interface PageSetup {
   /** Runs before the matching command. */
   readonly before?: Readonly<Record<string, (scratch: Scratch) => void | Promise<void>>>;
   /** Commands that keep running until the end of the page, and the output that signals they're ready. */
-  readonly stays?: Readonly<Record<string, RegExp>>;
+  readonly longRunning?: Readonly<Record<string, RegExp>>;
   /** Expected nonzero exit codes. */
-  readonly exits?: Readonly<Record<string, number>>;
+  readonly exitCodes?: Readonly<Record<string, number>>;
   /** Timers that shouldn't be triggered after their sample runs, with the reason. */
   readonly untriggered?: Readonly<Record<string, string>>;
 }
@@ -24,6 +24,6 @@ export function entryFor<Value>(
   table: Readonly<Record<string, Value>> | undefined,
   command: string,
 ): Value | undefined {
-  const key = Object.keys(table ?? {}).find((beginning) => command.startsWith(beginning));
+  const key = Object.keys(table ?? {}).find((prefix) => command.startsWith(prefix));
   return key === undefined ? undefined : table?.[key];
 }

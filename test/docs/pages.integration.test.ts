@@ -11,10 +11,10 @@ import * as assert from "uvu/assert";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { excluded } from "./excluded.ts";
-import { type Block, type Command, readCommands } from "./markdown.ts";
-import { isOutputAsShown } from "./output.ts";
+import { type Block, type Command, parseCommands } from "./markdown.ts";
+import { matchesDocumentedOutput } from "./output.ts";
 import { entryFor } from "./page-setup.ts";
-import { compiledFile, compilePages, type Project, pageName, readSetPage, type SetPage } from "./project.ts";
+import { type ConfiguredPage, compiledFile, compilePages, loadPage, type Project, pageName } from "./project.ts";
 import { Scratch } from "./scratch.ts";
 
 const test = suite("documents", 120_000);
@@ -27,8 +27,8 @@ const paths = [
   "README.md",
   ...listDocuments("docs").filter((path) => path !== frameworks && !path.startsWith(generated)),
 ];
-const pages = await Promise.all(paths.map(readSetPage));
-const wanted = pages.filter(({ path }) => process.argv.slice(2).every((part) => path.includes(part)));
+const pages = await Promise.all(paths.map(loadPage));
+const selectedPages = pages.filter(({ path }) => process.argv.slice(2).every((part) => path.includes(part)));
 const runCode = repositoryPath("dist/test/docs/run-code.js");
 let project: Project | undefined;
 
@@ -42,20 +42,20 @@ test("every block has a known kind", () => {
 test("exclusions and page setups have no stale entries", () => {
   const stale = excluded.filter(({ page, what }) => {
     const found = pages.find(({ path }) => path === page);
-    return found === undefined || !thingsOf(found).some((thing) => thing.startsWith(what));
+    return found === undefined || !matchTargetsOf(found).some((target) => target.startsWith(what));
   });
   assert.equal(stale, []);
   const unused = pages.flatMap((page) => {
-    const { before, stays, exits } = page.setup;
-    const keys = [before, stays, exits].flatMap((table) => Object.keys(table ?? {}));
+    const { before, longRunning, exitCodes } = page.setup;
+    const keys = [before, longRunning, exitCodes].flatMap((table) => Object.keys(table ?? {}));
     return keys
-      .filter((key) => !thingsOf(page).some((thing) => thing.startsWith(key)))
+      .filter((key) => !matchTargetsOf(page).some((target) => target.startsWith(key)))
       .map((key) => `${page.path}: ${key}`);
   });
   assert.equal(unused, []);
-  const settings = readdirSync(repositoryPath("test/docs/pages")).map((name) => name.replace(/\.ts$/, ""));
+  const setupNames = readdirSync(repositoryPath("test/docs/pages")).map((name) => name.replace(/\.ts$/, ""));
   assert.equal(
-    settings.filter((name) => !paths.some((path) => pageName(path) === name)),
+    setupNames.filter((name) => !paths.some((path) => pageName(path) === name)),
     [],
   );
 });
@@ -64,7 +64,7 @@ test("all samples compile against the published types", () => {
   assert.equal(compiled().problems, []);
 });
 
-for (const page of wanted) {
+for (const page of selectedPages) {
   if (page.blocks.every(({ treatment }) => treatment === "shown")) continue;
   test(`${page.path} works as shown`, async () => {
     const { directory } = compiled();
@@ -72,7 +72,7 @@ for (const page of wanted) {
     writeFiles(page, scratch);
     try {
       await page.setup.setUp?.(scratch);
-      for (const block of page.blocks) await carryOut(block, page, scratch);
+      for (const block of page.blocks) await executeBlock(block, page, scratch);
     } finally {
       await scratch.stop();
     }
@@ -86,26 +86,26 @@ function compiled(): Project {
   return project;
 }
 
-function listDocuments(folder: string): string[] {
-  return readdirSync(repositoryPath(folder), { recursive: true, encoding: "utf8" })
+function listDocuments(directory: string): string[] {
+  return readdirSync(repositoryPath(directory), { recursive: true, encoding: "utf8" })
     .filter((name) => name.endsWith(".md"))
-    .map((name) => `${folder}/${name}`)
+    .map((name) => `${directory}/${name}`)
     .sort();
 }
 
 /** Returns the strings that an exclusion or page setup can match: each command, and the first line of each code block. */
-function thingsOf({ blocks }: SetPage): string[] {
+function matchTargetsOf({ blocks }: ConfiguredPage): string[] {
   return blocks.flatMap((block) =>
-    block.treatment === "commands" ? readCommands(block).map(({ command }) => command) : [firstLine(block.text)],
+    block.treatment === "commands" ? parseCommands(block).map(({ command }) => command) : [firstLine(block.text)],
   );
 }
 
-function isExcluded({ path }: SetPage, thing: string): boolean {
-  return excluded.some(({ page, what }) => page === path && thing.startsWith(what));
+function isExcluded({ path }: ConfiguredPage, target: string): boolean {
+  return excluded.some(({ page, what }) => page === path && target.startsWith(what));
 }
 
 /** Writes all of a page's files up front, before any block runs. */
-function writeFiles(page: SetPage, scratch: Scratch): void {
+function writeFiles(page: ConfiguredPage, scratch: Scratch): void {
   for (const block of page.blocks) {
     if (block.treatment === "code") {
       const file = compiledFile(block);
@@ -118,14 +118,14 @@ function writeFiles(page: SetPage, scratch: Scratch): void {
   }
 }
 
-async function carryOut(block: Block, page: SetPage, scratch: Scratch): Promise<void> {
+async function executeBlock(block: Block, page: ConfiguredPage, scratch: Scratch): Promise<void> {
   const { treatment, kind, text, file } = block;
   switch (treatment) {
     case "code":
-      await carryOutCode(block, page, scratch);
+      await executeCode(block, page, scratch);
       return;
     case "commands":
-      if (file === undefined) for (const command of readCommands(block)) await carryOutCommand(command, page, scratch);
+      if (file === undefined) for (const command of parseCommands(block)) await executeCommand(command, page, scratch);
       return;
     case "data":
       if (kind === "json") JSON.parse(text);
@@ -135,10 +135,10 @@ async function carryOut(block: Block, page: SetPage, scratch: Scratch): Promise<
   }
 }
 
-async function carryOutCode(block: Block, page: SetPage, scratch: Scratch): Promise<void> {
+async function executeCode(block: Block, page: ConfiguredPage, scratch: Scratch): Promise<void> {
   const first = firstLine(block.text);
   if (isExcluded(page, first)) return;
-  if (block.file !== undefined && isNamedElsewhere(block.file, block, page)) return;
+  if (block.file !== undefined && isReferencedElsewhere(block.file, block, page)) return;
   await entryFor(page.setup.before, first)?.(scratch);
   const untriggered = Object.keys(page.setup.untriggered ?? {}).map((id) => `'${id}'`);
   const { exitCode, output } = await scratch.run(`node "${runCode}" "${compiledFile(block)}" ${untriggered.join(" ")}`);
@@ -146,25 +146,29 @@ async function carryOutCode(block: Block, page: SetPage, scratch: Scratch): Prom
 }
 
 /** Whether the file is run indirectly, either as a config file or because another block refers to it in a command, timer, or import. */
-function isNamedElsewhere(file: string, block: Block, { blocks }: SetPage): boolean {
+function isReferencedElsewhere(file: string, block: Block, { blocks }: ConfiguredPage): boolean {
   const stem = file.replace(/\.\w+$/, "");
   return stem === "kron.config" || blocks.some((other) => other !== block && other.text.includes(stem));
 }
 
-async function carryOutCommand({ command, line, output }: Command, page: SetPage, scratch: Scratch): Promise<void> {
+async function executeCommand(
+  { command, line, output }: Command,
+  page: ConfiguredPage,
+  scratch: Scratch,
+): Promise<void> {
   if (isExcluded(page, command)) return;
   const where = `${page.path}:${line}: ${command}`;
   await entryFor(page.setup.before, command)?.(scratch);
   const background = /^(.*) &$/.exec(command)?.[1];
-  const ready = entryFor(page.setup.stays, command);
+  const ready = entryFor(page.setup.longRunning, command);
   if (ready !== undefined || background !== undefined) {
     await scratch.start(background ?? command, ready);
     return;
   }
-  const ended = await scratch.run(command);
-  assert.is(ended.exitCode, entryFor(page.setup.exits, command) ?? 0, `${where}\n${ended.output}`);
-  if (output === undefined || isOutputAsShown(output, ended.output)) return;
-  assert.unreachable(`${where}\nExpected output:\n${output}\nActual output:\n${ended.output}`);
+  const result = await scratch.run(command);
+  assert.is(result.exitCode, entryFor(page.setup.exitCodes, command) ?? 0, `${where}\n${result.output}`);
+  if (output === undefined || matchesDocumentedOutput(output, result.output)) return;
+  assert.unreachable(`${where}\nExpected output:\n${output}\nActual output:\n${result.output}`);
 }
 
 function firstLine(text: string): string {

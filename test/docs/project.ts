@@ -8,12 +8,12 @@ import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 
 import { dirname, join } from "node:path";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import { type Block, type Page, readPage } from "./markdown.ts";
+import { type Block, type Page, parsePage } from "./markdown.ts";
 import type { PageSetup } from "./page-setup.ts";
-import { withMachineAt } from "./scratch.ts";
+import { redirectSystemPaths } from "./scratch.ts";
 
 /** A page with its setup and the stub names available to its samples. */
-export interface SetPage extends Page {
+export interface ConfiguredPage extends Page {
   /** Used for the page's files and directories, such as `readme` or `guide-testing`. */
   readonly name: string;
   readonly setup: PageSetup;
@@ -39,14 +39,14 @@ export function pageName(path: string): string {
 }
 
 /** Loads a page and its setup, if it has one. */
-export async function readSetPage(path: string): Promise<SetPage> {
-  const page = readPage(path, readFileSync(repositoryPath(path), "utf8"));
+export async function loadPage(path: string): Promise<ConfiguredPage> {
+  const page = parsePage(path, readFileSync(repositoryPath(path), "utf8"));
   const name = pageName(path);
   const names = new Map([[namesPath, Object.keys(await import(namesPath))]]);
-  const own = repositoryPath(`dist/test/docs/pages/${name}.js`);
-  if (!existsSync(own)) return { ...page, name, setup: {}, names };
-  const { setup = {}, ...others } = (await import(own)) as { readonly setup?: PageSetup };
-  names.set(own, Object.keys(others));
+  const setupPath = repositoryPath(`dist/test/docs/pages/${name}.js`);
+  if (!existsSync(setupPath)) return { ...page, name, setup: {}, names };
+  const { setup = {}, ...others } = (await import(setupPath)) as { readonly setup?: PageSetup };
+  names.set(setupPath, Object.keys(others));
   return { ...page, name, setup, names };
 }
 
@@ -56,13 +56,13 @@ export function compiledFile({ file, line, kind }: Block): string {
 }
 
 /** Writes the samples in `pages` to a temporary project and compiles them to `compiled/<page>/…`. */
-export function compilePages(pages: readonly SetPage[]): Project {
+export function compilePages(pages: readonly ConfiguredPage[]): Project {
   const directory = scratchDirectory();
   mkdirSync(join(directory, "node_modules"));
   symlinkSync(repositoryPath(""), join(directory, "node_modules/kron-scheduler"), "dir");
   symlinkSync(repositoryPath("node_modules/zod"), join(directory, "node_modules/zod"), "dir");
   write(directory, "package.json", JSON.stringify({ type: "module", private: true }));
-  write(directory, "tsconfig.json", JSON.stringify(compilerSettings));
+  write(directory, "tsconfig.json", JSON.stringify(tsconfig));
   const problems: string[] = [];
   for (const page of pages) {
     const files = new Set<string>();
@@ -74,14 +74,14 @@ export function compilePages(pages: readonly SetPage[]): Project {
       write(
         directory,
         `source/${page.name}/${file}`,
-        withMachineAt(join(directory, "hidden", page.name, "root"), withNames(block, page)),
+        redirectSystemPaths(join(directory, "hidden", page.name, "root"), withStubImports(block, page)),
       );
     }
   }
   return { directory, problems: [...problems, ...compile(directory, pages)] };
 }
 
-const compilerSettings = {
+const tsconfig = {
   compilerOptions: {
     target: "es2022",
     lib: ["es2023", "esnext.disposable"],
@@ -104,19 +104,19 @@ const compilerSettings = {
 };
 
 /** Pads a block so its line numbers match the page, and imports the stubs that it uses without declaring. */
-function withNames({ line, text }: Block, page: SetPage): string {
+function withStubImports({ line, text }: Block, page: ConfiguredPage): string {
   const imports: string[] = [];
   const taken = new Set<string>();
   // A page's own stubs take precedence over the shared ones.
   for (const [path, names] of [...page.names].reverse()) {
-    const wanted = names.filter((name) => !taken.has(name) && usesFreely(text, name));
+    const wanted = names.filter((name) => !taken.has(name) && usesUndeclared(text, name));
     for (const name of wanted) taken.add(name);
     if (wanted.length > 0) imports.push(`import { ${wanted.join(", ")} } from ${JSON.stringify(path)};`);
   }
   return `${imports.join(" ")}${"\n".repeat(line - 1)}${text}\n`;
 }
 
-function usesFreely(text: string, name: string): boolean {
+function usesUndeclared(text: string, name: string): boolean {
   const declared = new RegExp(
     `^(export )?(const|let|async function|function|class) ${name}\\b|^import [^"]*\\b${name}\\b`,
     "m",
@@ -124,7 +124,7 @@ function usesFreely(text: string, name: string): boolean {
   return new RegExp(`(?<![."'\`\\w])${name}\\b(?!\\s*:)`).test(text) && !declared.test(text);
 }
 
-function compile(directory: string, pages: readonly SetPage[]): string[] {
+function compile(directory: string, pages: readonly ConfiguredPage[]): string[] {
   const compiler = repositoryPath("node_modules/typescript/bin/tsc");
   const { stdout, stderr, error } = spawnSync(compiler, ["-p", directory], {
     encoding: "utf8",

@@ -6,7 +6,7 @@ import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import { typeFiveMinutes } from "./five-minutes.ts";
+import { runQuickStart } from "./five-minutes.ts";
 import { hasLines, stepsOf } from "./shell-session.ts";
 
 const test = suite("README");
@@ -14,10 +14,10 @@ const test = suite("README");
 const readme = readFileSync(repositoryPath("README.md"), "utf8");
 
 test("the quick start works as written", async () => {
-  const folder = scratchDirectory();
-  symlinkSync(repositoryPath(""), join(folder, "kron"));
-  mkdirSync(join(folder, "hello"));
-  await typeFiveMinutes(readFileSync(repositoryPath("docs/quickstart.md"), "utf8"), join(folder, "hello"));
+  const directory = scratchDirectory();
+  symlinkSync(repositoryPath(""), join(directory, "kron"));
+  mkdirSync(join(directory, "hello"));
+  await runQuickStart(readFileSync(repositoryPath("docs/quickstart.md"), "utf8"), join(directory, "hello"));
 });
 
 test("stays within 200 lines", () => {
@@ -25,9 +25,9 @@ test("stays within 200 lines", () => {
 });
 
 test("docs/README.md links to every page", () => {
-  const folder = repositoryPath("docs");
-  const index = readFileSync(join(folder, "README.md"), "utf8");
-  const pages = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((path) => path.endsWith(".md"));
+  const directory = repositoryPath("docs");
+  const index = readFileSync(join(directory, "README.md"), "utf8");
+  const pages = readdirSync(directory, { recursive: true, encoding: "utf8" }).filter((path) => path.endsWith(".md"));
   assert.ok(pages.length > 1);
   assert.equal(
     pages.filter((path) => path !== "README.md" && !index.includes(`](${path})`)),

@@ -11,16 +11,16 @@ import type { RunEvent, Kron as Runtime } from "../../src/index.ts";
 import { Kron, kron as shared } from "./names.ts";
 
 const [file = "", ...untriggered] = process.argv.slice(2);
-const endTypes: ReadonlySet<string> = new Set(["RUN_SUCCEEDED", "RUN_FAILED", "RUN_TIMED_OUT", "RUN_CANCELLED"]);
-const timersOf = new Map<Runtime, Set<string>>();
+const resultTypes: ReadonlySet<string> = new Set(["RUN_SUCCEEDED", "RUN_FAILED", "RUN_TIMED_OUT", "RUN_CANCELLED"]);
+const timersByInstance = new Map<Runtime, Set<string>>();
 
 const { schedule, start, enqueue } = Kron.prototype;
 Kron.prototype.schedule = function (this: Runtime, id: string, ...rest: unknown[]) {
-  timersOf.set(this, (timersOf.get(this) ?? new Set()).add(id));
+  timersByInstance.set(this, (timersByInstance.get(this) ?? new Set()).add(id));
   return Reflect.apply(schedule, this, [id, ...rest]);
 };
 Kron.prototype.start = function (this: Runtime, ...rest) {
-  timersOf.set(this, timersOf.get(this) ?? new Set());
+  timersByInstance.set(this, timersByInstance.get(this) ?? new Set());
   return start.call(this, ...rest);
 };
 // Samples that enqueue jobs don't always repeat the `start()` call.
@@ -30,7 +30,7 @@ Kron.prototype.enqueue = async function (this: Runtime, ...rest: unknown[]) {
 };
 
 await import(pathToFileURL(resolve(file)).href);
-for (const [kron, timers] of timersOf) {
+for (const [kron, timers] of timersByInstance) {
   if (kron.state === "new") await kron.start();
   if (kron.state === "running") await runEach(kron, timers);
   await kron.shutdown();
@@ -39,26 +39,26 @@ for (const [kron, timers] of timersOf) {
 process.exit();
 
 async function runEach(kron: Runtime, timers: ReadonlySet<string>): Promise<void> {
-  const ends = new Map<string, RunEvent>();
-  let notice: () => void = () => undefined;
+  const results = new Map<string, RunEvent>();
+  let notify: () => void = () => undefined;
   kron.on("run", (event) => {
-    if (!endTypes.has(event.type)) return;
-    ends.set(event.runId, event);
-    notice();
+    if (!resultTypes.has(event.type)) return;
+    results.set(event.runId, event);
+    notify();
   });
   for (const id of timers) {
     const timer = await kron.status(id);
-    const isElsewhere = (timer?.options.task ?? timer?.options.command ?? timer?.options.http) !== undefined;
+    const isExternal = (timer?.options.task ?? timer?.options.command ?? timer?.options.http) !== undefined;
     const canRun = timer !== undefined && ["scheduled", "waiting", "running", "retrying"].includes(timer.state);
-    if (!canRun || isElsewhere || untriggered.includes(id)) continue;
+    if (!canRun || isExternal || untriggered.includes(id)) continue;
     const { runId } = await kron.trigger(id);
-    while (!ends.has(runId)) {
+    while (!results.has(runId)) {
       await new Promise<void>((wake) => {
-        notice = wake;
+        notify = wake;
       });
     }
-    const end = ends.get(runId);
-    if (end?.type !== "RUN_SUCCEEDED")
-      throw new Error(`Run of ${id} finished with ${end?.type}`, { cause: end?.error });
+    const result = results.get(runId);
+    if (result?.type !== "RUN_SUCCEEDED")
+      throw new Error(`Run of ${id} finished with ${result?.type}`, { cause: result?.error });
   }
 }

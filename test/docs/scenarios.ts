@@ -6,19 +6,19 @@ import { Kron, type KronOptions } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { promptDisk, scratchDirectory } from "../bin/command-line.ts";
+import { fastSyncDisk, scratchDirectory } from "../bin/command-line.ts";
 import { leaderOf, type ServerProcess, startCluster } from "../cluster/server-cluster.ts";
 import { quiet } from "../support/quiet.ts";
 import { nextRun } from "../support/runtimes.ts";
 
-/** A running scenario. Commands run in `folder`, against the data directory `home`. */
+/** A running scenario. Commands run in `directory`, against the data directory `dataDir`. */
 export interface Scene {
-  readonly folder: string;
-  readonly home: string;
+  readonly directory: string;
+  readonly dataDir: string;
   end(): Promise<void>;
 }
 
-const nothing = (): Promise<void> => Promise.resolve();
+const noop = (): Promise<void> => Promise.resolve();
 const stuck = (): Promise<never> => new Promise(() => undefined);
 const minuteMs = 60_000;
 
@@ -38,16 +38,16 @@ export const scenarios: Readonly<Record<string, () => Promise<Scene>>> = {
   "cluster-lost": clusterLost,
 };
 
-function place(): { readonly folder: string; readonly home: string } {
-  const folder = scratchDirectory();
-  return { folder, home: join(folder, "data") };
+function place(): { readonly directory: string; readonly dataDir: string } {
+  const directory = scratchDirectory();
+  return { directory, dataDir: join(directory, "data") };
 }
 
 /** Several hours of history, with a paused timer, a slow run, failures, and a five-hour suspension. */
 async function day(): Promise<Scene> {
-  const { folder, home } = place();
+  const { directory, dataDir } = place();
   const clock = new VirtualClock("2026-11-24T00:00:00Z");
-  const kron = new Kron({ dataDir: home, clock, disk: promptDisk, logger: quiet });
+  const kron = new Kron({ dataDir: dataDir, clock, disk: fastSyncDisk, logger: quiet });
   const retry = { maxAttempts: 2, base: "10s" } as const;
   await kron.schedule("flaky", { every: "1h", overlap: "skip", retry }, () => {
     throw new Error("connect ECONNREFUSED 10.0.0.5:5432");
@@ -62,49 +62,49 @@ async function day(): Promise<Scene> {
   await clock.advance("3h");
   await clock.suspend("5h");
   await clock.advance("2m");
-  await closed(kron, clock);
-  return { folder, home, end: nothing };
+  await shutDown(kron, clock);
+  return { directory, dataDir, end: noop };
 }
 
 /** Shuts down without draining, and advances the clock until Kron abandons any stuck handlers. */
-async function closed(kron: Kron, clock: VirtualClock): Promise<void> {
-  const done = kron.shutdown({ drain: 0 }).catch(nothing);
+async function shutDown(kron: Kron, clock: VirtualClock): Promise<void> {
+  const done = kron.shutdown({ drain: 0 }).catch(noop);
   await clock.advance("1m");
   await done;
 }
 
 /** A run that was interrupted by a shutdown and succeeded after the restart. */
 async function lost(): Promise<Scene> {
-  const { folder, home } = place();
+  const { directory, dataDir } = place();
   const clock = new VirtualClock("2026-11-24T09:00:00Z");
   const options = { after: "1m", retry: { base: "10s" } } as const;
   for (const callback of [stuck, () => "charged"]) {
-    const kron = new Kron({ dataDir: home, clock, disk: promptDisk, logger: quiet });
+    const kron = new Kron({ dataDir: dataDir, clock, disk: fastSyncDisk, logger: quiet });
     await kron.schedule("charge", options, callback);
     await kron.start();
     await clock.advance("2m");
-    await closed(kron, clock);
+    await shutDown(kron, clock);
   }
-  return { folder, home, end: nothing };
+  return { directory, dataDir, end: noop };
 }
 
 /** A running scheduler with one immediate job per callback, in the given order. */
 async function live(options: KronOptions, callbacks: Readonly<Record<string, () => unknown>>): Promise<Scene> {
-  const { folder, home } = place();
-  const kron = new Kron({ dataDir: home, logger: quiet, ...options });
+  const { directory, dataDir } = place();
+  const kron = new Kron({ dataDir: dataDir, logger: quiet, ...options });
   for (const [id, callback] of Object.entries(callbacks)) await kron.schedule(id, { after: 0 }, callback);
   const started = nextRun(kron, "RUN_STARTED");
   await kron.start();
   await started;
-  return { folder, home, end: () => kron.shutdown({ drain: 0 }).catch(nothing) };
+  return { directory, dataDir, end: () => kron.shutdown({ drain: 0 }).catch(noop) };
 }
 
 /** A journal with a corrupt byte in a synced entry. */
 async function damaged(): Promise<Scene> {
   const scene = await day();
   // Delete the snapshot, or recovery wouldn't need the entry.
-  rmSync(join(scene.home, "kron.snapshot.pages"));
-  const path = join(scene.home, "kron.aof");
+  rmSync(join(scene.dataDir, "kron.snapshot.pages"));
+  const path = join(scene.dataDir, "kron.aof");
   const bytes = readFileSync(path);
   // Target a frame that contains entries, just past its 40-byte header (see docs/internals/journal-format.md).
   const frames = Array.from({ length: bytes.length / 8 }, (_, at) => at * 8).filter(
@@ -118,7 +118,7 @@ async function damaged(): Promise<Scene> {
 
 async function damagedSnapshot(): Promise<Scene> {
   const scene = await day();
-  appendFileSync(join(scene.home, "kron.snapshot.pages"), "not ours");
+  appendFileSync(join(scene.dataDir, "kron.snapshot.pages"), "not ours");
   return scene;
 }
 
@@ -132,79 +132,79 @@ async function full(): Promise<Scene> {
       return nodeDisk.write(file, from, position);
     },
   };
-  const { folder, home } = place();
-  const kron = new Kron({ dataDir: home, logger: quiet, disk, ipc: true });
+  const { directory, dataDir } = place();
+  const kron = new Kron({ dataDir: dataDir, logger: quiet, disk, ipc: true });
   await kron.schedule("report", { every: "1h" }, () => "sent");
   await kron.start();
   faults.isFull = true;
-  await kron.pause("report").catch(nothing);
+  await kron.pause("report").catch(noop);
   return {
-    folder,
-    home,
+    directory,
+    dataDir,
     end: () => {
       faults.isFull = false;
-      return kron.shutdown({ drain: 0 }).catch(nothing);
+      return kron.shutdown({ drain: 0 }).catch(noop);
     },
   };
 }
 
 /** A stored timer whose handler no longer exists. */
 async function orphaned(): Promise<Scene> {
-  const { folder, home } = place();
-  const before = new Kron({ dataDir: home, logger: quiet });
+  const { directory, dataDir } = place();
+  const before = new Kron({ dataDir: dataDir, logger: quiet });
   await before.schedule("old-name", { every: "1h" }, () => "sent");
   await before.start();
   await before.shutdown();
-  const kron = new Kron({ dataDir: home, logger: quiet, orphanAfter: 0 });
+  const kron = new Kron({ dataDir: dataDir, logger: quiet, orphanAfter: 0 });
   await kron.schedule("report", { every: "1h" }, () => "sent");
   await kron.start();
-  return { folder, home, end: () => kron.shutdown() };
+  return { directory, dataDir, end: () => kron.shutdown() };
 }
 
 async function brokenModule(): Promise<Scene> {
-  const { folder, home } = place();
-  mkdirSync(join(folder, "jobs"));
-  writeFileSync(join(folder, "jobs", "broken.mjs"), "export default () => { retrun 1; };\n");
-  const kron = new Kron({ dataDir: home, logger: quiet, baseDir: folder });
+  const { directory, dataDir } = place();
+  mkdirSync(join(directory, "jobs"));
+  writeFileSync(join(directory, "jobs", "broken.mjs"), "export default () => { retrun 1; };\n");
+  const kron = new Kron({ dataDir: dataDir, logger: quiet, baseDir: directory });
   await kron.schedule("clean", { after: 0, module: "./jobs/broken.mjs", retry: false });
   const died = nextRun(kron, "RUN_DEAD");
   await kron.start();
   await died;
-  return { folder, home, end: () => kron.shutdown() };
+  return { directory, dataDir, end: () => kron.shutdown() };
 }
 
 /** A journal written while the clock stepped back an hour. */
 async function clock(): Promise<Scene> {
-  const { folder, home } = place();
+  const { directory, dataDir } = place();
   const virtual = new VirtualClock("2026-11-24T09:00:00Z");
-  const kron = new Kron({ dataDir: home, clock: virtual, disk: promptDisk, logger: quiet });
+  const kron = new Kron({ dataDir: dataDir, clock: virtual, disk: fastSyncDisk, logger: quiet });
   await kron.schedule("report", { every: "1m", overlap: "skip" }, () => "sent");
   await kron.start();
   await virtual.advance("5m");
   virtual.jumpWall("-1h");
   await kron.pause("report");
-  await closed(kron, virtual);
-  return { folder, home, end: nothing };
+  await shutDown(kron, virtual);
+  return { directory, dataDir, end: noop };
 }
 
 /** A three-node cluster, led by the first node. */
 async function cluster(): Promise<Scene> {
   const nodes = await startCluster();
-  return { folder: scratchDirectory(), home: nodes[0]?.dataDir ?? "", end: () => endAll(nodes) };
+  return { directory: scratchDirectory(), dataDir: nodes[0]?.dataDir ?? "", end: () => killAll(nodes) };
 }
 
 /** The data directory of the only surviving node, which doesn't know whether the last change committed. */
 async function clusterLost(): Promise<Scene> {
   const nodes = await startCluster();
   const leader = await leaderOf(nodes);
-  const [left, gone] = nodes.filter((node) => node !== leader);
+  const [survivor, gone] = nodes.filter((node) => node !== leader);
   await gone?.kill();
   await leader.client.schedule("mail", { every: "1h", task: "send" });
-  await endAll(nodes);
-  return { folder: scratchDirectory(), home: left?.dataDir ?? "", end: nothing };
+  await killAll(nodes);
+  return { directory: scratchDirectory(), dataDir: survivor?.dataDir ?? "", end: noop };
 }
 
-async function endAll(nodes: readonly ServerProcess[]): Promise<void> {
+async function killAll(nodes: readonly ServerProcess[]): Promise<void> {
   for (const node of nodes) {
     node.client.close();
     await node.kill();

@@ -16,34 +16,34 @@ const pages = [
   "docs/operations/cluster-runbooks.md",
 ];
 
-interface ScenicBlock {
+interface ScenarioBlock {
   readonly scenario: string | undefined;
   readonly steps: readonly Step[];
 }
 
 /** Returns a page's `console` blocks, each with the scenario named in the comment above it. */
-function scenicBlocksOf(page: string): ScenicBlock[] {
+function scenarioBlocksOf(page: string): ScenarioBlock[] {
   const pattern = /(?:<!-- scenario: ([\w-]+) -->\n\n)?^```console\n([\s\S]*?)^```$/gm;
   return [...page.matchAll(pattern)].map(([, scenario, block = ""]) => ({ scenario, steps: stepsOf(block) }));
 }
 
 for (const path of pages) {
-  const blocks = scenicBlocksOf(readFileSync(repositoryPath(path), "utf8"));
+  const blocks = scenarioBlocksOf(readFileSync(repositoryPath(path), "utf8"));
   for (const [index, { scenario, steps }] of blocks.entries()) {
     test(`${path}: block ${index + 1} (${scenario}) works as shown`, async () => {
-      const make = scenarios[scenario ?? ""];
+      const createScene = scenarios[scenario ?? ""];
       assert.ok(
-        make !== undefined,
+        createScene !== undefined,
         `The block needs a scenario comment naming one of: ${Object.keys(scenarios).join(", ")}`,
       );
       assert.ok(steps.length > 0);
-      const scene = await make();
-      const tools = join(scene.folder, "bin");
-      mkdirSync(tools);
+      const scene = await createScene();
+      const binDirectory = join(scene.directory, "bin");
+      mkdirSync(binDirectory);
       const script = `#!/bin/sh\n${programLine}\n`;
-      writeFileSync(join(tools, "kron"), script, { mode: 0o755 });
-      const path = `${tools}${delimiter}${process.env.PATH ?? ""}`;
-      const shell = new ShellSession(scene.folder, { PATH: path, KRON_HOME: scene.home });
+      writeFileSync(join(binDirectory, "kron"), script, { mode: 0o755 });
+      const path = `${binDirectory}${delimiter}${process.env.PATH ?? ""}`;
+      const shell = new ShellSession(scene.directory, { PATH: path, KRON_HOME: scene.dataDir });
       try {
         for (const step of steps) await shell.type(step);
       } finally {
@@ -55,9 +55,9 @@ for (const path of pages) {
 }
 
 test("every scenario is used by a page", () => {
-  const told = pages.flatMap((path) => scenicBlocksOf(readFileSync(repositoryPath(path), "utf8")));
+  const documented = pages.flatMap((path) => scenarioBlocksOf(readFileSync(repositoryPath(path), "utf8")));
   assert.equal(
-    [...new Set(told.map(({ scenario }) => scenario))].sort(),
+    [...new Set(documented.map(({ scenario }) => scenario))].sort(),
     Object.keys(scenarios).sort(),
     "the pages must use exactly the defined scenarios",
   );

@@ -8,23 +8,23 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
 import { programLine } from "../bin/command-line.ts";
 import { Deadline } from "../support/deadline.ts";
-import { endWithThisProcess } from "../support/processes.ts";
+import { killOnExit } from "../support/processes.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
 const commandDeadlineMs = 60_000;
-const endDeadlineMs = 20_000;
+const exitDeadlineMs = 20_000;
 const announcer = repositoryPath("dist/test/docs/announce.js");
 
 /** System paths that appear in the docs, which tests must not touch. */
-const machinePaths = /(^|[\s"'=:`])\/(var|etc|srv|backups|opt|mnt)\//g;
+const systemPaths = /(^|[\s"'=:`])\/(var|etc|srv|backups|opt|mnt)\//g;
 
 /** Rewrites system paths in `text`, such as `/etc/…`, to point under `root`. */
-export function withMachineAt(root: string, text: string): string {
-  return text.replace(machinePaths, (_, before: string, name: string) => `${before}${root}/${name}/`);
+export function redirectSystemPaths(root: string, text: string): string {
+  return text.replace(systemPaths, (_, before: string, name: string) => `${before}${root}/${name}/`);
 }
 
 /** A command's exit code and output, with stdout and stderr interleaved as in a terminal. */
-export interface Ended {
+export interface CommandResult {
   readonly exitCode: number | null;
   readonly output: string;
 }
@@ -32,7 +32,7 @@ export interface Ended {
 interface Background {
   readonly command: string;
   readonly child: ChildProcess;
-  readonly ended: Promise<number | null>;
+  readonly exited: Promise<number | null>;
 }
 
 /** A sandbox for running one page. */
@@ -46,11 +46,11 @@ export class Scratch {
     this.directory = directory;
     this.#hidden = hidden;
     for (const path of [directory, join(hidden, "bin"), join(hidden, "root")]) mkdirSync(path, { recursive: true });
-    this.#program("kron", programLine);
-    this.#program("npx", `[ "$1" = kron ] || { echo "npx: only kron, not $1" >&2; exit 1; }; shift; ${programLine}`);
+    this.#writeShim("kron", programLine);
+    this.#writeShim("npx", `[ "$1" = kron ] || { echo "npx: only kron, not $1" >&2; exit 1; }; shift; ${programLine}`);
     // The package is already linked, so the npm shim only checks its arguments.
-    this.#program("crontab", '[ "$1" = -l ] || { echo "crontab: only -l" >&2; exit 1; }; cat "$HOME/crontab.txt"');
-    this.#program("npm", '[ "$*" = "install ../kron" ] || { echo "npm: not $*" >&2; exit 1; }');
+    this.#writeShim("crontab", '[ "$1" = -l ] || { echo "crontab: only -l" >&2; exit 1; }; cat "$HOME/crontab.txt"');
+    this.#writeShim("npm", '[ "$*" = "install ../kron" ] || { echo "npm: not $*" >&2; exit 1; }');
     writeFileSync(join(hidden, "state"), "");
   }
 
@@ -62,13 +62,13 @@ export class Scratch {
   }
 
   /** Runs a shell command. Exported variables and the working directory carry over from earlier commands. */
-  async run(command: string): Promise<Ended> {
+  async run(command: string): Promise<CommandResult> {
     const state = join(this.#hidden, "state");
     const script = `. "${state}"\n${this.#mapped(command)}\ncode=$?\n{ export -p; echo "cd '$PWD'"; } > "${state}"\nexit $code`;
     const child = this.#spawn(script);
-    const { ended, output } = listen(child);
+    const { exited, output } = captureOutput(child);
     const deadline = new Deadline(commandDeadlineMs, () => killGroup(child, "SIGKILL"));
-    const exitCode = await ended;
+    const exitCode = await exited;
     deadline.clear();
     return { exitCode, output: this.#unmapped(output()) };
   }
@@ -78,32 +78,32 @@ export class Scratch {
     // Kron's commands print a line when they're ready, but a sample app might not.
     const announced = command.startsWith("node ") ? `NODE_OPTIONS="--import=${announcer}" ` : "";
     const child = this.#spawn(`. "${join(this.#hidden, "state")}"\n${announced}exec ${this.#mapped(command)}`);
-    const { ended, output, changed } = listen(child);
-    this.#background.push({ command, child, ended });
-    let hasEnded = false;
-    void ended.then(() => {
-      hasEnded = true;
+    const { exited, output, changed } = captureOutput(child);
+    this.#background.push({ command, child, exited });
+    let hasExited = false;
+    void exited.then(() => {
+      hasExited = true;
     });
     const deadline = new Deadline(commandDeadlineMs, () => killGroup(child, "SIGKILL"));
     while (!ready.test(output())) {
-      if (hasEnded) throw new Error(`${command} exited before printing ${ready}: ${output()}`);
-      await Promise.race([changed(), ended]);
+      if (hasExited) throw new Error(`${command} exited before printing ${ready}: ${output()}`);
+      await Promise.race([changed(), exited]);
     }
     deadline.clear();
   }
 
   /** Stops the page's background processes in reverse order. Rejects if any of them doesn't exit cleanly. */
   async stop(): Promise<void> {
-    const troubles: string[] = [];
-    for (const { command, child, ended } of this.#background.splice(0).reverse()) {
+    const failures: string[] = [];
+    for (const { command, child, exited } of this.#background.splice(0).reverse()) {
       if (child.exitCode === null && child.signalCode === null) child.kill("SIGINT");
-      const deadline = new Deadline(endDeadlineMs, () => killGroup(child, "SIGKILL"));
-      const exitCode = await ended;
+      const deadline = new Deadline(exitDeadlineMs, () => killGroup(child, "SIGKILL"));
+      const exitCode = await exited;
       deadline.clear();
-      const isOrderly = exitCode === 0 || exitCode === 130 || child.signalCode === "SIGINT";
-      if (!isOrderly) troubles.push(`${command} exited with ${exitCode ?? child.signalCode}`);
+      const isClean = exitCode === 0 || exitCode === 130 || child.signalCode === "SIGINT";
+      if (!isClean) failures.push(`${command} exited with ${exitCode ?? child.signalCode}`);
     }
-    if (troubles.length > 0) throw new Error(troubles.join("; "));
+    if (failures.length > 0) throw new Error(failures.join("; "));
   }
 
   #spawn(script: string): ChildProcess {
@@ -119,16 +119,16 @@ export class Scratch {
       },
       stdio: ["ignore", "pipe", "pipe"],
     });
-    endWithThisProcess(child);
+    killOnExit(child);
     return child;
   }
 
-  #program(name: string, script: string): void {
+  #writeShim(name: string, script: string): void {
     writeFileSync(join(this.#hidden, "bin", name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   }
 
   #mapped(text: string): string {
-    return withMachineAt(`${this.#hidden}/root`, text);
+    return redirectSystemPaths(`${this.#hidden}/root`, text);
   }
 
   #unmapped(text: string): string {
@@ -145,26 +145,26 @@ function killGroup(child: ChildProcess, signal: NodeJS.Signals): void {
   }
 }
 
-function listen(child: ChildProcess): {
-  readonly ended: Promise<number | null>;
+function captureOutput(child: ChildProcess): {
+  readonly exited: Promise<number | null>;
   readonly output: () => string;
   readonly changed: () => Promise<void>;
 } {
   let text = "";
-  let notice: () => void = () => undefined;
+  let notify: () => void = () => undefined;
   for (const stream of [child.stdout, child.stderr]) {
     stream?.setEncoding("utf8").on("data", (chunk: string) => {
       text += chunk;
-      notice();
+      notify();
     });
   }
-  const ended = new Promise<number | null>((resolve, reject) => {
+  const exited = new Promise<number | null>((resolve, reject) => {
     child.once("error", reject);
     child.once("close", resolve);
   });
   const changed = (): Promise<void> =>
     new Promise((resolve) => {
-      notice = resolve;
+      notify = resolve;
     });
-  return { ended, output: () => text, changed };
+  return { exited, output: () => text, changed };
 }

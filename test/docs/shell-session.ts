@@ -5,8 +5,8 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { until } from "../support/deadline.ts";
-import { endWithThisProcess } from "../support/processes.ts";
-import { escaped } from "./output.ts";
+import { killOnExit } from "../support/processes.ts";
+import { escapeRegExp } from "./output.ts";
 
 /** A command and its documented output lines. */
 export interface Step {
@@ -41,9 +41,9 @@ export function hasLines(expected: readonly string[], text: string): boolean {
     const pattern = line
       .trim()
       .split("…")
-      .map((part) => escaped(part).replace(/\s+/g, "\\s+"));
-    const isLike = new RegExp(`^${pattern.join(".*")}$`);
-    while (at < lines.length && !isLike.test(lines[at] ?? "")) at++;
+      .map((part) => escapeRegExp(part).replace(/\s+/g, "\\s+"));
+    const matcher = new RegExp(`^${pattern.join(".*")}$`);
+    while (at < lines.length && !matcher.test(lines[at] ?? "")) at++;
     return at++ < lines.length;
   });
 }
@@ -53,15 +53,15 @@ export class ShellSession {
   readonly #shell: ChildProcess;
   #text = "";
 
-  constructor(folder: string, env: Readonly<Record<string, string>>) {
-    const { KRON_HOME: _home, FORCE_COLOR: _colour, ...rest } = process.env;
+  constructor(directory: string, env: Readonly<Record<string, string>>) {
+    const { KRON_HOME: _home, FORCE_COLOR: _color, ...rest } = process.env;
     this.#shell = spawn("/bin/bash", ["-s"], {
-      cwd: folder,
+      cwd: directory,
       env: { ...rest, TZ: "UTC", ...env },
       stdio: ["pipe", "pipe", "pipe"],
       detached: true,
     });
-    endWithThisProcess(this.#shell);
+    killOnExit(this.#shell);
     for (const stream of [this.#shell.stdout, this.#shell.stderr]) {
       stream?.setEncoding("utf8").on("data", (text: string) => {
         this.#text += text;
@@ -75,19 +75,19 @@ export class ShellSession {
   }
 
   /** Types a command and resolves once its expected output appears. On timeout, rejects with the actual output. */
-  async type({ command, output }: Step, usualMs?: number): Promise<void> {
+  async type({ command, output }: Step, timeoutMs?: number): Promise<void> {
     this.#text = "";
     this.#shell.stdin?.write(`${command}\n`);
-    const what = (): string => `${command}\nExpected output:\n${output.join("\n")}\nActual output:\n${this.#text}`;
-    await until(() => hasLines(output, this.#text), what, usualMs);
+    const describe = (): string => `${command}\nExpected output:\n${output.join("\n")}\nActual output:\n${this.#text}`;
+    await until(() => hasLines(output, this.#text), describe, timeoutMs);
   }
 
   /** Kills the shell and every process it started. */
   async end(signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
     const { pid, exitCode, signalCode } = this.#shell;
     if (pid === undefined || exitCode !== null || signalCode !== null) return;
-    const ended = new Promise((resolve) => this.#shell.once("close", resolve));
+    const closed = new Promise((resolve) => this.#shell.once("close", resolve));
     process.kill(-pid, signal);
-    await ended;
+    await closed;
   }
 }

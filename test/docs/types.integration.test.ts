@@ -83,9 +83,9 @@ test("compiler errors call out a Date in a payload and show a task's own payload
     const kron = new Kron();
     void kron.enqueue("mail", { rows: [{ at: new Date() }] });
     export const shown: 0 = kron.task<{ to: string }>("mail", () => undefined).enqueue;`;
-  const said = compile("typescript/bin/tsc", { "wrong.mts": wrong }, { module: "nodenext", skipLibCheck: true });
-  assert.match(said, "a Date is not plain data: use date.toISOString()");
-  assert.match(said, "(payload: { to: string; }, options?: JobOptions");
+  const output = compile("typescript/bin/tsc", { "wrong.mts": wrong }, { module: "nodenext", skipLibCheck: true });
+  assert.match(output, "a Date is not plain data: use date.toISOString()");
+  assert.match(output, "(payload: { to: string; }, options?: JobOptions");
 });
 
 /** Compiles an app made of these files, and returns the compiler's output. */

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { kronBeside } from "../bin/kron-process.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { libraryPath } from "../support/library-path.ts";
 
 /** The first attempt of the `charge` job hangs, so that a test can kill the process in the middle of it. */
@@ -44,6 +44,6 @@ export function assertRetriedOnce(output: string): void {
 
 /** Asserts that `kron doctor` finds no problems. */
 export async function assertHealthy(dataDir: string): Promise<void> {
-  const { exitCode, stdout, stderr } = await kronBeside(["doctor", "--data-dir", dataDir]);
+  const { exitCode, stdout, stderr } = await kronAsync(["doctor", "--data-dir", dataDir]);
   assert.is(exitCode, 0, stdout + stderr);
 }

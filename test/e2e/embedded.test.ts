@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { until } from "../support/deadline.ts";
-import { endWithThisProcess } from "../support/processes.ts";
+import { killOnExit } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
 import { assertHealthy, assertRetriedOnce, createApp } from "./app.ts";
 
@@ -20,7 +20,7 @@ test("a job interrupted by kill -9 finishes after a restart", async () => {
       env: { ...process.env, KRON_HOME: dataDir },
     });
     const closed = once(app, "close");
-    endWithThisProcess(app);
+    killOnExit(app);
     for (const stream of [app.stdout, app.stderr]) stream.on("data", (chunk) => (output += chunk));
     await until(
       () => output.includes(text),

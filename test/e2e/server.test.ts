@@ -2,7 +2,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { assertHealthy } from "./app.ts";
@@ -14,16 +14,16 @@ test("a worker runs a job that was enqueued on the server", async () => {
   const dataDir = join(cwd, ".kron");
   writeFileSync(join(cwd, "tasks.mjs"), "export const greet = ({ payload }) => 'Hello, ' + payload.name;");
   const server = new KronProcess(["server", "start", "--http", `127.0.0.1:${await freePort()}`], { cwd });
-  await server.printed(/listening on .+\n/);
+  await server.waitForStdout(/listening on .+\n/);
   const worker = new KronProcess(["worker", "start", "tasks.mjs"], { cwd });
 
-  const job = await kronBeside(["enqueue", "greet", '{"name":"Ada"}', "--wait", "--data-dir", dataDir]);
+  const job = await kronAsync(["enqueue", "greet", '{"name":"Ada"}', "--wait", "--data-dir", dataDir]);
 
   assert.is(job.exitCode, 0, job.stderr);
   assert.match(job.stdout, "Hello, Ada");
   for (const running of [worker, server]) {
     running.child.kill("SIGTERM");
-    assert.is((await running.ended()).exitCode, 0, running.stderr);
+    assert.is((await running.exited()).exitCode, 0, running.stderr);
   }
   await assertHealthy(dataDir);
 });

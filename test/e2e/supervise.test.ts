@@ -10,11 +10,11 @@ test("restarts a killed app, which then finishes its job", async () => {
   const cwd = createApp();
   const supervisor = new KronProcess(["supervise", "app.mjs"], { cwd });
 
-  process.kill(Number(await supervisor.printed(/attempt 1 pid (\d+) /)), "SIGKILL");
-  await supervisor.printed(/finished .*\n/);
+  process.kill(Number(await supervisor.waitForStdout(/attempt 1 pid (\d+) /)), "SIGKILL");
+  await supervisor.waitForStdout(/finished .*\n/);
   supervisor.child.kill("SIGTERM");
 
-  assert.is((await supervisor.ended()).exitCode, 0, supervisor.stderr);
+  assert.is((await supervisor.exited()).exitCode, 0, supervisor.stderr);
   assertRetriedOnce(supervisor.stdout);
   await assertHealthy(join(cwd, ".kron"));
 });

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import * as assert from "uvu/assert";
 import { programPath, scratchDirectory } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
-import { endWithThisProcess } from "../support/processes.ts";
+import { killOnExit } from "../support/processes.ts";
 import { quiet } from "../support/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
@@ -26,7 +26,7 @@ test("shows a running app's timers, triggers one, and quits", async () => {
   const args = ["--import", fakeTerminal, programPath, "tui", "--data-dir", dataDir];
   const tui = spawn(process.execPath, args, { detached: true, env: { ...process.env, TERM: "xterm-256color" } });
   const closed = once(tui, "close");
-  endWithThisProcess(tui);
+  killOnExit(tui);
   let screen = "";
   for (const stream of [tui.stdout, tui.stderr]) stream.on("data", (chunk) => (screen += chunk));
 

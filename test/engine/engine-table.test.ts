@@ -34,7 +34,7 @@ const expected: Readonly<Record<EngineState, string>> = {
 };
 
 /** The events that take a new engine to each state. */
-const ways: Readonly<Record<EngineState, readonly EngineEvent[]>> = {
+const pathTo: Readonly<Record<EngineState, readonly EngineEvent[]>> = {
   new: [],
   following: ["open"],
   paused: ["open", "leadPaused"],
@@ -48,13 +48,13 @@ const ways: Readonly<Record<EngineState, readonly EngineEvent[]>> = {
 const leading: ReadonlySet<string> = new Set(["paused", "running", "retiring", "draining"]);
 
 async function send(rig: EngineRig, event: EngineEvent): Promise<void> {
-  const whyNotHere = (): KronError => new KronError("KRON_NOT_LEADER", "Another node leads");
+  const notLeaderError = (): KronError => new KronError("KRON_NOT_LEADER", "Another node leads");
   // A real runtime unregisters its handlers before retiring its engine.
   if (event === "retire") rig.callbacks.leave(0);
-  if (event === "open") rig.engine.open({ log: rig.log, boot: "boot", whyNotHere });
+  if (event === "open") rig.engine.open({ log: rig.log, boot: "boot", notLeaderError });
   // A new engine isn't listening for log failures yet, so it gets the event directly.
   else if (event === "fail" && rig.engine.state !== "new")
-    rig.engine.ledger.failed(new KronError("KRON_STORE_FAILED", "The log has failed"));
+    rig.engine.logWriter.failed(new KronError("KRON_STORE_FAILED", "The log has failed"));
   else rig.engine.step(event);
   await rig.clock.settle();
 }
@@ -76,7 +76,7 @@ for (const state of Object.keys(engineTable) as EngineState[]) {
       rig.replicate(first);
       const work = new Work(rig, 0);
       rig.runner.register(0, work.run);
-      for (const earlier of ways[state]) await send(rig, earlier);
+      for (const earlier of pathTo[state]) await send(rig, earlier);
       assert.equal(rig.engine.state, state, cell);
       const stopCount = countOf(rig, Kind.RUNTIME_STOPPED);
       const entryCount = rig.store.length;
@@ -88,8 +88,8 @@ for (const state of Object.keys(engineTable) as EngineState[]) {
       assert.equal(countOf(rig, Kind.RUNTIME_STOPPED) - stopCount, isStopRecorded ? 1 : 0, cell);
       if (next === "stopped" || next === "failed") assert.equal(rig.clock.pendingWaits, 0, cell);
       await rig.clock.advance("1m");
-      assert.equal(work.began.length, next === "running" ? 1 : 0, cell);
-      assert.equal(rig.engine.whyNoChange() === undefined, leading.has(next), cell);
+      assert.equal(work.startedAt.length, next === "running" ? 1 : 0, cell);
+      assert.equal(rig.engine.checkWritable() === undefined, leading.has(next), cell);
       if (!leading.has(next) && !isStopRecorded) assert.equal(rig.store.length, entryCount, cell);
     }
   });

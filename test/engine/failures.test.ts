@@ -28,14 +28,14 @@ test("disk full: rejects changes, lets running attempts finish, and recovers whe
   ]) {
     assert.is(await rig.settle(codeOf(call())), "KRON_DISK_FULL");
   }
-  assert.is(rig.engine.ledger.isWritable, false);
+  assert.is(rig.engine.logWriter.isWritable, false);
   await rig.clock.advance("10s");
-  assert.is(work.began.length, 1, "nothing new starts");
+  assert.is(work.startedAt.length, 1, "nothing new starts");
   assert.is(rig.view("t").state, "running", "the result isn't durable yet");
   rig.log.isFull = false;
   await rig.clock.advance("2s");
   assert.equal(rig.eventsOf("writable"), [false, true]);
-  assert.equal(rig.account("t").slice(0, 2), ["SUCCEEDED @1", "SKIPPED_OVERLAP 11x@2"]);
+  assert.equal(rig.historySummary("t").slice(0, 2), ["SUCCEEDED @1", "SKIPPED_OVERLAP 11x@2"]);
   assert.is(rig.engine.scheduler.startsProposed, 0);
   assert.is((await rig.settle(rig.commands.trigger("u", undefined, 0))).state, "running");
 });
@@ -74,7 +74,7 @@ test("disk full at startup: timers run once the start record can be written", as
   rig.log.isFull = true;
   await rig.add("boot", { cron: "@reboot" });
   await rig.clock.advance("5s");
-  assert.equal(rig.account("boot"), []);
+  assert.equal(rig.historySummary("boot"), []);
   rig.log.isFull = false;
   await rig.clock.advance("5s");
   assert.is(rig.engine.data.boot, "boot-2");
@@ -111,7 +111,7 @@ test("disk full: a due run and a retry each start exactly once after space frees
   await rig.clock.advance("20s");
   rig.log.isFull = false;
   await rig.clock.advance("2s");
-  assert.equal([work.began.length, calls], [1, 2]);
+  assert.equal([work.startedAt.length, calls], [1, 2]);
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });
 
@@ -120,10 +120,10 @@ test("a batch that's rejected up front releases its reservations, and results ar
   const work = new Work(rig, 1_000);
   await rig.add("t", { every: "2s", overlap: "skip" }, work.run);
   await rig.clock.advance("2500ms");
-  rig.log.obstacle = new KronError("KRON_BACKLOG_FULL", "too much");
+  rig.log.proposeError = new KronError("KRON_BACKLOG_FULL", "too much");
   assert.is(await rig.settle(codeOf(rig.commands.pause("t"))), "KRON_BACKLOG_FULL");
   await rig.clock.advance("2s");
-  rig.log.obstacle = undefined;
+  rig.log.proposeError = undefined;
   assert.is((await rig.settle(rig.commands.pause("t"))).changed, true);
   await rig.settle(rig.commands.resume("t"));
   await rig.clock.advance("5s");
@@ -139,12 +139,12 @@ test("a start rejected by a full write backlog is retried once the disk catches 
   rig.log.isHeld = true;
   const pausing = rig.commands.pause("other");
   await rig.clock.settle();
-  rig.log.obstacle = new KronError("KRON_BACKLOG_FULL", "too much");
+  rig.log.proposeError = new KronError("KRON_BACKLOG_FULL", "too much");
   await rig.clock.advance("2s");
-  rig.log.obstacle = undefined;
+  rig.log.proposeError = undefined;
   rig.log.release();
   await rig.settle(pausing);
-  assert.is(work.began.length, 1);
+  assert.is(work.startedAt.length, 1);
 });
 
 test("failed log: rejects all callers, reports the error, and stops running work", async () => {
@@ -164,7 +164,7 @@ test("failed log: rejects all callers, reports the error, and stops running work
   );
   assert.is(work.contexts[0]?.signal.aborted, true);
   await rig.clock.advance("10s");
-  assert.is(work.began.length, 1);
+  assert.is(work.startedAt.length, 1);
   assert.is(await codeOf(rig.commands.pause("t")), "KRON_JOURNAL_FAILED");
   let isIdle = false;
   rig.engine.step("drain", () => {
@@ -219,12 +219,12 @@ test("a start that commits after stop doesn't execute, and the next runtime reco
   rig.engine.step("stop");
   await rig.log.close();
   await rig.settle(triggered);
-  assert.is(work.began.length, 0);
+  assert.is(work.startedAt.length, 0);
   assert.is(rig.store.entries().at(-1)?.at(-1)?.toString(), String(Kind.RUNTIME_STOPPED));
   rig.restart();
   await rig.add("t", { every: "1h", retry: { base: "1s" } }, work.run);
   await rig.clock.advance("2s");
-  assert.equal([work.began.length, rig.history("t")[0]?.failures[0]?.outcome], [1, "LOST"]);
+  assert.equal([work.startedAt.length, rig.history("t")[0]?.failures[0]?.outcome], [1, "LOST"]);
 });
 
 test("results held back by a full disk are written at shutdown if space has freed up", async () => {

@@ -13,7 +13,7 @@ test("a follower applies the leader's entries and emits their events without pro
   const follower = new EngineRig({ isFollower: true });
   await leader.add("beat", { every: "1m", overlap: "skip" });
   follower.replicate(leader);
-  follower.engine.noteCallback(0);
+  follower.engine.onCallbackRegistered(0);
   await leader.clock.advance(180_000);
   await follower.clock.advance(600_000);
   follower.replicate(leader);
@@ -43,10 +43,10 @@ test("a new leader continues without losing or repeating runs", async () => {
   follower.runner.register(0, second.run);
   follower.engine.step("lead");
   await follower.clock.advance(60_000);
-  assert.deepEqual(first.began, [60, 120]);
+  assert.deepEqual(first.startedAt, [60, 120]);
   // The attempt that died with the old leader is retried, and the next occurrence runs on time.
-  assert.deepEqual(second.began.length, 2);
-  assert.deepEqual(follower.account("beat"), ["SUCCEEDED @60", "SUCCEEDED @120", "SUCCEEDED @180"]);
+  assert.deepEqual(second.startedAt.length, 2);
+  assert.deepEqual(follower.historySummary("beat"), ["SUCCEEDED @60", "SUCCEEDED @120", "SUCCEEDED @180"]);
 });
 
 test("stepping down aborts running attempts without writing anything", async () => {
@@ -56,18 +56,18 @@ test("stepping down aborts running attempts without writing anything", async () 
   await rig.clock.advance(61_000);
   assert.equal(work.executing, 1);
   const entries = rig.store.length;
-  rig.log.obstacle = new KronError("KRON_NOT_LEADER", "Another node leads");
+  rig.log.proposeError = new KronError("KRON_NOT_LEADER", "Another node leads");
   rig.engine.step("yield");
   await rig.clock.advance(300_000);
   assert.equal(work.executing, 0);
   assert.equal(work.contexts[0]?.signal.aborted, true);
   assert.equal(rig.store.length, entries);
-  assert.deepEqual(rig.engine.cutRuns, [], "a later shutdown doesn't report this run as interrupted");
-  rig.log.obstacle = undefined;
+  assert.deepEqual(rig.engine.interruptedRuns, [], "a later shutdown doesn't report this run as interrupted");
+  rig.log.proposeError = undefined;
   rig.engine.step("lead");
   await rig.clock.advance(15_000);
   assert.equal(rig.engine.data.runs.size, 1, "the lost attempt is retried");
-  assert.equal(work.began.length, 2);
+  assert.equal(work.startedAt.length, 2);
 });
 
 test("a stopped engine ignores an election that its node wins before the log closes", async () => {
@@ -86,11 +86,11 @@ test("rejects a change whose entry was overwritten by another leader", async () 
   await rig.clock.advance(60_000);
   rig.engine.step("yield");
   const entries: unknown[] = [];
-  rig.log.obstacle = new KronError("KRON_NOT_LEADER", "Another node leads");
-  rig.log.drop(rig.log.obstacle, entries);
+  rig.log.proposeError = new KronError("KRON_NOT_LEADER", "Another node leads");
+  rig.log.drop(rig.log.proposeError, entries);
   await assert.rejects(change, { code: "KRON_NOT_LEADER" });
   assert.ok(entries.length >= 1);
-  assert.equal(rig.engine.ledger.isWritable, true);
+  assert.equal(rig.engine.logWriter.isWritable, true);
 });
 
 test("a new leader uses its own clock after a leader whose clock was a year ahead", async () => {
@@ -106,10 +106,10 @@ test("a new leader uses its own clock after a leader whose clock was a year ahea
   follower.replicate(leader);
   await follower.clock.advance("5m20s");
   const work = new Work(follower, 0);
-  for (const slot of [0, 1]) follower.runner.register(slot, work.run);
+  for (const timerIndex of [0, 1]) follower.runner.register(timerIndex, work.run);
   follower.engine.step("lead");
   await follower.clock.advance("3m");
-  assert.deepEqual(work.began, [40, 100, 160]);
+  assert.deepEqual(work.startedAt, [40, 100, 160]);
 });
 
 test("a follower doesn't execute the leader's command targets", async () => {

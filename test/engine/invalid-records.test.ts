@@ -26,8 +26,10 @@ test("an invalid record is rejected, and the rest of its entry is written", asyn
   const invalid: LogRecord[] = [pause("bad", -1), pause("\ud800"), [Kind.RUN_TRIGGERED, 0, 0, unencodable]];
   for (const record of invalid) {
     const rig = new EngineRig();
-    const { ledger } = rig.engine;
-    const calls = [pause("a"), record, pause("b")].map((one) => ledger.ask(one).then(({ kind }) => kind, codeOf));
+    const { logWriter } = rig.engine;
+    const calls = [pause("a"), record, pause("b")].map((item) =>
+      logWriter.submit(item).then(({ kind }) => kind, codeOf),
+    );
     assert.equal(await rig.settle(Promise.all(calls)), ["noted", "KRON_PAYLOAD_INVALID", "noted"]);
     assert.is(rig.warnings.length, 1);
   }
@@ -35,14 +37,14 @@ test("an invalid record is rejected, and the rest of its entry is written", asyn
 
 test("records that belong together are rejected together", async () => {
   const rig = new EngineRig();
-  const { ledger, data } = rig.engine;
-  ledger.propose(pause("before"));
-  ledger.together(undefined, () => {
-    ledger.propose(pause("first"));
-    ledger.together("request", () => ledger.propose(pause("bad", -1)));
-    ledger.propose(pause("last"));
+  const { logWriter, data } = rig.engine;
+  logWriter.propose(pause("before"));
+  logWriter.together(undefined, () => {
+    logWriter.propose(pause("first"));
+    logWriter.together("request", () => logWriter.propose(pause("bad", -1)));
+    logWriter.propose(pause("last"));
   });
-  ledger.propose(pause("after"));
+  logWriter.propose(pause("after"));
   await rig.clock.settle();
   const paused = ["before", "first", "bad", "last", "after"].filter((tenant) => data.pauses.get(tenant));
   assert.equal(paused, ["before", "after"]);
@@ -57,7 +59,7 @@ test("a run finishes even if its result record is invalid", async () => {
   for (const [outcome, resultOf] of Object.entries(results)) {
     const rig = new EngineRig();
     await rig.add("job", { after: 0 }, () => new Promise(() => undefined));
-    for (const { id, token } of rig.engine.data.runs.values()) rig.engine.ledger.propose(resultOf(id, token));
+    for (const { id, token } of rig.engine.data.runs.values()) rig.engine.logWriter.propose(resultOf(id, token));
     await rig.clock.settle();
     rig.restart();
     assert.is(rig.history("job")[0]?.outcome, outcome);

@@ -13,10 +13,10 @@ import { Kind } from "../../src/core/model/record.ts";
 import { formatRunId } from "../../src/core/model/run.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import { RunCommands } from "../../src/engine/commands/run-commands.ts";
-import type { AttemptEnd } from "../../src/ports.ts";
+import type { AttemptResult } from "../../src/ports.ts";
 import type { RunContext } from "../../src/runners/callback-context.ts";
 import { checkAccount } from "../support/account-check.ts";
-import { assertAuditFindsNothing } from "../support/audit-check.ts";
+import { assertLogVerifies } from "../support/audit-check.ts";
 import { EngineRig } from "../support/engine-rig.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { SimulatedWorkers, type WorkersHost } from "../support/simulated-workers.ts";
@@ -36,7 +36,7 @@ interface Executing {
 
 /** A module attempt that the simulation can finish. */
 interface HostedAttempt extends Executing {
-  readonly end: (end: AttemptEnd) => void;
+  readonly end: (end: AttemptResult) => void;
 }
 
 /** Applies random actions to successive engines that share one log. */
@@ -54,7 +54,7 @@ class Simulation implements WorkersHost {
   /** Running module attempts, which are lost if their host dies. */
   readonly #hosted = new Set<HostedAttempt>();
   #jobs = 0;
-  #life = 0;
+  #generation = 0;
   #isCalm = false;
 
   constructor(random: Seeded) {
@@ -70,7 +70,7 @@ class Simulation implements WorkersHost {
       await this.#act();
       await this.rig.clock.advance(this.#random.int(0, 4_000));
     }
-    await this.#calmDown();
+    await this.#quiesce();
   }
 
   get isCalm(): boolean {
@@ -81,10 +81,10 @@ class Simulation implements WorkersHost {
     return this.#random;
   }
 
-  begun(claim: Claim, isHeld: () => boolean): void {
+  onClaimed(claim: Claim, isHeld: () => boolean): void {
     this.check(!this.#tokens.has(claim.fencingToken), "each attempt goes to one worker");
     this.#tokens.add(claim.fencingToken);
-    this.#noteBegin(claim.timerId, { isAborted: () => !isHeld(), isHosted: true });
+    this.#recordStart(claim.timerId, { isAborted: () => !isHeld(), isHosted: true });
   }
 
   get tokens(): ReadonlySet<number> {
@@ -92,7 +92,7 @@ class Simulation implements WorkersHost {
   }
 
   /** Clears all faults, restores every handler, resumes every timer, and lets the work drain. */
-  async #calmDown(): Promise<void> {
+  async #quiesce(): Promise<void> {
     this.#isCalm = true;
     this.rig.log.isFull = false;
     if (this.rig.log.isHeld) this.rig.log.release();
@@ -186,7 +186,7 @@ class Simulation implements WorkersHost {
 
   async #crash(): Promise<void> {
     this.rig.crash();
-    this.#life += 1;
+    this.#generation += 1;
     this.#executing.clear();
     this.#hosted.clear();
     if (this.#random.chance(0.5)) await this.rig.clock.advance(this.#random.int(1, 30_000));
@@ -239,24 +239,24 @@ class Simulation implements WorkersHost {
   #leave(): void {
     const ids = this.#knownIds().filter(() => this.#random.chance(0.5));
     for (const id of ids) {
-      for (const one of this.#executing.get(id) ?? []) if (!one.isHosted) this.#executing.get(id)?.delete(one);
+      for (const other of this.#executing.get(id) ?? []) if (!other.isHosted) this.#executing.get(id)?.delete(other);
     }
     this.rig.leave(...ids);
   }
 
   #comeBack(): void {
-    this.rig.comeBack(...this.#knownIds());
+    this.rig.rejoin(...this.#knownIds());
   }
 
   #knownIds(): string[] {
     const { timers } = this.rig.engine.data;
-    return [...this.#options.keys()].filter((id) => timers.slotOf(id) !== undefined);
+    return [...this.#options.keys()].filter((id) => timers.indexOf(id) !== undefined);
   }
 
   /** Registers tasks and the module host. Most modules finish unprompted, some when aborted, some when terminated, and some never. */
   #host(): void {
-    const life = this.#life;
-    if (this.#hasWorkers) new SimulatedWorkers(this, life);
+    const generation = this.#generation;
+    if (this.#hasWorkers) new SimulatedWorkers(this, generation);
     this.rig.task("own", (context) => this.#callback(context.timerId)(context));
     this.rig.task("quick", ({ fencingToken }) => {
       this.check(!this.#tokens.has(fencingToken), "an attempt is executed once");
@@ -266,9 +266,9 @@ class Simulation implements WorkersHost {
     const random = this.#random;
     const { rig } = this;
     rig.targets.onStart = (attempt) => {
-      const id = attempt.order.timerId;
-      this.check(!this.#tokens.has(attempt.order.fencingToken), "an attempt is executed once");
-      this.#tokens.add(attempt.order.fencingToken);
+      const id = attempt.spec.timerId;
+      this.check(!this.#tokens.has(attempt.spec.fencingToken), "an attempt is executed once");
+      this.#tokens.add(attempt.spec.fencingToken);
       let isOver = false;
       const hosted: HostedAttempt = {
         isAborted: () => attempt.aborts.length > 0,
@@ -276,20 +276,20 @@ class Simulation implements WorkersHost {
         end: (end) => {
           if (isOver) return;
           isOver = true;
-          if (life === this.#life) {
+          if (generation === this.#generation) {
             this.#hosted.delete(hosted);
             this.#executing.get(id)?.delete(hosted);
           }
           attempt.end(end);
         },
       };
-      this.#noteBegin(id, hosted);
+      this.#recordStart(id, hosted);
       this.#hosted.add(hosted);
       const error = new Error("no luck");
-      const later = (ms: number, end: AttemptEnd): void => void rig.clock.wakeAfter(ms, () => hosted.end(end));
+      const later = (ms: number, end: AttemptResult): void => void rig.clock.wakeAfter(ms, () => hosted.end(end));
       if (random.chance(0.1)) return hosted.end({ kind: "succeeded", result: 1 });
       if (this.#isCalm || random.chance(0.8)) {
-        const end = random.pick<AttemptEnd>([
+        const end = random.pick<AttemptResult>([
           { kind: "succeeded", result: { n: 1 } },
           { kind: "failed", error },
           { kind: "lost", error },
@@ -309,34 +309,34 @@ class Simulation implements WorkersHost {
   /** Returns a handler with a random duration and outcome. Some ignore their abort signal, and some never finish. */
   #callback(id: string) {
     return async (context: RunContext): Promise<unknown> => {
-      const life = this.#life;
+      const generation = this.#generation;
       const random = this.#random;
       this.check(!this.#tokens.has(context.fencingToken), "an attempt is executed once");
       this.#tokens.add(context.fencingToken);
       const executing: Executing = { isAborted: () => context.signal.aborted, isHosted: false };
-      this.#noteBegin(id, executing);
-      const listens = random.chance(0.7);
+      this.#recordStart(id, executing);
+      const honorsAbort = random.chance(0.7);
       try {
         if (random.chance(0.2)) return 1;
         await new Promise<void>((resolve, reject) => {
           if (!random.chance(0.05)) this.rig.clock.wakeAfter(random.int(0, 6_000), resolve);
-          if (listens) context.signal.addEventListener("abort", () => reject(context.signal.reason));
+          if (honorsAbort) context.signal.addEventListener("abort", () => reject(context.signal.reason));
         });
         if (random.chance(0.3)) throw new Error("no luck");
-        return { life };
+        return { life: generation };
       } finally {
-        if (life === this.#life) this.#executing.get(id)?.delete(executing);
+        if (generation === this.#generation) this.#executing.get(id)?.delete(executing);
       }
     };
   }
 
   /** Collects a violation for later, since throwing inside a handler would only fail that attempt. */
-  check(isRight: boolean, what: string): void {
-    if (!isRight) this.faults.push(what);
+  check(condition: boolean, message: string): void {
+    if (!condition) this.faults.push(message);
   }
 
   /** Unless overlap is `allow`, any attempt that's still executing when another starts must have been aborted. */
-  #noteBegin(id: string, executing: Executing): void {
+  #recordStart(id: string, executing: Executing): void {
     const others = this.#executing.get(id) ?? new Set();
     this.#executing.set(id, others);
     if (this.rig.row(id).definition.overlap !== "allow") {
@@ -363,7 +363,7 @@ test(`random histories account for every occurrence (${rounds} rounds from seed 
       compareStates(rig, account.state);
       assert.equal(checkState(rig.engine.data), []);
       const { state: _state, tokens: _tokens, ...counts } = account;
-      assert.equal(assertAuditFindsNothing(rig.store.entries()), counts, "the model and the verifier agree");
+      assert.equal(assertLogVerifies(rig.store.entries()), counts, "the model and the verifier agree");
       countEndings(rig, endings);
       checkLiveness(rig);
     } catch (error) {
@@ -388,8 +388,8 @@ function countEndings(rig: EngineRig, endings: Record<string, number>): void {
 /** Asserts that replaying the log reproduces the live state. */
 function compareStates(rig: EngineRig, replayed: EngineRig["engine"]["data"]): void {
   const { data } = rig.engine;
-  for (let slot = 0; slot < data.timers.slotCount; slot++) {
-    assert.equal(replayed.timers.numbers(slot), data.timers.numbers(slot));
+  for (let timerIndex = 0; timerIndex < data.timers.indexCount; timerIndex++) {
+    assert.equal(replayed.timers.numbers(timerIndex), data.timers.numbers(timerIndex));
   }
   assert.equal([...replayed.runs.values()], [...data.runs.values()]);
 }
@@ -398,8 +398,8 @@ function compareStates(rig: EngineRig, replayed: EngineRig["engine"]["data"]): v
 function checkLiveness(rig: EngineRig): void {
   const { data, scheduler } = rig.engine;
   const { timers } = data;
-  for (let slot = 0; slot < timers.slotCount; slot++) {
-    const id = timers.idOf(slot) ?? "";
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    const id = timers.idOf(timerIndex) ?? "";
     const view = rig.view(id);
     const { schedule } = rig.row(id).definition;
     if (["running", "retrying", "waiting", "cancelled", "completed", "dead", "missed"].includes(view.state)) continue;
@@ -410,14 +410,16 @@ function checkLiveness(rig: EngineRig): void {
   }
   if (scheduler.hasFreeSlot) {
     for (const run of data.runs.values()) {
-      const others = [...data.runs.values()].filter(({ slot, state }) => slot === run.slot && state === "running");
+      const others = [...data.runs.values()].filter(
+        ({ timerIndex, state }) => timerIndex === run.timerIndex && state === "running",
+      );
       if (run.state === "waiting")
-        assert.ok(others.length > 0 || timers.liveRuns.get(run.slot) > 1, "a run waits for another");
+        assert.ok(others.length > 0 || timers.liveRuns.get(run.timerIndex) > 1, "a run waits for another");
       if (run.state === "retrying" && others.length === 0)
         assert.ok(run.retryAtMs >= rig.clock.nowMs(), "a retry is not overdue");
     }
   }
-  assert.is(rig.engine.ledger.isWritable, true);
+  assert.is(rig.engine.logWriter.isWritable, true);
 }
 
 test.run();

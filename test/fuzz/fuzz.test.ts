@@ -8,17 +8,17 @@ import { fuzzRound } from "./ipc-fuzz.ts";
 const test = suite("fuzz");
 
 test("mutated transcripts cause at most a typed error in an IPC session", async () => {
-  const endings = new Set<string>();
-  for (let round = 0; round < 1_000; round += 1) endings.add(await fuzzRound(new Seeded(20_261_125 + round)));
-  for (const ending of [
+  const labels = new Set<string>();
+  for (let round = 0; round < 1_000; round += 1) labels.add(await fuzzRound(new Seeded(20_261_125 + round)));
+  for (const label of [
     "server: continues",
     "client: continues",
     "server: KRON_IPC_PROTOCOL",
     "client: KRON_IPC_PROTOCOL",
   ]) {
-    ok(endings.has(ending), `${ending} is missing from ${[...endings].join(", ")}`);
+    ok(labels.has(label), `${label} is missing from ${[...labels].join(", ")}`);
   }
-  ok(endings.size > 6, [...endings].join(", "));
+  ok(labels.size > 6, [...labels].join(", "));
 });
 
 test.run();

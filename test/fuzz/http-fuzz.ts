@@ -12,7 +12,7 @@ import { routes } from "../../src/api/contract/routes.ts";
 import { httpLimits } from "../../src/server/http/node-server.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
-import { ask } from "../server/http/http-rig.ts";
+import { send } from "../server/http/http-rig.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import type { Seeded } from "../support/seeded.ts";
@@ -69,14 +69,14 @@ export class HttpFuzzer {
         pem("server.key"),
       ),
     ];
-    for (const server of servers) await server.printed(/(\n)/);
+    for (const server of servers) await server.waitForStdout(/(\n)/);
     const body = { task: "task", every: "1d", payload: secret };
     await until(
-      async () => (await ask(http, "PUT", "/v1/timers/a", { token, body })).status === 200,
+      async () => (await send(http, "PUT", "/v1/timers/a", { token, body })).status === 200,
       "the server is ready",
     );
     const dashboard = run(dataDir, "ui", "--port", String(ui));
-    await dashboard.printed(/(\n)/);
+    await dashboard.waitForStdout(/(\n)/);
     return new HttpFuzzer([...servers, dashboard], { http, https, metrics, ui, raft });
   }
 
@@ -104,7 +104,7 @@ export class HttpFuzzer {
   async close(): Promise<void> {
     for (const { socket } of this.#abandoned) socket.destroy();
     for (const { child } of this.#processes) child.kill("SIGKILL");
-    for (const process of this.#processes) await process.ended();
+    for (const process of this.#processes) await process.exited();
   }
 
   async #sendAndCheck(name: PortName, bursts: readonly string[], ending: Ending): Promise<string> {
@@ -156,7 +156,7 @@ export class HttpFuzzer {
     while (this.#abandoned[0] !== undefined && ageMs(this.#abandoned[0]) > 2 * abandonedLimitMs)
       this.#abandoned.shift()?.socket.destroy();
     const allowed = this.#abandoned.filter((one) => ageMs(one) < abandonedLimitMs).length + connectionSlack;
-    const { text } = await ask(this.#ports.http, "GET", "/metrics?max_timers=0", { token });
+    const { text } = await send(this.#ports.http, "GET", "/metrics?max_timers=0", { token });
     const open = Number(/^kron_http_connections (\d+)/m.exec(text)?.[1]);
     assert.ok(open <= allowed, `${open} connections are open, but at most ${allowed} should be`);
   }

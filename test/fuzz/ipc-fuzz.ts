@@ -11,7 +11,7 @@ import type { IpcMethod } from "../../src/ipc/server.ts";
 import type { Session } from "../../src/ipc/session.ts";
 import { FRAME_KIND } from "../../src/journal/format/frame.ts";
 import { isKronError, KronError } from "../../src/primitives/errors.ts";
-import { frame, framesIn, type HandClock, newClient, newServer, openServer, sent } from "../ipc/session-rig.ts";
+import { frame, framesIn, type ManualClock, newClient, newServer, openServer, sent } from "../ipc/session-rig.ts";
 import type { Seeded } from "../support/seeded.ts";
 import { mutate } from "./mutate.ts";
 import { clientTranscript, serverTranscript } from "./transcripts.ts";
@@ -20,16 +20,16 @@ import { clientTranscript, serverTranscript } from "./transcripts.ts";
 const limits = {
   ...defaultLimits,
   inFlightMax: 16,
-  queuedBytesSoft: 4_096,
-  queuedBytesMax: 65_536,
-  keptBytesMax: 4_096,
+  softMaxQueuedBytes: 4_096,
+  maxQueuedBytes: 65_536,
+  maxBufferedBytes: 4_096,
 };
 /** A session may overshoot its limit by one response or batch. */
 const slackBytes = 8_192;
 /** Far longer than any chunk should take, so only a runaway loop exceeds it. */
-const pieceMsMax = 2_000;
-const callsOfClient = 4;
-const foreseen = new Set(["oops", "Failed to send a method's response"]);
+const maxChunkMs = 2_000;
+const clientCallCount = 4;
+const expectedErrors = new Set(["oops", "Failed to send a method's response"]);
 
 const never = new Promise<never>(() => undefined);
 const methods: Readonly<Record<string, IpcMethod>> = {
@@ -70,16 +70,16 @@ const methods: Readonly<Record<string, IpcMethod>> = {
 export class FuzzFailure extends Error {}
 
 /** Runs one round and returns a label for how the session ended. Throws a `FuzzFailure` if it finds a bug. */
-export async function fuzzRound(chance: Seeded): Promise<string> {
-  const isServer = chance.chance(0.6);
-  const frames = isServer ? clientTranscript(chance) : serverTranscript(callsOfClient, chance);
-  const done = mutate(frames, isServer ? 2 : 3, chance);
+export async function fuzzRound(random: Seeded): Promise<string> {
+  const isServer = random.chance(0.6);
+  const frames = isServer ? clientTranscript(random) : serverTranscript(clientCallCount, random);
+  const done = mutate(frames, isServer ? 2 : 3, random);
   const reports: unknown[] = [];
   const rig = isServer ? newServer({ methods, limits, reports }) : startedClient();
   try {
-    await play(rig.session, rig.time, Buffer.concat(frames), chance);
+    await play(rig.session, rig.time, Buffer.concat(frames), random);
     for (const report of reports) {
-      if (!(report instanceof Error) || !(foreseen.has(report.message) || isKronError(report))) throw report;
+      if (!(report instanceof Error) || !(expectedErrors.has(report.message) || isKronError(report))) throw report;
     }
     await checkHealthy();
   } catch (error) {
@@ -89,34 +89,34 @@ export async function fuzzRound(chance: Seeded): Promise<string> {
   return `${isServer ? "server" : "client"}: ${how}`;
 }
 
-async function play(session: Session, time: HandClock, bytes: Uint8Array, chance: Seeded): Promise<void> {
-  const sizeMax = chance.pick([1, 7, 60, 400, 5_000, 1_000_000]);
+async function play(session: Session, time: ManualClock, bytes: Uint8Array, random: Seeded): Promise<void> {
+  const maxSize = random.pick([1, 7, 60, 400, 5_000, 1_000_000]);
   for (let at = 0; at < bytes.length; ) {
-    const size = chance.int(1, sizeMax);
+    const size = random.int(1, maxSize);
     const startMs = performance.now();
     session.feed(bytes.subarray(at, at + size));
     const tookMs = performance.now() - startMs;
-    if (tookMs > pieceMsMax) throw new Error(`${size} bytes took ${tookMs} ms`);
+    if (tookMs > maxChunkMs) throw new Error(`${size} bytes took ${tookMs} ms`);
     at += size;
-    check(session, sizeMax);
-    if (chance.chance(0.3)) await settle(session, chance);
-    if (chance.chance(0.02)) {
-      time.nowMs += chance.pick([1, 1, 500, 500, 3_000, 40_000]);
+    check(session, maxSize);
+    if (random.chance(0.3)) await settle(session, random);
+    if (random.chance(0.02)) {
+      time.nowMs += random.pick([1, 1, 500, 500, 3_000, 40_000]);
       session.tick();
     }
     // Respect backpressure, as a real connection does.
     for (let turn = 0; turn < 1_000 && !session.isEnded && !session.wantsInput; turn += 1)
-      await settle(session, chance, 1);
+      await settle(session, random, 1);
   }
-  if (chance.chance(0.5)) session.lost();
-  await settle(session, chance, 1);
-  check(session, sizeMax);
+  if (random.chance(0.5)) session.lost();
+  await settle(session, random, 1);
+  check(session, maxSize);
 }
 
 /** Lets promises settle, and drains the session's output with the given probability. */
-async function settle(session: Session, chance: Seeded, probability = 0.7): Promise<void> {
+async function settle(session: Session, random: Seeded, probability = 0.7): Promise<void> {
   await Promise.resolve();
-  if (!chance.chance(probability)) return;
+  if (!random.chance(probability)) return;
   const bytes = session.takeOutput();
   // Throws on an invalid frame.
   if (bytes !== undefined) framesIn(bytes);
@@ -124,23 +124,23 @@ async function settle(session: Session, chance: Seeded, probability = 0.7): Prom
   session.resume();
 }
 
-function check(session: Session, pieceBytes: number): void {
+function check(session: Session, chunkBytes: number): void {
   const { endError, queuedBytes, unreadBytes } = session;
   if (endError !== undefined && !isKronError(endError)) throw new Error(`Ended with ${String(endError)}`);
   if (endError?.code === "KRON_INTERNAL" && endError.message !== "oops") throw endError;
-  if (queuedBytes > limits.queuedBytesMax + slackBytes) throw new Error(`${queuedBytes} bytes queued`);
-  if (unreadBytes > 16 * 1024 * 1024 + pieceBytes) throw new Error(`${unreadBytes} bytes unread`);
+  if (queuedBytes > limits.maxQueuedBytes + slackBytes) throw new Error(`${queuedBytes} bytes queued`);
+  if (unreadBytes > 16 * 1024 * 1024 + chunkBytes) throw new Error(`${unreadBytes} bytes unread`);
   const { inFlight } = session as Session & { readonly inFlight?: number };
   if (inFlight !== undefined && inFlight > limits.inFlightMax) throw new Error(`${inFlight} requests in flight`);
 }
 
 /** Creates a client with calls, streams, and links already pending. */
-function startedClient(): { session: ClientSession; time: HandClock } {
+function startedClient(): { session: ClientSession; time: ManualClock } {
   const rig = newClient({ limits });
   const { requests } = rig.session;
   const base = { params: null, window: 0, deadlineMs: 5_000, deadlineAtMs: 6_000, failed: () => undefined };
-  const calls = Array.from({ length: callsOfClient });
-  for (const _ of calls) requests.begin({ ...base, channel: 0, method: "c", seq: 0, answered: () => true });
+  const calls = Array.from({ length: clientCallCount });
+  for (const _ of calls) requests.begin({ ...base, channel: 0, method: "c", seq: 0, onResponse: () => true });
   for (const _ of calls) {
     const stream = new ClientStream(requests, { method: "s", params: null, window: 8 }, () => undefined);
     requests.begin(stream);
@@ -158,7 +158,7 @@ function startedClient(): { session: ClientSession; time: HandClock } {
       method: "l",
       seq: 0,
       link: undefined,
-      answered: () => {
+      onResponse: () => {
         exchange.link?.onMessages((messages) => exchange.link?.send(messages[0] ?? []));
         return false;
       },
@@ -176,7 +176,7 @@ async function checkHealthy(): Promise<void> {
   healthySeq += 1;
   healthy.session.feed(frame(FRAME_KIND.request, ["later", 0, healthySeq], { seq: healthySeq }));
   for (let turn = 0; turn < 5; turn += 1) await Promise.resolve();
-  const [answer] = sent(healthy.session);
-  if (answer?.kind !== FRAME_KIND.response || answer.body[0] !== healthySeq)
+  const [response] = sent(healthy.session);
+  if (response?.kind !== FRAME_KIND.response || response.body[0] !== healthySeq)
     throw new Error("An unrelated session stopped responding");
 }

@@ -7,65 +7,65 @@ import type { Seeded } from "../support/seeded.ts";
 /**
  * Mutates one side's transcript in place, usually sparing the `first` handshake frames. Returns the mutations applied, for failure reports.
  */
-export function mutate(frames: Uint8Array[], first: number, chance: Seeded): string[] {
-  const done: string[] = [];
-  const times = chance.pick([0, 1, 1, 1, 2, 4, 8]);
+export function mutate(frames: Uint8Array[], first: number, random: Seeded): string[] {
+  const applied: string[] = [];
+  const times = random.pick([0, 1, 1, 1, 2, 4, 8]);
   for (let time = 0; time < times && frames.length > 0; time += 1) {
-    const from = chance.chance(0.8) ? Math.min(first, frames.length - 1) : 0;
-    const at = chance.int(from, frames.length - 1);
-    const [name, change] = chance.pick(mutations);
-    change(frames, at, chance);
-    done.push(`${name}@${at}`);
+    const from = random.chance(0.8) ? Math.min(first, frames.length - 1) : 0;
+    const at = random.int(from, frames.length - 1);
+    const [name, change] = random.pick(mutations);
+    change(frames, at, random);
+    applied.push(`${name}@${at}`);
   }
-  return done;
+  return applied;
 }
 
-type Mutation = (frames: Uint8Array[], at: number, chance: Seeded) => void;
+type Mutation = (frames: Uint8Array[], at: number, random: Seeded) => void;
 
 const mutations: readonly (readonly [string, Mutation])[] = [
-  ["flip", (frames, at, chance) => replace(frames, at, flipped(frames[at], 0, chance))],
-  ["truncate", (frames, at, chance) => replace(frames, at, frames[at]?.subarray(0, chance.int(0, frames[at].length)))],
+  ["flip", (frames, at, random) => replace(frames, at, flipped(frames[at], 0, random))],
+  ["truncate", (frames, at, random) => replace(frames, at, frames[at]?.subarray(0, random.int(0, frames[at].length)))],
   ["double", (frames, at) => frames.splice(at, 0, new Uint8Array(frames[at] ?? []))],
   ["drop", (frames, at) => frames.splice(at, 1)],
   ["swap", swap],
   ["splice", splice],
-  ["noise", (frames, at, chance) => frames.splice(at, 0, noise(chance.int(0, 200), chance))],
-  ["header", (frames, at, chance) => replace(frames, at, withHeaderField(frames[at], chance))],
-  ["body", (frames, at, chance) => replace(frames, at, resealed(flipped(frames[at], frameHeaderBytes, chance)))],
-  ["new body", (frames, at, chance) => replace(frames, at, withBody(frames[at], randomMsgpack(chance, 6)))],
-  ["new body", (frames, at, chance) => replace(frames, at, withBody(frames[at], noise(chance.int(0, 64), chance)))],
+  ["noise", (frames, at, random) => frames.splice(at, 0, noise(random.int(0, 200), random))],
+  ["header", (frames, at, random) => replace(frames, at, withHeaderField(frames[at], random))],
+  ["body", (frames, at, random) => replace(frames, at, resealed(flipped(frames[at], frameHeaderBytes, random)))],
+  ["new body", (frames, at, random) => replace(frames, at, withBody(frames[at], randomMsgpack(random, 6)))],
+  ["new body", (frames, at, random) => replace(frames, at, withBody(frames[at], noise(random.int(0, 64), random)))],
 ];
 
 function replace(frames: Uint8Array[], at: number, frame: Uint8Array | undefined): void {
   frames[at] = frame ?? new Uint8Array(0);
 }
 
-function swap(frames: Uint8Array[], at: number, chance: Seeded): void {
-  const other = chance.int(0, frames.length - 1);
+function swap(frames: Uint8Array[], at: number, random: Seeded): void {
+  const other = random.int(0, frames.length - 1);
   const [one, two] = [frames[at], frames[other]];
   if (one === undefined || two === undefined) return;
   frames[at] = two;
   frames[other] = one;
 }
 
-function splice(frames: Uint8Array[], at: number, chance: Seeded): void {
-  const [one, two] = [frames[at], chance.pick(frames)];
+function splice(frames: Uint8Array[], at: number, random: Seeded): void {
+  const [one, two] = [frames[at], random.pick(frames)];
   if (one === undefined) return;
-  const head = one.subarray(0, chance.int(0, one.length));
-  const tail = two.subarray(chance.int(0, two.length));
+  const head = one.subarray(0, random.int(0, one.length));
+  const tail = two.subarray(random.int(0, two.length));
   frames[at] = resealed(Buffer.concat([head, tail]));
 }
 
-function flipped(frame: Uint8Array | undefined, from: number, chance: Seeded): Uint8Array {
+function flipped(frame: Uint8Array | undefined, from: number, random: Seeded): Uint8Array {
   const copy = new Uint8Array(frame ?? []);
   if (copy.length <= from) return copy;
-  const at = chance.int(from, copy.length - 1);
-  copy[at] = (copy[at] as number) ^ (1 << chance.int(0, 7));
+  const at = random.int(from, copy.length - 1);
+  copy[at] = (copy[at] as number) ^ (1 << random.int(0, 7));
   return copy;
 }
 
-function noise(length: number, chance: Seeded): Uint8Array {
-  return Uint8Array.from({ length }, () => chance.int(0, 255));
+function noise(length: number, random: Seeded): Uint8Array {
+  return Uint8Array.from({ length }, () => random.int(0, 255));
 }
 
 const fields = [
@@ -83,15 +83,15 @@ const fields = [
 ] as const;
 
 /** Sets one header field to a nearby or arbitrary value, and recomputes the checksums. */
-function withHeaderField(frame: Uint8Array | undefined, chance: Seeded): Uint8Array {
+function withHeaderField(frame: Uint8Array | undefined, random: Seeded): Uint8Array {
   const copy = new Uint8Array(frame ?? []);
   if (copy.length < frameHeaderBytes) return copy;
-  const [at, width] = chance.pick(fields);
-  const isNear = chance.chance(0.5);
+  const [at, width] = random.pick(fields);
+  const isNear = random.chance(0.5);
   for (let byte = at; byte < at + width; byte += 1) {
-    if (!isNear) copy[byte] = chance.pick([0, 1, 2, 255, chance.int(0, 255)]);
+    if (!isNear) copy[byte] = random.pick([0, 1, 2, 255, random.int(0, 255)]);
   }
-  if (isNear) copy[at] = (copy[at] as number) + chance.pick([-1, 1, 2]);
+  if (isNear) copy[at] = (copy[at] as number) + random.pick([-1, 1, 2]);
   return resealed(copy);
 }
 
@@ -115,25 +115,25 @@ function resealed(frame: Uint8Array): Uint8Array {
 }
 
 /** Generates bytes that resemble MessagePack, with valid type tags but sometimes wrong lengths. */
-export function randomMsgpack(chance: Seeded, depth: number): Uint8Array {
-  const kind = chance.int(0, 9);
-  const nested = (count: number): Uint8Array[] => Array.from({ length: count }, () => randomMsgpack(chance, depth - 1));
+export function randomMsgpack(random: Seeded, depth: number): Uint8Array {
+  const kind = random.int(0, 9);
+  const nested = (count: number): Uint8Array[] => Array.from({ length: count }, () => randomMsgpack(random, depth - 1));
   if (depth > 0 && kind < 4) {
-    const count = chance.int(0, 5);
-    return Buffer.concat([Buffer.of(0x90 | (chance.chance(0.05) ? 15 : count)), ...nested(count)]);
+    const count = random.int(0, 5);
+    return Buffer.concat([Buffer.of(0x90 | (random.chance(0.05) ? 15 : count)), ...nested(count)]);
   }
   if (depth > 0 && kind < 6) {
-    const count = chance.int(0, 3);
-    const keys = ["a", "b", "c", "__proto__", "constructor", "then", "toJSON", "length"].map(shortText);
-    const pairs = nested(count).flatMap((value) => [chance.chance(0.9) ? chance.pick(keys) : noise(1, chance), value]);
+    const count = random.int(0, 3);
+    const keys = ["a", "b", "c", "__proto__", "constructor", "then", "toJSON", "length"].map(shortString);
+    const pairs = nested(count).flatMap((value) => [random.chance(0.9) ? random.pick(keys) : noise(1, random), value]);
     return Buffer.concat([Buffer.of(0x80 | count), ...pairs]);
   }
-  if (kind === 6) return shortText("x".repeat(chance.int(0, 20)));
-  if (kind === 7) return Buffer.concat([Buffer.of(chance.int(0xc0, 0xdf)), noise(chance.int(0, 12), chance)]);
-  if (kind === 8) return Buffer.of(chance.int(0, 255));
-  return Buffer.of(chance.int(0, 0x7f));
+  if (kind === 6) return shortString("x".repeat(random.int(0, 20)));
+  if (kind === 7) return Buffer.concat([Buffer.of(random.int(0xc0, 0xdf)), noise(random.int(0, 12), random)]);
+  if (kind === 8) return Buffer.of(random.int(0, 255));
+  return Buffer.of(random.int(0, 0x7f));
 }
 
-function shortText(value: string): Uint8Array {
+function shortString(value: string): Uint8Array {
   return Buffer.concat([Buffer.of(0xa0 | value.length), Buffer.from(value)]);
 }

@@ -11,66 +11,66 @@ const methods = ["echo", "later", "never", "fail", "crash", "ticks", "mute", "ta
 const channels = { ticks: 1, mute: 1, talk: 2, refuse: 2 } as const;
 
 /** Generates a client's frames: the handshake, then requests and their follow-ups. */
-export function clientTranscript(chance: Seeded): Uint8Array[] {
+export function clientTranscript(random: Seeded): Uint8Array[] {
   const frames = [helloFrame(), proofFrame("client")];
   /** The channel of each request so far. Sequence numbers start at 1. */
   const opened: number[] = [];
-  const length = chance.int(0, 30);
+  const length = random.int(0, 30);
   for (let step = 0; step < length; step += 1) {
-    if (opened.length > 0 && chance.chance(0.4)) {
-      const seq = chance.int(1, opened.length);
-      frames.push(followUp(seq, opened[seq - 1] ?? 0, chance));
-    } else frames.push(request(opened, chance));
+    if (opened.length > 0 && random.chance(0.4)) {
+      const seq = random.int(1, opened.length);
+      frames.push(followUp(seq, opened[seq - 1] ?? 0, random));
+    } else frames.push(request(opened, random));
   }
   return frames;
 }
 
-function request(opened: number[], chance: Seeded): Uint8Array {
-  const method = chance.pick(methods);
+function request(opened: number[], random: Seeded): Uint8Array {
+  const method = random.pick(methods);
   const usual = (channels as Readonly<Record<string, number>>)[method] ?? 0;
-  const stream = chance.chance(0.95) ? usual : chance.int(0, 2);
-  const params = chance.pick([null, 1, "text", { a: [1, 2, { b: "é" }] }, "x".repeat(3_000)]);
-  const body: unknown[] = [method, chance.pick([0, 1, 30_000]), params];
-  if (stream === 1) body.push(chance.pick([1, 3, 256]));
+  const stream = random.chance(0.95) ? usual : random.int(0, 2);
+  const params = random.pick([null, 1, "text", { a: [1, 2, { b: "é" }] }, "x".repeat(3_000)]);
+  const body: unknown[] = [method, random.pick([0, 1, 30_000]), params];
+  if (stream === 1) body.push(random.pick([1, 3, 256]));
   return frame(FRAME_KIND.request, body, { seq: opened.push(stream), stream });
 }
 
-function followUp(seq: number, stream: number, chance: Seeded): Uint8Array {
+function followUp(seq: number, stream: number, random: Seeded): Uint8Array {
   const fields = { seq, stream };
-  if (stream === 1 && chance.chance(0.7)) return frame(FRAME_KIND.credit, [chance.int(1, 300)], fields);
-  if (stream === 2 && chance.chance(0.6)) {
+  if (stream === 1 && random.chance(0.7)) return frame(FRAME_KIND.credit, [random.int(1, 300)], fields);
+  if (stream === 2 && random.chance(0.6)) {
     return frame(
       FRAME_KIND.messages,
       [
         ["m", seq],
-        ["m", "x".repeat(chance.pick([1, 500]))],
+        ["m", "x".repeat(random.pick([1, 500]))],
       ],
       fields,
     );
   }
-  if (stream === 2 && chance.chance(0.5)) return frame(FRAME_KIND.close, [], fields);
+  if (stream === 2 && random.chance(0.5)) return frame(FRAME_KIND.close, [], fields);
   return frame(FRAME_KIND.cancel, [], fields);
 }
 
 /** Generates a server's frames for a client that has opened `calls` calls, streams, and links, in that order. */
-export function serverTranscript(calls: number, chance: Seeded): Uint8Array[] {
+export function serverTranscript(calls: number, random: Seeded): Uint8Array[] {
   const hello = greeting();
   const frames = [hello.subarray(0, hello.length - 80), hello.subarray(hello.length - 80)];
   frames.push(frame(FRAME_KIND.welcome, [calls * 3, 1_024 * 1_024, 256]));
   const failure = errorBody(new KronError("KRON_CONFLICT", "No", { hint: "Ask again", details: { at: 1 } }));
   for (let seq = 1; seq <= calls; seq += 1) {
     frames.push(
-      chance.chance(0.8)
+      random.chance(0.8)
         ? frame(FRAME_KIND.response, [{ answer: seq }], { seq })
         : frame(FRAME_KIND.error, failure, { seq }),
     );
     const stream = { seq: seq + calls, stream: 1 };
     frames.push(frame(FRAME_KIND.items, [1, "two", [3]], stream));
-    if (chance.chance(0.5)) frames.push(frame(FRAME_KIND.end, [], stream));
+    if (random.chance(0.5)) frames.push(frame(FRAME_KIND.end, [], stream));
     const link = { seq: seq + 2 * calls, stream: 2 };
     frames.push(frame(FRAME_KIND.response, ["opened"], link));
     frames.push(frame(FRAME_KIND.messages, [["m", seq]], link));
-    if (chance.chance(0.5)) frames.push(frame(FRAME_KIND.close, chance.chance(0.5) ? [] : failure, link));
+    if (random.chance(0.5)) frames.push(frame(FRAME_KIND.close, random.chance(0.5) ? [] : failure, link));
   }
   return frames;
 }

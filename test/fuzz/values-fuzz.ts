@@ -14,10 +14,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inspect } from "node:util";
 import { Client, Worker } from "../../src/client.ts";
-import { checkKronOptions } from "../../src/config/kron-options.ts";
+import { parseKronOptions } from "../../src/config/kron-options.ts";
 import { type Callback, Kron, type Logger } from "../../src/index.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
-import { readNodeFlags } from "../../src/runtime/modes/node-options.ts";
+import { parseNodeFlags } from "../../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../../src/runtime/modes/server-node.ts";
 import { adminToken } from "../client/server-rig.ts";
 import { quiet } from "../support/quiet.ts";
@@ -214,12 +214,12 @@ async function deploy(
   if (mode === "server") {
     const server = await ServerNode.start({
       dataDir,
-      runtime: checkKronOptions(options),
-      node: readNodeFlags({ http: "127.0.0.1:0", clusterToken: adminToken }, {}),
+      runtime: parseKronOptions(options),
+      node: parseNodeFlags({ http: "127.0.0.1:0", clusterToken: adminToken }, {}),
       events: new EventEmitter(),
-      wantsUsualRuns: false,
+      wantsRoutineRuns: false,
       drainMs: 0,
-      onAskedToStop: () => undefined,
+      onStopRequested: () => undefined,
     });
     const client = new Client(server.url, { token: adminToken });
     const worker = new Worker(server.url, { token: adminToken, logger });

@@ -44,7 +44,7 @@ function doctor(dataDir: string, exitCode = 0): Report {
   return kronJson(["doctor", "--data-dir", dataDir], exitCode) as unknown as Report;
 }
 
-for (const [name, harm] of [
+for (const [name, damage] of [
   ["truncated", (path: string) => truncateSync(path, 150)],
   ["deleted", (path: string) => rmSync(path)],
 ] as const) {
@@ -53,7 +53,7 @@ for (const [name, harm] of [
     const first = await start(dataDir);
     await runJobs(first.kron, "fail", 5);
     await first.kron.shutdown();
-    for (const path of segmentsOf(dataDir)) harm(path);
+    for (const path of segmentsOf(dataDir)) damage(path);
     assert.is(kronJson(["search", "dead", "--data-dir", dataDir]).isDamaged, true);
     assert.is(kronJson(["backup", join(scratchDirectory(), "backup"), "--data-dir", dataDir]).isHistoryDamaged, true);
     const { kron, notices } = await start(dataDir);
@@ -81,7 +81,7 @@ test("journal compact writes off missing rows that it can't restore", async () =
 });
 
 test("rows recreated by a replay after pruning are counted once, and don't mask real loss", async () => {
-  const [dataDir, crashed, harmed] = [scratchDirectory(), scratchDirectory(), scratchDirectory()];
+  const [dataDir, crashed, damaged] = [scratchDirectory(), scratchDirectory(), scratchDirectory()];
   const options = { history: { size: "8KiB" }, ipc: false };
   const { kron } = await start(dataDir, options);
   const obstacle = join(dataDir, "kron.snapshot.pages.next");
@@ -101,9 +101,9 @@ test("rows recreated by a replay after pruning are counted once, and don't mask 
   const report = doctor(crashed);
   assert.ok(report.history.dropped.length > 0);
   assert.is(totalOf(report), 600);
-  cpSync(crashed, harmed, { recursive: true });
-  for (const path of segmentsOf(harmed)) rmSync(path);
-  assert.ok(doctor(harmed, 6).history.missing > 0);
+  cpSync(crashed, damaged, { recursive: true });
+  for (const path of segmentsOf(damaged)) rmSync(path);
+  assert.ok(doctor(damaged, 6).history.missing > 0);
 });
 
 test("dead jobs stay within history.size without a checkpoint, and queries say that they were pruned", async () => {

@@ -10,7 +10,7 @@ import { State } from "../../src/core/state/state.ts";
 import { boom, definitionOf, onceOf } from "../support/state-lab.ts";
 
 /** Options for a generated job. */
-export interface JobParts {
+export interface JobOptions {
   readonly task?: string;
   readonly tags?: readonly string[];
   readonly payload?: unknown;
@@ -19,13 +19,13 @@ export interface JobParts {
 }
 
 /** The row fields that tests compare. */
-export type Known = Pick<FinishedRun, "n" | "timerId" | "outcome" | "run" | "task" | "tags" | "finishedAtMs">;
+export type ExpectedRow = Pick<FinishedRun, "n" | "timerId" | "outcome" | "run" | "task" | "tags" | "finishedAtMs">;
 
 /** A state and the history rows it has produced. */
 export class HistoryLab {
   readonly state: State;
   /** Oldest first. */
-  readonly rows: Known[] = [];
+  readonly rows: ExpectedRow[] = [];
   atMs = 1_800_000_000_000;
   readonly clock = { nowMs: (): number => this.atMs };
 
@@ -34,7 +34,7 @@ export class HistoryLab {
   }
 
   /** Runs a job to completion and evicts it. */
-  job(id: string, { task, tags = [], payload = null, isDead = false, definition }: JobParts = {}): void {
+  job(id: string, { task, tags = [], payload = null, isDead = false, definition }: JobOptions = {}): void {
     const target = task === undefined ? ({ kind: "callback" } as const) : ({ kind: "task", task } as const);
     this.#apply([
       Kind.TIMER_CREATED,
@@ -50,19 +50,19 @@ export class HistoryLab {
   }
 
   /** Runs the next occurrence of an interval timer, creating the timer if needed. */
-  tick(id: string, everyMs: number, parts: Pick<JobParts, "payload" | "isDead"> = {}): void {
+  tick(id: string, everyMs: number, options: Pick<JobOptions, "payload" | "isDead"> = {}): void {
     const { timers } = this.state;
-    if (timers.slotOf(id) === undefined) {
+    if (timers.indexOf(id) === undefined) {
       const definition = encodeDefinition(definitionOf({ schedule: { kind: "every", everyMs } }));
-      this.#apply([Kind.TIMER_CREATED, id, definition, this.atMs, this.atMs, parts.payload ?? null]);
+      this.#apply([Kind.TIMER_CREATED, id, definition, this.atMs, this.atMs, options.payload ?? null]);
     }
-    this.#run(id, everyMs, parts);
+    this.#run(id, everyMs, options);
   }
 
-  #run(timerId: string, everyMs: number, { task, tags = [], isDead }: JobParts): number {
+  #run(timerId: string, everyMs: number, { task, tags = [], isDead }: JobOptions): number {
     const { timers } = this.state;
-    const slot = timers.slotOf(timerId) as number;
-    const [timer, dueMs] = [timers.reference(slot), timers.nextAtMs.get(slot)];
+    const timerIndex = timers.indexOf(timerId) as number;
+    const [timer, dueMs] = [timers.reference(timerIndex), timers.nextAtMs.get(timerIndex)];
     const run = this.#apply([Kind.RUN_DUE, timer, dueMs, everyMs && dueMs + everyMs, 0, task ? 2 : 1]) as Run;
     if (isDead) this.#apply([Kind.RUN_FAILED, run.id, run.token, 500, 0, 0, boom]);
     else this.#apply([Kind.RUN_SUCCEEDED, run.id, run.token, 500, 0, null, null]);
@@ -89,8 +89,8 @@ export async function readAll(
 }
 
 /** Reduces rows to the fields that `HistoryLab` tracks, and reverses them to oldest first. */
-export function known(rows: readonly Known[]): Known[] {
-  const pick = ({ n, timerId, outcome, run, task, tags, finishedAtMs }: Known): Known => {
+export function toExpectedRows(rows: readonly ExpectedRow[]): ExpectedRow[] {
+  const pick = ({ n, timerId, outcome, run, task, tags, finishedAtMs }: ExpectedRow): ExpectedRow => {
     return { n, timerId, outcome, run, task, tags, finishedAtMs };
   };
   return rows.map(pick).reverse();

@@ -1,15 +1,15 @@
 import * as assert from "uvu/assert";
-import { everyRow, newestRun } from "../../src/core/model/history.ts";
+import { newestRun, unlimitedRetention } from "../../src/core/model/history.ts";
 import { History } from "../../src/history/history.ts";
 import { boom, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
-import { HistoryLab, known, readAll } from "./history-lab.ts";
+import { HistoryLab, readAll, toExpectedRows } from "./history-lab.ts";
 
 const test = suite("reading history");
 
 function start(): readonly [HistoryLab, History] {
   const lab = new HistoryLab();
-  return [lab, new History({ state: lab.state, retention: everyRow, clock: lab.clock })];
+  return [lab, new History({ state: lab.state, retention: unlimitedRetention, clock: lab.clock })];
 }
 
 test("read() merges the series in sequence order across many blocks", async () => {
@@ -19,9 +19,9 @@ test("read() merges the series in sequence order across many blocks", async () =
     lab.tick("busy", 1_000);
     if (i % 400 === 0) lab.tick("nightly", 86_400_000);
   }
-  assert.equal(known(await readAll(history)), lab.rows);
+  assert.equal(toExpectedRows(await readAll(history)), lab.rows);
   const tagged = lab.rows.filter(({ tags }) => tags.includes("customer:3"));
-  assert.equal(known(await readAll(history, { tags: ["customer:3"] })), tagged);
+  assert.equal(toExpectedRows(await readAll(history, { tags: ["customer:3"] })), tagged);
 });
 
 test("a row retains an evicted job's payload and definition", async () => {
@@ -46,7 +46,7 @@ test("a row retains an evicted job's payload and definition", async () => {
 test("the byte prefilter skips blocks that contain neither the ID nor the payload", async () => {
   const [lab, history] = start();
   lab.job("one", { payload: "needle" });
-  const find = (text: string) => newestRun(history, { mayHold: (bytes) => Buffer.from(bytes).includes(text) });
+  const find = (text: string) => newestRun(history, { mayContain: (bytes) => Buffer.from(bytes).includes(text) });
   assert.is((await find("needle"))?.timerId, "one");
   assert.is((await find("one"))?.timerId, "one");
   assert.is(await find("other"), undefined);

@@ -1,23 +1,23 @@
 import { basename } from "node:path";
 import * as assert from "uvu/assert";
-import { everyRow, type HistoryFilter, type Retention } from "../../src/core/model/history.ts";
+import { type HistoryFilter, type Retention, unlimitedRetention } from "../../src/core/model/history.ts";
 import { tenantOf, tenantSeparator } from "../../src/core/model/ids.ts";
 import { State } from "../../src/core/state/state.ts";
-import { examineHistory } from "../../src/history/archive.ts";
+import { inspectHistory } from "../../src/history/archive.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";
 import { SegmentFiles } from "../../src/history/segment-files.ts";
-import { changedDisk } from "../../src/journal/reader.ts";
+import { overrideDisk } from "../../src/journal/reader.ts";
 import type { Disk } from "../../src/ports.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
-import { HistoryLab, type Known, known, readAll } from "./history-lab.ts";
+import { type ExpectedRow, HistoryLab, readAll, toExpectedRows } from "./history-lab.ts";
 
 const test = suite("segment files");
 const directory = "/data";
 const dayMs = 86_400_000;
 /** A size limit that results in 8 KiB segments. */
-const small: Retention = { ...everyRow, bytes: 256 << 10 };
+const small: Retention = { ...unlimitedRetention, bytes: 256 << 10 };
 
 /** A history backed by a simulated disk. */
 class FilesLab extends HistoryLab {
@@ -31,9 +31,9 @@ class FilesLab extends HistoryLab {
   constructor(retention = small) {
     super();
     const { sim, state, clock } = this;
-    sim.makeDirectory(directory);
+    sim.createDirectory(directory);
     const failure = (code: string): Error => Object.assign(new Error(code), { code });
-    const disk = changedDisk(sim, {
+    const disk = overrideDisk(sim, {
       write: (file, from, position) => {
         const count = sim.write(file, from.subarray(0, this.faults.write === undefined ? undefined : 50), position);
         if (this.faults.write !== undefined) throw failure(this.faults.write);
@@ -58,7 +58,7 @@ class FilesLab extends HistoryLab {
 
   async checkpoint(): Promise<void> {
     await this.flush();
-    await this.writer.dropOld(this.atMs, () => Promise.resolve());
+    await this.writer.prune(this.atMs, () => Promise.resolve());
   }
 
   /** Each round runs 30 jobs and a few recurring occurrences, then flushes them to new blocks. */
@@ -83,12 +83,12 @@ class FilesLab extends HistoryLab {
   reopened(count = this.state.historyCount, disk: Disk = this.sim, retention?: Retention): History {
     const state = Object.assign(new State(), { historyCount: count });
     const archive = new SegmentFiles({ directory, disk, count, retention });
-    return new History({ state, archive, retention: everyRow, clock: this.clock });
+    return new History({ state, archive, retention: unlimitedRetention, clock: this.clock });
   }
 
-  examine(): ReturnType<typeof examineHistory> {
+  examine(): ReturnType<typeof inspectHistory> {
     const count = this.state.historyCount;
-    return examineHistory(new SegmentFiles({ directory, disk: this.sim, count }), count);
+    return inspectHistory(new SegmentFiles({ directory, disk: this.sim, count }), count);
   }
 
   pathsOf(series: string): string[] {
@@ -99,7 +99,10 @@ class FilesLab extends HistoryLab {
   }
 }
 
-function matches(row: Known, { tenant, timerId, run, task, tags = [], outcomes, ...range }: HistoryFilter): boolean {
+function matches(
+  row: ExpectedRow,
+  { tenant, timerId, run, task, tags = [], outcomes, ...range }: HistoryFilter,
+): boolean {
   const { sinceMs = 0, beforeMs = Number.POSITIVE_INFINITY, above = 0 } = range;
   const pairs = [
     [tenant, tenantOf(row.timerId)],
@@ -118,8 +121,8 @@ function matches(row: Known, { tenant, timerId, run, task, tags = [], outcomes, 
 }
 
 /** Reads all matching rows, starting a new query after each non-empty page. */
-async function readInPages(history: History, filter: HistoryFilter): Promise<Known[]> {
-  const all: Known[] = [];
+async function readInPages(history: History, filter: HistoryFilter): Promise<ExpectedRow[]> {
+  const all: ExpectedRow[] = [];
   for (let below = Number.POSITIVE_INFINITY, before = 0; below !== before; ) {
     before = below;
     for await (const part of history.read({ ...filter, below })) {
@@ -128,7 +131,7 @@ async function readInPages(history: History, filter: HistoryFilter): Promise<Kno
       if (part.rows.length > 0) break;
     }
   }
-  return known(all);
+  return toExpectedRows(all);
 }
 
 test("queries match a brute-force filter, paged or not, across memory and open and sealed segments", async () => {
@@ -137,7 +140,7 @@ test("queries match a brute-force filter, paged or not, across memory and open a
   assert.ok(lab.pathsOf("jobs").length > 2);
   const stored = [...lab.rows];
   lab.job("in memory", { task: "task-1", tags: ["customer:7"] });
-  const { finishedAtMs, run, timerId } = stored[400] as Known;
+  const { finishedAtMs, run, timerId } = stored[400] as ExpectedRow;
   const filters: HistoryFilter[] = [
     ...[{}, { timerId }, { timerId: "busy" }, { timerId: "never" }, { run }, { task: "task-1" }, { above: 900 }],
     ...[
@@ -151,10 +154,10 @@ test("queries match a brute-force filter, paged or not, across memory and open a
     { outcomes: ["MISSED"] },
   ];
   for (const filter of filters) {
-    const what = JSON.stringify(filter);
-    const wanted = (rows: readonly Known[]): Known[] => rows.filter((row) => matches(row, filter));
-    assert.equal(await readInPages(lab.history, filter), wanted(lab.rows), what);
-    assert.equal(known(await readAll(lab.reopened(stored.length), filter)), wanted(stored), what);
+    const label = JSON.stringify(filter);
+    const wanted = (rows: readonly ExpectedRow[]): ExpectedRow[] => rows.filter((row) => matches(row, filter));
+    assert.equal(await readInPages(lab.history, filter), wanted(lab.rows), label);
+    assert.equal(toExpectedRows(await readAll(lab.reopened(stored.length), filter)), wanted(stored), label);
   }
 });
 
@@ -166,7 +169,7 @@ test("a query by ID reads only a fraction of the segments", async () => {
     readBytes += into.length;
     return lab.sim.read(file, into, position);
   };
-  assert.is((await readAll(lab.reopened(undefined, changedDisk(lab.sim, { read })), { timerId: "job-2" })).length, 1);
+  assert.is((await readAll(lab.reopened(undefined, overrideDisk(lab.sim, { read })), { timerId: "job-2" })).length, 1);
   assert.ok(readBytes < lab.writtenBytes / 3, `${readBytes} of ${lab.writtenBytes}`);
 });
 
@@ -177,9 +180,9 @@ test("startup truncates rows newer than the snapshot, even in sealed segments, b
   const before = lab.sim.paths().map((path) => lab.sim.contents(path));
   await lab.fill(12);
   const { length } = lab.sim.paths();
-  assert.equal(known(await readAll(lab.reopened(kept.length))), kept);
+  assert.equal(toExpectedRows(await readAll(lab.reopened(kept.length))), kept);
   assert.is(lab.sim.paths().length, length);
-  assert.equal(known(await readAll(lab.reopened(kept.length, lab.sim, small))), kept);
+  assert.equal(toExpectedRows(await readAll(lab.reopened(kept.length, lab.sim, small))), kept);
   assert.equal(
     lab.sim.paths().map((path) => lab.sim.contents(path)),
     before,
@@ -191,10 +194,10 @@ test("a corrupt byte loses at most one block, and any loss is reported", async (
   await lab.fill(10);
   const outcomes = new Set<string>();
   for (const path of lab.pathsOf("jobs")) {
-    const whole = lab.sim.contents(path);
-    for (let at = 0; at < whole.length; at += 173) {
-      lab.sim.put(path, Buffer.from(whole).fill((whole[at] as number) ^ 4, at, at + 1));
-      const rows = known(await readAll(lab.reopened(), { tags: ["mail"] }));
+    const original = lab.sim.contents(path);
+    for (let at = 0; at < original.length; at += 173) {
+      lab.sim.put(path, Buffer.from(original).fill((original[at] as number) ^ 4, at, at + 1));
+      const rows = toExpectedRows(await readAll(lab.reopened(), { tags: ["mail"] }));
       const found = new Set(rows.map(({ n }) => n));
       const lost = lab.rows.filter(({ n, tags }) => tags.length > 0 && !found.has(n)).length;
       assert.equal(
@@ -205,7 +208,7 @@ test("a corrupt byte loses at most one block, and any loss is reported", async (
       assert.is((await lab.examine()).missingRows, lost, `${path}:${at}`);
       outcomes.add(lost === 0 ? "index" : "block");
     }
-    lab.sim.put(path, whole);
+    lab.sim.put(path, original);
   }
   assert.is(outcomes.size, 2);
 });
@@ -215,11 +218,11 @@ test("buffers rows in memory while the disk is full, without losing or duplicati
   for (let round = 0; round < 12; round++) {
     lab.faults = { write: "ENOSPC" };
     assert.is(await lab.fill(1).catch(({ code }) => code), "KRON_DISK_FULL");
-    assert.equal(known(await readAll(lab.history)), lab.rows);
+    assert.equal(toExpectedRows(await readAll(lab.history)), lab.rows);
     lab.faults = {};
     await lab.flush();
   }
-  assert.equal(known(await readAll(lab.reopened())), lab.rows);
+  assert.equal(toExpectedRows(await readAll(lab.reopened())), lab.rows);
 });
 
 test("rewrites blocks after a failed sync", async () => {
@@ -233,7 +236,7 @@ test("rewrites blocks after a failed sync", async () => {
 });
 
 test("hides and prunes expired rows, unless their timer has a longer retention", async () => {
-  const lab = new FilesLab({ ...everyRow, ageMs: 8 * dayMs });
+  const lab = new FilesLab({ ...unlimitedRetention, ageMs: 8 * dayMs });
   const idsNow = async (): Promise<string[]> => (await readAll(lab.history)).map(({ timerId }) => timerId);
   lab.job("dead", { isDead: true });
   lab.job("usual");
@@ -256,7 +259,7 @@ test("hides and prunes expired rows, unless their timer has a longer retention",
 });
 
 test("prunes the oldest jobs when over the size limit, but keeps dead runs and a nightly timer's rows", async () => {
-  const lab = new FilesLab({ ...everyRow, bytes: 32 << 10 });
+  const lab = new FilesLab({ ...unlimitedRetention, bytes: 32 << 10 });
   lab.job("refund", { isDead: true });
   lab.tick("nightly", dayMs);
   for (let round = 0; round < 40; round++) {
@@ -268,13 +271,13 @@ test("prunes the oldest jobs when over the size limit, but keeps dead runs and a
   assert.equal([dropped.map(({ series, reason }) => `${series} ${reason}`), missingRows], [["jobs size"], 0]);
   const { jobs } = lab.history.droppedThrough;
   assert.equal(
-    known(await readAll(lab.history)),
+    toExpectedRows(await readAll(lab.history)),
     lab.rows.filter(({ n }) => n <= 2 || n > jobs),
   );
 });
 
 test("a busy timer displaces only its own rows", async () => {
-  const lab = new FilesLab({ ...everyRow, bytes: 16 << 10 });
+  const lab = new FilesLab({ ...unlimitedRetention, bytes: 16 << 10 });
   for (let i = 0; i < 1_200; i++) lab.job(`mail-${i}`);
   lab.tick("nightly", dayMs);
   for (let round = 0; round < 60; round++) {
@@ -288,7 +291,7 @@ test("a busy timer displaces only its own rows", async () => {
 });
 
 test("prunes dead runs last when over the size limit", async () => {
-  const lab = new FilesLab({ ...everyRow, bytes: 8 << 10 });
+  const lab = new FilesLab({ ...unlimitedRetention, bytes: 8 << 10 });
   for (let round = 0; round < 10; round++) {
     for (let i = 0; i < 200; i++) lab.job(`refund-${round}-${i}`, { isDead: true });
     lab.job(`mail-${round}`);
@@ -299,13 +302,13 @@ test("prunes dead runs last when over the size limit", async () => {
   assert.equal([dropped.map(({ series }) => series).sort(), missingRows], [["dead", "jobs"], 0]);
   const { dead } = lab.history.droppedThrough;
   assert.equal(
-    known(await readAll(lab.history)),
+    toExpectedRows(await readAll(lab.history)),
     lab.rows.filter(({ n, outcome, timerId }) => (outcome === "DEAD" ? n > dead : timerId === "mail-9")),
   );
 });
 
 test("prunes even when the disk is full, and counts the pruned rows once space frees up", async () => {
-  const lab = new FilesLab({ ...everyRow, ageMs: dayMs });
+  const lab = new FilesLab({ ...unlimitedRetention, ageMs: dayMs });
   await lab.fill(2);
   lab.atMs += 2 * dayMs;
   lab.faults = { write: "ENOSPC" };

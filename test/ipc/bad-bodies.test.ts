@@ -12,9 +12,10 @@ const test = suite("malformed IPC bodies");
 
 const bytes = (...parts: readonly (number | string | Uint8Array)[]): Buffer =>
   Buffer.concat(
-    parts.map((part) => (typeof part === "number" ? Buffer.of(part) : typeof part === "string" ? text(part) : part)),
+    parts.map((part) => (typeof part === "number" ? Buffer.of(part) : typeof part === "string" ? fixstr(part) : part)),
   );
-const text = (value: string): Buffer => Buffer.concat([Buffer.of(0xa0 | Buffer.byteLength(value)), Buffer.from(value)]);
+const fixstr = (value: string): Buffer =>
+  Buffer.concat([Buffer.of(0xa0 | Buffer.byteLength(value)), Buffer.from(value)]);
 const hex = (digits: string): Buffer => Buffer.from(digits.replaceAll(" ", ""), "hex");
 
 /**
@@ -38,7 +39,7 @@ function asParams(params: Uint8Array, calls: unknown[] = []): string {
 }
 
 /** Sends `value` to a client as a response, and returns the verdict. */
-function asAnswer(value: Uint8Array): string {
+function asResponse(value: Uint8Array): string {
   const { session } = openClient();
   session.requests.begin({
     channel: 0,
@@ -48,7 +49,7 @@ function asAnswer(value: Uint8Array): string {
     deadlineMs: 0,
     deadlineAtMs: Number.POSITIVE_INFINITY,
     seq: 0,
-    answered: () => true,
+    onResponse: () => true,
     failed: () => undefined,
   });
   sent(session);
@@ -63,36 +64,36 @@ function asHello(body: Uint8Array): string {
   return verdict(session);
 }
 
-function refused(body: Uint8Array): void {
-  const refusal = "KRON_IPC_PROTOCOL body";
-  is(asParams(body), refusal, `params ${body.toString().slice(0, 40)}`);
-  is(asAnswer(body), refusal);
-  is(asHello(body), body.length > 4_096 ? "KRON_IPC_PROTOCOL length" : refusal);
+function assertRejected(body: Uint8Array): void {
+  const rejection = "KRON_IPC_PROTOCOL body";
+  is(asParams(body), rejection, `params ${body.toString().slice(0, 40)}`);
+  is(asResponse(body), rejection);
+  is(asHello(body), body.length > 4_096 ? "KRON_IPC_PROTOCOL length" : rejection);
 }
 
 /** Asserts that `body` decodes to `value` and the connection stays open. */
-function read(body: Uint8Array, value: unknown): void {
+function assertDecodes(body: Uint8Array, value: unknown): void {
   const calls: unknown[] = [];
   is(asParams(body, calls), "continues");
   equal(calls, [value]);
-  is(asAnswer(body), "continues");
+  is(asResponse(body), "continues");
 }
 
 test("rejects array32, map32, str32, bin32 and ext32 with a length of 2^32 - 1", () => {
   for (const head of ["dd", "df", "db", "c6", "c9"]) {
-    refused(hex(`${head} ff ff ff ff`));
-    refused(hex(`${head} ff ff ff ff 01 01 01 01`));
+    assertRejected(hex(`${head} ff ff ff ff`));
+    assertRejected(hex(`${head} ff ff ff ff 01 01 01 01`));
   }
 });
 
 test("rejects an array32 that claims 16 million elements but has 5 bytes", () => {
-  refused(hex("dd 01 00 00 00 01 01 01 01 01"));
+  assertRejected(hex("dd 01 00 00 00 01 01 01 01 01"));
 });
 
 test("rejects deeply nested arrays and maps", () => {
-  refused(Buffer.alloc(100_000, 0x91));
-  refused(Buffer.concat(Array.from({ length: 50_000 }, () => hex("81 a1 61"))));
-  read(Buffer.concat([Buffer.alloc(39, 0x91), Buffer.of(1)]), nested(39));
+  assertRejected(Buffer.alloc(100_000, 0x91));
+  assertRejected(Buffer.concat(Array.from({ length: 50_000 }, () => hex("81 a1 61"))));
+  assertDecodes(Buffer.concat([Buffer.alloc(39, 0x91), Buffer.of(1)]), nested(39));
   is(
     asParams(Buffer.concat([Buffer.alloc(40, 0x91), Buffer.of(1)])),
     "KRON_IPC_PROTOCOL body",
@@ -101,43 +102,44 @@ test("rejects deeply nested arrays and maps", () => {
 });
 
 test("rejects __proto__ as a key but allows constructor and prototype", () => {
-  refused(bytes(0x81, "__proto__", 0x81, "polluted", 1));
+  assertRejected(bytes(0x81, "__proto__", 0x81, "polluted", 1));
   is(asParams(bytes(0x81, "constructor", 0x81, "prototype", 0x80)), "continues");
-  read(bytes(0x81, "prototype", 1), { prototype: 1 });
+  assertDecodes(bytes(0x81, "prototype", 1), { prototype: 1 });
   is(({} as { polluted?: unknown }).polluted, undefined);
 });
 
-test("rejects the reserved byte 0xc1", () => refused(hex("c1")));
+test("rejects the reserved byte 0xc1", () => assertRejected(hex("c1")));
 
 test("rejects duplicate keys in small and large maps", () => {
-  refused(bytes(0x82, "a", 1, "a", 2));
+  assertRejected(bytes(0x82, "a", 1, "a", 2));
   const large = Array.from({ length: 40 }, (_, index) => bytes(`k${index % 39}`, index));
-  refused(bytes(hex("de 00 28"), ...large));
+  assertRejected(bytes(hex("de 00 28"), ...large));
 });
 
 test("rejects keys that aren't strings", () => {
-  for (const key of ["01", "c0", "80", "90", "c4 01 61", "c3", "ca 00 00 00 00"]) refused(bytes(0x81, hex(key), 1));
+  for (const key of ["01", "c0", "80", "90", "c4 01 61", "c3", "ca 00 00 00 00"])
+    assertRejected(bytes(0x81, hex(key), 1));
 });
 
 test("rejects invalid UTF-8 and lone surrogates", () => {
   for (const broken of ["a1 ff", "a2 c3 28", "a3 ed a0 80", "a2 c0 80", "a4 f5 80 80 80", "a1 e2"])
-    refused(hex(broken));
-  refused(bytes(0x81, hex("a1 ff"), 1));
+    assertRejected(hex(broken));
+  assertRejected(bytes(0x81, hex("a1 ff"), 1));
 });
 
 test("decodes 64-bit integers exactly but rejects them as deadlines", () => {
-  read(hex("cf ff ff ff ff ff ff ff ff"), 2n ** 64n - 1n);
-  read(hex("cf 00 20 00 00 00 00 00 01"), 2n ** 53n + 1n);
-  read(hex("d3 80 00 00 00 00 00 00 00"), -(2n ** 63n));
+  assertDecodes(hex("cf ff ff ff ff ff ff ff ff"), 2n ** 64n - 1n);
+  assertDecodes(hex("cf 00 20 00 00 00 00 00 01"), 2n ** 53n + 1n);
+  assertDecodes(hex("d3 80 00 00 00 00 00 00 00"), -(2n ** 63n));
   for (const deadline of ["cf ff ff ff ff ff ff ff ff", "cf 00 20 00 00 00 00 00 01"]) {
     is(asDeadline(hex(deadline)), "KRON_IPC_PROTOCOL");
   }
 });
 
 test("decodes NaN, Infinity and -0, but rejects non-finite or negative deadlines", () => {
-  read(hex("cb 7f f8 00 00 00 00 00 00"), Number.NaN);
-  read(hex("cb 7f f0 00 00 00 00 00 00"), Number.POSITIVE_INFINITY);
-  read(hex("cb 80 00 00 00 00 00 00 00"), -0);
+  assertDecodes(hex("cb 7f f8 00 00 00 00 00 00"), Number.NaN);
+  assertDecodes(hex("cb 7f f0 00 00 00 00 00 00"), Number.POSITIVE_INFINITY);
+  assertDecodes(hex("cb 80 00 00 00 00 00 00 00"), -0);
   for (const deadline of ["cb 7f f8 00 00 00 00 00 00", "cb 7f f0 00 00 00 00 00 00", "cb bf f0 00 00 00 00 00 00"]) {
     is(asDeadline(hex(deadline)), "KRON_IPC_PROTOCOL");
   }
@@ -145,27 +147,27 @@ test("decodes NaN, Infinity and -0, but rejects non-finite or negative deadlines
 });
 
 test("rejects timestamps with too many nanoseconds or an invalid length", () => {
-  refused(hex("d7 ff ee 6b 28 00 00 00 00 00"));
-  refused(hex("c7 0c ff 3b 9a ca 00 00 00 00 00 00 00 00 00"));
-  refused(hex("c7 05 ff 00 00 00 00 00"));
-  read(hex("d6 ff 00 00 00 01"), new Date(1_000));
+  assertRejected(hex("d7 ff ee 6b 28 00 00 00 00 00"));
+  assertRejected(hex("c7 0c ff 3b 9a ca 00 00 00 00 00 00 00 00 00"));
+  assertRejected(hex("c7 05 ff 00 00 00 00 00"));
+  assertDecodes(hex("d6 ff 00 00 00 01"), new Date(1_000));
 });
 
 test("rejects msgpackr's extension types, such as records, errors, regular expressions and sets", () => {
   for (const type of ["72", "65", "78", "73", "70", "69", "62", "42", "74", "00", "01"]) {
-    if (type !== "00") refused(hex(`d4 ${type} 00`));
-    refused(hex(`c7 02 ${type} 91 00`));
-    refused(hex(`d5 ${type} 91 00`));
+    if (type !== "00") assertRejected(hex(`d4 ${type} 00`));
+    assertRejected(hex(`c7 02 ${type} 91 00`));
+    assertRejected(hex(`d5 ${type} 91 00`));
   }
 });
 
 test("accepts undefined only in results", () => {
-  is(asAnswer(hex("d4 00 00")), "continues");
+  is(asResponse(hex("d4 00 00")), "continues");
   is(asParams(hex("d4 00 00")), "KRON_IPC_PROTOCOL body");
 });
 
 test("rejects trailing bytes and empty bodies", () => {
-  refused(bytes(1, 1));
+  assertRejected(bytes(1, 1));
   is(asHello(hex("")), "KRON_IPC_PROTOCOL body");
   is(asParams(hex("")), "KRON_IPC_PROTOCOL body");
   const { session } = openServer();
@@ -174,7 +176,7 @@ test("rejects trailing bytes and empty bodies", () => {
 });
 
 test("rejects a body truncated at any length", () => {
-  const whole = bytes(
+  const complete = bytes(
     0x83,
     "a",
     hex("cb 3f f0 00 00 00 00 00 00"),
@@ -185,8 +187,8 @@ test("rejects a body truncated at any length", () => {
     "x",
     hex("d6 ff 00 00 00 01"),
   );
-  is(asParams(whole), "continues");
-  for (let cut = 1; cut < whole.length; cut += 1) is(asParams(whole.subarray(0, cut)), "KRON_IPC_PROTOCOL body");
+  is(asParams(complete), "continues");
+  for (let cut = 1; cut < complete.length; cut += 1) is(asParams(complete.subarray(0, cut)), "KRON_IPC_PROTOCOL body");
 });
 
 test.run();

@@ -8,7 +8,7 @@ import { ClientStream } from "../../src/ipc/client.ts";
 import type { LinkExchange } from "../../src/ipc/client-session.ts";
 import { helloBody } from "../../src/ipc/protocol.ts";
 import { packCopy } from "../../src/journal/format/codec.ts";
-import { FRAME_KIND, seqMax } from "../../src/journal/format/frame.ts";
+import { FRAME_KIND, maxSeq } from "../../src/journal/format/frame.ts";
 import { suite } from "../support/suite.ts";
 import {
   epoch,
@@ -35,56 +35,56 @@ const request = (seq: number, fields = {}): Uint8Array =>
   frame(FRAME_KIND.request, ["echo", 0, "x"], { seq, ...fields });
 
 /** Returns a copy with one byte changed and the checksums left as they were. */
-function spoilt(bytes: Uint8Array, at: number, byte: number): Uint8Array {
+function corrupted(bytes: Uint8Array, at: number, byte: number): Uint8Array {
   const copy = new Uint8Array(bytes);
   copy[at] = byte;
   return copy;
 }
 
 /** Feeds `bytes` to an authenticated server session that has served request 1, and returns the verdict. */
-function judged(...bytes: readonly Uint8Array[]): string {
+function verdictOf(...bytes: readonly Uint8Array[]): string {
   const { session } = openServer({ methods: echo });
   session.feed(request(1));
   equal(
     sent(session).map(({ kind, seq }) => [kind, seq]),
     [[FRAME_KIND.response, 1]],
   );
-  for (const some of bytes) session.feed(some);
+  for (const chunk of bytes) session.feed(chunk);
   return verdict(session);
 }
 
 /** Feeds `bytes` to a server session before the handshake, and returns the verdict. */
-function judgedAtTheDoor(bytes: Uint8Array): string {
+function verdictBeforeHandshake(bytes: Uint8Array): string {
   const { session } = newServer({ methods: echo });
   session.feed(bytes);
   return verdict(session);
 }
 
 test("accepts the baseline frames that the other tests corrupt", () => {
-  is(judged(request(2)), "continues");
-  is(judgedAtTheDoor(helloFrame()), "continues");
+  is(verdictOf(request(2)), "continues");
+  is(verdictBeforeHandshake(helloFrame()), "continues");
 });
 
 test("rejects a wrong magic number", () => {
-  is(judged(spoilt(request(2), 0, 0x4c)), "KRON_IPC_PROTOCOL magic");
-  is(judgedAtTheDoor(Buffer.from("GE")), "KRON_IPC_PROTOCOL magic", "two wrong bytes are enough");
-  is(judgedAtTheDoor(Buffer.from("G")), "KRON_IPC_PROTOCOL magic", "so is one");
-  is(judgedAtTheDoor(Uint8Array.of(0x4b)), "continues");
+  is(verdictOf(corrupted(request(2), 0, 0x4c)), "KRON_IPC_PROTOCOL magic");
+  is(verdictBeforeHandshake(Buffer.from("GE")), "KRON_IPC_PROTOCOL magic", "two wrong bytes are enough");
+  is(verdictBeforeHandshake(Buffer.from("G")), "KRON_IPC_PROTOCOL magic", "so is one");
+  is(verdictBeforeHandshake(Uint8Array.of(0x4b)), "continues");
 });
 
 test("rejects unknown frame versions and incompatible protocol ranges", () => {
-  for (const version of [0, 2, 255]) is(judged(request(2, { version })), "KRON_IPC_PROTOCOL version");
+  for (const version of [0, 2, 255]) is(verdictOf(request(2, { version })), "KRON_IPC_PROTOCOL version");
   const versions = (min: number, max: number): Uint8Array =>
-    helloFrame(helloBody({ ...hello, protocolMin: min, protocolMax: max }));
-  is(judgedAtTheDoor(versions(2, 9)), "KRON_IPC_VERSION");
-  is(judgedAtTheDoor(versions(0, 0)), "KRON_IPC_VERSION");
-  is(judgedAtTheDoor(versions(0, 9)), "continues");
+    helloFrame(helloBody({ ...hello, minProtocol: min, maxProtocol: max }));
+  is(verdictBeforeHandshake(versions(2, 9)), "KRON_IPC_VERSION");
+  is(verdictBeforeHandshake(versions(0, 0)), "KRON_IPC_VERSION");
+  is(verdictBeforeHandshake(versions(0, 9)), "continues");
 });
 
 test("rejects frame kinds that are unknown, belong to the journal or Raft, or go in the wrong direction", () => {
-  const ofNodes = [FRAME_KIND.nodeHello, FRAME_KIND.raft, FRAME_KIND.nodeAnswer];
-  for (const kind of [0, 1, 2, 15, 29, 255, ...ofNodes])
-    is(judged(frame(kind, [], { seq: 2 })), "KRON_IPC_PROTOCOL kind");
+  const raftKinds = [FRAME_KIND.nodeHello, FRAME_KIND.raft, FRAME_KIND.nodeAnswer];
+  for (const kind of [0, 1, 2, 15, 29, 255, ...raftKinds])
+    is(verdictOf(frame(kind, [], { seq: 2 })), "KRON_IPC_PROTOCOL kind");
   for (const kind of [
     FRAME_KIND.challenge,
     FRAME_KIND.welcome,
@@ -92,7 +92,7 @@ test("rejects frame kinds that are unknown, belong to the journal or Raft, or go
     FRAME_KIND.items,
     FRAME_KIND.end,
   ]) {
-    is(judged(frame(kind, [1], { seq: 1 })), "KRON_IPC_PROTOCOL kind");
+    is(verdictOf(frame(kind, [1], { seq: 1 })), "KRON_IPC_PROTOCOL kind");
   }
   const { session } = openClient();
   session.feed(request(1));
@@ -102,13 +102,13 @@ test("rejects frame kinds that are unknown, belong to the journal or Raft, or go
 test("rejects an oversized length from the header alone", () => {
   const headOf = (bytes: number, kind: number = FRAME_KIND.request): Uint8Array =>
     withLength(frame(kind, ["echo", 0, "x"], { seq: 2 }), bytes).subarray(0, 40);
-  is(judged(headOf(0xffff_ffff)), "KRON_IPC_PROTOCOL length");
-  is(judged(headOf(1024 * 1024 + 1)), "KRON_IPC_PROTOCOL length");
-  is(judged(headOf(1024 * 1024)), "continues");
-  is(judged(headOf(4 * 1024 + 1, FRAME_KIND.cancel)), "KRON_IPC_PROTOCOL length");
+  is(verdictOf(headOf(0xffff_ffff)), "KRON_IPC_PROTOCOL length");
+  is(verdictOf(headOf(1024 * 1024 + 1)), "KRON_IPC_PROTOCOL length");
+  is(verdictOf(headOf(1024 * 1024)), "continues");
+  is(verdictOf(headOf(4 * 1024 + 1, FRAME_KIND.cancel)), "KRON_IPC_PROTOCOL length");
   const helloHead = (bytes: number): Uint8Array => withLength(helloFrame(), bytes).subarray(0, 40);
-  is(judgedAtTheDoor(helloHead(4 * 1024 + 1)), "KRON_IPC_PROTOCOL length");
-  is(judgedAtTheDoor(helloHead(4 * 1024)), "continues");
+  is(verdictBeforeHandshake(helloHead(4 * 1024 + 1)), "KRON_IPC_PROTOCOL length");
+  is(verdictBeforeHandshake(helloHead(4 * 1024)), "continues");
   const { session } = openClient();
   session.feed(withLength(frame(FRAME_KIND.response, [1], { seq: 1 }), 16 * 1024 * 1024 + 1).subarray(0, 40));
   is(verdict(session), "KRON_IPC_PROTOCOL length");
@@ -117,34 +117,34 @@ test("rejects an oversized length from the header alone", () => {
 test("rejects a length shorter than the body", () => {
   const longer = frame(FRAME_KIND.request, ["echo", 0, "0123456789abcdef"], { seq: 2 });
   // The header is valid, so only the body checksum reveals the damage.
-  is(judged(withLength(longer, 8)), "KRON_IPC_PROTOCOL body-checksum");
+  is(verdictOf(withLength(longer, 8)), "KRON_IPC_PROTOCOL body-checksum");
 });
 
 test("rejects a bad header or body checksum", () => {
   for (let at = 4; at < 40; at += 1) {
     const good = request(2);
-    is(judged(spoilt(good, at, (good[at] as number) ^ 1)), "KRON_IPC_PROTOCOL header-checksum");
+    is(verdictOf(corrupted(good, at, (good[at] as number) ^ 1)), "KRON_IPC_PROTOCOL header-checksum");
   }
-  for (const at of [40, 44]) is(judged(spoilt(request(2), at, 0)), "KRON_IPC_PROTOCOL body-checksum");
+  for (const at of [40, 44]) is(verdictOf(corrupted(request(2), at, 0)), "KRON_IPC_PROTOCOL body-checksum");
 });
 
 test("rejects nonzero padding", () => {
   const good = request(2);
-  is(judged(spoilt(good, good.length - 1, 1)), "KRON_IPC_PROTOCOL body-checksum");
-  is(judged(paddedWith(["echo", 0, "x"], 1)), "KRON_IPC_PROTOCOL padding", "even with a valid checksum");
-  is(judged(paddedWith(["echo", 0, "x"], 0)), "continues");
+  is(verdictOf(corrupted(good, good.length - 1, 1)), "KRON_IPC_PROTOCOL body-checksum");
+  is(verdictOf(paddedWith(["echo", 0, "x"], 1)), "KRON_IPC_PROTOCOL padding", "even with a valid checksum");
+  is(verdictOf(paddedWith(["echo", 0, "x"], 0)), "continues");
 });
 
 test("rejects repeated or skipped sequence numbers", () => {
-  is(judged(request(1)), "KRON_IPC_PROTOCOL seq");
-  is(judged(request(3)), "KRON_IPC_PROTOCOL seq");
-  is(judged(request(0)), "KRON_IPC_PROTOCOL seq");
-  is(judged(request(2), request(4)), "KRON_IPC_PROTOCOL seq");
+  is(verdictOf(request(1)), "KRON_IPC_PROTOCOL seq");
+  is(verdictOf(request(3)), "KRON_IPC_PROTOCOL seq");
+  is(verdictOf(request(0)), "KRON_IPC_PROTOCOL seq");
+  is(verdictOf(request(2), request(4)), "KRON_IPC_PROTOCOL seq");
 });
 
 test("parses sequence numbers up to 2^48 - 1, and a client that runs out reports an overload", () => {
-  is(judged(request(seqMax)), "KRON_IPC_PROTOCOL seq");
-  const { session } = openClient({ seqMax: 2 });
+  is(verdictOf(request(maxSeq)), "KRON_IPC_PROTOCOL seq");
+  const { session } = openClient({ maxSeq: 2 });
   const failures: string[] = [];
   for (let turn = 0; turn < 3; turn += 1) {
     session.requests.begin({
@@ -155,7 +155,7 @@ test("parses sequence numbers up to 2^48 - 1, and a client that runs out reports
       deadlineMs: 0,
       deadlineAtMs: Number.POSITIVE_INFINITY,
       seq: 0,
-      answered: () => true,
+      onResponse: () => true,
       failed: (error) => failures.push(error.code),
     });
   }
@@ -167,8 +167,8 @@ test("parses sequence numbers up to 2^48 - 1, and a client that runs out reports
 });
 
 test("rejects an epoch other than the session's", () => {
-  for (const term of [0, epoch - 1, epoch + 1]) is(judged(request(2, { term })), "KRON_IPC_PROTOCOL epoch");
-  is(judgedAtTheDoor(helloFrame(undefined, { term: 1 })), "KRON_IPC_PROTOCOL epoch");
+  for (const term of [0, epoch - 1, epoch + 1]) is(verdictOf(request(2, { term })), "KRON_IPC_PROTOCOL epoch");
+  is(verdictBeforeHandshake(helloFrame(undefined, { term: 1 })), "KRON_IPC_PROTOCOL epoch");
   const { session } = openClient();
   session.feed(frame(FRAME_KIND.response, [1], { seq: 1, term: epoch - 1 }));
   is(verdict(session), "KRON_IPC_PROTOCOL epoch");
@@ -176,8 +176,8 @@ test("rejects an epoch other than the session's", () => {
 
 test("rejects nonzero prev, durable and flags fields", () => {
   for (const fields of [{ prev: 1 }, { durable: 1 }, { flags: 1 }, { flags: 2 }, { flags: 0x8000 }]) {
-    is(judged(request(2, fields)), "KRON_IPC_PROTOCOL reserved");
-    is(judgedAtTheDoor(helloFrame(undefined, fields)), "KRON_IPC_PROTOCOL reserved");
+    is(verdictOf(request(2, fields)), "KRON_IPC_PROTOCOL reserved");
+    is(verdictBeforeHandshake(helloFrame(undefined, fields)), "KRON_IPC_PROTOCOL reserved");
   }
 });
 
@@ -185,7 +185,7 @@ test("rejects any other frame before the handshake completes", () => {
   const { welcome, challenge, hello: first, ...others } = FRAME_KIND;
   for (const kind of Object.values(others).filter((value) => value > first && value <= others.close)) {
     const fields = { term: 0, seq: kind === others.error ? 1 : 0 };
-    is(judgedAtTheDoor(frame(kind, ["echo", 0, "x"], fields)), "KRON_IPC_PROTOCOL order");
+    is(verdictBeforeHandshake(frame(kind, ["echo", 0, "x"], fields)), "KRON_IPC_PROTOCOL order");
     const { session } = newServer({ methods: echo });
     session.feed(helloFrame());
     if (kind === others.proof) continue;
@@ -203,23 +203,23 @@ test("rejects any other frame before the handshake completes", () => {
 });
 
 test("rejects a second HELLO or proof", () => {
-  is(judged(helloFrame()), "KRON_IPC_PROTOCOL epoch");
-  is(judged(helloFrame(undefined, { term: epoch })), "KRON_IPC_PROTOCOL order");
-  is(judged(proofFrame("client")), "KRON_IPC_PROTOCOL order");
+  is(verdictOf(helloFrame()), "KRON_IPC_PROTOCOL epoch");
+  is(verdictOf(helloFrame(undefined, { term: epoch })), "KRON_IPC_PROTOCOL order");
+  is(verdictOf(proofFrame("client")), "KRON_IPC_PROTOCOL order");
   const { session } = newServer();
   session.feed(Buffer.concat([helloFrame(), helloFrame(undefined, { term: epoch })]));
   is(verdict(session), "KRON_IPC_PROTOCOL order");
 });
 
 test("rejects a HELLO meant for another port", () => {
-  is(judgedAtTheDoor(helloFrame(helloBody({ ...hello, port: 4711 }))), "KRON_IPC_FOREIGN");
+  is(verdictBeforeHandshake(helloFrame(helloBody({ ...hello, port: 4711 }))), "KRON_IPC_FOREIGN");
   const { session } = newServer({ port: 4711 });
   session.feed(helloFrame(helloBody({ ...hello, port: 4711 })));
   is(verdict(session), "continues");
 });
 
 test("rejects the epoch of another connection", () => {
-  is(judged(request(2, { term: epoch + 1 })), "KRON_IPC_PROTOCOL epoch");
+  is(verdictOf(request(2, { term: epoch + 1 })), "KRON_IPC_PROTOCOL epoch");
   const { session } = newServer({ methods: echo });
   session.feed(request(1));
   is(verdict(session), "KRON_IPC_PROTOCOL epoch");
@@ -239,10 +239,10 @@ test("rejects frames for a request that was never made", () => {
     is(verdict(session), "KRON_IPC_PROTOCOL order");
   }
   for (const kind of [FRAME_KIND.cancel, FRAME_KIND.credit, FRAME_KIND.messages, FRAME_KIND.close]) {
-    is(judged(frame(kind, [], { seq: 2 })), "KRON_IPC_PROTOCOL order", "an unused sequence number");
+    is(verdictOf(frame(kind, [], { seq: 2 })), "KRON_IPC_PROTOCOL order", "an unused sequence number");
   }
   is(
-    judged(frame(FRAME_KIND.cancel, [], { seq: 1 })),
+    verdictOf(frame(FRAME_KIND.cancel, [], { seq: 1 })),
     "continues",
     "cancelling a request that just completed is allowed",
   );
@@ -257,7 +257,7 @@ test("rejects a frame on a different channel than its in-flight request", () => 
 
 test("ignores late messages for a link that was abandoned while opening", () => {
   const { session } = openClient();
-  const heard: string[] = [];
+  const calls: string[] = [];
   const exchange: LinkExchange = {
     channel: 2,
     method: "talk",
@@ -267,11 +267,11 @@ test("ignores late messages for a link that was abandoned while opening", () => 
     deadlineAtMs: Number.POSITIVE_INFINITY,
     seq: 0,
     link: undefined,
-    answered: () => heard.push("answered") > 0,
-    failed: () => heard.push("failed"),
+    onResponse: () => calls.push("answered") > 0,
+    failed: () => calls.push("failed"),
   };
   session.requests.begin(exchange);
-  session.requests.giveUp(exchange);
+  session.requests.cancelRequest(exchange);
   equal(
     sent(session).map(({ kind }) => kind),
     [FRAME_KIND.request, FRAME_KIND.cancel],
@@ -281,7 +281,7 @@ test("ignores late messages for a link that was abandoned while opening", () => 
   session.feed(frame(FRAME_KIND.close, [], { seq: 1, stream: 2 }));
   is(verdict(session), "continues");
   is(session.requests.inFlight, 0);
-  equal(heard, []);
+  equal(calls, []);
 });
 
 test("rejects a stream that exceeds its credit", () => {
@@ -303,21 +303,21 @@ test("never executes a second request with the same sequence number", () => {
 
 test("rejects bodies with missing, extra or mistyped fields", () => {
   for (const body of [[], ["echo"], ["echo", 0], ["echo", 0, 1, 2], [1, 0, 1], ["echo", -1, 1], ["echo", 1.5, 1]]) {
-    is(judged(frame(FRAME_KIND.request, body, { seq: 2 })), "KRON_IPC_PROTOCOL");
+    is(verdictOf(frame(FRAME_KIND.request, body, { seq: 2 })), "KRON_IPC_PROTOCOL");
   }
-  is(judged(frame(FRAME_KIND.request, ["echo".repeat(99), 0, 1], { seq: 2 })), "KRON_IPC_PROTOCOL");
+  is(verdictOf(frame(FRAME_KIND.request, ["echo".repeat(99), 0, 1], { seq: 2 })), "KRON_IPC_PROTOCOL");
   for (const window of [0, -1, 65_537, "9", null]) {
-    is(judged(frame(FRAME_KIND.request, ["echo", 0, 1, window], { seq: 2, stream: 1 })), "KRON_IPC_PROTOCOL");
+    is(verdictOf(frame(FRAME_KIND.request, ["echo", 0, 1, window], { seq: 2, stream: 1 })), "KRON_IPC_PROTOCOL");
   }
-  is(judged(frame(FRAME_KIND.request, ["echo", 0, 1], { seq: 2, stream: 3 })), "KRON_IPC_PROTOCOL order");
-  is(judged(frame(FRAME_KIND.request, packCopy({ a: 1 }), { seq: 2 })), "KRON_IPC_PROTOCOL body");
-  is(judged(frame(FRAME_KIND.cancel, [1], { seq: 1 })), "KRON_IPC_PROTOCOL");
+  is(verdictOf(frame(FRAME_KIND.request, ["echo", 0, 1], { seq: 2, stream: 3 })), "KRON_IPC_PROTOCOL order");
+  is(verdictOf(frame(FRAME_KIND.request, packCopy({ a: 1 }), { seq: 2 })), "KRON_IPC_PROTOCOL body");
+  is(verdictOf(frame(FRAME_KIND.cancel, [1], { seq: 1 })), "KRON_IPC_PROTOCOL");
   const good = helloBody(hello);
-  good.forEach((_, place) => {
-    is(judgedAtTheDoor(helloFrame(good.with(place, { odd: 1 }))), "KRON_IPC_PROTOCOL");
-    is(judgedAtTheDoor(helloFrame(good.slice(0, place))), "KRON_IPC_PROTOCOL");
+  good.forEach((_, index) => {
+    is(verdictBeforeHandshake(helloFrame(good.with(index, { odd: 1 }))), "KRON_IPC_PROTOCOL");
+    is(verdictBeforeHandshake(helloFrame(good.slice(0, index))), "KRON_IPC_PROTOCOL");
   });
-  is(judgedAtTheDoor(helloFrame([...good, "of a later version"])), "continues");
+  is(verdictBeforeHandshake(helloFrame([...good, "of a later version"])), "continues");
 });
 
 test("both sides reject a peer that doesn't know the token", () => {
@@ -358,10 +358,10 @@ function withLength(bytes: Uint8Array, length: number): Uint8Array {
 /** Returns a request whose last padding byte is `byte`, with valid checksums. */
 function paddedWith(body: unknown, byte: number): Uint8Array {
   const packed = packCopy(body);
-  const whole = new Uint8Array(Math.ceil(packed.length / 8) * 8);
-  whole.set(packed);
-  ok(whole.length > packed.length, "the body needs padding");
-  whole[whole.length - 1] = byte;
+  const padded = new Uint8Array(Math.ceil(packed.length / 8) * 8);
+  padded.set(packed);
+  ok(padded.length > packed.length, "the body needs padding");
+  padded[padded.length - 1] = byte;
   // Checksum the body together with its padding, then shorten the length. The body checksum stays valid.
-  return withLength(frame(FRAME_KIND.request, whole, { seq: 2 }), packed.length);
+  return withLength(frame(FRAME_KIND.request, padded, { seq: 2 }), packed.length);
 }

@@ -81,14 +81,14 @@ test("a stream delivers items in order, at the consumer's pace", async () => {
 });
 
 test("a link carries messages both ways until one side closes it", async () => {
-  const heard: unknown[] = [];
+  const received: unknown[] = [];
   const rig = await serve({
     talk: {
       kind: "link",
       open(params, link) {
         link.send(["early", params]);
         link.onMessages((messages) => {
-          heard.push(...messages);
+          received.push(...messages);
           for (const message of messages) link.send(["echo", ...message]);
         });
         return "opened";
@@ -106,7 +106,7 @@ test("a link carries messages both ways until one side closes it", async () => {
     });
     for (const n of [1, 2, 3]) link.send(["m", n]);
   });
-  equal(heard, [
+  equal(received, [
     ["m", 1],
     ["m", 2],
     ["m", 3],
@@ -139,7 +139,7 @@ test("keeps concurrent links and streams separate", async () => {
   });
   const client = await rig.connect();
   const links = await Promise.all(["a", "b"].map((name) => client.link("talk", name)));
-  const heard = links.map(({ link }) => {
+  const received = links.map(({ link }) => {
     const got: unknown[] = [];
     return new Promise<unknown[]>((resolve) => {
       link.onMessages((messages) => {
@@ -151,7 +151,7 @@ test("keeps concurrent links and streams separate", async () => {
   const items = client.stream("count", 2);
   for (const n of [1, 2, 3]) for (const { link } of links) link.send([n]);
   equal(
-    await Promise.all(heard),
+    await Promise.all(received),
     ["a", "b"].map((name) => [1, 2, 3].map((n) => [name, n])),
   );
   equal(

@@ -8,7 +8,7 @@ import type { IpcMethod, IpcStream } from "../../src/ipc/server.ts";
 import type { Link } from "../../src/ports.ts";
 import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
-import { makeDirectory, rejection, serve } from "./ipc-rig.ts";
+import { createDirectory, rejection, serve } from "./ipc-rig.ts";
 
 const test = suite("IPC cancellation and disconnects");
 
@@ -19,7 +19,7 @@ const codeOf = async (promise: Promise<unknown>): Promise<string> => {
 const never = new Promise<never>(() => undefined);
 
 /** Creates a method that never responds. `aborted` resolves to the error code of its next abort. */
-function stubborn(): { method: IpcMethod; aborted: () => Promise<string>; started: () => Promise<void> } {
+function hangingMethod(): { method: IpcMethod; aborted: () => Promise<string>; started: () => Promise<void> } {
   const reasons: string[] = [];
   let calls = 0;
   let notify: () => void = () => undefined;
@@ -50,7 +50,7 @@ function stubborn(): { method: IpcMethod; aborted: () => Promise<string>; starte
 }
 
 test("a deadline fails a call on both sides and leaves the connection open", async () => {
-  const slow = stubborn();
+  const slow = hangingMethod();
   const rig = await serve({ slow: slow.method, echo: { kind: "unary", call: (params) => params } });
   const client = await rig.connect();
   const error = (await rejection(client.call("slow", 1, { deadlineMs: 20 }))) as KronError;
@@ -61,7 +61,7 @@ test("a deadline fails a call on both sides and leaves the connection open", asy
 });
 
 test("a signal cancels a call before or during execution, and has no effect afterward", async () => {
-  const slow = stubborn();
+  const slow = hangingMethod();
   const rig = await serve({ slow: slow.method, echo: { kind: "unary", call: (params) => params } });
   const client = await rig.connect();
   is(await codeOf(client.call("slow", 1, { signal: AbortSignal.abort() })), "KRON_CANCELLED");
@@ -71,9 +71,9 @@ test("a signal cancels a call before or during execution, and has no effect afte
   controller.abort();
   is(await codeOf(call), "KRON_CANCELLED");
   is(await slow.aborted(), "KRON_CANCELLED");
-  const reasoned = new AbortController();
-  const other = client.call("slow", 1, { signal: reasoned.signal });
-  reasoned.abort(new KronError("KRON_STOPPED", "That is why"));
+  const withCause = new AbortController();
+  const other = client.call("slow", 1, { signal: withCause.signal });
+  withCause.abort(new KronError("KRON_STOPPED", "That is why"));
   is(await codeOf(other), "KRON_STOPPED");
   const late = new AbortController();
   is(await client.call("echo", 1, { signal: late.signal }), 1);
@@ -83,7 +83,7 @@ test("a signal cancels a call before or during execution, and has no effect afte
 });
 
 test("a client disconnect aborts its requests, and a server shutdown rejects them", async () => {
-  const slow = stubborn();
+  const slow = hangingMethod();
   const rig = await serve({ slow: slow.method });
   const leaving = await rig.connect();
   const left = rejection(leaving.call("slow"));
@@ -119,19 +119,19 @@ test("a server can disconnect a client, with or without a reason", async () => {
       call: (params, { peer }) => peer.close(params === true ? new KronError("KRON_CONFLICT", "No more") : undefined),
     },
   });
-  const told = await rig.connect();
-  const reason = new Promise<unknown>((resolve) => told.onClose(resolve));
-  is(await codeOf(told.call("leave", true)), "KRON_DISCONNECTED");
+  const withReason = await rig.connect();
+  const reason = new Promise<unknown>((resolve) => withReason.onClose(resolve));
+  is(await codeOf(withReason.call("leave", true)), "KRON_DISCONNECTED");
   is(((await reason) as KronError).code, "KRON_CONFLICT");
-  const untold = await rig.connect();
-  is(await codeOf(untold.call("leave", false)), "KRON_DISCONNECTED");
+  const withoutReason = await rig.connect();
+  is(await codeOf(withoutReason.call("leave", false)), "KRON_DISCONNECTED");
   await rig.stop();
 });
 
 test("close() drops a client that isn't reading after the close timeout", async () => {
   const rig = await serve(
     { big: { kind: "unary", call: () => "x".repeat(2_000_000) } },
-    { limits: { closeMs: 30, queuedBytesMax: 64_000_000 } },
+    { limits: { closeTimeoutMs: 30, maxQueuedBytes: 64_000_000 } },
   );
   const directory = JSON.stringify(rig.directory);
   const script = `
@@ -215,9 +215,9 @@ async function drain(items: AsyncIterable<unknown>): Promise<void> {
 
 test("a link closes on both sides after a close, a listener error, a failed open or a disconnect", async () => {
   const links: Link[] = [];
-  const ends: (KronError | undefined)[] = [];
+  const closeErrors: (KronError | undefined)[] = [];
   let notify: () => void = () => undefined;
-  const ended = (): Promise<void> =>
+  const nextClose = (): Promise<void> =>
     new Promise((resolve) => {
       notify = resolve;
     });
@@ -230,7 +230,7 @@ test("a link closes on both sides after a close, a listener error, a failed open
         if (params === "close") link.close();
         links.push(link);
         link.onClose((error) => {
-          ends.push(error);
+          closeErrors.push(error);
           notify();
         });
         if (params === "broken")
@@ -248,10 +248,10 @@ test("a link closes on both sides after a close, a listener error, a failed open
   links.length = 0;
 
   const mine = await client.link("open");
-  let wait = ended();
+  let wait = nextClose();
   mine.link.close();
   await wait;
-  is(ends.pop(), undefined);
+  is(closeErrors.pop(), undefined);
   mine.link.send(["ignored"]);
 
   const theirs = await client.link("open");
@@ -275,16 +275,16 @@ test("a link closes on both sides after a close, a listener error, a failed open
   both.link.close();
   const last = await client.link("open");
   const lost = new Promise<unknown>((resolve) => last.link.onClose(resolve));
-  wait = ended();
+  wait = nextClose();
   await client.close();
   is(await lost, undefined, "this side closed cleanly");
   await wait;
-  is(ends.at(-1)?.code, "KRON_DISCONNECTED");
+  is(closeErrors.at(-1)?.code, "KRON_DISCONNECTED");
   await rig.stop();
 });
 
 test("buffers messages up to a limit until a listener is added", async () => {
-  const rig = await serve({ open: { kind: "link", open: () => null } }, { limits: { keptBytesMax: 10_000 } });
+  const rig = await serve({ open: { kind: "link", open: () => null } }, { limits: { maxBufferedBytes: 10_000 } });
   const client = await rig.connect();
   const { link } = await client.link("open");
   const closed = new Promise<unknown>((resolve) => link.onClose(resolve));
@@ -310,9 +310,9 @@ test("the sender rejects oversized or unserializable values, and 10 MB responses
 });
 
 test("queues calls beyond the server's in-flight limit", async () => {
-  const asked: unknown[] = [];
-  let most = 0;
-  let now = 0;
+  const received: unknown[] = [];
+  let peak = 0;
+  let active = 0;
   const rig = await serve(
     {
       stuck: {
@@ -322,11 +322,11 @@ test("queues calls beyond the server's in-flight limit", async () => {
       slow: {
         kind: "unary",
         async call(params) {
-          asked.push(params);
-          now += 1;
-          most = Math.max(most, now);
+          received.push(params);
+          active += 1;
+          peak = Math.max(peak, active);
           await new Promise(setImmediate);
-          now -= 1;
+          active -= 1;
           return params;
         },
       },
@@ -334,12 +334,12 @@ test("queues calls beyond the server's in-flight limit", async () => {
     { limits: { inFlightMax: 3 } },
   );
   const client = await rig.connect();
-  const answers = await Promise.all(Array.from({ length: 50 }, (_, index) => client.call("slow", index)));
+  const responses = await Promise.all(Array.from({ length: 50 }, (_, index) => client.call("slow", index)));
   equal(
-    answers,
+    responses,
     Array.from({ length: 50 }, (_, index) => index),
   );
-  ok(most <= 3);
+  ok(peak <= 3);
   const leave = new AbortController();
   const blocked = [0, 1, 2].map(() => rejection(client.call("stuck", null, { signal: leave.signal })));
   is(await codeOf(client.call("slow", "waits", { deadlineMs: 5 })), "KRON_DEADLINE");
@@ -350,7 +350,7 @@ test("queues calls beyond the server's in-flight limit", async () => {
   leave.abort();
   for (const error of await Promise.all(blocked)) is((error as KronError).code, "KRON_CANCELLED");
   is(await client.call("slow", "last"), "last");
-  ok(!asked.includes("waits"), "a call that's abandoned while queued is never sent");
+  ok(!received.includes("waits"), "a call that's abandoned while queued is never sent");
   await rig.stop();
 });
 
@@ -366,7 +366,7 @@ test("applies backpressure to many large concurrent calls", async () => {
 
 test("with keepAlive: false, neither server nor client keeps the process alive", async () => {
   const rig = await serve({});
-  const own = makeDirectory();
+  const own = createDirectory();
   const module = (path: string): string => JSON.stringify(new URL(path, import.meta.url).href);
   const script = `
     const { IpcClient } = await import(${module("../../src/ipc/client.js")});

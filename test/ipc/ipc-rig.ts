@@ -12,13 +12,13 @@ import { systemClock, systemRandom } from "../../src/system/system.ts";
 export const clock = systemClock();
 
 /** A logger that records every line. */
-export interface KeptLog extends Logger {
+export interface RecordingLogger extends Logger {
   readonly lines: { readonly level: string; readonly message: string; readonly fields: object }[];
 }
 
 /** Creates a logger that records every line. */
-export function keptLog(): KeptLog {
-  const lines: KeptLog["lines"] = [];
+export function createRecordingLogger(): RecordingLogger {
+  const lines: RecordingLogger["lines"] = [];
   const log = (level: string) => (fields: object, message: string) => {
     lines.push({ level, message, fields });
   };
@@ -29,13 +29,13 @@ export function keptLog(): KeptLog {
 export interface Rig {
   readonly directory: string;
   readonly server: IpcServer;
-  readonly log: KeptLog;
+  readonly log: RecordingLogger;
   connect(options?: Partial<IpcClientOptions>): Promise<IpcClient>;
   stop(): Promise<void>;
 }
 
 /** Creates an empty private directory. */
-export function makeDirectory(): string {
+export function createDirectory(): string {
   return mkdtempSync(join(tmpdir(), "kron-ipc-"));
 }
 
@@ -43,9 +43,9 @@ export function makeDirectory(): string {
 export async function serve(
   methods: Readonly<Record<string, IpcMethod>>,
   options: Partial<IpcServerOptions> = {},
-  directory = makeDirectory(),
+  directory = createDirectory(),
 ): Promise<Rig> {
-  const log = keptLog();
+  const log = createRecordingLogger();
   const server = await IpcServer.listen(directory, {
     methods: new Map(Object.entries(methods)),
     identity: { uuid: "uuid-1", mode: "embedded" },
@@ -59,8 +59,8 @@ export async function serve(
     directory,
     server,
     log,
-    async connect(more = {}) {
-      const client = await IpcClient.connect(directory, { clock, ...more });
+    async connect(overrides = {}) {
+      const client = await IpcClient.connect(directory, { clock, ...overrides });
       clients.push(client);
       return client;
     },

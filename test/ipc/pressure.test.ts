@@ -42,31 +42,31 @@ test("the timeout applies per frame, so a series of slow frames is allowed", () 
 });
 
 test("times out a client that stalls after a header, before HELLO or after HELLO", () => {
-  const half = openServer({ methods: echo });
-  half.session.feed(request(1).subarray(0, 40));
-  is(half.session.wakeAtMs, half.time.nowMs + 10_000);
-  half.time.nowMs = half.session.wakeAtMs;
-  half.session.tick();
-  is(verdict(half.session), "KRON_IPC_PROTOCOL slow");
+  const headerOnly = openServer({ methods: echo });
+  headerOnly.session.feed(request(1).subarray(0, 40));
+  is(headerOnly.session.wakeAtMs, headerOnly.time.nowMs + 10_000);
+  headerOnly.time.nowMs = headerOnly.session.wakeAtMs;
+  headerOnly.session.tick();
+  is(verdict(headerOnly.session), "KRON_IPC_PROTOCOL slow");
 
-  const silent = newServer();
-  is(silent.session.wakeAtMs, silent.time.nowMs + 2_000);
-  silent.time.nowMs += 1_999;
-  silent.session.tick();
-  is(verdict(silent.session), "continues");
-  silent.time.nowMs += 1;
-  silent.session.tick();
-  is(verdict(silent.session), "KRON_IPC_PROTOCOL slow");
+  const noHello = newServer();
+  is(noHello.session.wakeAtMs, noHello.time.nowMs + 2_000);
+  noHello.time.nowMs += 1_999;
+  noHello.session.tick();
+  is(verdict(noHello.session), "continues");
+  noHello.time.nowMs += 1;
+  noHello.session.tick();
+  is(verdict(noHello.session), "KRON_IPC_PROTOCOL slow");
 
-  const shy = newServer();
-  shy.time.nowMs += 1_500;
-  shy.session.feed(helloFrame());
-  shy.time.nowMs += 1_999;
-  shy.session.tick();
-  ok(!shy.session.isEnded);
-  shy.time.nowMs += 1;
-  shy.session.tick();
-  is(verdict(shy.session), "KRON_IPC_PROTOCOL slow");
+  const noProof = newServer();
+  noProof.time.nowMs += 1_500;
+  noProof.session.feed(helloFrame());
+  noProof.time.nowMs += 1_999;
+  noProof.session.tick();
+  ok(!noProof.session.isEnded);
+  noProof.time.nowMs += 1;
+  noProof.session.tick();
+  is(verdict(noProof.session), "KRON_IPC_PROTOCOL slow");
 });
 
 test("stops reading requests while 1 MiB is queued to send, without losing any", () => {
@@ -118,7 +118,7 @@ test("rejects each request beyond the in-flight limit", () => {
 test("closes the connection with an error when the send queue overflows", () => {
   const { session } = openServer({
     methods: { big: { kind: "unary", call: async () => "x".repeat(1_000_000) } },
-    limits: { queuedBytesMax: 3_000_000 },
+    limits: { maxQueuedBytes: 3_000_000 },
   });
   for (let seq = 1; seq <= 5; seq += 1) session.feed(frame(FRAME_KIND.request, ["big", 0, null], { seq }));
   return Promise.resolve().then(() => {
@@ -129,17 +129,17 @@ test("closes the connection with an error when the send queue overflows", () => 
 
 test("a client with a permanent backlog doesn't retain completed requests", async () => {
   const { session } = openClient();
-  const asked: WeakRef<object>[] = [];
-  const ask = (): void => {
-    const params = { n: asked.length };
-    asked.push(new WeakRef(params));
+  const requests: WeakRef<object>[] = [];
+  const send = (): void => {
+    const params = { n: requests.length };
+    requests.push(new WeakRef(params));
     const plain = { channel: CHANNEL.call, method: "echo", params, window: 0, deadlineMs: 0, seq: 0 } as const;
-    const told = { answered: () => true, failed: () => undefined };
-    session.requests.begin({ ...plain, ...told, deadlineAtMs: Number.POSITIVE_INFINITY });
+    const callbacks = { onResponse: () => true, failed: () => undefined };
+    session.requests.begin({ ...plain, ...callbacks, deadlineAtMs: Number.POSITIVE_INFINITY });
   };
-  for (let n = 0; n < 8; n++) ask();
+  for (let n = 0; n < 8; n++) send();
   for (let seq = 1; seq <= 1_000; seq++) {
-    ask();
+    send();
     session.feed(frame(FRAME_KIND.response, [null], { seq }));
     sent(session);
   }
@@ -147,7 +147,7 @@ test("a client with a permanent backlog doesn't retain completed requests", asyn
   await new Promise(setImmediate);
   setFlagsFromString("--expose-gc");
   runInNewContext("gc")();
-  const kept = asked.filter((params) => params.deref() !== undefined).length;
+  const kept = requests.filter((params) => params.deref() !== undefined).length;
   ok(kept < 100, `${kept} are retained`);
 });
 

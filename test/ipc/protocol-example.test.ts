@@ -55,7 +55,7 @@ test("a real exchange reproduces the example byte for byte", async () => {
     methods: { status: { kind: "unary", call: () => ({ state: "active" }) }, cancel: { kind: "unary", call: missing } },
   });
   const client = newClient();
-  const ask = (method: string, params: unknown): void => {
+  const send = (method: string, params: unknown): void => {
     client.session.requests.begin({
       channel: 0,
       method,
@@ -64,18 +64,18 @@ test("a real exchange reproduces the example byte for byte", async () => {
       deadlineMs: 30_000,
       deadlineAtMs: 31_000,
       seq: 0,
-      answered: () => true,
+      onResponse: () => true,
       failed: () => undefined,
     });
   };
-  const heard: { from: string; bytes: Buffer }[] = [];
+  const actual: { from: string; bytes: Buffer }[] = [];
   const pass = (from: "client" | "server"): void => {
-    const [one, other] = from === "client" ? [client, server] : [server, client];
-    const bytes = one.session.takeOutput();
-    one.session.sent();
+    const [sender, receiver] = from === "client" ? [client, server] : [server, client];
+    const bytes = sender.session.takeOutput();
+    sender.session.sent();
     if (bytes === undefined) return;
-    heard.push({ from, bytes: Buffer.from(bytes) });
-    other.session.feed(new Uint8Array(bytes));
+    actual.push({ from, bytes: Buffer.from(bytes) });
+    receiver.session.feed(new Uint8Array(bytes));
   };
   const turn = (): void => {
     pass("client");
@@ -83,15 +83,15 @@ test("a real exchange reproduces the example byte for byte", async () => {
   };
   turn();
   turn();
-  ask("status", { id: "report" });
+  send("status", { id: "report" });
   turn();
-  ask("cancel", { id: "gone" });
+  send("cancel", { id: "gone" });
   turn();
-  const told = documented();
-  is(heard.length, told.length);
-  heard.forEach(({ from, bytes }, place) => {
-    is(from, told[place]?.from);
-    is(bytes.toString("hex"), told[place]?.bytes.toString("hex"), `message ${place} of the example`);
+  const expected = documented();
+  is(actual.length, expected.length);
+  actual.forEach(({ from, bytes }, index) => {
+    is(from, expected[index]?.from);
+    is(bytes.toString("hex"), expected[index]?.bytes.toString("hex"), `message ${index} of the example`);
   });
 });
 

@@ -36,8 +36,8 @@ export const serverNonce = new Uint8Array(32).fill(0x5e);
 
 /** The default client HELLO. */
 export const hello: ClientHello = {
-  protocolMin: 1,
-  protocolMax: 1,
+  minProtocol: 1,
+  maxProtocol: 1,
   pid: 4711,
   port: 0,
   nonce: clientNonce,
@@ -72,7 +72,7 @@ export function proofFrame(role: "client" | "server", key = token): Uint8Array {
 }
 
 /** A decoded outgoing frame. */
-export interface Sent {
+export interface SentFrame {
   readonly kind: number;
   readonly seq: number;
   readonly epoch: number;
@@ -81,8 +81,8 @@ export interface Sent {
 }
 
 /** Decodes the frames in `bytes`. Throws on an invalid header. */
-export function framesIn(bytes: Uint8Array): Sent[] {
-  const frames: Sent[] = [];
+export function framesIn(bytes: Uint8Array): SentFrame[] {
+  const frames: SentFrame[] = [];
   for (let at = 0; at < bytes.length; ) {
     const header = emptyHeader();
     const fault = readHeader(bytes, at, header, 0);
@@ -96,7 +96,7 @@ export function framesIn(bytes: Uint8Array): Sent[] {
 }
 
 /** Drains and decodes a session's output. */
-export function sent(session: Session): Sent[] {
+export function sent(session: Session): SentFrame[] {
   const bytes = session.takeOutput();
   const frames = bytes === undefined ? [] : framesIn(bytes);
   session.sent();
@@ -111,14 +111,15 @@ export function verdict(session: Session): string {
   if (!session.isEnded) return "continues";
   const { endError } = session;
   if (!isKronError(endError)) return `ended with ${String(endError)}`;
-  const told = sent(session).at(-1);
-  const isTold = told?.kind === FRAME_KIND.error && told.seq === 0 && told.body[0] === endError.code;
+  const lastFrame = sent(session).at(-1);
+  const wasPeerNotified =
+    lastFrame?.kind === FRAME_KIND.error && lastFrame.seq === 0 && lastFrame.body[0] === endError.code;
   const fault = endError.details?.fault;
-  return `${endError.code}${typeof fault === "string" ? ` ${fault}` : ""}${isTold ? "" : ", and nobody was told"}`;
+  return `${endError.code}${typeof fault === "string" ? ` ${fault}` : ""}${wasPeerNotified ? "" : ", and nobody was told"}`;
 }
 
 /** A clock that the test advances by assignment. */
-export interface HandClock {
+export interface ManualClock {
   nowMs: number;
 }
 
@@ -134,7 +135,7 @@ export interface ServerRigOptions {
 /** Creates a server session that hasn't received anything yet. */
 export function newServer(options: ServerRigOptions = {}): {
   session: ServerSession;
-  time: HandClock;
+  time: ManualClock;
   reports: unknown[];
 } {
   const time = { nowMs: 1_000 };
@@ -169,7 +170,7 @@ export function openServer(options: ServerRigOptions = {}): ReturnType<typeof ne
 /** Creates a client session that hasn't received anything yet. */
 export function newClient(options: Partial<ClientSessionOptions> = {}): {
   session: ClientSession;
-  time: HandClock;
+  time: ManualClock;
   opened: ServerHello[];
 } {
   const time = { nowMs: 1_000 };

@@ -28,7 +28,7 @@ import { FRAME_KIND } from "../../src/journal/format/frame.ts";
 import type { Clock } from "../../src/ports.ts";
 import { isKronError, type KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
-import { clock, makeDirectory, type Rig, rejection, serve } from "./ipc-rig.ts";
+import { clock, createDirectory, type Rig, rejection, serve } from "./ipc-rig.ts";
 import { frame, framesIn, hello } from "./session-rig.ts";
 
 const test = suite("IPC sockets");
@@ -56,7 +56,7 @@ test("creates the socket and token for their owner only, and removes the socket 
 });
 
 test("replaces a killed process's stale socket but not a live one", async () => {
-  const directory = makeDirectory();
+  const directory = createDirectory();
   const script = `require("net").createServer(() => {}).listen(process.argv[1], () => console.log("up"))`;
   const child = spawn(process.execPath, ["-e", script, socketIn(directory)], { stdio: ["ignore", "pipe", "inherit"] });
   await once(child.stdout, "data");
@@ -71,11 +71,11 @@ test("replaces a killed process's stale socket but not a live one", async () => 
 });
 
 test("replaces a stale socket even if the event loop stalls during the probe", async () => {
-  const directory = makeDirectory();
+  const directory = createDirectory();
   const script = `require("net").createServer().listen(process.argv[1], () => process.kill(process.pid, "SIGKILL"))`;
   await once(spawn(process.execPath, ["-e", script, socketIn(directory)]), "exit");
   let aheadMs = 0;
-  const standing: Clock = {
+  const stalledClock: Clock = {
     nowMs: () => clock.nowMs(),
     monotonicMs: () => clock.monotonicMs() + aheadMs,
     wakeAfter: (delayMs, wake) => {
@@ -86,7 +86,7 @@ test("replaces a stale socket even if the event loop stalls during the probe", a
       return () => undefined;
     },
   };
-  const rig = await serve(echo, { clock: standing }, directory);
+  const rig = await serve(echo, { clock: stalledClock }, directory);
   is(await (await rig.connect()).call("echo", 1), 1);
   await rig.stop();
 });
@@ -100,7 +100,7 @@ test("both sides reject a file, directory or symlink at the socket path, and lea
     (path: string) => symlinkSync("nowhere", path),
     (path: string) => symlinkSync(socketIn(elsewhere.directory), path),
   ]) {
-    const directory = makeDirectory();
+    const directory = createDirectory();
     put(socketIn(directory));
     const before = lstatSync(socketIn(directory));
     is(await codeOf(serve(echo, {}, directory)), "KRON_IPC_ENDPOINT");
@@ -112,7 +112,7 @@ test("both sides reject a file, directory or symlink at the socket path, and lea
 });
 
 test("falls back to a loopback port when the path is too long for a Unix socket", async () => {
-  const parent = makeDirectory();
+  const parent = createDirectory();
   const directory = join(parent, "é".repeat(40));
   mkdirSync(directory, { mode: 0o700 });
   const rig = await serve(echo, {}, directory);
@@ -133,7 +133,7 @@ test("falls back to a loopback port when the path is too long for a Unix socket"
 });
 
 test("rejects a handshake relayed from another port", async () => {
-  const parent = makeDirectory();
+  const parent = createDirectory();
   const directory = join(parent, "x".repeat(100));
   mkdirSync(directory, { mode: 0o700 });
   const rig = await serve(echo, {}, directory);
@@ -148,10 +148,10 @@ test("rejects a handshake relayed from another port", async () => {
   relay.listen(0, "127.0.0.1");
   await once(relay, "listening");
   const path = join(directory, "kron.port");
-  const truth = readFileSync(path);
+  const original = readFileSync(path);
   writeFileSync(path, JSON.stringify({ port: (relay.address() as { port: number }).port, pid: 1 }));
   is(await codeOf(dial(directory)), "KRON_IPC_FOREIGN");
-  writeFileSync(path, truth);
+  writeFileSync(path, original);
   is(await (await rig.connect()).call("echo", 1), 1);
   relay.close();
   await rig.stop();
@@ -162,7 +162,7 @@ test("both sides reject a token file with the wrong mode, owner, size or type", 
   const rig = await serve(echo);
   const path = join(rig.directory, "kron.token");
   const good = readFileSync(path);
-  const spoil: readonly (() => void)[] = [
+  const corruptions: readonly (() => void)[] = [
     () => chmodSync(path, 0o644),
     () => chmodSync(path, 0o640),
     () => writeFileSync(path, good.subarray(1)),
@@ -176,7 +176,7 @@ test("both sides reject a token file with the wrong mode, owner, size or type", 
       mkdirSync(path, { mode: 0o700 });
     },
   ];
-  for (const change of spoil) {
+  for (const change of corruptions) {
     change();
     is(await codeOf(dial(rig.directory)), "KRON_TOKEN_INVALID");
     is(await codeOf(serve(echo, {}, rig.directory)), "KRON_TOKEN_INVALID");
@@ -208,7 +208,7 @@ test("rejects a directory that's accessible to others, a symlink, or missing", a
 });
 
 test("rejects another user's directory and names the user to run as", () => {
-  const directory = makeDirectory();
+  const directory = createDirectory();
   const { uid } = lstatSync(directory);
   throws(
     () => isPrivateDirectory(directory, uid + 1),
@@ -216,13 +216,13 @@ test("rejects another user's directory and names the user to run as", () => {
   );
 });
 
-/** Replaces the rig's server with one that passes each connection to `answer`. Returns a cleanup function. */
-async function impostor(rig: Rig, answer: (socket: Socket) => void): Promise<() => void> {
+/** Replaces the rig's server with one that passes each connection to `onConnection`. Returns a cleanup function. */
+async function impostor(rig: Rig, onConnection: (socket: Socket) => void): Promise<() => void> {
   await rig.server.close();
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
     sockets.add(socket.on("error", () => undefined));
-    answer(socket);
+    onConnection(socket);
   });
   server.listen(socketIn(rig.directory));
   await once(server, "listening");
@@ -236,34 +236,34 @@ async function impostor(rig: Rig, answer: (socket: Socket) => void): Promise<() 
 test("rejects a server that doesn't know the token, without sending it a proof", async () => {
   const other = await serve(echo);
   const rig = await serve(echo);
-  const heard: Buffer[] = [];
+  const received: Buffer[] = [];
   const stop = await impostor(rig, (socket) => {
-    socket.on("data", (bytes) => heard.push(bytes));
+    socket.on("data", (bytes) => received.push(bytes));
     const upstream = connect(socketIn(other.directory)).on("error", () => undefined);
     socket.pipe(upstream).pipe(socket);
   });
   is(await codeOf(dial(rig.directory)), "KRON_UNAUTHORIZED");
-  const frames = framesIn(Buffer.concat(heard));
+  const frames = framesIn(Buffer.concat(received));
   is(frames[0]?.kind, FRAME_KIND.hello);
   ok(
     frames.slice(1).every(({ kind }) => kind === FRAME_KIND.error),
     "no proof was sent",
   );
-  ok(!Buffer.concat(heard).includes(readFileSync(join(rig.directory, "kron.token"))));
+  ok(!Buffer.concat(received).includes(readFileSync(join(rig.directory, "kron.token"))));
   stop();
   await other.stop();
 });
 
 test("a client doesn't hang on a foreign server that sends garbage, disconnects or never responds", async () => {
   const rig = await serve(echo);
-  let answer: (socket: Socket) => void = (socket) => socket.write("HTTP/1.1 400 Bad Request\r\n\r\n");
-  const stop = await impostor(rig, (socket) => answer(socket.resume()));
+  let onConnection: (socket: Socket) => void = (socket) => socket.write("HTTP/1.1 400 Bad Request\r\n\r\n");
+  const stop = await impostor(rig, (socket) => onConnection(socket.resume()));
   is(await codeOf(dial(rig.directory)), "KRON_IPC_PROTOCOL");
-  answer = (socket) => socket.end();
+  onConnection = (socket) => socket.end();
   is(await codeOf(dial(rig.directory)), "KRON_UNREACHABLE");
-  answer = (socket) => socket.destroy();
+  onConnection = (socket) => socket.destroy();
   is(await codeOf(dial(rig.directory)), "KRON_UNREACHABLE");
-  answer = () => undefined;
+  onConnection = () => undefined;
   is(await codeOf(dial(rig.directory, { deadlineMs: 50 })), "KRON_UNREACHABLE");
   stop();
 });
@@ -283,38 +283,38 @@ test("a client that half-closes mid-frame doesn't affect other clients", async (
 });
 
 test("limits the number and lifetime of unauthenticated connections", async () => {
-  const rig = await serve(echo, { limits: { unauthenticatedMax: 8, helloMs: 300 } });
+  const rig = await serve(echo, { limits: { maxUnauthenticated: 8, handshakeTimeoutMs: 300 } });
   const good = await rig.connect();
-  let most = 0;
-  const crowd = (count: number): Socket[] =>
+  let peak = 0;
+  const openSockets = (count: number): Socket[] =>
     Array.from({ length: count }, () => connect(socketIn(rig.directory)).on("error", () => undefined));
   for (let batch = 0; batch < 50; batch += 1) {
-    const sockets = crowd(40);
+    const sockets = openSockets(40);
     if (batch % 2 === 0) for (const socket of sockets) socket.write("K");
     is(await good.call("echo", batch), batch);
-    most = Math.max(most, rig.server.connectionCount);
+    peak = Math.max(peak, rig.server.connectionCount);
     for (const socket of sockets) socket.destroy();
   }
-  const calm = async (): Promise<void> => {
+  const waitForDrain = async (): Promise<void> => {
     while (rig.server.connectionCount > 1) await good.call("echo", 0);
   };
-  await calm();
-  const told = crowd(12).map(async (socket) => {
+  await waitForDrain();
+  const errorCodes = openSockets(12).map(async (socket) => {
     const chunks: Buffer[] = [];
     socket.on("data", (bytes) => chunks.push(bytes));
     await new Promise((resolve) => socket.once("close", resolve));
     return framesIn(Buffer.concat(chunks)).map(({ body }) => body[0]);
   });
-  const codes = (await Promise.all(told)).flat().sort();
+  const codes = (await Promise.all(errorCodes)).flat().sort();
   equal(codes, Array(8).fill("KRON_IPC_PROTOCOL"), "four are evicted, and the others time out");
-  await calm();
-  ok(most <= 9, `${most} concurrent connections`);
+  await waitForDrain();
+  ok(peak <= 9, `${peak} concurrent connections`);
   is(await (await rig.connect()).call("echo", "there is room again"), "there is room again");
   await rig.stop();
 });
 
 test("a client suspended during the handshake gets KRON_UNREACHABLE", async () => {
-  const rig = await serve(echo, { limits: { helloMs: 50 } });
+  const rig = await serve(echo, { limits: { handshakeTimeoutMs: 50 } });
   const behind = join(rig.directory, "behind.sock");
   renameSync(socketIn(rig.directory), behind);
   // Discard everything the client sends.
@@ -326,7 +326,7 @@ test("a client suspended during the handshake gets KRON_UNREACHABLE", async () =
 });
 
 test("rejects clients beyond the connection limit", async () => {
-  const rig = await serve(echo, { limits: { connectionsMax: 2 } });
+  const rig = await serve(echo, { limits: { maxConnections: 2 } });
   const first = await rig.connect();
   await rig.connect();
   is(await codeOf(dial(rig.directory)), "KRON_IPC_OVERLOADED");
@@ -402,7 +402,7 @@ test("stops reading from a client that sends 100,000 requests without reading th
 });
 
 test("suggests starting the app when nothing is listening", async () => {
-  const error = (await rejection(dial(makeDirectory()))) as KronError;
+  const error = (await rejection(dial(createDirectory()))) as KronError;
   is(error.code, "KRON_UNREACHABLE");
   ok(error.hint?.includes("Start your app"));
 });

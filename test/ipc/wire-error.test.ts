@@ -1,7 +1,7 @@
 /** Error serialization: which fields survive, which are dropped, and how unknown errors are handled. */
 
 import { equal, is, ok } from "uvu/assert";
-import { errorBody, readError, toKronError } from "../../src/ipc/protocol.ts";
+import { errorBody, parseErrorFrame, toKronError } from "../../src/ipc/protocol.ts";
 import { packCopy, unpackValue } from "../../src/journal/format/codec.ts";
 import { AssertionError } from "../../src/primitives/assert.ts";
 import { isKronError, KronError } from "../../src/primitives/errors.ts";
@@ -10,58 +10,58 @@ import { suite } from "../support/suite.ts";
 const test = suite("IPC errors");
 
 /** Round-trips `error` through the wire format. */
-function across(error: KronError): KronError {
+function roundTrip(error: KronError): KronError {
   const bytes = packCopy(errorBody(error));
-  return readError(unpackValue(bytes, 0, bytes.length) as readonly unknown[]);
+  return parseErrorFrame(unpackValue(bytes, 0, bytes.length) as readonly unknown[]);
 }
 
 test("preserves code, message, hint and details, including their absence", () => {
-  const full = across(new KronError("KRON_CONFLICT", "No", { hint: "Ask again", details: { at: 1, list: ["a"] } }));
+  const full = roundTrip(new KronError("KRON_CONFLICT", "No", { hint: "Ask again", details: { at: 1, list: ["a"] } }));
   equal(
     [full.code, full.message, full.hint, full.details],
     ["KRON_CONFLICT", "No", "Ask again", { at: 1, list: ["a"] }],
   );
-  const bare = across(new KronError("KRON_CONFLICT", "No"));
+  const bare = roundTrip(new KronError("KRON_CONFLICT", "No"));
   equal([bare.hint, bare.details], [undefined, undefined]);
   ok(isKronError(bare));
 });
 
 test("drops unserializable or oversized details, truncates long messages and replaces lone surrogates", () => {
-  const odd = across(new KronError("KRON_CONFLICT", "No", { details: { map: new Map([[1, 2]]) } }));
+  const odd = roundTrip(new KronError("KRON_CONFLICT", "No", { details: { map: new Map([[1, 2]]) } }));
   is(odd.details, undefined);
-  is(across(new KronError("KRON_CONFLICT", "No", { details: { x: "x".repeat(20_000) } })).details, undefined);
-  const long = across(new KronError("KRON_CONFLICT", "x".repeat(10_000), { hint: "\ud800!" }));
+  is(roundTrip(new KronError("KRON_CONFLICT", "No", { details: { x: "x".repeat(20_000) } })).details, undefined);
+  const long = roundTrip(new KronError("KRON_CONFLICT", "x".repeat(10_000), { hint: "\ud800!" }));
   is(long.message.length, 4_097);
   is(long.hint, "\ufffd!");
 });
 
 test("maps an unknown code to KRON_INTERNAL and preserves it in the details", () => {
-  const later = readError(["KRON_OF_TOMORROW", "Something", null, { a: 1 }]);
+  const later = parseErrorFrame(["KRON_OF_TOMORROW", "Something", null, { a: 1 }]);
   equal([later.code, later.details], ["KRON_INTERNAL", { a: 1, code: "KRON_OF_TOMORROW" }]);
-  is(readError(["toString", "x", null, null]).code, "KRON_INTERNAL");
+  is(parseErrorFrame(["toString", "x", null, null]).code, "KRON_INTERNAL");
 });
 
 test("a malformed error tuple is a protocol violation", () => {
   for (const body of [[], ["KRON_CONFLICT"], [1, "x", null, null], ["K", 1, null, null], ["K", "x", 1, null]]) {
     try {
-      readError(body);
+      parseErrorFrame(body);
       ok(false, JSON.stringify(body));
     } catch (error) {
       ok(isKronError(error, "KRON_IPC_PROTOCOL"), JSON.stringify(body));
     }
   }
-  is(readError(["KRON_CONFLICT", "x", null, [1]]).details, undefined, "details that aren't a map are ignored");
+  is(parseErrorFrame(["KRON_CONFLICT", "x", null, [1]]).details, undefined, "details that aren't a map are ignored");
 });
 
 test("converts any thrown value to a KronError, and rethrows failed assertions as uncaught", async () => {
   is(toKronError(new TypeError("oops")).message, "oops");
   is(toKronError("text").message, "text");
-  const mute = toKronError({
+  const unreadable = toKronError({
     toString() {
       throw new Error("no");
     },
   });
-  is(mute.message, "The thrown value could not be read");
+  is(unreadable.message, "The thrown value could not be read");
   const own = new KronError("KRON_CONFLICT", "No");
   is(toKronError(own), own);
   const uncaught = new Promise((resolve) => process.once("uncaughtException", resolve));

@@ -1,13 +1,13 @@
 import * as assert from "uvu/assert";
-import { bytesToRead, countedDisk, readJournal } from "../../src/journal/reader.ts";
+import { bytesToRead, readJournal, withReadProgress } from "../../src/journal/reader.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { directory } from "./harness.ts";
-import { baseAt, longDisk, sealedFirsts } from "./long-journal.ts";
+import { baseAt, longDisk, sealedFirstIndexes } from "./long-journal.ts";
 
 const test = suite("counted disk");
 
-function counting() {
+function createCounter() {
   let bytes = 0;
   const add = (count: number, unit: string): void => {
     assert.is(unit, "bytes");
@@ -18,21 +18,26 @@ function counting() {
 
 test("reports every byte read, and the total is close to the estimate", async () => {
   const disk = await longDisk(40);
-  for (const index of [0, Number(sealedFirsts(disk).at(-1)), 39, 40]) {
-    const { progress, counted } = counting();
-    const foreseen = bytesToRead(directory, disk, index + 1);
-    readJournal(directory, countedDisk(disk, progress), () => undefined, index === 0 ? {} : { base: baseAt(index) });
+  for (const index of [0, Number(sealedFirstIndexes(disk).at(-1)), 39, 40]) {
+    const { progress, counted } = createCounter();
+    const estimated = bytesToRead(directory, disk, index + 1);
+    readJournal(
+      directory,
+      withReadProgress(disk, progress),
+      () => undefined,
+      index === 0 ? {} : { base: baseAt(index) },
+    );
     // Recovery first reads a few extra pages to inspect the directory.
-    assert.ok(counted() >= foreseen, `${counted()} of ${foreseen}`);
-    assert.ok(counted() < foreseen + 64 * 1024, `${counted()} of ${foreseen}`);
+    assert.ok(counted() >= estimated, `${counted()} of ${estimated}`);
+    assert.ok(counted() < estimated + 64 * 1024, `${counted()} of ${estimated}`);
   }
 });
 
 test("estimates zero bytes for an empty directory", () => {
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   assert.is(bytesToRead(directory, disk, 1), 0);
-  assert.is(Reflect.get(countedDisk(disk, counting().progress), "somethingElse"), undefined);
+  assert.is(Reflect.get(withReadProgress(disk, createCounter().progress), "somethingElse"), undefined);
 });
 
 test.run();

@@ -7,7 +7,7 @@ import { equal, is, ok } from "uvu/assert";
 import { casesOf } from "../support/seeded.ts";
 import { type CrashChoice, type SectorFate, SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
-import { commit, directory, entryOf, looseEntry, numbersOf, open, smallLimits, turns } from "./harness.ts";
+import { commit, directory, entryOf, numbersOf, open, rawEntry, smallLimits, turns } from "./harness.ts";
 import { range } from "./long-journal.ts";
 
 const test = suite("journal crash");
@@ -15,8 +15,8 @@ const active = `${directory}/kron.aof`;
 
 /** Recovers from the crashed disk and checks the result against the number of entries acknowledged and proposed. */
 function checkAfter(disk: SimDisk, acknowledged: number, proposed: number, what: string): void {
-  const again = open(disk);
-  const found = numbersOf(again.replayed);
+  const reopened = open(disk);
+  const found = numbersOf(reopened.replayed);
   ok(found.length >= acknowledged, `${what}: ${found.length} of ${acknowledged} acknowledged`);
   ok(found.length <= proposed, `${what}: ${found.length} of ${proposed} proposed`);
   equal(
@@ -37,7 +37,7 @@ function* subsets(count: number, lost: SectorFate): Generator<SectorFate[]> {
 async function makeUnsynced(isSameSegment = true): Promise<SimDisk> {
   const disk = new SimDisk();
   // The segment size decides whether the unsynced batch shares a segment with the acknowledged entries.
-  const opened = open(disk, { limits: { ...smallLimits, segmentBytesMin: isSameSegment ? 16_384 : 4096 } });
+  const opened = open(disk, { limits: { ...smallLimits, minSegmentBytes: isSameSegment ? 16_384 : 4096 } });
   await commit(opened, entryOf(1), entryOf(2, 700));
   await commit(opened, entryOf(3));
   await commit(opened, entryOf(4, 30));
@@ -71,9 +71,9 @@ for (const [lost, isSameSegment] of [
     const sectors = disk.dirtySectors(active);
     ok(sectors.length >= 6 && sectors.length <= 9, `${sectors.length} sectors`);
     for (const fates of casesOf(subsets(sectors.length, lost))) {
-      for (const sidecar of ["new", lost] as const) {
+      for (const markerFate of ["new", lost] as const) {
         const choice: CrashChoice = {
-          sector: (path, sector) => (path === active ? (fates[sectors.indexOf(sector)] ?? "new") : sidecar),
+          sector: (path, sector) => (path === active ? (fates[sectors.indexOf(sector)] ?? "new") : markerFate),
           size: () => "new",
           names: (count) => count,
         };
@@ -101,16 +101,16 @@ test("saves a torn tail to a file, reports it, and continues after the last good
     names: (count) => count,
   });
   const before = after.contents(active);
-  const again = open(after);
-  const notice = again.notices[0];
+  const reopened = open(after);
+  const notice = reopened.notices[0];
   is(notice?.kind, "torn-tail-cut");
   if (notice?.kind !== "torn-tail-cut") return;
   is(notice.firstIndex, 5);
   const saved = after.contents(notice.savedAs ?? "");
   is(saved.length, notice.bytes);
   ok(saved.equals(before.subarray(notice.offset, notice.offset + notice.bytes)));
-  await commit(again, entryOf(5), entryOf(6));
-  await again.journal.close();
+  await commit(reopened, entryOf(5), entryOf(6));
+  await reopened.journal.close();
   equal(numbersOf(open(after.copy()).replayed), [1, 2, 3, 4, 5, 6]);
 });
 
@@ -162,10 +162,10 @@ test("survives a crash at any disk call during recovery", async () => {
       size: () => "new",
       names: (count) => count,
     };
-    const whole = disk.crash(choice);
-    open(whole);
-    const callsMax = whole.calls;
-    for (const call of casesOf(range(1, callsMax))) {
+    const baseline = disk.crash(choice);
+    open(baseline);
+    const maxCalls = baseline.calls;
+    for (const call of casesOf(range(1, maxCalls))) {
       const after = disk.crash(choice);
       after.failIf = () => (after.calls >= call ? "EIO" : undefined);
       try {
@@ -199,8 +199,8 @@ test("doesn't mistake a frame inside a payload for proof that entries were synce
     const header = { ...emptyHeader(), kind: FRAME_KIND.entry, seq: 2 ** 41, durable: 2 ** 40 };
     writeFrame(fake, at * 49, header, new Uint8Array(1));
   }
-  const ballast = Buffer.alloc(600);
-  opened.journal.propose(looseEntry(1_750_000_000_000, [1, 3, ballast], [1, 3, fake], [1, 3, ballast]));
+  const padding = Buffer.alloc(600);
+  opened.journal.propose(rawEntry(1_750_000_000_000, [1, 3, padding], [1, 3, fake], [1, 3, padding]));
   await turns(3);
   const first = disk.dirtySectors(active)[0];
   const after = disk.crash({

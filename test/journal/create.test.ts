@@ -53,7 +53,7 @@ test("createJournal() rejects existing journal files, an invalid UUID, and an in
   const names = ["kron.aof", "kron.aof.0000000000000007", "kron.aof.next", "kron.aof.torn-1", "kron.sync"];
   for (const name of names) {
     const disk = new SimDisk();
-    disk.makeDirectory(directory);
+    disk.createDirectory(directory);
     disk.put(`${directory}/${name}`, new Uint8Array(10));
     let released = 0;
     const lock = () => ({ release: () => void released++ });
@@ -65,7 +65,7 @@ test("createJournal() rejects existing journal files, an invalid UUID, and an in
     is(disk.contents(`${directory}/${name}`).length, 10);
   }
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   disk.put(`${directory}/kron.snapshot`, new Uint8Array(10));
   throws(() => createJournal(directory, disk, { uuid: new Uint8Array(3), firstIndex: 42, acquireLock }));
   for (const firstIndex of [0, -1, 1.5]) {
@@ -75,26 +75,26 @@ test("createJournal() rejects existing journal files, an invalid UUID, and an in
 });
 
 test("createJournal() either completes or can be retried after any disk error or power loss", () => {
-  const whole = new SimDisk();
-  createJournal(directory, whole, { uuid, firstIndex: 42, acquireLock });
+  const baseline = new SimDisk();
+  createJournal(directory, baseline, { uuid, firstIndex: 42, acquireLock });
   for (const code of ["EIO", "ENOSPC"]) {
-    for (let call = 1; call <= whole.calls; call += 1) {
+    for (let call = 1; call <= baseline.calls; call += 1) {
       const disk = new SimDisk();
       disk.failAt = { call, code };
-      const what = `call ${call} (${whole.trace[call - 1]}) with ${code}`;
-      let isMade = false;
+      const what = `call ${call} (${baseline.trace[call - 1]}) with ${code}`;
+      let isCreated = false;
       try {
         createJournal(directory, disk, { uuid, firstIndex: 42, acquireLock });
-        isMade = true;
+        isCreated = true;
       } catch (error) {
         ok(isKronError(error, code === "EIO" ? "KRON_DIR_UNUSABLE" : "KRON_DISK_FULL"), what);
-        if (whole.trace[call - 1] !== "close") is(disk.openCount, 0, what);
+        if (baseline.trace[call - 1] !== "close") is(disk.openCount, 0, what);
         equal(disk.paths(), [], what);
       }
       for (const fate of ["old", "garbage", "new"] as const) {
         for (const names of [0, 1, 2, 9]) {
           const after = disk.crash({ sector: () => fate, size: () => "new", names: (all) => Math.min(all, names) });
-          if (!isMade && !after.exists(`${directory}/kron.sync`)) {
+          if (!isCreated && !after.exists(`${directory}/kron.sync`)) {
             createJournal(directory, after, { uuid, firstIndex: 42, acquireLock });
           }
           is(open(after, {}, base).journal.firstIndex, 42, what);

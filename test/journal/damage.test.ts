@@ -17,9 +17,9 @@ const random = new Seeded(seedFromEnvironment());
 console.log(`seed ${random.seed}`);
 
 /** Returns the disk as a killed process would leave it: three segments, written in batches of one, two, and three entries. */
-async function makeJournal(): Promise<{ disk: SimDisk; numbers: number[] }> {
+async function createJournal(): Promise<{ disk: SimDisk; numbers: number[] }> {
   const disk = new SimDisk();
-  const opened = open(disk, { limits: { segmentBytesMin: 4096, segmentBytesMax: 4096, segmentBytesLeast: 1024 } });
+  const opened = open(disk, { limits: { minSegmentBytes: 4096, maxSegmentBytes: 4096, lowSpaceSegmentBytes: 1024 } });
   const numbers: number[] = [];
   let next = 1;
   for (let round = 0; round < 10; round += 1) {
@@ -42,11 +42,11 @@ function tryOpen(disk: SimDisk): { code: string | undefined; numbers: unknown[] 
   }
 }
 
-const refusals = ["KRON_JOURNAL_CORRUPT", "KRON_DATA_VERSION"];
+const expectedCodes = ["KRON_JOURNAL_CORRUPT", "KRON_DATA_VERSION"];
 const files = (disk: SimDisk): string[] => disk.paths().filter((path) => !path.endsWith(".next"));
 
 /** Returns the offsets to damage: every byte that differs from a neighbor, and every eighth of the rest. */
-function placesIn(bytes: Buffer): readonly number[] {
+function offsetsToDamage(bytes: Buffer): readonly number[] {
   const first = random.int(0, 7);
   const places = [...bytes.keys()].filter(
     (at) => at % 8 === first || bytes[at] !== bytes[at - 1] || bytes[at] !== bytes[at + 1],
@@ -67,7 +67,7 @@ function check(
   damaged.put(path, change(Buffer.from(before)));
   const { code, numbers: found } = tryOpen(damaged);
   if (code !== undefined) {
-    ok(refusals.includes(code), `${what}: ${code}`);
+    ok(expectedCodes.includes(code), `${what}: ${code}`);
     return true;
   }
   equal(found, numbers, what);
@@ -75,32 +75,32 @@ function check(
 }
 
 test("open() replays every entry of an undamaged journal", async () => {
-  const { disk, numbers } = await makeJournal();
+  const { disk, numbers } = await createJournal();
   is(files(disk).length, 4, files(disk).join());
   equal(tryOpen(disk.copy()), { code: undefined, numbers });
 });
 
 for (const flip of [0x01, 0x80, 0xff]) {
   test(`open() never silently loses entries when any byte is XORed with ${flip}`, async () => {
-    const { disk, numbers } = await makeJournal();
-    let refused = 0;
+    const { disk, numbers } = await createJournal();
+    let rejectedCount = 0;
     for (const path of files(disk)) {
-      for (const at of placesIn(disk.contents(path))) {
-        const was = check(disk, path, numbers, `${path}:${at}`, (bytes) => {
+      for (const at of offsetsToDamage(disk.contents(path))) {
+        const wasRejected = check(disk, path, numbers, `${path}:${at}`, (bytes) => {
           bytes[at] = (bytes[at] ?? 0) ^ flip;
           return bytes;
         });
-        if (was) refused += 1;
+        if (wasRejected) rejectedCount += 1;
       }
     }
     // Flips inside frames must be rejected, while flips in padding are harmless.
-    ok(refused > roundsOf(20 * 40), `${refused} refused`);
+    ok(rejectedCount > roundsOf(20 * 40), `${rejectedCount} refused`);
   });
 }
 
 for (const fill of [0x00, 0xff]) {
   test(`open() never silently loses entries when any sector is filled with ${fill}`, async () => {
-    const { disk, numbers } = await makeJournal();
+    const { disk, numbers } = await createJournal();
     for (const path of files(disk)) {
       const { length } = disk.contents(path);
       for (let at = 0; at < length; at += simSectorBytes) {
@@ -111,15 +111,15 @@ for (const fill of [0x00, 0xff]) {
 }
 
 test("open() never silently loses entries when any file is truncated at any offset", async () => {
-  const { disk, numbers } = await makeJournal();
+  const { disk, numbers } = await createJournal();
   for (const path of files(disk)) {
-    for (const at of placesIn(disk.contents(path)))
+    for (const at of offsetsToDamage(disk.contents(path)))
       check(disk, path, numbers, `${path} truncated at ${at}`, (bytes) => bytes.subarray(0, at));
   }
 });
 
 test("open() rejects a missing segment but tolerates a missing sync marker", async () => {
-  const { disk, numbers } = await makeJournal();
+  const { disk, numbers } = await createJournal();
   for (const path of files(disk)) {
     const damaged = disk.copy();
     damaged.drop(path);
@@ -130,18 +130,18 @@ test("open() rejects a missing segment but tolerates a missing sync marker", asy
 });
 
 test("open() rejects files overwritten by another segment or copied from another journal", async () => {
-  const { disk } = await makeJournal();
+  const { disk } = await createJournal();
   const other = new SimDisk();
   const opened = open(other, { random: { bytes: (count) => new Uint8Array(count).fill(7) } });
   for (let number = 1; number < 40; number += 1) await commit(opened, entryOf(number, 20 * (number % 4)));
   const segments = files(disk).filter((path) => path.includes(".aof"));
-  for (const one of segments) {
+  for (const target of segments) {
     for (const source of [disk, other]) {
       for (const from of segments) {
-        if ((source === disk && from === one) || !source.exists(from)) continue;
+        if ((source === disk && from === target) || !source.exists(from)) continue;
         const damaged = disk.copy();
-        damaged.put(one, source.contents(from));
-        is(tryOpen(damaged).code, "KRON_JOURNAL_CORRUPT", `${from} over ${one}`);
+        damaged.put(target, source.contents(from));
+        is(tryOpen(damaged).code, "KRON_JOURNAL_CORRUPT", `${from} over ${target}`);
       }
     }
   }
@@ -151,7 +151,7 @@ test("open() rejects files overwritten by another segment or copied from another
 });
 
 test("a corruption error reports the location, the affected entries, and how to repair it", async () => {
-  const { disk, numbers } = await makeJournal();
+  const { disk, numbers } = await createJournal();
   const sealed = files(disk).filter((path) => /[0-9a-f]{16}$/.test(path))[0] ?? "";
   const damaged = disk.copy();
   damaged.put(sealed, disk.contents(sealed).fill(0xff, 1024, 1025));

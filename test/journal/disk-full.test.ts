@@ -1,7 +1,7 @@
 /** Tests what the journal reports when the disk is full, and how often it retries. */
 
 import { equal, is } from "uvu/assert";
-import { writeRefusal } from "../../src/journal/format/errors.ts";
+import { writeFailedError } from "../../src/journal/format/errors.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
@@ -29,34 +29,34 @@ test("retries preparing the next segment once per second and reports the failure
 test("reports a full disk once, and again only after a write has succeeded", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
-  const refusals = (): number => opened.notices.filter(({ kind }) => kind === "write-refused").length;
-  const refuse = async (number: number): Promise<void> => {
+  const rejectionCount = (): number => opened.notices.filter(({ kind }) => kind === "write-refused").length;
+  const proposeRejected = async (number: number): Promise<void> => {
     opened.clock.advance(100);
     opened.journal.propose(entryOf(number));
     await turns();
   };
   disk.failIf = (call, path) => (call === "write" && path === `${directory}/kron.aof` ? "ENOSPC" : undefined);
-  await refuse(1);
-  await refuse(2);
-  equal([opened.sink.refusedEntries.length, refusals()], [2, 1]);
+  await proposeRejected(1);
+  await proposeRejected(2);
+  equal([opened.sink.rejectedEntries.length, rejectionCount()], [2, 1]);
   disk.failIf = undefined;
   opened.clock.advance(100);
   await commit(opened, entryOf(3));
   disk.failIf = (call, path) => (call === "write" && path === `${directory}/kron.aof` ? "ENOSPC" : undefined);
-  await refuse(4);
-  is(refusals(), 2);
+  await proposeRejected(4);
+  is(rejectionCount(), 2);
 });
 
 test("distinguishes a full disk from other write errors and passes a KronError through", () => {
-  const refusal = (code: string): string => writeRefusal("a write", Object.assign(new Error(code), { code })).code;
-  equal(["ENOSPC", "EDQUOT", "EIO", "EROFS"].map(refusal), [
+  const codeFor = (code: string): string => writeFailedError("a write", Object.assign(new Error(code), { code })).code;
+  equal(["ENOSPC", "EDQUOT", "EIO", "EROFS"].map(codeFor), [
     "KRON_DISK_FULL",
     "KRON_DISK_FULL",
     "KRON_WRITE_REFUSED",
     "KRON_WRITE_REFUSED",
   ]);
   const lost = new KronError("KRON_DIR_LOST", "gone");
-  is(writeRefusal("a write", lost), lost);
+  is(writeFailedError("a write", lost), lost);
 });
 
 test.run();

@@ -1,16 +1,25 @@
 /** Tests which segments `dropBefore` removes, and that a fault partway through loses nothing. */
 
 import { equal, is, ok } from "uvu/assert";
-import { type Dropped, SealedSegments } from "../../src/journal/segments.ts";
+import { type DropResult, SealedSegments } from "../../src/journal/segments.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { type CrashChoice, SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
-import { commit, directory, numbersOf, type Opened, open, turns } from "./harness.ts";
-import { baseAt, longDisk, longEntry, openLong, range, sealedFirsts, sealedPaths, tinyLimits } from "./long-journal.ts";
+import { commit, directory, numbersOf, open, type TestJournal, turns } from "./harness.ts";
+import {
+  baseAt,
+  longDisk,
+  longEntry,
+  openLong,
+  range,
+  sealedFirstIndexes,
+  sealedPaths,
+  tinyLimits,
+} from "./long-journal.ts";
 
 const test = suite("journal drop");
 const active = `${directory}/kron.aof`;
-const sidecar = `${directory}/kron.sync`;
+const syncMarker = `${directory}/kron.sync`;
 const count = 24;
 
 /** Resolves to the error code that `operation` rejects with, or undefined if it succeeds. */
@@ -25,12 +34,12 @@ async function codeOf(operation: Promise<unknown>): Promise<string | undefined> 
 }
 
 /** Advances the clock on each event loop iteration, so that idle timers fire, until `promise` settles. */
-async function settle<T>(opened: Opened, promise: Promise<T>): Promise<T> {
+async function settle<T>(opened: TestJournal, promise: Promise<T>): Promise<T> {
   let isSettled = false;
-  const note = (): void => {
+  const markSettled = (): void => {
     isSettled = true;
   };
-  promise.then(note, note);
+  promise.then(markSettled, markSettled);
   for (let turn = 0; turn < 200 && !isSettled; turn += 1) {
     await turns(1);
     opened.clock.advance(50);
@@ -43,23 +52,26 @@ test("dropBefore() removes segments that contain only older entries and returns 
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   const { journal } = opened;
-  const firsts = sealedFirsts(disk);
+  const firstIndexes = sealedFirstIndexes(disk);
   const bytes = journal.bytes;
-  is(journal.segmentCount, firsts.length + 1);
+  is(journal.segmentCount, firstIndexes.length + 1);
   is(
     bytes,
     [...sealedPaths(disk), active].reduce((sum, path) => sum + disk.contents(path).length, 0),
   );
-  equal(await journal.dropBefore(firsts[1] ?? 0), { segments: 1, bytes: 3584 });
-  equal(sealedFirsts(disk), firsts.slice(1));
-  equal([journal.firstIndex, journal.segmentCount, journal.bytes], [firsts[1], firsts.length, bytes - 3584]);
+  equal(await journal.dropBefore(firstIndexes[1] ?? 0), { segments: 1, bytes: 3584 });
+  equal(sealedFirstIndexes(disk), firstIndexes.slice(1));
+  equal(
+    [journal.firstIndex, journal.segmentCount, journal.bytes],
+    [firstIndexes[1], firstIndexes.length, bytes - 3584],
+  );
   const calls = disk.calls;
-  equal(await journal.dropBefore((firsts[2] ?? 0) - 1), { segments: 0, bytes: 0 });
+  equal(await journal.dropBefore((firstIndexes[2] ?? 0) - 1), { segments: 0, bytes: 0 });
   equal(await journal.dropBefore(0), { segments: 0, bytes: 0 });
   is(disk.calls, calls, "a no-op makes no disk calls");
-  equal(await journal.dropBefore((firsts[3] ?? 0) + 1), { segments: 2, bytes: 7168 });
-  equal(await journal.dropBefore(1e9), { segments: firsts.length - 3, bytes: 3584 * (firsts.length - 3) });
-  equal(sealedFirsts(disk), []);
+  equal(await journal.dropBefore((firstIndexes[3] ?? 0) + 1), { segments: 2, bytes: 7168 });
+  equal(await journal.dropBefore(1e9), { segments: firstIndexes.length - 3, bytes: 3584 * (firstIndexes.length - 3) });
+  equal(sealedFirstIndexes(disk), []);
   await commit(opened, longEntry(count + 1));
   await journal.close();
   const { replayed } = open(disk, {}, baseAt(count));
@@ -74,12 +86,12 @@ test("dropBefore() retains the newest sealed segment while the active segment is
   disk.put(active, Buffer.concat([torn.subarray(0, Math.ceil(end / 512) * 512), Buffer.alloc(512, 3)]));
   const opened = open(disk, { limits: tinyLimits });
   is(opened.notices[0]?.kind, "torn-tail-cut");
-  const firsts = sealedFirsts(disk);
+  const firstIndexes = sealedFirstIndexes(disk);
   await opened.journal.dropBefore(count + 1);
-  equal(sealedFirsts(disk), firsts.slice(-1));
+  equal(sealedFirstIndexes(disk), firstIndexes.slice(-1));
   await commit(opened, longEntry(count + 1));
   await opened.journal.dropBefore(count + 1);
-  equal(sealedFirsts(disk), []);
+  equal(sealedFirstIndexes(disk), []);
   is(opened.journal.firstIndex, count + 1);
   equal(numbersOf(open(disk.copy(), {}, baseAt(count)).replayed), [count + 1]);
 });
@@ -105,8 +117,8 @@ test("dropBefore() syncs the new first index before deleting, then deletes one f
 test("serializes overlapping drops while commits continue", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
-  const firsts = sealedFirsts(disk);
-  const drops: Promise<Dropped>[] = [];
+  const firstIndexes = sealedFirstIndexes(disk);
+  const drops: Promise<DropResult>[] = [];
   for (let number = count + 1; number <= count + 12; number += 1) {
     opened.journal.propose(longEntry(number));
     drops.push(opened.journal.dropBefore(number - count));
@@ -116,8 +128,8 @@ test("serializes overlapping drops while commits continue", async () => {
   }
   const all = await settle(opened, Promise.all(drops));
   equal(
-    sealedFirsts(disk).filter((first) => first < count + 1),
-    firsts.slice(all.reduce((sum, { segments }) => sum + segments, 0)),
+    sealedFirstIndexes(disk).filter((first) => first < count + 1),
+    firstIndexes.slice(all.reduce((sum, { segments }) => sum + segments, 0)),
   );
   is(opened.sink.committedEntries.length, count + 12);
   await settle(opened, opened.journal.close());
@@ -139,7 +151,7 @@ test("power loss at any point during a drop loses only entries covered by the sn
   for (const isBusy of [false, true]) {
     const disk = new SimDisk();
     const opened = await openLong(disk, count);
-    const oldest = sealedFirsts(disk)[3] ?? 0;
+    const oldest = sealedFirstIndexes(disk)[3] ?? 0;
     const crashes: { disk: SimDisk; acknowledged: number; where: string }[] = [];
     disk.failIf = (call) => {
       const acknowledged = opened.sink.committedEntries.length;
@@ -163,14 +175,14 @@ test("power loss at any point during a drop loses only entries covered by the sn
     for (const { disk: left, acknowledged, where } of crashes) {
       // The older snapshot ends just before the retained entries, and the newer one ends among them.
       for (const base of [oldest - 1, count - 1]) {
-        const again = open(left.copy(), { limits: tinyLimits }, baseAt(base));
-        const found = numbersOf(again.replayed);
+        const reopened = open(left.copy(), { limits: tinyLimits }, baseAt(base));
+        const found = numbersOf(reopened.replayed);
         equal(found, range(base + 1, base + found.length), where);
         ok(base + found.length >= acknowledged, `${where}: ${base + found.length} of ${acknowledged}`);
-        ok(again.journal.firstIndex <= oldest, where);
+        ok(reopened.journal.firstIndex <= oldest, where);
         // The drop can also be retried.
-        await again.journal.dropBefore(oldest);
-        is(again.journal.firstIndex, oldest, where);
+        await reopened.journal.dropBefore(oldest);
+        is(reopened.journal.firstIndex, oldest, where);
       }
     }
   }
@@ -178,21 +190,21 @@ test("power loss at any point during a drop loses only entries covered by the sn
 
 test("reports any disk error during a drop, loses nothing, and can retry unless a sync failed", async () => {
   const disk = await longDisk(count);
-  const oldest = sealedFirsts(disk)[3] ?? 0;
-  const whole = disk.copy();
-  const good = open(whole, { limits: tinyLimits });
-  const opening = whole.calls;
+  const oldest = sealedFirstIndexes(disk)[3] ?? 0;
+  const baseline = disk.copy();
+  const good = open(baseline, { limits: tinyLimits });
+  const opening = baseline.calls;
   await good.journal.dropBefore(oldest);
-  ok(whole.calls >= opening + 8);
-  for (let call = opening + 1; call <= whole.calls; call += 1) {
+  ok(baseline.calls >= opening + 8);
+  for (let call = opening + 1; call <= baseline.calls; call += 1) {
     const after = disk.copy();
     const opened = open(after, { limits: tinyLimits });
     after.failAt = { call, code: "EACCES" };
-    const what = `call ${call} (${whole.trace[call - 1]})`;
+    const what = `call ${call} (${baseline.trace[call - 1]})`;
     const code = await codeOf(opened.journal.dropBefore(oldest));
-    const isSync = whole.trace[call - 1] === "syncData";
+    const isSync = baseline.trace[call - 1] === "syncData";
     equal([code, opened.sink.failures.length], isSync ? ["KRON_JOURNAL_FAILED", 1] : [undefined, 0], what);
-    if (isSync) equal(sealedFirsts(after), sealedFirsts(disk), "nothing was removed");
+    if (isSync) equal(sealedFirstIndexes(after), sealedFirstIndexes(disk), "nothing was removed");
     else {
       equal(
         opened.notices.map(({ kind }) => kind),
@@ -200,15 +212,15 @@ test("reports any disk error during a drop, loses nothing, and can retry unless 
         what,
       );
       await opened.journal.dropBefore(oldest);
-      equal(sealedFirsts(after), sealedFirsts(whole), what);
+      equal(sealedFirstIndexes(after), sealedFirstIndexes(baseline), what);
       await commit(opened, longEntry(count + 1));
     }
     await opened.journal.close();
     is(after.openCount, 0, what);
     const last = isSync ? count : count + 1;
     for (const choice of choices) {
-      const again = open(after.crash(choice), {}, baseAt(oldest));
-      equal(numbersOf(again.replayed), range(oldest + 1, last), what);
+      const reopened = open(after.crash(choice), {}, baseAt(oldest));
+      equal(numbersOf(reopened.replayed), range(oldest + 1, last), what);
     }
   }
 });
@@ -216,32 +228,33 @@ test("reports any disk error during a drop, loses nothing, and can retry unless 
 test("reports a failed drop once, and again only after one has succeeded", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
-  const firsts = sealedFirsts(disk);
+  const firstIndexes = sealedFirstIndexes(disk);
   const { journal, notices } = opened;
   const last = sealedPaths(disk)[1] ?? "";
   disk.failIf = (call, path) => (call === "remove" && path === last ? "EACCES" : undefined);
-  equal(await journal.dropBefore(firsts[3] ?? 0), { segments: 1, bytes: 3584 });
-  is(journal.firstIndex, firsts[3]);
-  is(journal.segmentCount, firsts.length);
-  const told = (): unknown[] => notices.map((notice) => (notice.kind === "drop-failed" ? notice.file : notice.kind));
-  equal(told(), [last.slice(-"kron.aof.0000000000000004".length)]);
-  is((await journal.dropBefore(firsts[3] ?? 0)).segments, 0);
-  is(told().length, 1);
+  equal(await journal.dropBefore(firstIndexes[3] ?? 0), { segments: 1, bytes: 3584 });
+  is(journal.firstIndex, firstIndexes[3]);
+  is(journal.segmentCount, firstIndexes.length);
+  const reported = (): unknown[] =>
+    notices.map((notice) => (notice.kind === "drop-failed" ? notice.file : notice.kind));
+  equal(reported(), [last.slice(-"kron.aof.0000000000000004".length)]);
+  is((await journal.dropBefore(firstIndexes[3] ?? 0)).segments, 0);
+  is(reported().length, 1);
   disk.failIf = undefined;
-  is((await journal.dropBefore(firsts[4] ?? 0)).segments, 3);
-  disk.failIf = (call, path) => (call === "write" && path === sidecar ? "EIO" : undefined);
-  is((await journal.dropBefore(firsts[5] ?? 0)).segments, 0);
-  equal(told().slice(1), ["kron.sync"]);
-  is(journal.firstIndex, firsts[4], "the first index doesn't advance unless it was written");
+  is((await journal.dropBefore(firstIndexes[4] ?? 0)).segments, 3);
+  disk.failIf = (call, path) => (call === "write" && path === syncMarker ? "EIO" : undefined);
+  is((await journal.dropBefore(firstIndexes[5] ?? 0)).segments, 0);
+  equal(reported().slice(1), ["kron.sync"]);
+  is(journal.firstIndex, firstIndexes[4], "the first index doesn't advance unless it was written");
   disk.failIf = undefined;
-  is((await journal.dropBefore(firsts[5] ?? 0)).segments, 1);
+  is((await journal.dropBefore(firstIndexes[5] ?? 0)).segments, 1);
 });
 
 test("treats a file deleted by another process as removed", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   disk.drop(sealedPaths(disk)[0] ?? "");
-  is((await opened.journal.dropBefore(sealedFirsts(disk)[1] ?? 0)).segments, 2);
+  is((await opened.journal.dropBefore(sealedFirstIndexes(disk)[1] ?? 0)).segments, 2);
   equal(opened.notices, []);
 });
 
@@ -253,9 +266,9 @@ test("dropBefore() rejects after the journal has failed or closed", async () => 
   journal.propose(longEntry(count + 1));
   await turns();
   is(sink.failures.length, 1);
-  const before = disk.contents(sidecar);
+  const before = disk.contents(syncMarker);
   is(await codeOf(journal.dropBefore(9)), "KRON_JOURNAL_FAILED");
-  ok(disk.contents(sidecar).equals(before), "the sync marker still records the failed sync");
+  ok(disk.contents(syncMarker).equals(before), "the sync marker still records the failed sync");
   await journal.close();
   is(await codeOf(journal.dropBefore(9)), "KRON_STOPPED");
 });
@@ -263,7 +276,7 @@ test("dropBefore() rejects after the journal has failed or closed", async () => 
 test("close() stops a drop before the next file and waits for the sync marker's fsync", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
-  const all = sealedFirsts(disk);
+  const all = sealedFirstIndexes(disk);
   disk.holdSyncs = true;
   const waiting = opened.journal.dropBefore(count + 1);
   const next = opened.journal.dropBefore(count + 2);
@@ -277,9 +290,9 @@ test("close() stops a drop before the next file and waits for the sync marker's 
   equal(await next, { segments: 0, bytes: 0 });
   await closed;
   is(disk.openCount, 0);
-  equal(sealedFirsts(disk), all);
-  const again = open(disk.copy(), {}, baseAt(count));
-  is(again.journal.segmentCount, 1, "the next open finishes the drop");
+  equal(sealedFirstIndexes(disk), all);
+  const reopened = open(disk.copy(), {}, baseAt(count));
+  is(reopened.journal.segmentCount, 1, "the next open finishes the drop");
 });
 
 test("a drop waiting on the sync marker's fsync doesn't retry it after it fails", async () => {
@@ -296,7 +309,7 @@ test("a drop waiting on the sync marker's fsync doesn't retry it after it fails"
   is(disk.heldCount, held, "only one fsync of the sync marker is in flight");
   let syncs = 0;
   disk.failIf = (call, path) => {
-    if (call !== "syncData" || path !== sidecar) return undefined;
+    if (call !== "syncData" || path !== syncMarker) return undefined;
     syncs += 1;
     return "EIO";
   };
@@ -304,7 +317,7 @@ test("a drop waiting on the sync marker's fsync doesn't retry it after it fails"
   equal([await drop, await second], ["KRON_JOURNAL_FAILED", "KRON_JOURNAL_FAILED"]);
   is(syncs, 1);
   is(opened.sink.failures.length, 1);
-  ok(sealedFirsts(disk).includes(1));
+  ok(sealedFirstIndexes(disk).includes(1));
 });
 
 test("close() completes while a drop is also waiting on the sync marker", async () => {

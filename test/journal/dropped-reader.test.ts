@@ -9,11 +9,20 @@ import { casesOf } from "../support/seeded.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, TestClock } from "./harness.ts";
-import { baseAt, longDisk, longEntry, openLong, range, sealedFirsts, sealedPaths, tinyLimits } from "./long-journal.ts";
+import {
+  baseAt,
+  longDisk,
+  longEntry,
+  openLong,
+  range,
+  sealedFirstIndexes,
+  sealedPaths,
+  tinyLimits,
+} from "./long-journal.ts";
 
 const test = suite("journal reader after dropped segments");
 const active = `${directory}/kron.aof`;
-const sidecar = `${directory}/kron.sync`;
+const syncMarker = `${directory}/kron.sync`;
 const count = 24;
 const noLock = { clock: new TestClock(), acquireLock: () => ({ release: () => undefined }) };
 
@@ -33,13 +42,13 @@ async function droppedDisk(index: number): Promise<SimDisk> {
 
 test("readJournal() starts at the requested index, or at the first one retained", async () => {
   const disk = await longDisk(count);
-  const firsts = sealedFirsts(disk);
-  const first = firsts[2] ?? 0;
+  const firstIndexes = sealedFirstIndexes(disk);
+  const first = firstIndexes[2] ?? 0;
   const after = await droppedDisk(first);
   const { indexes, reading } = read(after);
   equal(indexes, range(first, count));
   equal([reading.verdict, reading.firstIndex, reading.lastIndex], [{ kind: "clean" }, first, count]);
-  is(reading.segments, firsts.length - 2 + 1);
+  is(reading.segments, firstIndexes.length - 2 + 1);
   is(
     reading.bytes,
     [...sealedPaths(after), active].reduce((sum, path) => sum + after.contents(path).length, 0),
@@ -54,13 +63,13 @@ test("readJournal() starts at the requested index, or at the first one retained"
   // Older segments aren't opened.
   const broken = disk.copy();
   for (const path of sealedPaths(disk).slice(0, 3)) broken.put(path, new Uint8Array(4096).fill(1));
-  is(read(broken, { from: firsts[3] ?? 0 }).kind, "clean");
-  is(read(broken, { from: (firsts[3] ?? 0) - 1 }).kind, "corrupt");
+  is(read(broken, { from: firstIndexes[3] ?? 0 }).kind, "clean");
+  is(read(broken, { from: (firstIndexes[3] ?? 0) - 1 }).kind, "corrupt");
 });
 
 test("readJournal() reports whether the journal continues from the given snapshot", async () => {
   const disk = await longDisk(count);
-  const first = sealedFirsts(disk)[2] ?? 0;
+  const first = sealedFirstIndexes(disk)[2] ?? 0;
   const after = await droppedDisk(first);
   for (const index of [first - 1, first, count]) {
     const { indexes, kind } = read(after, { base: baseAt(index) });
@@ -88,10 +97,10 @@ test("readJournal() stays consistent when a writer appends and drops segments be
         const opened = await openLong(later, count + 12);
         await opened.journal.dropBefore(isGone ? count + 8 : 9);
         const live = start.copy();
-        let made = 0;
+        let callCount = 0;
         live.failIf = () => {
-          made += 1;
-          if (made !== call) return undefined;
+          callCount += 1;
+          if (callCount !== call) return undefined;
           for (const path of live.paths()) if (!later.exists(path)) live.drop(path);
           for (const path of later.paths()) live.put(path, later.contents(path));
           return undefined;
@@ -135,7 +144,7 @@ test("readJournal() reports corruption when a segment disappears without being d
 });
 
 test("repairJournal() truncates a journal with dropped segments so that it reopens from its snapshot", async () => {
-  const first = sealedFirsts(await longDisk(count))[2] ?? 0;
+  const first = sealedFirstIndexes(await longDisk(count))[2] ?? 0;
   const disk = await droppedDisk(first);
   for (const path of [...sealedPaths(disk), active]) {
     for (const base of [undefined, baseAt(first - 1), baseAt(first + 1), baseAt(count - 1)]) {
@@ -157,11 +166,11 @@ test("repairJournal() truncates a journal with dropped segments so that it reope
         ok(kept >= (readable.at(-1) ?? first - 1), what);
       } else is(kept, count, what);
       const start = baseAt(needed);
-      const again = open(damaged, { limits: tinyLimits }, start);
-      is(again.journal.replayedIndex, kept, what);
-      equal(numbersOf(again.replayed), range(needed + 1, kept), what);
-      await commit(again, longEntry(kept + 1));
-      await again.journal.close();
+      const reopened = open(damaged, { limits: tinyLimits }, start);
+      is(reopened.journal.replayedIndex, kept, what);
+      equal(numbersOf(reopened.replayed), range(needed + 1, kept), what);
+      await commit(reopened, longEntry(kept + 1));
+      await reopened.journal.close();
       equal(numbersOf(open(damaged.copy(), {}, start).replayed), range(needed + 1, kept + 1), what);
       is(read(damaged, { base: start }).kind, "clean", what);
     }
@@ -169,24 +178,24 @@ test("repairJournal() truncates a journal with dropped segments so that it reope
 });
 
 test("repairJournal() restarts the journal after the snapshot if it ends too early or starts too late", async () => {
-  const first = sealedFirsts(await longDisk(count))[2] ?? 0;
+  const first = sealedFirstIndexes(await longDisk(count))[2] ?? 0;
   const whole = await droppedDisk(first);
-  const nothing = new SimDisk();
-  nothing.makeDirectory(directory);
-  const noSidecar = whole.copy();
-  noSidecar.drop(sidecar);
+  const emptyDisk = new SimDisk();
+  emptyDisk.createDirectory(directory);
+  const noSyncMarker = whole.copy();
+  noSyncMarker.drop(syncMarker);
   for (const [start, index] of [
     [whole, 3],
     [whole, count + 5],
-    [noSidecar, 3],
-    [noSidecar, count + 5],
-    [nothing, 7],
+    [noSyncMarker, 3],
+    [noSyncMarker, count + 5],
+    [emptyDisk, 7],
   ] as const) {
     const base = baseAt(index);
     const disk = start.copy();
     throws(() => open(disk, {}, base), isKronError);
     is(repairJournal(directory, disk, { ...noLock, acceptLoss: false, base }).outcome, "loss not accepted");
-    const segments = start.paths().filter((path) => path !== sidecar && !path.endsWith(".next")).length;
+    const segments = start.paths().filter((path) => path !== syncMarker && !path.endsWith(".next")).length;
     const report = repairJournal(directory, disk, { ...noLock, acceptLoss: true, base });
     equal([report.outcome, report.lastIndex, report.setAside.length], ["repaired", index, segments]);
     is(repairJournal(directory, disk, { ...noLock, acceptLoss: true, base }).outcome, "nothing to do");
@@ -198,7 +207,7 @@ test("repairJournal() restarts the journal after the snapshot if it ends too ear
 });
 
 test("repairJournal() with a snapshot can be retried after a crash at any disk call", async () => {
-  const first = sealedFirsts(await longDisk(count))[2] ?? 0;
+  const first = sealedFirstIndexes(await longDisk(count))[2] ?? 0;
   const disk = await droppedDisk(first);
   const path = sealedPaths(disk)[1] ?? "";
   disk.put(path, disk.contents(path).fill(0xaa, 1030));
@@ -219,14 +228,14 @@ test("repairJournal() with a snapshot can be retried after a crash at any disk c
         for (const fate of ["old", "new"] as const) {
           const after = damaged.crash({ sector: () => fate, size: () => fate, names: (all) => Math.min(all, names) });
           const what = `base ${index}, call ${call}, ${names} names, ${fate}`;
-          let isRefused = false;
+          let isRejected = false;
           try {
             is(open(after, {}, base).journal.replayedIndex, lastIndex, what);
           } catch (error) {
-            isRefused = isKronError(error, "KRON_JOURNAL_CORRUPT");
-            if (!isRefused) throw error;
+            isRejected = isKronError(error, "KRON_JOURNAL_CORRUPT");
+            if (!isRejected) throw error;
           }
-          if (!isRefused) continue;
+          if (!isRejected) continue;
           repairJournal(directory, after, { ...noLock, acceptLoss: true, base });
           is(open(after, {}, base).journal.replayedIndex, lastIndex, `${what}, repeated`);
         }

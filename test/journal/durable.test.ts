@@ -11,85 +11,85 @@ import { range } from "./long-journal.ts";
 
 const test = suite("journal durability");
 /** Large enough that the next segment is never prepared, so its fsyncs don't interfere. */
-const oneSegment = { limits: { segmentBytesMin: 1024 * 1024 } };
+const oneSegment = { limits: { minSegmentBytes: 1024 * 1024 } };
 const everysec = { ...oneSegment, durability: { kind: "everysec" } } as const;
 
-/** Appends the outcome of `promise` to `told`: the index, followed by the error code if it rejects. */
-function watch(told: unknown[], index: number, promise: Promise<void>): void {
+/** Appends the outcome of `promise` to `outcomes`: the index, followed by the error code if it rejects. */
+function watch(outcomes: unknown[], index: number, promise: Promise<void>): void {
   promise.then(
-    () => told.push(index),
-    (error: unknown) => told.push(isKronError(error) ? `${index} ${error.code}` : error),
+    () => outcomes.push(index),
+    (error: unknown) => outcomes.push(isKronError(error) ? `${index} ${error.code}` : error),
   );
 }
 
 test("synced() resolves once the index is on disk, which can be after it commits", async () => {
   const disk = new SimDisk();
   const { journal, sink, clock } = open(disk, everysec);
-  const told: unknown[] = [];
+  const outcomes: unknown[] = [];
   disk.holdSyncs = true;
   for (const number of [1, 2, 3]) journal.propose(entryOf(number));
-  for (const index of [0, 2, 3, 4]) watch(told, index, journal.synced(index));
+  for (const index of [0, 2, 3, 4]) watch(outcomes, index, journal.synced(index));
   await turns();
-  equal([told, sink.committedEntries.length], [[0], 3]);
+  equal([outcomes, sink.committedEntries.length], [[0], 3]);
   equal([journal.lastIndex, journal.durableIndex], [3, 0]);
   clock.advance(1000);
   await turns();
-  equal(told, [0]);
+  equal(outcomes, [0]);
   disk.releaseSyncs();
   await turns();
-  equal(told, [0, 2, 3]);
+  equal(outcomes, [0, 2, 3]);
   equal([journal.lastIndex, journal.durableIndex], [3, 3]);
   journal.propose(entryOf(4));
   await turns();
   clock.advance(1000);
   disk.releaseSyncs();
   await turns();
-  equal(told, [0, 2, 3, 4]);
+  equal(outcomes, [0, 2, 3, 4]);
 });
 
 test("synced() also settles on segment rotation and on close()", async () => {
   const disk = new SimDisk();
   const { journal } = open(disk, { durability: { kind: "everysec" } });
-  const told: unknown[] = [];
+  const outcomes: unknown[] = [];
   journal.propose(entryOf(1, 2000));
   await turns();
-  watch(told, 1, journal.synced(1));
+  watch(outcomes, 1, journal.synced(1));
   journal.propose(entryOf(2, 2000));
   await turns();
-  equal(told, [1]);
-  watch(told, 2, journal.synced(2));
-  watch(told, 3, journal.synced(3));
+  equal(outcomes, [1]);
+  watch(outcomes, 2, journal.synced(2));
+  watch(outcomes, 3, journal.synced(3));
   await journal.close();
   await turns();
-  equal(told, [1, 2, "3 KRON_STOPPED"]);
-  watch(told, 2, journal.synced(2));
-  watch(told, 4, journal.synced(4));
+  equal(outcomes, [1, 2, "3 KRON_STOPPED"]);
+  watch(outcomes, 2, journal.synced(2));
+  watch(outcomes, 4, journal.synced(4));
   await turns();
-  equal(told.slice(3), [2, "4 KRON_STOPPED"]);
+  equal(outcomes.slice(3), [2, "4 KRON_STOPPED"]);
 });
 
 test("synced() rejects after a journal failure, unless the entry was already synced", async () => {
   const disk = new SimDisk();
   const opened = open(disk, everysec);
   const { journal, clock } = opened;
-  const told: unknown[] = [];
+  const outcomes: unknown[] = [];
   await commit(opened, entryOf(1));
   clock.advance(1000);
   await turns();
   await commit(opened, entryOf(2));
-  watch(told, 2, journal.synced(2));
+  watch(outcomes, 2, journal.synced(2));
   disk.failIf = (call) => (call === "syncData" ? "EIO" : undefined);
   clock.advance(1000);
   await turns();
-  watch(told, 2, journal.synced(2));
-  watch(told, 1, journal.synced(1));
+  watch(outcomes, 2, journal.synced(2));
+  watch(outcomes, 1, journal.synced(1));
   await turns();
-  equal(told.sort(), [1, "2 KRON_JOURNAL_FAILED", "2 KRON_JOURNAL_FAILED"]);
+  equal(outcomes.sort(), [1, "2 KRON_JOURNAL_FAILED", "2 KRON_JOURNAL_FAILED"]);
   equal([journal.lastIndex, journal.durableIndex], [2, 1]);
   await journal.close();
-  watch(told, 3, journal.synced(3));
+  watch(outcomes, 3, journal.synced(3));
   await turns();
-  is(told.at(-1), "3 KRON_JOURNAL_FAILED", "reports the failure rather than the close");
+  is(outcomes.at(-1), "3 KRON_JOURNAL_FAILED", "reports the failure rather than the close");
 });
 
 test("an unstarted journal reports its recovered entries and rejects dropBefore()", async () => {
@@ -103,16 +103,16 @@ test("an unstarted journal reports its recovered entries and rejects dropBefore(
   const journal = await openJournal(options, () => undefined);
   const { lastIndex, durableIndex, writtenBytes, segmentCount, bytes } = journal;
   equal([lastIndex, durableIndex, writtenBytes, segmentCount, bytes], [2, 2, 0, 1, 4096]);
-  const told: unknown[] = [];
-  watch(told, 2, journal.synced(2));
-  watch(told, 3, journal.synced(3));
+  const outcomes: unknown[] = [];
+  watch(outcomes, 2, journal.synced(2));
+  watch(outcomes, 3, journal.synced(3));
   watch(
-    told,
+    outcomes,
     0,
     journal.dropBefore(1).then(() => undefined),
   );
   await turns();
-  equal(told, [2, "3 KRON_NOT_STARTED", "0 KRON_NOT_STARTED"]);
+  equal(outcomes, [2, "3 KRON_NOT_STARTED", "0 KRON_NOT_STARTED"]);
   await journal.close();
 });
 
@@ -137,25 +137,25 @@ test("journalLimits() scales the other limits down with the segment size", () =>
   equal(journalLimits("standard"), profileLimits.standard);
   equal(journalLimits("edge", {}), profileLimits.edge);
   const kibi = 1024;
-  const small = journalLimits("standard", { segmentBytesMax: 64 * kibi });
+  const small = journalLimits("standard", { maxSegmentBytes: 64 * kibi });
   equal(
-    [small.segmentBytesMin, small.segmentBytesLeast, small.batchBytesMax],
+    [small.minSegmentBytes, small.lowSpaceSegmentBytes, small.maxBatchBytes],
     [64 * kibi, 4 * kibi, 32 * kibi],
     "64 KiB",
   );
-  const middle = journalLimits("standard", { segmentBytesMax: 4096 * kibi });
-  equal([middle.segmentBytesMin, middle.segmentBytesLeast], [1024 * kibi, 64 * kibi]);
-  equal(middle.batchBytesMax, 2048 * kibi);
-  const tiny = journalLimits("edge", { segmentBytesMax: 2048 });
-  equal([tiny.segmentBytesMin, tiny.segmentBytesLeast], [2048, 1024]);
-  const given = { ...smallLimits, batchBytesMax: 700, pendingBytesMax: 900 };
-  equal(journalLimits("edge", given), given);
+  const middle = journalLimits("standard", { maxSegmentBytes: 4096 * kibi });
+  equal([middle.minSegmentBytes, middle.lowSpaceSegmentBytes], [1024 * kibi, 64 * kibi]);
+  equal(middle.maxBatchBytes, 2048 * kibi);
+  const tiny = journalLimits("edge", { maxSegmentBytes: 2048 });
+  equal([tiny.minSegmentBytes, tiny.lowSpaceSegmentBytes], [2048, 1024]);
+  const custom = { ...smallLimits, maxBatchBytes: 700, maxPendingBytes: 900 };
+  equal(journalLimits("edge", custom), custom);
 });
 
 test("keeps segments within a 64 KiB limit and uses the last free space on a nearly full disk", async () => {
   const disk = new SimDisk();
   const segmentBytes = 64 * 1024;
-  const limits = { segmentBytesMin: segmentBytes, segmentBytesMax: segmentBytes };
+  const limits = { minSegmentBytes: segmentBytes, maxSegmentBytes: segmentBytes };
   const opened = open(disk, { limits });
   const { journal, sink, clock } = opened;
   let number = 0;
@@ -174,7 +174,7 @@ test("keeps segments within a 64 KiB limit and uses the last free space on a nea
   is(journal.segmentCount, sealed.length + 1);
   disk.freeBytes = 20_000;
   const before = number;
-  while (sink.refusedEntries.length === 0 && number < before + 300) {
+  while (sink.rejectedEntries.length === 0 && number < before + 300) {
     number += 1;
     journal.propose(entryOf(number, 900));
     await turns(4);

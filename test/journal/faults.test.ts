@@ -9,7 +9,7 @@ import type { Disk, Durability } from "../../src/ports.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { type CrashChoice, SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
-import { commit, directory, entryOf, numbersOf, type Opened, open, turns } from "./harness.ts";
+import { commit, directory, entryOf, numbersOf, open, type TestJournal, turns } from "./harness.ts";
 
 const test = suite("journal faults");
 
@@ -17,18 +17,18 @@ const afterAll: CrashChoice = { sector: () => "new", size: () => "new", names: (
 const afterLoss: CrashChoice = { sector: () => "old", size: () => "old", names: () => 0 };
 const afterGarbage: CrashChoice = { sector: () => "garbage", size: () => "new", names: (count) => count };
 
-interface Fates {
+interface WorkloadResult {
   readonly proposed: number[];
   readonly acknowledged: unknown[];
-  readonly refused: unknown[];
+  readonly rejected: unknown[];
   readonly failed: boolean;
 }
 
 /**
  * Opens a journal and runs a workload of single entries, batches, segment rotations, and idle periods. Returns undefined if the open fails.
  */
-async function work(disk: SimDisk, durability: Durability): Promise<Fates | undefined> {
-  let opened: Opened;
+async function runWorkload(disk: SimDisk, durability: Durability): Promise<WorkloadResult | undefined> {
+  let opened: TestJournal;
   try {
     opened = open(disk, { durability });
   } catch (error) {
@@ -63,60 +63,60 @@ async function work(disk: SimDisk, durability: Durability): Promise<Fates | unde
   return {
     proposed,
     acknowledged: numbersOf(sink.committedEntries.map(([, , entry]) => entry)),
-    refused: numbersOf(sink.refusedEntries),
+    rejected: numbersOf(sink.rejectedEntries),
     failed: sink.failures.length > 0,
   };
 }
 
 /** Checks recovery after three kinds of crash: unsynced data survives, is lost, or turns to garbage. */
-function checkAfter(disk: SimDisk, fates: Fates | undefined, what: string, isEverysec: boolean): void {
+function checkAfter(disk: SimDisk, result: WorkloadResult | undefined, what: string, isEverysec: boolean): void {
   for (const choice of [afterAll, afterLoss, afterGarbage]) {
     const after = disk.crash(choice);
     const found = numbersOf(open(after).replayed);
-    const acknowledged = fates?.acknowledged ?? [];
-    const refused = fates?.refused ?? [];
-    if (!isEverysec || (choice === afterAll && fates?.failed !== true)) {
+    const acknowledged = result?.acknowledged ?? [];
+    const rejected = result?.rejected ?? [];
+    if (!isEverysec || (choice === afterAll && result?.failed !== true)) {
       equal(found.slice(0, acknowledged.length), acknowledged, `${what}: acknowledged`);
     } else {
       const common = Math.min(found.length, acknowledged.length);
       equal(found.slice(0, common), acknowledged.slice(0, common), `${what}: order`);
     }
-    ok(!found.some((number) => refused.includes(number)), `${what}: rejected entries reappeared`);
+    ok(!found.some((number) => rejected.includes(number)), `${what}: rejected entries reappeared`);
     equal(found, [...new Set(found)], `${what}: doubled`);
   }
 }
 
-for (const [kind, transferBytesMax] of [
+for (const [kind, maxTransferBytes] of [
   ["always", Number.POSITIVE_INFINITY],
   ["always", 600],
   ["everysec", Number.POSITIVE_INFINITY],
 ] as const) {
   for (const code of ["EIO", "ENOSPC"]) {
-    test(`loses nothing when any disk call fails with ${code} (durability ${kind}, ${transferBytesMax} bytes per call)`, async () => {
-      const whole = new SimDisk();
-      whole.transferBytesMax = transferBytesMax;
-      const good = await work(whole, { kind });
+    test(`loses nothing when any disk call fails with ${code} (durability ${kind}, ${maxTransferBytes} bytes per call)`, async () => {
+      const baseline = new SimDisk();
+      baseline.maxTransferBytes = maxTransferBytes;
+      const good = await runWorkload(baseline, { kind });
       ok(good !== undefined && good.acknowledged.length === good.proposed.length && !good.failed);
-      is(whole.openCount, 0);
-      for (let call = 1; call <= whole.calls; call += 1) {
+      is(baseline.openCount, 0);
+      for (let call = 1; call <= baseline.calls; call += 1) {
         const disk = new SimDisk();
-        disk.transferBytesMax = transferBytesMax;
+        disk.maxTransferBytes = maxTransferBytes;
         disk.failAt = { call, code };
-        const fates = await work(disk, { kind });
+        const result = await runWorkload(disk, { kind });
         const name = disk.trace[call - 1];
         const what = `call ${call} (${name}) with ${code}`;
         if (name !== "close") is(disk.openCount, 0, `${what}: files left open`);
-        if (name === "syncData" && fates?.failed !== true && !isBesideTheJournal(disk, call)) {
+        if (name === "syncData" && result?.failed !== true && !isPreparedSegmentSync(disk, call)) {
           ok(false, `${what}: the journal kept going after a failed sync`);
         }
-        checkAfter(disk, fates, what, kind === "everysec");
+        checkAfter(disk, result, what, kind === "everysec");
       }
     });
   }
 }
 
 /** A failed sync is harmless for a segment that's still being prepared, since it's empty and gets discarded. */
-function isBesideTheJournal(disk: SimDisk, call: number): boolean {
+function isPreparedSegmentSync(disk: SimDisk, call: number): boolean {
   return disk.trace.slice(call, call + 2).join() === "close,remove";
 }
 
@@ -132,10 +132,10 @@ test("opening a torn journal either recovers it or throws a KronError when any d
     size: () => "new",
     names: (count) => count,
   };
-  const whole = disk.crash(torn);
-  open(whole);
+  const baseline = disk.crash(torn);
+  open(baseline);
   const codes = new Set<string>();
-  for (let call = 1; call <= whole.calls; call += 1) {
+  for (let call = 1; call <= baseline.calls; call += 1) {
     for (const code of ["EIO", "ENOSPC", "EDQUOT"]) {
       const after = disk.crash(torn);
       after.failAt = { call, code };
@@ -156,16 +156,16 @@ test("opening a torn journal either recovers it or throws a KronError when any d
 test("reports a failed write only after committing the previous batch", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk);
-  const told: string[] = [];
-  sink.committed = (index) => told.push(`committed ${index}`);
-  sink.refused = (entries) => told.push(`refused ${entries.length}`);
+  const events: string[] = [];
+  sink.committed = (index) => events.push(`committed ${index}`);
+  sink.rejected = (entries) => events.push(`refused ${entries.length}`);
   disk.holdSyncs = true;
   journal.propose(entryOf(1));
   await turns();
   journal.propose(entryOf(2));
   disk.failIf = (call, path) => (call === "write" && path.endsWith(".aof") ? "EIO" : undefined);
   disk.releaseSyncs();
-  equal(told, ["committed 1", "refused 1"]);
+  equal(events, ["committed 1", "refused 1"]);
 });
 
 test("rejects the batch when a rotation's first rename fails, and accepts later batches", async () => {
@@ -175,7 +175,7 @@ test("rejects the batch when a rotation's first rename fails, and accepts later 
   disk.failIf = (call) => (call === "rename" ? "ENOSPC" : undefined);
   opened.journal.propose(entryOf(2, 2000));
   await turns();
-  equal(numbersOf(opened.sink.refusedEntries), [2]);
+  equal(numbersOf(opened.sink.rejectedEntries), [2]);
   disk.failIf = undefined;
   opened.clock.advance(100);
   await commit(opened, entryOf(3, 2000));
@@ -199,10 +199,10 @@ test("discards an unused prepared segment when its background sync fails", async
 
 test("handles short reads and writes", async () => {
   const disk = new SimDisk();
-  disk.transferBytesMax = 100;
-  const fates = await work(disk, { kind: "always" });
-  is(fates?.acknowledged.length, fates?.proposed.length);
-  equal(numbersOf(open(disk.copy()).replayed), fates?.proposed);
+  disk.maxTransferBytes = 100;
+  const result = await runWorkload(disk, { kind: "always" });
+  is(result?.acknowledged.length, result?.proposed.length);
+  equal(numbersOf(open(disk.copy()).replayed), result?.proposed);
 });
 
 test("treats a failed sync as fatal and stops acknowledging, accepting, and syncing entries", async () => {
@@ -252,8 +252,8 @@ test("rejects entries on a full disk, stays readable, and retries after a delay"
   journal.propose(entryOf(3));
   journal.propose(entryOf(4));
   await turns();
-  equal(numbersOf(sink.refusedEntries), [3, 4]);
-  is(sink.refusals[0]?.code, "KRON_DISK_FULL");
+  equal(numbersOf(sink.rejectedEntries), [3, 4]);
+  is(sink.rejections[0]?.code, "KRON_DISK_FULL");
   is(journal.pendingCount, 0);
   is(journal.pendingBytes, 0);
   ok(notices.some(({ kind }) => kind === "write-refused"));
@@ -263,7 +263,7 @@ test("rejects entries on a full disk, stays readable, and retries after a delay"
   is(disk.calls, calls, "no disk calls during the delay");
   clock.advance(100);
   await turns();
-  equal(numbersOf(sink.refusedEntries), [3, 4, 5]);
+  equal(numbersOf(sink.rejectedEntries), [3, 4, 5]);
   disk.failIf = undefined;
   journal.propose(entryOf(6));
   clock.advance(100);
@@ -286,7 +286,7 @@ test("falls back to a smaller segment when space is low, and rejects entries whe
   const { journal, sink, clock } = opened;
   disk.freeBytes = 3000;
   let number = 0;
-  while (sink.refusedEntries.length === 0 && number < 100) {
+  while (sink.rejectedEntries.length === 0 && number < 100) {
     number += 1;
     journal.propose(entryOf(number, 100));
     await turns(4);
@@ -307,12 +307,12 @@ test("opening an intact journal either recovers it or throws a KronError when an
   const disk = new SimDisk();
   const opened = open(disk);
   for (let number = 1; number <= 6; number += 1) await commit(opened, entryOf(number, 300));
-  const whole = disk.copy();
-  open(whole);
-  for (let call = 1; call <= whole.calls; call += 1) {
+  const baseline = disk.copy();
+  open(baseline);
+  for (let call = 1; call <= baseline.calls; call += 1) {
     const after = disk.copy();
     after.failAt = { call, code: "EIO" };
-    const what = `call ${call} (${whole.trace[call - 1]})`;
+    const what = `call ${call} (${baseline.trace[call - 1]})`;
     try {
       is(open(after).replayed.length, 6, what);
     } catch (error) {
@@ -345,30 +345,30 @@ test("rewrites the tail even if its padding was truncated", async () => {
 test("preserves a thrown non-Error value as the cause", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk);
-  const odd: unknown = "not an error";
+  const thrown: unknown = "not an error";
   disk.failIf = (call) => {
-    if (call === "write") throw odd;
+    if (call === "write") throw thrown;
     return undefined;
   };
   journal.propose(entryOf(1));
   await turns();
-  ok(sink.refusals[0]?.message.endsWith(": not an error"));
-  is(sink.refusals[0]?.cause, odd);
+  ok(sink.rejections[0]?.message.endsWith(": not an error"));
+  is(sink.rejections[0]?.cause, thrown);
 });
 
 test("writeFully() throws EIO when a write makes no progress", () => {
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   const file = disk.openWrite(`${directory}/file`, { create: true });
   let writes = 0;
-  const lazy: Disk = Object.assign(Object.create(disk) as Disk, {
+  const stalledDisk: Disk = Object.assign(Object.create(disk) as Disk, {
     write: (into: number, from: Uint8Array, position: number) => {
       writes += 1;
       return writes === 1 ? disk.write(into, from.subarray(0, 3), position) : 0;
     },
   });
   throws(
-    () => writeFully(lazy, file, new Uint8Array(10), 0),
+    () => writeFully(stalledDisk, file, new Uint8Array(10), 0),
     (error: NodeJS.ErrnoException) => error.code === "EIO",
   );
   is(writes, 2);

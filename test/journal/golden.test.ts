@@ -13,29 +13,22 @@ import { crc32, emptyHeader, frameHeaderBytes, readHeader } from "../../src/jour
 import { readJournal } from "../../src/journal/reader.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
-import { commit, directory, looseEntry, open } from "./harness.ts";
+import { commit, directory, open, rawEntry } from "./harness.ts";
 
 const test = suite("journal golden files");
 const golden = join("test", "golden", "journal", "v1");
 const document = "docs/internals/journal-format.md";
 
 const entries: Entry[] = [
-  looseEntry(1_750_000_000_000, [1, 1, "backup"], [2, 1, 1_750_000_060_000]),
-  looseEntry(1_750_000_000_001, [
-    3,
-    1,
-    null,
-    true,
-    -1.5,
-    { note: "příliš žluťoučký", at: new Date(1_750_000_000_500) },
-  ]),
-  looseEntry(1_750_000_000_002, [4, 2, Buffer.alloc(900, 0x5a), 2n ** 60n]),
-  looseEntry(1_750_000_000_003, [5, 3, [[], {}], 65_536, -32_769]),
+  rawEntry(1_750_000_000_000, [1, 1, "backup"], [2, 1, 1_750_000_060_000]),
+  rawEntry(1_750_000_000_001, [3, 1, null, true, -1.5, { note: "příliš žluťoučký", at: new Date(1_750_000_000_500) }]),
+  rawEntry(1_750_000_000_002, [4, 2, Buffer.alloc(900, 0x5a), 2n ** 60n]),
+  rawEntry(1_750_000_000_003, [5, 3, [[], {}], 65_536, -32_769]),
 ];
 
 async function write(): Promise<SimDisk> {
   const disk = new SimDisk();
-  const opened = open(disk, { limits: { segmentBytesMin: 2048, segmentBytesMax: 2048 } });
+  const opened = open(disk, { limits: { minSegmentBytes: 2048, maxSegmentBytes: 2048 } });
   await commit(opened, ...entries.slice(0, 2));
   for (const entry of entries.slice(2)) await commit(opened, entry);
   await opened.journal.close();
@@ -49,7 +42,7 @@ test("reads a version 1 directory", async () => {
     for (const path of disk.paths()) writeFileSync(join(golden, basename(path)), disk.contents(path));
   }
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   const names = readdirSync(golden);
   for (const name of names) disk.put(join(directory, name), readFileSync(join(golden, name)));
   equal(names.sort(), ["kron.aof", "kron.aof.0000000000000001", "kron.sync"]);

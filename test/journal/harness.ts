@@ -5,9 +5,9 @@ import type { Entry } from "../../src/core/model/record.ts";
 import type { Base } from "../../src/journal/format/base.ts";
 import type { JournalNotice } from "../../src/journal/format/errors.ts";
 import {
+  type FileJournal,
   type JournalOptions,
   lockJournal,
-  type OpenedJournal,
   type Replay,
   recoverOrAbandon,
 } from "../../src/journal/journal.ts";
@@ -75,8 +75,8 @@ export function testRandom(seed = 1): Random {
 /** A sink that records every call. */
 export class TestSink implements LogSink {
   readonly committedEntries: [index: number, term: number, entry: Entry][] = [];
-  readonly refusedEntries: Entry[] = [];
-  refusals: KronError[] = [];
+  readonly rejectedEntries: Entry[] = [];
+  rejections: KronError[] = [];
   failures: KronError[] = [];
   settledCount = 0;
   onSettled: (() => void) | undefined;
@@ -90,9 +90,9 @@ export class TestSink implements LogSink {
     this.onSettled?.();
   }
 
-  refused(entries: readonly Entry[], error: KronError): void {
-    this.refusedEntries.push(...entries);
-    this.refusals.push(error);
+  rejected(entries: readonly Entry[], error: KronError): void {
+    this.rejectedEntries.push(...entries);
+    this.rejections.push(error);
   }
 
   failed(error: KronError): void {
@@ -101,8 +101,8 @@ export class TestSink implements LogSink {
 }
 
 /** An open journal and everything it has reported. */
-export interface Opened {
-  readonly journal: OpenedJournal;
+export interface TestJournal {
+  readonly journal: FileJournal;
   readonly sink: TestSink;
   readonly clock: TestClock;
   readonly notices: JournalNotice[];
@@ -111,10 +111,10 @@ export interface Opened {
 }
 
 /** Small enough that a few entries span several segments. */
-export const smallLimits = { segmentBytesMin: 4096, segmentBytesMax: 16384, segmentBytesLeast: 1024 } as const;
+export const smallLimits = { minSegmentBytes: 4096, maxSegmentBytes: 16384, lowSpaceSegmentBytes: 1024 } as const;
 
 /** Opens and starts a journal, optionally from a snapshot. Unlike `openJournal`, this is synchronous. */
-export function open(disk: Disk, options: Partial<JournalOptions> = {}, base?: Base): Opened {
+export function open(disk: Disk, options: Partial<JournalOptions> = {}, base?: Base): TestJournal {
   const clock = new TestClock();
   const notices: JournalNotice[] = [];
   const replayed: Entry[] = [];
@@ -142,13 +142,13 @@ export function open(disk: Disk, options: Partial<JournalOptions> = {}, base?: B
 }
 
 /** Builds an entry from arbitrary records. The journal treats records as opaque. */
-export function looseEntry(atMs: number, ...records: readonly unknown[]): Entry {
+export function rawEntry(atMs: number, ...records: readonly unknown[]): Entry {
   return [atMs, ...records] as unknown as Entry;
 }
 
 /** Builds an entry tagged with `number` and padded with `bytes` bytes. */
 export function entryOf(number: number, bytes = 0): Entry {
-  return looseEntry(1_750_000_000_000 + number, [1, number, Buffer.alloc(bytes, number)]);
+  return rawEntry(1_750_000_000_000 + number, [1, number, Buffer.alloc(bytes, number)]);
 }
 
 /** Extracts the tags from entries built by `entryOf`. */
@@ -162,7 +162,7 @@ export async function turns(count = 8): Promise<void> {
 }
 
 /** Proposes entries and waits for them to commit. */
-export async function commit(opened: Opened, ...entries: readonly Entry[]): Promise<void> {
+export async function commit(opened: TestJournal, ...entries: readonly Entry[]): Promise<void> {
   const wanted = opened.sink.committedEntries.length + entries.length;
   for (const entry of entries) opened.journal.propose(entry);
   for (let turn = 0; turn < 1000 && opened.sink.committedEntries.length < wanted; turn += 1) await turns(1);

@@ -3,12 +3,12 @@ import type { Entry } from "../../src/core/model/record.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
-import { commit, directory, entryOf, looseEntry, numbersOf, open, testRandom, turns } from "./harness.ts";
+import { commit, directory, entryOf, numbersOf, open, rawEntry, testRandom, turns } from "./harness.ts";
 
 const test = suite("journal");
 const active = `${directory}/kron.aof`;
 /** Large enough that the next segment is never prepared, so its fsyncs don't interfere. */
-const oneSegment = { limits: { segmentBytesMin: 1024 * 1024 } };
+const oneSegment = { limits: { minSegmentBytes: 1024 * 1024 } };
 
 function codeOf(action: () => void): string {
   try {
@@ -65,7 +65,7 @@ test("propose() serializes immediately, so later mutations aren't written", asyn
   const disk = new SimDisk();
   const opened = open(disk);
   const record: [number, ...unknown[]] = [1, "before"];
-  opened.journal.propose(looseEntry(1, record));
+  opened.journal.propose(rawEntry(1, record));
   record[1] = "after";
   await turns();
   equal(open(disk.copy()).replayed[0], [1, [1, "before"]]);
@@ -80,12 +80,12 @@ test("propose() rejects values that can't round-trip, without side effects", asy
   const bad: unknown[] = [Symbol("x"), new Map([[1, 2]]), 2n ** 70n, deep, JSON.parse(`{"__proto__": 1}`)];
   for (const payload of bad)
     is(
-      codeOf(() => journal.propose(looseEntry(1, [1, payload]))),
+      codeOf(() => journal.propose(rawEntry(1, [1, payload]))),
       "KRON_PAYLOAD_INVALID",
       String(payload),
     );
   is(
-    codeOf(() => journal.propose(looseEntry(1, [1, Buffer.alloc(17 * 1024 * 1024)]))),
+    codeOf(() => journal.propose(rawEntry(1, [1, Buffer.alloc(17 * 1024 * 1024)]))),
     "KRON_PAYLOAD_INVALID",
   );
   for (const entry of [[], [1.5], ["x"], [1, 2], [1, ["x"]]]) {
@@ -98,7 +98,7 @@ test("propose() rejects values that can't round-trip, without side effects", asy
   is(journal.pendingBytes, 0);
   journal.propose(entryOf(1));
   is(
-    codeOf(() => journal.propose(looseEntry(1, [1, Symbol("y")]))),
+    codeOf(() => journal.propose(rawEntry(1, [1, Symbol("y")]))),
     "KRON_PAYLOAD_INVALID",
   );
   journal.propose(entryOf(2));
@@ -116,33 +116,33 @@ test("round-trips dates, bytes, bigints, strings, and objects", async () => {
     text: "žlutý 🐎",
     map: { a: [null, true, -1.5] },
   };
-  await commit(opened, looseEntry(5, [1, payload]));
+  await commit(opened, rawEntry(5, [1, payload]));
   equal(open(disk.copy()).replayed[0]?.[1]?.[1], payload);
 });
 
 test("propose() throws KRON_BACKLOG_FULL when too many bytes are pending", async () => {
   const disk = new SimDisk();
-  const { journal, sink } = open(disk, { limits: { pendingBytesMax: 4000, batchBytesMax: 1000 } });
+  const { journal, sink } = open(disk, { limits: { maxPendingBytes: 4000, maxBatchBytes: 1000 } });
   disk.holdSyncs = true;
-  let taken = 0;
-  while (codeOf(() => journal.propose(entryOf(taken + 1, 100))) === "nothing thrown") taken += 1;
+  let accepted = 0;
+  while (codeOf(() => journal.propose(entryOf(accepted + 1, 100))) === "nothing thrown") accepted += 1;
   is(
     codeOf(() => journal.propose(entryOf(0))),
     "KRON_BACKLOG_FULL",
   );
-  ok(taken > 20 && taken < 30, String(taken));
+  ok(accepted > 20 && accepted < 30, String(accepted));
   for (let turn = 0; turn < 20; turn += 1) {
     await turns(2);
     disk.releaseSyncs();
   }
-  is(sink.committedEntries.length, taken);
+  is(sink.committedEntries.length, accepted);
   ok(sink.settledCount >= 4, "a long queue is written in several batches");
-  equal(numbersOf(open(disk.copy()).replayed).length, taken);
+  equal(numbersOf(open(disk.copy()).replayed).length, accepted);
 });
 
 test("leaves no gap in the indexes after a rejected batch", async () => {
   const disk = new SimDisk();
-  const { journal, sink, clock } = open(disk, { limits: { batchBytesMax: 600 } });
+  const { journal, sink, clock } = open(disk, { limits: { maxBatchBytes: 600 } });
   let isFull = true;
   disk.failIf = (call, path) => (isFull && call === "write" && path === active ? "ENOSPC" : undefined);
   for (let number = 1; number <= 12; number += 1) journal.propose(entryOf(number, 100));
@@ -150,7 +150,7 @@ test("leaves no gap in the indexes after a rejected batch", async () => {
   isFull = false;
   clock.advance(100);
   await turns(20);
-  const refused = sink.refusedEntries.length;
+  const refused = sink.rejectedEntries.length;
   ok(refused > 0 && refused < 12);
   equal(
     sink.committedEntries.map(([index]) => index),
@@ -183,8 +183,8 @@ test("stores an entry that's larger than a segment", async () => {
   await commit(opened, entryOf(1));
   await commit(opened, entryOf(2, 100_000));
   await commit(opened, entryOf(3));
-  const again = open(disk.copy());
-  equal(numbersOf(again.replayed), [1, 2, 3]);
+  const reopened = open(disk.copy());
+  equal(numbersOf(reopened.replayed), [1, 2, 3]);
 });
 
 test("group: waits out the commit window before writing, and acknowledges after the sync", async () => {
@@ -302,17 +302,17 @@ test("rejects a second start() and a propose() before start(), but allows close(
     report: () => undefined,
     acquireLock: () => ({ release: () => undefined }),
   } as const;
-  const silent = await openJournal(options, () => undefined);
-  is(silent.pendingCount, 0);
-  is(silent.pendingBytes, 0);
-  is(silent.replayedIndex, 0);
-  is(silent.firstIndex, 1);
-  instance(silent.uuid, Uint8Array);
+  const unstarted = await openJournal(options, () => undefined);
+  is(unstarted.pendingCount, 0);
+  is(unstarted.pendingBytes, 0);
+  is(unstarted.replayedIndex, 0);
+  is(unstarted.firstIndex, 1);
+  instance(unstarted.uuid, Uint8Array);
   is(
-    codeOf(() => silent.propose(entryOf(1))),
+    codeOf(() => unstarted.propose(entryOf(1))),
     "KRON_NOT_STARTED",
   );
-  await silent.close();
+  await unstarted.close();
   is(disk.openCount, 0);
 });
 

@@ -3,10 +3,10 @@
 import type { Base } from "../../src/journal/format/base.ts";
 import type { JournalOptions } from "../../src/journal/journal.ts";
 import { SimDisk } from "../support/sim-disk.ts";
-import { commit, directory, entryOf, type Opened, open, testRandom } from "./harness.ts";
+import { commit, directory, entryOf, open, type TestJournal, testRandom } from "./harness.ts";
 
 /** With these limits, each segment holds a few `longEntry` entries. */
-export const tinyLimits = { segmentBytesMin: 4096, segmentBytesMax: 4096, segmentBytesLeast: 1024 } as const;
+export const tinyLimits = { minSegmentBytes: 4096, maxSegmentBytes: 4096, lowSpaceSegmentBytes: 1024 } as const;
 
 /** The ID of any journal created with the harness's default random source. */
 export const harnessUuid = testRandom().bytes(16);
@@ -22,7 +22,7 @@ export function sealedPaths(disk: SimDisk): string[] {
 }
 
 /** Returns the first index of each sealed segment. */
-export function sealedFirsts(disk: SimDisk): number[] {
+export function sealedFirstIndexes(disk: SimDisk): number[] {
   return sealedPaths(disk).map((path) => Number.parseInt(path.slice(-16), 16));
 }
 
@@ -42,7 +42,7 @@ export async function openLong(
   count: number,
   options: Partial<JournalOptions> = {},
   base?: Base,
-): Promise<Opened> {
+): Promise<TestJournal> {
   const opened = open(disk, { limits: tinyLimits, ...options }, base);
   for (let number = opened.journal.replayedIndex + 1; number <= count; number += 1) {
     await commit(opened, longEntry(number));

@@ -1,5 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
-import { createSidecar } from "../../src/journal/format/sync-marker.ts";
+import { createSyncMarker } from "../../src/journal/format/sync-marker.ts";
 import { FileWindow } from "../../src/journal/fs/file-window.ts";
 import { readJournal } from "../../src/journal/reader.ts";
 import { repairJournal } from "../../src/journal/repair.ts";
@@ -10,7 +10,7 @@ import { commit, directory, entryOf, numbersOf, open, TestClock, testRandom, tur
 
 const test = suite("journal reader and repair");
 const active = `${directory}/kron.aof`;
-const writing = [
+const writeCalls = [
   "write",
   "truncate",
   "rename",
@@ -19,10 +19,10 @@ const writing = [
   "syncData",
   "syncDataNow",
   "syncDirectory",
-  "makeDirectory",
+  "createDirectory",
 ];
 
-async function makeJournal(count = 30): Promise<SimDisk> {
+async function createJournal(count = 30): Promise<SimDisk> {
   const disk = new SimDisk();
   const opened = open(disk);
   for (let number = 1; number <= count; number += 1) await commit(opened, entryOf(number, 300));
@@ -36,14 +36,14 @@ function read(disk: SimDisk): { numbers: unknown[]; reading: ReturnType<typeof r
 }
 
 test("readJournal() yields every entry with its position and writes nothing", async () => {
-  const disk = await makeJournal();
+  const disk = await createJournal();
   disk.trace.length = 0;
-  const places: string[] = [];
+  const positions: string[] = [];
   const reading = readJournal(directory, disk, (index, _term, _entry, { segment, offset, bytes }) => {
     ok(disk.contents(`${directory}/${segment}`).length >= offset + bytes);
-    places.push(`${segment}:${offset}:${index}`);
+    positions.push(`${segment}:${offset}:${index}`);
   });
-  is(new Set(places).size, 30);
+  is(new Set(positions).size, 30);
   equal(reading.verdict, { kind: "clean" });
   is(reading.entries, 30);
   is(reading.firstIndex, 1);
@@ -53,7 +53,7 @@ test("readJournal() yields every entry with its position and writes nothing", as
   ok(reading.segments > 2 && reading.bytes > 30 * 300);
   is(reading.uuid?.length, 16);
   is(
-    disk.trace.some((call) => writing.includes(call)),
+    disk.trace.some((call) => writeCalls.includes(call)),
     false,
   );
 });
@@ -61,7 +61,7 @@ test("readJournal() yields every entry with its position and writes nothing", as
 test("readJournal() reports a missing journal", () => {
   const disk = new SimDisk();
   is(read(disk).reading.verdict.kind, "missing");
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   is(read(disk).reading.verdict.kind, "missing");
 });
 
@@ -76,13 +76,13 @@ test("readJournal() stays consistent when a writer appends between any two disk 
     const later = disk.copy();
     const writer = open(later);
     for (let number = 10; number <= total; number += 1) await commit(writer, entryOf(number, 300));
-    let made = 0;
+    let callCount = 0;
     const live = new SimDisk();
-    live.makeDirectory(directory);
+    live.createDirectory(directory);
     for (const path of disk.paths()) live.put(path, disk.contents(path));
     live.failIf = () => {
-      made += 1;
-      if (made === call) for (const path of later.paths()) live.put(path, later.contents(path));
+      callCount += 1;
+      if (callCount === call) for (const path of later.paths()) live.put(path, later.contents(path));
       return undefined;
     };
     const { numbers, reading } = read(live);
@@ -114,7 +114,7 @@ test("readJournal() reports a half-written batch as torn, not corrupt", async ()
 });
 
 test("readJournal() reports the location of corruption", async () => {
-  const disk = await makeJournal();
+  const disk = await createJournal();
   const damaged = disk.copy();
   const path = `${directory}/kron.aof.0000000000000001`;
   damaged.put(path, damaged.contents(path).fill(0, 1024, 1536));
@@ -128,22 +128,22 @@ test("readJournal() reports the location of corruption", async () => {
 const noLock = { clock: new TestClock(), acquireLock: () => ({ release: () => undefined }) };
 
 test("repairJournal() writes nothing without acceptLoss, and leaves an intact journal alone", async () => {
-  const disk = await makeJournal();
-  const whole = repairJournal(directory, disk.copy(), { ...noLock, acceptLoss: true });
-  is(whole.outcome, "nothing to do");
-  is(whole.lastIndex, 30);
+  const disk = await createJournal();
+  const baseline = repairJournal(directory, disk.copy(), { ...noLock, acceptLoss: true });
+  is(baseline.outcome, "nothing to do");
+  is(baseline.lastIndex, 30);
   const damaged = disk.copy();
   damaged.put(active, damaged.contents(active).fill(0xff, 512, 600));
   damaged.trace.length = 0;
   is(repairJournal(directory, damaged, { ...noLock, acceptLoss: false }).outcome, "loss not accepted");
   is(
-    damaged.trace.some((call) => writing.includes(call)),
+    damaged.trace.some((call) => writeCalls.includes(call)),
     false,
   );
 });
 
 test("repairJournal() truncates at the damage, saves the removed bytes, and leaves a usable journal", async () => {
-  const disk = await makeJournal();
+  const disk = await createJournal();
   for (const path of disk.paths().filter((name) => name.includes(".aof") && !name.endsWith(".next"))) {
     for (const offset of [0, 512, 1024, 2048]) {
       const damaged = disk.copy();
@@ -155,26 +155,26 @@ test("repairJournal() truncates at the damage, saves the removed bytes, and leav
       is(report.outcome, "repaired", `${path}:${offset}`);
       is(report.lastIndex, good.length);
       is(damaged.openCount, 0);
-      const kept = report.setAside.some((aside) =>
+      const isSaved = report.setAside.some((aside) =>
         damaged.contents(aside).includes(before.subarray(offset, offset + 512)),
       );
-      ok(kept, `${path}:${offset}: the damaged bytes are set aside`);
-      const again = open(damaged);
-      equal(numbersOf(again.replayed), good);
-      await commit(again, entryOf(777));
+      ok(isSaved, `${path}:${offset}: the damaged bytes are set aside`);
+      const reopened = open(damaged);
+      equal(numbersOf(reopened.replayed), good);
+      await commit(reopened, entryOf(777));
       equal(numbersOf(open(damaged.copy()).replayed), [...good, 777]);
     }
   }
 });
 
 test("repairJournal() can be retried after a crash at any disk call", async () => {
-  const disk = await makeJournal();
+  const disk = await createJournal();
   const path = `${directory}/kron.aof.0000000000000001`;
   disk.put(path, disk.contents(path).fill(0xaa, 1024, 1030));
   const good = read(disk).numbers;
-  const whole = disk.copy();
-  repairJournal(directory, whole, { ...noLock, acceptLoss: true });
-  for (let call = 1; call <= whole.calls; call += 1) {
+  const baseline = disk.copy();
+  repairJournal(directory, baseline, { ...noLock, acceptLoss: true });
+  for (let call = 1; call <= baseline.calls; call += 1) {
     const damaged = disk.copy();
     damaged.failIf = () => (damaged.calls >= call ? "EIO" : undefined);
     try {
@@ -202,14 +202,14 @@ test("repairJournal() can be retried after a crash at any disk call", async () =
 });
 
 test("repairJournal() replaces another journal's sync marker, and fails if no segment is readable", async () => {
-  const disk = await makeJournal(5);
+  const disk = await createJournal(5);
   const other = new SimDisk();
   open(other, { random: { bytes: (count) => new Uint8Array(count).fill(9) } });
   disk.put(`${directory}/kron.sync`, other.contents(`${directory}/kron.sync`));
   is(repairJournal(directory, disk, { ...noLock, acceptLoss: true }).outcome, "repaired");
   equal(numbersOf(open(disk.copy()).replayed), [1, 2, 3, 4, 5]);
   const lost = new SimDisk();
-  lost.makeDirectory(directory);
+  lost.createDirectory(directory);
   lost.put(active, Buffer.alloc(4096, 1));
   try {
     repairJournal(directory, lost, { ...noLock, acceptLoss: true });
@@ -220,7 +220,7 @@ test("repairJournal() replaces another journal's sync marker, and fails if no se
 });
 
 test("repairJournal() sets nothing aside when the tail is simply missing", async () => {
-  const disk = await makeJournal();
+  const disk = await createJournal();
   let lastAt = 0;
   readJournal(directory, disk, (_index, _term, _entry, { offset }) => {
     lastAt = offset;
@@ -233,7 +233,7 @@ test("repairJournal() sets nothing aside when the tail is simply missing", async
 });
 
 test("repairJournal() works without a sync marker", async () => {
-  const disk = await makeJournal();
+  const disk = await createJournal();
   const path = `${directory}/kron.aof.0000000000000001`;
   disk.put(path, disk.contents(path).fill(0xaa, 1024, 1030));
   disk.drop(`${directory}/kron.sync`);
@@ -250,7 +250,7 @@ test("FileWindow.ensure() detects a truncated file", () => {
   disk.truncate(file, 100);
   is(window.ensure(50, 500), -1);
   is(window.ensure(50, 50), 0);
-  window.forget();
+  window.invalidate();
   is(window.size, 100);
 });
 
@@ -263,8 +263,8 @@ test("reads an entry that's larger than the read window", async () => {
 
 test("continues from the sync marker's index when a snapshot has replaced every entry", async () => {
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
-  createSidecar(disk, `${directory}/kron.sync`, { uuid: testRandom().bytes(16), firstIndex: 5, durable: 4 });
+  disk.createDirectory(directory);
+  createSyncMarker(disk, `${directory}/kron.sync`, { uuid: testRandom().bytes(16), firstIndex: 5, durable: 4 });
   const opened = open(disk, {}, { index: 4, term: 0, uuid: testRandom().bytes(16) });
   is(opened.journal.firstIndex, 5);
   is(opened.journal.replayedIndex, 4);

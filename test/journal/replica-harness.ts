@@ -5,7 +5,7 @@ import type { Entry } from "../../src/core/model/record.ts";
 import type { Base } from "../../src/journal/format/base.ts";
 import { packCopy } from "../../src/journal/format/codec.ts";
 import type { JournalNotice } from "../../src/journal/format/errors.ts";
-import { type OpenedReplica, openReplica, type ReplicaOptions } from "../../src/journal/replica/replica.ts";
+import { type FileReplicaJournal, openReplica, type ReplicaOptions } from "../../src/journal/replica/replica.ts";
 import type { Disk, ReplicaEntry, ReplicaState } from "../../src/ports.ts";
 import { directory, entryOf, smallLimits, TestClock, testRandom, turns } from "./harness.ts";
 
@@ -19,7 +19,7 @@ export function replicaEntry(index: number, term: number, bytes = 0): ReplicaEnt
 
 /** An open journal and everything it has reported. */
 export interface OpenedNode {
-  readonly journal: OpenedReplica;
+  readonly journal: FileReplicaJournal;
   readonly clock: TestClock;
   readonly notices: JournalNotice[];
   readonly failures: string[];
@@ -79,12 +79,12 @@ export class Model {
 
   /** The entries as a string, for comparison. */
   get text(): string {
-    return textOfEntries(this.entries);
+    return formatEntries(this.entries);
   }
 }
 
 /** Reads every entry in the journal and formats them like `Model.text`. */
-export function textOf({ journal }: OpenedNode): string {
+export function describeLog({ journal }: OpenedNode): string {
   const { lastIndex } = journal;
   const entries = lastIndex === 0 ? [] : journal.read(1, lastIndex + 1, Number.POSITIVE_INFINITY);
   equal(
@@ -92,9 +92,9 @@ export function textOf({ journal }: OpenedNode): string {
     Array.from({ length: lastIndex }, (_, at) => at + 1),
   );
   for (const { index, term } of entries) is(journal.term(index), term);
-  return textOfEntries(entries);
+  return formatEntries(entries);
 }
 
-function textOfEntries(entries: readonly ReplicaEntry[]): string {
+function formatEntries(entries: readonly ReplicaEntry[]): string {
   return entries.map(({ term, data }) => `${term}.${data.length}`).join(" ");
 }

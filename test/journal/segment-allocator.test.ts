@@ -1,7 +1,7 @@
 import { equal, is, ok } from "uvu/assert";
 import type { JournalNotice } from "../../src/journal/format/errors.ts";
 import { type JournalLimits, profileLimits } from "../../src/journal/format/limits.ts";
-import { SegmentMaker } from "../../src/journal/segment-allocator.ts";
+import { SegmentAllocator } from "../../src/journal/segment-allocator.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { directory, TestClock, testRandom } from "./harness.ts";
@@ -10,8 +10,8 @@ const test = suite("segment allocator");
 const mebi = 1024 * 1024;
 const next = `${directory}/kron.aof.next`;
 
-interface Lab {
-  readonly maker: SegmentMaker;
+interface Fixture {
+  readonly allocator: SegmentAllocator;
   readonly disk: SimDisk;
   readonly clock: TestClock;
   readonly notices: JournalNotice[];
@@ -19,14 +19,14 @@ interface Lab {
 }
 
 /** Creates an allocator on a disk that holds background syncs until the test releases them. */
-function makeLab(limits: JournalLimits = profileLimits.standard): Lab {
+function createFixture(limits: JournalLimits = profileLimits.standard): Fixture {
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   disk.holdSyncs = true;
   const clock = new TestClock();
   const notices: JournalNotice[] = [];
   const failures: Error[] = [];
-  const maker = new SegmentMaker({
+  const allocator = new SegmentAllocator({
     directory,
     disk,
     clock,
@@ -36,14 +36,14 @@ function makeLab(limits: JournalLimits = profileLimits.standard): Lab {
     report: (notice) => notices.push(notice),
     onSyncFailed: (cause) => failures.push(cause),
   });
-  return { maker, disk, clock, notices, failures };
+  return { allocator, disk, clock, notices, failures };
 }
 
 const count = (disk: SimDisk, call: string): number => disk.trace.filter((name) => name === call).length;
 
 test("prepare() writes in paced chunks and syncs every 4 MiB, one sync at a time", () => {
-  const { maker, disk, clock } = makeLab();
-  maker.prepare(9 * mebi);
+  const { allocator, disk, clock } = createFixture();
+  allocator.prepare(9 * mebi);
   is(count(disk, "write"), 1, "only the head is written immediately");
   clock.advance(1);
   is(count(disk, "write"), 2);
@@ -56,50 +56,50 @@ test("prepare() writes in paced chunks and syncs every 4 MiB, one sync at a time
   is(disk.heldCount, 0);
   equal(disk.dirtySectors(next), []);
   const { calls } = disk;
-  is(maker.take().capacity, 9 * mebi);
+  is(allocator.take().capacity, 9 * mebi);
   is(disk.calls, calls, "taking a prepared segment makes no disk calls");
 });
 
 test("prepare() is a no-op while a segment is already being prepared", () => {
-  const { maker, disk, clock } = makeLab();
-  maker.prepare(mebi);
+  const { allocator, disk, clock } = createFixture();
+  allocator.prepare(mebi);
   clock.advance(1);
   const { calls } = disk;
-  maker.prepare(2 * mebi);
+  allocator.prepare(2 * mebi);
   is(disk.calls, calls);
   clock.advance(100);
   is(disk.contents(next).length, mebi);
 });
 
 test("reports low disk space once, and again only after allocating a full-size segment", () => {
-  const { maker, disk, clock, notices } = makeLab();
+  const { allocator, disk, clock, notices } = createFixture();
   const shortages = (): number => notices.filter(({ kind }) => kind === "space-runs-out").length;
-  const make = (): void => {
-    maker.prepare(9 * mebi);
+  const allocate = (): void => {
+    allocator.prepare(9 * mebi);
     clock.advance(100);
-    maker.discard();
+    allocator.discard();
   };
-  const refuseBehind = (bytes: number): void => {
+  const failWritesAfter = (bytes: number): void => {
     disk.failIf = (call) => (call === "write" && disk.contents(next).length >= bytes ? "ENOSPC" : undefined);
   };
-  refuseBehind(4 * mebi);
-  make();
-  make();
+  failWritesAfter(4 * mebi);
+  allocate();
+  allocate();
   is(shortages(), 1);
   disk.failIf = undefined;
-  make();
-  refuseBehind(4 * mebi);
-  make();
+  allocate();
+  failWritesAfter(4 * mebi);
+  allocate();
   is(shortages(), 2);
 });
 
 test("treats a sync failure as fatal once the segment is in use", () => {
-  const { maker, disk, clock, failures, notices } = makeLab();
-  maker.prepare(mebi);
+  const { allocator, disk, clock, failures, notices } = createFixture();
+  allocator.prepare(mebi);
   clock.advance(100);
   is(disk.heldCount, 1);
-  maker.take();
-  maker.release();
+  allocator.take();
+  allocator.release();
   disk.failIf = (call) => (call === "syncData" ? "EIO" : undefined);
   disk.releaseSyncs();
   is(failures.length, 1);
@@ -107,20 +107,20 @@ test("treats a sync failure as fatal once the segment is in use", () => {
 });
 
 test("ignores a successful sync of a segment in use and a failed sync of a discarded one", () => {
-  const taken = makeLab();
-  taken.maker.prepare(mebi);
+  const taken = createFixture();
+  taken.allocator.prepare(mebi);
   taken.clock.advance(100);
-  taken.maker.take();
+  taken.allocator.take();
   taken.disk.releaseSyncs();
   equal(taken.failures, []);
-  const given = makeLab();
-  given.maker.prepare(mebi);
-  given.clock.advance(100);
-  given.maker.discard();
-  ok(!given.disk.exists(next));
-  given.disk.failIf = (call) => (call === "syncData" ? "EIO" : undefined);
-  given.disk.releaseSyncs();
-  equal([...given.failures, ...given.notices], []);
+  const discarded = createFixture();
+  discarded.allocator.prepare(mebi);
+  discarded.clock.advance(100);
+  discarded.allocator.discard();
+  ok(!discarded.disk.exists(next));
+  discarded.disk.failIf = (call) => (call === "syncData" ? "EIO" : undefined);
+  discarded.disk.releaseSyncs();
+  equal([...discarded.failures, ...discarded.notices], []);
 });
 
 test.run();

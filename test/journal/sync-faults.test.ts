@@ -7,7 +7,7 @@ import { commit, directory, entryOf, numbersOf, open, turns } from "./harness.ts
 
 const test = suite("journal sync faults");
 /** Large enough that the next segment is never prepared, so its fsyncs don't interfere. */
-const oneSegment = { limits: { segmentBytesMin: 1024 * 1024 } };
+const oneSegment = { limits: { minSegmentBytes: 1024 * 1024 } };
 
 test("everysec: treats a failed sync during rotation as fatal", async () => {
   const disk = new SimDisk();
@@ -109,7 +109,7 @@ test("everysec: waits for the sync in flight before rotating", async () => {
 
 test("everysec: writes consecutive batches without syncing in between", async () => {
   const disk = new SimDisk();
-  const limits = { ...oneSegment.limits, batchBytesMax: 600 };
+  const limits = { ...oneSegment.limits, maxBatchBytes: 600 };
   const { journal, sink } = open(disk, { limits, durability: { kind: "everysec" } });
   disk.holdSyncs = true;
   for (let number = 1; number <= 9; number += 1) journal.propose(entryOf(number, 200));
@@ -128,7 +128,7 @@ test("everysec: doesn't sync a segment again after rotation", async () => {
   disk.failIf = (call, at) => (call === "write" && at === path ? "ENOSPC" : undefined);
   journal.propose(entryOf(2, 2000));
   await turns();
-  equal(numbersOf(sink.refusedEntries), [2]);
+  equal(numbersOf(sink.rejectedEntries), [2]);
   const synced: string[] = [];
   disk.failIf = (call, at) => {
     if (call === "syncData") synced.push(at);

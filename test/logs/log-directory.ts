@@ -11,8 +11,14 @@ export function logDirectory(): { readonly path: string; readonly dispose: () =>
 }
 
 /** Writes a run log with the given size and modification time. */
-export function writeRunLog(dataDir: string, folder: string, runId: string, bytes: number, modifiedMs: number): void {
-  const path = join(dataDir, "logs", "runs", folder);
+export function writeRunLog(
+  dataDir: string,
+  timerDirectory: string,
+  runId: string,
+  bytes: number,
+  modifiedMs: number,
+): void {
+  const path = join(dataDir, "logs", "runs", timerDirectory);
   mkdirSync(path, { recursive: true });
   const file = join(path, `${runId}.log`);
   writeFileSync(file, "x".repeat(bytes));
@@ -20,9 +26,9 @@ export function writeRunLog(dataDir: string, folder: string, runId: string, byte
 }
 
 /** Returns the sorted file names in a timer's log directory, or an empty array if it doesn't exist. */
-export function runsIn(dataDir: string, folder: string): string[] {
+export function runsIn(dataDir: string, timerDirectory: string): string[] {
   try {
-    return readdirSync(join(dataDir, "logs", "runs", folder)).sort();
+    return readdirSync(join(dataDir, "logs", "runs", timerDirectory)).sort();
   } catch {
     return [];
   }

@@ -13,17 +13,17 @@ let logs = 0;
 
 test.after(dispose);
 
-function fresh(more: { olderMax?: number; path?: string } = {}) {
+function createLog(more: { maxOlder?: number; path?: string } = {}) {
   logs += 1;
   const path = more.path ?? join(directory, `d${logs}`, "app.log");
-  const troubles: string[] = [];
-  const onTrouble = ({ message }: Error): void => void troubles.push(message);
-  const log = new RotatingLog({ path, bytesMax: 10, olderMax: more.olderMax ?? 2, clock, onTrouble });
-  return { log, path, troubles, read: (suffix = "") => readFileSync(path + suffix, "utf8") };
+  const errors: string[] = [];
+  const onError = ({ message }: Error): void => void errors.push(message);
+  const log = new RotatingLog({ path, maxBytes: 10, maxRotatedFiles: more.maxOlder ?? 2, clock, onError });
+  return { log, path, troubles: errors, read: (suffix = "") => readFileSync(path + suffix, "utf8") };
 }
 
 test("rotates when the current file is full and deletes the oldest", () => {
-  const { log, path, read } = fresh();
+  const { log, path, read } = createLog();
   for (const line of ["one\n", "two\n", "three\n", "four\n", "five\n", "six\n"]) log.write(line);
   log.close();
   assert.equal([read(), read(".1"), read(".2")], ["six\n", "four\nfive\n", "three\n"]);
@@ -32,7 +32,7 @@ test("rotates when the current file is full and deletes the oldest", () => {
 });
 
 test("never splits a line, and gives an oversized line its own file", () => {
-  const { log, read } = fresh();
+  const { log, read } = createLog();
   log.write("short\n");
   log.write("much longer than the limit\n");
   log.write("next\n");
@@ -41,17 +41,17 @@ test("never splits a line, and gives an oversized line its own file", () => {
 });
 
 test("counts existing content toward the size limit", () => {
-  const { log, path, read } = fresh();
+  const { log, path, read } = createLog();
   log.write("1234567\n");
   log.close();
-  const again = new RotatingLog({ path, bytesMax: 10, olderMax: 2, clock });
-  again.write("abc\n");
-  again.close();
+  const reopened = new RotatingLog({ path, maxBytes: 10, maxRotatedFiles: 2, clock });
+  reopened.write("abc\n");
+  reopened.close();
   assert.equal([read(), read(".1")], ["abc\n", "1234567\n"]);
 });
 
 test("starts the file over when no rotated files are retained", () => {
-  const { log, path, read } = fresh({ olderMax: 0 });
+  const { log, path, read } = createLog({ maxOlder: 0 });
   log.write("1234567\n");
   log.write(Buffer.from("abc\n"));
   log.close();
@@ -60,7 +60,7 @@ test("starts the file over when no rotated files are retained", () => {
 });
 
 test("creates a new file after the current one is moved or deleted", () => {
-  const { log, path, read } = fresh();
+  const { log, path, read } = createLog();
   log.write("one\n");
   renameSync(path, `${path}.moved`);
   log.write("two\n");
@@ -76,12 +76,12 @@ test("creates a new file after the current one is moved or deleted", () => {
 test("buffers lines while the data directory is missing instead of recreating it", () => {
   const dataDir = join(directory, "deleted");
   mkdirSync(dataDir);
-  const { log, read, troubles } = fresh({ path: join(dataDir, "logs", "app.log") });
+  const { log, read, troubles: errors } = createLog({ path: join(dataDir, "logs", "app.log") });
   log.write("one\n");
   rmSync(dataDir, { recursive: true });
   for (const line of ["two\n", "three\n", "too much\n"]) log.write(line);
   clock.advance(1_000);
-  assert.equal([existsSync(dataDir), troubles.length], [false, 1]);
+  assert.equal([existsSync(dataDir), errors.length], [false, 1]);
   mkdirSync(dataDir);
   clock.advance(250);
   assert.is(read(), "two\nthree\n");
@@ -91,21 +91,21 @@ test("buffers lines while the data directory is missing instead of recreating it
 test("reports an error when it can't create the log directory", () => {
   const blocked = join(directory, "blocked");
   writeFileSync(blocked, "");
-  const { log, troubles } = fresh({ path: join(blocked, "app.log") });
+  const { log, troubles: errors } = createLog({ path: join(blocked, "app.log") });
   log.write("a\n");
   log.close();
-  assert.is(troubles.length, 1);
+  assert.is(errors.length, 1);
 });
 
 test.skipRest(existsSync("/dev/full") ? undefined : "this system has no /dev/full");
 
 test("drops output on a full disk and reports the error once", () => {
-  const { log, troubles } = fresh({ path: "/dev/full" });
+  const { log, troubles: errors } = createLog({ path: "/dev/full" });
   log.write("a\n");
   log.write("b\n");
   log.close();
-  assert.is(troubles.length, 1);
-  assert.match(troubles[0] ?? "", /ENOSPC/);
+  assert.is(errors.length, 1);
+  assert.match(errors[0] ?? "", /ENOSPC/);
 });
 
 test.run();

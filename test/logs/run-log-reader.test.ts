@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import {
   decodeMark,
   encodeMark,
-  markBytesMax,
+  maxMarkBytes,
   type RunLogMark,
   type RunLogPiece,
   RunLogSplitter,
@@ -21,7 +21,7 @@ const { path: directory, dispose } = logDirectory();
 test.after(dispose);
 
 /** Converts pieces to strings, merging adjacent output and showing markers in angle brackets. */
-function textsOf(pieces: readonly RunLogPiece[]): string[] {
+function formatPieces(pieces: readonly RunLogPiece[]): string[] {
   const texts: string[] = [];
   let output = "";
   for (const piece of pieces) {
@@ -40,18 +40,18 @@ function split(bytes: Buffer, chunkBytes: number): string[] {
   const pieces: RunLogPiece[] = [];
   for (let at = 0; at < bytes.length; at += chunkBytes)
     pieces.push(...splitter.push(bytes.subarray(at, at + chunkBytes)));
-  return textsOf([...pieces, ...splitter.end()]);
+  return formatPieces([...pieces, ...splitter.end()]);
 }
 
 test("round-trips markers within the size limit and rejects malformed ones", () => {
   const marks: RunLogMark[] = [
     { kind: "attempt", attempt: 60_000, atMs: 8.64e15 },
-    { kind: "cut", bytesMax: 2 ** 30 },
+    { kind: "cut", maxBytes: 2 ** 30 },
     { kind: "lost", bytes: Number.MAX_SAFE_INTEGER },
   ];
   for (const mark of marks) {
     const line = encodeMark(mark);
-    assert.ok(line.length <= markBytesMax);
+    assert.ok(line.length <= maxMarkBytes);
     assert.equal(decodeMark(Buffer.from(line.subarray(1, -1)).toString()), mark);
   }
   for (const text of ["", "{", "null", "[]", "{}", '{"attempt":1}', '{"cut":-1}', '{"lost":"x"}']) {
@@ -61,7 +61,7 @@ test("round-trips markers within the size limit and rejects malformed ones", () 
 
 test("the splitter finds markers at the start of a line, regardless of chunk size", () => {
   const attempt = Buffer.from(encodeMark({ kind: "attempt", attempt: 1, atMs: 5 })).toString("latin1");
-  const cut = Buffer.from(encodeMark({ kind: "cut", bytesMax: 9 })).toString("latin1");
+  const cut = Buffer.from(encodeMark({ kind: "cut", maxBytes: 9 })).toString("latin1");
   const text = `${attempt}one\ntwo\n${attempt}\u001enot a mark\n\u001e{}\nx${cut}${cut}\u001e${"y".repeat(500)}\nend\u001e`;
   const expected = [
     ...["<attempt>", "one\ntwo\n", "<attempt>", `\u001enot a mark\n\u001e{}\nx${cut}`],
@@ -74,7 +74,7 @@ test("the splitter finds markers at the start of a line, regardless of chunk siz
 test("the splitter buffers a possible marker and flushes it at the end", () => {
   const splitter = new RunLogSplitter();
   assert.equal(splitter.push(Buffer.from('\u001e{"att')), []);
-  assert.equal(textsOf(splitter.end()), ['\u001e{"att']);
+  assert.equal(formatPieces(splitter.end()), ['\u001e{"att']);
   assert.equal(splitter.end(), []);
 });
 
@@ -109,12 +109,12 @@ test("readRunLog() yields a large log in chunks, and nothing for a missing one",
 /** Follows a file, running the next of `steps` each time the reader catches up. */
 async function follow(path: string, steps: readonly (() => void)[]): Promise<string> {
   const queue = [...steps];
-  const isOver = (): boolean => {
+  const isComplete = (): boolean => {
     queue.shift()?.();
     return queue.length === 0;
   };
   let text = "";
-  for await (const bytes of followLog(path, { clock: systemClock(), isOver, pollMs: 5 })) {
+  for await (const bytes of followLog(path, { clock: systemClock(), isComplete, pollMs: 5 })) {
     text += Buffer.from(bytes).toString("latin1");
   }
   return text;
@@ -122,7 +122,7 @@ async function follow(path: string, steps: readonly (() => void)[]): Promise<str
 
 test("followLog() waits for the file to appear and streams output until the run finishes", async () => {
   const path = join(directory, "logs", "late", "run_1.log");
-  const writer = new RunLogWriter({ path, bytesMax: 1_000 }, { attempt: 1, startedAtMs: 5 });
+  const writer = new RunLogWriter({ path, maxBytes: 1_000 }, { attempt: 1, startedAtMs: 5 });
   const add = (text: string) => () => writer.write(Buffer.from(text));
   const text = await follow(path, [() => undefined, add("one\n"), () => undefined, add("two\n"), add("last words\n")]);
   writer.close();
@@ -163,14 +163,14 @@ test("followLog() yields nothing for a run with no output", async () => {
 test("followLog() picks up changes through the file watcher without waiting for the next poll", async () => {
   const path = join(directory, "watched.log");
   writeFileSync(path, "a");
-  let asked = 0;
-  const isOver = (): boolean => {
-    asked += 1;
-    if (asked === 1) setTimeout(() => appendFileSync(path, "b"), 50);
-    return asked > 1;
+  let checkCount = 0;
+  const isComplete = (): boolean => {
+    checkCount += 1;
+    if (checkCount === 1) setTimeout(() => appendFileSync(path, "b"), 50);
+    return checkCount > 1;
   };
   let text = "";
-  for await (const bytes of followLog(path, { clock: systemClock(), isOver, pollMs: 20_000 })) {
+  for await (const bytes of followLog(path, { clock: systemClock(), isComplete, pollMs: 20_000 })) {
     text += Buffer.from(bytes).toString("latin1");
   }
   assert.is(text, "ab");

@@ -16,13 +16,13 @@ function freshPath(): string {
   return join(directory, `folder${files}`, "run_1.log");
 }
 
-function writer(path: string, bytesMax = 1_000, more: { attempt?: number; files?: AppendFiles } = {}) {
-  const troubles: string[] = [];
+function createWriter(path: string, maxBytes = 1_000, more: { attempt?: number; files?: AppendFiles } = {}) {
+  const errors: string[] = [];
   const log = new RunLogWriter(
-    { path, bytesMax },
-    { attempt: 1, startedAtMs: 5, onTrouble: ({ message }) => troubles.push(message), ...more },
+    { path, maxBytes },
+    { attempt: 1, startedAtMs: 5, onError: ({ message }) => errors.push(message), ...more },
   );
-  return { log, troubles, write: (text: string) => log.write(Buffer.from(text)) };
+  return { log, troubles: errors, write: (text: string) => log.write(Buffer.from(text)) };
 }
 
 /** Returns a file system where, while `fault` is set, appends fail after `room` more bytes. */
@@ -45,7 +45,7 @@ const header = '\u001e{"attempt":1,"at":5}\n';
 
 test("creates no file for an attempt without output", () => {
   const path = freshPath();
-  const { log } = writer(path);
+  const { log } = createWriter(path);
   log.write(new Uint8Array(0));
   log.close();
   assert.is(existsSync(join(path, "..")), false);
@@ -53,7 +53,7 @@ test("creates no file for an attempt without output", () => {
 
 test("creates a private directory and file with a header on the first write", () => {
   const path = freshPath();
-  const { log, write } = writer(path);
+  const { log, write } = createWriter(path);
   write("a");
   write("b\n");
   log.close();
@@ -65,7 +65,7 @@ test("creates a private directory and file with a header on the first write", ()
 
 test("write() doesn't buffer", () => {
   const path = freshPath();
-  const { log, write } = writer(path);
+  const { log, write } = createWriter(path);
   write("x");
   assert.is(readFileSync(path, "latin1"), `${header}x`);
   log.close();
@@ -73,10 +73,10 @@ test("write() doesn't buffer", () => {
 
 test("starts a later attempt on a new line", () => {
   const path = freshPath();
-  const first = writer(path);
+  const first = createWriter(path);
   first.write("no line end");
   first.log.close();
-  const second = writer(path, 1_000, { attempt: 2 });
+  const second = createWriter(path, 1_000, { attempt: 2 });
   second.write("more");
   second.log.close();
   assert.is(readFileSync(path, "latin1"), `${header}no line end\n\u001e{"attempt":2,"at":5}\nmore`);
@@ -85,14 +85,14 @@ test("starts a later attempt on a new line", () => {
 test("truncates output at the limit and writes one marker, even across attempts", () => {
   const path = freshPath();
   const room = 100 - header.length;
-  const { log, write } = writer(path, 100);
+  const { log, write } = createWriter(path, 100);
   write("x".repeat(room - 1));
   write("yz");
   write("more");
   log.close();
   const expected = `${header}${"x".repeat(room - 1)}y\n\u001e{"cut":100}\n`;
   assert.is(readFileSync(path, "latin1"), expected);
-  const second = writer(path, 100, { attempt: 2 });
+  const second = createWriter(path, 100, { attempt: 2 });
   second.write("nothing");
   second.log.close();
   assert.is(readFileSync(path, "latin1"), expected);
@@ -100,7 +100,7 @@ test("truncates output at the limit and writes one marker, even across attempts"
 
 test("doesn't truncate output that fits exactly", () => {
   const path = freshPath();
-  const { log, write } = writer(path, 100);
+  const { log, write } = createWriter(path, 100);
   write("x".repeat(100 - header.length));
   log.close();
   assert.is(statSync(path).size, 100);
@@ -108,7 +108,7 @@ test("doesn't truncate output that fits exactly", () => {
 
 test("shares the limit between two writers of the same file", () => {
   const path = freshPath();
-  const [one, two] = [writer(path, 200), writer(path, 200, { attempt: 2 })];
+  const [one, two] = [createWriter(path, 200), createWriter(path, 200, { attempt: 2 })];
   one.write("1".repeat(60));
   two.write("2".repeat(60));
   one.write("3".repeat(400));
@@ -123,7 +123,7 @@ test("shares the limit between two writers of the same file", () => {
 test("drops output on a full disk, reports it once, and marks the gap when space frees up", () => {
   const path = freshPath();
   const faulty = faultyFiles();
-  const { log, write, troubles } = writer(path, 1_000, { files: faulty.files });
+  const { log, write, troubles: errors } = createWriter(path, 1_000, { files: faulty.files });
   write("before\n");
   Object.assign(faulty.state, { fault: "ENOSPC", room: 3 });
   write("lost bytes\n");
@@ -132,13 +132,13 @@ test("drops output on a full disk, reports it once, and marks the gap when space
   write("after\n");
   log.close();
   assert.is(readFileSync(path, "latin1"), `${header}before\nlos\n\u001e{"lost":18}\nafter\n`);
-  assert.equal(troubles, ["ENOSPC"]);
+  assert.equal(errors, ["ENOSPC"]);
 });
 
 test("writes the header later if the disk starts out full", () => {
   const path = freshPath();
   const faulty = faultyFiles();
-  const { log, write } = writer(path, 1_000, { files: faulty.files });
+  const { log, write } = createWriter(path, 1_000, { files: faulty.files });
   Object.assign(faulty.state, { fault: "ENOSPC", room: 0 });
   write("lost");
   faulty.state.fault = undefined;
@@ -148,21 +148,21 @@ test("writes the header later if the disk starts out full", () => {
 });
 
 test("reports once, without throwing, when it can't create the directory", () => {
-  const { log, write, troubles } = writer("/dev/null/folder/run_1.log");
+  const { log, write, troubles: errors } = createWriter("/dev/null/folder/run_1.log");
   write("a");
   write("b");
   log.close();
-  assert.is(troubles.length, 1);
-  assert.match(troubles[0] ?? "", /ENOTDIR/);
+  assert.is(errors.length, 1);
+  assert.match(errors[0] ?? "", /ENOTDIR/);
 });
 
 test("recreates a directory that was pruned between attempts", () => {
   const path = freshPath();
-  const first = writer(path);
+  const first = createWriter(path);
   first.write("a");
   first.log.close();
   rmSync(join(path, ".."), { recursive: true });
-  const second = writer(path);
+  const second = createWriter(path);
   second.write("b");
   second.log.close();
   assert.equal(second.troubles, []);

@@ -15,37 +15,37 @@ test.after(() => {
   for (const dispose of disposals) dispose();
 });
 
-/** `wrongMs` is how far the wall clock is ahead of trusted time. */
-function keeper(limits: { runs?: number; ageMs?: number; bytes?: number } = {}, wrongMs = 0) {
+/** `clockErrorMs` is how far the wall clock is ahead of trusted time. */
+function createRunLogs(limits: { runs?: number; ageMs?: number; bytes?: number } = {}, clockErrorMs = 0) {
   const { path, dispose } = logDirectory();
   disposals.push(dispose);
   const clock = new VirtualClock("2026-03-01T00:00:00Z");
   const warnings: string[] = [];
-  const silent = (): void => undefined;
-  const logger = { debug: silent, info: silent, error: silent, warn: (_: object, text: string) => warnings.push(text) };
+  const noop = (): void => undefined;
+  const logger = { debug: noop, info: noop, error: noop, warn: (_: object, text: string) => warnings.push(text) };
   const logs = new RunLogs({
     dataDir: path,
     clock,
     logger,
-    settledMs: () => clock.nowMs() - wrongMs,
+    trustedNowMs: () => clock.nowMs() - clockErrorMs,
     limits: { runBytes: 1_000, runs: 20, ageMs: 7 * dayMs, bytes: 64 * 1024 * 1024, ...limits },
   });
   return { path, clock, logs, warnings };
 }
 
-test("fileOf() returns the same path for every attempt of a run, without touching the disk", () => {
-  const { path, logs } = keeper();
-  const file = logs.fileOf("Report:daily", "run_1");
+test("fileFor() returns the same path for every attempt of a run, without touching the disk", () => {
+  const { path, logs } = createRunLogs();
+  const file = logs.fileFor("Report:daily", "run_1");
   assert.match(file.path, /\/logs\/runs\/report_daily~[0-9a-f]{32}\/run_1\.log$/);
-  assert.is(file.bytesMax, 1_000);
-  assert.is(logs.fileOf("Report:daily", "run_1").path, file.path);
+  assert.is(file.maxBytes, 1_000);
+  assert.is(logs.fileFor("Report:daily", "run_1").path, file.path);
   assert.is(existsSync(join(path, "logs")), false);
 });
 
 test("retains only each timer's newest logs", async () => {
-  const { path, clock, logs } = keeper({ runs: 3 });
+  const { path, clock, logs } = createRunLogs({ runs: 3 });
   for (let run = 1; run <= 5; run += 1) writeRunLog(path, "t", runId(run * 30), 10, start - run);
-  logs.fileOf("t", runId(150));
+  logs.fileFor("t", runId(150));
   await clock.advance("6s");
   assert.equal(
     runsIn(path, "t"),
@@ -53,7 +53,7 @@ test("retains only each timer's newest logs", async () => {
   );
   assert.is(logs.bytes, 3 * 4_096);
   writeRunLog(path, "t", runId(180), 10, start);
-  logs.fileOf("t", runId(180));
+  logs.fileFor("t", runId(180));
   await clock.advance("6s");
   assert.equal(
     runsIn(path, "t"),
@@ -62,11 +62,11 @@ test("retains only each timer's newest logs", async () => {
 });
 
 test("prunes expired logs and empty directories, including those of inactive timers", async () => {
-  const { path, clock, logs } = keeper();
+  const { path, clock, logs } = createRunLogs();
   writeRunLog(path, "old", runId(1), 10, start - 8 * dayMs);
   writeRunLog(path, "mixed", runId(2), 10, start - 8 * dayMs);
   writeRunLog(path, "mixed", runId(3), 10, start - 6 * dayMs);
-  logs.fileOf("another", runId(4));
+  logs.fileFor("another", runId(4));
   await clock.advance("10s");
   assert.is(existsSync(join(path, "logs/runs/old")), false);
   assert.equal(runsIn(path, "mixed"), [`${runId(3)}.log`]);
@@ -76,18 +76,18 @@ test("prunes expired logs and empty directories, including those of inactive tim
 });
 
 test("doesn't expire logs after a forward clock step", async () => {
-  const { path, clock, logs } = keeper({}, 365 * dayMs);
+  const { path, clock, logs } = createRunLogs({}, 365 * dayMs);
   writeRunLog(path, "t", runId(1), 10, start);
   clock.jumpWall("365d");
-  logs.fileOf("t", runId(2));
+  logs.fileFor("t", runId(2));
   await clock.advance("10s");
   assert.equal(runsIn(path, "t"), [`${runId(1)}.log`]);
 });
 
 test("prunes the oldest logs across all timers when over the size limit, counting whole blocks", async () => {
-  const { path, clock, logs } = keeper({ bytes: 10 * 4_096 });
+  const { path, clock, logs } = createRunLogs({ bytes: 10 * 4_096 });
   for (let run = 0; run < 12; run += 1) writeRunLog(path, `t${run % 4}`, runId(run), 1, start - 1_000 + run);
-  logs.fileOf("t0", runId(8));
+  logs.fileFor("t0", runId(8));
   await clock.advance("10s");
   const left = [0, 1, 2, 3].flatMap((timer) => runsIn(path, `t${timer}`)).sort();
   assert.equal(
@@ -98,14 +98,14 @@ test("prunes the oldest logs across all timers when over the size limit, countin
 });
 
 test("limits the work done in each pruning step", async () => {
-  const { path, clock, logs } = keeper({ runs: 1 });
+  const { path, clock, logs } = createRunLogs({ runs: 1 });
   const timers = 200;
   for (let timer = 0; timer < timers; timer += 1) {
     for (const run of [1, 2]) writeRunLog(path, `t${timer}`, runId(timer * 2 + run), 1, start);
   }
   const tooMany = () =>
     Array.from({ length: timers }, (_, timer) => runsIn(path, `t${timer}`).length).filter((n) => n > 1);
-  logs.fileOf("t0", runId(2));
+  logs.fileFor("t0", runId(2));
   await clock.advance("5s");
   await clock.advance(100);
   const after = tooMany().length;
@@ -115,40 +115,40 @@ test("limits the work done in each pruning step", async () => {
 });
 
 test("leaves unrelated files alone", async () => {
-  const { path, clock, logs } = keeper({ runs: 1, ageMs: 1 });
+  const { path, clock, logs } = createRunLogs({ runs: 1, ageMs: 1 });
   writeRunLog(path, "t", runId(1), 1, start - dayMs);
   writeFileSync(join(path, "logs/runs/t/notes.txt"), "mine");
   writeFileSync(join(path, "logs/runs/stray"), "mine");
-  logs.fileOf("t", runId(2));
+  logs.fileFor("t", runId(2));
   await clock.advance("10s");
   assert.equal(runsIn(path, "t"), ["notes.txt"]);
   assert.is(existsSync(join(path, "logs/runs/stray")), true);
 });
 
 test("warns once about logs that it can't remove", async () => {
-  const { path, clock, logs, warnings } = keeper({ runs: 1 });
+  const { path, clock, logs, warnings } = createRunLogs({ runs: 1 });
   mkdirSync(join(path, "logs/runs/t", `${runId(1)}.log`), { recursive: true });
   mkdirSync(join(path, "logs/runs/t", `${runId(2)}.log`), { recursive: true });
-  logs.fileOf("t", runId(3));
+  logs.fileFor("t", runId(3));
   await clock.advance("2h");
   assert.equal(warnings, ["Cannot enforce the retention limits for run logs"]);
 });
 
 test("still prunes after thousands of timers run without output", async () => {
-  const { path, clock, logs } = keeper({ runs: 1 });
+  const { path, clock, logs } = createRunLogs({ runs: 1 });
   for (const run of [1, 2]) writeRunLog(path, "t", runId(run), 1, start);
-  for (let timer = 0; timer < 10_500; timer += 1) logs.fileOf(`silent${timer}`, runId(3));
-  logs.fileOf("t", runId(2));
+  for (let timer = 0; timer < 10_500; timer += 1) logs.fileFor(`silent${timer}`, runId(3));
+  logs.fileFor("t", runId(2));
   await clock.advance("1m");
   assert.equal(runsIn(path, "t"), [`${runId(2)}.log`]);
 });
 
 test("close() stops pruning", async () => {
-  const { path, clock, logs } = keeper({ runs: 1 });
+  const { path, clock, logs } = createRunLogs({ runs: 1 });
   for (const run of [1, 2]) writeRunLog(path, "t", runId(run), 1, start);
-  logs.fileOf("t", runId(2));
+  logs.fileFor("t", runId(2));
   logs.close();
-  logs.fileOf("t", runId(3));
+  logs.fileFor("t", runId(3));
   await clock.advance("1m");
   assert.is(runsIn(path, "t").length, 2);
 });

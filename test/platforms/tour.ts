@@ -24,24 +24,24 @@ const [program = process.execPath, ...programArgs] = JSON.parse(process.env.TEST
 const kronPath = resolve("node_modules/kron-scheduler/dist/lib/kron.js");
 /** LMDB's Windows binary crashes under Wine. */
 const largeSnapshots = process.env.WINEPREFIX === undefined ? "lmdb" : "auto";
-let folder = "";
-const started: Started[] = [];
+let directory = "";
+const started: ScriptProcess[] = [];
 
 /** A script running in the test's directory. */
-class Started {
+class ScriptProcess {
   readonly child: ChildProcess;
   text = "";
-  #hasEnded = false;
+  #hasExited = false;
 
   constructor(...args: readonly string[]) {
-    this.child = spawn(program, [...programArgs, ...args], { cwd: folder, stdio: ["ignore", "pipe", "pipe"] });
+    this.child = spawn(program, [...programArgs, ...args], { cwd: directory, stdio: ["ignore", "pipe", "pipe"] });
     for (const stream of [this.child.stdout, this.child.stderr]) {
       stream?.setEncoding("utf8").on("data", (text: string) => {
         this.text += text;
       });
     }
     this.child.once("close", () => {
-      this.#hasEnded = true;
+      this.#hasExited = true;
     });
     started.push(this);
   }
@@ -49,14 +49,14 @@ class Started {
   /** Resolves once these lines have been printed, in order. `…` matches any text. */
   async prints(...lines: readonly string[]): Promise<void> {
     const what = (): string => `Expected\n${lines.join("\n")}\ngot\n${this.text}`;
-    await until(() => this.#hasEnded || hasLines(lines, this.text), what);
+    await until(() => this.#hasExited || hasLines(lines, this.text), what);
     assert.ok(hasLines(lines, this.text), what());
   }
 
   /** Waits for the process to exit with 0 and returns its output. */
   async succeeds(): Promise<string> {
     await until(
-      () => this.#hasEnded,
+      () => this.#hasExited,
       () => `the process exits; its output so far:\n${this.text}`,
     );
     assert.is(this.child.exitCode, 0, this.text);
@@ -69,17 +69,17 @@ class Started {
 }
 
 function write(name: string, code: string): string {
-  writeFileSync(join(folder, name), code);
+  writeFileSync(join(directory, name), code);
   return name;
 }
 
 function kron(...args: readonly string[]): Promise<string> {
-  return new Started(kronPath, ...args).succeeds();
+  return new ScriptProcess(kronPath, ...args).succeeds();
 }
 
 /** Starts `kron ui`, logs in with its link like a browser would, and returns the response to `query`. */
-async function askDashboard(query: string): Promise<string> {
-  const ui = new Started(kronPath, "ui", "--no-open");
+async function queryDashboard(query: string): Promise<string> {
+  const ui = new ScriptProcess(kronPath, "ui", "--no-open");
   await ui.prints("…#link=…");
   const [, url, link] = /(http:\S+)#link=(\S+)/.exec(ui.text) ?? [];
   const { token } = JSON.parse(await post(`${url}?login`, { link })) as { token: string };
@@ -97,19 +97,19 @@ async function post(url: string, body: object, more = {}): Promise<string> {
 }
 
 test.beforeEach(() => {
-  folder = mkdtempSync(resolve("ü test "));
+  directory = mkdtempSync(resolve("ü test "));
 });
 test.afterEach(async () => {
-  for (const one of started.splice(0)) await one.kill();
+  for (const script of started.splice(0)) await script.kill();
 });
 
 test("the quick start works", async () => {
   const page = readFileSync(repositoryPath("docs/quickstart.md"), "utf8");
   write("app.mjs", blocksOf(page, "js file=app.mjs").join(""));
-  let app: Started | undefined;
+  let app: ScriptProcess | undefined;
   for (const { command, output } of blocksOf(page, "console").flatMap(stepsOf)) {
     if (command === "node app.mjs &") {
-      app = new Started("app.mjs");
+      app = new ScriptProcess("app.mjs");
       await app.prints(...output);
     } else if (command === "kill -9 $!") {
       await app?.kill();
@@ -154,7 +154,7 @@ test("tasks, modules, commands, and HTTP requests run, time out, appear in the h
     await kron.shutdown();
     server.close();
   `;
-  const text = await new Started(write("app.mjs", app)).succeeds();
+  const text = await new ScriptProcess(write("app.mjs", app)).succeeds();
   const results = [
     `task …"result":42…`,
     `thread …"result":2…`,
@@ -166,10 +166,10 @@ test("tasks, modules, commands, and HTTP requests run, time out, appear in the h
   assert.match(await kron("run", "logs", "thread"), "from a module");
   assert.match(await kron("timer", "history", "busy"), "TIMED_OUT");
   await kron("journal", "compact");
-  assert.match(await askDashboard("call=search"), "from a command");
+  assert.match(await queryDashboard("call=search"), "from a command");
   await kron("backup", "my backup");
-  await kron("restore", "my backup", "--data-dir", join(folder, "my copy"));
-  assert.match(await kron("doctor", "--data-dir", join(folder, "my copy")), "no problems found");
+  await kron("restore", "my backup", "--data-dir", join(directory, "my copy"));
+  assert.match(await kron("doctor", "--data-dir", join(directory, "my copy")), "no problems found");
 });
 
 test("a kill during writes and checkpoints loses no acknowledged jobs", async () => {
@@ -184,17 +184,17 @@ test("a kill during writes and checkpoints loses no acknowledged jobs", async ()
       if (count % 20 === 0) void kron.checkpoint();
     }
   `;
-  const confirmed: string[] = [];
+  const acknowledged: string[] = [];
   for (const snapshot of ["file", largeSnapshots]) {
-    const writer = new Started(write("app.mjs", app), snapshot);
+    const writer = new ScriptProcess(write("app.mjs", app), snapshot);
     await writer.prints(`confirmed ${snapshot}100`);
     await writer.kill();
-    confirmed.push(...(writer.text.match(/(?<=confirmed )\w+(?=\n)/g) ?? []));
+    acknowledged.push(...(writer.text.match(/(?<=confirmed )\w+(?=\n)/g) ?? []));
   }
   const listed = await kron("timer", "list", "--jsonl");
   const ids = new Set(listed.match(/(?<="id":")\w+/g));
   assert.equal(
-    confirmed.filter((id) => !ids.has(id)),
+    acknowledged.filter((id) => !ids.has(id)),
     [],
   );
   assert.match(await kron("doctor"), "no problems found");
@@ -224,10 +224,10 @@ if (process.platform === "win32") {
         await kron.shutdown();
       }
     `;
-    await new Started(write("app.mjs", app)).succeeds();
-    await new Started(
+    await new ScriptProcess(write("app.mjs", app)).succeeds();
+    await new ScriptProcess(
       "app.mjs",
-      ...readdirSync(join(folder, ".kron")).filter((name) => /^kron\./.test(name)),
+      ...readdirSync(join(directory, ".kron")).filter((name) => /^kron\./.test(name)),
     ).succeeds();
     assert.match(await kron("doctor"), "no problems found");
   });
@@ -244,9 +244,9 @@ test("a second process is locked out, attaches, and becomes leader when the firs
     });
     console.log("started");
   `;
-  const first = new Started(write("app.mjs", app), "first");
+  const first = new ScriptProcess(write("app.mjs", app), "first");
   await first.prints("started");
-  const second = new Started("app.mjs", "second");
+  const second = new ScriptProcess("app.mjs", "second");
   await second.prints(`… is already in use by process ${first.child.pid}`, "started");
   await kron("enqueue", "second", "1");
   await second.prints("second runs 1");
@@ -271,7 +271,7 @@ test("kron supervise recovers a web app from a crash, restarts it, and shuts it 
     });
   `;
   const pid = (): Promise<string> => post(`http://127.0.0.1:${port}`, {});
-  const supervisor = new Started(kronPath, "supervise", write("app.mjs", app));
+  const supervisor = new ScriptProcess(kronPath, "supervise", write("app.mjs", app));
   await supervisor.prints("app-0 | started");
   await kron("enqueue", "crash");
   await supervisor.prints("… second attempt");

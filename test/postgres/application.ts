@@ -7,15 +7,15 @@
 import { Kron } from "../support/shipped.ts";
 
 const [url = "", schema = "", lease = "", ...tenants] = process.argv.slice(2);
-const say = (text: string): void => void process.stdout.write(`${text}\n`);
+const print = (text: string): void => void process.stdout.write(`${text}\n`);
 const kron = new Kron({ store: { url, schema, lease } });
 for (const timers of tenants.length === 0 ? [kron] : tenants.map((name) => kron.tenant(name))) {
   await timers.schedule("tick", { cron: "* * * * * *", retry: false }, async ({ scheduledAtMs, signal, tenant }) => {
     const occurrence = tenant === null ? scheduledAtMs : `${tenant}/${scheduledAtMs}`;
-    say(`run ${occurrence}`);
+    print(`run ${occurrence}`);
     await new Promise((resolve) => setTimeout(resolve, 100));
-    say(`${signal.aborted ? "stopped" : "end"} ${occurrence}`);
+    print(`${signal.aborted ? "stopped" : "end"} ${occurrence}`);
   });
 }
 await kron.start({ signals: true });
-say("ready");
+print("ready");

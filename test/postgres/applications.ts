@@ -32,17 +32,17 @@ export async function startApplication(
 }
 
 /** Returns the lines that start with `word`, with that prefix removed. */
-export function said({ lines }: Application, word: string): readonly string[] {
+export function linesAfter({ lines }: Application, word: string): readonly string[] {
   return lines.filter((line) => line.startsWith(word)).map((line) => line.slice(word.length + 1));
 }
 
 /** Kills the app, even if it's suspended, and waits for it to exit. */
-export async function end({ process: child }: Application): Promise<void> {
+export async function killApplication({ process: child }: Application): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
-  const ended = new Promise((resolve) => child.once("exit", resolve));
+  const exited = new Promise((resolve) => child.once("exit", resolve));
   child.kill("SIGCONT");
   child.kill("SIGKILL");
-  await ended;
+  await exited;
 }
 
 /** Asserts that the history covers every second in its range. Occurrences missed on a busy machine count, since they're recorded too. */
@@ -57,7 +57,7 @@ export function checkEverySecond(history: readonly HistoryEntry[]): void {
 }
 
 /** Asserts that no occurrence started twice across the given processes. */
-export function checkOnce(...applications: readonly Application[]): void {
-  const begun = applications.flatMap((application) => said(application, "run"));
-  is(new Set(begun).size, begun.length, `twice: ${begun.sort().join(" ")}`);
+export function checkNoDuplicateRuns(...applications: readonly Application[]): void {
+  const started = applications.flatMap((application) => linesAfter(application, "run"));
+  is(new Set(started).size, started.length, `twice: ${started.sort().join(" ")}`);
 }

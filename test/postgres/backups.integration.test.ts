@@ -41,7 +41,7 @@ class Shop {
   }
 }
 
-function checkNumbers(runs: Shop["runs"]): void {
+function checkKeysAndTokens(runs: Shop["runs"]): void {
   is(
     new Set(runs.map(({ idempotencyKey }) => idempotencyKey)).size,
     runs.length,
@@ -101,7 +101,7 @@ test("each restore of the same dump yields new keys and higher tokens, and warns
       isRestored ? [false] : [],
     );
   }
-  checkNumbers(shops.flatMap(({ runs }) => runs));
+  checkKeysAndTokens(shops.flatMap(({ runs }) => runs));
 });
 
 test("an idle leader detects a restore, reports the lost entries, and continues with new keys and tokens", async () => {
@@ -118,7 +118,7 @@ test("an idle leader detects a restore, reports the lost entries, and continues 
   );
   await shop.charge();
   await shop.kron.shutdown();
-  checkNumbers(shop.runs);
+  checkKeysAndTokens(shop.runs);
 });
 
 test("start(), calls before start(), and CLI commands all report missing entries", async () => {
@@ -157,7 +157,7 @@ test("the leader's statements don't read more pages as changes pile up behind a 
     60_000,
   );
   const snapshot = await server.openSnapshot();
-  let epoch = (await direct.take())?.epoch ?? 0;
+  let epoch = (await direct.acquire())?.epoch ?? 0;
   let seq = 0;
   const change = async (by: LogTable): Promise<void> => {
     ok(await by.append(seq, seq + 1, epoch, new Uint8Array(200)));
@@ -169,7 +169,7 @@ test("the leader's statements don't read more pages as changes pile up behind a 
     pages = 0;
     await change(table);
     await table.head();
-    epoch = (await table.take(epoch))?.epoch ?? 0;
+    epoch = (await table.acquire(epoch))?.epoch ?? 0;
     return pages;
   };
   // The primary key's B-tree gains its second level at about 400 rows, so measure after that.

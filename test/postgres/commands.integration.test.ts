@@ -12,7 +12,7 @@ import { until } from "../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { freshDirectory, make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { end, startApplication } from "./applications.ts";
+import { killApplication, startApplication } from "./applications.ts";
 
 const test = suite("postgres commands");
 let server: PostgresServer;
@@ -57,8 +57,8 @@ test("events -f continues after a failover", async () => {
   const store = `${server.url}?schema=followed`;
   const first = await startApplication(server.url, "followed", "2s");
   const following = new KronProcess(["events", "-f", "--store", store]);
-  await following.printed(/(RUN_STARTED)/);
-  await end(first);
+  await following.waitForStdout(/(RUN_STARTED)/);
+  await killApplication(first);
   const second = make({ dataDir: undefined, store });
   await second.start();
   let count = 0;
@@ -67,7 +67,7 @@ test("events -f continues after a failover", async () => {
     return following.stdout.includes("next");
   }, "an event from the new leader");
   following.child.kill("SIGINT");
-  await Promise.all([following.ended(), second.shutdown()]);
+  await Promise.all([following.exited(), second.shutdown()]);
 });
 
 test("events -f shows what happened between two leaders exactly once", async () => {
@@ -76,15 +76,15 @@ test("events -f shows what happened between two leaders exactly once", async () 
   await first.start();
   await first.schedule("before", { task: "mail", every: "1h" });
   const following = new KronProcess(["events", "-f", "--since", "1h", "--type", "TIMER_CREATED", "--store", store]);
-  await following.printed(/(before)/);
+  await following.waitForStdout(/(before)/);
   await first.shutdown();
   kronJson(["timer", "add", "between", "--every", "1h", "--task", "mail", "--store", store]);
   const second = make({ dataDir: undefined, store });
   await second.start();
   await second.schedule("after", { task: "mail", every: "1h" });
-  await following.printed(/(after)/);
+  await following.waitForStdout(/(after)/);
   following.child.kill("SIGINT");
-  await Promise.all([following.ended(), second.shutdown()]);
+  await Promise.all([following.exited(), second.shutdown()]);
   equal(following.stdout.match(/before|between|after/g), ["before", "between", "after"]);
 });
 
@@ -102,14 +102,14 @@ test("events shows all tenants in log order, including new ones with -f", async 
   const events = ["events", "--type", "TIMER_CREATED", "--jsonl", "--store", store];
   const shownIn = (text: string): string[] => text.match(/first|second|third|fourth|fifth/g) ?? [];
   const following = new KronProcess([...events, "-f", "-n", "2"]);
-  await following.printed(/(third)/);
+  await following.waitForStdout(/(third)/);
   await add("acme", "fourth");
-  await following.printed(/(fourth)/);
+  await following.waitForStdout(/(fourth)/);
   await add("globex", "fifth");
-  await following.printed(/(fifth)/);
+  await following.waitForStdout(/(fifth)/);
   await application.pauseAll();
   following.child.kill("SIGINT");
-  await Promise.all([following.ended(), application.shutdown()]);
+  await Promise.all([following.exited(), application.shutdown()]);
   const all = ["first", "second", "third", "fourth", "fifth"];
   equal(shownIn(following.stdout), all.slice(1));
   equal(shownIn(kron(events).stdout), all);
@@ -152,7 +152,7 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
   // Pausing doesn't stop an active run, and killing the app now would leave that run unfinished.
   const status = ["timer", "status", "acme\u241ftick", "--store", store];
   await until(() => (kronJson(status).timer as { state: string }).state === "paused", "the last run has finished");
-  await end(application);
+  await killApplication(application);
   check();
   for (const change of ["resume", "pause"]) {
     const { exitCode, stderr } = kron(["timer", change, "acme\u241ftick", "--store", store]);
@@ -174,7 +174,7 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
   for (const filter of [[], ["--timer", "acme\u241fmail"]]) {
     match(kron(["run", "list", ...filter, "--store", store]).stdout, String(runId));
   }
-  await end(last);
+  await killApplication(last);
 });
 
 test("search cursors page across tenants, and retry --dry-run works without a running app", async () => {
@@ -245,7 +245,7 @@ test("import adds timers to a running app", async () => {
   const lines = '{"kind":"export","format":1}\n{"kind":"timer","id":"new","options":{"every":"1h"},"status":"paused"}';
   equal(kron(["import", "--store", store], {}, lines).stdout, "imported: 1 created, 0 replaced, 0 skipped\n");
   match(kron(["timer", "status", "new", "--store", store]).stdout, /paused/);
-  await end(application);
+  await killApplication(application);
 });
 
 test("doctor queries the running app for the reason a job is waiting", async () => {
@@ -261,17 +261,17 @@ test("doctor queries the running app for the reason a job is waiting", async () 
   // On a busy machine, the application's own timer is due, too.
   const hello = pending.due.filter(({ timerId }) => timerId === "hello");
   equal([runtime.own.reachable, hello.map(({ why }) => why)], [true, [delayedBy]]);
-  await end(application);
+  await killApplication(application);
 });
 
 test("rejects a change with --offline while an app is running, with a hint to drop the flag", async () => {
   const application = await startApplication(server.url, "offline", "1h");
   const enqueue = ["enqueue", "greet", "--store", `${server.url}?schema=offline`];
-  const refused = kron([...enqueue, "--offline"]);
-  equal([refused.exitCode, refused.stdout], [5, ""], refused.stderr);
-  match(refused.stderr, /hint: .*without --offline/);
+  const rejected = kron([...enqueue, "--offline"]);
+  equal([rejected.exitCode, rejected.stdout], [5, ""], rejected.stderr);
+  match(rejected.stderr, /hint: .*without --offline/);
   is(kron(enqueue).exitCode, 0);
-  await end(application);
+  await killApplication(application);
 });
 
 test("when the app is unreachable, reads use the database and writes fail with the app's address", async () => {
@@ -284,7 +284,7 @@ test("when the app is unreachable, reads use the database and writes fail with t
   const { exitCode, stdout, stderr } = kron(["timer", "pause", "tick", "--store", store]);
   equal([exitCode, stdout], [4, ""]);
   match(stderr, /kron: Cannot reach the leader at 127.0.0.1:1: .*\n.*store.advertise/);
-  await end(application);
+  await killApplication(application);
 });
 
 test("rejects a command that doesn't support --store", () => {

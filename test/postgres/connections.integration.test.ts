@@ -15,7 +15,7 @@ import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
 import { make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { end, startApplication } from "./applications.ts";
+import { killApplication, startApplication } from "./applications.ts";
 import { freshLogTable } from "./log-tables.ts";
 import { poolWith } from "./pools.ts";
 
@@ -24,8 +24,8 @@ let server: PostgresServer;
 let standby: PostgresServer;
 let database: Database;
 
-/** Calls `strike` the first time each statement is sent after `seen` is cleared. A `commit` is identified by the statement before it. */
-function atEachStatement(relay: Relay, seen: Set<string>, strike: (near: Socket, far: Socket) => void): void {
+/** Calls `injectFault` the first time each statement is sent after `seen` is cleared. A `commit` is identified by the statement before it. */
+function atEachStatement(relay: Relay, seen: Set<string>, injectFault: (near: Socket, far: Socket) => void): void {
   const before = new WeakMap<Socket, string>();
   relay.onRequest = (chunk, near, far) => {
     // The startup message has no type byte, and a prepared statement is sent by name only.
@@ -34,7 +34,7 @@ function atEachStatement(relay: Relay, seen: Set<string>, strike: (near: Socket,
       : String(chunk[0]);
     const statement = text === "commit" ? `commit of ${before.get(near)}` : text;
     before.set(near, text);
-    if (!seen.has(statement)) strike(near, far);
+    if (!seen.has(statement)) injectFault(near, far);
     seen.add(statement);
   };
 }
@@ -56,17 +56,17 @@ for (const fault of ["is cut before", "is cut after", "moves to a standby at"] a
   test(`no call fails, and each job runs once, if the connection ${fault} each statement`, async () => {
     const relay = await Relay.to(server.port);
     const seen = new Set<string>();
-    let strikes = 0;
+    let faultCount = 0;
     atEachStatement(relay, seen, (near, far) => {
-      strikes += 1;
+      faultCount += 1;
       (fault === "is cut after" ? near : far).destroy();
       if (fault === "moves to a standby at") relay.target = standby.port;
     });
-    const strike = relay.onRequest;
+    const injectFault = relay.onRequest;
     // New connections go to the primary again, but existing ones stay on the standby.
     relay.onRequest = (chunk, near, far) => {
       if (chunk[0] === 0) relay.target = server.port;
-      strike?.(chunk, near, far);
+      injectFault?.(chunk, near, far);
     };
     const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
     // With a lease this long, the test times out if any process waits for it to expire.
@@ -103,7 +103,7 @@ for (const fault of ["is cut before", "is cut after", "moves to a standby at"] a
     await work(third);
     for (const kron of [third, second]) await kron.shutdown();
     equal(ran.sort(), jobs.sort());
-    ok(strikes > 50, `${strikes} statements`);
+    ok(faultCount > 50, `${faultCount} statements`);
     relay.close();
   });
 }
@@ -159,27 +159,32 @@ test("a copy of the database, made from a dump or its files, is immediately an i
 test("a handler that blocks the event loop for longer than the lease succeeds on its first attempt", async () => {
   const places = { busy_url: { url: server.url }, busy_pool: { pool: poolWith("password", server.url) } };
   const stores = Object.entries(places).map(async ([schema, place]) => {
-    const owner = make({ dataDir: undefined, store: { ...place, schema, lease: "3s" } });
-    await owner.start();
+    const leader = make({ dataDir: undefined, store: { ...place, schema, lease: "3s" } });
+    await leader.start();
     const table = new LogTable(database, schema, 0);
-    return { owner, table, before: await table.head(), other: await startApplication(server.url, schema, "3s") };
+    return {
+      owner: leader,
+      table,
+      before: await table.head(),
+      other: await startApplication(server.url, schema, "3s"),
+    };
   });
   const started = await Promise.all(stores);
-  const computing = started.at(-1)?.owner as Kron;
-  computing.task("report", () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000));
-  await (await computing.enqueue("report", 0, { id: "report" })).finished();
-  const { outcome, attempts } = (await computing.history("report"))[0] ?? {};
+  const blocked = started.at(-1)?.owner as Kron;
+  blocked.task("report", () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7_000));
+  await (await blocked.enqueue("report", 0, { id: "report" })).finished();
+  const { outcome, attempts } = (await blocked.history("report"))[0] ?? {};
   equal([outcome, attempts], ["SUCCEEDED", 1]);
-  for (const { owner, table, before, other } of started) {
+  for (const { owner: leader, table, before, other } of started) {
     is((await table.head()).epoch, before.epoch, table.schema);
-    await end(other);
-    await owner.shutdown();
+    await killApplication(other);
+    await leader.shutdown();
   }
 });
 
 test("a leader whose pool can't be copied to a thread warns once when it blocks for half its lease", async () => {
   const table = await freshLogTable(server, 10_000);
-  const { epoch = 0 } = (await table.take()) ?? {};
+  const { epoch = 0 } = (await table.acquire()) ?? {};
   let nowMs = 0;
   let check = (): void => undefined;
   const wakeAfter = (_ms: number, wake: () => void) => {
@@ -203,8 +208,8 @@ test("a leader whose pool can't be copied to a thread warns once when it blocks 
 
 test("the lease of a hung main thread is renewed for at most 30 lease durations", async () => {
   const table = await freshLogTable(server, 1_000);
-  const { epoch = 0 } = (await table.take()) ?? {};
-  const isOwned = async (): Promise<boolean> => (await table.head()).isOwned;
+  const { epoch = 0 } = (await table.acquire()) ?? {};
+  const isOwned = async (): Promise<boolean> => (await table.head()).hasLeader;
   await until(async () => !(await isOwned()), "the lease expires");
   await server.addUserWithPassword("renewer", "token");
   const pool = poolWith("password", server.url.replace("postgres@", "renewer:token@"));
@@ -213,7 +218,7 @@ test("the lease of a hung main thread is renewed for at most 30 lease durations"
   const lease = new LeaderLease(table, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000);
   const stop = startLeaderHeartbeat(lease, renewer.forThread(), quiet);
   await until(isOwned, "the thread renews the lease");
-  await until(async () => (await table.take()) !== undefined, "another process acquires the log");
+  await until(async () => (await table.acquire()) !== undefined, "another process acquires the log");
   stop();
   await renewer.close();
   await table.database.close();

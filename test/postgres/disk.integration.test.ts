@@ -15,19 +15,19 @@ if (postgresMissing !== undefined || disk === undefined) {
 } else {
   test("rejects jobs while the database's disk is full, loses none, and recovers automatically", async () => {
     const server = await PostgresServer.start();
-    const folder = join(disk, "tables");
-    mkdirSync(folder);
-    unprivilegedUser(folder);
+    const directory = join(disk, "tables");
+    mkdirSync(directory);
+    unprivilegedUser(directory);
     const database = Database.open(server.url);
-    await database.query(`create tablespace small location '${folder}'`);
+    await database.query(`create tablespace small location '${directory}'`);
     await database.query("alter database postgres set default_tablespace = small");
     await database.close();
-    const refusals = await checkLoad(server.url, async (refused) => {
+    const errorCodes = await checkLoad(server.url, async (rejected) => {
       fillDisk(disk);
-      await refused;
+      await rejected;
       emptyDisk(disk);
     });
-    ok(refusals.has("KRON_DISK_FULL"));
+    ok(errorCodes.has("KRON_DISK_FULL"));
     await server.remove();
   });
 }

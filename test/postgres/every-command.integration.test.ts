@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { equal, is, match, ok } from "uvu/assert";
 import { ExitCode } from "../../bin/exit-codes.ts";
 import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
-import { allCommands, parsedCommand } from "../bin/command-tree.ts";
+import { allCommands, resolveCommand } from "../bin/command-tree.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { make } from "../support/runtimes.ts";
@@ -36,13 +36,13 @@ function createStore(schema: string): string {
 
 async function startLeader(store: string, config = writeConfig("empty", {})): Promise<KronProcess> {
   const leader = new KronProcess(["runtime", "start", "--config", config, "--store", store], { env });
-  await leader.said(/Kron is ready/);
+  await leader.waitForStderr(/Kron is ready/);
   return leader;
 }
 
 async function stop(process: KronProcess): Promise<void> {
   process.child.kill("SIGTERM");
-  await process.ended();
+  await process.exited();
 }
 
 /** Runs a command that must succeed, and returns its output. */
@@ -124,7 +124,7 @@ test.after(() => server.remove());
 
 test("this file covers every command", () => {
   const lines = [...supported.map(([line]) => line), ...unsupported];
-  const covered = new Set([...lines.map((line) => parsedCommand(line.split(" "))), ...testedElsewhere]);
+  const covered = new Set([...lines.map((line) => resolveCommand(line.split(" "))), ...testedElsewhere]);
   const missing = [...allCommands()].filter(([path, { commands }]) => commands.length === 0 && !covered.has(path));
   equal(
     missing.map(([path]) => path),
@@ -153,7 +153,7 @@ for (const hasLeader of [true, false]) {
       is(exitCode, hasLeader ? withLeader : withoutLeader, `kron ${line}: ${stderr}`);
       ok(!existsSync(unusedDataDir), `kron ${line} created a data directory`);
     }
-    await leader?.ended();
+    await leader?.exited();
     is(kronJson(["timer", "list", "--store", store]).dataDir, null);
   });
 
@@ -194,9 +194,9 @@ test("run logs streams a run's output from the leader", async () => {
   const script = `echo soil is dry; until [ -e ${gate} ]; do sleep 0.05; done; echo watered`;
   run(store, "timer", "add", "probe", "--after", "0", "--", "sh", "-c", script);
   const following = new KronProcess(["run", "logs", "probe", "-f", "--store", store]);
-  await following.printed(/(soil is dry)/);
+  await following.waitForStdout(/(soil is dry)/);
   writeFileSync(gate, "");
-  is((await following.ended()).exitCode, OK);
+  is((await following.exited()).exitCode, OK);
   match(following.stdout, "soil is dry\nwatered\n");
   match(run(store, "run", "logs", "probe"), "soil is dry\nwatered\n");
   await stop(leader);

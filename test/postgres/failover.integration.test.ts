@@ -17,28 +17,28 @@ class Pair {
   readonly primary: PostgresServer;
   readonly standby: PostgresServer;
   /** Between the apps and the current primary. */
-  readonly front: Relay;
+  readonly appRelay: Relay;
   /** Between the standby and the primary. */
-  readonly behind: Relay;
+  readonly replicationRelay: Relay;
 
-  private constructor(primary: PostgresServer, standby: PostgresServer, front: Relay, behind: Relay) {
+  private constructor(primary: PostgresServer, standby: PostgresServer, appRelay: Relay, replicationRelay: Relay) {
     this.primary = primary;
     this.standby = standby;
-    this.front = front;
-    this.behind = behind;
+    this.appRelay = appRelay;
+    this.replicationRelay = replicationRelay;
   }
 
   static async start(): Promise<Pair> {
     const primary = await PostgresServer.start();
-    const behind = await Relay.to(primary.port);
-    const standby = await primary.startStandby(behind.port);
-    const pair = new Pair(primary, standby, await Relay.to(primary.port), behind);
-    await pair.#follows("async");
+    const replicationRelay = await Relay.to(primary.port);
+    const standby = await primary.startStandby(replicationRelay.port);
+    const pair = new Pair(primary, standby, await Relay.to(primary.port), replicationRelay);
+    await pair.#waitForReplication("async");
     return pair;
   }
 
   get url(): string {
-    return this.primary.url.replace(`:${this.primary.port}`, `:${this.front.port}`);
+    return this.primary.url.replace(`:${this.primary.port}`, `:${this.appRelay.port}`);
   }
 
   /** Switches to synchronous replication. */
@@ -47,10 +47,10 @@ class Pair {
     await database.query("alter system set synchronous_standby_names = '*'");
     await database.query("select pg_reload_conf()");
     await database.close();
-    await this.#follows("sync");
+    await this.#waitForReplication("sync");
   }
 
-  async #follows(state: "async" | "sync"): Promise<void> {
+  async #waitForReplication(state: "async" | "sync"): Promise<void> {
     const database = Database.open(this.primary.url);
     const text = "select 1 from pg_stat_replication where state = 'streaming' and sync_state = $1";
     await until(async () => (await database.query(text, [state])).rows.length === 1, `the standby is ${state}`);
@@ -61,12 +61,12 @@ class Pair {
   async failOver(): Promise<void> {
     await this.primary.stop("SIGKILL");
     await this.standby.promote();
-    this.front.target = this.standby.port;
+    this.appRelay.target = this.standby.port;
   }
 
   async remove(): Promise<void> {
-    this.front.close();
-    this.behind.close();
+    this.appRelay.close();
+    this.replicationRelay.close();
     await this.standby.remove();
     await this.primary.remove();
   }
@@ -84,7 +84,7 @@ test("no acknowledged job is lost or runs twice during failover to a synchronous
 test("a dump from a standby succeeds no matter how often an idle leader renews its lease", async () => {
   const primary = await PostgresServer.start("fsync=off", "max_standby_streaming_delay=0");
   const table = await freshLogTable(primary);
-  const epoch = (await table.take())?.epoch ?? 0;
+  const epoch = (await table.acquire())?.epoch ?? 0;
   const standby = await primary.startStandby(primary.port);
   const snapshot = await standby.openSnapshot();
   for (let times = 0; times < 500; times += 1) await table.renew(epoch, 0);
@@ -125,9 +125,9 @@ test("after a database crash with everysec, a new process warns that changes may
 test("an app reports lost changes after failover to a lagging standby, and continues from the standby's state", async () => {
   const pair = await Pair.start();
   const kron = make({ dataDir: undefined, store: { url: pair.url, lease: "3s" } });
-  let isSaid = false;
+  let isReported = false;
   kron.on("warning", ({ code, details }) => {
-    isSaid ||= code === "KRON_CHANGES_LOST" && details?.isCertain === true;
+    isReported ||= code === "KRON_CHANGES_LOST" && details?.isCertain === true;
   });
   const tokens: number[] = [];
   let runs = 0;
@@ -136,11 +136,11 @@ test("an app reports lost changes after failover to a lagging standby, and conti
   });
   await kron.start();
   await until(() => runs > 5, "runs");
-  pair.behind.link.cut();
+  pair.replicationRelay.link.cut();
   const before = runs;
   await until(() => runs > before + 5, "runs that aren't replicated to the standby");
   await pair.failOver();
-  await until(() => isSaid, "the loss is reported");
+  await until(() => isReported, "the loss is reported");
   const after = runs;
   await until(() => runs > after + 5, "more runs");
   is((await kron.status("tick"))?.id, "tick");

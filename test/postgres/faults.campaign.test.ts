@@ -6,7 +6,7 @@ import { existsSync, mkdirSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { fileURLToPath } from "node:url";
 import { equal, is, match } from "uvu/assert";
-import { readStore } from "../../src/config/store-options.ts";
+import { parseStore } from "../../src/config/store-options.ts";
 import type { PgResult } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
@@ -18,7 +18,7 @@ import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
 import { codeOf, make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { checkOnce, end, said, startApplication } from "./applications.ts";
+import { checkNoDuplicateRuns, killApplication, linesAfter, startApplication } from "./applications.ts";
 import { checkLoad } from "./load.ts";
 
 const test = suite("postgres faults");
@@ -35,34 +35,34 @@ test.after(() => server.remove());
 test("fails over without waiting for the lease when the leader is killed", async () => {
   const first = await startApplication(server.url, "killed", "1h");
   const second = await startApplication(server.url, "killed", "1h");
-  await until(() => said(first, "run").length > 1, "the first process runs the timer");
-  is(said(second, "run").length, 0);
-  await end(first);
-  await until(() => said(second, "end").length > 1, "the second process runs the timer");
-  checkOnce(first, second);
-  await end(second);
+  await until(() => linesAfter(first, "run").length > 1, "the first process runs the timer");
+  is(linesAfter(second, "run").length, 0);
+  await killApplication(first);
+  await until(() => linesAfter(second, "end").length > 1, "the second process runs the timer");
+  checkNoDuplicateRuns(first, second);
+  await killApplication(second);
   const third = await startApplication(server.url, "killed", "1h");
-  await until(() => said(third, "end").length > 0, "a new process on the same machine runs the timer");
-  await end(third);
+  await until(() => linesAfter(third, "end").length > 0, "a new process on the same machine runs the timer");
+  await killApplication(third);
 });
 
 test("fails over without waiting for the lease when the leader is killed during startup", async () => {
   const program = fileURLToPath(new URL("./starting.js", import.meta.url));
   is(spawnSync(process.execPath, [program, server.url, "starting"]).signal, "SIGKILL");
   const next = await startApplication(server.url, "starting", "1h");
-  await until(() => said(next, "end").length > 0, "the next process runs the timer");
-  await end(next);
+  await until(() => linesAfter(next, "end").length > 0, "the next process runs the timer");
+  await killApplication(next);
 });
 
 test("removes a dead process's temp directory even if its PID has been reused", async () => {
   const open = (): Promise<StoreNode> =>
-    StoreNode.open(readStore({ url: server.url }), { clock: systemClock(), random: systemRandom() });
+    StoreNode.open(parseStore({ url: server.url }), { clock: systemClock(), random: systemRandom() });
   const node = await open();
-  const left = node.directory.replace(new RegExp(`-${process.pid}-\\d+-`), `-${process.pid}-1-`);
-  mkdirSync(left);
+  const stale = node.directory.replace(new RegExp(`-${process.pid}-\\d+-`), `-${process.pid}-1-`);
+  mkdirSync(stale);
   const next = await open();
   equal(
-    [node.directory, left].map((path) => existsSync(path)),
+    [node.directory, stale].map((path) => existsSync(path)),
     [true, false],
   );
   for (const one of [next, node]) await one.close();
@@ -70,21 +70,21 @@ test("removes a dead process's temp directory even if its PID has been reused", 
 
 test("a suspended leader starts no runs when it resumes, and attaches to its successor", async () => {
   const first = await startApplication(server.url, "frozen");
-  await until(() => said(first, "end").length > 0, "the first process runs the timer");
+  await until(() => linesAfter(first, "end").length > 0, "the first process runs the timer");
   const second = await startApplication(server.url, "frozen");
   first.process.kill("SIGSTOP");
-  await until(() => said(second, "end").length > 1, "the second process runs the timer");
+  await until(() => linesAfter(second, "end").length > 1, "the second process runs the timer");
   const before = first.lines.length;
   first.process.kill("SIGCONT");
-  await until(() => said(second, "end").length > 4, "the second process continues");
-  checkOnce(first, second);
-  await end(second);
+  await until(() => linesAfter(second, "end").length > 4, "the second process continues");
+  checkNoDuplicateRuns(first, second);
+  await killApplication(second);
   await until(
-    () => said({ ...first, lines: first.lines.slice(before) }, "end").length > 1,
+    () => linesAfter({ ...first, lines: first.lines.slice(before) }, "end").length > 1,
     "the first process runs the timer again",
   );
-  checkOnce(first, second);
-  await end(first);
+  checkNoDuplicateRuns(first, second);
+  await killApplication(first);
 });
 
 test("shutdown() settles when the network drops all traffic to the database", async () => {
@@ -105,11 +105,11 @@ test("shutdown() settles when the network drops all traffic to the database", as
 test("a process that can't reach its database exits on SIGTERM, however long its lease is", async () => {
   const relay = await Relay.to(server.port);
   const application = await startApplication(urlOver(relay), "terminated", "1h");
-  await until(() => said(application, "end").length > 0, "a run has finished");
-  const ended = once(application.process, "exit");
+  await until(() => linesAfter(application, "end").length > 0, "a run has finished");
+  const exited = once(application.process, "exit");
   relay.link.cut();
   application.process.kill("SIGTERM");
-  await ended;
+  await exited;
   relay.close();
 });
 
@@ -119,7 +119,7 @@ test("shutdown() aborts a start() that's waiting for another process's lease", a
   await first.start();
   await first.shutdown();
   const database = Database.open(server.url);
-  await new LogTable(database, "held", 3_600_000).take();
+  await new LogTable(database, "held", 3_600_000).acquire();
   await database.close();
   const second = make(options);
   const code = codeOf(() => second.start());
@@ -128,15 +128,15 @@ test("shutdown() aborts a start() that's waiting for another process's lease", a
 });
 
 test("a failing start() rejects with KRON_STOPPED during shutdown, so the app doesn't retry", async () => {
-  const away = createServer((socket) => {
+  const brokenServer = createServer((socket) => {
     void kron.shutdown();
     socket.destroy();
   });
-  await once(away.listen(0, "127.0.0.1"), "listening");
-  const url = `postgres://postgres@127.0.0.1:${(away.address() as AddressInfo).port}/postgres`;
+  await once(brokenServer.listen(0, "127.0.0.1"), "listening");
+  const url = `postgres://postgres@127.0.0.1:${(brokenServer.address() as AddressInfo).port}/postgres`;
   const kron = make({ dataDir: undefined, store: { url } });
   is(await codeOf(() => kron.start()), "KRON_STOPPED");
-  away.close();
+  brokenServer.close();
 });
 
 test("a leader cut off from the database emits its successor's events after reconnecting", async () => {
@@ -144,7 +144,7 @@ test("a leader cut off from the database emits its successor's events after reco
   const store = { schema: "cut_off", lease: "3s" };
   const first = make({ dataDir: undefined, store: { ...store, url: urlOver(relay) } });
   const second = make({ dataDir: undefined, store: { ...store, url: server.url } });
-  const told = [first, second].map((kron): string[] => {
+  const eventIds = [first, second].map((kron): string[] => {
     const ids: string[] = [];
     kron.on("timer", ({ timerId }) => void ids.push(timerId));
     return ids;
@@ -156,9 +156,9 @@ test("a leader cut off from the database emits its successor's events after reco
   relay.link.cut();
   await schedule("meanwhile");
   await schedule("more");
-  relay.link.mend();
-  await until(() => told.every(({ length }) => length === 3), "all events");
-  equal(told, [
+  relay.link.restore();
+  await until(() => eventIds.every(({ length }) => length === 3), "all events");
+  equal(eventIds, [
     ["before", "meanwhile", "more"],
     ["before", "meanwhile", "more"],
   ]);

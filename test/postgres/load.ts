@@ -8,8 +8,8 @@ import { until } from "../support/deadline.ts";
 import { make } from "../support/runtimes.ts";
 import { isKronError } from "../support/shipped.ts";
 
-const callersCount = 16;
-const jobsMin = 200;
+const callerCount = 16;
+const minJobs = 200;
 let schemas = 0;
 
 /**
@@ -18,7 +18,7 @@ let schemas = 0;
  */
 export async function checkLoad(
   url: string,
-  fault: (refused: Promise<void>) => Promise<void>,
+  fault: (rejected: Promise<void>) => Promise<void>,
 ): Promise<ReadonlySet<string>> {
   schemas += 1;
   const schema = `load_${schemas}`;
@@ -30,15 +30,15 @@ export async function checkLoad(
   });
   await kron.start();
   const acknowledged: number[] = [];
-  const refusals = new Set<string>();
-  let noteRefused = (): void => undefined;
+  const errorCodes = new Set<string>();
+  let onRejected = (): void => undefined;
   const refused = new Promise<void>((resolve) => {
-    noteRefused = resolve;
+    onRejected = resolve;
   });
   let next = 0;
-  let isOver = false;
+  let isStopped = false;
   const caller = async (): Promise<void> => {
-    while (!isOver) {
+    while (!isStopped) {
       next += 1;
       const number = next;
       try {
@@ -46,19 +46,19 @@ export async function checkLoad(
         acknowledged.push(number);
       } catch (error) {
         if (!isKronError(error)) throw error;
-        refusals.add(error.code);
-        noteRefused();
+        errorCodes.add(error.code);
+        onRejected();
         // Yield, so that a stream of immediate rejections can't starve I/O.
         await new Promise(setImmediate);
       }
     }
   };
-  const callers = Promise.all(Array.from({ length: callersCount }, caller));
-  await until(() => acknowledged.length > jobsMin, "some jobs");
+  const callers = Promise.all(Array.from({ length: callerCount }, caller));
+  await until(() => acknowledged.length > minJobs, "some jobs");
   await fault(refused);
   const before = acknowledged.length;
-  await until(() => acknowledged.length > before + jobsMin, "more jobs");
-  isOver = true;
+  await until(() => acknowledged.length > before + minJobs, "more jobs");
+  isStopped = true;
   await callers;
   await until(
     () => acknowledged.every((number) => runs.has(number)),
@@ -68,5 +68,5 @@ export async function checkLoad(
   await kron.shutdown();
   // Rejects on a nonzero exit code. This must be async, because the connection may go through a relay in this process.
   await promisify(execFile)(process.execPath, [programPath, "doctor", "--store", `${url}?schema=${schema}`]);
-  return refusals;
+  return errorCodes;
 }

@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { equal, is, match, ok } from "uvu/assert";
-import { readStore } from "../../src/config/store-options.ts";
+import { parseStore } from "../../src/config/store-options.ts";
 import type { Kron, KronError, KronOptions, StoreOptions } from "../../src/index.ts";
 import type { IpcServer } from "../../src/ipc/server.ts";
 import { acquireLock } from "../../src/journal/fs/lock.ts";
@@ -19,7 +19,7 @@ import { freePort } from "../support/free-port.ts";
 import { Relay } from "../support/link.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
+import { codeOf, freshDirectory, make, noop } from "../support/runtimes.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { suite } from "../support/suite.ts";
 import { Stores } from "./stores.ts";
@@ -47,9 +47,9 @@ async function failureOf(call: Promise<unknown>): Promise<string> {
   return `${code}: ${message}\n${hint}`;
 }
 
-async function inTemporaryFolder(folder: string, work: () => Promise<void>): Promise<void> {
+async function withTempDirectory(directory: string, work: () => Promise<void>): Promise<void> {
   const before = tmpdir();
-  process.env.TMPDIR = folder;
+  process.env.TMPDIR = directory;
   await work().finally(() => {
     process.env.TMPDIR = before;
   });
@@ -58,12 +58,12 @@ async function inTemporaryFolder(folder: string, work: () => Promise<void>): Pro
 test.skipRest(postgresMissing);
 
 test("processes attach, fail over and write snapshots after their temp files are deleted", async () => {
-  const folder = freshDirectory();
-  mkdirSync(folder);
+  const directory = freshDirectory();
+  mkdirSync(directory);
   const clean = (): void => {
-    for (const name of readdirSync(folder)) rmSync(join(folder, name), { recursive: true });
+    for (const name of readdirSync(directory)) rmSync(join(directory, name), { recursive: true });
   };
-  await inTemporaryFolder(folder, async () => {
+  await withTempDirectory(directory, async () => {
     const [first, second, third] = [node("cleaned"), node("cleaned"), node("cleaned")];
     for (const kron of [first, second]) await kron.start();
     await (await first.enqueue("echo", 1, { id: "early" })).finished();
@@ -80,11 +80,11 @@ test("processes attach, fail over and write snapshots after their temp files are
     await third.checkpoint();
     for (const kron of [second, third]) await kron.shutdown();
   });
-  equal(readdirSync(folder), []);
+  equal(readdirSync(directory), []);
 });
 
 test("start() names the temp directory when it isn't writable", () =>
-  inTemporaryFolder("/dev/null/tmp", async () => {
+  withTempDirectory("/dev/null/tmp", async () => {
     match(
       await failureOf(node("unwritable").start()),
       /^KRON_DIR_UNUSABLE: .* temp directory \/dev\/null\/tmp: .*\n.*TMPDIR/,
@@ -143,14 +143,14 @@ test("start() rejects with the address of an unreachable database, and succeeds 
 
 test("an unreachable leader keeps its lease, and the error gives its address and a hint", async () => {
   const advertise = `127.0.0.1:${await freePort()}`;
-  const owner = node("walled", { advertise });
-  await owner.start();
-  const tools = { clock: systemClock(), random: systemRandom() };
-  const other = await StoreNode.open(readStore({ url: stores.url, schema: "walled" }), tools);
+  const leader = node("walled", { advertise });
+  await leader.start();
+  const deps = { clock: systemClock(), random: systemRandom() };
+  const other = await StoreNode.open(parseStore({ url: stores.url, schema: "walled" }), deps);
   const failureWith = async (change: string): Promise<string> => {
     await stores.pool.query(`update walled.head set address = (address::jsonb ${change})::text`);
     const failure = await failureOf(other.dial());
-    is(await other.endedOwner(), undefined);
+    is(await other.findExitedLeader(), undefined);
     return failure;
   };
   match(
@@ -160,82 +160,82 @@ test("an unreachable leader keeps its lease, and the error gives its address and
   match(await failureWith(`- 'listens' || '{"machine":"other"}'`), /\n.*sidecar.*store.listen.*store.advertise/);
   match(await failureWith(`|| '{"host":"0.0.0.0"}'`), /\n.*firewall may be blocking port \d+.*store.listen/);
   await other.close();
-  await owner.shutdown();
+  await leader.shutdown();
 });
 
 test("a command waits a limited time for a leader that's starting", async () => {
-  const settings = readStore({ url: stores.url, schema: "starting" });
-  const tools = { clock: systemClock(), random: systemRandom() };
-  const owner = await StoreNode.open(settings, tools);
-  const files = { directory: owner.directory, disk: nodeDisk, profile: "standard" } as const;
-  await owner.lockJournal({ ...tools, ...files, durability: { kind: "always" }, report: silent });
+  const settings = parseStore({ url: stores.url, schema: "starting" });
+  const deps = { clock: systemClock(), random: systemRandom() };
+  const leader = await StoreNode.open(settings, deps);
+  const files = { directory: leader.directory, disk: nodeDisk, profile: "standard" } as const;
+  await leader.lockJournal({ ...deps, ...files, durability: { kind: "always" }, report: noop });
   let passedMs = 0;
-  let inPause = (): void => {
+  let onPause = (): void => {
     passedMs += 3_000;
   };
   const clock: Clock = {
-    nowMs: tools.clock.nowMs,
-    monotonicMs: () => tools.clock.monotonicMs() + passedMs,
+    nowMs: deps.clock.nowMs,
+    monotonicMs: () => deps.clock.monotonicMs() + passedMs,
     wakeAfter: (ms, wake, keepAlive) => {
-      if (ms === 100) inPause();
-      return tools.clock.wakeAfter(ms, wake, keepAlive);
+      if (ms === 100) onPause();
+      return deps.clock.wakeAfter(ms, wake, keepAlive);
     },
   };
-  const command = await StoreNode.open(settings, { ...tools, clock });
+  const command = await StoreNode.open(settings, { ...deps, clock });
   try {
     match(await failureOf(command.connectToLeader()), /^KRON_UNREACHABLE: .*starting or stopping/);
-    inPause = () => owner.serve({ admit: (socket: Socket) => void socket.on("error", silent).resume() } as IpcServer);
+    onPause = () => leader.serve({ admit: (socket: Socket) => void socket.on("error", noop).resume() } as IpcServer);
     ok((await command.connectToLeader())?.destroy());
   } finally {
     await command.close();
-    await owner.close();
+    await leader.close();
   }
 });
 
 test("a command keeps waiting across a change of leader", async () => {
-  const settings = readStore({ url: stores.url, schema: "between" });
-  const tools = { clock: systemClock(), random: systemRandom() };
-  const owner = await StoreNode.open(settings, tools);
-  const files = { directory: owner.directory, disk: nodeDisk, profile: "standard" } as const;
-  const lock = async () => owner.lockJournal({ ...tools, ...files, durability: { kind: "always" }, report: silent });
+  const settings = parseStore({ url: stores.url, schema: "between" });
+  const deps = { clock: systemClock(), random: systemRandom() };
+  const leader = await StoreNode.open(settings, deps);
+  const files = { directory: leader.directory, disk: nodeDisk, profile: "standard" } as const;
+  const lock = async () => leader.lockJournal({ ...deps, ...files, durability: { kind: "always" }, report: noop });
   const { abandon } = await lock();
-  const server = { admit: (socket: Socket) => void socket.on("error", silent).resume() } as IpcServer;
-  const inPauses = [async () => abandon(), () => lock().then(() => owner.serve(server))];
+  const server = { admit: (socket: Socket) => void socket.on("error", noop).resume() } as IpcServer;
+  const pauseActions = [async () => abandon(), () => lock().then(() => leader.serve(server))];
   const clock: Clock = {
-    nowMs: tools.clock.nowMs,
-    monotonicMs: tools.clock.monotonicMs,
+    nowMs: deps.clock.nowMs,
+    monotonicMs: deps.clock.monotonicMs,
     wakeAfter: (ms, wake, keepAlive) => {
-      const inPause = ms === 100 ? inPauses.shift() : undefined;
-      if (inPause === undefined) return tools.clock.wakeAfter(ms, wake, keepAlive);
-      void inPause().then(wake);
-      return silent;
+      const onPause = ms === 100 ? pauseActions.shift() : undefined;
+      if (onPause === undefined) return deps.clock.wakeAfter(ms, wake, keepAlive);
+      void onPause().then(wake);
+      return noop;
     },
   };
-  const command = await StoreNode.open(settings, { ...tools, clock });
+  const command = await StoreNode.open(settings, { ...deps, clock });
   try {
     ok((await command.connectToLeader())?.destroy());
   } finally {
     await command.close();
-    await owner.close();
+    await leader.close();
   }
 });
 
 test("a process listening on 0.0.0.0 advertises a concrete address, and can't lead if its port is taken", async () => {
   const listen = `0.0.0.0:${await freePort()}`;
-  const [owner, other] = [node("wide", { listen }), node("wide", { listen })];
-  await Promise.all([owner.start(), other.start()]);
+  const [leader, other] = [node("wide", { listen }), node("wide", { listen })];
+  await Promise.all([leader.start(), other.start()]);
   const { rows } = await stores.pool.query("select address from wide.head");
   ok(JSON.parse(String(rows[0]?.address)).host !== "0.0.0.0");
   match(await failureOf(node("taken", { listen }).start()), /^KRON_LISTEN_FAILED: .*\n.*store.listen/);
-  for (const kron of [owner, other]) await kron.shutdown();
+  for (const kron of [leader, other]) await kron.shutdown();
 });
 
 test("a change whose response is lost rejects with KRON_OUTCOME_UNKNOWN, even if the retries can't connect", async () => {
   const [port, closed] = [await freePort(), await freePort()];
   const relay = await Relay.to(port);
-  const owner = node("unanswered", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
+  const leader = node("unanswered", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
   const caller = node("unanswered");
-  for (const kron of [owner, caller]) await kron.start();
+  for (const kron of [leader, caller]) await kron.start();
   const payload = "x".repeat(5_000);
   relay.onRequest = (chunk, near) => {
     if (chunk.length < payload.length) return;
@@ -243,30 +243,30 @@ test("a change whose response is lost rejects with KRON_OUTCOME_UNKNOWN, even if
     near.destroy();
   };
   const code = codeOf(() => caller.enqueue("other", payload, { id: "order" }));
-  await until(() => owner.status("order"), "the job exists");
+  await until(() => leader.status("order"), "the job exists");
   await caller.shutdown({ drain: 0 });
   is(await code, "KRON_OUTCOME_UNKNOWN");
-  await owner.shutdown();
+  await leader.shutdown();
   relay.close();
 });
 
 test("start() retries when the response to a change queued before start() is lost", async () => {
   const port = await freePort();
   const relay = await Relay.to(port);
-  const owner = node("restarted", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
-  await owner.start();
-  await owner.schedule("digest", { task: "echo", every: "1h" });
+  const leader = node("restarted", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
+  await leader.start();
+  await leader.schedule("digest", { task: "echo", every: "1h" });
   const joining = node("restarted");
   const acme = joining.tenant("acme");
   await acme.schedule("answered", { every: "1h" }, () => "ran");
   // A change to all timers waits for the responses to earlier changes.
   await joining.resumeAll();
   await joining.pause("digest");
-  owner.on("timer", ({ type }) => type === "TIMER_PAUSED" && relay.link.close());
+  leader.on("timer", ({ type }) => type === "TIMER_PAUSED" && relay.link.close());
   await joining.start();
   is((await (await acme.trigger("answered")).finished()).result, "ran");
   is((await joining.status("digest"))?.state, "paused");
-  for (const kron of [joining, owner]) await kron.shutdown();
+  for (const kron of [joining, leader]) await kron.shutdown();
   relay.close();
 });
 
@@ -314,7 +314,7 @@ test("detects two apps sharing a schema by their names, or when one replaces the
   const [shop, same] = [node("both", { application: "shop" }), node("both", { application: "shop" })];
   const unnamed = node("both");
   for (const [at, kron] of [shop, same, unnamed].entries()) {
-    await kron.schedule("digest", { cron: `${at} 8 * * *` }, silent);
+    await kron.schedule("digest", { cron: `${at} 8 * * *` }, noop);
     await kron.start();
   }
   equal([shop.warnings, same.warnings], [[], []]);

@@ -2,7 +2,7 @@
 
 import Module, { createRequire } from "node:module";
 import { equal, is, match, ok } from "uvu/assert";
-import { checkKronOptions } from "../../src/config/kron-options.ts";
+import { parseKronOptions } from "../../src/config/kron-options.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import type { Kron, RunContext, ScheduleResult } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
@@ -121,13 +121,13 @@ test("within() works on a new database while several processes are starting for 
 });
 
 test("start() succeeds while the database is down, and the next within() creates the table", async () => {
-  let isAway = true;
-  const unsteady: PgPool = {
-    query: (text, values) => (isAway ? Promise.reject(new Error("Connection refused")) : pool.query(text, values)),
+  let isDown = true;
+  const flaky: PgPool = {
+    query: (text, values) => (isDown ? Promise.reject(new Error("Connection refused")) : pool.query(text, values)),
     connect: () => pool.connect(),
   };
-  const { kron } = await start({ outbox: { pool: unsteady, schema: newSchema() } });
-  isAway = false;
+  const { kron } = await start({ outbox: { pool: flaky, schema: newSchema() } });
+  isDown = false;
   await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", 1, { id: "first" }));
   is((await kron.finished("first")).outcome, "SUCCEEDED");
   await kron.shutdown();
@@ -237,23 +237,23 @@ test("status() finds a timer as soon as its transaction has committed", async ()
 
 test("status() of an unknown timer doesn't wait for an unreachable database, and finds timers once it's back", async () => {
   const schema = newSchema();
-  let isAway = false;
+  let isDown = false;
   let callCount = 0;
-  const ask = <Answer>(answer: () => Promise<Answer>): Promise<Answer> => {
+  const ask = <Result>(call: () => Promise<Result>): Promise<Result> => {
     callCount += 1;
-    return isAway ? Promise.reject(new Error("Connection refused")) : answer();
+    return isDown ? Promise.reject(new Error("Connection refused")) : call();
   };
-  const unsteady: PgPool = {
+  const flaky: PgPool = {
     query: (text, values) => ask(() => pool.query(text, values)),
     connect: () => ask(() => pool.connect()),
   };
-  const { kron } = await start({ outbox: { pool: unsteady, schema } });
-  isAway = true;
+  const { kron } = await start({ outbox: { pool: flaky, schema } });
+  isDown = true;
   is(await kron.status("missing"), undefined);
   callCount = 0;
   for (let times = 0; times < 500; times += 1) is(await kron.status("missing"), undefined);
   ok(callCount < 250, `${callCount} calls`);
-  isAway = false;
+  isDown = false;
   await inTransaction("commit", (tx) => kron.within(tx).schedule("a", { task: "note", after: "1h" }));
   is((await kron.status("a"))?.state, "scheduled");
   await kron.shutdown();
@@ -267,16 +267,16 @@ test("a row locked by a suspended process doesn't block other jobs", async () =>
   const first = await start(options);
   await first.kron.shutdown();
   await pool.query(`insert into ${schema}.outbox (job) values ('{"task":"note","payload":"held"}')`);
-  const frozen = await pool.connect();
-  await frozen.query("begin");
-  await frozen.query(`select 1 from ${schema}.outbox for update`);
+  const lockHolder = await pool.connect();
+  await lockHolder.query("begin");
+  await lockHolder.query(`select 1 from ${schema}.outbox for update`);
   const { kron, payloads } = await start(options);
   is(await codeOf(() => kron.history("missing")), "KRON_TIMER_NOT_FOUND");
   await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", "free"));
   await until(() => payloads.length === 1, "the unlocked job");
   equal([payloads, warnings], [["free"], []]);
-  await frozen.query("rollback");
-  frozen.release();
+  await lockHolder.query("rollback");
+  lockHolder.release();
   await until(() => payloads.length === 2, "the other job");
   await kron.shutdown();
 });
@@ -368,7 +368,7 @@ test("accepts rows inserted with SQL, and leaves invalid ones in the table with 
 });
 
 /** Inserts rows directly, as another program would, and returns the errors of those that are rejected. */
-const refusalsOf = async (database: PgPool, schema: string, jobs: readonly object[]): Promise<string[]> => {
+const insertAndGetErrors = async (database: PgPool, schema: string, jobs: readonly object[]): Promise<string[]> => {
   const texts = jobs.map((job) => JSON.stringify(job));
   await database.query(`insert into ${schema}.outbox (job) select unnest($1::text[])::json`, [texts]);
   const waiting = `select 1 from ${schema}.outbox where error is null`;
@@ -383,7 +383,7 @@ test("a row can't take a reserved ID, and gets a valid one whatever its task is 
   const reserved = { task: "note", id: "kron:notify:1-0" };
   is(await codeOf(() => kron.within(pool).enqueue([reserved])), "KRON_ID_INVALID");
   const rows = [reserved, { ...reserved, after: 0 }, { task: "n".repeat(200) }, { task: "kron" }];
-  is((await refusalsOf(pool, schema, rows)).length, 2);
+  is((await insertAndGetErrors(pool, schema, rows)).length, 2);
   is((await kron.list({ prefix: "job:" })).length, 2);
   await kron.shutdown();
 });
@@ -393,9 +393,9 @@ test("a row can only target a task, not a command, module, HTTP request or callb
   const { kron } = await start({ outbox: { url: server.url, schema } });
   const targets = [{ command: "true", shell: true }, { module: "./job.js" }, { http: "http://127.0.0.1/" }, {}];
   const jobs = targets.flatMap((target) => [target, { ...target, id: "x", after: "1h" }]);
-  const refusals = await refusalsOf(pool, schema, jobs);
+  const errors = await insertAndGetErrors(pool, schema, jobs);
   equal(
-    refusals.map((text) => /^Expected a task/.test(text)),
+    errors.map((text) => /^Expected a task/.test(text)),
     jobs.map(() => true),
   );
   equal(await kron.list(), []);
@@ -409,8 +409,8 @@ test("a row can only update jobs of its own task, whichever process picks it up"
     const schema = newSchema();
     const outbox = { url: server.url, schema };
     const { kron } = await start(isAttached ? {} : { outbox });
-    const taker = isAttached ? make({ outbox, dataDir: (await kron.runtime()).dataDir }) : kron;
-    await taker.start({ attach: true });
+    const consumer = isAttached ? make({ outbox, dataDir: (await kron.runtime()).dataDir }) : kron;
+    await consumer.start({ attach: true });
     await kron.schedule("callback", { after: "1h" }, () => undefined);
     await kron.schedule("command", { after: "1h", command: ["true"] });
     await kron.schedule("daily", { every: "1d", task: "note" });
@@ -420,11 +420,11 @@ test("a row can only update jobs of its own task, whichever process picks it up"
     const changes = [...before, { id: "own" }].map(({ id }) => ({ id, task: "note", after: "2h", payload: 1 }));
     const weekly = { id: "weekly", task: "note", every: "7d" };
     const payloadOnly = { id: "daily", every: "1d", task: "note", payload: 1 };
-    const refusals = await refusalsOf(pool, schema, [...changes, payloadOnly, weekly, weekly]);
-    const refused = refusals.map(
+    const errors = await insertAndGetErrors(pool, schema, [...changes, payloadOnly, weekly, weekly]);
+    const rejectedIds = errors.map(
       (text) => /^(?:Timer|The ID) "(\w+)" (?:already exists and isn't a one-time job|belongs to)/.exec(text)?.[1],
     );
-    equal(refused, ["callback", "command", "daily", "other", "daily"]);
+    equal(rejectedIds, ["callback", "command", "daily", "other", "daily"]);
     const after = await kron.list();
     equal(after.slice(0, 4), before);
     equal(
@@ -434,8 +434,8 @@ test("a row can only update jobs of its own task, whichever process picks it up"
         ["weekly", undefined],
       ],
     );
-    is(await codeOf(() => taker.within(pool).schedule("weekly", { task: "note", every: "1d" })), "KRON_FORBIDDEN");
-    await taker.shutdown();
+    is(await codeOf(() => consumer.within(pool).schedule("weekly", { task: "note", every: "1d" })), "KRON_FORBIDDEN");
+    await consumer.shutdown();
     await kron.shutdown();
   }
 });
@@ -461,11 +461,11 @@ test("another task's ID is rejected in the transaction, and a row that uses it i
   is(await codeOf(() => tx.enqueue("invoice", 1, { id: "42" })), "KRON_ID_TAKEN");
   is(await codeOf(() => tx.enqueue([{ task: "note" }, { task: "invoice", id: "42" }])), "KRON_ID_TAKEN");
   is(await codeOf(() => tx.schedule("42", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
-  const refusals = await refusalsOf(pool, schema, [
+  const errors = await insertAndGetErrors(pool, schema, [
     { task: "invoice", id: "42" },
     { task: "note", id: "42" },
   ]);
-  equal(refusals, ['The ID "42" belongs to a one-time timer for task "note", so task "invoice" can\'t use it']);
+  equal(errors, ['The ID "42" belongs to a one-time timer for task "note", so task "invoice" can\'t use it']);
   await kron.shutdown();
 });
 
@@ -474,12 +474,12 @@ test("an oversized row, or one whose error the database can't encode, doesn't bl
   const latin = new Pool({ connectionString: server.url.replace(/[^/]*$/, "latin") });
   const { kron, payloads } = await start({ outbox: { pool: latin } });
   const large = { task: "note", payload: "x".repeat(1024 * 1024) };
-  const refusals = await refusalsOf(latin, "kron", [
+  const errors = await insertAndGetErrors(latin, "kron", [
     { task: "note", id: "n".repeat(300) },
     large,
     { task: "note", payload: 1 },
   ]);
-  match(refusals.join("\n"), /^Expected .*\.\.\..*\nThe job is too large .*1048576 bytes[^\n]*$/);
+  match(errors.join("\n"), /^Expected .*\.\.\..*\nThe job is too large .*1048576 bytes[^\n]*$/);
   await until(() => payloads.length === 1, "the valid job");
   await kron.shutdown();
   await latin.end();
@@ -492,7 +492,7 @@ test("a payload can contain any character, and a row with invalid bytes doesn't 
   await windows.query(`insert into kron.outbox (job, made) values
       (('{"task":"note","payload":"' || chr(129) || '"}')::json, now()), ('{"task":"note","id":"a","after":0}', '-infinity')`);
   await kron.within(windows).enqueue("note", "東 😀");
-  match((await refusalsOf(windows, "kron", [])).join("\n"), /^.*0x81.*\n.*after 1970$/);
+  match((await insertAndGetErrors(windows, "kron", [])).join("\n"), /^.*0x81.*\n.*after 1970$/);
   await until(() => payloads.length === 1, "the valid job");
   equal(payloads, ["東 😀"]);
   await kron.shutdown();
@@ -507,8 +507,8 @@ test("after is measured from the call, regardless of clock skew between the writ
   await make({ outbox, clock: skewedClock(86_400_000) })
     .within(pool)
     .schedule("later", { task: "note", after: "1h" });
-  const askedMs = ((await kron.status("later"))?.nextRunAtMs ?? 0) - 3_600_000;
-  ok(askedMs >= beforeMs - 1 && askedMs <= clock.nowMs(), `${askedMs - beforeMs}`);
+  const calledAtMs = ((await kron.status("later"))?.nextRunAtMs ?? 0) - 3_600_000;
+  ok(calledAtMs >= beforeMs - 1 && calledAtMs <= clock.nowMs(), `${calledAtMs - beforeMs}`);
   await kron.shutdown();
 });
 
@@ -536,15 +536,15 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
   const note = (_details: object, message: string): void => {
     logged.push(message);
   };
-  const outbox = { place: pool, schema: newSchema(), mayShareSchema: true };
-  const settings = checkKronOptions({ logger: { ...quiet, warn: note, info: note } });
+  const outbox = { connection: pool, schema: newSchema(), mayShareSchema: true };
+  const settings = parseKronOptions({ logger: { ...quiet, warn: note, info: note } });
   let tries = 0;
   const enqueue = async (): Promise<readonly ScheduleResult[]> => {
     tries += 1;
     if (tries < 4) throw new Error("The disk is full");
     return [];
   };
-  const taking = new Outbox({
+  const consumer = new Outbox({
     outbox,
     settings,
     recurrences: new Recurrences(systemZones()),
@@ -552,15 +552,15 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
     finished: () => Promise.reject(new Error("Not asked for")),
     starting: () => undefined,
     isResponsible: () => true,
-    ask: (question) => question({ enqueue } as unknown as Runtime),
+    call: (question) => question({ enqueue } as unknown as Runtime),
   });
-  await taking.open();
-  taking.begin();
-  await taking.within(pool, null).enqueue("note");
+  await consumer.open();
+  consumer.start();
+  await consumer.within(pool, null).enqueue("note");
   await until(() => logged.length === 2, "the warning and the recovery message");
   is(tries, 4);
   equal(logged, ["Cannot read jobs from the outbox table", "The outbox table is readable again"]);
-  await taking.end();
+  await consumer.close();
 });
 
 test("with a store, the outbox uses the same database and any process can enqueue", async () => {

@@ -46,9 +46,9 @@ default_pool_size = 2
   return {
     url: `postgres://postgres@127.0.0.1:${port}/postgres`,
     stop: async () => {
-      const ended = new Promise((resolve) => child.once("exit", resolve));
+      const exited = new Promise((resolve) => child.once("exit", resolve));
       child.kill("SIGKILL");
-      await ended;
+      await exited;
       rmSync(directory, { recursive: true, force: true });
     },
   };
@@ -79,10 +79,10 @@ else {
     await second?.shutdown();
     await pooler.stop();
     const strict = await startPooler(server, "statement");
-    const refusal = await make({ dataDir: undefined, store: strict.url })
+    const rejection = await make({ dataDir: undefined, store: strict.url })
       .start()
       .catch((error) => error);
-    match(`${refusal?.message} ${refusal?.hint}`, /rejected a statement: .* pool_mode = transaction/);
+    match(`${rejection?.message} ${rejection?.hint}`, /rejected a statement: .* pool_mode = transaction/);
     await strict.stop();
     await server.remove();
   });

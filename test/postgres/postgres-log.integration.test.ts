@@ -14,7 +14,7 @@ import { PostgresLog } from "../../src/postgres/postgres-log.ts";
 import { LeaderLease } from "../../src/postgres/tables/leader-lease.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { readLog } from "../../src/postgres/tables/read-log.ts";
-import { findCopy, uploadCopy } from "../../src/postgres/tables/snapshots.ts";
+import { findSnapshot, uploadSnapshot } from "../../src/postgres/tables/snapshots.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { entryOf, TestSink } from "../journal/harness.ts";
@@ -30,7 +30,7 @@ const diskFull = Object.assign(new Error("could not extend file"), { code: "5310
 let server: PostgresServer;
 
 /** A leader of the log. Set `faults.next` to make its statements fail. */
-interface Owner {
+interface Leader {
   readonly table: LogTable;
   readonly log: PostgresLog;
   readonly sink: TestSink;
@@ -38,15 +38,15 @@ interface Owner {
   readonly faults: { next: (text: string) => Fault };
 }
 
-async function own(direct: LogTable): Promise<Owner> {
+async function createLeader(direct: LogTable): Promise<Leader> {
   const faults = { next: (_text: string): Fault => "none" };
   const table = faultyLogTable(direct, (text) => faults.next(text));
   const takenMs = clock.monotonicMs();
-  const holding = await table.take();
-  ok(holding);
-  const lease = new LeaderLease(table, clock, holding.epoch, takenMs);
+  const term = await table.acquire();
+  ok(term);
+  const lease = new LeaderLease(table, clock, term.epoch, takenMs);
   const sink = new TestSink();
-  return { table, log: new PostgresLog({ table, lease, clock, sink, lastIndex: holding.seq }), sink, lease, faults };
+  return { table, log: new PostgresLog({ table, lease, clock, sink, lastIndex: term.seq }), sink, lease, faults };
 }
 
 async function entriesOf(table: LogTable): Promise<Entry[]> {
@@ -56,7 +56,7 @@ async function entriesOf(table: LogTable): Promise<Entry[]> {
 }
 
 /** Creates a leader with no database server. `query` handles every statement, and the clock is virtual. */
-function ownWithout(query: PgPool["query"]) {
+function createOfflineLeader(query: PgPool["query"]) {
   const database = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
   const table = new LogTable(database, "kron", 3_600_000);
   const time = new VirtualClock();
@@ -68,39 +68,40 @@ function ownWithout(query: PgPool["query"]) {
 
 /** Injects `fault` into the first append only. */
 function once(fault: Fault): (text: string) => Fault {
-  let isOver = false;
+  let hasFired = false;
   return (text) => {
-    if (isOver || !text.includes("insert into")) return "none";
-    isOver = true;
+    if (hasFired || !text.includes("insert into")) return "none";
+    hasFired = true;
     return fault;
   };
 }
 
 test("close() waits while the database is making progress, and gives up when it stops responding", async () => {
-  const answers: (() => void)[] = [];
-  const query = () => new Promise<PgResult>((resolve) => void answers.push(() => resolve({ rows: [], rowCount: 1 })));
-  const { log, sink, time } = ownWithout(query);
+  const responders: (() => void)[] = [];
+  const query = () =>
+    new Promise<PgResult>((resolve) => void responders.push(() => resolve({ rows: [], rowCount: 1 })));
+  const { log, sink, time } = createOfflineLeader(query);
   log.propose(entryOf(1));
-  await until(() => answers.length === 1, "the first entry is sent");
+  await until(() => responders.length === 1, "the first entry is sent");
   log.propose(entryOf(2));
   const closed = log.close();
   await time.advance("4s");
-  answers[0]?.();
-  await until(() => answers.length === 2, "the second entry is sent");
+  responders[0]?.();
+  await until(() => responders.length === 2, "the second entry is sent");
   await time.advance("4s");
-  equal([sink.committedEntries.length, sink.refusals.length], [1, 0]);
+  equal([sink.committedEntries.length, sink.rejections.length], [1, 0]);
   await time.advance("4s");
   await closed;
   equal(
-    sink.refusals.map(({ code }) => code),
+    sink.rejections.map(({ code }) => code),
     ["KRON_OUTCOME_UNKNOWN"],
   );
-  answers[1]?.();
+  responders[1]?.();
 });
 
 test("resends an entry after EPIPE, which has five characters like a SQLSTATE", async () => {
   let sent = 0;
-  const { log, sink, time } = ownWithout(async () => {
+  const { log, sink, time } = createOfflineLeader(async () => {
     sent += 1;
     if (sent === 1) throw Object.assign(new Error("write EPIPE"), { code: "EPIPE" });
     return { rows: [], rowCount: 1 };
@@ -110,27 +111,28 @@ test("resends an entry after EPIPE, which has five characters like a SQLSTATE", 
   await new Promise((resolve) => setImmediate(resolve));
   await time.advance("1s");
   await log.drain();
-  equal([sink.committedEntries.length, sink.refusals], [1, []]);
+  equal([sink.committedEntries.length, sink.rejections], [1, []]);
 });
 
 test("drain() resolves if the lease is lost during the backoff after a rejected write", async () => {
-  const { log, sink, lease } = ownWithout(() => Promise.reject(diskFull));
+  const { log, sink, lease } = createOfflineLeader(() => Promise.reject(diskFull));
   log.propose(entryOf(1));
   await new Promise((resolve) => setImmediate(resolve));
   log.propose(entryOf(2));
-  await until(() => sink.refusals.length === 1, "the first entry is rejected");
+  await until(() => sink.rejections.length === 1, "the first entry is rejected");
   const drained = log.drain();
   lease.lose("the test wants it");
   await drained;
   equal(
-    sink.refusals.map(({ code }) => code),
+    sink.rejections.map(({ code }) => code),
     ["KRON_DISK_FULL", "KRON_NOT_LEADER"],
   );
 });
 
 test("doesn't lose the lease when the process was too busy to read the database's response", async () => {
-  const answers: (() => void)[] = [];
-  const query = () => new Promise<PgResult>((resolve) => void answers.push(() => resolve({ rows: [], rowCount: 1 })));
+  const responders: (() => void)[] = [];
+  const query = () =>
+    new Promise<PgResult>((resolve) => void responders.push(() => resolve({ rows: [], rowCount: 1 })));
   const table = new LogTable(
     Database.open({ query, connect: () => Promise.reject(new Error("unused")) }),
     "kron",
@@ -150,14 +152,14 @@ test("doesn't lose the lease when the process was too busy to read the database'
   is(lease.lost, undefined, "nothing depends on the lease yet");
   lease.onLost(() => undefined);
   check();
-  answers[0]?.();
+  responders[0]?.();
   await new Promise((resolve) => setImmediate(resolve));
   check();
-  equal([answers.length, lease.lost], [2, undefined], "it sends another renewal");
+  equal([responders.length, lease.lost], [2, undefined], "it sends another renewal");
   check();
   check();
   is(lease.lost?.code, "KRON_NOT_LEADER", "the renewal got no response");
-  answers[1]?.();
+  responders[1]?.();
 });
 
 test.skipRest(postgresMissing);
@@ -170,7 +172,7 @@ test.after(() => server.remove());
 for (const fault of ["lost", "unsent"] as const) {
   test(`resolves an append that was ${fault} without duplicating its entries`, async () => {
     const table = await freshLogTable(server);
-    const { log, sink, lease, faults } = await own(table);
+    const { log, sink, lease, faults } = await createLeader(table);
     faults.next = once(fault);
     const entries = [entryOf(1), entryOf(2), entryOf(3)];
     for (const entry of entries) log.propose(entry);
@@ -187,16 +189,16 @@ for (const fault of ["lost", "unsent"] as const) {
 
 test("a leader from an earlier epoch can't complete a snapshot upload", async () => {
   const table = await freshLogTable(server);
-  const first = await own(table);
-  const second = await takeFrom(table, first.lease.epoch);
+  const first = await createLeader(table);
+  const second = await acquireFrom(table, first.lease.epoch);
   // Any file will do.
   const path = fileURLToPath(import.meta.url);
   const copy = { seq: 0, kind: "file", number: 1 } as const;
-  const upload = (epoch: number) => uploadCopy(table, { ...copy, epoch }, nodeDisk, path, () => true);
+  const upload = (epoch: number) => uploadSnapshot(table, { ...copy, epoch }, nodeDisk, path, () => true);
   is(await codeOf(() => upload(first.lease.epoch)), "KRON_NOT_LEADER");
-  is(await findCopy(table), undefined);
+  is(await findSnapshot(table), undefined);
   await upload(second);
-  equal(await findCopy(table), { ...copy, epoch: second, parts: 1, position: 2 });
+  equal(await findSnapshot(table), { ...copy, epoch: second, parts: 1, position: 2 });
   await first.lease.close();
   await table.database.close();
 });
@@ -204,11 +206,11 @@ test("a leader from an earlier epoch can't complete a snapshot upload", async ()
 test("reports a log as held, not corrupt, if another process acquired it during recovery", async () => {
   const table = await freshLogTable(server);
   const directory = mkdtempSync(join(tmpdir(), "kron-taken-"));
-  const tools = { clock, random: systemRandom(), disk: nodeDisk, report: () => undefined };
-  const options = { ...tools, directory, profile: "standard", durability: { kind: "always" } } as const;
+  const deps = { clock, random: systemRandom(), disk: nodeDisk, report: () => undefined };
+  const options = { ...deps, directory, profile: "standard", durability: { kind: "always" } } as const;
   const locked = await PostgresJournal.lock(table, undefined, options);
   await table.database.query(`select setval('${table.schema}.lease', 0)`);
-  const next = await own(table);
+  const next = await createLeader(table);
   next.log.propose(entryOf(1));
   await next.log.drain();
   next.lease.lose("the test is over");
@@ -220,13 +222,13 @@ test("reports a log as held, not corrupt, if another process acquired it during 
 
 test("rejects writes from a leader of an earlier epoch", async () => {
   const table = await freshLogTable(server);
-  const first = await own(table);
+  const first = await createLeader(table);
   first.log.propose(entryOf(1));
   await first.log.drain();
-  const second = await takeFrom(table, first.lease.epoch);
+  const second = await acquireFrom(table, first.lease.epoch);
   first.log.propose(entryOf(2));
   await first.log.drain();
-  equal([first.sink.refusedEntries, first.sink.refusals[0]?.code], [[entryOf(2)], "KRON_NOT_LEADER"]);
+  equal([first.sink.rejectedEntries, first.sink.rejections[0]?.code], [[entryOf(2)], "KRON_NOT_LEADER"]);
   is(first.lease.lost?.code, "KRON_NOT_LEADER");
   equal(await entriesOf(table), [entryOf(1)]);
   is(await table.append(1, 2, second + 1, new Uint8Array(0)), false, "a later epoch");
@@ -243,7 +245,7 @@ test("a synced append commits synchronously even if synchronous_commit is off", 
       create constraint trigger see after insert on ${schema}.log initially deferred for each row
         when (new.frames is not null) execute function ${schema}.see()`);
   const table = new LogTable(Database.open(`${server.url}?options=-c%20synchronous_commit%3Doff`), schema, 60_000);
-  const epoch = await takeFrom(table, 0);
+  const epoch = await acquireFrom(table, 0);
   for (const [seq, isSynced] of [true, false].entries())
     ok(await table.append(seq, seq + 1, epoch, new Uint8Array(8), isSynced));
   equal((await database.query(`select setting from ${schema}.seen`)).rows, [{ setting: "on" }, { setting: "off" }]);
@@ -252,11 +254,11 @@ test("a synced append commits synchronously even if synchronous_commit is off", 
 
 test("an append that started before a failover writes nothing", async () => {
   const table = await freshLogTable(server);
-  const first = await takeFrom(table, 0);
+  const first = await acquireFrom(table, 0);
   const waiting = "select from pg_locks where not granted";
   const { appended } = await table.database.transaction(async (query) => {
     const inside = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
-    await takeFrom(new LogTable(inside, table.schema, 60_000), first);
+    await acquireFrom(new LogTable(inside, table.schema, 60_000), first);
     const appended = table.append(0, 1, first, new Uint8Array(8));
     await until(async () => (await query(waiting)).rows.length > 0, "the append has read the end of the log");
     return { appended };
@@ -267,7 +269,7 @@ test("an append that started before a failover writes nothing", async () => {
 
 test("the server parses and plans an append once", async () => {
   const table = await freshLogTable(server);
-  const epoch = (await table.take())?.epoch ?? 0;
+  const epoch = (await table.acquire())?.epoch ?? 0;
   for (let seq = 0; seq < 110; seq += 1) ok(await table.append(seq, seq + 1, epoch, new Uint8Array(8)));
   const { rows } = await table.database.query("select statement from pg_prepared_statements");
   is(rows.length, 1);
@@ -278,26 +280,26 @@ test("the server parses and plans an append once", async () => {
 test("epochs are derived from the time, because a standby may not have the latest one", async () => {
   const table = await freshLogTable(server);
   const microseconds = Date.now() * 1_000;
-  ok((await takeFrom(table, 0)) >= microseconds);
+  ok((await acquireFrom(table, 0)) >= microseconds);
   await table.database.close();
 });
 
 test("an entry written just before the lease was lost counts as committed", async () => {
   const table = await freshLogTable(server);
-  const { log, sink, lease, faults } = await own(table);
+  const { log, sink, lease, faults } = await createLeader(table);
   faults.next = (text) => (text.includes("insert into") ? "lost" : "none");
   log.propose(entryOf(1));
   await until(async () => (await table.lastSeq()) === 1, "the entry is in the database");
-  await takeFrom(table, lease.epoch);
+  await acquireFrom(table, lease.epoch);
   lease.lose("another node has the log");
   await log.drain();
-  equal([sink.committedEntries.length, sink.refusedEntries.length], [1, 0]);
+  equal([sink.committedEntries.length, sink.rejectedEntries.length], [1, 0]);
   await table.database.close();
 });
 
 test("an in-flight entry has an unknown outcome if the database stays down until the lease is lost", async () => {
   const table = await freshLogTable(server);
-  const { log, sink, lease, faults } = await own(table);
+  const { log, sink, lease, faults } = await createLeader(table);
   faults.next = () => "unsent";
   log.propose(entryOf(1));
   await new Promise((resolve) => setImmediate(resolve));
@@ -305,7 +307,7 @@ test("an in-flight entry has an unknown outcome if the database stays down until
   lease.lose("the database is away");
   await log.drain();
   equal(
-    sink.refusals.map(({ code }) => code),
+    sink.rejections.map(({ code }) => code),
     ["KRON_NOT_LEADER", "KRON_OUTCOME_UNKNOWN"],
   );
   await table.database.close();
@@ -313,7 +315,7 @@ test("an in-flight entry has an unknown outcome if the database stays down until
 
 test("detects that the database has lost committed entries before writing more", async () => {
   const direct = await freshLogTable(server);
-  const { table, log, sink, lease } = await own(direct);
+  const { table, log, sink, lease } = await createLeader(direct);
   log.propose(entryOf(1));
   await log.drain();
   is(await table.renew(lease.epoch, table.confirmedSeq), true);
@@ -321,7 +323,7 @@ test("detects that the database has lost committed entries before writing more",
   is(await table.renew(lease.epoch, table.confirmedSeq), false, "an idle leader detects the loss too");
   log.propose(entryOf(2));
   await log.drain();
-  equal([sink.refusedEntries, await entriesOf(table)], [[entryOf(2)], []]);
+  equal([sink.rejectedEntries, await entriesOf(table)], [[entryOf(2)], []]);
   match(String(lease.lost?.message), /lost committed entries/);
   match(String((await table.findLoss(false))?.message), /committed entries 1 to 1 \(changes made after 20/);
   is(await table.findLoss(false), undefined, "the loss is reported once");
@@ -330,23 +332,23 @@ test("detects that the database has lost committed entries before writing more",
 
 test("rejects entries while the disk is full, and later entries reuse their indexes", async () => {
   const table = await freshLogTable(server);
-  const { log, sink, lease, faults } = await own(table);
+  const { log, sink, lease, faults } = await createLeader(table);
   faults.next = once(diskFull);
   log.propose(entryOf(1));
   await new Promise((resolve) => setImmediate(resolve));
   log.propose(entryOf(2));
   await log.close();
-  equal([sink.refusedEntries, sink.refusals[0]?.code], [[entryOf(1)], "KRON_DISK_FULL"]);
+  equal([sink.rejectedEntries, sink.rejections[0]?.code], [[entryOf(1)], "KRON_DISK_FULL"]);
   equal(await entriesOf(table), [entryOf(2)]);
   await lease.close();
   await table.database.close();
 });
 
 /** Acquires the log as another node without waiting for the lease of `epoch` to expire, and returns the new epoch. */
-async function takeFrom(table: LogTable, epoch: number): Promise<number> {
-  const holding = await table.take(epoch);
-  ok(holding);
-  return holding.epoch;
+async function acquireFrom(table: LogTable, epoch: number): Promise<number> {
+  const term = await table.acquire(epoch);
+  ok(term);
+  return term.epoch;
 }
 
 test.run();

@@ -26,9 +26,9 @@ const page = readFileSync(repositoryPath("docs/guide/recipes.md"), "utf8");
 function fileOf(text: string): string {
   const block = [...blocksOf(page, "ts"), ...blocksOf(page, "js")].find((code) => code.includes(text)) ?? "no block";
   const shipped = JSON.stringify(pathToFileURL(repositoryPath("dist/lib/index.js")));
-  const folder = freshDirectory();
-  mkdirSync(folder);
-  const path = join(folder, "recipe.mjs");
+  const directory = freshDirectory();
+  mkdirSync(directory);
+  const path = join(directory, "recipe.mjs");
   writeFileSync(path, transformSync(block, { loader: "ts" }).code.replace('"kron-scheduler"', shipped));
   return path;
 }

@@ -23,14 +23,14 @@ test.skipRest(postgresMissing);
 test("the documented privileges are enough for an app that uses tenants and transactional enqueues", async () => {
   const server = await PostgresServer.start("fsync=off");
   const admin = Database.open(server.url);
-  const place = `${server.url}?schema=${schema}`;
-  const url = place.replace("postgres@", "app@");
+  const adminUrl = `${server.url}?schema=${schema}`;
+  const url = adminUrl.replace("postgres@", "app@");
   await admin.query("create role app login");
   is(await codeOf(() => make({ dataDir: undefined, store: url }).start()), "KRON_STORE_UNUSABLE");
-  is(command(["store", "migrate", "--store", place]).exitCode, 0);
+  is(command(["store", "migrate", "--store", adminUrl]).exitCode, 0);
   match(documented, /^grant usage on schema "left"/);
-  const refused = command(["store", "check", "--store", url]);
-  match(refused.stderr, /permission denied for .*\nhint: Grant the user usage on the schema/);
+  const rejected = command(["store", "check", "--store", url]);
+  match(rejected.stderr, /permission denied for .*\nhint: Grant the user usage on the schema/);
   match(
     command(["store", "check", "--store", url.replace("?", "-none?")]).stderr,
     /hint: Check the user, password and database/,

@@ -5,8 +5,8 @@ import { is, match } from "uvu/assert";
 import type { Kron, KronError, StoreOptions } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
-import { insertIntoOutbox, takeFromOutbox } from "../../src/postgres/tables/outbox-table.ts";
-import { makeOutbox } from "../../src/postgres/tables/schema.ts";
+import { drainOutbox, insertIntoOutbox } from "../../src/postgres/tables/outbox-table.ts";
+import { createOutbox } from "../../src/postgres/tables/schema.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
@@ -76,10 +76,10 @@ test("start() reports a connection limit rather than a bad address", async () =>
 
 test("drains the outbox during concurrent inserts when the default isolation level is serializable", async () => {
   const database = Database.open(await databaseWith("strict", "default_transaction_isolation = serializable"));
-  await makeOutbox(database, { schema: "kron", mayShareSchema: false }, systemClock());
+  await createOutbox(database, { schema: "kron", mayShareSchema: false }, systemClock());
   const insert = insertIntoOutbox("kron", ["{}"]);
   await database.query(insert);
-  const count = await takeFromOutbox(database, "kron", async (jobs) => {
+  const count = await drainOutbox(database, "kron", async (jobs) => {
     await database.query(`with seen as (select count(*) from kron.outbox) ${insert} returning (table seen)`);
     return jobs.map(() => "taken");
   });
@@ -119,7 +119,7 @@ test("reads and transactions retry on a new connection if the server has just cl
     // Block this thread until the server closes the connection, so the pool can't notice.
     const ended =
       "loop perform pg_stat_clear_snapshot(); exit when not exists (select from pg_stat_activity where datname = 'idle'); end loop";
-    stores.server.sqlNow(`do 'begin ${ended.replaceAll("'", "''")}; end'`);
+    stores.server.sqlSync(`do 'begin ${ended.replaceAll("'", "''")}; end'`);
     is((await read()).rowCount, 1);
   }
   await database.close();

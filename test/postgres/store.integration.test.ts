@@ -4,12 +4,12 @@ import { setImmediate } from "node:timers/promises";
 import { promiseHooks, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { equal, is, match, ok, throws } from "uvu/assert";
-import { readStore } from "../../src/config/store-options.ts";
+import { parseStore } from "../../src/config/store-options.ts";
 import { parseRunId } from "../../src/core/model/run.ts";
 import type { Kron, RunContext } from "../../src/index.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import { heldJob } from "../runtime/held-job.ts";
+import { startHeldJob } from "../runtime/held-job.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
@@ -22,7 +22,7 @@ const test = suite("postgres store");
 const stores = new Stores(test);
 
 /** Counts the runs of each occurrence. */
-function counting(): {
+function createCounter(): {
   readonly counts: Map<number, number>;
   readonly callback: (run: { scheduledAtMs: number }) => void;
 } {
@@ -47,9 +47,9 @@ async function hasRow(tableAndCondition: string): Promise<boolean> {
 /** Triggers a timer on every event loop iteration until the first call settles, and asserts that the runs were created in call order. */
 async function checkOrder(timers: Pick<Kron, "trigger">): Promise<void> {
   const calls: Promise<{ readonly runId: string }>[] = [];
-  let isAnswered = false;
-  while (!isAnswered) {
-    calls.push(timers.trigger("t").finally(() => (isAnswered = true)));
+  let hasSettled = false;
+  while (!hasSettled) {
+    calls.push(timers.trigger("t").finally(() => (hasSettled = true)));
     await setImmediate();
   }
   const numbers = (await Promise.all(calls)).map(({ runId }) => parseRunId(runId) ?? 0);
@@ -64,20 +64,20 @@ test.skipRest(postgresMissing);
 test("calls stay in order while their process isn't the leader", async () => {
   let checked: Promise<void> | undefined;
   const warn = (_: object, message: string): void => {
-    if (message.includes("no longer the leader")) checked ??= setImmediate().then(() => checkOrder(owner));
+    if (message.includes("no longer the leader")) checked ??= setImmediate().then(() => checkOrder(leader));
   };
-  const owner = stores.make({ logger: { ...quiet, warn } })();
-  await owner.start();
-  await owner.schedule("t", { task: "none", every: "1h", overlap: "allow" });
-  const tools = { clock: systemClock(), random: systemRandom() };
-  const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
-  const taken = await other.table.take((await other.table.head()).epoch);
+  const leader = stores.make({ logger: { ...quiet, warn } })();
+  await leader.start();
+  await leader.schedule("t", { task: "none", every: "1h", overlap: "allow" });
+  const deps = { clock: systemClock(), random: systemRandom() };
+  const other = await StoreNode.open(parseStore({ url: stores.url, schema: stores.schema }), deps);
+  const taken = await other.table.acquire((await other.table.head()).epoch);
   await other.table.release(taken?.epoch ?? 0);
   await other.close();
-  await owner.schedule("refused", { task: "none", every: "1h" });
+  await leader.schedule("refused", { task: "none", every: "1h" });
   ok(checked !== undefined);
   await checked;
-  await owner.shutdown();
+  await leader.shutdown();
 });
 
 test("calls that are waiting for a leader don't leak memory on each retry", async () => {
@@ -85,27 +85,29 @@ test("calls that are waiting for a leader don't leak memory on each retry", asyn
   const warn = (_: object, message: string): void => {
     hasLost ||= message.includes("no longer the leader");
   };
-  const owner = stores.make({ logger: { ...quiet, warn } })();
-  await owner.start();
-  const tools = { clock: systemClock(), random: systemRandom() };
-  const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
-  const taken = await other.table.take((await other.table.head()).epoch);
-  const first = owner.enqueue("none");
+  const leader = stores.make({ logger: { ...quiet, warn } })();
+  await leader.start();
+  const deps = { clock: systemClock(), random: systemRandom() };
+  const other = await StoreNode.open(parseStore({ url: stores.url, schema: stores.schema }), deps);
+  const taken = await other.table.acquire((await other.table.head()).epoch);
+  const first = leader.enqueue("none");
   await until(() => hasLost, "the process has lost leadership");
-  const calls = Array.from({ length: 1_000 }, () => owner.enqueue("none"));
-  const made: WeakRef<object>[] = [];
-  const stop = promiseHooks.onInit((promise) => made.push(new WeakRef(promise)));
-  await until(() => made.length > 20 * calls.length, "each call has been retried several times").finally(() => stop());
+  const calls = Array.from({ length: 1_000 }, () => leader.enqueue("none"));
+  const created: WeakRef<object>[] = [];
+  const stop = promiseHooks.onInit((promise) => created.push(new WeakRef(promise)));
+  await until(() => created.length > 20 * calls.length, "each call has been retried several times").finally(() =>
+    stop(),
+  );
   await setImmediate();
   setFlagsFromString("--expose-gc");
   runInNewContext("gc()");
-  const keptCount = made.filter((promise) => promise.deref() !== undefined).length;
+  const retainedCount = created.filter((promise) => promise.deref() !== undefined).length;
   await other.table.release(taken?.epoch ?? 0);
   await other.close();
   await Promise.all([first, ...calls]);
-  await owner.shutdown();
+  await leader.shutdown();
   // Each call retains three promises from its first try.
-  ok(keptCount < 5 * calls.length, `${keptCount} of ${made.length} promises were retained`);
+  ok(retainedCount < 5 * calls.length, `${retainedCount} of ${created.length} promises were retained`);
 });
 
 test("jobs enqueued for tenants while the only process is draining run after the restart", async () => {
@@ -116,14 +118,14 @@ test("jobs enqueued for tenants while the only process is draining run after the
   await old.start();
   await old.tenant("known").list();
   await old.schedule("later", { task: "mail", after: "1h" });
-  const proceed = await heldJob(old, async () => {
+  const proceed = await startHeldJob(old, async () => {
     for (const timers of [old, old.tenant("known"), old.tenant("new")]) await timers.enqueue("mail");
   });
   const closed = old.shutdown();
-  const refused = codeOf(() => old.finished("later")).then((code) => [code, old.state]);
+  const rejected = codeOf(() => old.finished("later")).then((code) => [code, old.state]);
   proceed();
   await closed;
-  equal(await refused, ["KRON_STOPPED", "draining"]);
+  equal(await rejected, ["KRON_STOPPED", "draining"]);
   await next.start();
   is((await next.finished("held")).outcome, "SUCCEEDED");
   await until(() => ran.length === 3, "all three jobs have run");
@@ -134,7 +136,7 @@ test("jobs enqueued for tenants while the only process is draining run after the
 test("two instances run each occurrence exactly once, and the second continues after the first shuts down", async () => {
   const make = stores.make();
   const [first, second] = [make(), make()];
-  const { counts, callback } = counting();
+  const { counts, callback } = createCounter();
   for (const kron of [first, second]) await kron.schedule("tick", { cron: "* * * * * *" }, callback);
   await Promise.all([first.start(), second.start()]);
   await until(() => counts.size >= 2, "two occurrences");
@@ -205,8 +207,8 @@ test("a checkpoint uploads a snapshot and prunes the entries it covers", async (
   for (let round = 0; round < 4; round += 1) {
     const more = Array.from({ length: 500 }, (_, at) => ({ task: "add", id: `job-${jobs + at}`, payload: at }));
     jobs += more.length;
-    const made = await first.enqueue(more);
-    await Promise.all(made.map((job) => job.finished()));
+    const created = await first.enqueue(more);
+    await Promise.all(created.map((job) => job.finished()));
     await first.checkpoint();
   }
   equal([await countOf("snapshot where part = -1"), await countOf("log where frames is not null")], [1, 1]);
@@ -233,26 +235,26 @@ test("while a snapshot is overdue, a standby tails the log and uses that state w
     if (message === "The engine has started") starts.push(Object(fields).wasReader);
   };
   const make = stores.make({ logger: { ...quiet, info } }, "4s");
-  const [owner, reader, last] = [make(), make(), make()];
-  owner.task("add", ({ payload }) => payload);
-  await owner.start();
-  await reader.start();
-  const add = async (id: string): Promise<unknown> => (await owner.enqueue("add", id, { id })).finished();
+  const [leader, standby, last] = [make(), make(), make()];
+  leader.task("add", ({ payload }) => payload);
+  await leader.start();
+  await standby.start();
+  const add = async (id: string): Promise<unknown> => (await leader.enqueue("add", id, { id })).finished();
   await add("copied");
-  await owner.checkpoint();
+  await leader.checkpoint();
   await add("logged");
   await stores.pool.transaction(async (query) => {
     // Snapshots can still be read, but not written.
     await query(`lock table ${stores.schema}.snapshot in exclusive mode`);
-    await fill(owner, 5);
+    await fill(leader, 5);
     await until(() => hasRow("head where reader <> ''"), "there is a standby");
     await add("late");
-    await owner.shutdown();
+    await leader.shutdown();
     await until(() => starts.length === 2, "the standby is the leader");
   });
-  await reader.checkpoint();
+  await standby.checkpoint();
   is(await hasRow("head where reader is not null"), false);
-  await reader.shutdown();
+  await standby.shutdown();
   await last.start();
   for (const id of ["copied", "logged", "late"])
     equal(

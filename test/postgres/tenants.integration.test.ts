@@ -3,9 +3,9 @@
 import { equal, is, match } from "uvu/assert";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
-import { silent } from "../support/runtimes.ts";
+import { noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { type Application, checkOnce, end, startApplication } from "./applications.ts";
+import { type Application, checkNoDuplicateRuns, killApplication, startApplication } from "./applications.ts";
 import { Stores } from "./stores.ts";
 
 const test = suite("postgres tenants");
@@ -18,8 +18,8 @@ test("every instance sees every tenant's timers, separately from timers with no 
   const make = stores.make();
   const [first, second] = [make(), make()];
   first.task("greet", ({ tenant, payload }) => `${tenant} ${payload}`);
-  await first.schedule("own", { after: "1h" }, silent);
-  await first.tenant("acme").schedule("early", { after: "1h" }, silent);
+  await first.schedule("own", { after: "1h" }, noop);
+  await first.tenant("acme").schedule("early", { after: "1h" }, noop);
   await first.start();
   await second.start();
   for (const tenant of tenants) {
@@ -90,13 +90,13 @@ test("a task's rate limit holds across tenants and processes", () => checkStarts
 test("every tenant's timers continue after the leader is killed", async () => {
   const start = (): Promise<Application> => startApplication(stores.url, "killed", "1h", tenants);
   const [first, ...others] = [await start(), await start(), await start()];
-  await end(first as Application);
+  await killApplication(first as Application);
   const stillRuns = (tenant: string, from: readonly number[]): boolean =>
     others.reduce((sum, one, at) => sum + countOf(one, tenant, from[at]), 0) > 2;
   const from = others.map(({ lines }) => lines.length);
   await until(() => tenants.every((tenant) => stillRuns(tenant, from)), "every tenant's timer runs again");
-  checkOnce(first as Application, ...others);
-  for (const one of others) await end(one);
+  checkNoDuplicateRuns(first as Application, ...others);
+  for (const one of others) await killApplication(one);
 });
 
 /** Counts a tenant's finished runs in a process, skipping the first `from` lines of its output. */

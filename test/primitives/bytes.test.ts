@@ -6,7 +6,7 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("byte utilities");
 
-function written(text: string): Uint8Array {
+function encode(text: string): Uint8Array {
   const bytes = new Uint8Array(3 * text.length + 2);
   return bytes.subarray(1, writeUtf8(text, viewOf(bytes), 1));
 }
@@ -23,12 +23,12 @@ test("writeUtf8() matches TextEncoder, and readUtf8() reverses it", () => {
     "x".repeat(256),
   ];
   for (const text of edges) {
-    assert.equal([...written(text)], [...new TextEncoder().encode(text)]);
-    assert.is(readUtf8(viewOf(written(text)), 0, written(text).length), text);
+    assert.equal([...encode(text)], [...new TextEncoder().encode(text)]);
+    assert.is(readUtf8(viewOf(encode(text)), 0, encode(text).length), text);
   }
   fc.assert(
     fc.property(fc.string({ unit: codePoint, maxLength: 60 }), (text) => {
-      const bytes = written(text);
+      const bytes = encode(text);
       assert.equal([...bytes], [...new TextEncoder().encode(text)]);
       assert.is(readUtf8(viewOf(bytes), 0, bytes.length), text);
     }),
@@ -38,7 +38,7 @@ test("writeUtf8() matches TextEncoder, and readUtf8() reverses it", () => {
 
 test("lone surrogates round-trip", () => {
   for (const text of ["\ud800", "a\udfff", "\udc00\ud800", "\ud83da", "ā\ud83d"]) {
-    const bytes = written(text);
+    const bytes = encode(text);
     assert.is(readUtf8(viewOf(bytes), 0, bytes.length), text);
   }
 });

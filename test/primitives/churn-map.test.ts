@@ -1,7 +1,7 @@
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import * as assert from "uvu/assert";
-import { BusyMap, BusySet, NumberMap } from "../../src/primitives/churn-map.ts";
+import { ChurnMap, ChurnSet, SortedIntMap } from "../../src/primitives/churn-map.ts";
 import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
@@ -11,13 +11,13 @@ test("ChurnMap behaves like a Map, including iteration order", () => {
   const step = fc.tuple(fc.constantFrom("set", "set", "delete", "delete", "clear"), fc.nat(40), fc.nat());
   fc.assert(
     fc.property(fc.array(step, { maxLength: 400, size: "max" }), (steps) => {
-      const map = new BusyMap<number, number>();
+      const map = new ChurnMap<number, number>();
       const model = new Map<number, number>();
-      for (const [what, key, value] of steps) {
-        if (what === "set") {
+      for (const [operation, key, value] of steps) {
+        if (operation === "set") {
           map.set(key, value);
           model.set(key, value);
-        } else if (what === "delete") assert.is(map.delete(key), model.delete(key));
+        } else if (operation === "delete") assert.is(map.delete(key), model.delete(key));
         // Clear only rarely, since an empty map exercises little.
         else if (key === 0) {
           map.clear();
@@ -38,30 +38,30 @@ test("SortedIntMap behaves like a Map, and iterates in order when keys are added
   const steps = fc.array(step, { maxLength: 1_500, size: "max" });
   fc.assert(
     fc.property(fc.constantFrom(100, 2 ** 31 - 50, 2 ** 51), fc.boolean(), steps, (base, isRising, all) => {
-      const map = new NumberMap<{ readonly key: number }>();
+      const map = new SortedIntMap<{ readonly key: number }>();
       const model = new Map<number, { readonly key: number }>();
       let top = base;
       for (const { isSet, rise, back } of all) {
         top += isSet && isRising ? rise + 1 : rise;
         const key = isSet && isRising ? top : back === 90 ? (map.first()?.key ?? top) : top - back;
         assert.is(map.get(key), model.get(key));
-        const member = { key };
-        for (const one of [map, model]) {
-          if (isSet) one.set(key, member);
-          else one.delete(key);
+        const entry = { key };
+        for (const target of [map, model]) {
+          if (isSet) target.set(key, entry);
+          else target.delete(key);
         }
         assert.is(map.get(key), model.get(key));
         assert.is(map.size, model.size);
         assert.is(map.first(), map.values().next().value);
       }
-      const sorted = (members: Iterable<{ readonly key: number }>) => [...members].sort((a, b) => a.key - b.key);
+      const sorted = (entries: Iterable<{ readonly key: number }>) => [...entries].sort((a, b) => a.key - b.key);
       assert.equal(isRising ? [...map.values()] : sorted(map.values()), sorted(model.values()));
     }),
   );
 });
 
 test("SortedIntMap entries, including the last, can be deleted during iteration", () => {
-  const map = new NumberMap<{ readonly key: number }>();
+  const map = new SortedIntMap<{ readonly key: number }>();
   for (const key of [...Array(200).keys(), -1, -2]) map.set(key, { key });
   const seen: number[] = [];
   for (const { key } of map.values()) {
@@ -73,7 +73,7 @@ test("SortedIntMap entries, including the last, can be deleted during iteration"
 });
 
 test("set items can be deleted during iteration", () => {
-  const set = new BusySet<number>();
+  const set = new ChurnSet<number>();
   for (let item = 0; item < 100; item++) set.add(item);
   const seen: number[] = [];
   for (const item of set) {
@@ -87,20 +87,20 @@ test("set items can be deleted during iteration", () => {
 test("a minor GC frees entries deleted from a long-lived ChurnMap", () => {
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as (options: { readonly type: "minor" }) => void;
-  const map = new BusyMap<number, object>();
-  const loggedBytes = (): number => {
+  const map = new ChurnMap<number, object>();
+  const heapBytesAfterGc = (): number => {
     for (let times = 0; times < 3; times++) collect({ type: "minor" });
     return getHeapStatistics().used_heap_size;
   };
   for (let key = 0; key < 100; key++) map.set(key, {});
-  const beforeBytes = loggedBytes();
+  const beforeBytes = heapBytesAfterGc();
   for (let key = 100; key < 200_000; key++) {
     map.set(key, { text: [key, key, key, key] });
     map.delete(key - 100);
   }
   // A plain Map would retain all of them, about 10 MB, until a major GC.
-  const keptBytes = loggedBytes() - beforeBytes;
-  assert.ok(keptBytes < 2 ** 21, `${keptBytes} bytes retained`);
+  const retainedBytes = heapBytesAfterGc() - beforeBytes;
+  assert.ok(retainedBytes < 2 ** 21, `${retainedBytes} bytes retained`);
 });
 
 test.run();

@@ -5,7 +5,7 @@ import { ERROR_CODES } from "../../src/primitives/error-codes.ts";
 import {
   codeOf,
   isKronError,
-  isUnanswered,
+  isMissingResponse,
   KronError,
   messageOf,
   outcomeUnknown,
@@ -21,7 +21,11 @@ test("codeOf() handles errors from another realm, such as Node's errors under Je
 
 test("a change with no response becomes KRON_OUTCOME_UNKNOWN and keeps the original hint", () => {
   const late = new KronError("KRON_DEADLINE", "late", { hint: "Write https" });
-  assert.equal([late, new KronError("KRON_CONFLICT", "no"), new Error("no")].map(isUnanswered), [true, false, false]);
+  assert.equal([late, new KronError("KRON_CONFLICT", "no"), new Error("no")].map(isMissingResponse), [
+    true,
+    false,
+    false,
+  ]);
   const unknown = outcomeUnknown(late);
   assert.equal([unknown.code, unknown.cause], ["KRON_OUTCOME_UNKNOWN", late]);
   assert.match(unknown.hint ?? "", /only created once\. Write https$/);

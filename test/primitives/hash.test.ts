@@ -6,8 +6,8 @@ const test = suite("stable hash");
 
 test("stableHash() matches its golden values", () => {
   // Stored schedules depend on these values. Never change them.
-  const answers = ["", "a", "minute", "backup", "Ünïcödé €", "timer-000001"].map((text) => stableHash(text));
-  assert.deepEqual(answers, [2872998923, 2448022055, 1868068969, 4247534926, 2860503846, 823328669]);
+  const hashes = ["", "a", "minute", "backup", "Ünïcödé €", "timer-000001"].map((text) => stableHash(text));
+  assert.deepEqual(hashes, [2872998923, 2448022055, 1868068969, 4247534926, 2860503846, 823328669]);
   assert.equal(stableHash("minute", 42), 4044722502);
 });
 

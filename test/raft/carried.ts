@@ -5,10 +5,10 @@ import { decodeMessages, encodedBytes, encodeMessage } from "../../src/raft/tran
  * Round-trips `message` through the wire codec, so the receiver gets only what's encoded. Entry data keeps its object identity, which tests
  * rely on.
  */
-export function carried(message: Message): Message {
+export function roundTrip(message: Message): Message {
   const bytes = new Uint8Array(encodedBytes(message));
   encodeMessage(message, bytes, 0);
-  const [arrived = message] = decodeMessages(bytes, message.from, message.to);
-  const entries = arrived.entries.map((entry, at) => ({ ...entry, data: message.entries[at]?.data ?? entry.data }));
-  return { ...arrived, entries };
+  const [decoded = message] = decodeMessages(bytes, message.from, message.to);
+  const entries = decoded.entries.map((entry, at) => ({ ...entry, data: message.entries[at]?.data ?? entry.data }));
+  return { ...decoded, entries };
 }

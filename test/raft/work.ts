@@ -8,7 +8,7 @@ import {
 } from "../../src/raft/core/message.ts";
 
 /** A `Ready` flattened for a node with synchronous storage: write, send `messages`, apply, then step `own`. */
-export interface Work extends Ready {
+export interface FlatReady extends Ready {
   readonly snapshot: Snapshot | undefined;
   readonly committedEntries: readonly Entry[];
   /** Messages that the node sends to itself. */
@@ -16,7 +16,7 @@ export interface Work extends Ready {
 }
 
 /** Flattens the append and apply requests in `ready`. */
-export function workOf(ready: Ready): Work {
+export function flattenReady(ready: Ready): FlatReady {
   const requests = ready.messages.filter(({ to }) => isLocalThread(to));
   const responses = requests.flatMap((request) => request.responses);
   const isOwn = ({ to }: Message): boolean => to === requests[0]?.from;

@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { typeFiveMinutes } from "../docs/five-minutes.ts";
+import { runQuickStart } from "../docs/five-minutes.ts";
 import { blocksOf, ShellSession } from "../docs/shell-session.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
@@ -17,8 +17,8 @@ const deadlineMs = 600_000;
 const test = suite("README commands in a fresh clone", deadlineMs);
 
 if (existsSync(repositoryPath(".git"))) {
-  const folder = scratchDirectory();
-  const clone = join(folder, "kron");
+  const directory = scratchDirectory();
+  const clone = join(directory, "kron");
   const readme = (): string => readFileSync(join(clone, "README.md"), "utf8");
 
   test("the repository clones", () => {
@@ -27,24 +27,24 @@ if (existsSync(repositoryPath(".git"))) {
   });
 
   test("npm ci && npm start runs the demo", async () => {
-    await typeFirst(0, "npm ci && npm start", [
+    await runReadmeBlock(0, "npm ci && npm start", [
       "Try this: `kill -9 …`, then `npm start`. Nothing is lost.",
       "… ✓ heartbeat …",
     ]);
   });
 
   test("the quick start works next to the clone", async () => {
-    const beside = join(folder, "hello");
-    mkdirSync(beside);
-    await typeFiveMinutes(readFileSync(join(clone, "docs/quickstart.md"), "utf8"), beside);
+    const appDirectory = join(directory, "hello");
+    mkdirSync(appDirectory);
+    await runQuickStart(readFileSync(join(clone, "docs/quickstart.md"), "utf8"), appDirectory);
   });
 
   test("npm ci && npm test passes its first file", async () => {
-    await typeFirst(1, "npm ci && npm test", ["ok …"]);
+    await runReadmeBlock(1, "npm ci && npm test", ["ok …"]);
   });
 
   /** Runs the README's `sh` block at `index`, and stops it once `output` appears. */
-  async function typeFirst(index: number, command: string, output: readonly string[]): Promise<void> {
+  async function runReadmeBlock(index: number, command: string, output: readonly string[]): Promise<void> {
     assert.is(blocksOf(readme(), "sh")[index], `${command}\n`);
     const shell = new ShellSession(clone, {});
     try {

@@ -16,63 +16,63 @@ const test = suite("frameworks", 600_000);
 const page = readFileSync(repositoryPath("docs/guide/frameworks.md"), "utf8");
 const [installation = "", testRuns = ""] = blocksOf(page, "sh");
 const root = scratchDirectory();
-const folder = join(root, "app");
-const stepMsMax = 120_000;
+const directory = join(root, "app");
+const maxStepMs = 120_000;
 
 test("the frameworks install alongside Kron", () => {
   symlinkSync(repositoryPath(""), join(root, "kron"));
-  mkdirSync(folder);
-  writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
+  mkdirSync(directory);
+  writeFileSync(join(directory, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
   const nest = "@nestjs/core@12 @nestjs/common@12 @nestjs/platform-express@12 reflect-metadata rxjs@7";
   run(`npm install --prefer-offline express@5 fastify@5 ${nest} next@16 react@19 react-dom@19 @sentry/node@11`);
   run("npm install --prefer-offline --save-dev jest@30 vitest@4");
   run(installation);
   for (const [, name = "", code = ""] of page.matchAll(/^```[jt]s file=(\S+)\n([\s\S]*?)^```$/gm)) {
-    mkdirSync(dirname(join(folder, name)), { recursive: true });
-    writeFileSync(join(folder, name), code);
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    writeFileSync(join(directory, name), code);
   }
 });
 
 test("the NestJS app compiles", () => {
   const modules = repositoryPath("node_modules");
   const decorators = "--experimentalDecorators --emitDecoratorMetadata";
-  writeFileSync(join(folder, "access.d.ts"), "export const authorize: () => boolean;\n");
+  writeFileSync(join(directory, "access.d.ts"), "export const authorize: () => boolean;\n");
   const options = `--strict --skipLibCheck --target es2022 --module nodenext --types node --typeRoots ${modules}/@types`;
   run(`${modules}/.bin/tsc ${options} ${decorators} nest-app.ts`);
 });
 
 for (const name of ["express", "fastify", "nest"]) {
-  test(`the ${name} app serves its timers and the dashboard`, () => serves(folder, `node ${name}-app.js`));
+  test(`the ${name} app serves its timers and the dashboard`, () => assertServes(directory, `node ${name}-app.js`));
 }
 
 test("the Next.js app builds, and serves its timers and the dashboard", async () => {
   run("NEXT_TELEMETRY_DISABLED=1 npx next build");
-  await serves(folder, "NEXT_TELEMETRY_DISABLED=1 npx next start", "… Ready in …");
+  await assertServes(directory, "NEXT_TELEMETRY_DISABLED=1 npx next start", "… Ready in …");
 });
 
 test("next dev hot-reloads edited handlers", async () => {
-  const path = join(folder, "timers.js");
+  const path = join(directory, "timers.js");
   const code = readFileSync(path, "utf8").replace('cron: "0 3 * * *"', 'every: "100ms"');
   const write = (word: string): void => writeFileSync(path, code.replace("cleaning up", word));
   write("old code");
   const port = await freePort();
-  const shell = new ShellSession(folder, { PORT: String(port), NEXT_TELEMETRY_DISABLED: "1" });
-  const ask = async (): Promise<unknown> => (await fetch(`http://127.0.0.1:${port}/timers`)).json();
+  const shell = new ShellSession(directory, { PORT: String(port), NEXT_TELEMETRY_DISABLED: "1" });
+  const fetchTimers = async (): Promise<unknown> => (await fetch(`http://127.0.0.1:${port}/timers`)).json();
   const runsOf = (text: string): string[] => text.match(/(old|new) code/g) ?? [];
   try {
-    await shell.type({ command: "npx next dev &", output: ["… Ready in …", "old code"] }, stepMsMax);
-    await ask();
+    await shell.type({ command: "npx next dev &", output: ["… Ready in …", "old code"] }, maxStepMs);
+    await fetchTimers();
     write("new code");
     await until(
-      async () => (await ask()) && runsOf(shell.text).includes("new code"),
+      async () => (await fetchTimers()) && runsOf(shell.text).includes("new code"),
       () => shell.text,
-      stepMsMax,
+      maxStepMs,
     );
     const from = shell.text.indexOf("new code");
     await until(
       () => runsOf(shell.text.slice(from)).length > 10,
       () => shell.text,
-      stepMsMax,
+      maxStepMs,
     );
     assert.not.match(shell.text.slice(from), /old code/);
   } finally {
@@ -100,7 +100,7 @@ test("the Sentry middleware reports errors and spans, and doesn't leak a user be
     await Sentry.flush();
     const errors = items.flatMap(([, { exception, user }]) => (exception ? [[exception.values[0].value, user?.id]] : []));
     console.log(JSON.stringify({ errors, hasSpan: JSON.stringify(items).includes("queue.process") }));`;
-  writeFileSync(join(folder, "sentry-app.js"), app);
+  writeFileSync(join(directory, "sentry-app.js"), app);
   const errors = [
     ["ada", "ada"],
     ["bob", null],
@@ -117,7 +117,7 @@ test("the sample test passes in Jest as CommonJS", () => {
   const [, code = ""] = /^```js file=timers\.test\.js\n([\s\S]*?)^```$/m.exec(page) ?? [];
   const required = code.replace(/^import (.*) from (.*);$/gm, "const $1 = require($2);");
   assert.match(required, 'const { Kron } = require("kron-scheduler");');
-  writeFileSync(join(folder, "required.test.cjs"), required);
+  writeFileSync(join(directory, "required.test.cjs"), required);
   run("npx jest required");
 });
 
@@ -133,7 +133,7 @@ if (process.getuid?.() === 0) {
     for (const [, step, rest = ""] of dockerfile.matchAll(/^([A-Z]+) (.*)$/gm)) {
       if (step === "COPY") run(`cp ${rest.replace(/\.\/$/, image)}`);
       if (step === "RUN") run(rest, image);
-      if (step === "CMD") await serves(image, (JSON.parse(rest) as string[]).join(" "));
+      if (step === "CMD") await assertServes(image, (JSON.parse(rest) as string[]).join(" "));
     }
   });
 } else {
@@ -141,16 +141,16 @@ if (process.getuid?.() === 0) {
 }
 
 /** Runs shell commands, stopping at the first failure. */
-function run(commands: string, cwd = folder): string {
+function run(commands: string, cwd = directory): string {
   return execFileSync("/bin/sh", ["-ec", commands], { cwd, stdio: "pipe", encoding: "utf8" });
 }
 
 /** Starts an app, and checks that both its own route and the dashboard return its timer. */
-async function serves(cwd: string, command: string, ready = "ready"): Promise<void> {
+async function assertServes(cwd: string, command: string, ready = "ready"): Promise<void> {
   const port = await freePort();
   const shell = new ShellSession(cwd, { PORT: String(port), DASHBOARD: "open" });
   try {
-    await shell.type({ command: `${command} &`, output: [ready] }, stepMsMax);
+    await shell.type({ command: `${command} &`, output: [ready] }, maxStepMs);
     const timers = (await (await fetch(`http://127.0.0.1:${port}/timers`)).json()) as { readonly id: string }[];
     assert.equal(
       timers.map(({ id }) => id),
@@ -160,8 +160,8 @@ async function serves(cwd: string, command: string, ready = "ready"): Promise<vo
     const html = await (await fetch(dashboard)).text();
     assert.ok(html.includes("?file=kron.js"), `${html.slice(0, 500)}\n${shell.text}`);
     const headers = { "x-kron": "1", "content-type": "application/json" };
-    const answer = await fetch(`${dashboard}?call=timer.get`, { method: "POST", headers, body: '{"id":"cleanup"}' });
-    assert.is(((await answer.json()) as { readonly id: string }).id, "cleanup");
+    const response = await fetch(`${dashboard}?call=timer.get`, { method: "POST", headers, body: '{"id":"cleanup"}' });
+    assert.is(((await response.json()) as { readonly id: string }).id, "cleanup");
   } finally {
     await shell.end();
   }

@@ -70,7 +70,7 @@ test.before(() => {
 test("the default data directory is rejected, because the next build would delete it", async () => {
   const standalone = join(project, ".next/standalone");
   const { server } = await serve(standalone, { KRON_HOME: "" });
-  await server.said(/KRON_DIR_UNUSABLE/);
+  await server.waitForStderr(/KRON_DIR_UNUSABLE/);
   await server.kill();
   assert.not(existsSync(join(standalone, ".kron")));
 });
@@ -106,9 +106,9 @@ test("SIGTERM lets a run finish before the server exits", async () => {
   await post("slow");
   await server.line(/run started/);
   server.child.kill("SIGTERM");
-  await server.said(/1 run/);
+  await server.waitForStderr(/1 run/);
   server.child.stdin?.write("finish");
-  assert.is(await server.end(), 143);
+  assert.is(await server.exited(), 143);
   const restarted = await serve(image, env);
   assert.equal(await restarted.post("history"), [["SUCCEEDED", 1]]);
   await restarted.server.kill();

@@ -32,32 +32,32 @@ for (const [manager, add, start] of [
   ["yarn-4", "npx -y @yarnpkg/cli-dist@4 add", "npx -y @yarnpkg/cli-dist@4 node"],
 ] as const) {
   test(`${manager} installs a working package`, () => {
-    const folder = project(manager);
-    run(`${add} ${packed()}`, folder);
-    assert.is(run(`${start} app.mjs`, folder), "hello\n");
+    const directory = createProject(manager);
+    run(`${add} ${tarballPath()}`, directory);
+    assert.is(run(`${start} app.mjs`, directory), "hello\n");
   });
 }
 
 test("timers run without optional dependencies, and requesting LMDB reports that it's missing", () => {
-  const folder = project("npm-omit");
-  run(`npm install --omit=optional ${packed()}`, folder);
-  assert.is(run("node app.mjs", folder), "hello\n");
+  const directory = createProject("npm-omit");
+  run(`npm install --omit=optional ${tarballPath()}`, directory);
+  assert.is(run("node app.mjs", directory), "hello\n");
   const env = { ...process.env, SNAPSHOT: "lmdb" };
-  const { status, stderr } = spawnSync(process.execPath, ["app.mjs"], { cwd: folder, env, encoding: "utf8" });
+  const { status, stderr } = spawnSync(process.execPath, ["app.mjs"], { cwd: directory, env, encoding: "utf8" });
   assert.is(status, 1);
   assert.match(stderr, /Cannot find module .lmdb.[\s\S]*Use `snapshot: "auto"`/);
 });
 
-function project(name: string): string {
-  const folder = join(root, name);
-  mkdirSync(folder);
-  writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "private": true }');
-  writeFileSync(join(folder, "yarn.lock"), "");
-  writeFileSync(join(folder, "app.mjs"), application);
-  return folder;
+function createProject(name: string): string {
+  const directory = join(root, name);
+  mkdirSync(directory);
+  writeFileSync(join(directory, "package.json"), '{ "name": "user", "version": "1.0.0", "private": true }');
+  writeFileSync(join(directory, "yarn.lock"), "");
+  writeFileSync(join(directory, "app.mjs"), application);
+  return directory;
 }
 
-function packed(): string {
+function tarballPath(): string {
   return join(root, readdirSync(root).find((name) => name.endsWith(".tgz")) ?? "");
 }
 

@@ -18,7 +18,7 @@ import { repositoryPath } from "../tooling/source-files.ts";
 const test = suite("other schedulers", 600_000);
 
 /** An example's results. Each scheduler omits the fields it doesn't support. */
-interface Told {
+interface ExampleResults {
   /** The next due times for 9:00 on weekdays. */
   readonly next?: readonly number[];
   readonly given?: unknown;
@@ -32,34 +32,34 @@ interface Told {
   readonly result?: unknown;
 }
 
-const folder = join(scratchDirectory(), "app");
+const directory = join(scratchDirectory(), "app");
 const inProcess = ["cron@4", "node-cron@4", "node-schedule@2", "bree@9"];
 const queues = ["bullmq@6", "agenda@6", "pg-boss@10", "graphile-worker@0.17"];
 const nest = ["@nestjs/schedule@12", "@nestjs/core@12", "@nestjs/common@12", "reflect-metadata", "rxjs@7"];
-const noServers = findProgram("redis-server") === undefined ? "redis-server is not installed" : postgresMissing;
+const serversMissing = findProgram("redis-server") === undefined ? "redis-server is not installed" : postgresMissing;
 let redis: ChildProcess | undefined;
 let postgres: PostgresServer | undefined;
 let variables: NodeJS.ProcessEnv = process.env;
 
 test("the other schedulers install", () => {
-  mkdirSync(folder);
-  writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
+  mkdirSync(directory);
+  writeFileSync(join(directory, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
   for (const name of ["peer-examples.mjs", "migrate-app.mjs"])
-    copyFileSync(repositoryPath(`test/registry/${name}`), join(folder, name));
+    copyFileSync(repositoryPath(`test/registry/${name}`), join(directory, name));
   writeFileSync(
-    join(folder, "bree-job.cjs"),
+    join(directory, "bree-job.cjs"),
     `const { parentPort, workerData } = require("node:worker_threads");
     const data = workerData.job.worker.workerData;
     if (data.fails) throw new Error("no paper");
     parentPort.postMessage(data);`,
   );
-  const overServers = noServers === undefined ? [...queues, "ioredis@5", "@agendajs/postgres-backend@3"] : [];
-  const all = [...inProcess, ...nest, "graphile-worker@0.17", ...overServers];
+  const serverPackages = serversMissing === undefined ? [...queues, "ioredis@5", "@agendajs/postgres-backend@3"] : [];
+  const all = [...inProcess, ...nest, "graphile-worker@0.17", ...serverPackages];
   execFileSync("npm", ["install", "--prefer-offline", "--no-audit", "--no-fund", ...all], {
-    cwd: folder,
+    cwd: directory,
     stdio: "pipe",
   });
-  symlinkSync(repositoryPath(""), join(folder, "node_modules/kron-scheduler"));
+  symlinkSync(repositoryPath(""), join(directory, "node_modules/kron-scheduler"));
 });
 
 for (const name of inProcess) test(`${name} and Kron behave the same`, () => compare(name));
@@ -90,13 +90,13 @@ test("the NestJS example behaves the same with @nestjs/schedule and Kron", async
   const [peer, kron] = await Promise.all([runNest("Before"), runNest("After")]);
   assert.is(peer[0], "report sent");
   assert.is(kron[0], "report sent");
-  sameTimes(JSON.parse(peer[1] ?? ""), JSON.parse(kron[1] ?? ""));
+  assertSameTimes(JSON.parse(peer[1] ?? ""), JSON.parse(kron[1] ?? ""));
 });
 
-if (noServers === undefined) {
+if (serversMissing === undefined) {
   test("Redis and PostgreSQL start", async () => {
     const port = await freePort();
-    const options = ["--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", folder];
+    const options = ["--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", directory];
     redis = spawn("redis-server", ["--port", String(port), ...options], { stdio: "ignore" });
     postgres = await PostgresServer.start("fsync=off");
     await until(() => isListening(port), "Redis");
@@ -107,7 +107,7 @@ if (noServers === undefined) {
     test(`the ${name} example survives kill -9 before and after migrating`, () => compareExample(name));
   }
 } else {
-  for (const name of queues) test.skip(`${name} and Kron behave the same`, noServers);
+  for (const name of queues) test.skip(`${name} and Kron behave the same`, serversMissing);
 }
 
 if (postgresMissing !== undefined) test.skip("the Graphile Worker guide's SQL migrates waiting jobs", postgresMissing);
@@ -123,7 +123,7 @@ else {
       await utils.addJob("moved", { to: "later" }, { runAt: new Date("2099-01-01"), jobKey: "moved:bob" });
       await utils.permanentlyFailJobs([(await utils.addJob("moved", { to: "dead" })).id], "no");
       await utils.release();`;
-    execFileSync(process.execPath, ["--input-type=module", "-e", add, server.url], { cwd: folder, stdio: "pipe" });
+    execFileSync(process.execPath, ["--input-type=module", "-e", add, server.url], { cwd: directory, stdio: "pipe" });
     const kron = new Kron({ dataDir: scratchDirectory(), outbox: server.url, logger: quiet });
     const payloads: unknown[] = [];
     kron.task("moved", ({ payload }) => void payloads.push(payload));
@@ -145,17 +145,18 @@ else {
 async function compare(scheduler: string): Promise<void> {
   const [name = ""] = scheduler.split("@");
   const { stdout } = await promisify(execFile)(process.execPath, ["peer-examples.mjs", name], {
-    cwd: folder,
+    cwd: directory,
     env: variables,
   });
-  const { next, ...told } = JSON.parse(stdout.split("\n").at(-1) ?? "") as Told;
-  const own = await inKron();
-  if (next !== undefined) sameTimes(next, own.next ?? []);
-  for (const [what, value] of Object.entries(told)) assert.equal(value, own[what as keyof Told], what);
+  const { next, ...results } = JSON.parse(stdout.split("\n").at(-1) ?? "") as ExampleResults;
+  const kronResults = await runInKron();
+  if (next !== undefined) assertSameTimes(next, kronResults.next ?? []);
+  for (const [field, value] of Object.entries(results))
+    assert.equal(value, kronResults[field as keyof ExampleResults], field);
 }
 
 /** Asserts that two lists of due times agree where they overlap. Ignores times that have passed since they were computed. */
-function sameTimes(one: readonly number[], other: readonly number[]): void {
+function assertSameTimes(one: readonly number[], other: readonly number[]): void {
   const [left = [], right = []] = [one, other].map((times) => times.filter((atMs) => atMs > Date.now()));
   const count = Math.min(left.length, right.length);
   assert.ok(count > 0, "both lists must have future times");
@@ -163,7 +164,7 @@ function sameTimes(one: readonly number[], other: readonly number[]): void {
 }
 
 /** Runs the Kron equivalent of the examples, as the guides describe it. */
-async function inKron(): Promise<Required<Told>> {
+async function runInKron(): Promise<Required<ExampleResults>> {
   const kron = new Kron({ dataDir: scratchDirectory(), logger: quiet });
   const counts = new Map<string, number>();
   const count = (id: string): void => void counts.set(id, (counts.get(id) ?? 0) + 1);
@@ -206,9 +207,9 @@ function exampleOf(page: string, heading: string): string {
 /** Starts a guide's example, with the app stubs preloaded. */
 function runExample(page: string, part: string, code: string): LiveProcess {
   const file = `${page}-${part}.${code.includes("require(") ? "cjs" : "mjs"}`;
-  writeFileSync(join(folder, file), code);
-  const env = { ...variables, KRON_HOME: join(folder, `data-${page}`) };
-  return new LiveProcess(spawn(process.execPath, ["--import", "./migrate-app.mjs", file], { cwd: folder, env }));
+  writeFileSync(join(directory, file), code);
+  const env = { ...variables, KRON_HOME: join(directory, `data-${page}`) };
+  return new LiveProcess(spawn(process.execPath, ["--import", "./migrate-app.mjs", file], { cwd: directory, env }));
 }
 
 /** The examples' 20-minute delay, however it's spelled, is shortened to this. */
@@ -223,7 +224,7 @@ const waits = [
 /** Runs a guide's before and after examples. In both, a job created before the app is killed must run after the restart. */
 async function compareExample(scheduler: string): Promise<void> {
   const [name = ""] = scheduler.split("@");
-  const told = await Promise.all(
+  const results = await Promise.all(
     ["Before", "After"].map(async (heading) => {
       const [start = "", request = ""] = exampleOf(name, heading).split("// In a request:\n");
       const soon = waits.reduce((text, [long, short]) => text.replace(long, short), request);
@@ -239,7 +240,7 @@ async function compareExample(scheduler: string): Promise<void> {
       return [ada.data, bob.data, bob.atMs >= startedAtMs + waitMs];
     }),
   );
-  assert.equal(told, [
+  assert.equal(results, [
     [{ to: "ada" }, { to: "bob" }, true],
     [{ to: "ada" }, { to: "bob" }, true],
   ]);
@@ -247,7 +248,7 @@ async function compareExample(scheduler: string): Promise<void> {
 
 /** Runs a NestJS example, and returns its output: the report's message, then its next due times. */
 async function runNest(heading: "Before" | "After"): Promise<readonly string[]> {
-  const look =
+  const inspectCode =
     heading === "Before"
       ? `const job = app.get(SchedulerRegistry).getCronJob("report");
         await job.fireOnTick();
@@ -259,7 +260,7 @@ async function runNest(heading: "Before" | "After"): Promise<readonly string[]> 
     .split(/^(?=@Injectable)/m)
     .reverse();
   // The service that handles the task also enqueues its jobs.
-  const asks = `constructor(private readonly runtime: KronService) {}
+  const enqueueCode = `constructor(private readonly runtime: KronService) {}
       request() { return this.runtime.kron.enqueue("report"); }`;
   const program = `
     import "reflect-metadata";
@@ -270,7 +271,7 @@ async function runNest(heading: "Before" | "After"): Promise<readonly string[]> 
     ${runtime}
     @Injectable()
     export class ReportsService {
-      ${runtime && asks}
+      ${runtime && enqueueCode}
       send() {
         console.log("report sent");
       }
@@ -279,17 +280,17 @@ async function runNest(heading: "Before" | "After"): Promise<readonly string[]> 
     @Module({ imports: [ScheduleModule.forRoot()], providers: [Timers, ReportsService, ${runtime && "KronService"}] })
     class AppModule {}
     const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
-    ${look}
+    ${inspectCode}
     await app.close();`;
   const name = `nest-${heading}`;
-  writeFileSync(join(folder, `${name}.ts`), program);
+  writeFileSync(join(directory, `${name}.ts`), program);
   const modules = repositoryPath("node_modules");
   const decorators = ["--experimentalDecorators", "--emitDecoratorMetadata"];
   const types = ["--types", "node", "--typeRoots", `${modules}/@types`, "--skipLibCheck"];
   const options = ["--target", "es2022", "--module", "nodenext", ...types, ...decorators];
-  execFileSync(`${modules}/.bin/tsc`, [...options, `${name}.ts`], { cwd: folder, stdio: "pipe" });
-  const env = { ...process.env, KRON_HOME: join(folder, "data-nest") };
-  const { stdout } = await promisify(execFile)(process.execPath, [`${name}.js`], { cwd: folder, env });
+  execFileSync(`${modules}/.bin/tsc`, [...options, `${name}.ts`], { cwd: directory, stdio: "pipe" });
+  const env = { ...process.env, KRON_HOME: join(directory, "data-nest") };
+  const { stdout } = await promisify(execFile)(process.execPath, [`${name}.js`], { cwd: directory, env });
   return stdout.trim().split("\n");
 }
 

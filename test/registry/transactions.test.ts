@@ -12,7 +12,7 @@ import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("database library transactions", 600_000);
 
-const folder = join(scratchDirectory(), "app");
+const directory = join(scratchDirectory(), "app");
 const packages = [
   ...["pg@8", "@types/pg@8", "postgres@3", "knex@3", "kysely", "drizzle-orm", "typeorm", "reflect-metadata"],
   ...["@types/node@20", repositoryPath("")],
@@ -86,18 +86,18 @@ await pool.end();
 test.skipRest(postgresMissing);
 
 test("each library type-checks, and enqueues a job only if its transaction commits", async () => {
-  mkdirSync(folder);
-  writeFileSync(join(folder, "app.ts"), app);
-  writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
-  const run = (program: string, ...words: readonly string[]): void => {
-    execFileSync(program, words, { cwd: folder, stdio: ["ignore", "inherit", "inherit"] });
+  mkdirSync(directory);
+  writeFileSync(join(directory, "app.ts"), app);
+  writeFileSync(join(directory, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
+  const run = (program: string, ...args: readonly string[]): void => {
+    execFileSync(program, args, { cwd: directory, stdio: ["ignore", "inherit", "inherit"] });
   };
   run("npm", "install", "--prefer-offline", "--no-audit", "--no-fund", ...packages);
   const options = ["--module", "nodenext", "--target", "es2023", "--strict", "--skipLibCheck", "--types", "node"];
   run(process.execPath, repositoryPath("node_modules/typescript/bin/tsc"), ...options, "app.ts");
   const server = await PostgresServer.start("fsync=off");
   try {
-    const { stdout } = await promisify(execFile)(process.execPath, ["app.js", server.url], { cwd: folder });
+    const { stdout } = await promisify(execFile)(process.execPath, ["app.js", server.url], { cwd: directory });
     assert.equal(JSON.parse(stdout), ["pg", "postgres.js", "knex ?", "kysely", "drizzle", "typeorm", "a function"]);
   } finally {
     await server.remove();

@@ -10,7 +10,7 @@ import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("TypeScript modules", 600_000);
 
-const folder = join(scratchDirectory(), "app");
+const directory = join(scratchDirectory(), "app");
 
 const app = `
 import { Kron } from "kron-scheduler";
@@ -40,10 +40,10 @@ export default ({ timerId }: Run): string => word + " " + timerId;
 `;
 
 test("tsx installs alongside Kron", () => {
-  mkdirSync(folder);
+  mkdirSync(directory);
   const files = { "app.ts": app, "job.ts": job, "word.ts": 'export const word: string = "done in a";\n' };
-  for (const [name, code] of Object.entries(files)) writeFileSync(join(folder, name), code);
-  writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
+  for (const [name, code] of Object.entries(files)) writeFileSync(join(directory, name), code);
+  writeFileSync(join(directory, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
   run("npm install --prefer-offline --no-audit --no-fund tsx@4", repositoryPath(""));
 });
 
@@ -59,9 +59,9 @@ for (const command of [
   });
 }
 
-function run(command: string, ...more: readonly string[]): string {
-  const [program = "", ...words] = [...command.split(" "), ...more];
-  return execFileSync(program, words, { cwd: folder, encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });
+function run(command: string, ...extraArgs: readonly string[]): string {
+  const [program = "", ...args] = [...command.split(" "), ...extraArgs];
+  return execFileSync(program, args, { cwd: directory, encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });
 }
 
 test.run();

@@ -1,6 +1,6 @@
 import { inspect } from "node:util";
 import * as assert from "uvu/assert";
-import type { AttemptEnd, AttemptOrder } from "../../src/ports.ts";
+import type { AttemptResult, AttemptSpec } from "../../src/ports.ts";
 import type { KronError } from "../../src/primitives/errors.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { RunContext } from "../../src/runners/callback-context.ts";
@@ -10,8 +10,8 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("callback runner");
 
-const order: AttemptOrder = {
-  slot: 3,
+const spec: AttemptSpec = {
+  timerIndex: 3,
   timerId: "t",
   target: { kind: "callback" },
   runId: "run_1",
@@ -28,7 +28,7 @@ const order: AttemptOrder = {
   fencingToken: 7,
 };
 
-function makeRunner() {
+function createRunner() {
   let reference = 3;
   const output = { toDate, line: () => undefined, progress: () => undefined };
   const runner = new CallbackRunner(new VirtualClock(), output, () => reference);
@@ -36,7 +36,7 @@ function makeRunner() {
 }
 
 test("canRun() is true for a timer with a callback, but not for a later timer that reuses its index", () => {
-  const { runner, setReference } = makeRunner();
+  const { runner, setReference } = createRunner();
   assert.is(runner.canRun(3), false);
   runner.register(3, () => undefined);
   assert.is(runner.canRun(3), true);
@@ -45,35 +45,35 @@ test("canRun() is true for a timer with a callback, but not for a later timer th
 });
 
 test("start() fails the attempt if there is no callback", () => {
-  const { runner } = makeRunner();
-  const ends: AttemptEnd[] = [];
-  runner.start(order, (end) => ends.push(end));
-  assert.is(ends.length, 1);
-  assert.is(ends[0]?.kind, "failed");
+  const { runner } = createRunner();
+  const results: AttemptResult[] = [];
+  runner.start(spec, (end) => results.push(end));
+  assert.is(results.length, 1);
+  assert.is(results[0]?.kind, "failed");
 });
 
 test("the context throws a hint when a payload field or a snake_case name is read from it", () => {
-  const { runner } = makeRunner();
-  const ends: AttemptEnd[] = [];
+  const { runner } = createRunner();
+  const results: AttemptResult[] = [];
   for (const name of ["a", "run_id", "b", "then", "toString", "no_such"]) {
     runner.register(3, (context) => typeof (context as unknown as Record<string, unknown>)[name]);
-    runner.start(order, (end) => ends.push(end));
+    runner.start(spec, (end) => results.push(end));
   }
-  const told = ends.map((end) =>
+  const outcomes = results.map((end) =>
     end.kind === "failed" ? (end.error as KronError).hint : "result" in end && end.result,
   );
-  assert.equal(told, [
+  assert.equal(outcomes, [
     ...["Use async ({ payload }) => { … payload.a … }", "Did you mean runId?"],
     ...["undefined", "undefined", "function", "undefined"],
   ]);
 });
 
 test("printing the context shows all of its properties", () => {
-  const { runner } = makeRunner();
-  const texts: string[] = [];
-  runner.register(3, (context) => texts.push(inspect(context), JSON.stringify(context)));
-  runner.start(order, () => undefined);
-  const [printed = "", json = ""] = texts;
+  const { runner } = createRunner();
+  const outputs: string[] = [];
+  runner.register(3, (context) => outputs.push(inspect(context), JSON.stringify(context)));
+  runner.start(spec, () => undefined);
+  const [printed = "", json = ""] = outputs;
   for (const name of ["timerId", "runId", "payload", "idempotencyKey", "signal", "log", "progress"]) {
     assert.ok(printed.includes(`${name}:`), name);
   }
@@ -82,7 +82,7 @@ test("printing the context shows all of its properties", () => {
 });
 
 test("a context can be spread, extended and frozen like a plain object", () => {
-  const { runner } = makeRunner();
+  const { runner } = createRunner();
   const wrappers: ((context: RunContext) => RunContext & { database?: string })[] = [
     (context) => ({ ...context, database: "shop" }),
     ({ attempt, ...rest }) => ({ attempt, ...rest, database: "shop" }),
@@ -93,7 +93,7 @@ test("a context can be spread, extended and frozen like a plain object", () => {
   for (const wrap of wrappers) {
     const seen: ReturnType<typeof wrap>[] = [];
     runner.register(3, (context) => seen.push(wrap(context)));
-    runner.start(order, () => undefined).abort(new Error("Stop"));
+    runner.start(spec, () => undefined).abort(new Error("Stop"));
     assert.equal(
       seen.map((one) => [one.database, one.payload, one.idempotencyKey, one.runId, one.dueAt, one.signal.aborted]),
       [["shop", { a: [1] }, "t:1", "run_1", new Date(1_001), true]],
@@ -103,11 +103,11 @@ test("a context can be spread, extended and frozen like a plain object", () => {
 });
 
 test("calls done() once, and doesn't treat an error from it as a callback failure", () => {
-  const { runner } = makeRunner();
+  const { runner } = createRunner();
   runner.register(3, () => 1);
   let calls = 0;
   assert.throws(() =>
-    runner.start(order, () => {
+    runner.start(spec, () => {
       calls += 1;
       throw new Error("in done");
     }),
@@ -116,17 +116,17 @@ test("calls done() once, and doesn't treat an error from it as a callback failur
 });
 
 test("the lazily created signal reflects an abort before or after its first use", () => {
-  const { runner } = makeRunner();
+  const { runner } = createRunner();
   const contexts: RunContext[] = [];
   runner.register(3, (context) => {
     contexts.push(context);
     return new Promise(() => undefined);
   });
   const reason = new Error("stop");
-  runner.start(order, () => undefined).abort(reason);
+  runner.start(spec, () => undefined).abort(reason);
   assert.is(contexts[0]?.signal.aborted, true);
   assert.is(contexts[0]?.signal.reason, reason);
-  const handle = runner.start(order, () => undefined);
+  const handle = runner.start(spec, () => undefined);
   const signal = contexts[1]?.signal;
   assert.is(signal?.aborted, false);
   handle.abort(reason);
@@ -135,18 +135,18 @@ test("the lazily created signal reflects an abort before or after its first use"
 });
 
 test("the context's payload is a frozen copy that's created once", () => {
-  const { runner } = makeRunner();
+  const { runner } = createRunner();
   runner.register(3, (context) => {
     assert.is(context.payload, context.payload);
-    assert.is.not(context.payload, order.payload);
+    assert.is.not(context.payload, spec.payload);
     assert.ok(Object.isFrozen(context.payload));
     assert.equal(context.payload, { a: [1] });
     assert.is(context.idempotencyKey, "t:1");
     assert.is(context.log, context.log);
   });
-  const ends: AttemptEnd[] = [];
-  runner.start(order, (end) => ends.push(end));
-  assert.is(ends[0]?.kind, "succeeded");
+  const results: AttemptResult[] = [];
+  runner.start(spec, (end) => results.push(end));
+  assert.is(results[0]?.kind, "succeeded");
 });
 
 test.run();

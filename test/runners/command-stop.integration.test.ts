@@ -7,12 +7,12 @@ import { KronError } from "../../src/primitives/errors.ts";
 import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
-import { commandRunner, failureOf, orderOf, resultOf, start, targetRig } from "./target-rig.ts";
+import { createCommandRunner, createTargetRig, failureOf, resultOf, specOf, start } from "./target-rig.ts";
 
 const test = suite("stopping commands");
-const bytesMax = 64 * 1024;
-const rig = targetRig(bytesMax);
-const { runner, reaper } = commandRunner(rig);
+const maxBytes = 64 * 1024;
+const rig = createTargetRig(maxBytes);
+const { runner, reaper } = createCommandRunner(rig);
 const timedOut = new KronError("KRON_RUN_TIMEOUT", "Took too long");
 let runs = 0;
 
@@ -23,10 +23,10 @@ test.after(async () => {
 });
 
 /** Starts a shell command. `said` resolves once it has printed a given line, and `number` parses the number printed after a label. */
-function begin(text: string) {
+function startShell(text: string) {
   runs += 1;
   const runId = `run_${runs}`;
-  const started = start(runner, orderOf({ command: text, shell: true }, { runId }));
+  const started = start(runner, specOf({ command: text, shell: true }, { runId }));
   const lines = (): string[] => (rig.printed(runId) ?? "").split("\n");
   return {
     ...started,
@@ -42,8 +42,8 @@ function begin(text: string) {
 }
 
 test("abort() sends SIGTERM, and the attempt fails with the abort reason", async () => {
-  const { handle, end, said } = begin("echo up; exec sleep 300");
-  await said("up");
+  const { handle, end, said: waitForLine } = startShell("echo up; exec sleep 300");
+  await waitForLine("up");
   handle.abort(timedOut);
   const { code, message, details, ending } = failureOf(await end);
   assert.is(code, "KRON_RUN_TIMEOUT");
@@ -53,21 +53,21 @@ test("abort() sends SIGTERM, and the attempt fails with the abort reason", async
 });
 
 test("a command can clean up after SIGTERM, and then succeed or fail", async () => {
-  const well = begin("trap 'echo cleaned; exit 0' TERM; echo up; while :; do sleep 0.02; done");
-  await well.said("up");
-  well.handle.abort(timedOut);
-  assert.is(resultOf(await well.end).stdout, "up\ncleaned\n");
-  const badly = begin("trap 'exit 5' TERM; echo up; while :; do sleep 0.02; done");
-  await badly.said("up");
-  badly.handle.abort(timedOut);
-  const { details, ending } = failureOf(await badly.end);
+  const succeeding = startShell("trap 'echo cleaned; exit 0' TERM; echo up; while :; do sleep 0.02; done");
+  await succeeding.said("up");
+  succeeding.handle.abort(timedOut);
+  assert.is(resultOf(await succeeding.end).stdout, "up\ncleaned\n");
+  const failing = startShell("trap 'exit 5' TERM; echo up; while :; do sleep 0.02; done");
+  await failing.said("up");
+  failing.handle.abort(timedOut);
+  const { details, ending } = failureOf(await failing.end);
   assert.is(details.exitCode, 5);
   assert.is(ending, "process-terminated");
 });
 
 test("terminate() kills a command that ignores SIGTERM", async () => {
-  const { handle, end, said } = begin("trap '' TERM; echo up; while :; do sleep 1; done");
-  await said("up");
+  const { handle, end, said: waitForLine } = startShell("trap '' TERM; echo up; while :; do sleep 1; done");
+  await waitForLine("up");
   handle.abort(timedOut);
   handle.terminate?.();
   const { code, details, ending } = failureOf(await end);
@@ -77,8 +77,8 @@ test("terminate() kills a command that ignores SIGTERM", async () => {
 });
 
 test("abort() also terminates grandchildren in the process group", async () => {
-  const { handle, end, said, number } = begin("sleep 300 & echo grandchild $!; echo up; wait");
-  await said("up");
+  const { handle, end, said: waitForLine, number } = startShell("sleep 300 & echo grandchild $!; echo up; wait");
+  await waitForLine("up");
   const grandchild = number("grandchild");
   assert.ok(isAlive(grandchild));
   handle.abort(timedOut);
@@ -87,33 +87,38 @@ test("abort() also terminates grandchildren in the process group", async () => {
 });
 
 test("a grandchild that ignores SIGTERM doesn't outlive the command", async () => {
-  const { handle, end, said, number } = begin("(trap '' TERM; exec sleep 300) & echo grandchild $!; echo up; wait");
-  await said("up");
+  const {
+    handle,
+    end,
+    said: waitForLine,
+    number,
+  } = startShell("(trap '' TERM; exec sleep 300) & echo grandchild $!; echo up; wait");
+  await waitForLine("up");
   handle.abort(timedOut);
   await end;
   await until(() => !isAlive(number("grandchild")), "the grandchild is gone");
 });
 
 test("a grandchild that holds the output open doesn't keep the attempt running", async () => {
-  const { end, number } = begin("sleep 300 & echo grandchild $!; echo done; exit 0");
+  const { end, number } = startShell("sleep 300 & echo grandchild $!; echo done; exit 0");
   assert.match(String(resultOf(await end).stdout), /done/);
   await until(() => !isAlive(number("grandchild")), "the grandchild is gone");
 });
 
 test("a background process with redirected output is killed when the command exits", async () => {
-  const { end, number } = begin("sleep 300 >/dev/null 2>&1 & echo grandchild $!; exit 0");
+  const { end, number } = startShell("sleep 300 >/dev/null 2>&1 & echo grandchild $!; exit 0");
   assert.is(resultOf(await end).exitCode, 0);
   await until(() => !isAlive(number("grandchild")), "the grandchild is gone");
 });
 
 test("captures output that a grandchild writes after the command exits", async () => {
-  const { end, runId } = begin("(sleep 0.2; echo late) & echo early; exit 0");
+  const { end, runId } = startShell("(sleep 0.2; echo late) & echo early; exit 0");
   assert.is(resultOf(await end).stdout, "early\nlate\n");
   assert.is(rig.printed(runId), "early\nlate\n");
 });
 
 test("abort() and terminate() do nothing after the command has exited", async () => {
-  const { handle, end } = begin("exit 0");
+  const { handle, end } = startShell("exit 0");
   assert.is(resultOf(await end).exitCode, 0);
   handle.abort(timedOut);
   handle.terminate?.();
@@ -121,20 +126,20 @@ test("abort() and terminate() do nothing after the command has exited", async ()
 
 test("truncates 1 GiB of output with a marker, without buffering it in memory", async () => {
   const before = process.memoryUsage.rss();
-  let most = before;
+  let peak = before;
   const meter = setInterval(() => {
-    most = Math.max(most, process.memoryUsage.rss());
+    peak = Math.max(peak, process.memoryUsage.rss());
   }, 5);
-  const { end, runId } = begin("head -c 1073741824 /dev/zero; echo the end");
+  const { end, runId } = startShell("head -c 1073741824 /dev/zero; echo the end");
   const { stdout, stdoutCutBytes } = resultOf(await end);
   clearInterval(meter);
   assert.match(String(stdout), /the end\n$/);
   assert.is(stdoutCutBytes, 2 ** 30 + 8 - 4_096);
   // Up to 100 MB of 64 KiB chunks may be awaiting garbage collection, however much output there is.
-  assert.ok(most - before < 2 ** 28, `grew by ${most - before} bytes`);
+  assert.ok(peak - before < 2 ** 28, `grew by ${peak - before} bytes`);
   const log = readFileSync(join(rig.directory, `logs/runs/t/${runId}.log`), "latin1");
-  assert.ok(log.length < bytesMax + 128);
-  assert.is(log.split(`\u001e{"cut":${bytesMax}}\n`).length, 2, "the marker appears once");
+  assert.ok(log.length < maxBytes + 128);
+  assert.is(log.split(`\u001e{"cut":${maxBytes}}\n`).length, 2, "the marker appears once");
 });
 
 test("only the owner can access log files", () => {
@@ -144,8 +149,8 @@ test("only the owner can access log files", () => {
 });
 
 test("close() kills running commands and waits for them to exit", async () => {
-  const { runner: another, reaper: itsReaper } = commandRunner(rig);
-  const order = orderOf({ command: "trap '' TERM; while :; do sleep 1; done", shell: true });
+  const { runner: another, reaper: itsReaper } = createCommandRunner(rig);
+  const order = specOf({ command: "trap '' TERM; while :; do sleep 1; done", shell: true });
   const ends = [1, 2, 3].map((run) => start(another, { ...order, target: order.target, runId: `run_c${run}` }).end);
   await another.close();
   for (const end of ends) assert.is(failureOf(await end).ending, "process-killed");
@@ -156,9 +161,9 @@ test.skipRest(existsSync("/dev/full") ? undefined : "this system has no /dev/ful
 
 test("a full disk loses only output, and is reported once", async () => {
   const warned = rig.warnings.length;
-  const full = commandRunner({ ...rig, output: { fileOf: () => ({ path: "/dev/full", bytesMax }) } });
+  const full = createCommandRunner({ ...rig, output: { fileFor: () => ({ path: "/dev/full", maxBytes }) } });
   for (const attempt of [1, 2]) {
-    const { end } = start(full.runner, orderOf({ command: ["echo", "hello"] }, { attempt }));
+    const { end } = start(full.runner, specOf({ command: ["echo", "hello"] }, { attempt }));
     assert.is(resultOf(await end).stdout, "hello\n");
   }
   full.reaper.close();

@@ -3,15 +3,15 @@
 import { chmodSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { detailsBytesMax } from "../../src/core/model/logged-error.ts";
+import { maxDetailsBytes } from "../../src/core/model/logged-error.ts";
 import { checkPayload } from "../../src/core/model/payload.ts";
-import type { AttemptOrder } from "../../src/ports.ts";
+import type { AttemptSpec } from "../../src/ports.ts";
 import { suite } from "../support/suite.ts";
-import { commandRunner, failureOf, orderOf, resultOf, start, targetRig } from "./target-rig.ts";
+import { createCommandRunner, createTargetRig, failureOf, resultOf, specOf, start } from "./target-rig.ts";
 
 const test = suite("command runner");
-const rig = targetRig();
-const { runner, reaper } = commandRunner(rig);
+const rig = createTargetRig();
+const { runner, reaper } = createCommandRunner(rig);
 let runs = 0;
 
 test.after(async () => {
@@ -21,10 +21,10 @@ test.after(async () => {
 });
 
 /** Runs a command under a new run ID. `printed()` returns its log. */
-async function run(options: object, more: Partial<AttemptOrder> = {}) {
+async function run(options: object, more: Partial<AttemptSpec> = {}) {
   runs += 1;
   const runId = `run_${runs}`;
-  const end = await start(runner, orderOf(options, { runId, ...more })).end;
+  const end = await start(runner, specOf(options, { runId, ...more })).end;
   return { end, printed: () => rig.printed(runId), runId };
 }
 
@@ -244,7 +244,7 @@ test("failure details fit in the journal whatever the output", async () => {
     assert.is(details.exitCode, 2);
     assert.ok(String(details.stderr).length >= 512);
     assert.is(details.stderrCutBytes, 9_000 - 1_536);
-    assert.ok(checkPayload(details, "details", detailsBytesMax) > 0);
+    assert.ok(checkPayload(details, "details", maxDetailsBytes) > 0);
   }
 });
 

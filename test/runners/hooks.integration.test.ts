@@ -1,9 +1,9 @@
 import * as assert from "uvu/assert";
 import { decodeDefinition } from "../../src/core/model/definition-codec.ts";
 import type { Notification } from "../../src/core/model/notification.ts";
-import { type NotifyOptions, readNotify } from "../../src/core/options/notify-options.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, Heartbeat } from "../../src/ports.ts";
-import { bodyOf, formatOf, Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
+import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpec, Heartbeat } from "../../src/ports.ts";
+import { createBody, detectFormat, Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
@@ -14,13 +14,13 @@ const test = suite("webhooks and heartbeats");
 const text = "Kron: a_b has failed\n<!channel> & [x](y) @everyone";
 const notification: Notification = { event: "dead", text, count: 3, firstAtMs: 1, lastAtMs: 2, timers: [] };
 
-async function send(rule: NotifyOptions, begun?: (handle: AttemptHandle) => void): Promise<AttemptEnd> {
-  const definition = decodeDefinition(readNotify([rule])[0]?.[0]);
-  const order = { ...definition, payload: notification, idempotencyKey: "key" } as unknown as AttemptOrder;
+async function send(rule: NotifyOptions, onStart?: (handle: AttemptHandle) => void): Promise<AttemptResult> {
+  const definition = decodeDefinition(parseNotify([rule])[0]?.[0]);
+  const spec = { ...definition, payload: notification, idempotencyKey: "key" } as unknown as AttemptSpec;
   const runner = new HookRunner();
-  const end = await new Promise<AttemptEnd>((resolve) => {
-    const handle = runner.start(order, resolve);
-    begun?.(handle);
+  const end = await new Promise<AttemptResult>((resolve) => {
+    const handle = runner.start(spec, resolve);
+    onStart?.(handle);
   });
   await runner.close();
   return end;
@@ -35,30 +35,30 @@ test("detects Slack, Discord and Teams from the webhook's host", () => {
     "hooks.slack.com.example",
   ];
   assert.equal(
-    hosts.map((host) => formatOf(new URL(`https://${host}/x`))),
+    hosts.map((host) => detectFormat(new URL(`https://${host}/x`))),
     ["slack", "discord", "teams", "teams", "json"],
   );
 });
 
 test("an error message can't turn into a mention or a link", () => {
-  assert.equal(bodyOf("slack", notification), {
+  assert.equal(createBody("slack", notification), {
     text: "Kron: a_b has failed\n&lt;!channel&gt; &amp; [x](y) @everyone",
     mrkdwn: false,
     unfurl_links: false,
     unfurl_media: false,
   });
-  assert.equal(bodyOf("discord", notification), {
+  assert.equal(createBody("discord", notification), {
     content: "Kron: a\\_b has failed\n\\<!channel\\> & \\[x\\](y) @everyone",
     flags: 4,
     allowed_mentions: { parse: [] },
   });
-  const long = bodyOf("discord", { ...notification, text: "_".repeat(1_500) }) as { content: string };
+  const long = createBody("discord", { ...notification, text: "_".repeat(1_500) }) as { content: string };
   assert.is(long.content.length, 2_000);
   const lines = Array.from({ length: 22 }, (_, n) => `timer${n}: ${"x".repeat(200)}`);
-  const { content } = bodyOf("discord", { ...notification, text: lines.join("\n") }) as { content: string };
+  const { content } = createBody("discord", { ...notification, text: lines.join("\n") }) as { content: string };
   assert.equal([content.length <= 2_000, content.match(/^timer\d+: /gm)?.length], [true, 22]);
   assert.match(
-    JSON.stringify(bodyOf("teams", notification)),
+    JSON.stringify(createBody("teams", notification)),
     /^{"type":"message","attachments":\[{"contentType":"application\/vnd.microsoft.card.adaptive","content":{.*"type":"AdaptiveCard".*"type":"TextRun","text":"<!channel>/,
   );
 });
@@ -78,25 +78,25 @@ test("posts the notification, with the URL and headers taken from environment va
 
 test("a failure never includes the URL or the response body", async () => {
   const hook = await HookServer.start();
-  const failure = async (begun?: (handle: AttemptHandle) => void): Promise<unknown[]> => {
-    const { error } = (await send({ http: hook.url }, begun)) as { error: Error & { details?: object } };
+  const failure = async (onStart?: (handle: AttemptHandle) => void): Promise<unknown[]> => {
+    const { error } = (await send({ http: hook.url }, onStart)) as { error: Error & { details?: object } };
     return [error.message, error.details, error.cause];
   };
-  hook.answer = (response) => void response.writeHead(429, { "retry-after": "30" }).end("Cannot POST /s3cret");
+  hook.respond = (response) => void response.writeHead(429, { "retry-after": "30" }).end("Cannot POST /s3cret");
   assert.equal(await failure(), [
     "The webhook request failed with status 429",
     { status: 429, retryAfter: "30" },
     undefined,
   ]);
   const dates = { date: "Sun, 06 Nov 1994 08:49:37 GMT", "retry-after": "Sun, 06 Nov 1994 08:51:07 GMT" };
-  hook.answer = (response) => void response.writeHead(429, dates).end();
+  hook.respond = (response) => void response.writeHead(429, dates).end();
   assert.equal((await failure())[1], { status: 429, retryAfter: "90" });
-  hook.answer = (response) => void response.writeHead(302, { location: hook.url }).end();
+  hook.respond = (response) => void response.writeHead(302, { location: hook.url }).end();
   assert.equal(await failure(), ["The webhook request failed with status 302", { status: 302 }, undefined]);
-  hook.answer = (response) => void response.destroy();
+  hook.respond = (response) => void response.destroy();
   assert.equal(await failure(), ["The webhook request failed: ECONNRESET", {}, undefined]);
   const hang = (handle: AttemptHandle): void => {
-    hook.answer = () => handle.abort(new Error("Timed out"));
+    hook.respond = () => handle.abort(new Error("Timed out"));
   };
   assert.equal(await failure(hang), ["Timed out", undefined, undefined]);
 });
@@ -107,7 +107,7 @@ test("sends heartbeats in order, using the healthchecks.io and Sentry Crons prot
   for (const [at, url] of [`${hook.url}/?create=1`, `${hook.url}/api/7/cron/import/key/`].entries()) {
     for (const step of ["start", "success", "failure"] as const)
       heartbeats.send({ url, step, timerId: "t", runKey: "one" });
-    await hook.called(3 * at + 3);
+    await hook.waitForCalls(3 * at + 3);
   }
   await heartbeats.close();
   const [uuid = "none"] =
@@ -147,8 +147,8 @@ test("reports to Cronitor and Uptime Kuma in the query string, and never marks a
 });
 
 test("Google Chat gets plain text with no mentions", () => {
-  const format = formatOf(new URL("https://chat.googleapis.com/v1/spaces/AAA/messages?key=k&token=t"));
-  assert.equal(bodyOf(format, { ...notification, text: "hi <users/all>" }), { text: "hi ‹users/all›" });
+  const format = detectFormat(new URL("https://chat.googleapis.com/v1/spaces/AAA/messages?key=k&token=t"));
+  assert.equal(createBody(format, { ...notification, text: "hi <users/all>" }), { text: "hi ‹users/all›" });
 });
 
 test("times out a heartbeat that hangs, and drops stale ones", async () => {
@@ -157,13 +157,13 @@ test("times out a heartbeat that hangs, and drops stale ones", async () => {
   const warnings: string[] = [];
   const heartbeats = new Heartbeats(clock, { ...quiet, warn: (_, message) => void warnings.push(message) });
   const beat: Heartbeat = { url: hook.url, step: "start", timerId: "t", runKey: "one" };
-  hook.answer = () => undefined;
+  hook.respond = () => undefined;
   for (let n = 0; n < 10; n++) heartbeats.send(beat);
-  await hook.called(1);
+  await hook.waitForCalls(1);
   await clock.advance("10s");
   await until(() => warnings.length > 0, "the heartbeat has failed");
   await clock.advance("55s");
-  hook.answer = (response) => void response.end();
+  hook.respond = (response) => void response.end();
   heartbeats.send({ ...beat, step: "failure" });
   await clock.advance("20s");
   await until(() => hook.calls.at(-1)?.line.includes("/fail"), "the new heartbeat has arrived");

@@ -4,7 +4,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from "node:ht
 import type { AddressInfo, Socket } from "node:net";
 
 /** A request that the server received. */
-export interface Arrived {
+export interface ReceivedRequest {
   readonly method: string;
   readonly url: string;
   readonly headers: IncomingMessage["headers"];
@@ -12,38 +12,38 @@ export interface Arrived {
 }
 
 /** Handles a request. It may deliberately never respond. */
-export type Answer = (request: IncomingMessage, response: ServerResponse, body: string) => void;
+export type RequestHandler = (request: IncomingMessage, response: ServerResponse, body: string) => void;
 
 /** A running test server. */
 export interface TestServer {
   readonly url: string;
-  readonly arrived: Arrived[];
+  readonly received: ReceivedRequest[];
   readonly sockets: Set<Socket>;
   /** The total number of connections accepted. */
   connections: number;
   /** Sets the handler for a path. The default responds with 200 and `ok`. */
-  on(path: string, answer: Answer): void;
+  on(path: string, handler: RequestHandler): void;
   /** Resolves with the next request to a path. */
-  next(path: string): Promise<Arrived>;
+  next(path: string): Promise<ReceivedRequest>;
   close(): Promise<void>;
 }
 
 /** Starts a server on a free port. */
-export async function testServer(): Promise<TestServer> {
-  const answers = new Map<string, Answer>();
-  const waiting = new Map<string, (arrived: Arrived) => void>();
+export async function startTestServer(): Promise<TestServer> {
+  const handlers = new Map<string, RequestHandler>();
+  const waiting = new Map<string, (received: ReceivedRequest) => void>();
   const server = createServer({ keepAliveTimeout: 60_000 }, (request, response) => {
     const chunks: Buffer[] = [];
     request.on("data", (chunk: Buffer) => chunks.push(chunk));
     request.on("end", () => {
       const { method = "", url = "", headers } = request;
       const body = Buffer.concat(chunks).toString("latin1");
-      const arrived = { method, url, headers, body };
-      rig.arrived.push(arrived);
+      const received = { method, url, headers, body };
+      rig.received.push(received);
       const path = url.replace(/\?.*/, "");
-      const answer = answers.get(path) ?? ((_request, anyResponse) => anyResponse.end("ok"));
-      answer(request, response, body);
-      waiting.get(path)?.(arrived);
+      const handler = handlers.get(path) ?? ((_request, anyResponse) => anyResponse.end("ok"));
+      handler(request, response, body);
+      waiting.get(path)?.(received);
       waiting.delete(path);
     });
   });
@@ -57,10 +57,10 @@ export async function testServer(): Promise<TestServer> {
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const rig: TestServer = {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-    arrived: [],
+    received: [],
     sockets,
     connections: 0,
-    on: (path, answer) => void answers.set(path, answer),
+    on: (path, handler) => void handlers.set(path, handler),
     next: (path) => new Promise((resolve) => waiting.set(path, resolve)),
     close: () =>
       new Promise((resolve) => {

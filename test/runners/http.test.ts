@@ -1,14 +1,14 @@
 /** HTTP targets against a local server: what's sent, and how each kind of response is handled. */
 
 import * as assert from "uvu/assert";
-import { detailsBytesMax } from "../../src/core/model/logged-error.ts";
+import { maxDetailsBytes } from "../../src/core/model/logged-error.ts";
 import { checkPayload } from "../../src/core/model/payload.ts";
-import type { AttemptOrder } from "../../src/ports.ts";
+import type { AttemptSpec } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { HttpRunner } from "../../src/runners/http.ts";
 import { suite } from "../support/suite.ts";
-import { type TestServer, testServer } from "./http-server.ts";
-import { failureOf, orderOf, resultOf, start } from "./target-rig.ts";
+import { startTestServer, type TestServer } from "./http-server.ts";
+import { failureOf, resultOf, specOf, start } from "./target-rig.ts";
 
 const test = suite("HTTP runner");
 const variables: Record<string, string> = {};
@@ -17,8 +17,8 @@ let server: TestServer;
 let other: TestServer;
 
 test.before(async () => {
-  server = await testServer();
-  other = await testServer();
+  server = await startTestServer();
+  other = await startTestServer();
 });
 
 test.after(async () => {
@@ -30,17 +30,17 @@ test.after(async () => {
 const reference = (name: string) => `\${env:${name}}`;
 
 /** Runs an HTTP target. `path` is either a path on `server` or a full URL. */
-async function ask(path: string, more: object = {}, order: Partial<AttemptOrder> = {}) {
-  return await begin(path, more, order).end;
+async function send(path: string, more: object = {}, spec: Partial<AttemptSpec> = {}) {
+  return await startRequest(path, more, spec).end;
 }
 
-function begin(path: string, more: object = {}, order: Partial<AttemptOrder> = {}) {
+function startRequest(path: string, more: object = {}, spec: Partial<AttemptSpec> = {}) {
   const url = path.startsWith("/") ? server.url + path : path;
-  return start(runner, orderOf({ http: { url, ...more } }, order));
+  return start(runner, specOf({ http: { url, ...more } }, spec));
 }
 
 function last(of = server) {
-  const arrived = of.arrived.at(-1);
+  const arrived = of.received.at(-1);
   if (arrived === undefined) throw new Error("The server received no request");
   return arrived;
 }
@@ -51,7 +51,7 @@ test("a GET identifies its run in headers, and the response becomes the result",
       .writeHead(200, { "content-type": "text/plain", "set-cookie": "secret=1", "x-request-id": "r1" })
       .end("hällo");
   });
-  const end = await ask("/plain?q=1", {}, { timerId: "täglich 5%", attempt: 2, payload: { ignored: true } });
+  const end = await send("/plain?q=1", {}, { timerId: "täglich 5%", attempt: 2, payload: { ignored: true } });
   const result = resultOf(end);
   const { date, ...headers } = result.headers as Record<string, string>;
   assert.type(date, "string");
@@ -73,40 +73,40 @@ test("a GET identifies its run in headers, and the response becomes the result",
 });
 
 test("a POST sends the target's body, or else the payload as JSON", async () => {
-  await ask("/post", { method: "POST" }, { payload: { a: 1n } });
+  await send("/post", { method: "POST" }, { payload: { a: 1n } });
   assert.is(last().body, '{"a":"1"}');
   assert.is(last().headers["content-type"], "application/json");
   assert.is(last().headers["content-length"], "9");
-  await ask("/post", { body: "täxt" }, { payload: { a: 1 } });
+  await send("/post", { body: "täxt" }, { payload: { a: 1 } });
   assert.equal([last().method, Buffer.from(last().body, "latin1").toString()], ["POST", "täxt"]);
   assert.is(last().headers["content-type"], "text/plain; charset=utf-8");
-  await ask(
+  await send(
     "/post",
     { method: "PUT", headers: { "Content-Type": "application/x-own" } },
     { payload: Buffer.from([1, 2]) },
   );
   assert.equal([last().method, last().body], ["PUT", "\u0001\u0002"]);
   assert.is(last().headers["content-type"], "application/x-own");
-  await ask("/post", { method: "DELETE" });
+  await send("/post", { method: "DELETE" });
   assert.equal([last().method, last().body], ["DELETE", ""]);
 });
 
 test("headers can reference environment variables, which must be set", async () => {
   variables.API_TOKEN = "s3cret";
   const headers = { authorization: `Bearer ${reference("API_TOKEN")}`, "idempotency-key": "own" };
-  resultOf(await ask("/auth", { headers }));
+  resultOf(await send("/auth", { headers }));
   assert.is(last().headers.authorization, "Bearer s3cret");
   assert.is(last().headers["idempotency-key"], "own");
-  const before = server.arrived.length;
-  const { code, message } = failureOf(await ask("/auth", { headers: { "x-key": reference("NOT_THERE") } }));
+  const before = server.received.length;
+  const { code, message } = failureOf(await send("/auth", { headers: { "x-key": reference("NOT_THERE") } }));
   assert.is(code, "KRON_OPTION_INVALID");
   assert.match(message, /NOT_THERE/);
-  assert.is(server.arrived.length, before);
+  assert.is(server.received.length, before);
 });
 
 test("a variable that's invalid in a header fails without exposing its value", async () => {
   variables.BROKEN = "s3cret\nx-injected: 1";
-  const { code, message } = failureOf(await ask("/auth", { headers: { "x-key": reference("BROKEN") } }));
+  const { code, message } = failureOf(await send("/auth", { headers: { "x-key": reference("BROKEN") } }));
   assert.is(code, "KRON_HTTP_FAILED");
   assert.match(message, /ERR_INVALID_CHAR/);
   assert.not.match(message, /s3cret/);
@@ -116,14 +116,14 @@ test("an unexpected status fails with the start of the body, and omits the query
   server.on("/broken", (_request, response) => {
     response.writeHead(503, { "retry-after": "30" }).end("x".repeat(10_000));
   });
-  const { code, message, details } = failureOf(await ask("/broken?token=1"));
+  const { code, message, details } = failureOf(await send("/broken?token=1"));
   assert.is(code, "KRON_HTTP_FAILED");
   assert.is(message, `GET ${server.url}/broken returned status 503 (expected 200-299)`);
   assert.is(details.status, 503);
   assert.is(details.body, "x".repeat(1_536));
   assert.is(details.isBodyCut, true);
   assert.is(details.retryAfter, "30");
-  assert.ok(checkPayload(details, "details", detailsBytesMax) > 0);
+  assert.ok(checkPayload(details, "details", maxDetailsBytes) > 0);
 });
 
 test("a date in retry-after is relative to the response's date header", async () => {
@@ -135,7 +135,7 @@ test("a date in retry-after is relative to the response's date header", async ()
     ["soon", undefined],
   ]) {
     server.on("/later", (_request, response) => response.writeHead(429, { date, "retry-after": retryAfter }).end());
-    assert.is(failureOf(await ask("/later")).details.retryAfter, seconds);
+    assert.is(failureOf(await send("/later")).details.retryAfter, seconds);
   }
 });
 
@@ -144,15 +144,15 @@ test("a date in retry-after is compared with the local clock if the response has
     response.sendDate = false;
     response.writeHead(429, { "retry-after": "Fri, 31 Dec 2100 23:59:59 GMT" }).end();
   });
-  assert.match(String(failureOf(await ask("/later")).details.retryAfter), /^\d{9,}$/);
+  assert.match(String(failureOf(await send("/later")).details.retryAfter), /^\d{9,}$/);
 });
 
 test("the success option sets which statuses count as success", async () => {
   server.on("/gone", (_request, response) => response.writeHead(404).end());
-  assert.is(resultOf(await ask("/gone", { success: [200, "404-410"] })).status, 404);
-  assert.match(failureOf(await ask("/gone", { success: [200, "2xx"] })).message, /\(expected 200, 200-299\)/);
+  assert.is(resultOf(await send("/gone", { success: [200, "404-410"] })).status, 404);
+  assert.match(failureOf(await send("/gone", { success: [200, "2xx"] })).message, /\(expected 200, 200-299\)/);
   server.on("/moved", (_request, response) => response.writeHead(302, { location: "/plain?secret#x" }).end());
-  const moved = resultOf(await ask("/moved", { success: "3xx" }));
+  const moved = resultOf(await send("/moved", { success: "3xx" }));
   assert.is(moved.status, 302);
   assert.is((moved.headers as Record<string, string>).location, "/plain");
 });
@@ -169,7 +169,7 @@ test("parses a JSON body, and falls back to text if it's invalid or can't be sto
     server.on("/json", (_request, response) => {
       response.writeHead(200, { "content-type": "application/problem+json; charset=utf-8" }).end(text);
     });
-    assert.equal(resultOf(await ask("/json")).body, expected);
+    assert.equal(resultOf(await send("/json")).body, expected);
   }
 });
 
@@ -186,7 +186,7 @@ test("truncates a large body to fit the history, at a character boundary", async
           .writeHead(200, { location: `/${"l".repeat(500)}`, etag: "e".repeat(500) })
           .end(Buffer.from(text, encoding));
       });
-      const result = resultOf(await ask("/large"));
+      const result = resultOf(await send("/large"));
       assert.is(result.isBodyCut, true);
       assert.ok(String(result.body).length > 4_000);
       assert.ok(checkPayload(result, "result", 16 * 1024) > 0);
@@ -195,7 +195,7 @@ test("truncates a large body to fit the history, at a character boundary", async
   server.on("/large-json", (_request, response) => {
     response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify("x".repeat(20_000)));
   });
-  assert.type(resultOf(await ask("/large-json")).body, "string");
+  assert.type(resultOf(await send("/large-json")).body, "string");
 });
 
 test("stops reading an endless body and closes the connection", async () => {
@@ -209,7 +209,7 @@ test("stops reading an endless body and closes the connection", async () => {
       more();
     });
   });
-  const result = resultOf(await ask("/endless"));
+  const result = resultOf(await send("/endless"));
   assert.is(result.isBodyCut, true);
   await closed;
 });
@@ -227,7 +227,7 @@ test("follows redirects like fetch", async () => {
   for (const [status, method, nextMethod, nextBody] of cases) {
     server.on("/from", (_request, response) => response.writeHead(status, { location: "to?x" }).end("ignored"));
     const more = method === "HEAD" ? { method } : { method, body: "data" };
-    assert.is(resultOf(await ask("/from", more)).status, 200);
+    assert.is(resultOf(await send("/from", more)).status, 200);
     assert.equal([last().method, last().url, last().body], [nextMethod, "/to?x", nextBody], `${status} ${method}`);
     assert.is(last().headers["content-type"], nextBody === "" ? undefined : "text/plain; charset=utf-8");
   }
@@ -244,58 +244,58 @@ test("a redirect to another origin drops the timer's headers, except those that 
     host: "h",
   };
   server.on("/away", (_request, response) => response.writeHead(307, { location: `${other.url}/there` }).end());
-  resultOf(await ask("/away", { headers }));
+  resultOf(await send("/away", { headers }));
   assert.is(last().headers["x-api-key"], "s3cret");
   const away = last(other).headers;
   assert.equal([away.authorization, away.cookie, away["x-api-key"]], [undefined, undefined, undefined]);
   assert.equal([away["x-plain"], away["content-type"]], [undefined, "text/csv"]);
   assert.is(away.host, other.url.slice("http://".length));
   server.on("/within", (_request, response) => response.writeHead(307, { location: "/there" }).end());
-  resultOf(await ask("/within", { headers }));
+  resultOf(await send("/within", { headers }));
   assert.is(last().headers["x-api-key"], "s3cret");
 });
 
 test("fails on a redirect loop or an invalid location", async () => {
   server.on("/circle", (_request, response) => response.writeHead(302, { location: "/circle" }).end());
-  const before = server.arrived.length;
-  assert.match(failureOf(await ask("/circle")).message, /more than 5 times \(status 302\)/);
-  assert.is(server.arrived.length - before, 6);
+  const before = server.received.length;
+  assert.match(failureOf(await send("/circle")).message, /more than 5 times \(status 302\)/);
+  assert.is(server.received.length - before, 6);
   for (const location of ["ftp://host/", "http://", "javascript:alert(1)"]) {
     server.on("/nowhere", (_request, response) => response.writeHead(302, { location }).end());
-    assert.match(failureOf(await ask("/nowhere")).message, /redirected to an invalid location/);
+    assert.match(failureOf(await send("/nowhere")).message, /redirected to an invalid location/);
   }
 });
 
 test("reuses connections", async () => {
   const before = server.connections;
-  for (let count = 0; count < 3; count += 1) await ask("/plain");
+  for (let count = 0; count < 3; count += 1) await send("/plain");
   assert.ok(server.connections - before <= 1);
 });
 
 test("retries an idempotent request if the server resets a keep-alive connection", async () => {
-  resultOf(await ask("/plain"));
+  resultOf(await send("/plain"));
   let count = 0;
   server.on("/stale", (request, response) => {
     count += 1;
     if (count === 1) request.socket.resetAndDestroy();
     else response.end("second");
   });
-  assert.is(resultOf(await ask("/stale")).body, "second");
-  resultOf(await ask("/plain"));
+  assert.is(resultOf(await send("/stale")).body, "second");
+  resultOf(await send("/plain"));
   count = 0;
-  assert.is(failureOf(await ask("/stale", { method: "POST" })).details.cause, "ECONNRESET");
+  assert.is(failureOf(await send("/stale", { method: "POST" })).details.cause, "ECONNRESET");
 });
 
 test("reports the cause of a network failure", async () => {
-  const gone = await testServer();
+  const gone = await startTestServer();
   await gone.close();
-  const refused = failureOf(await ask(`${gone.url}/x`));
+  const refused = failureOf(await send(`${gone.url}/x`));
   assert.is(refused.code, "KRON_HTTP_FAILED");
   assert.is(refused.message, `GET ${gone.url}/x failed: ECONNREFUSED`);
   assert.is(refused.details.cause, "ECONNREFUSED");
   assert.match(refused.hint, /host and port/);
-  assert.is(failureOf(await ask(server.url.replace("http:", "https:"))).details.cause, "EPROTO");
-  assert.match(failureOf(await ask("http://[1]")).message, /invalid host or port/);
+  assert.is(failureOf(await send(server.url.replace("http:", "https:"))).details.cause, "EPROTO");
+  assert.match(failureOf(await send("http://[1]")).message, /invalid host or port/);
 });
 
 test("fails on a truncated or malformed response", async () => {
@@ -303,15 +303,15 @@ test("fails on a truncated or malformed response", async () => {
     response.writeHead(200, { "content-length": "100" }).write("half");
     response.socket?.destroy();
   });
-  assert.is(failureOf(await ask("/cut")).details.cause, "ECONNRESET");
+  assert.is(failureOf(await send("/cut")).details.cause, "ECONNRESET");
   server.on("/noise", (request) => request.socket.end("this is no HTTP\r\n\r\n"));
-  assert.match(String(failureOf(await ask("/noise")).details.cause), /^HPE_/);
+  assert.match(String(failureOf(await send("/noise")).details.cause), /^HPE_/);
   // The headers and the invalid chunk arrive together.
   const broken = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nno chunk\r\n";
   server.on("/broken", (request) => request.socket.end(broken));
-  assert.is(failureOf(await ask("/broken")).details.cause, "HPE_INVALID_CHUNK_SIZE");
+  assert.is(failureOf(await send("/broken")).details.cause, "HPE_INVALID_CHUNK_SIZE");
   server.on("/headers", (_request, response) => response.writeHead(200, { "x-large": "x".repeat(20_000) }).end());
-  assert.is(failureOf(await ask("/headers")).details.cause, "HPE_HEADER_OVERFLOW");
+  assert.is(failureOf(await send("/headers")).details.cause, "HPE_HEADER_OVERFLOW");
 });
 
 test("abort() cancels a request that's waiting for headers or the body", async () => {
@@ -322,7 +322,7 @@ test("abort() cancels a request that's waiting for headers or the body", async (
   });
   for (const path of ["/silent", "/slow-body"]) {
     const arrived = server.next(path);
-    const { handle, end } = begin(path);
+    const { handle, end } = startRequest(path);
     await arrived;
     handle.abort(reason);
     handle.terminate?.();
@@ -333,13 +333,13 @@ test("abort() cancels a request that's waiting for headers or the body", async (
 test("terminate() and close() also cancel requests", async () => {
   server.on("/silent", () => undefined);
   const arrived = server.next("/silent");
-  const { handle, end } = begin("/silent");
+  const { handle, end } = startRequest("/silent");
   await arrived;
   handle.terminate?.();
   assert.is(failureOf(await end).code, "KRON_STOPPED");
   const another = new HttpRunner({ environment: () => ({}) });
   const second = server.next("/silent");
-  const waiting = start(another, orderOf({ http: `${server.url}/silent` }));
+  const waiting = start(another, specOf({ http: `${server.url}/silent` }));
   await second;
   await another.close();
   assert.is(failureOf(await waiting.end).code, "KRON_STOPPED");
@@ -352,7 +352,7 @@ test("times out an idle response even if the timer has no timeout", async () => 
     response.writeHead(200).write("a");
   });
   for (const path of ["/silent", "/slow-body"]) {
-    const { details } = failureOf(await start(impatient, orderOf({ http: server.url + path })).end);
+    const { details } = failureOf(await start(impatient, specOf({ http: server.url + path })).end);
     assert.is(details.cause, "ETIMEDOUT", path);
   }
   await impatient.close();

@@ -1,24 +1,24 @@
 import * as assert from "uvu/assert";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../../src/ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { LazyRunner } from "../../src/runners/target-runners.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
-import { show, timeout } from "./module-rig.ts";
-import { orderOf } from "./target-rig.ts";
+import { formatResult, timeout } from "./module-rig.ts";
+import { specOf } from "./target-rig.ts";
 
 const test = suite("lazy runner");
 
-const order: AttemptOrder = orderOf({ module: "./x.js" });
+const spec: AttemptSpec = specOf({ module: "./x.js" });
 
 /** Creates a lazy runner whose load the test settles. `handle` adds members to each attempt's handle. */
 function rig(handle: Partial<AttemptHandle> = {}) {
   const clock = new VirtualClock();
-  const begun: ((end: AttemptEnd) => void)[] = [];
-  const ends: AttemptEnd[] = [];
+  const started: ((end: AttemptResult) => void)[] = [];
+  const results: AttemptResult[] = [];
   const runner: TargetRunner = {
     start: (_, done) => {
-      begun.push(done);
+      started.push(done);
       return { abort: () => undefined, ...handle };
     },
     close: () => Promise.resolve(),
@@ -31,18 +31,25 @@ function rig(handle: Partial<AttemptHandle> = {}) {
       failed = reject;
     });
   const lazy = new LazyRunner(load, clock);
-  const start = (): AttemptHandle => lazy.start(order, (end) => ends.push(end));
-  return { clock, begun, ends, start, loaded: () => loaded(), failed: (error: Error) => failed(error) };
+  const start = (): AttemptHandle => lazy.start(spec, (end) => results.push(end));
+  return {
+    clock,
+    begun: started,
+    ends: results,
+    start,
+    loaded: () => loaded(),
+    failed: (error: Error) => failed(error),
+  };
 }
 
 test("time spent loading the runner doesn't count as execution time", async () => {
-  const { clock, begun, start, loaded } = rig();
+  const { clock, begun: started, start, loaded } = rig();
   const handle = start();
   await clock.advance("1m");
   assert.is(handle.executingMs?.(), undefined);
   loaded();
   await clock.settle();
-  assert.is(begun.length, 1);
+  assert.is(started.length, 1);
   await clock.advance("3s");
   assert.is(handle.executingMs?.(), 3_000);
   assert.is(start().executingMs, undefined, "later attempts go straight to the runner");
@@ -60,16 +67,16 @@ test("once loaded, the runner reports how long an attempt has been executing", a
 });
 
 test("abort() fails a waiting attempt immediately, and it never starts", async () => {
-  const { clock, begun, ends, start, loaded } = rig();
+  const { clock, begun: started, ends: results, start, loaded } = rig();
   start().abort(timeout);
-  assert.equal(ends.map(show), ["failed KRON_RUN_TIMEOUT: Took too long"]);
+  assert.equal(results.map(formatResult), ["failed KRON_RUN_TIMEOUT: Took too long"]);
   loaded();
   await clock.settle();
-  assert.is(begun.length, 0);
+  assert.is(started.length, 0);
 });
 
 test("an attempt is interrupted by a transient load error, and fails on a permanent one", async () => {
-  const { clock, ends, start, failed } = rig();
+  const { clock, ends: results, start, failed } = rig();
   start();
   // This can happen while the app's packages are being reinstalled.
   failed(new Error("Cannot find module"));
@@ -77,7 +84,7 @@ test("an attempt is interrupted by a transient load error, and fails on a perman
   start();
   failed(new KronError("KRON_MODULE_UNUSABLE", "Modules cannot be executed"));
   await clock.settle();
-  assert.equal(ends.map(show), [
+  assert.equal(results.map(formatResult), [
     "lost Error: Cannot find module",
     "failed KRON_MODULE_UNUSABLE: Modules cannot be executed",
   ]);

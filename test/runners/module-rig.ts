@@ -6,23 +6,23 @@ import { dirname, join } from "node:path";
 import type { ModuleTarget } from "../../src/core/model/definition.ts";
 import { toLoggedError } from "../../src/core/model/logged-error.ts";
 import { markByte } from "../../src/logs/run-log-format.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../../src/ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
-import { ModulePool, type PoolParts } from "../../src/runners/module/module-pool.ts";
-import { ModuleRunner, type RunnerParts } from "../../src/runners/module/module-runner.ts";
+import { ModulePool, type PoolDeps } from "../../src/runners/module/module-pool.ts";
+import { ModuleRunner, type RunnerDeps } from "../../src/runners/module/module-runner.ts";
 import { systemClock, toDate } from "../../src/system/system.ts";
 
 /** A call to `log()`, `progress()` or the pool's logger. */
-export type Said = readonly [what: string, ...fields: unknown[]];
+export type LogEntry = readonly [what: string, ...fields: unknown[]];
 
 /** An attempt in progress. */
 export interface Started {
-  readonly end: Promise<AttemptEnd>;
+  readonly end: Promise<AttemptResult>;
   readonly handle: AttemptHandle;
   readonly runId: string;
 }
 
-type RigParts = PoolParts & RunnerParts;
+type RigDeps = PoolDeps & RunnerDeps;
 
 /** A module runner backed by threads in this process. */
 export type RigPool = ModuleRunner & { threadCount(): number };
@@ -33,7 +33,7 @@ export const timeout = new KronError("KRON_RUN_TIMEOUT", "Took too long");
 /** A directory of modules, and everything their runners have logged. */
 export class ModuleFiles {
   readonly directory = mkdtempSync(join(tmpdir(), "kron-module-"));
-  readonly said: Said[] = [];
+  readonly logged: LogEntry[] = [];
   readonly #listeners = new Set<() => void>();
   readonly #pools: RigPool[] = [];
   #count = 0;
@@ -78,35 +78,35 @@ export class ModuleFiles {
     return lines.filter((line) => line.charCodeAt(0) !== markByte).join("\n");
   }
 
-  parts(options: Partial<RigParts> = {}): RigParts {
+  deps(options: Partial<RigDeps> = {}): RigDeps {
     const log =
       (level: string) =>
       (fields: object, message: string): void =>
-        this.say("log", level, message, fields);
+        this.record("log", level, message, fields);
     return {
       clock: systemClock(),
       logger: { debug: log("debug"), info: log("info"), warn: log("warn"), error: log("error") },
       output: {
         toDate,
-        line: ({ runId }, level, message, fields) => this.say("line", runId, level, message, fields),
-        progress: ({ runId }, fraction, note) => this.say("progress", runId, fraction, note),
+        line: ({ runId }, level, message, fields) => this.record("line", runId, level, message, fields),
+        progress: ({ runId }, fraction, note) => this.record("progress", runId, fraction, note),
       },
       baseDir: this.directory,
       // A busy machine may take longer than the default to start a thread.
       loadTimeoutMs: 600_000,
       threads: 1,
-      outputOf: ({ runId }) => ({ path: this.#outputPath(runId), bytesMax: 100_000 }),
+      outputOf: ({ runId }) => ({ path: this.#outputPath(runId), maxBytes: 100_000 }),
       ...options,
     };
   }
 
-  pool(options: Partial<RigParts> = {}): RigPool {
-    const parts = this.parts(options);
-    const threads = new ModulePool(parts, (message, read) => {
+  pool(options: Partial<RigDeps> = {}): RigPool {
+    const deps = this.deps(options);
+    const threads = new ModulePool(deps, (message, read) => {
       read?.();
       pool.receive(message);
     });
-    const pool = Object.assign(new ModuleRunner(parts, threads), { threadCount: () => threads.threadCount });
+    const pool = Object.assign(new ModuleRunner(deps, threads), { threadCount: () => threads.threadCount });
     this.#pools.push(pool);
     return pool;
   }
@@ -115,11 +115,11 @@ export class ModuleFiles {
     await Promise.all(this.#pools.splice(0).map((pool) => pool.close()));
   }
 
-  order(path: string, options: Partial<ModuleTarget & { readonly payload: unknown }> = {}): AttemptOrder {
+  spec(path: string, options: Partial<ModuleTarget & { readonly payload: unknown }> = {}): AttemptSpec {
     this.#count += 1;
     const { payload, ...target } = options;
     return {
-      slot: 1,
+      timerIndex: 1,
       timerId: "job",
       runId: `run_${this.#count}`,
       attempt: 1,
@@ -146,16 +146,16 @@ export class ModuleFiles {
     };
   }
 
-  say(...said: Said): void {
-    this.said.push(said);
+  record(...logged: LogEntry): void {
+    this.logged.push(logged);
     for (const listen of this.#listeners) listen();
   }
 
   /** Resolves once a logged entry contains `text`. Relies on the test's timeout. */
-  heard(text: string): Promise<void> {
+  waitForLog(text: string): Promise<void> {
     return new Promise((resolve) => {
       const listen = (): void => {
-        if (!JSON.stringify(this.said).includes(text)) return;
+        if (!JSON.stringify(this.logged).includes(text)) return;
         this.#listeners.delete(listen);
         resolve();
       };
@@ -174,21 +174,21 @@ export class ModuleFiles {
 }
 
 /** Starts an attempt, and returns its handle and a promise for its result. */
-export function begin(runner: TargetRunner, order: AttemptOrder): Started {
+export function startAttempt(runner: TargetRunner, spec: AttemptSpec): Started {
   let handle: AttemptHandle | undefined;
-  const end = new Promise<AttemptEnd>((resolve, reject) => {
+  const end = new Promise<AttemptResult>((resolve, reject) => {
     let count = 0;
-    handle = runner.start(order, (it) => {
+    handle = runner.start(spec, (it) => {
       count += 1;
       if (count > 1) reject(new Error("The attempt finished twice"));
       resolve(it);
     });
   });
-  return { end, handle: handle as AttemptHandle, runId: order.runId };
+  return { end, handle: handle as AttemptHandle, runId: spec.runId };
 }
 
 /** Formats a result as one line, such as `failed KRON_X: message`. */
-export function show(end: AttemptEnd): string {
+export function formatResult(end: AttemptResult): string {
   if (end.kind === "succeeded") return `succeeded ${JSON.stringify(end.result ?? null)} ${end.note ?? ""}`.trimEnd();
   const [name, message, , code] = toLoggedError(end.error);
   return `${end.kind} ${end.ending ?? ""}${end.ending === undefined ? "" : " "}${code ?? name}: ${message}`;

@@ -2,7 +2,7 @@ import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal } from "uvu/assert";
 import type { CommandTarget } from "../../src/core/model/definition.ts";
-import { missingHere } from "../../src/runners/preflight.ts";
+import { findMissingDependency } from "../../src/runners/preflight.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 
@@ -12,7 +12,10 @@ test("reports a missing directory or program when that can be determined in adva
   const cwd = scratchDirectory();
   writeFileSync(join(cwd, "run.sh"), "");
   const missing = (argv: string[], more: Partial<CommandTarget> = {}, searchPath: string | undefined = cwd) =>
-    missingHere({ kind: "command", command: argv, cwd, env: {}, shell: false, ...more }, { baseDir: cwd, searchPath });
+    findMissingDependency(
+      { kind: "command", command: argv, cwd, env: {}, shell: false, ...more },
+      { baseDir: cwd, searchPath },
+    );
   const none = join(cwd, "none");
   equal(missing(["./run.sh"]), undefined);
   equal(missing(["run.sh"]), undefined);
@@ -36,11 +39,11 @@ test("reports a missing directory or program when that can be determined in adva
     missing(["none"], { env: { PATH: `\${env:OTHER}` } }),
     missing(["none && true"], { shell: true }),
     missing(["./none"], { cwd: undefined }),
-    missingHere(
+    findMissingDependency(
       { kind: "command", command: ["none"], cwd, env: {}, shell: false },
       { baseDir: cwd, searchPath: undefined },
     ),
-    missingHere({ kind: "task", task: "mail" }, { baseDir: cwd, searchPath: cwd }),
+    findMissingDependency({ kind: "task", task: "mail" }, { baseDir: cwd, searchPath: cwd }),
   ];
   equal(unknown, [undefined, undefined, undefined, undefined, undefined]);
 });

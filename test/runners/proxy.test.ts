@@ -6,7 +6,7 @@ import { type AddressInfo, connect, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import tls from "node:tls";
 import * as assert from "uvu/assert";
-import type { AttemptOrder } from "../../src/ports.ts";
+import type { AttemptSpec } from "../../src/ports.ts";
 import { Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
 import { HttpRunner } from "../../src/runners/http.ts";
 import { OutboundHttp } from "../../src/runners/outbound-http.ts";
@@ -16,7 +16,7 @@ import { HookServer } from "../support/hook-server.ts";
 import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import { failureOf, orderOf, resultOf, start } from "./target-rig.ts";
+import { failureOf, resultOf, specOf, start } from "./target-rig.ts";
 
 const test = suite("HTTP proxies");
 const pem = (name: string) => readFileSync(repositoryPath(`test/data/tls/${name}.pem`));
@@ -49,7 +49,7 @@ const proxy = createServer(async (request, response) => {
   }
 });
 
-const request = (http: object | string) => start(runner, orderOf({ http })).end;
+const request = (http: object | string) => start(runner, specOf({ http })).end;
 
 test.before(async () => {
   for (const server of [origin, proxy]) await once(server.listen(0, "127.0.0.1"), "listening");
@@ -74,8 +74,8 @@ test("http timers, webhooks and heartbeats go through HTTP_PROXY", async () => {
   for (const body of ["first", "second"])
     resultOf(await request({ url: "http://timer.invalid/a?b", method: "POST", body }));
   const hooks = new HookRunner();
-  const notification = { notification: "json", payload: { count: 1 } } as Partial<AttemptOrder>;
-  resultOf(await start(hooks, orderOf({ http: "http://hook.invalid:81/" }, notification)).end);
+  const notification = { notification: "json", payload: { count: 1 } } as Partial<AttemptSpec>;
+  resultOf(await start(hooks, specOf({ http: "http://hook.invalid:81/" }, notification)).end);
   await hooks.close();
   const heartbeats = new Heartbeats(systemClock(), quiet);
   heartbeats.send({ url: "http://beat.invalid/x", step: "success", timerId: "t", runKey: "one" });
@@ -124,7 +124,7 @@ test("a proxy without a scheme speaks plain HTTP", async () => {
 
 test("NO_PROXY is checked again after a redirect", async () => {
   const hook = await HookServer.start();
-  hook.answer = (response) => void response.writeHead(302, { location: "http://next.invalid/" }).end();
+  hook.respond = (response) => void response.writeHead(302, { location: "http://next.invalid/" }).end();
   process.env.NO_PROXY = "example.com,127.0.0.1";
   resultOf(await request(hook.url));
   assert.equal([hook.calls.length, seen], [1, ["GET http://next.invalid/"]]);

@@ -3,8 +3,8 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { readTarget } from "../../src/core/options/target-options.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, Logger, OutputFiles, TargetRunner } from "../../src/ports.ts";
+import { parseTarget } from "../../src/core/options/target-options.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpec, Logger, OutputFiles, TargetRunner } from "../../src/ports.ts";
 import { CommandRunner } from "../../src/runners/command.ts";
 import { Reaper } from "../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
@@ -25,14 +25,14 @@ export interface TargetRig {
 /** An attempt in progress, and a promise for its result. */
 export interface Started {
   readonly handle: AttemptHandle;
-  readonly end: Promise<AttemptEnd>;
+  readonly end: Promise<AttemptResult>;
 }
 
 /** Kron's marker lines start with a control character. */
-const ownLines = /\n?\p{Cc}\{"[^\n]*\}\n/gu;
+const markerLines = /\n?\p{Cc}\{"[^\n]*\}\n/gu;
 
-/** Creates a rig whose log files are limited to `bytesMax` each. */
-export function targetRig(bytesMax = 1024 * 1024): TargetRig {
+/** Creates a rig whose log files are limited to `maxBytes` each. */
+export function createTargetRig(maxBytes = 1024 * 1024): TargetRig {
   const directory = mkdtempSync(join(tmpdir(), "kron-run-"));
   const warnings: string[] = [];
   const silent = (): void => undefined;
@@ -42,10 +42,10 @@ export function targetRig(bytesMax = 1024 * 1024): TargetRig {
     warnings,
     variables: {},
     logger: { debug: silent, info: silent, error: silent, warn: (_fields, message) => warnings.push(message) },
-    output: { fileOf: (_timerId, runId) => ({ path: pathOf(runId), bytesMax }) },
+    output: { fileFor: (_timerId, runId) => ({ path: pathOf(runId), maxBytes }) },
     printed(runId = "run_1") {
       try {
-        return readFileSync(pathOf(runId), "utf8").replace(ownLines, "");
+        return readFileSync(pathOf(runId), "utf8").replace(markerLines, "");
       } catch {
         return undefined;
       }
@@ -55,7 +55,7 @@ export function targetRig(bytesMax = 1024 * 1024): TargetRig {
 }
 
 /** Creates a command runner and its reaper. The caller must close both. */
-export function commandRunner(rig: TargetRig): { readonly runner: CommandRunner; readonly reaper: Reaper } {
+export function createCommandRunner(rig: TargetRig): { readonly runner: CommandRunner; readonly reaper: Reaper } {
   const clock = systemClock();
   const reaper = new Reaper({ clock, random: systemRandom(), logger: rig.logger, graceMs: 200 });
   const runner = new CommandRunner({
@@ -69,10 +69,10 @@ export function commandRunner(rig: TargetRig): { readonly runner: CommandRunner;
   return { runner, reaper };
 }
 
-/** Builds an `AttemptOrder` from a timer's target options. */
-export function orderOf(options: object, more: Partial<AttemptOrder> = {}): AttemptOrder {
+/** Builds an `AttemptSpec` from a timer's target options. */
+export function specOf(options: object, more: Partial<AttemptSpec> = {}): AttemptSpec {
   return {
-    slot: 0,
+    timerIndex: 0,
     timerId: "t",
     runId: "run_1",
     attempt: 1,
@@ -86,28 +86,28 @@ export function orderOf(options: object, more: Partial<AttemptOrder> = {}): Atte
     payload: undefined,
     idempotencyKey: "t:2026-03-29T01:00:00.000Z",
     fencingToken: 7,
-    target: readTarget({ ...options }),
+    target: parseTarget({ ...options }),
     ...more,
   };
 }
 
 /** Starts an attempt. */
-export function start(runner: TargetRunner, order: AttemptOrder): Started {
-  let settle: (end: AttemptEnd) => void = () => undefined;
-  const end = new Promise<AttemptEnd>((resolve) => {
+export function start(runner: TargetRunner, spec: AttemptSpec): Started {
+  let settle: (end: AttemptResult) => void = () => undefined;
+  const end = new Promise<AttemptResult>((resolve) => {
     settle = resolve;
   });
   let count = 0;
-  const handle = runner.start(order, (ended) => {
+  const handle = runner.start(spec, (result) => {
     count += 1;
     if (count > 1) throw new Error("The attempt finished twice");
-    settle(ended);
+    settle(result);
   });
   return { handle, end };
 }
 
 /** Returns the details of a failure. Throws if the attempt succeeded. */
-export function failureOf(end: AttemptEnd): {
+export function failureOf(end: AttemptResult): {
   readonly code: string;
   readonly message: string;
   readonly hint: string;
@@ -129,7 +129,7 @@ export function failureOf(end: AttemptEnd): {
 }
 
 /** Returns the result value. Throws if the attempt didn't succeed. */
-export function resultOf(end: AttemptEnd): Readonly<Record<string, unknown>> {
+export function resultOf(end: AttemptResult): Readonly<Record<string, unknown>> {
   if (end.kind !== "succeeded") throw end.error;
   return end.result as Readonly<Record<string, unknown>>;
 }

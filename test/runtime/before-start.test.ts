@@ -2,13 +2,13 @@ import { rmSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { defaultRetry } from "../../src/core/model/retry.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
-import { waitingCallsMax } from "../../src/ipc/protocol.ts";
+import { maxQueuedRequests } from "../../src/ipc/protocol.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { BeforeStart } from "../../src/runtime/before-start.ts";
 import { nextTurn } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, freshDirectory, make, nextRun, removeDirectories, silent } from "../support/runtimes.ts";
+import { codeOf, freshDirectory, make, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 
@@ -18,28 +18,28 @@ test.after(removeDirectories);
 
 function registrationOf(id: string, payloadBytes: number): Registration {
   const definition = definitionOf({ retry: defaultRetry });
-  return { id, definition, key: "", atMs: undefined, payload: undefined, payloadBytes, askedAtMs: 0 };
+  return { id, definition, key: "", atMs: undefined, payload: undefined, payloadBytes, requestedAtMs: 0 };
 }
 
 const noFiles = () => Promise.reject(new Error("no files are read"));
-const unasked = { ask: noFiles, register: noFiles };
+const unusedMethods = { execute: noFiles, register: noFiles };
 
 function queue(ids: readonly string[], payloadBytes: number): BeforeStart {
   const beforeStart = new BeforeStart(noFiles);
-  for (const id of ids) beforeStart.schedule(registrationOf(id, payloadBytes), silent);
+  for (const id of ids) beforeStart.schedule(registrationOf(id, payloadBytes), noop);
   return beforeStart;
 }
 
 test("limits the bytes in flight when applying queued changes, and preserves their order", async () => {
   const ids: string[] = [];
   let bytes = 0;
-  let mostBytes = 0;
+  let peakBytes = 0;
   const runtime = {
-    ...unasked,
+    ...unusedMethods,
     async schedule({ id, payloadBytes }: Registration) {
       ids.push(id);
       bytes += payloadBytes;
-      mostBytes = Math.max(mostBytes, bytes);
+      peakBytes = Math.max(peakBytes, bytes);
       await Promise.resolve();
       bytes -= payloadBytes;
       return { timerId: id, action: "created" } as const;
@@ -47,21 +47,21 @@ test("limits the bytes in flight when applying queued changes, and preserves the
   };
   const scheduled = Array.from({ length: 1_000 }, (_, n) => `t${n}`);
   const beforeStart = queue(scheduled, 256 * 1_024);
-  await beforeStart.carryOut(runtime);
-  beforeStart.endStart(true);
+  await beforeStart.applyTo(runtime);
+  beforeStart.onStartSettled(true);
   assert.equal([ids, beforeStart.timerCount], [scheduled, 0]);
-  assert.ok(mostBytes < 64 * 2 ** 20, `${mostBytes} bytes in flight`);
-  const refusing = { ...unasked, schedule: () => Promise.reject(new KronError("KRON_DISK_FULL", "no")) };
-  const refused = queue(["t"], 0);
-  assert.is(await codeOf(() => refused.carryOut(refusing)), "KRON_DISK_FULL");
-  refused.endStart(false);
-  assert.is(refused.timerCount, 1);
+  assert.ok(peakBytes < 64 * 2 ** 20, `${peakBytes} bytes in flight`);
+  const rejecting = { ...unusedMethods, schedule: () => Promise.reject(new KronError("KRON_DISK_FULL", "no")) };
+  const rejected = queue(["t"], 0);
+  assert.is(await codeOf(() => rejected.applyTo(rejecting)), "KRON_DISK_FULL");
+  rejected.onStartSettled(false);
+  assert.is(rejected.timerCount, 1);
 });
 
 test("retrying a change also repeats later changes to the same timer, even if they were acknowledged", async () => {
   const sent: number[] = [];
   const runtime = {
-    ...unasked,
+    ...unusedMethods,
     register: async () => undefined,
     async schedule({ id, payloadBytes }: Registration) {
       if (sent.push(payloadBytes) === 1) throw new KronError("KRON_OUTCOME_UNKNOWN", "No answer");
@@ -69,39 +69,39 @@ test("retrying a change also repeats later changes to the same timer, even if th
     },
   };
   const beforeStart = new BeforeStart(noFiles);
-  for (const [at, id] of ["t", "other", "t"].entries()) beforeStart.schedule(registrationOf(id, at), silent);
-  assert.is(await codeOf(() => beforeStart.carryOut(runtime)), "KRON_OUTCOME_UNKNOWN");
+  for (const [at, id] of ["t", "other", "t"].entries()) beforeStart.schedule(registrationOf(id, at), noop);
+  assert.is(await codeOf(() => beforeStart.applyTo(runtime)), "KRON_OUTCOME_UNKNOWN");
   await nextTurn();
-  await beforeStart.carryOut(runtime);
+  await beforeStart.applyTo(runtime);
   assert.equal(sent, [0, 1, 2, 0, 2]);
 });
 
 test("keeps the calls in flight below the connection's limit", async () => {
   let calls = 0;
-  let mostCalls = 0;
+  let peakCalls = 0;
   const runtime = {
-    ...unasked,
+    ...unusedMethods,
     async schedule({ id }: Registration) {
       calls += 1;
-      mostCalls = Math.max(mostCalls, calls);
+      peakCalls = Math.max(peakCalls, calls);
       await Promise.resolve();
       calls -= 1;
       return { timerId: id, action: "created" } as const;
     },
   };
   await queue(
-    Array.from({ length: waitingCallsMax + 10_000 }, (_, n) => `t${n}`),
+    Array.from({ length: maxQueuedRequests + 10_000 }, (_, n) => `t${n}`),
     0,
-  ).carryOut(runtime);
-  assert.ok(mostCalls < waitingCallsMax, `${mostCalls} calls in flight`);
+  ).applyTo(runtime);
+  assert.ok(peakCalls < maxQueuedRequests, `${peakCalls} calls in flight`);
 });
 
 test("a timer scheduled during start() is applied after the queued changes", async () => {
   const kron = make({ dataDir: freshDirectory() });
-  await kron.schedule("t", { every: "1h" }, silent);
+  await kron.schedule("t", { every: "1h" }, noop);
   let later: Promise<unknown> | undefined;
   kron.once("timer", () => {
-    later = kron.schedule("t", { every: "2h" }, silent);
+    later = kron.schedule("t", { every: "2h" }, noop);
   });
   await kron.start();
   assert.equal(await later, { timerId: "t", action: "updated" });
@@ -111,10 +111,10 @@ test("a timer scheduled during start() is applied after the queued changes", asy
 
 test("a timer that's cancelled and rescheduled during start() stays scheduled", async () => {
   const kron = make({ dataDir: freshDirectory() });
-  await kron.schedule("t", { every: "1h" }, silent);
+  await kron.schedule("t", { every: "1h" }, noop);
   let later: Promise<unknown> | undefined;
   kron.once("timer", () => {
-    later = Promise.all([kron.cancel("t"), kron.schedule("t", { every: "2h" }, silent)]);
+    later = Promise.all([kron.cancel("t"), kron.schedule("t", { every: "2h" }, noop)]);
   });
   await kron.start();
   await later;
@@ -128,7 +128,7 @@ test("reads before start() come from disk and include queued changes", async () 
   const first = make({ dataDir });
   assert.equal([await first.list(), await first.status("a")], [[], undefined]);
   assert.is(await codeOf(() => first.history("a")), "KRON_TIMER_NOT_FOUND");
-  for (const id of ["a", "b", "c"]) await first.schedule(id, { every: "1h", payload: id }, silent);
+  for (const id of ["a", "b", "c"]) await first.schedule(id, { every: "1h", payload: id }, noop);
   await first.start();
   const done = nextRun(first, "RUN_SUCCEEDED");
   await first.trigger("a");
@@ -145,7 +145,7 @@ test("reads before start() come from disk and include queued changes", async () 
   assert.equal(await second.pause("a"), { timerId: "a", changed: true });
   assert.equal(await second.pause("a"), { timerId: "a", changed: false });
   assert.equal(await second.cancel("b"), { timerId: "b", changed: true });
-  await second.schedule("d", { every: "1h" }, silent);
+  await second.schedule("d", { every: "1h" }, noop);
   assert.equal(await states(), ["a paused", "b cancelled", "c scheduled", "d scheduled"]);
   // Nothing is written until `start()`.
   assert.is((await make({ dataDir }).status("a"))?.state, "scheduled");
@@ -160,7 +160,7 @@ test("reads before start() come from disk and include queued changes", async () 
 test("a read before start() doesn't duplicate warnings from queued changes", async () => {
   const warnings: string[] = [];
   const kron = make({ logger: { ...quiet, warn: (_fields, message) => warnings.push(message) } });
-  await kron.schedule("t", { at: "2020-01-01T00:00:00Z" }, silent);
+  await kron.schedule("t", { at: "2020-01-01T00:00:00Z" }, noop);
   await kron.status("t");
   await kron.start();
   await kron.shutdown();
@@ -172,7 +172,7 @@ test("a read before start() doesn't duplicate warnings from queued changes", asy
 test("closes the in-memory state only after the reads in progress have finished", async () => {
   const steps: string[] = [];
   const files = {
-    ask: noFiles,
+    execute: noFiles,
     schedule: async () => ({ timerId: "t", action: "created" }) as const,
     async close() {
       steps.push("closed");
@@ -183,27 +183,27 @@ test("closes the in-memory state only after the reads in progress have finished"
   const scheduled = new Promise<void>((resolve) => {
     schedule = resolve;
   });
-  const asked = beforeStart.ask(async () => {
+  const query = beforeStart.query(async () => {
     schedule();
-    // Yield, which gives `carryOut` a chance to close the state too early.
+    // Yield, which gives `applyTo` a chance to close the state too early.
     await nextTurn();
     steps.push("answered");
   });
   await scheduled;
-  await Promise.all([beforeStart.carryOut(files as never), asked]);
+  await Promise.all([beforeStart.applyTo(files as never), query]);
   assert.equal(steps, ["answered", "closed"]);
 });
 
 test("changes before start() are applied in call order", async () => {
   const kron = make();
-  await kron.schedule("t", { every: "1h" }, silent);
+  await kron.schedule("t", { every: "1h" }, noop);
   await kron.pause("t");
   await kron.cancel("t");
   assert.is((await kron.status("t"))?.state, "cancelled");
-  await kron.schedule("t", { every: "2h" }, silent);
+  await kron.schedule("t", { every: "2h" }, noop);
   await kron.pause("t");
   await kron.resume("t");
-  await kron.schedule("paused", { every: "1h" }, silent);
+  await kron.schedule("paused", { every: "1h" }, noop);
   await kron.pause("paused");
   await kron.start();
   const found = await kron.list();
@@ -218,9 +218,9 @@ test("applies every change made before start(), even if none is awaited", async 
   const kron = make();
   const types: string[] = [];
   kron.on("timer", ({ type }) => types.push(type.slice("TIMER_".length)));
-  const every = (hours: number) => kron.schedule("t", { every: `${hours}h` }, silent);
+  const every = (hours: number) => kron.schedule("t", { every: `${hours}h` }, noop);
   const calls = [every(1), every(2), every(3), kron.pause("t"), kron.resume("t"), kron.pause("t")];
-  const refused = codeOf(() => kron.update("t", { every: "soon" }));
+  const rejected = codeOf(() => kron.update("t", { every: "soon" }));
   const between = kron.status("t");
   await Promise.all([...calls, kron.update("t", { timeout: "1m" }), kron.cancel("t"), every(4), kron.start()]);
   assert.equal(types, [
@@ -235,7 +235,7 @@ test("applies every change made before start(), even if none is awaited", async 
     "CREATED",
   ]);
   assert.equal(
-    [await refused, (await between)?.state, (await between)?.options.every],
+    [await rejected, (await between)?.state, (await between)?.options.every],
     ["KRON_DURATION_INVALID", "paused", "3h"],
   );
   await kron.shutdown();
@@ -245,7 +245,7 @@ test("a job that's due immediately doesn't run if it was paused before start()",
   const kron = make();
   await kron.schedule("t", { after: 0 }, () => assert.unreachable("the job is paused"));
   await kron.pause("t");
-  await kron.schedule("last", { after: 0 }, silent);
+  await kron.schedule("last", { after: 0 }, noop);
   await kron.start();
   await kron.finished("last");
   assert.equal([(await kron.status("t"))?.state, await kron.runs({ timerId: "t" })], ["paused", []]);
@@ -254,12 +254,12 @@ test("a job that's due immediately doesn't run if it was paused before start()",
 
 test("an attached instance applies its queued changes in order, before any run starts", async () => {
   const dataDir = freshDirectory();
-  const holder = make({ dataDir });
-  await holder.schedule("again", { every: "1h" }, silent);
-  await holder.start();
+  const leader = make({ dataDir });
+  await leader.schedule("again", { every: "1h" }, noop);
+  await leader.start();
   const attached = make({ dataDir });
   await attached.cancel("again");
-  await attached.schedule("again", { every: "2h" }, silent);
+  await attached.schedule("again", { every: "2h" }, noop);
   await attached.schedule("once", { after: 0, command: [process.execPath, "--version"] });
   await attached.pause("once");
   await attached.start({ attach: true });
@@ -268,7 +268,7 @@ test("an attached instance applies its queued changes in order, before any run s
     ["again scheduled", "once paused"],
   );
   await attached.shutdown();
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("overdue timers don't run if they were paused or cancelled before start()", async () => {
@@ -294,13 +294,13 @@ test("overdue timers don't run if they were paused or cancelled before start()",
 
 test("a queued change that fails doesn't fail start()", async () => {
   const dataDir = freshDirectory();
-  const owner = make({ dataDir });
-  await owner.schedule("t", { every: "1h" }, silent);
-  await owner.start();
+  const leader = make({ dataDir });
+  await leader.schedule("t", { every: "1h" }, noop);
+  await leader.start();
   const other = make({ dataDir });
   await other.pause("t");
-  await owner.cancel("t");
-  await owner.shutdown();
+  await leader.cancel("t");
+  await leader.shutdown();
   await other.start();
   assert.is((await other.status("t"))?.state, "cancelled");
   await other.shutdown();
@@ -310,10 +310,10 @@ test("bulk changes before start() stay in order with other changes", async () =>
   const kron = make();
   await kron.pauseAll();
   await kron.resumeAll();
-  for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, silent);
+  for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, noop);
   assert.is((await kron.changeSelection("pause", { all: true })).changedCount, 2);
   await kron.resume("b");
-  await kron.schedule("c", { every: "1h" }, silent);
+  await kron.schedule("c", { every: "1h" }, noop);
   assert.is(await codeOf(() => kron.changeSelection("trigger", { all: true })), "KRON_NOT_STARTED");
   await kron.start();
   const states = (await kron.list()).map(({ state }) => state);
@@ -324,11 +324,11 @@ test("bulk changes before start() stay in order with other changes", async () =>
 test("a queued bulk change still applies to its other timers if one of its IDs no longer exists", async () => {
   const dataDir = freshDirectory();
   const first = make({ dataDir });
-  await first.schedule("gone", { every: "1h" }, silent);
+  await first.schedule("gone", { every: "1h" }, noop);
   await first.start();
   await first.shutdown();
   const kron = make({ dataDir });
-  await kron.schedule("kept", { every: "1h" }, silent);
+  await kron.schedule("kept", { every: "1h" }, noop);
   await kron.changeSelection("pause", { ids: ["gone", "kept"] });
   await kron.changeSelection("cancel", { ids: ["gone"] });
   rmSync(dataDir, { recursive: true });
@@ -339,23 +339,23 @@ test("a queued bulk change still applies to its other timers if one of its IDs n
 
 test("a queued bulk change respects its limit when start() is retried", async () => {
   const dataDir = freshDirectory();
-  const holder = make({ dataDir });
-  for (const id of ["a", "b", "c"]) await holder.schedule(id, { every: "1h" }, silent);
-  await holder.start();
+  const leader = make({ dataDir });
+  for (const id of ["a", "b", "c"]) await leader.schedule(id, { every: "1h" }, noop);
+  await leader.start();
   const kron = make({ dataDir });
   await kron.changeSelection("cancel", { all: true }, { limit: 1 });
   // Simulate a first `start()` that applied this change and then lost a response.
-  await holder.cancel("a");
+  await leader.cancel("a");
   await kron.start({ attach: true });
   const states = await Promise.all(["b", "c"].map(async (id) => (await kron.status(id))?.state));
   assert.equal(states, ["scheduled", "scheduled"]);
-  for (const one of [kron, holder]) await one.shutdown();
+  for (const one of [kron, leader]) await one.shutdown();
 });
 
 test("a queued bulk change applies only to timers after its cursor", async () => {
   const kron = make();
   const ids = ["a", "b", "c"];
-  for (const id of ids) await kron.schedule(id, { every: "1h" }, silent);
+  for (const id of ids) await kron.schedule(id, { every: "1h" }, noop);
   const { next } = await kron.changeSelection("pause", { ids }, { limit: 1, dryRun: true });
   await kron.changeSelection("pause", { ids }, { limit: 1, cursor: next });
   await kron.start();

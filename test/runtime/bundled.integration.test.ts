@@ -32,18 +32,18 @@ for (const [form, code] of [
   ["require()", required("kron-scheduler")],
 ] as const) {
   test(`when bundled with ${form}, callbacks and checkpoints work, and a module fails with the reason`, () => {
-    const folder = scratchDirectory();
-    mkdirSync(join(folder, "node_modules"));
-    symlinkSync(repositoryPath(""), join(folder, "node_modules", "kron-scheduler"));
-    writeFileSync(join(folder, "source.js"), code);
+    const directory = scratchDirectory();
+    mkdirSync(join(directory, "node_modules"));
+    symlinkSync(repositoryPath(""), join(directory, "node_modules", "kron-scheduler"));
+    writeFileSync(join(directory, "source.js"), code);
     buildSync({
-      entryPoints: [join(folder, "source.js")],
-      outfile: join(folder, "app.cjs"),
+      entryPoints: [join(directory, "source.js")],
+      outfile: join(directory, "app.cjs"),
       logLevel: "error",
       bundle: true,
       platform: "node",
     });
-    assert.equal(endsIn(folder), [
+    assert.equal(runApp(directory), [
       "callback RUN_SUCCEEDED",
       "module RUN_DEAD Cannot run modules because Kron was bundled into this app",
     ]);
@@ -51,10 +51,10 @@ for (const [form, code] of [
 }
 
 test("the CommonJS build runs callbacks and modules, and has the same exports", async () => {
-  const folder = scratchDirectory();
-  writeFileSync(join(folder, "job.js"), "module.exports = () => {};\n");
-  writeFileSync(join(folder, "app.cjs"), required(repositoryPath("dist/lib/index.cjs")));
-  assert.equal(endsIn(folder), ["callback RUN_SUCCEEDED", "module RUN_SUCCEEDED"]);
+  const directory = scratchDirectory();
+  writeFileSync(join(directory, "job.js"), "module.exports = () => {};\n");
+  writeFileSync(join(directory, "app.cjs"), required(repositoryPath("dist/lib/index.cjs")));
+  assert.equal(runApp(directory), ["callback RUN_SUCCEEDED", "module RUN_SUCCEEDED"]);
   for (const name of ["index", "client", "testing"]) {
     const required = createRequire(import.meta.url)(repositoryPath(`dist/lib/${name}.cjs`)) as object;
     const imported = (await import(repositoryPath(`dist/lib/${name}.js`))) as object;
@@ -67,9 +67,9 @@ function required(library: string): string {
   return application.replace(/^import (.*) from .*$/m, `const $1 = require(${JSON.stringify(library)});`);
 }
 
-/** Runs the app in `folder`, and returns the outcomes that it prints, sorted. */
-function endsIn(folder: string): string[] {
-  const text = execFileSync(process.execPath, ["app.cjs"], { cwd: folder, encoding: "utf8" });
+/** Runs the app in `directory`, and returns the outcomes that it prints, sorted. */
+function runApp(directory: string): string[] {
+  const text = execFileSync(process.execPath, ["app.cjs"], { cwd: directory, encoding: "utf8" });
   const lines = text.trim().split("\n");
   return lines.map((line) => line.trim()).sort();
 }

@@ -10,5 +10,5 @@ const [dataDir, file = ""] = process.argv.slice(2);
 const kron = new Kron({ dataDir, logger: quiet });
 await kron.start();
 // The second attempt, under the next leader, exits immediately.
-const text = `[ "$KRON_ATTEMPT" = 1 ] || exit 0; trap '' TERM; echo working; sleep 300 & echo "$$ $!" > "${file}"; wait`;
-await kron.schedule("t", { after: 0, command: text, shell: true, retry: { base: 1 } });
+const script = `[ "$KRON_ATTEMPT" = 1 ] || exit 0; trap '' TERM; echo working; sleep 300 & echo "$$ $!" > "${file}"; wait`;
+await kron.schedule("t", { after: 0, command: script, shell: true, retry: { base: 1 } });

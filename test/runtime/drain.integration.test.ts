@@ -14,21 +14,21 @@ import { nextTurn } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { until } from "../support/deadline.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
+import { codeOf, freshDirectory, make, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import { heldJob } from "./held-job.ts";
+import { startHeldJob } from "./held-job.ts";
 
 const test = suite("calls during shutdown");
 
-/** Defines the task and timers that `handOver` uses. */
+/** Defines the task and timers that `enqueueFollowUps` uses. */
 async function declare(kron: Kron, ran: string[]): Promise<void> {
   kron.task("note", ({ timerId }) => ran.push(timerId));
   await kron.schedule("digest", { every: "1h" }, () => ran.push("digest"));
   await kron.schedule("reminder", { every: "1h", task: "note" });
 }
 
-async function handOver(kron: Kron): Promise<void> {
+async function enqueueFollowUps(kron: Kron): Promise<void> {
   await kron.enqueue("note", null, { id: "enqueued" });
   await kron.tenant("acme").enqueue("note", null, { id: "of-tenant" });
   await kron.schedule("scheduled", { after: 0, task: "note" });
@@ -38,8 +38,8 @@ async function handOver(kron: Kron): Promise<void> {
   await kron.cancel("reminder");
 }
 
-/** Starts the next release, and asserts that it runs everything `handOver` created. */
-async function checkHandedOver(next: Kron): Promise<void> {
+/** Starts the next release, and asserts that it runs everything `enqueueFollowUps` created. */
+async function checkFollowUpsRun(next: Kron): Promise<void> {
   const ran: string[] = [];
   next.task("note", ({ timerId }) => ran.push(timerId));
   await next.schedule("digest", { every: "1h" }, () => ran.push("digest"));
@@ -57,37 +57,37 @@ async function checkHandedOver(next: Kron): Promise<void> {
 for (const who of ["the leader", "an attached process"]) {
   test(`a job can enqueue follow-up work while ${who} shuts down, and that work runs after the restart`, async () => {
     const dataDir = freshDirectory();
-    const holder = make({ dataDir });
-    await holder.start();
-    const kron = who === "an attached process" ? make({ dataDir }) : holder;
+    const leader = make({ dataDir });
+    await leader.start();
+    const kron = who === "an attached process" ? make({ dataDir }) : leader;
     await kron.start({ attach: true });
     const ran: string[] = [];
     await declare(kron, ran);
-    const proceed = await heldJob(kron, () => handOver(kron));
-    const closed = [kron.shutdown(), holder.shutdown()];
+    const proceed = await startHeldJob(kron, () => enqueueFollowUps(kron));
+    const closed = [kron.shutdown(), leader.shutdown()];
     proceed();
     await Promise.all(closed);
     equal(ran, []);
-    await checkHandedOver(make({ dataDir }));
+    await checkFollowUpsRun(make({ dataDir }));
   });
 }
 
 test("a job can enqueue follow-up work while there is no leader and its own process is shutting down", async () => {
   const dataDir = freshDirectory();
-  const [holder, standby] = [make({ dataDir }), make({ dataDir })];
-  await holder.start();
+  const [leader, standby] = [make({ dataDir }), make({ dataDir })];
+  await leader.start();
   is(await codeOf(() => standby.start()), "KRON_DIR_LOCKED");
   await standby.start({ attach: true });
   const ran: string[] = [];
   await declare(standby, ran);
-  const proceed = await heldJob(standby, () => handOver(standby));
+  const proceed = await startHeldJob(standby, () => enqueueFollowUps(standby));
   const closed = once(standby, "warning").then(() => {
     proceed();
     return standby.shutdown();
   });
-  await Promise.all([holder.shutdown(), closed]);
+  await Promise.all([leader.shutdown(), closed]);
   equal(ran, []);
-  await checkHandedOver(make({ dataDir }));
+  await checkFollowUpsRun(make({ dataDir }));
 });
 
 test("a job runs elsewhere, even without retries, if its process shuts down while its start is being committed", async () => {
@@ -97,9 +97,9 @@ test("a job runs elsewhere, even without retries, if its process shuts down whil
     ...nodeDisk,
     syncData: (file, done) => void beforeSync().then(() => nodeDisk.syncData(file, done)),
   };
-  const [holder, leaving] = [make({ dataDir, disk, ipc: true }), make({ dataDir })];
-  await holder.start();
-  const job = await holder.enqueue("charge", null, { retry: false });
+  const [leader, leaving] = [make({ dataDir, disk, ipc: true }), make({ dataDir })];
+  await leader.start();
+  const job = await leader.enqueue("charge", null, { retry: false });
   await leaving.start({ attach: true });
   const left = new Promise<void>((resolve) => {
     beforeSync = () => leaving.shutdown().then(resolve);
@@ -107,10 +107,10 @@ test("a job runs elsewhere, even without retries, if its process shuts down whil
   leaving.task("charge", () => "in the old release");
   await left;
   // This write commits after the job's start.
-  await holder.enqueue("other");
-  holder.task("charge", ({ attempt }) => attempt);
+  await leader.enqueue("other");
+  leader.task("charge", ({ attempt }) => attempt);
   equal(await job.finished(), { outcome: "SUCCEEDED", result: 1, error: undefined });
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("an aborted job can still enqueue its remaining work", async () => {
@@ -128,35 +128,35 @@ test("an aborted job can still enqueue its remaining work", async () => {
 
 test("an attached app's unawaited calls complete before it shuts down", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir }), make({ dataDir })];
-  await holder.start();
+  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  await leader.start();
   await attached.start({ attach: true });
-  const calls = [attached.enqueue("mail"), attached.schedule("t", { every: "1h" }, silent)];
+  const calls = [attached.enqueue("mail"), attached.schedule("t", { every: "1h" }, noop)];
   await attached.shutdown();
   equal(
     (await Promise.all(calls)).map(({ action }) => action),
     ["created", "created"],
   );
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("an attached app's listener can make several calls in response to the last run of a shutdown", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir }), make({ dataDir })];
-  await holder.start();
+  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  await leader.start();
   const alert = async (timerId: string): Promise<string> => {
-    for (let asked = 0; asked < 3; asked += 1) await attached.status(timerId);
+    for (let count = 0; count < 3; count += 1) await attached.status(timerId);
     return (await attached.enqueue("alert")).action;
   };
   const alerts: Promise<string>[] = [];
   attached.on("run", ({ type, timerId }) => type === "RUN_DEAD" && alerts.push(alert(timerId).catch(String)));
   await attached.start({ attach: true });
-  const proceed = await heldJob(attached, () => Promise.reject(new Error("Declined")));
+  const proceed = await startHeldJob(attached, () => Promise.reject(new Error("Declined")));
   const closed = attached.shutdown();
   proceed();
   await closed;
   equal(await Promise.all(alerts), ["created"]);
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("a draining server accepts jobs over HTTP until its runs have finished", async () => {
@@ -165,7 +165,7 @@ test("a draining server accepts jobs over HTTP until its runs have finished", as
   const server = `http://${rig.address}`;
   const [kron, client] = [make({ dataDir: join(rig.directory, "data") }), new Client(server, { token: adminToken })];
   await kron.start({ attach: true });
-  const proceed = await heldJob(kron, () => kron.enqueue("mail", null, { id: "of-job" }));
+  const proceed = await startHeldJob(kron, () => kron.enqueue("mail", null, { id: "of-job" }));
   const stopped = rig.stop(60_000);
   is((await client.enqueue("mail", null, { id: "of-client" })).action, "created");
   is((await fetch(`${server}/readyz`)).status, 503);
@@ -177,7 +177,7 @@ test("a draining server accepts jobs over HTTP until its runs have finished", as
     ["held", "of-client", "of-job"],
   );
   await Promise.all([kron.shutdown(), client.close()]);
-  await rig.end();
+  await rig.dispose();
 });
 
 async function listen(): Promise<Server> {
@@ -189,7 +189,7 @@ async function listen(): Promise<Server> {
 /** Sends a request, and resolves once the server has received it. */
 async function openRequest(server: Server, accept = "*/*"): Promise<ServerResponse> {
   const { port } = server.address() as AddressInfo;
-  get({ host: "127.0.0.1", port, agent: false, headers: { accept } }, (answer: IncomingMessage) => answer.resume());
+  get({ host: "127.0.0.1", port, agent: false, headers: { accept } }, (response: IncomingMessage) => response.resume());
   const [, response] = await once(server, "request");
   return response as ServerResponse;
 }
@@ -211,15 +211,15 @@ test("shutdown() waits for open HTTP requests, but not for event streams or late
 
 test("finished() rejects for a job that can't start during the drain, so it doesn't delay the shutdown", async () => {
   const [kron, server] = [make(), await listen()];
-  kron.task("pdf", silent);
+  kron.task("pdf", noop);
   await kron.start();
-  const proceed = await heldJob(kron, nextTurn);
+  const proceed = await startHeldJob(kron, nextTurn);
   const response = await openRequest(server);
   const closed = kron.shutdown({ drain: "24d" });
   const job = await kron.enqueue("pdf");
-  const [held, refused] = [kron.finished("held"), codeOf(() => job.finished())];
+  const [held, rejected] = [kron.finished("held"), codeOf(() => job.finished())];
   proceed();
-  equal([(await held).outcome, await refused, kron.state], ["SUCCEEDED", "KRON_STOPPED", "draining"]);
+  equal([(await held).outcome, await rejected, kron.state], ["SUCCEEDED", "KRON_STOPPED", "draining"]);
   is((await kron.finished("held")).outcome, "SUCCEEDED");
   response.end();
   await closed;
@@ -232,7 +232,7 @@ test("shutdown() waits for an HTTPS request whose server is already closed", asy
   const kron = make();
   await Promise.all([once(server, "listening"), kron.start()]);
   const { port } = server.address() as AddressInfo;
-  https.get({ host: "127.0.0.1", port, agent: false, rejectUnauthorized: false }, (answer) => answer.resume());
+  https.get({ host: "127.0.0.1", port, agent: false, rejectUnauthorized: false }, (response) => response.resume());
   const [, response] = await once(server, "request");
   server.close();
   const closed = kron.shutdown({ drain: "24d" });

@@ -15,7 +15,7 @@ interface Evaluated {
   readonly ran: Promise<string>;
 }
 
-type Begin = (runtime: typeof Kron, dataDir: string) => Promise<Evaluated>;
+type StartApp = (runtime: typeof Kron, dataDir: string) => Promise<Evaluated>;
 
 const code = `
   import { Kron } from ${JSON.stringify(pathToFileURL(repositoryPath("dist/src/index.js")).href)};
@@ -27,17 +27,17 @@ const code = `
 `;
 
 test("a re-evaluated module replaces its own earlier instance, but not another module's", async () => {
-  const folder = scratchDirectory();
-  mkdirSync(join(folder, "data"));
-  const url = (name: string): string => pathToFileURL(join(folder, name)).href;
-  for (const name of ["app.mjs", "other.mjs"]) writeFileSync(join(folder, name), code);
+  const directory = scratchDirectory();
+  mkdirSync(join(directory, "data"));
+  const url = (name: string): string => pathToFileURL(join(directory, name)).href;
+  for (const name of ["app.mjs", "other.mjs"]) writeFileSync(join(directory, name), code);
   const old = (await import(`${url("app.mjs")}?old`)) as Evaluated;
   assert.is(await old.ran, "?old");
   const fresh = (await import(`${url("app.mjs")}?new`)) as Evaluated;
   assert.is(await fresh.ran, "?new");
   assert.is(old.kron.state, "stopped");
-  const refusal = await import(url("other.mjs")).catch((error: unknown) => error);
-  assert.is((refusal as { readonly code?: string }).code, "KRON_DIR_LOCKED");
+  const lockError = await import(url("other.mjs")).catch((error: unknown) => error);
+  assert.is((lockError as { readonly code?: string }).code, "KRON_DIR_LOCKED");
   assert.is(fresh.kron.state, "running");
   await fresh.kron.shutdown();
 });
@@ -51,12 +51,14 @@ test("eval'd code replaces the instance from the file that its sourceURL names",
     return { kron, ran };
   })`;
   writeFileSync(file, `module.exports = ${code("old")};`);
-  const begin = createRequire(import.meta.url)(file) as Begin;
+  const startApp = createRequire(import.meta.url)(file) as StartApp;
   // biome-ignore lint/security/noGlobalEval: Turbopack reloads modules this way.
-  const beginAgain = globalThis.eval(`${code("new")}\n//# sourceURL=${pathToFileURL(file).href}?id=module`) as Begin;
+  const startAppAgain = globalThis.eval(
+    `${code("new")}\n//# sourceURL=${pathToFileURL(file).href}?id=module`,
+  ) as StartApp;
   const dataDir = join(file, "..", "data");
-  const old = await begin(Kron, dataDir);
-  const fresh = await beginAgain(Kron, dataDir);
+  const old = await startApp(Kron, dataDir);
+  const fresh = await startAppAgain(Kron, dataDir);
   assert.is(await fresh.ran, "new");
   assert.is(old.kron.state, "stopped");
   await fresh.kron.shutdown();

@@ -11,26 +11,26 @@ import { freshDirectory, make, nextRun, removeDirectories } from "../support/run
 import { suite } from "../support/suite.ts";
 
 const test = suite("child processes of a killed leader");
-const ownerPath = fileURLToPath(new URL("./command-owner.js", import.meta.url));
+const leaderPath = fileURLToPath(new URL("./command-owner.js", import.meta.url));
 
 test.after(removeDirectories);
 
 /** Returns the combined output of the timer's runs. */
 function logOf(dataDir: string): string {
-  const folder = join(dataDir, "logs", "runs", "t");
-  if (!existsSync(folder)) return "";
-  return readdirSync(folder)
-    .map((name) => readFileSync(join(folder, name), "utf8"))
+  const directory = join(dataDir, "logs", "runs", "t");
+  if (!existsSync(directory)) return "";
+  return readdirSync(directory)
+    .map((name) => readFileSync(join(directory, name), "utf8"))
     .join("");
 }
 
 test("killing the leader kills its commands, and the interrupted runs are retried", async () => {
   const dataDir = freshDirectory();
   const file = join(dataDir, "..", "pids");
-  const owner = spawn(process.execPath, [ownerPath, dataDir, file], { stdio: ["ignore", "inherit", "inherit"] });
-  const closed = new Promise((resolve) => owner.once("close", resolve));
+  const leader = spawn(process.execPath, [leaderPath, dataDir, file], { stdio: ["ignore", "inherit", "inherit"] });
+  const closed = new Promise((resolve) => leader.once("close", resolve));
   let pids: number[] = [];
-  const areThere = (): boolean => {
+  const hasPids = (): boolean => {
     try {
       pids = readFileSync(file, "utf8").trim().split(" ").map(Number);
     } catch {
@@ -38,18 +38,18 @@ test("killing the leader kills its commands, and the interrupted runs are retrie
     }
     return pids.length === 2;
   };
-  await until(areThere, "the command is running");
+  await until(hasPids, "the command is running");
   // Output that's still in the pipe is lost when the leader is killed.
   await until(() => logOf(dataDir).includes("working"), "the output is in the log");
   assert.equal(pids.map(isAlive), [true, true]);
-  owner.kill("SIGKILL");
+  leader.kill("SIGKILL");
   await closed;
   await until(() => !pids.some(isAlive), "the command and its child have exited");
 
   const kron = make({ dataDir });
-  const ended = nextRun(kron, "RUN_SUCCEEDED");
+  const succeeded = nextRun(kron, "RUN_SUCCEEDED");
   await kron.start();
-  await ended;
+  await succeeded;
   const [entry] = await kron.history("t");
   await kron.shutdown();
   assert.equal([entry?.attempts, entry?.failures.map(({ outcome }) => outcome)], [2, ["LOST"]]);
@@ -70,19 +70,19 @@ test("killing the leader kills its module hosts, even if a module never returns"
      };`,
   );
   const ownerPath = fileURLToPath(new URL("./module-owner.js", import.meta.url));
-  const owner = spawn(process.execPath, [ownerPath, dataDir, baseDir], { stdio: ["ignore", "inherit", "inherit"] });
-  const closed = new Promise((resolve) => owner.once("close", resolve));
+  const leader = spawn(process.execPath, [ownerPath, dataDir, baseDir], { stdio: ["ignore", "inherit", "inherit"] });
+  const closed = new Promise((resolve) => leader.once("close", resolve));
   const pidOf = (): number => (existsSync(join(baseDir, "pid")) ? Number(readFileSync(join(baseDir, "pid"))) : 0);
   await until(() => pidOf() > 0, "the module is running");
-  assert.ok(isAlive(pidOf()) && pidOf() !== owner.pid);
-  owner.kill("SIGKILL");
+  assert.ok(isAlive(pidOf()) && pidOf() !== leader.pid);
+  leader.kill("SIGKILL");
   await closed;
   await until(() => !isAlive(pidOf()), "the host has exited");
 
   const kron = make({ dataDir, baseDir });
-  const ended = nextRun(kron, "RUN_SUCCEEDED");
+  const succeeded = nextRun(kron, "RUN_SUCCEEDED");
   await kron.start();
-  await ended;
+  await succeeded;
   const [entry] = await kron.history("t");
   await kron.shutdown();
   assert.equal([entry?.result, entry?.failures.map(({ outcome }) => outcome)], ["second", ["LOST"]]);

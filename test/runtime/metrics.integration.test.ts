@@ -1,15 +1,15 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, match, not } from "uvu/assert";
-import { watch } from "../../src/kron.ts";
+import { dashboardContextOf } from "../../src/kron.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
-import { ask } from "../server/http/http-rig.ts";
+import { send } from "../server/http/http-rig.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import { openIdleSockets } from "../support/idle-sockets.ts";
-import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
+import { codeOf, freshDirectory, make, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("runtime metrics");
@@ -20,7 +20,7 @@ function fail(): never {
 }
 
 /** Returns the value of a series, or undefined if it's absent. */
-function numberOf(text: string, series: string): number | undefined {
+function seriesValue(text: string, series: string): number | undefined {
   const line = text.split("\n").find((one) => one.startsWith(`${series} `));
   return line === undefined ? undefined : Number(line.slice(series.length));
 }
@@ -31,7 +31,7 @@ test("the last success time of a timer or task survives failures and a restart",
   const earlyOnly = () => clock.nowMs() < startMs + 7_200_000 || fail();
   const secondsOf = (text: string) =>
     ['timer_last_success_timestamp_seconds{timer="own"}', 'task_last_success_timestamp_seconds{task="mail"}'].map(
-      (series) => (numberOf(text, `kron_${series}`) ?? 0) - startMs / 1_000,
+      (series) => (seriesValue(text, `kron_${series}`) ?? 0) - startMs / 1_000,
     );
   for (const hours of ["3h", "1h"]) {
     await using kron = make({ dataDir, clock });
@@ -49,7 +49,7 @@ test("counts each task's outcomes since the first scrape, and reports waiting jo
   await using kron = make({ clock });
   kron.task("mail", { retry: false }, ({ payload }) => payload === "fine" || fail());
   await kron.start();
-  is(numberOf(await kron.metrics(), 'kron_task_ended_total{task="mail",outcome="dead"}'), 0);
+  is(seriesValue(await kron.metrics(), 'kron_task_ended_total{task="mail",outcome="dead"}'), 0);
   await kron.enqueue([...["fine", "fine", "bad"].map((payload) => ({ task: "mail", payload })), { task: "missing" }]);
   await clock.advance("90s");
   const text = await kron.metrics();
@@ -61,7 +61,7 @@ test("counts each task's outcomes since the first scrape, and reports waiting jo
     'kron_events_total{type="RUN_SUCCEEDED"}',
   ];
   equal(
-    series.map((one) => numberOf(text, one)),
+    series.map((one) => seriesValue(text, one)),
     [2, 1, 1, 90, 2],
   );
   not.match(text, /timer="|^process_/m);
@@ -90,7 +90,7 @@ test("a failing timer stays failing through missed occurrences, and a dead job i
     'kron_task_last_dead_timestamp_seconds{task="mail"}',
   ];
   equal(
-    series.map((one) => numberOf(text, one)),
+    series.map((one) => seriesValue(text, one)),
     [1, 0, startMs / 1_000],
   );
 });
@@ -106,9 +106,9 @@ test("a broken channel is reported until a delivery succeeds, even after its not
   const healthAfter = async (id: string) => {
     await kron.schedule(id, { after: 0, retry: false }, fail);
     await clock.advance("1h");
-    const { needs } = await watch(kron).ask("overview", {});
-    const failingSeconds = numberOf(await kron.metrics(), 'kron_notification_failing_seconds{rule="1"}');
-    return [failingSeconds, needs.filter(({ kind }) => kind === "notification").length];
+    const { issues } = await dashboardContextOf(kron).execute("overview", {});
+    const failingSeconds = seriesValue(await kron.metrics(), 'kron_notification_failing_seconds{rule="1"}');
+    return [failingSeconds, issues.filter(({ kind }) => kind === "notification").length];
   };
   equal(await healthAfter("a"), [3_590, 1]);
   isBroken = false;
@@ -118,9 +118,9 @@ test("a broken channel is reported until a delivery succeeds, even after its not
 test("exports at most maxTimers timers, preferring tagged ones and then failing ones", async () => {
   await using kron = make();
   await kron.start();
-  for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, silent);
+  for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, noop);
   await kron.schedule("failing", { every: "1h", retry: false }, fail);
-  await kron.schedule("tagged", { every: "1h", tags: ["metrics"] }, silent);
+  await kron.schedule("tagged", { every: "1h", tags: ["metrics"] }, noop);
   await (await kron.trigger("failing")).finished();
   for (const [maxTimers, expected] of [
     [0, []],
@@ -132,7 +132,7 @@ test("exports at most maxTimers timers, preferring tagged ones and then failing 
       [...text.matchAll(/^kron_timer_failing\{timer="(\w+)"/gm)].map(([, id]) => id),
       expected,
     );
-    equal([numberOf(text, "kron_timers_omitted"), numberOf(text, "kron_timers_failing")], [4 - maxTimers, 1]);
+    equal([seriesValue(text, "kron_timers_omitted"), seriesValue(text, "kron_timers_failing")], [4 - maxTimers, 1]);
   }
   is(await codeOf(() => kron.metrics({ maxTimers: -1 })), "KRON_OPTION_INVALID");
 });
@@ -150,7 +150,7 @@ test("one tenant can't crowd out the series of the others", async () => {
     [...text.matchAll(/^kron_timer_failing\{timer="(\w+)"/gm)].map(([, id]) => id),
     ["e", "a", "d"],
   );
-  for (const task of ["mail", "report"]) is(numberOf(text, `kron_task_runs{task="${task}",state="waiting"}`), 0);
+  for (const task of ["mail", "report"]) is(seriesValue(text, `kron_task_runs{task="${task}",state="waiting"}`), 0);
 });
 
 test("the metrics port rejects host names that a website could rebind, and isn't blocked by idle connections", async () => {
@@ -158,7 +158,7 @@ test("the metrics port rejects host names that a website could rebind, and isn't
   await using kron = make({ metrics: `127.0.0.1:${port}` });
   await kron.start();
   using idle = await openIdleSockets({ host: "127.0.0.1", port }, 100);
-  const statusFor = async (host: string) => (await ask(port, "GET", "/metrics", { headers: { host } })).status;
+  const statusFor = async (host: string) => (await send(port, "GET", "/metrics", { headers: { host } })).status;
   for (const host of ["localhost", "10.0.0.1:9464", "app:9464", "host.docker.internal"])
     is(await statusFor(host), 200, host);
   for (const host of ["evil.example:9464", "app.local.evil.example"]) is(await statusFor(host), 421, host);
@@ -168,14 +168,14 @@ test("the metrics port rejects host names that a website could rebind, and isn't
 test("an attached app serves the leader's metrics, and nothing else, until it shuts down", async () => {
   const dataDir = freshDirectory();
   const metrics = `127.0.0.1:${await freePort()}`;
-  await using owner = make({ dataDir });
-  await owner.schedule("t", { every: "1h" }, silent);
-  await owner.start();
+  await using leader = make({ dataDir });
+  await leader.schedule("t", { every: "1h" }, noop);
+  await leader.start();
   const attached = make({ dataDir, metrics });
   await attached.start({ attach: true });
   const text = await (await fetch(`http://${metrics}/metrics`)).text();
   equal(
-    ["kron_ready", "kron_leader", 'kron_timer_failing{timer="t"}'].map((one) => numberOf(text, one)),
+    ["kron_ready", "kron_leader", 'kron_timer_failing{timer="t"}'].map((one) => seriesValue(text, one)),
     [1, 0, 0],
   );
   match(text, /^process_cpu_seconds_total /m);
@@ -189,20 +189,23 @@ test("an attached app serves the leader's metrics, and nothing else, until it sh
   is(await codeOf(async () => make({ metrics: 9464 as never })), "KRON_OPTION_INVALID");
 });
 
-for (const words of [
+for (const args of [
   ["runtime", "start"],
   ["supervise", "app.mjs"],
 ]) {
-  test(`kron ${words[0]} serves metrics on the --metrics address`, async () => {
+  test(`kron ${args[0]} serves metrics on the --metrics address`, async () => {
     const cwd = scratchDirectory();
     writeFileSync(join(cwd, "app.mjs"), "setInterval(() => undefined, 1000);");
-    const program = new KronProcess([...words, "--data-dir", freshDirectory(), "--metrics", "127.0.0.1:0"], { cwd });
-    await program.said(/ready/);
+    const program = new KronProcess([...args, "--data-dir", freshDirectory(), "--metrics", "127.0.0.1:0"], { cwd });
+    await program.waitForStderr(/ready/);
     const [url = ""] = /http:\/\/[\d.:]+\/metrics/.exec(program.stderr) ?? [];
     const text = await (await fetch(url)).text();
-    equal([numberOf(text, "kron_ready"), numberOf(text, "kron_leader"), numberOf(text, "kron_timers")], [1, 1, 0]);
+    equal(
+      [seriesValue(text, "kron_ready"), seriesValue(text, "kron_leader"), seriesValue(text, "kron_timers")],
+      [1, 1, 0],
+    );
     program.child.kill("SIGTERM");
-    is((await program.ended()).exitCode, 0);
+    is((await program.exited()).exitCode, 0);
   });
 }
 

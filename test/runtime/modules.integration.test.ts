@@ -95,7 +95,7 @@ for (const isolate of ["thread", "process"] as const) {
       const gate = join(baseDir, `gate-${isolate}`);
       const options = { after: 0, module: "gate.mjs", isolate, retry: false } as const;
       const isHeld = new Promise((resolve) => kron.on("log", resolve));
-      const ended = new Promise<void>((resolve) => {
+      const allFinished = new Promise<void>((resolve) => {
         let left = 8;
         kron.on("run", ({ type }) => {
           if (type === "RUN_SUCCEEDED" || type === "RUN_DEAD") left -= 1;
@@ -108,11 +108,11 @@ for (const isolate of ["thread", "process"] as const) {
       const ids = Array.from({ length: 7 }, (_, n) => `waits-${n}`);
       // The timeout is long enough for a no-op attempt on a busy machine.
       for (const id of ids) await kron.schedule(id, { ...options, timeout: 2_000, grace: 0 });
-      const orderedMs = clock.monotonicMs();
-      await until(() => clock.monotonicMs() > orderedMs + 2_500, "the timeouts would have expired");
+      const scheduledMs = clock.monotonicMs();
+      await until(() => clock.monotonicMs() > scheduledMs + 2_500, "the timeouts would have expired");
       assert.is((await kron.history(ids[0] ?? "")).length, 0, "the job is still waiting");
       writeFileSync(gate, "");
-      await ended;
+      await allFinished;
       for (const id of ids) assert.is((await kron.history(id))[0]?.outcome, "SUCCEEDED", id);
     });
   });

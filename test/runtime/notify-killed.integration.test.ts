@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { Stores } from "../postgres/stores.ts";
 import { until } from "../support/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
@@ -18,20 +18,20 @@ const stores = new Stores(test);
 const fails = { command: [process.execPath, "-e", "process.exit(3)"], after: 0, retry: false } as const;
 
 /** Starts a process that batches notifications for an hour, so it never sends one. */
-async function start(words: readonly string[], hook: HookServer, cwd: string): Promise<KronProcess> {
+async function start(args: readonly string[], hook: HookServer, cwd: string): Promise<KronProcess> {
   writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, gather: "1h" }] }));
-  const first = new KronProcess(words, { cwd });
+  const first = new KronProcess(args, { cwd });
   await until(() => /ready|listening/.test(first.stdout + first.stderr), "the process is ready");
   return first;
 }
 
 async function kill(first: KronProcess): Promise<void> {
   first.child.kill("SIGKILL");
-  await first.ended();
+  await first.exited();
 }
 
 /** Asserts that exactly one notification is pending, then sends it and checks that no others arrived. */
-async function sendOnlyOne(kron: Kron, hook: HookServer): Promise<void> {
+async function checkSingleNotification(kron: Kron, hook: HookServer): Promise<void> {
   const [job, ...others] = await kron.list({ prefix: "kron:notify:" });
   assert.equal([job?.state, others], ["scheduled", []]);
   assert.is((await (await kron.trigger(job?.id ?? "")).finished()).outcome, "SUCCEEDED");
@@ -42,29 +42,29 @@ async function sendOnlyOne(kron: Kron, hook: HookServer): Promise<void> {
   await kron.shutdown();
 }
 
-for (const words of [
+for (const args of [
   ["runtime", "start"],
   ["server", "start", "--http", "127.0.0.1:0"],
   ["supervise", "app.mjs"],
 ]) {
-  test(`a notification survives kill -9 of kron ${words[0]}`, async () => {
+  test(`a notification survives kill -9 of kron ${args[0]}`, async () => {
     const hook = await HookServer.start();
     const cwd = scratchDirectory();
     const dataDir = join(cwd, ".kron");
     writeFileSync(join(cwd, "app.mjs"), "setInterval(() => undefined, 1000)");
-    const first = await start(words, hook, cwd);
+    const first = await start(args, hook, cwd);
     const client = make({ dataDir });
     await client.start({ attach: true });
     await client.schedule("t", fails);
     await client.finished("t");
     await client.shutdown();
     await kill(first);
-    const second = await start(words, hook, cwd);
+    const second = await start(args, hook, cwd);
     const next = make({ dataDir });
     await next.start({ attach: true });
-    await sendOnlyOne(next, hook);
+    await checkSingleNotification(next, hook);
     await kill(second);
-    assert.is((await kronBeside(["doctor", "--data-dir", dataDir])).exitCode, 0);
+    assert.is((await kronAsync(["doctor", "--data-dir", dataDir])).exitCode, 0);
   });
 }
 
@@ -75,14 +75,14 @@ if (postgresMissing === undefined) {
     const cwd = scratchDirectory();
     writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, gather: 0 }] }));
     const first = new KronProcess(["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`], { cwd });
-    await first.said(/ready/);
+    await first.waitForStderr(/ready/);
     await next.start();
-    hook.answer = () => undefined;
+    hook.respond = () => undefined;
     await next.schedule("t", fails);
-    await hook.called(1);
-    hook.answer = (response) => void response.end();
+    await hook.waitForCalls(1);
+    hook.respond = (response) => void response.end();
     await kill(first);
-    await hook.called(2);
+    await hook.waitForCalls(2);
     const jobs = await until(
       () => next.list({ prefix: "kron:notify:" }).catch(() => undefined),
       "the new leader responds",

@@ -5,16 +5,16 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import type { DeadJob, Kron, Notification } from "../../src/index.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { kronBeside } from "../bin/kron-process.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
-import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
+import { codeOf, freshDirectory, make, noop } from "../support/runtimes.ts";
 import { NonRetriableError } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("notification delivery");
 
-function refuse(): never {
+function failCharge(): never {
   throw new Error("The card was refused");
 }
 
@@ -26,10 +26,10 @@ test("two replicas report a dead job once, using the attached replica's rules", 
   const hook = await HookServer.start();
   const dataDir = freshDirectory();
   const replicas = [make({ dataDir }), make({ dataDir, notify: [{ http: hook.url, gather: 0 }] })] as const;
-  const told: DeadJob[] = [];
+  const deadJobs: DeadJob[] = [];
   for (const [at, kron] of replicas.entries()) {
-    kron.task("charge", { maxAttempts: 1, onDead: "tell" }, refuse);
-    kron.task<DeadJob>("tell", ({ payload }) => void told.push(payload));
+    kron.task("charge", { maxAttempts: 1, onDead: "tell" }, failCharge);
+    kron.task<DeadJob>("tell", ({ payload }) => void deadJobs.push(payload));
     await kron.start({ attach: at === 1 });
   }
   await (await replicas[0].enqueue("charge", { order: 42 }, { id: "charge:42" })).finished();
@@ -37,7 +37,7 @@ test("two replicas report a dead job once, using the attached replica's rules", 
   for (const { id } of jobs) await replicas[1].finished(id);
   assert.equal([jobs.length, hook.notifications.map(({ event }) => event)], [2, ["dead"]]);
   assert.equal(
-    told.map(({ payload, error }) => [payload, error.message]),
+    deadJobs.map(({ payload, error }) => [payload, error.message]),
     [[{ order: 42 }, "The card was refused"]],
   );
   for (const kron of replicas.toReversed()) await kron.shutdown();
@@ -48,7 +48,7 @@ test("a rule whose variable isn't set causes a warning at every start", async ()
   const variables: unknown[] = [];
   const warn = (fields: { variable?: string }): void => void (fields.variable && variables.push(fields.variable));
   for (let n = 0; n < 2; n++) {
-    const logger = { debug: silent, info: silent, error: silent, warn };
+    const logger = { debug: noop, info: noop, error: noop, warn };
     const kron = make({ dataDir, logger, notify: [{ http: ["$", "{env:UNSET_HOOK}"].join("") }] });
     await kron.start();
     await kron.shutdown();
@@ -60,17 +60,17 @@ test("notification rules and failing state survive a snapshot", async () => {
   const hook = await HookServer.start();
   const dataDir = freshDirectory();
   const first = make({ dataDir, notify: [{ http: hook.url, gather: 0 }] });
-  await first.schedule("t", { every: "1h", retry: false }, refuse);
+  await first.schedule("t", { every: "1h", retry: false }, failCharge);
   await first.start();
   await (await first.trigger("t")).finished();
-  await hook.called(1);
+  await hook.waitForCalls(1);
   await first.checkpoint();
   await first.shutdown();
   const second = make({ dataDir });
-  await second.schedule("t", { every: "1h", retry: false }, silent);
+  await second.schedule("t", { every: "1h", retry: false }, noop);
   await second.start();
   await second.trigger("t");
-  await hook.called(2);
+  await hook.waitForCalls(2);
   await second.shutdown();
   assert.equal(
     hook.notifications.map(({ event }) => event),
@@ -80,7 +80,7 @@ test("notification rules and failing state survive a snapshot", async () => {
 
 test("a failing webhook's URL never appears in a view, log or error", async () => {
   const hook = await HookServer.start();
-  hook.answer = (response) => void response.writeHead(500).end(hook.url);
+  hook.respond = (response) => void response.writeHead(500).end(hook.url);
   const seen: unknown[] = [];
   const log = (...line: unknown[]): void => void seen.push(line);
   const dataDir = freshDirectory();
@@ -92,7 +92,7 @@ test("a failing webhook's URL never appears in a view, log or error", async () =
     ],
     logger: { debug: log, info: log, warn: log, error: log },
   });
-  await kron.schedule("t", { after: 0, retry: false, heartbeat: hook.url }, refuse);
+  await kron.schedule("t", { after: 0, retry: false, heartbeat: hook.url }, failCharge);
   await kron.start();
   const { id } = await until(
     async () => (await notificationsOf(kron)).find(({ state }) => state === "retrying"),
@@ -101,9 +101,9 @@ test("a failing webhook's URL never appears in a view, log or error", async () =
   assert.is(await codeOf(() => kron.update(id, { timeout: "1m" })), "KRON_TIMER_STATE");
   seen.push(await kron.list(), await kron.runs(), await kron.history("t"));
   for (const command of [["journal", "dump"], ["export"], ["timer", "status", "t"], ["notify", "test"]]) {
-    seen.push(await kronBeside([...command, "--data-dir", dataDir]));
+    seen.push(await kronAsync([...command, "--data-dir", dataDir]));
   }
-  hook.answer = (response) => void response.end();
+  hook.respond = (response) => void response.end();
   await kron.shutdown();
   const all = JSON.stringify(seen);
   for (const part of [
@@ -123,7 +123,7 @@ test("a dead notification keeps its text when it's retried", async () => {
   kron.task<Notification>("page", ({ payload }) => {
     if (texts.push(payload.text) === 1) throw new NonRetriableError("The pager is away");
   });
-  await kron.schedule("t", { after: 0, retry: false }, refuse);
+  await kron.schedule("t", { after: 0, retry: false }, failCharge);
   await kron.start();
   await kron.finished("t");
   const [{ id } = assert.unreachable() as never] = await notificationsOf(kron);
@@ -143,7 +143,7 @@ test("kron notify test uses the config file's rules when Kron isn't running", as
   const keep = [process.execPath, "-e", "process.stdin.pipe(fs.createWriteStream('got.json'))"];
   const notify = [{ http: hook.url, format: "discord", name: "shop" }, { command: keep }, { task: "page" }];
   writeFileSync(config, JSON.stringify({ dataDir: ".kron", notify }));
-  const { exitCode, stdout } = await kronBeside(["notify", "test", "--config", config]);
+  const { exitCode, stdout } = await kronAsync(["notify", "test", "--config", config]);
   assert.equal(
     [exitCode, stdout.split("\n")],
     [

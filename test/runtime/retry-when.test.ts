@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import type { KronError } from "../../src/index.ts";
-import { codeOf, freshDirectory, make, nextRun, removeDirectories, silent } from "../support/runtimes.ts";
+import { codeOf, freshDirectory, make, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("retry.when");
@@ -42,14 +42,14 @@ test("retry.when can give up, set the delay, or follow the policy, for callbacks
   const fail = ({ attempt }: { readonly attempt: number }): never => {
     throw new HttpError(statuses[attempt - 1] ?? 0);
   };
-  for (const [place, one] of [kron, attached].entries()) {
-    one.task(`call${place}`, { retry }, fail);
-    const { outcome, error } = await (await one.enqueue(`call${place}`)).finished();
+  for (const [index, instance] of [kron, attached].entries()) {
+    instance.task(`call${index}`, { retry }, fail);
+    const { outcome, error } = await (await instance.enqueue(`call${index}`)).finished();
     assert.equal([outcome, error?.name, error?.message], ["DEAD", "HttpError", "Status 404"]);
     assert.equal(error?.details, { noRetry: true, status: 404 });
-    await one.schedule(`timer${place}`, { after: 0, retry }, fail);
-    assert.is((await one.finished(`timer${place}`)).outcome, "DEAD");
-    const [entry] = await one.history(`timer${place}`);
+    await instance.schedule(`timer${index}`, { after: 0, retry }, fail);
+    assert.is((await instance.finished(`timer${index}`)).outcome, "DEAD");
+    const [entry] = await instance.history(`timer${index}`);
     assert.equal(
       entry?.failures.map(({ error: { details } }) => details?.retryAfterMs),
       [undefined, 5, undefined],
@@ -72,9 +72,9 @@ test("retry.when can give up, set the delay, or follow the policy, for callbacks
 test("retry.when is called for a timeout but not for a cancellation", async () => {
   const kron = make();
   await kron.start();
-  const asked: unknown[] = [];
+  const errorsSeen: unknown[] = [];
   const when = (error: unknown): boolean => {
-    asked.push((error as KronError).code ?? error);
+    errorsSeen.push((error as KronError).code ?? error);
     return true;
   };
   const untilAborted = ({ signal }: { readonly signal: AbortSignal }): Promise<never> =>
@@ -85,9 +85,9 @@ test("retry.when is called for a timeout but not for a cancellation", async () =
   await started;
   await kron.cancel("stopped", { abort: true });
   assert.is((await stopped).outcome, "CANCELLED");
-  assert.equal(asked, []);
+  assert.equal(errorsSeen, []);
   await kron.schedule("slow", { after: 0, timeout: 5, retry: { maxAttempts: 1, when } }, untilAborted);
-  assert.equal([(await kron.finished("slow")).error?.code, asked], ["KRON_RUN_TIMEOUT", ["KRON_RUN_TIMEOUT"]]);
+  assert.equal([(await kron.finished("slow")).error?.code, errorsSeen], ["KRON_RUN_TIMEOUT", ["KRON_RUN_TIMEOUT"]]);
   await kron.shutdown();
 });
 
@@ -121,7 +121,7 @@ test("rejects retry.when unless it's a function passed along with a handler", as
   const options = { after: 0, task: "mail", retry } as const;
   assert.is(await codeOf(() => kron.schedule("mail", options)), "KRON_OPTION_INVALID");
   assert.is(await codeOf(() => kron.enqueue("mail", 1, { retry })), "KRON_OPTION_INVALID");
-  assert.throws(() => kron.task("mail", { retry: { when: 5 as never } }, silent), /retry.when to be a function/);
+  assert.throws(() => kron.task("mail", { retry: { when: 5 as never } }, noop), /retry.when to be a function/);
   await kron.shutdown();
 });
 

@@ -11,7 +11,7 @@ import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { isKronError, type KronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { keptLog } from "../ipc/ipc-rig.ts";
+import { createRecordingLogger } from "../ipc/ipc-rig.ts";
 import { codeOf, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -27,8 +27,8 @@ test.after(async () => {
   removeDirectories();
 });
 
-async function started(options: KronOptions = {}, dataDir = freshDirectory()) {
-  const log = keptLog();
+async function startKron(options: KronOptions = {}, dataDir = freshDirectory()) {
+  const log = createRecordingLogger();
   const kron = new Kron({ dataDir, logger: log, ...options });
   open.add(kron);
   await kron.start();
@@ -40,7 +40,7 @@ function connect(dataDir: string): Promise<IpcClient> {
 }
 
 test("responds on its socket once started", async () => {
-  const { kron, dataDir } = await started();
+  const { kron, dataDir } = await startKron();
   const client = await connect(dataDir);
   const status = (await client.call("runtime.status")) as RuntimeStatus;
   equal(
@@ -61,7 +61,7 @@ test("the methods advertised before lazy loading match the loaded ones", () => {
 });
 
 test("timers scheduled over the socket are visible to the app", async () => {
-  const { kron, dataDir } = await started();
+  const { kron, dataDir } = await startKron();
   const client = await connect(dataDir);
   await client.call("timer.schedule", { id: "c", options: { every: "1h", command: ["true"] } });
   is((await kron.status("c"))?.state, "scheduled");
@@ -71,9 +71,9 @@ test("timers scheduled over the socket are visible to the app", async () => {
 });
 
 test("task.list shows the connected processes that handle each task", async () => {
-  const { kron, dataDir } = await started();
+  const { kron, dataDir } = await startKron();
   kron.task("mail", () => undefined);
-  const attached = new Kron({ dataDir, logger: keptLog() });
+  const attached = new Kron({ dataDir, logger: createRecordingLogger() });
   attached.task("mail", () => undefined);
   attached.task("print", () => undefined);
   await attached.start({ attach: true });
@@ -92,7 +92,7 @@ test("task.list shows the connected processes that handle each task", async () =
 
 test("doesn't listen with ipc: false or a custom disk", async () => {
   for (const options of [{ ipc: false }, { disk: { ...nodeDisk } }]) {
-    const { dataDir } = await started(options);
+    const { dataDir } = await startKron(options);
     equal([existsSync(join(dataDir, "kron.sock")), existsSync(join(dataDir, "kron.token"))], [false, false]);
   }
 });
@@ -102,7 +102,7 @@ test("warns but still starts if the socket can't be created", async () => {
   mkdirSync(dataDir, { mode: 0o700 });
   writeFileSync(join(dataDir, "kron.token"), "too short", { mode: 0o600 });
   const warnings: KronError[] = [];
-  const log = keptLog();
+  const log = createRecordingLogger();
   const kron = new Kron({ dataDir, logger: log });
   open.add(kron);
   kron.on("warning", (error) => warnings.push(error));
@@ -126,7 +126,7 @@ test("removes the socket if start() fails after listening", async () => {
       return nodeDisk.write(file, from, position);
     },
   };
-  const kron = new Kron({ dataDir, logger: keptLog(), disk, ipc: true });
+  const kron = new Kron({ dataDir, logger: createRecordingLogger(), disk, ipc: true });
   open.add(kron);
   await kron.schedule("not-to-be-written", { every: "1h" }, () => undefined);
   is(await codeOf(() => kron.start()), "KRON_DISK_FULL");
@@ -138,7 +138,7 @@ test("removes the socket if start() fails after listening", async () => {
 
 test("client deadlines use real time even under a virtual clock", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
-  const { dataDir, kron } = await started({ clock });
+  const { dataDir, kron } = await startKron({ clock });
   let finish: () => void = () => undefined;
   await kron.schedule("endless", { every: "1h" }, () => {
     return new Promise<void>((resolve) => {
@@ -158,7 +158,7 @@ test("client deadlines use real time even under a virtual clock", async () => {
 });
 
 test("a client can request a graceful shutdown, which notifies the app and waits for runs", async () => {
-  const { kron, dataDir } = await started();
+  const { kron, dataDir } = await startKron();
   let finish: () => void = () => undefined;
   let isFinished = false;
   await kron.schedule("slow", { every: "1h" }, async () => {
@@ -168,14 +168,14 @@ test("a client can request a graceful shutdown, which notifies the app and waits
     isFinished = true;
   });
   await kron.trigger("slow");
-  const told = new Promise<number>((resolve) => kron.on("shutdown", ({ drainMs }) => resolve(drainMs)));
+  const shutdownEvent = new Promise<number>((resolve) => kron.on("shutdown", ({ drainMs }) => resolve(drainMs)));
   const client = await connect(dataDir);
   const closed = new Promise<KronError | undefined>((resolve) => client.onClose(resolve));
-  const answer = client.call("runtime.shutdown", { drainMs: 60_000 });
-  is(await told, 60_000);
+  const response = client.call("runtime.shutdown", { drainMs: 60_000 });
+  is(await shutdownEvent, 60_000);
   is(((await client.call("runtime.status")) as RuntimeStatus).state, "draining");
   finish();
-  equal(await answer, { pid: process.pid, running: 1, cutRuns: [] });
+  equal(await response, { pid: process.pid, running: 1, cutRuns: [] });
   is((await closed)?.code, "KRON_STOPPED");
   await kron.shutdown();
   equal([kron.state, isFinished], ["stopped", true]);

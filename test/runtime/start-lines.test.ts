@@ -12,17 +12,17 @@ test.after(removeDirectories);
 
 type Line = Record<string, unknown>;
 
-function listening(dataDir: string, options: Parameters<typeof make>[0] = {}) {
+function createWithLog(dataDir: string, options: Parameters<typeof make>[0] = {}) {
   const lines: Line[] = [];
   const at = (level: string) => (fields: object, message: string) => void lines.push({ level, message, ...fields });
   const logger = { debug: at("debug"), info: at("info"), warn: at("warn"), error: at("error") };
-  const all = (pattern: RegExp): Line[] => lines.filter(({ message }) => pattern.test(String(message)));
-  return { kron: make({ dataDir, ipc: false, snapshot: "file", logger, ...options }), lines, all };
+  const matching = (pattern: RegExp): Line[] => lines.filter(({ message }) => pattern.test(String(message)));
+  return { kron: make({ dataDir, ipc: false, snapshot: "file", logger, ...options }), lines, all: matching };
 }
 
 test("logs the replayed entries and interrupted runs after a crash, and the remaining work at shutdown", async () => {
   const [dataDir, crashed] = [freshDirectory(), freshDirectory()];
-  const first = listening(dataDir);
+  const first = createWithLog(dataDir);
   await first.kron.start();
   await first.kron.schedule("idle", { every: "1h" }, () => undefined);
   await first.kron.checkpoint();
@@ -39,7 +39,7 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
   const snapshotIndex = checkpoint.snapshotIndex;
   assert.ok(Number(snapshotIndex) > 0);
 
-  const second = listening(crashed);
+  const second = createWithLog(crashed);
   await second.kron.start();
   await second.kron.shutdown();
   const [start, stop, ...more] = second.lines.filter(({ level }) => level === "info");
@@ -65,7 +65,7 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
     [["debug", "busy", runId, true]],
   );
 
-  const third = listening(crashed);
+  const third = createWithLog(crashed);
   await third.kron.start();
   await third.kron.shutdown();
   assert.deepEqual(
@@ -75,14 +75,17 @@ test("logs the replayed entries and interrupted runs after a crash, and the rema
 });
 
 test("logs when a segment is rotated and when it's deleted", async () => {
-  const { kron, all } = listening(freshDirectory(), { segmentSize: "64KiB", checkpoint: { size: "64KiB" } });
+  const { kron, all: matching } = createWithLog(freshDirectory(), {
+    segmentSize: "64KiB",
+    checkpoint: { size: "64KiB" },
+  });
   await kron.start();
   for (let count = 0; count < 20; count++) {
     await kron.schedule("large", { every: "1h", payload: String(count).repeat(20_000) }, () => undefined);
   }
   await kron.checkpoint();
   await kron.shutdown();
-  const [[full], [removed]] = [all(/Rotated .* segment/), all(/Deleted .* segment/)];
+  const [[full], [removed]] = [matching(/Rotated .* segment/), matching(/Deleted .* segment/)];
   assert.deepEqual([full?.level, full?.firstIndex], ["debug", 1]);
   assert.deepEqual([removed?.level, removed?.segment], ["debug", full?.segment]);
 });

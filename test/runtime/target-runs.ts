@@ -24,9 +24,9 @@ export async function withKron(
 
 /** Schedules a job to run immediately, and returns its history entry once it has finished. */
 export async function outcomeOf(kron: Kron, id: string, options: object): Promise<HistoryEntry> {
-  const ended = Promise.race(["RUN_SUCCEEDED", "RUN_DEAD", "RUN_CANCELLED"].map((type) => nextRun(kron, type)));
+  const finished = Promise.race(["RUN_SUCCEEDED", "RUN_DEAD", "RUN_CANCELLED"].map((type) => nextRun(kron, type)));
   await kron.schedule(id, { after: 0, retry: { maxAttempts: 1 }, ...options } as DeclaredTimerOptions);
-  await ended;
+  await finished;
   const [entry] = await kron.history(id);
   if (entry === undefined) throw new Error("The run is missing from the history");
   return entry;

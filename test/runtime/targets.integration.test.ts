@@ -3,7 +3,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { type TestServer, testServer } from "../runners/http-server.ts";
+import { startTestServer, type TestServer } from "../runners/http-server.ts";
 import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";
 import { codeOf, freshDirectory, make, nextRun, removeDirectories } from "../support/runtimes.ts";
@@ -15,7 +15,7 @@ const test = suite("command and HTTP targets");
 let server: TestServer;
 
 test.before(async () => {
-  server = await testServer();
+  server = await startTestServer();
 });
 
 test.after(async () => {
@@ -28,9 +28,9 @@ test("a successful command records its exit code and output", async () => {
     const entry = await outcomeOf(kron, "Backup:1", { command: ["echo", "hello"] });
     assert.is(entry.outcome, "SUCCEEDED");
     assert.equal(entry.result, { exitCode: 0, stdout: "hello\n" });
-    const [folder = ""] = readdirSync(join(dataDir, "logs", "runs"));
-    assert.match(folder, /^backup_1~/);
-    const log = readFileSync(join(dataDir, "logs", "runs", folder, `${entry.runId}.log`), "utf8");
+    const [directory = ""] = readdirSync(join(dataDir, "logs", "runs"));
+    assert.match(directory, /^backup_1~/);
+    const log = readFileSync(join(dataDir, "logs", "runs", directory, `${entry.runId}.log`), "utf8");
     assert.match(log, /"attempt":1,"at":\d+\}\nhello\n$/);
   });
 });
@@ -123,7 +123,7 @@ test("a failed HTTP request is retried with the same body and idempotency key", 
     assert.equal((entry.result as { body: unknown }).body, { count: 2 });
     assert.is(entry.failures[0]?.error.code, "KRON_HTTP_FAILED");
     assert.equal(entry.failures[0]?.error.details, { status: 503, body: '{"count":1}' });
-    const [first, second] = server.arrived.slice(-2);
+    const [first, second] = server.received.slice(-2);
     assert.equal([first?.body, second?.body], ['{"a":1}', '{"a":1}']);
     assert.is(first?.headers["idempotency-key"], second?.headers["idempotency-key"]);
     assert.equal([first?.headers["x-kron-attempt"], second?.headers["x-kron-attempt"]], ["1", "2"]);

@@ -15,24 +15,24 @@ test.after(removeDirectories);
 
 test("a rate limit survives a crash and restart", async () => {
   const dataDir = freshDirectory();
-  const ownerPath = fileURLToPath(new URL("./limits-owner.js", import.meta.url));
-  const owner = spawn(process.execPath, [ownerPath, dataDir], { stdio: ["ignore", "pipe", "inherit"] });
-  const closed = once(owner, "close");
+  const childPath = fileURLToPath(new URL("./limits-owner.js", import.meta.url));
+  const child = spawn(process.execPath, [childPath, dataDir], { stdio: ["ignore", "pipe", "inherit"] });
+  const closed = once(child, "close");
   let output = "";
-  owner.stdout.setEncoding("utf8").on("data", (text: string) => {
+  child.stdout.setEncoding("utf8").on("data", (text: string) => {
     output += text;
   });
   await until(() => output.split("began").length === 4, "three runs have started");
-  owner.kill("SIGKILL");
+  child.kill("SIGKILL");
   await closed;
 
   const kron = make({ dataDir });
-  const began: string[] = [];
-  kron.task("call", { rate: "3/1h" }, () => void began.push("call"));
-  kron.task("mail", () => void began.push("mail"));
+  const started: string[] = [];
+  kron.task("call", { rate: "3/1h" }, () => void started.push("call"));
+  kron.task("mail", () => void started.push("mail"));
   await kron.start();
   await (await kron.enqueue("mail")).finished();
-  equal(began, ["mail"]);
+  equal(started, ["mail"]);
   await kron.shutdown();
 });
 
@@ -64,12 +64,12 @@ for (const where of ["holder", "attached"] as const) {
 test("concurrency limits apply per process, and rate limits across processes", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir }), make({ dataDir })];
-  const ends: (() => void)[] = [];
+  const finishers: (() => void)[] = [];
   const counts = { holder: 0, attached: 0 };
   const countIn = (name: keyof typeof counts): Callback => {
     return () => {
       counts[name] += 1;
-      return new Promise<void>((resolve) => void ends.push(resolve));
+      return new Promise<void>((resolve) => void finishers.push(resolve));
     };
   };
   holder.task("encode", { concurrency: 1 }, countIn("holder"));
@@ -77,7 +77,7 @@ test("concurrency limits apply per process, and rate limits across processes", a
   await holder.start();
   await attached.start({ attach: true });
   await holder.enqueue(Array.from({ length: 9 }, () => ({ task: "encode" })));
-  await until(() => ends.length === 3, "three runs have started");
+  await until(() => finishers.length === 3, "three runs have started");
   for (const kron of [holder, attached]) {
     const waits = (await kron.list()).filter(({ state }) => state === "waiting");
     is((await kron.status(waits[0]?.id ?? ""))?.delayedBy, "concurrency");
@@ -86,37 +86,37 @@ test("concurrency limits apply per process, and rate limits across processes", a
   holder.task("mail", () => "sent");
   is((await (await holder.enqueue("mail")).finished()).result, "sent");
   equal(counts, { holder: 1, attached: 2 });
-  for (const end of ends.splice(0)) end();
-  await until(() => ends.length === 2, "two more runs have started");
-  for (const end of ends.splice(0)) end();
+  for (const finish of finishers.splice(0)) finish();
+  await until(() => finishers.length === 2, "two more runs have started");
+  for (const finish of finishers.splice(0)) finish();
   is((await (await attached.enqueue("mail")).finished()).result, "sent");
   is(counts.holder + counts.attached, 5);
   await attached.shutdown();
   // The rate limit was declared by the attached app, so it no longer applies.
-  await until(() => counts.holder > 0 && ends.length === 1, "the next run has started");
-  ends[0]?.();
+  await until(() => counts.holder > 0 && finishers.length === 1, "the next run has started");
+  finishers[0]?.();
   await holder.shutdown({ drain: 0 }).catch(() => undefined);
 });
 
 test("each process adds its slots, and they fill evenly", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir, concurrency: 2 }), make({ dataDir, concurrency: 2 })];
-  const ends: (() => void)[] = [];
+  const finishers: (() => void)[] = [];
   const counts = [0, 0];
   for (const [index, kron] of [holder, attached].entries()) {
     kron.task("fetch", () => {
       counts[index] = (counts[index] ?? 0) + 1;
-      return new Promise<void>((resolve) => void ends.push(resolve));
+      return new Promise<void>((resolve) => void finishers.push(resolve));
     });
   }
   await holder.start();
   await attached.start({ attach: true });
   await attached.enqueue(Array.from({ length: 5 }, () => ({ task: "fetch" })));
-  await until(() => ends.length === 4, "all slots are in use");
+  await until(() => finishers.length === 4, "all slots are in use");
   equal(counts, [2, 2]);
-  ends[0]?.();
-  await until(() => ends.length === 5, "the fifth run has started");
-  for (const end of ends) end();
+  finishers[0]?.();
+  await until(() => finishers.length === 5, "the fifth run has started");
+  for (const finish of finishers) finish();
   await attached.shutdown();
   await holder.shutdown();
 });
@@ -124,17 +124,17 @@ test("each process adds its slots, and they fill evenly", async () => {
 test("a process never gets more runs than it has slots, even if another process has free ones", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir, concurrency: 8 }), make({ dataDir, concurrency: 1 })];
-  const ends: (() => void)[] = [];
-  attached.task("encode", () => new Promise<void>((resolve) => void ends.push(resolve)));
+  const finishers: (() => void)[] = [];
+  attached.task("encode", () => new Promise<void>((resolve) => void finishers.push(resolve)));
   holder.task("mail", () => "sent");
   await holder.start();
   await attached.start({ attach: true });
   const jobs = await holder.enqueue(Array.from({ length: 3 }, () => ({ task: "encode" })));
   for (const [index, job] of jobs.entries()) {
-    await until(() => ends.length === index + 1, "the next run has started");
+    await until(() => finishers.length === index + 1, "the next run has started");
     is((await (await holder.enqueue("mail")).finished()).result, "sent");
-    is(ends.length, index + 1);
-    ends[index]?.();
+    is(finishers.length, index + 1);
+    finishers[index]?.();
     await job.finished();
   }
   await attached.shutdown();

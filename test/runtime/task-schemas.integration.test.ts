@@ -46,7 +46,7 @@ for (const [name, define] of Object.entries(libraries)) {
     const { runId } = await kron.trigger("remind:bob");
     assert.is((await remind.finished("remind:bob", { runId })).result?.sum, 1);
 
-    const refused: KronError[] = [];
+    const errors: KronError[] = [];
     for (const call of [
       // @ts-expect-error: a number where the schema has a string
       () => remind.enqueue({ to: 5 }),
@@ -56,10 +56,10 @@ for (const [name, define] of Object.entries(libraries)) {
       () => kron.schedule("remind:kim", { task: "remind", cron: "0 8 * * *", payload: { to: "kim", list: [1, "a"] } }),
       () => kron.trigger("remind:bob", { payload: { to: 5 } }),
     ]) {
-      await call().catch((error: KronError) => refused.push(error));
+      await call().catch((error: KronError) => errors.push(error));
     }
     assert.equal(
-      refused.map(({ code, details }) => [code, details?.path]),
+      errors.map(({ code, details }) => [code, details?.path]),
       [
         ["KRON_PAYLOAD_INVALID", "payload.to"],
         ["KRON_PAYLOAD_INVALID", "payload.list[0]"],
@@ -68,7 +68,7 @@ for (const [name, define] of Object.entries(libraries)) {
         ["KRON_PAYLOAD_INVALID", "payload.to"],
       ],
     );
-    assert.match(refused[0]?.message ?? "", /^Expected payload\.to to match the schema for task "remind": .*string/i);
+    assert.match(errors[0]?.message ?? "", /^Expected payload\.to to match the schema for task "remind": .*string/i);
     assert.is((await kron.list()).length, 2);
     await kron.shutdown();
   });

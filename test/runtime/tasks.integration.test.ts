@@ -10,7 +10,7 @@ import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { readDirectory } from "../../src/runtime/storage/read-directory.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
-import { codeOf, freshDirectory, make, removeDirectories, silent } from "../support/runtimes.ts";
+import { codeOf, freshDirectory, make, noop, removeDirectories } from "../support/runtimes.ts";
 import { type Kron, KronError, type RunContext, type RunResult } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
@@ -19,7 +19,7 @@ const test = suite("tasks and jobs");
 test.after(removeDirectories);
 
 /** Returns the stored definition. Unlike `options`, it includes the settings inherited from the task. */
-async function recorded(kron: Pick<Kron, "runtime">, id: string): Promise<TimerDefinition> {
+async function storedDefinition(kron: Pick<Kron, "runtime">, id: string): Promise<TimerDefinition> {
   const { state } = await readDirectory((await kron.runtime()).dataDir ?? "", nodeDisk, systemClock());
   return state.definitionOf(findTimer(state, id));
 }
@@ -45,29 +45,29 @@ test("an explicit ID still deduplicates after its job is evicted, even in a batc
 
 test("a killed process's jobs run with the next process's handler", async () => {
   const dataDir = freshDirectory();
-  const ownerPath = fileURLToPath(new URL("./job-owner.js", import.meta.url));
-  const owner = spawn(process.execPath, [ownerPath, dataDir], { stdio: ["ignore", "pipe", "inherit"], cwd: "/" });
-  const closed = once(owner, "close");
-  await once(owner.stdout, "data");
-  owner.kill("SIGKILL");
+  const childPath = fileURLToPath(new URL("./job-owner.js", import.meta.url));
+  const child = spawn(process.execPath, [childPath, dataDir], { stdio: ["ignore", "pipe", "inherit"], cwd: "/" });
+  const closed = once(child, "close");
+  await once(child.stdout, "data");
+  child.kill("SIGKILL");
   await closed;
 
   const kron = make({ dataDir });
-  const got: string[] = [];
-  kron.task<{ to: string }>("remind", ({ payload, timerId }) => void got.push(`${timerId} ${payload.to}`));
+  const received: string[] = [];
+  kron.task<{ to: string }>("remind", ({ payload, timerId }) => void received.push(`${timerId} ${payload.to}`));
   await kron.start();
-  await until(() => got.length === 4, "all jobs have run");
+  await until(() => received.length === 4, "all jobs have run");
   assert.equal((await kron.enqueue("remind", { to: "bob" }, { id: "bob" })).action, "unchanged");
   await kron.shutdown();
-  assert.equal(got.sort(), ["ada ada", "bob bob", "eve eve", "kim kim"]);
+  assert.equal(received.sort(), ["ada ada", "bob bob", "eve eve", "kim kim"]);
 });
 
 test("enqueue() generates an ID or deduplicates by the given one, and accepts batches", async () => {
   const kron = make();
   assert.is(await codeOf(() => kron.enqueue("mail")), "KRON_NOT_STARTED");
-  const got: unknown[] = [];
+  const received: unknown[] = [];
   await kron.start();
-  kron.task("mail", ({ payload }) => void got.push(payload));
+  kron.task("mail", ({ payload }) => void received.push(payload));
   const jobs = [
     { task: "mail", payload: 1 },
     { task: "mail", payload: 2, id: "x" },
@@ -77,34 +77,34 @@ test("enqueue() generates an ID or deduplicates by the given one, and accepts ba
   assert.match(one?.timerId ?? "", /^mail:[\w-]{12}$/);
   assert.equal([one?.action, two, again?.action], ["created", { timerId: "x", action: "created" }, "unchanged"]);
   assert.is((await kron.enqueue("mail", 3)).action, "created");
-  await until(() => got.length === 3, "all jobs have run");
+  await until(() => received.length === 3, "all jobs have run");
   await kron.shutdown();
-  assert.equal(got, [1, 2, 3]);
+  assert.equal(received, [1, 2, 3]);
 });
 
 test("schedule() reruns a job after start() but not before it, on the leader and in an attached app", async () => {
   const dataDir = freshDirectory();
   const options = { task: "index", after: 0 } as const;
-  const holder = make({ dataDir });
+  const leader = make({ dataDir });
   const keys = new Set<string>();
-  holder.task("index", ({ idempotencyKey }) => void keys.add(idempotencyKey));
+  leader.task("index", ({ idempotencyKey }) => void keys.add(idempotencyKey));
   const first = make({ dataDir });
   await first.schedule("page", options);
   await first.start();
   await first.shutdown();
-  for (const kron of [holder, make({ dataDir })]) {
+  for (const kron of [leader, make({ dataDir })]) {
     await kron.schedule("page", options);
-    await kron.start({ attach: kron !== holder });
+    await kron.start({ attach: kron !== leader });
     await kron.finished("page");
     const before = keys.size;
-    assert.is(before, kron === holder ? 1 : 2, "the declaration created no run");
+    assert.is(before, kron === leader ? 1 : 2, "the declaration created no run");
     assert.is((await kron.schedule("page", options)).action, "updated");
     await kron.finished("page");
     assert.is(keys.size, before + 1);
     assert.is(await codeOf(() => kron.enqueue("other", 1, { id: "page" })), "KRON_ID_TAKEN");
-    if (kron !== holder) await kron.shutdown();
+    if (kron !== leader) await kron.shutdown();
   }
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("any JSON payload round-trips, distinct from undefined, through attached apps and restarts", async () => {
@@ -149,21 +149,21 @@ test("null and undefined results stay distinct through attached apps and restart
   const attached = make({ dataDir });
   await attached.start({ attach: true });
   const ids: string[] = [];
-  for (const [place, one] of [first, attached].entries()) {
-    const told: unknown[] = [];
+  for (const [index, one] of [first, attached].entries()) {
+    const results: unknown[] = [];
     one.on("run", ({ type, timerId, result }) => {
-      if (type === "RUN_SUCCEEDED" && timerId.startsWith(`${place}`)) told.push(result);
+      if (type === "RUN_SUCCEEDED" && timerId.startsWith(`${index}`)) results.push(result);
     });
-    one.task(`echo${place}`, ({ payload }) => payload);
+    one.task(`echo${index}`, ({ payload }) => payload);
     for (const payload of [null, undefined]) {
-      const id = `${place} ${payload}`;
+      const id = `${index} ${payload}`;
       ids.push(id);
-      assert.is((await (await one.enqueue(`echo${place}`, payload, { id })).finished()).result, payload, id);
+      assert.is((await (await one.enqueue(`echo${index}`, payload, { id })).finished()).result, payload, id);
       assert.is((await one.history(id))[0]?.result, payload, id);
       assert.is((await one.status(id))?.payload, payload, id);
     }
-    await until(() => told.length === 2, "both events");
-    assert.equal(told, [null, undefined]);
+    await until(() => results.length === 2, "both events");
+    assert.equal(results, [null, undefined]);
   }
   await attached.shutdown();
   await first.checkpoint();
@@ -191,9 +191,9 @@ test("finished() returns a run's outcome during the run, afterward, and after a 
   const held: (() => void)[] = [];
   await kron.schedule("held", { every: "1h" }, () => new Promise<void>((resolve) => void held.push(resolve)));
   const run = await kron.trigger("held");
-  const left = new AbortController();
-  const waits = [run.finished(), codeOf(() => run.finished({ signal: left.signal }))];
-  left.abort(new KronError("KRON_CANCELLED", "No longer wanted"));
+  const controller = new AbortController();
+  const waits = [run.finished(), codeOf(() => run.finished({ signal: controller.signal }))];
+  controller.abort(new KronError("KRON_CANCELLED", "No longer wanted"));
   assert.is(await waits[1], "KRON_CANCELLED");
   await until(() => held.length === 1, "the run has started");
   held[0]?.();
@@ -259,7 +259,7 @@ test("many concurrent finished() calls don't trigger a Node.js warning", async (
     job.finished({ signal }),
     attached.finished(job.timerId, { signal }),
   ]);
-  kron.task("mail", silent);
+  kron.task("mail", noop);
   await Promise.all(waits.flat());
   await attached.shutdown();
   await kron.shutdown();
@@ -275,7 +275,9 @@ test("a task's options are the defaults for its jobs", async () => {
   await kron.schedule("own", { task: "mail", after: "1h", maxAttempts: 2 });
   await kron.schedule("defaults", { task: "mail", after: "1h" });
   await kron.schedule("other", { task: "print", after: "1h" });
-  const [own, defaults, other] = await Promise.all(["own", "defaults", "other"].map((id) => recorded(kron, id)));
+  const [own, defaults, other] = await Promise.all(
+    ["own", "defaults", "other"].map((id) => storedDefinition(kron, id)),
+  );
   assert.equal([own?.timeoutMs, own?.retry.maxAttempts], [5_000, 2]);
   assert.equal([defaults?.timeoutMs, defaults?.retry.maxAttempts], [5_000, 7]);
   assert.equal([other?.timeoutMs, other?.retry.maxAttempts], [0, 3]);
@@ -288,16 +290,16 @@ test("a task's options are the defaults for its jobs", async () => {
 test("jobs with similar options don't get each other's settings", async () => {
   const kron = make();
   await kron.start();
-  const wanted = [
+  const cases = [
     [{ maxAttempts: 5 }, 5, 0],
     [{ maxAttempts: 6 }, 6, 0],
     [{ retry: { maxAttempts: 5 }, timeout: 5_000 }, 5, 5_000],
     [{ retry: { maxAttempts: 5 }, timeout: "5s" }, 5, 5_000],
     [{ maxAttempts: undefined }, 3, 0],
   ] as const;
-  for (const [options, maxAttempts, timeoutMs] of [...wanted, ...wanted]) {
+  for (const [options, maxAttempts, timeoutMs] of [...cases, ...cases]) {
     const { timerId } = await kron.enqueue("none", 1, options);
-    const definition = await recorded(kron, timerId);
+    const definition = await storedDefinition(kron, timerId);
     assert.equal([definition.retry.maxAttempts, definition.timeoutMs], [maxAttempts, timeoutMs]);
   }
   const cyclic: Record<string, unknown> = {};
@@ -333,7 +335,7 @@ test("each attempt uses its task's current options unless the job overrides them
   await kron.enqueue("mail", undefined, { id: "late" });
   for (const id of ["early", "own", "own timeout", "late"]) await kron.finished(id);
   assert.equal(seen, { early: 7, own: 3, "own timeout": 7, late: 7 });
-  const definitionOf = (id: string) => recorded(kron, id);
+  const definitionOf = (id: string) => storedDefinition(kron, id);
   assert.equal([(await definitionOf("early"))?.timeoutMs, (await definitionOf("own timeout"))?.timeoutMs], [5_000, 0]);
   assert.equal((await kron.status("early"))?.payload, { to: "ada" });
   await (await kron.trigger("hourly")).finished();
@@ -348,10 +350,10 @@ test("each attempt uses its task's current options unless the job overrides them
 test("a job with retry: false doesn't run again after its process is killed", async () => {
   const dataDir = freshDirectory();
   const path = fileURLToPath(new URL("./job-owner.js", import.meta.url));
-  const owner = spawn(process.execPath, [path, dataDir, "once"], { stdio: ["ignore", "pipe", "inherit"] });
-  const closed = once(owner, "close");
-  await once(owner.stdout, "data");
-  owner.kill("SIGKILL");
+  const child = spawn(process.execPath, [path, dataDir, "once"], { stdio: ["ignore", "pipe", "inherit"] });
+  const closed = once(child, "close");
+  await once(child.stdout, "data");
+  child.kill("SIGKILL");
   await closed;
   const kron = make({ dataDir });
   const again: unknown[] = [];
@@ -364,28 +366,28 @@ test("a job with retry: false doesn't run again after its process is killed", as
 
 test("rejects invalid tasks and jobs up front", async () => {
   const kron = make();
-  kron.task("mail", silent);
+  kron.task("mail", noop);
   for (const [call, message] of [
-    [() => kron.task("mail", silent), /Task "mail" already has a handler/],
+    [() => kron.task("mail", noop), /Task "mail" already has a handler/],
     [
       () => kron.task("other", undefined as never),
       /Expected the handler for task "other" to be a function, got undefined/,
     ],
-    [() => kron.task("other", { timeout: "soon" }, silent), /timeout/],
-    [() => kron.task("other", { cron: "* * * * *" } as never, silent), /cron/],
+    [() => kron.task("other", { timeout: "soon" }, noop), /timeout/],
+    [() => kron.task("other", { cron: "* * * * *" } as never, noop), /cron/],
   ] as const) {
     assert.throws(call, (error: KronError) => message.test(error.message) && error.hint !== undefined);
   }
-  const refusals = [
+  const invalidCalls = [
     [() => kron.enqueue("mail", 1, { after: "2d" } as never), "KRON_OPTION_INVALID"],
     [() => kron.enqueue([{ task: "mail", delay: 5 } as never]), "KRON_OPTION_INVALID"],
     [() => kron.enqueue([{} as never]), "KRON_OPTION_INVALID"],
     // biome-ignore lint/suspicious/noSparseArray: the hole is the invalid input under test
     [() => kron.enqueue([, { task: "mail" }] as never), "KRON_OPTION_INVALID"],
     [() => kron.enqueue(Array.from({ length: 1_001 }, () => ({ task: "mail" }))), "KRON_OPTION_INVALID"],
-    [() => kron.enqueue("mail", silent as never), "KRON_PAYLOAD_INVALID"],
+    [() => kron.enqueue("mail", noop as never), "KRON_PAYLOAD_INVALID"],
   ] as const;
-  for (const [call, code] of refusals) {
+  for (const [call, code] of invalidCalls) {
     const error = await (call() as Promise<unknown>).catch((reason: unknown) => reason as KronError);
     assert.ok(error instanceof KronError && error.hint !== undefined);
     assert.is(error.code, code);
@@ -404,11 +406,11 @@ test("a process stays within its concurrency when jobs of several tasks start to
   const attached = make({ dataDir, concurrency: 2 });
   const tasks = ["a", "b", "c", "d"];
   let running = 0;
-  let most = 0;
+  let peak = 0;
   for (const task of tasks) {
     attached.task(task, async () => {
       running += 1;
-      most = Math.max(most, running);
+      peak = Math.max(peak, running);
       await attached.list();
       running -= 1;
     });
@@ -416,30 +418,30 @@ test("a process stays within its concurrency when jobs of several tasks start to
   await attached.start({ attach: true });
   const jobs = await kron.enqueue([...tasks, ...tasks].map((task) => ({ task })));
   for (const job of jobs) assert.is((await job.finished()).outcome, "SUCCEEDED");
-  assert.is(most, 2);
+  assert.is(peak, 2);
   await attached.shutdown();
   await kron.shutdown();
 });
 
 test("an attached app can define tasks, which are removed when it shuts down", async () => {
   const dataDir = freshDirectory();
-  const holder = make({ dataDir });
-  await holder.start();
-  const got: string[] = [];
+  const leader = make({ dataDir });
+  await leader.start();
+  const received: string[] = [];
   const attached = make({ dataDir });
-  attached.task("mail", ({ payload }) => void got.push(`mail ${payload}`));
+  attached.task("mail", ({ payload }) => void received.push(`mail ${payload}`));
   await attached.start({ attach: true });
-  attached.task("print", ({ payload }) => void got.push(`print ${payload}`));
+  attached.task("print", ({ payload }) => void received.push(`print ${payload}`));
   assert.is((await attached.enqueue("print", 1)).action, "created");
-  await holder.enqueue("mail", 2);
-  await until(() => got.length === 2, "both jobs have run");
+  await leader.enqueue("mail", 2);
+  await until(() => received.length === 2, "both jobs have run");
   await attached.shutdown();
-  await holder.enqueue("mail", 3, { id: "left" });
-  assert.is((await holder.status("left"))?.lastOutcome, undefined);
-  holder.task("mail", ({ payload }) => void got.push(`here ${payload}`));
-  await until(() => got.length === 3, "the leader has run the job");
-  await holder.shutdown();
-  assert.equal(got.sort(), ["here 3", "mail 2", "print 1"]);
+  await leader.enqueue("mail", 3, { id: "left" });
+  assert.is((await leader.status("left"))?.lastOutcome, undefined);
+  leader.task("mail", ({ payload }) => void received.push(`here ${payload}`));
+  await until(() => received.length === 3, "the leader has run the job");
+  await leader.shutdown();
+  assert.equal(received.sort(), ["here 3", "mail 2", "print 1"]);
 });
 
 test.run();

@@ -3,7 +3,7 @@
 import * as assert from "uvu/assert";
 import type { Kron, RunContext, RunEvent, TenantTimers } from "../../src/index.ts";
 import { until } from "../support/deadline.ts";
-import { codeOf, freshDirectory, make, nextRun, removeDirectories, silent } from "../support/runtimes.ts";
+import { codeOf, freshDirectory, make, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("tenant isolation");
@@ -15,8 +15,8 @@ const namesOf = async (timers: Pick<Kron, "list">): Promise<string[]> => (await 
 /** Exercises the tenant API, and asserts that other tenants' timers with the same IDs are unaffected. */
 async function checkCalls(kron: Kron, acme: TenantTimers): Promise<void> {
   const other = kron.tenant("other");
-  for (const timers of [kron, acme, other]) await timers.schedule("digest", { cron: "0 3 1 1 *" }, silent);
-  assert.equal(await acme.schedule("late", { after: "1h" }, silent), { timerId: "late", action: "created" });
+  for (const timers of [kron, acme, other]) await timers.schedule("digest", { cron: "0 3 1 1 *" }, noop);
+  assert.equal(await acme.schedule("late", { after: "1h" }, noop), { timerId: "late", action: "created" });
   assert.equal([await namesOf(acme), await namesOf(other)], [["digest", "late"], ["digest"]]);
   assert.equal(await namesOf(kron), ["digest"]);
   assert.equal(await acme.pause("digest"), { timerId: "digest", changed: true });
@@ -50,19 +50,20 @@ test("a tenant's calls affect only its own timers", async () => {
 
 test("a tenant's calls affect only its own timers in an attached app", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir }), make({ dataDir })];
-  await holder.start();
+  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  await leader.start();
   await attached.start({ attach: true });
   await checkCalls(attached, attached.tenant("acme"));
   await attached.shutdown();
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("a task serves all tenants, and the context identifies the run's tenant", async () => {
   const kron = make();
-  const got: string[] = [];
-  const note = ({ tenant, timerId, payload }: RunContext): void => void got.push(`${tenant} ${timerId} ${payload}`);
-  kron.task("remind", note);
+  const received: string[] = [];
+  const record = ({ tenant, timerId, payload }: RunContext): void =>
+    void received.push(`${tenant} ${timerId} ${payload}`);
+  kron.task("remind", record);
   await kron.start();
   const acme = kron.tenant("acme");
   const job = await acme.enqueue("remind", 1, { id: "ada" });
@@ -71,7 +72,7 @@ test("a task serves all tenants, and the context identifies the run's tenant", a
   await second?.finished();
   await (await kron.enqueue("remind", 3, { id: "ada" })).finished();
   await kron.shutdown();
-  assert.equal(got, ["acme ada 1", "acme bob 2", "null ada 3"]);
+  assert.equal(received, ["acme ada 1", "acme bob 2", "null ada 3"]);
 });
 
 test("only a run's tenant can cancel it", async () => {
@@ -94,9 +95,9 @@ test("only a run's tenant can cancel it", async () => {
 test("events include the tenant along with the timer ID", async () => {
   const kron = make();
   await kron.start();
-  const ended = nextRun(kron, "RUN_SUCCEEDED");
-  await kron.tenant("acme").schedule("once", { after: 0 }, silent);
-  const { timerId, tenant } = (await ended) as RunEvent;
+  const succeeded = nextRun(kron, "RUN_SUCCEEDED");
+  await kron.tenant("acme").schedule("once", { after: 0 }, noop);
+  const { timerId, tenant } = (await succeeded) as RunEvent;
   await kron.shutdown();
   assert.equal([timerId, tenant], ["once", "acme"]);
 });
@@ -104,7 +105,7 @@ test("events include the tenant along with the timer ID", async () => {
 test("a tenant's changes before start() are queued like any others", async () => {
   const kron = make();
   const acme = kron.tenant("acme");
-  assert.equal(await acme.schedule("a", { every: "1h" }, silent), { timerId: "a", action: "queued" });
+  assert.equal(await acme.schedule("a", { every: "1h" }, noop), { timerId: "a", action: "queued" });
   assert.equal([await namesOf(acme), await namesOf(kron)], [["a"], []]);
   assert.is((await acme.pause("a")).changed, true);
   await kron.start();

@@ -24,12 +24,12 @@ console.log("shut down");
 `;
 
 test("callbacks and shutdown() still work after Kron's files are removed", () => {
-  const folder = scratchDirectory();
-  cpSync(repositoryPath("dist/lib"), join(folder, "lib"), { recursive: true });
-  symlinkSync(repositoryPath("node_modules"), join(folder, "node_modules"));
-  writeFileSync(join(folder, "package.json"), '{ "type": "module" }');
-  writeFileSync(join(folder, "app.js"), application);
-  is(execFileSync(process.execPath, ["app.js"], { cwd: folder, encoding: "utf8" }), "runs\nshut down\n");
+  const directory = scratchDirectory();
+  cpSync(repositoryPath("dist/lib"), join(directory, "lib"), { recursive: true });
+  symlinkSync(repositoryPath("node_modules"), join(directory, "node_modules"));
+  writeFileSync(join(directory, "package.json"), '{ "type": "module" }');
+  writeFileSync(join(directory, "app.js"), application);
+  is(execFileSync(process.execPath, ["app.js"], { cwd: directory, encoding: "utf8" }), "runs\nshut down\n");
 });
 
 test.run();

@@ -37,7 +37,7 @@ test("steps() writes the same bytes as calling signed() for each delta", () => {
   fc.assert(
     fc.property(fc.array(value), (values) => {
       const [together, apart] = [new ByteWriter(), new ByteWriter()];
-      together.steps(Float64Array.of(7, ...values, 7), 1, 1 + values.length);
+      together.deltas(Float64Array.of(7, ...values, 7), 1, 1 + values.length);
       for (const [at, later] of values.slice(1).entries()) apart.signed(later - (values[at] as number));
       assert.equal([...together.bytes()], [...apart.bytes()]);
     }),

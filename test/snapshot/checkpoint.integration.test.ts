@@ -22,10 +22,10 @@ import { suite } from "../support/suite.ts";
 const test = suite("checkpoint");
 
 const uuid = new Uint8Array(16).fill(7);
-const limits = { retiredMax: 3 };
+const limits = { maxRetired: 3 };
 
 /** A clock that advances by a full time slice on every read, so a checkpoint yields at every opportunity. */
-function hastyClock(nowMs = 1_000) {
+function fastClock(nowMs = 1_000) {
   let ticks = 0;
   return {
     nowMs: () => nowMs,
@@ -37,29 +37,29 @@ function hastyClock(nowMs = 1_000) {
   };
 }
 
-class Lab {
+class Fixture {
   readonly state = new State(limits);
   readonly store = new MemorySnapshots();
   readonly log: Entry[] = [];
   readonly digests: string[] = [digest(this.state)];
-  readonly made = new RandomRecords(this.state);
+  readonly generator = new RandomRecords(this.state);
   serial = 0;
 
   apply(entry: Entry): void {
     const applied = apply(this.state, this.state.appliedIndex + 1, 0, entry);
     for (const outcome of applied.outcomes) {
-      if (outcome.kind === "run") this.made.noteRun(outcome);
-      if (outcome.kind === "timer") this.made.noteTimer(this.state.timers.reference(outcome.slot));
+      if (outcome.kind === "run") this.generator.trackRun(outcome);
+      if (outcome.kind === "timer") this.generator.trackTimer(this.state.timers.reference(outcome.timerIndex));
     }
     this.log.push(entry);
     this.digests.push(digest(this.state));
   }
 
   step(draw: Draw): void {
-    this.made.atMs = Math.max(0, this.made.atMs + (draw.of([0, 1, 5, 20, 3_600_000]) ?? 0));
+    this.generator.atMs = Math.max(0, this.generator.atMs + (draw.of([0, 1, 5, 20, 3_600_000]) ?? 0));
     const records: LogRecord[] = [];
-    for (let i = draw.below(3); i >= 0; i--) records.push(this.made.sensible(draw));
-    this.apply(checkEntry([this.made.atMs, ...records], "lab"));
+    for (let i = draw.below(3); i >= 0; i--) records.push(this.generator.plausible(draw));
+    this.apply(checkEntry([this.generator.atMs, ...records], "lab"));
   }
 
   /** Writes a checkpoint, calling `between` each time it yields. Resolves to whether it succeeded. */
@@ -67,25 +67,25 @@ class Lab {
     const context: CheckpointContext = {
       state: this.state,
       store: this.store,
-      clock: hastyClock(),
+      clock: fastClock(),
       uuid,
       synced: async () => undefined,
       // Varies the limit to exercise both ways of writing runs.
-      runsAtOnce: this.state.appliedIndex % 3,
+      maxInlineRuns: this.state.appliedIndex % 3,
     };
-    let isOver = false;
+    let isDone = false;
     const done = writeCheckpoint(context, this.serial).then(
       (checkpoint) => {
         this.serial = checkpoint.serial;
-        isOver = true;
+        isDone = true;
         return true;
       },
       () => {
-        isOver = true;
+        isDone = true;
         return false;
       },
     );
-    while (!isOver) {
+    while (!isDone) {
       await new Promise<void>((resolve) => setImmediate(resolve));
       between();
     }
@@ -103,24 +103,24 @@ class Lab {
 test("a snapshot matches the state at its index despite concurrent changes", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(fc.nat(2 ** 20), { minLength: 200, maxLength: 400 }), async (numbers) => {
-      const lab = new Lab();
+      const fixture = new Fixture();
       const draw = new Draw(numbers);
-      for (const record of lab.made.prelude(draw)) lab.apply([lab.made.atMs, record]);
+      for (const record of fixture.generator.prelude(draw)) fixture.apply([fixture.generator.atMs, record]);
       for (let round = 0; round < 6; round++) {
-        for (let i = draw.below(20); i >= 0; i--) lab.step(draw);
+        for (let i = draw.below(20); i >= 0; i--) fixture.step(draw);
         const fault = draw.below(4);
-        if (fault === 0) lab.store.failAfter = draw.below(12);
-        lab.store.failCommit = fault === 1;
-        await lab.checkpoint(() => lab.step(draw));
-        lab.store.failAfter = Number.POSITIVE_INFINITY;
-        const loaded = lab.load();
+        if (fault === 0) fixture.store.failAfter = draw.below(12);
+        fixture.store.failCommit = fault === 1;
+        await fixture.checkpoint(() => fixture.step(draw));
+        fixture.store.failAfter = Number.POSITIVE_INFINITY;
+        const loaded = fixture.load();
         assert.equal(checkState(loaded), []);
-        assert.is(digest(loaded), lab.digests[loaded.appliedIndex]);
+        assert.is(digest(loaded), fixture.digests[loaded.appliedIndex]);
         // Replaying the remaining entries reaches the same state as the original.
-        for (let index = loaded.appliedIndex; index < lab.log.length; index++) {
-          apply(loaded, index + 1, 0, lab.log[index] as Entry);
+        for (let index = loaded.appliedIndex; index < fixture.log.length; index++) {
+          apply(loaded, index + 1, 0, fixture.log[index] as Entry);
         }
-        assert.is(digest(loaded), lab.digests.at(-1));
+        assert.is(digest(loaded), fixture.digests.at(-1));
       }
     }),
     { numRuns: 150, includeErrorInReport: true },
@@ -128,38 +128,38 @@ test("a snapshot matches the state at its index despite concurrent changes", asy
 });
 
 test("a finished timer stays consistent in the snapshot when it's triggered mid-checkpoint", async () => {
-  const lab = new Lab();
+  const fixture = new Fixture();
   const once = encodeDefinition(onceOf());
   // The last timer's page isn't written until after the first yield.
-  for (let n = 0; n < 200; n++) lab.apply([1, [Kind.TIMER_CREATED, `t${n}`, once, 0, 1_000, null]]);
-  const timer = lab.state.timers.reference(199);
-  lab.apply([2, [Kind.RUN_DUE, timer, 1_000, 0, 0, 1], [Kind.RUN_SUCCEEDED, 201, 201, 5, 0, null, null]]);
-  assert.ok(lab.state.retired.has(199));
+  for (let n = 0; n < 200; n++) fixture.apply([1, [Kind.TIMER_CREATED, `t${n}`, once, 0, 1_000, null]]);
+  const timer = fixture.state.timers.reference(199);
+  fixture.apply([2, [Kind.RUN_DUE, timer, 1_000, 0, 0, 1], [Kind.RUN_SUCCEEDED, 201, 201, 5, 0, null, null]]);
+  assert.ok(fixture.state.retired.has(199));
   let isTriggered = false;
-  await lab.checkpoint(() => {
-    if (!isTriggered) lab.apply([3, [Kind.RUN_TRIGGERED, timer, 1, null]]);
+  await fixture.checkpoint(() => {
+    if (!isTriggered) fixture.apply([3, [Kind.RUN_TRIGGERED, timer, 1, null]]);
     isTriggered = true;
   });
-  assert.not.ok(lab.state.retired.has(199));
-  assert.equal(checkState(lab.load()), []);
+  assert.not.ok(fixture.state.retired.has(199));
+  assert.equal(checkState(fixture.load()), []);
 });
 
 test("yields between a timer's runs, and saves each run as it was when the checkpoint started", async () => {
-  const lab = new Lab();
-  lab.apply([1, [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf({ overlap: "allow" })), 0, 1_000, null]]);
-  const timer = lab.state.timers.reference(0);
-  lab.apply([2, ...Array.from({ length: 300 }, (_, n): LogRecord => [Kind.RUN_TRIGGERED, timer, 0, n])]);
-  const runs = Array.from(lab.state.runs.values(), ({ id }) => id);
+  const fixture = new Fixture();
+  fixture.apply([1, [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf({ overlap: "allow" })), 0, 1_000, null]]);
+  const timer = fixture.state.timers.reference(0);
+  fixture.apply([2, ...Array.from({ length: 300 }, (_, n): LogRecord => [Kind.RUN_TRIGGERED, timer, 0, n])]);
+  const runs = Array.from(fixture.state.runs.values(), ({ id }) => id);
   let turns = 0;
-  const isWritten = await lab.checkpoint(() => {
+  const isWritten = await fixture.checkpoint(() => {
     turns += 1;
     const run = runs.pop();
-    if (run !== undefined) lab.apply([3, [Kind.RUN_STARTED, run, 1]]);
+    if (run !== undefined) fixture.apply([3, [Kind.RUN_STARTED, run, 1]]);
   });
   assert.ok(isWritten && turns >= 300, `took ${turns} event loop iterations`);
-  const loaded = lab.load();
+  const loaded = fixture.load();
   assert.is(loaded.runs.size, 300);
-  assert.is(digest(loaded), lab.digests[loaded.appliedIndex]);
+  assert.is(digest(loaded), fixture.digests[loaded.appliedIndex]);
 });
 
 test.run();

@@ -3,7 +3,7 @@ import { Kind } from "../../src/core/model/record.ts";
 import type { CheckpointTriggers } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import type { CheckpointedHistory } from "../../src/snapshot/checkpoint.ts";
-import { CheckpointKeeper } from "../../src/snapshot/checkpointer.ts";
+import { Checkpointer } from "../../src/snapshot/checkpointer.ts";
 import type { SnapshotNotice } from "../../src/snapshot/errors.ts";
 import { readMeta } from "../../src/snapshot/load.ts";
 import { VirtualClock } from "../../src/testing.ts";
@@ -14,9 +14,9 @@ import { suite } from "../support/suite.ts";
 const test = suite("checkpointer");
 
 /** A checkpointer with in-memory state, an in-memory backend, and a stub journal. */
-class Lab extends StateLab {
+class Fixture extends StateLab {
   readonly clock = new VirtualClock();
-  readonly store = new Copying();
+  readonly store = new CopyRecordingBackend();
   readonly notices: SnapshotNotice[] = [];
   readonly dropped: number[] = [];
   readonly journal = {
@@ -30,14 +30,14 @@ class Lab extends StateLab {
       this.dropped.push(index);
     },
   };
-  readonly keeper: CheckpointKeeper;
+  readonly checkpointer: Checkpointer;
 
   constructor(
     triggers: CheckpointTriggers = { records: 10, bytes: 1_000, everyMs: 60_000 },
     history?: CheckpointedHistory,
   ) {
     super();
-    this.keeper = new CheckpointKeeper(
+    this.checkpointer = new Checkpointer(
       {
         state: this.state,
         store: this.store,
@@ -55,7 +55,7 @@ class Lab extends StateLab {
   /** Applies `count` records, one per entry, then notifies the checkpointer. */
   change(count = 1): void {
     for (let i = 0; i < count; i++) this.do([Kind.CLOCK_STEPPED, 0]);
-    this.keeper.note();
+    this.checkpointer.onApplied();
   }
 
   get written(): number {
@@ -63,11 +63,11 @@ class Lab extends StateLab {
   }
 
   async idle(): Promise<void> {
-    while (this.keeper.isBusy) await new Promise<void>((resolve) => setImmediate(resolve));
+    while (this.checkpointer.isBusy) await new Promise<void>((resolve) => setImmediate(resolve));
   }
 }
 
-class Copying extends MemorySnapshots {
+class CopyRecordingBackend extends MemorySnapshots {
   readonly copies: string[] = [];
 
   override async copyTo(path?: string): Promise<void> {
@@ -80,38 +80,38 @@ function failure(): KronError {
 }
 
 test("checkpoints once the record threshold is reached", async () => {
-  const lab = new Lab();
+  const lab = new Fixture();
   lab.change(9);
-  assert.not.ok(lab.keeper.isBusy);
+  assert.not.ok(lab.checkpointer.isBusy);
   lab.change(1);
-  assert.ok(lab.keeper.isBusy);
+  assert.ok(lab.checkpointer.isBusy);
   await lab.idle();
-  assert.equal([lab.written, lab.keeper.snapshotIndex], [10, 10]);
-  lab.keeper.note();
-  assert.not.ok(lab.keeper.isBusy);
+  assert.equal([lab.written, lab.checkpointer.snapshotIndex], [10, 10]);
+  lab.checkpointer.onApplied();
+  assert.not.ok(lab.checkpointer.isBusy);
 });
 
 test("checkpoints once the journal byte threshold is reached", async () => {
-  const lab = new Lab();
+  const lab = new Fixture();
   lab.journal.writtenBytes = 999;
   lab.change(1);
-  assert.not.ok(lab.keeper.isBusy);
+  assert.not.ok(lab.checkpointer.isBusy);
   lab.journal.writtenBytes = 1_000;
   lab.change(1);
   await lab.idle();
   assert.is(lab.written, 2);
   lab.journal.writtenBytes = 1_999;
   lab.change(1);
-  assert.not.ok(lab.keeper.isBusy);
+  assert.not.ok(lab.checkpointer.isBusy);
 });
 
-test("makeRoom() compacts regardless of size, and retries after a failure", async () => {
-  const lab = new Lab();
+test("reclaimSpace() compacts regardless of size, and retries after a failure", async () => {
+  const lab = new Fixture();
   lab.change(3);
   lab.journal.syncing = Promise.reject(failure());
   lab.journal.syncing.catch(() => undefined);
-  lab.keeper.makeRoom();
-  lab.keeper.makeRoom();
+  lab.checkpointer.reclaimSpace();
+  lab.checkpointer.reclaimSpace();
   await lab.idle();
   assert.equal([lab.dropped, lab.notices.length], [[], 1]);
   lab.journal.syncing = undefined;
@@ -120,14 +120,14 @@ test("makeRoom() compacts regardless of size, and retries after a failure", asyn
   assert.equal([lab.dropped, lab.store.copies], [[4], ["file.1"]]);
   await lab.clock.advance(600_000);
   assert.is(lab.dropped.length, 1);
-  await lab.keeper.close();
-  lab.keeper.makeRoom();
+  await lab.checkpointer.close();
+  lab.checkpointer.reclaimSpace();
   await lab.idle();
   assert.is(lab.dropped.length, 1);
 });
 
 test("checkpoints an interval after the first change, and never when idle", async () => {
-  const lab = new Lab();
+  const lab = new Fixture();
   lab.change(1);
   await lab.clock.advance(59_999);
   assert.is(lab.written, 0);
@@ -140,25 +140,25 @@ test("checkpoints an interval after the first change, and never when idle", asyn
 });
 
 test("checkpoint() includes everything applied so far, even with another checkpoint in progress", async () => {
-  const lab = new Lab();
-  let go: () => void = () => undefined;
+  const lab = new Fixture();
+  let release: () => void = () => undefined;
   lab.journal.syncing = new Promise((resolve) => {
-    go = resolve;
+    release = resolve;
   });
   lab.change(10);
   await new Promise<void>((resolve) => setImmediate(resolve));
   lab.do([Kind.CLOCK_STEPPED, 0]);
-  const both = Promise.all([lab.keeper.checkpoint(), lab.keeper.checkpoint()]);
-  go();
+  const both = Promise.all([lab.checkpointer.checkpoint(), lab.checkpointer.checkpoint()]);
+  release();
   await both;
   assert.is(lab.written, 11);
   const { puts } = lab.store;
-  await lab.keeper.checkpoint();
+  await lab.checkpointer.checkpoint();
   assert.is(lab.store.puts, puts);
 });
 
 test("a failed checkpoint is reported once, rejects its callers, and is retried with backoff", async () => {
-  const lab = new Lab();
+  const lab = new Fixture();
   lab.store.failCommit = true;
   lab.change(10);
   await lab.idle();
@@ -167,22 +167,22 @@ test("a failed checkpoint is reported once, rejects its callers, and is retried 
     ["checkpoint-failed"],
   );
   lab.change(10);
-  assert.not.ok(lab.keeper.isBusy);
+  assert.not.ok(lab.checkpointer.isBusy);
   await lab.clock.advance(5_000);
   lab.change(1);
   await lab.idle();
   assert.is(lab.notices.length, 1);
   await lab.clock.advance(9_999);
   lab.change(1);
-  assert.not.ok(lab.keeper.isBusy);
+  assert.not.ok(lab.checkpointer.isBusy);
   try {
-    await lab.keeper.checkpoint();
+    await lab.checkpointer.checkpoint();
     assert.unreachable();
   } catch (error) {
     assert.is((error as KronError).code, "KRON_DISK_FULL");
   }
   lab.store.failCommit = false;
-  await lab.keeper.checkpoint();
+  await lab.checkpointer.checkpoint();
   assert.is(lab.written, 22);
   lab.store.failCommit = true;
   lab.change(10);
@@ -191,7 +191,7 @@ test("a failed checkpoint is reported once, rejects its callers, and is retried 
 });
 
 test("the interval timer retries a failed checkpoint after the backoff", async () => {
-  const lab = new Lab();
+  const lab = new Fixture();
   lab.store.failCommit = true;
   lab.change(1);
   await lab.clock.advance(60_000);
@@ -205,7 +205,7 @@ test("the interval timer retries a failed checkpoint after the backoff", async (
 });
 
 test("copies the snapshot and drops old segments once enough bytes are sealed", async () => {
-  const lab = new Lab();
+  const lab = new Fixture();
   lab.journal.sealedBytes = 999;
   lab.change(10);
   await lab.idle();
@@ -217,14 +217,14 @@ test("copies the snapshot and drops old segments once enough bytes are sealed", 
 });
 
 test("compact() copies and drops regardless of size", async () => {
-  const lab = new Lab();
+  const lab = new Fixture();
   lab.change(1);
-  await lab.keeper.compact();
+  await lab.checkpointer.compact();
   assert.equal([lab.written, lab.store.copies, lab.dropped], [1, ["file.1"], [2]]);
 });
 
 test("clamps the interval to the maximum timeout", async () => {
-  const lab = new Lab({ records: 10, bytes: 1_000, everyMs: 2 ** 40 });
+  const lab = new Fixture({ records: 10, bytes: 1_000, everyMs: 2 ** 40 });
   lab.change(1);
   await lab.clock.advance(2 ** 31 - 2);
   assert.is(lab.written, 0);
@@ -234,15 +234,15 @@ test("clamps the interval to the maximum timeout", async () => {
 });
 
 test("close() writes a final checkpoint and rejects later ones", async () => {
-  const lab = new Lab();
+  const lab = new Fixture();
   lab.change(1);
-  await lab.keeper.close();
+  await lab.checkpointer.close();
   assert.is(lab.written, 1);
   lab.change(20);
   await lab.clock.advance(120_000);
   assert.is(lab.written, 1);
   try {
-    await lab.keeper.checkpoint();
+    await lab.checkpointer.checkpoint();
     assert.unreachable();
   } catch (error) {
     assert.is((error as KronError).code, "KRON_STOPPED");
@@ -250,37 +250,44 @@ test("close() writes a final checkpoint and rejects later ones", async () => {
 });
 
 test("close() reports a failed final checkpoint without throwing", async () => {
-  const lab = new Lab();
+  const lab = new Fixture();
   lab.change(1);
   lab.store.failCommit = true;
-  await lab.keeper.close();
+  await lab.checkpointer.close();
   assert.is(lab.notices.length, 1);
 });
 
 test("abandon() waits for a checkpoint that fails along with the journal", async () => {
-  const lab = new Lab();
+  const lab = new Fixture();
   let fail: (error: KronError) => void = () => undefined;
   lab.journal.syncing = new Promise((_resolve, reject) => {
     fail = reject;
   });
   lab.change(10);
   await new Promise<void>((resolve) => setImmediate(resolve));
-  const over = lab.keeper.abandon();
+  const abandoned = lab.checkpointer.abandon();
   fail(failure());
-  await over;
-  assert.equal([lab.written, lab.keeper.isBusy], [0, false]);
+  await abandoned;
+  assert.equal([lab.written, lab.checkpointer.isBusy], [0, false]);
 });
 
 test("prunes history when it expires, even if nothing is written for weeks", async () => {
   const prunedAt: number[] = [];
   const done = (): Promise<void> => Promise.resolve();
-  const dropOld = async (nowMs: number) =>
+  const prune = async (nowMs: number) =>
     prunedAt.push(nowMs) === 1 ? nowMs + 20 * 86_400_000 : Number.POSITIVE_INFINITY;
-  const lab = new Lab(undefined, { cut: done, flush: done, writeOffMissing: done, close: done, onFull: done, dropOld });
+  const lab = new Fixture(undefined, {
+    cut: done,
+    flush: done,
+    writeOffMissing: done,
+    close: done,
+    onFull: done,
+    prune,
+  });
   const startMs = lab.clock.nowMs();
   lab.state.atMs = startMs;
-  lab.state.lived.leap(0, startMs);
-  lab.keeper.pruneHistory();
+  lab.state.clockHistory.recordStep(0, startMs);
+  lab.checkpointer.pruneHistory();
   await lab.clock.advance("60d");
   assert.equal(prunedAt, [startMs, startMs + 20 * 86_400_000 + 1]);
 });

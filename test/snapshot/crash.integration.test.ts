@@ -42,36 +42,36 @@ function entryAt(number: number): Entry {
 }
 
 /** The entries that a scenario has had acknowledged so far. */
-interface Promised {
+interface ExpectedLog {
   acknowledged: number;
   readonly committed: Map<number, Entry>;
 }
 
 /** Commits entries with checkpoints and compactions in between, until it's done or the journal fails. */
-async function scenario(machine: Machine, promised: Promised): Promise<void> {
+async function scenario(machine: Machine, expectedLog: ExpectedLog): Promise<void> {
   for (let round = 0; round < 5; round++) {
     for (let i = 0; i < 4; i++) {
       if (machine.failure !== undefined) return;
       const number = machine.journal.lastIndex + 1;
       await machine.commit(entryAt(number));
-      for (const [index, entry] of machine.committedEntries) promised.committed.set(index, entry);
-      promised.acknowledged = machine.state.appliedIndex;
+      for (const [index, entry] of machine.committedEntries) expectedLog.committed.set(index, entry);
+      expectedLog.acknowledged = machine.state.appliedIndex;
     }
     // A failed checkpoint is only reported, and loses nothing.
-    await (round % 2 === 0 ? machine.keeper.checkpoint() : machine.keeper.compact()).catch(() => undefined);
+    await (round % 2 === 0 ? machine.checkpointer.checkpoint() : machine.checkpointer.compact()).catch(() => undefined);
   }
 }
 
 /** Recovers from `disk` and checks the result against the acknowledged entries. */
-async function checkAfter(disk: SimDisk, promised: Promised, what: string): Promise<void> {
+async function checkAfter(disk: SimDisk, expectedLog: ExpectedLog, what: string): Promise<void> {
   const machine = await open(disk).catch((error: unknown) => {
     throw new Error(`${what}: ${String(error)}`, { cause: error });
   });
   const { appliedIndex } = machine.state;
-  assert.ok(appliedIndex >= promised.acknowledged, `${what}: ${appliedIndex} of ${promised.acknowledged}`);
+  assert.ok(appliedIndex >= expectedLog.acknowledged, `${what}: ${appliedIndex} of ${expectedLog.acknowledged}`);
   const entries: Entry[] = [];
   for (let index = 1; index <= appliedIndex; index++) {
-    entries.push(promised.committed.get(index) ?? (machine.replayed.get(index) as Entry));
+    entries.push(expectedLog.committed.get(index) ?? (machine.replayed.get(index) as Entry));
   }
   const expected = stateOf(entries);
   assert.is(machine.digest, digest(expected), what);
@@ -97,27 +97,27 @@ const mixed = (): CrashChoice => ({
 
 test("power loss before any disk operation loses no acknowledged changes", async () => {
   const disk = new SimDisk();
-  const promised: Promised = { acknowledged: 0, committed: new Map() };
-  const images: { readonly disk: SimDisk; readonly promised: Promised; readonly what: string }[] = [];
+  const expectedLog: ExpectedLog = { acknowledged: 0, committed: new Map() };
+  const images: { readonly disk: SimDisk; readonly expectedLog: ExpectedLog; readonly what: string }[] = [];
   const machine = await open(disk);
   disk.failIf = (call, path) => {
     if (call === "read" || call === "openRead" || call === "exists" || call === "stat") return undefined;
-    const now = { acknowledged: promised.acknowledged, committed: new Map(promised.committed) };
+    const now = { acknowledged: expectedLog.acknowledged, committed: new Map(expectedLog.committed) };
     for (const [name, choice] of Object.entries({ keepsAll, losesAll, mixed: mixed() })) {
       images.push({
         disk: disk.crash(choice),
-        promised: now,
+        expectedLog: now,
         what: `${images.length}: ${name} before ${call} ${path}`,
       });
     }
     return undefined;
   };
-  await scenario(machine, promised);
+  await scenario(machine, expectedLog);
   disk.failIf = undefined;
   assert.ok(machine.journal.firstIndex > 5, "segments were dropped");
-  assert.is(promised.acknowledged, 20);
+  assert.is(expectedLog.acknowledged, 20);
   await machine.close();
-  for (const image of casesOf(images)) await checkAfter(image.disk, image.promised, image.what);
+  for (const image of casesOf(images)) await checkAfter(image.disk, image.expectedLog, image.what);
 });
 
 for (const code of ["EIO", "ENOSPC"]) {
@@ -131,14 +131,14 @@ for (const code of ["EIO", "ENOSPC"]) {
     assert.ok(last - first > 200, `${last - first} calls`);
     for (const call of casesOf(Array.from({ length: last - first }, (_, at) => first + 1 + at))) {
       const disk = new SimDisk();
-      const promised: Promised = { acknowledged: 0, committed: new Map() };
+      const expectedLog: ExpectedLog = { acknowledged: 0, committed: new Map() };
       const machine = await open(disk);
       disk.failAt = { call, code };
-      await scenario(machine, promised);
+      await scenario(machine, expectedLog);
       const what = `${code} at call ${call} (${disk.trace[call - 1]})`;
       // Check a process crash first, then power loss.
-      await checkAfter(disk.copy(), promised, what);
-      await checkAfter(disk.crash(losesAll), promised, `${what}, power loss`);
+      await checkAfter(disk.copy(), expectedLog, what);
+      await checkAfter(disk.crash(losesAll), expectedLog, `${what}, power loss`);
       await machine.close().catch(() => undefined);
     }
   });
@@ -146,32 +146,32 @@ for (const code of ["EIO", "ENOSPC"]) {
 
 test("a full disk blocks checkpoints but loses no changes", async () => {
   const disk = new SimDisk();
-  const promised: Promised = { acknowledged: 0, committed: new Map() };
+  const expectedLog: ExpectedLog = { acknowledged: 0, committed: new Map() };
   const machine = await open(disk);
   disk.failIf = (call, path) => (call === "write" && path.includes("snapshot") ? "ENOSPC" : undefined);
-  await scenario(machine, promised);
-  assert.is(promised.acknowledged, 20);
+  await scenario(machine, expectedLog);
+  assert.is(expectedLog.acknowledged, 20);
   assert.is(machine.journal.firstIndex, 1);
   disk.failIf = undefined;
-  await machine.keeper.checkpoint();
-  await checkAfter(disk.copy(), promised, "full");
+  await machine.checkpointer.checkpoint();
+  await checkAfter(disk.copy(), expectedLog, "full");
   await machine.close();
 });
 
 /** Returns a cleanly closed directory that has both snapshots, and its expected contents. */
-async function settled(): Promise<{ disk: SimDisk; promised: Promised }> {
+async function createClosedDirectory(): Promise<{ disk: SimDisk; expectedLog: ExpectedLog }> {
   const disk = new SimDisk();
-  const promised: Promised = { acknowledged: 0, committed: new Map() };
+  const expectedLog: ExpectedLog = { acknowledged: 0, committed: new Map() };
   const machine = await open(disk);
-  await scenario(machine, promised);
-  await machine.keeper.compact();
+  await scenario(machine, expectedLog);
+  await machine.checkpointer.compact();
   await machine.commit(entryAt(21), entryAt(22));
-  await machine.keeper.checkpoint();
+  await machine.checkpointer.checkpoint();
   await machine.commit(entryAt(23));
-  for (const [index, entry] of machine.committedEntries) promised.committed.set(index, entry);
-  promised.acknowledged = 23;
+  for (const [index, entry] of machine.committedEntries) expectedLog.committed.set(index, entry);
+  expectedLog.acknowledged = 23;
   await machine.close();
-  return { disk, promised };
+  return { disk, expectedLog };
 }
 
 const newest = `${directory}/kron.snapshot.pages`;
@@ -191,7 +191,7 @@ for (const [damage, damaged] of [
   ],
 ] as const) {
   test(`falls back to the older snapshot when the newest is ${damage}`, async () => {
-    const { disk, promised } = await settled();
+    const { disk, expectedLog } = await createClosedDirectory();
     damaged(disk, newest);
     const machine = await open(disk);
     if (damage !== "missing") {
@@ -202,11 +202,11 @@ for (const [damage, damaged] of [
       assert.ok(disk.paths().some((path) => path.startsWith(`${newest}.damaged-`)));
     }
     await machine.close();
-    await checkAfter(disk, promised, damage);
+    await checkAfter(disk, expectedLog, damage);
   });
 
   test(`fails without changing anything when both snapshots are ${damage} and segments were dropped`, async () => {
-    const { disk } = await settled();
+    const { disk } = await createClosedDirectory();
     damaged(disk, newest);
     damaged(disk, older);
     const before = disk.paths();
@@ -225,45 +225,45 @@ for (const [damage, damaged] of [
     const disk = new SimDisk();
     const machine = await open(disk);
     for (let number = 1; number <= 6; number++) await machine.commit(entryAt(number));
-    await machine.keeper.checkpoint();
-    const promised: Promised = { acknowledged: 6, committed: new Map(machine.committedEntries) };
+    await machine.checkpointer.checkpoint();
+    const expectedLog: ExpectedLog = { acknowledged: 6, committed: new Map(machine.committedEntries) };
     await machine.close();
     damaged(disk, newest);
-    await checkAfter(disk, promised, damage);
+    await checkAfter(disk, expectedLog, damage);
     // The next checkpoint writes the full state again.
-    const again = await open(disk);
-    await again.keeper.compact();
-    await again.close();
-    await checkAfter(disk, promised, damage);
+    const reopened = await open(disk);
+    await reopened.checkpointer.compact();
+    await reopened.close();
+    await checkAfter(disk, expectedLog, damage);
   });
 }
 
 test("sets aside another directory's snapshot if the journal is complete", async () => {
-  const { disk } = await settled();
+  const { disk } = await createClosedDirectory();
   const other = new SimDisk();
   const machine = await open(other, 77);
   for (let number = 1; number <= 6; number++) await machine.commit(entryAt(number));
   await machine.close();
   other.put(newest, disk.contents(newest));
-  const again = await open(other);
-  assert.is(again.state.appliedIndex, 6);
+  const reopened = await open(other);
+  assert.is(reopened.state.appliedIndex, 6);
   assert.ok(other.list(directory).some((name) => name.includes(".damaged-")));
-  await again.close();
+  await reopened.close();
 });
 
 test("a read error during a checkpoint loses nothing", async () => {
-  const { disk, promised } = await settled();
+  const { disk, expectedLog } = await createClosedDirectory();
   const machine = await open(disk);
   disk.failIf = (call, path) => {
     if (call === "read" && path.includes("snapshot")) throw diskError("EIO");
     return undefined;
   };
   await machine.commit(entryAt(24));
-  promised.committed.set(24, entryAt(24));
-  await machine.keeper.checkpoint().catch(() => undefined);
+  expectedLog.committed.set(24, entryAt(24));
+  await machine.checkpointer.checkpoint().catch(() => undefined);
   disk.failIf = undefined;
   await machine.close();
-  await checkAfter(disk, promised, "unreadable");
+  await checkAfter(disk, expectedLog, "unreadable");
 });
 
 test.run();

@@ -8,22 +8,22 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
-import type { SnapshotStore } from "../../src/ports.ts";
-import { openLmdbStore } from "../../src/snapshot/backends/lmdb-backend.ts";
+import type { SnapshotBackend } from "../../src/ports.ts";
+import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
 import { valueFor } from "./damage.ts";
 import { pairsOf } from "./store-contract.ts";
 
-const folder = process.argv[2] ?? "";
-const contents = JSON.parse(readFileSync(join(folder, "job.json"), "utf8")) as Record<string, [string, number][]>;
-for (const name of readdirSync(folder).filter((name) => name.endsWith(".snapshot"))) {
+const directory = process.argv[2] ?? "";
+const contents = JSON.parse(readFileSync(join(directory, "job.json"), "utf8")) as Record<string, [string, number][]>;
+for (const name of readdirSync(directory).filter((name) => name.endsWith(".snapshot"))) {
   process.stdout.write(`${name}\n`);
-  await tryFile(join(folder, name), new Map(contents[name]));
+  await tryFile(join(directory, name), new Map(contents[name]));
 }
 process.stdout.write("over\n");
 
 async function tryFile(path: string, content: Map<string, number>): Promise<void> {
-  const store = await openLmdbStore(path, { disk: nodeDisk });
-  requireContent(store, content);
+  const store = await openLmdbBackend(path, { disk: nodeDisk });
+  assertContent(store, content);
   for (let round = 1000; round < 1003; round += 1) {
     await store.write(async (batch) => {
       for (const key of [...content.keys()].filter((_, index) => index % 5 === round % 5)) {
@@ -35,12 +35,12 @@ async function tryFile(path: string, content: Map<string, number>): Promise<void
         content.delete(key);
       }
     });
-    requireContent(store, content);
+    assertContent(store, content);
   }
   await store.close();
 }
 
-function requireContent(store: SnapshotStore, content: Map<string, number>): void {
+function assertContent(store: SnapshotBackend, content: Map<string, number>): void {
   for (const [key, round] of content) {
     const value = store.get(Buffer.from(key));
     if (value === undefined || !valueFor(key, round).equals(value)) throw new Error(`Wrong value at ${key}`);

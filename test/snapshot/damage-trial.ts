@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { verifyLmdb } from "../../src/snapshot/backends/lmdb-verify.ts";
-import { bytesAt, type Content, damage, dice, makeFile } from "./damage.ts";
+import { bytesAt, type Content, createFile, damage, seededRoll } from "./damage.ts";
 import { temporaryDirectory } from "./rigs.ts";
 
 /** The results of a trial. */
@@ -15,30 +15,30 @@ export interface TrialReport {
   readonly refused: number;
   readonly accepted: number;
   /** How the child process failed, if it did. */
-  readonly trouble: string | undefined;
+  readonly failure: string | undefined;
 }
 
-/** Generates a file from `seed` and verifies up to `tries` damaged copies, stopping once `acceptedMax` have been accepted. */
-export async function tryDamage(seed: number, tries: number, acceptedMax: number): Promise<TrialReport> {
+/** Generates a file from `seed` and verifies up to `tries` damaged copies, stopping once `maxAccepted` have been accepted. */
+export async function runDamageTrial(seed: number, tries: number, maxAccepted: number): Promise<TrialReport> {
   const { directory, dispose } = temporaryDirectory();
   try {
-    const roll = dice(seed);
+    const roll = seededRoll(seed);
     const path = join(directory, "base");
-    const content = await makeFile(path, seed, 2 + roll(8));
+    const content = await createFile(path, seed, 2 + roll(8));
     const bytes = bytesAt(path);
     const job: Record<string, [string, number][]> = {};
-    let refused = 0;
-    for (let index = 0; index < tries && Object.keys(job).length < acceptedMax; index += 1) {
+    let rejected = 0;
+    for (let index = 0; index < tries && Object.keys(job).length < maxAccepted; index += 1) {
       const name = `${index}.snapshot`;
       const damaged = damage(bytes, roll);
       writeFileSync(join(directory, "tried"), damaged);
       if (await isAccepted(join(directory, "tried"))) {
         writeFileSync(join(directory, name), damaged);
         job[name] = entriesOf(content);
-      } else refused += 1;
+      } else rejected += 1;
     }
     writeFileSync(join(directory, "job.json"), JSON.stringify(job));
-    return { refused, accepted: Object.keys(job).length, trouble: runChild(directory) };
+    return { refused: rejected, accepted: Object.keys(job).length, failure: runChild(directory) };
   } finally {
     dispose();
   }

@@ -4,10 +4,10 @@ import { copyFileSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { crc32 } from "../../src/journal/format/frame.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
-import { openLmdbStore } from "../../src/snapshot/backends/lmdb-backend.ts";
+import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
 
 /** Returns a seeded generator of integers from 0 up to, but not including, `below`. */
-export function dice(seed: number): (below: number) => number {
+export function seededRoll(seed: number): (below: number) => number {
   let state = seed >>> 0;
   return (below) => {
     state = (Math.imul(state, 1664525) + 1013904223) >>> 0;
@@ -17,7 +17,7 @@ export function dice(seed: number): (below: number) => number {
 
 /** Returns the deterministic value for a key in a given round, up to 20 KB long. */
 export function valueFor(key: string, round: number): Buffer {
-  const roll = dice(crc32(Buffer.from(`${key}/${round}`), 0, key.length + 1 + `${round}`.length));
+  const roll = seededRoll(crc32(Buffer.from(`${key}/${round}`), 0, key.length + 1 + `${round}`.length));
   const bytes = [0, roll(100), roll(2000), roll(4000), roll(20_000)][roll(5)] ?? 0;
   const value = Buffer.alloc(bytes);
   for (let at = 0; at < bytes; at += 1) value[at] = roll(256);
@@ -28,10 +28,10 @@ export function valueFor(key: string, round: number): Buffer {
 export type Content = Map<string, number>;
 
 /** Creates an LMDB file at `path` through enough writes to produce every kind of page, and returns its contents. */
-export async function makeFile(path: string, seed: number, rounds: number): Promise<Content> {
-  const roll = dice(seed);
+export async function createFile(path: string, seed: number, rounds: number): Promise<Content> {
+  const roll = seededRoll(seed);
   const content: Content = new Map();
-  const store = await openLmdbStore(path, { disk: nodeDisk });
+  const store = await openLmdbBackend(path, { disk: nodeDisk });
   for (let round = 1; round <= rounds; round += 1) {
     await store.write(async (batch) => {
       for (let left = 1 + roll(round === 1 ? 400 : 60); left > 0; left -= 1) {
@@ -61,7 +61,7 @@ export function damage(bytes: Buffer, roll: (below: number) => number): Buffer {
     const at = page + pickOffset(bytes, page, roll);
     const sector = at - (at % 512);
     const other = roll(pages) * pageBytes;
-    const ways: (() => void)[] = [
+    const mutations: (() => void)[] = [
       () => damaged.writeUInt8((bytes[at] ?? 0) ^ (1 << roll(8)), at),
       () => damaged.writeUInt8(roll(256), at),
       () => damaged.fill([0, 0xff, 7][roll(3)] ?? 0, at, Math.min(at + 1 + roll(8), bytes.length)),
@@ -69,7 +69,7 @@ export function damage(bytes: Buffer, roll: (below: number) => number): Buffer {
       () => bytes.copy(damaged, page, other, other + pageBytes),
       () => bytes.copy(damaged, sector, other, other + 512),
     ];
-    ways[[0, 0, 0, 1, 1, 2, 2, 3, 4, 5][roll(10)] ?? 0]?.();
+    mutations[[0, 0, 0, 1, 1, 2, 2, 3, 4, 5][roll(10)] ?? 0]?.();
   }
   return roll(30) === 0 ? damaged.subarray(0, roll(bytes.length)) : damaged;
 }
@@ -89,13 +89,13 @@ function pickPage(bytes: Buffer, pages: number, roll: (below: number) => number)
 /** Picks an offset in the page header, the node offset table, a node header, or anywhere in the page. */
 function pickOffset(bytes: Buffer, page: number, roll: (below: number) => number): number {
   const isMeta = page < 2 * pageBytes;
-  const way = roll(4);
+  const region = roll(4);
   if (isMeta) return roll(170);
-  if (way === 0) return roll(24);
+  if (region === 0) return roll(24);
   const lower = Math.min(bytes.readUInt16LE(page + 20), pageBytes - 24);
-  if (way === 1) return 24 + roll(Math.max(lower, 1));
+  if (region === 1) return 24 + roll(Math.max(lower, 1));
   const node = bytes.readUInt16LE(page + 24 + 2 * roll(Math.max(lower >>> 1, 1)));
-  return way === 2 && node < pageBytes - 64 ? 24 + node + roll(40) : roll(pageBytes);
+  return region === 2 && node < pageBytes - 64 ? 24 + node + roll(40) : roll(pageBytes);
 }
 
 /** Copies the file at `path` into a sibling directory, `<path>.<name>`, and returns the copy's path. */

@@ -15,7 +15,7 @@ function exampleValues(): Map<string, string> {
   const lines = text.slice(text.indexOf("### Example of a page")).split("\n");
   const values = new Map<string, string>();
   let key = "";
-  for (const line of lines.filter((one) => /^[0-9a-f]{2}/.test(one))) {
+  for (const line of lines.filter((candidate) => /^[0-9a-f]{2}/.test(candidate))) {
     const hex = line.split(/ {2,}/)[0]?.replaceAll(" ", "") ?? "";
     if (/^2000/.test(hex)) key = hex;
     else values.set(key, (values.get(key) ?? "") + hex);

@@ -7,7 +7,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { openFileStore } from "../../src/snapshot/backends/file-backend.ts";
+import { openFileBackend } from "../../src/snapshot/backends/file-backend.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
@@ -29,7 +29,7 @@ const pairs: [string, string][] = [
 async function read(bytes: Uint8Array): Promise<[string, string][]> {
   const disk = new SimDisk();
   disk.put("/file", bytes);
-  const store = await openFileStore("/file", { disk, clock });
+  const store = await openFileBackend("/file", { disk, clock });
   const found = pairsOf(store);
   await store.close();
   return found;
@@ -38,7 +38,7 @@ async function read(bytes: Uint8Array): Promise<[string, string][]> {
 /** Returns the file that the current code writes for `contents`. */
 async function write(contents: readonly [string, string][]): Promise<Buffer> {
   const disk = new SimDisk();
-  const store = await openFileStore("/file", { disk, clock });
+  const store = await openFileBackend("/file", { disk, clock });
   await store.write(async (batch) => {
     for (const [key, value] of contents) batch.put(bytesOf(key), bytesOf(value));
   });

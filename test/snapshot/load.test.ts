@@ -28,7 +28,7 @@ function nested(depth: number): unknown {
 
 /** Builds a state with running and retrying runs, small and large payloads, and finished and evicted timers. */
 function busyLab(): StateLab {
-  const lab = new StateLab({ retiredMax: 1 });
+  const lab = new StateLab({ maxRetired: 1 });
   lab.create("plain", definitionOf(), 11_000);
   lab.create("many", definitionOf({ overlap: "allow", concurrency: 5 }), 11_000, { small: [1, 2, 3] });
   lab.create("large", definitionOf({ history: { count: 5 } }), 11_000, "x".repeat(5_000));
@@ -44,7 +44,7 @@ function busyLab(): StateLab {
   const lost = lab.run([Kind.RUN_TRIGGERED, many, 1, null]);
   lab.entry([Kind.RUN_LOST, lost.id, lost.token, 5, 20_000, 0, boom, null, 1]);
   for (const id of ["once-1", "once-2", "once-4"]) lab.entry([Kind.TIMER_CANCELLED, lab.reference(id)]);
-  for (let slot = 40; slot < 100; slot++) lab.create(`more-${slot}`, definitionOf(), 12_000);
+  for (let timerIndex = 40; timerIndex < 100; timerIndex++) lab.create(`more-${timerIndex}`, definitionOf(), 12_000);
   // This frees two timer indexes. The later one is reused first.
   for (const id of ["more-50", "more-60", "more-70"]) lab.entry([Kind.TIMER_CANCELLED, lab.reference(id)]);
   return lab;
@@ -61,7 +61,7 @@ async function storeOf(state: State): Promise<MemorySnapshots> {
 }
 
 function load(store: MemorySnapshots): State {
-  const state = new State({ retiredMax: 1 });
+  const state = new State({ maxRetired: 1 });
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
   loadSnapshot(store, meta, state);
@@ -113,7 +113,7 @@ test("restores the clock history, including timers that ran early", async () => 
   const store = await storeOf(lab.state);
   const loaded = load(store);
   assert.is(digest(loaded), digest(lab.state));
-  assert.equal(loaded.lived.spans, lab.state.lived.spans);
+  assert.equal(loaded.clockHistory.spans, lab.state.clockHistory.spans);
   assert.equal(loaded.distrust, lab.state.distrust);
   assert.equal(loaded.timers.aheadOf(0), { fromMs: 5_000_000, toMs: 5_000_000 });
 });
@@ -123,11 +123,11 @@ test("an empty backend has no snapshot", () => {
 });
 
 test("detects any missing value", async () => {
-  const whole = await storeOf(busyLab().state);
-  for (const key of whole.values.keys()) {
+  const intact = await storeOf(busyLab().state);
+  for (const key of intact.values.keys()) {
     if (key === "01") continue;
     const store = new MemorySnapshots();
-    for (const [other, value] of whole.values) if (other !== key) store.values.set(other, value);
+    for (const [other, value] of intact.values) if (other !== key) store.values.set(other, value);
     assert.throws(
       () => load(store),
       (error: unknown) => isKronError(error, "KRON_SNAPSHOT_CORRUPT"),
@@ -139,13 +139,13 @@ test("detects any missing value", async () => {
 test("corrupted bytes either load or throw a KronError", async () => {
   const random = new Seeded(seedFromEnvironment());
   console.log(`seed ${random.seed}`);
-  const whole = await storeOf(busyLab().state);
-  const keys = [...whole.values.keys()];
+  const intact = await storeOf(busyLab().state);
+  const keys = [...intact.values.keys()];
   for (let round = 0; round < 3_000; round++) {
     const store = new MemorySnapshots();
-    for (const [key, value] of whole.values) store.values.set(key, value);
+    for (const [key, value] of intact.values) store.values.set(key, value);
     const key = random.pick(keys);
-    const value = new Uint8Array(whole.values.get(key) as Uint8Array);
+    const value = new Uint8Array(intact.values.get(key) as Uint8Array);
     if (value.length === 0) continue;
     const cut = random.chance(0.2) ? random.int(0, value.length) : value.length;
     value[random.int(0, value.length - 1)] = random.int(0, 255);
@@ -162,41 +162,41 @@ test("distinguishes an unsupported format from corrupt metadata", async () => {
   const store = await storeOf(busyLab().state);
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
-  const refuses = (value: Uint8Array, code: "KRON_DATA_VERSION" | "KRON_SNAPSHOT_CORRUPT"): void => {
+  const assertRejected = (value: Uint8Array, code: "KRON_DATA_VERSION" | "KRON_SNAPSHOT_CORRUPT"): void => {
     store.values.set(Buffer.from(metaKey).toString("hex"), value);
     assert.throws(
       () => readMeta(store),
       (error: unknown) => isKronError(error, code),
     );
   };
-  refuses(encodeMeta({ ...meta, format: 9 }), "KRON_DATA_VERSION");
+  assertRejected(encodeMeta({ ...meta, format: 9 }), "KRON_DATA_VERSION");
   // In prerelease snapshots, the format version came first.
-  refuses(Uint8Array.of(0x91, 0x01), "KRON_DATA_VERSION");
-  refuses(Uint8Array.of(0x90), "KRON_SNAPSHOT_CORRUPT");
-  refuses(encodeMeta({ ...meta, appliedIndex: -1 }), "KRON_SNAPSHOT_CORRUPT");
-  refuses(encodeMeta({ ...meta, boot: 5 as never }), "KRON_SNAPSHOT_CORRUPT");
-  refuses(encodeMeta({ ...meta, isRunning: 1 as never }), "KRON_SNAPSHOT_CORRUPT");
-  refuses(encodeMeta({ ...meta, uuid: new Uint8Array(3) }), "KRON_SNAPSHOT_CORRUPT");
+  assertRejected(Uint8Array.of(0x91, 0x01), "KRON_DATA_VERSION");
+  assertRejected(Uint8Array.of(0x90), "KRON_SNAPSHOT_CORRUPT");
+  assertRejected(encodeMeta({ ...meta, appliedIndex: -1 }), "KRON_SNAPSHOT_CORRUPT");
+  assertRejected(encodeMeta({ ...meta, boot: 5 as never }), "KRON_SNAPSHOT_CORRUPT");
+  assertRejected(encodeMeta({ ...meta, isRunning: 1 as never }), "KRON_SNAPSHOT_CORRUPT");
+  assertRejected(encodeMeta({ ...meta, uuid: new Uint8Array(3) }), "KRON_SNAPSHOT_CORRUPT");
 });
 
 test("rejects malformed pages", async () => {
   const store = await storeOf(new State());
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
-  const refuses = (page: readonly number[], message: RegExp): void => {
+  const assertRejected = (page: readonly number[], message: RegExp): void => {
     store.values.set("2000000000", Uint8Array.from(page));
     assert.throws(
       () => loadSnapshot(store, { ...meta, slotCount: 1 }, new State()),
       (error: unknown) => isKronError(error, "KRON_SNAPSHOT_CORRUPT") && message.test(error.message),
     );
   };
-  refuses([1, 0, 1, 2], /a free list entry/);
-  refuses([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f], /53 bits/);
-  refuses([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], /53 bits/);
-  refuses([1, ...Array.from({ length: 33 * 3 }, () => 0)], /too many rows/);
-  refuses([2], /unknown version/);
-  refuses([1, 3], /unknown row type/);
-  refuses([1, 1, 0, 0, 0, 0, 0], /invalid length/);
+  assertRejected([1, 0, 1, 2], /a free list entry/);
+  assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f], /53 bits/);
+  assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], /53 bits/);
+  assertRejected([1, ...Array.from({ length: 33 * 3 }, () => 0)], /too many rows/);
+  assertRejected([2], /unknown version/);
+  assertRejected([1, 3], /unknown row type/);
+  assertRejected([1, 1, 0, 0, 0, 0, 0], /invalid length/);
 });
 
 test.run();

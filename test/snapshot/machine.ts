@@ -1,7 +1,7 @@
 /** A data directory with a journal, snapshots, and state, but no scheduler. Used by durability tests. */
 
 import { apply } from "../../src/core/apply/apply.ts";
-import { everyRow } from "../../src/core/model/history.ts";
+import { unlimitedRetention } from "../../src/core/model/history.ts";
 import type { Entry } from "../../src/core/model/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
@@ -10,18 +10,18 @@ import { HistoryWriter } from "../../src/history/history-writer.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import { SegmentFiles } from "../../src/history/segment-files.ts";
 import type { JournalNotice } from "../../src/journal/format/errors.ts";
-import { lockJournal, type OpenedJournal } from "../../src/journal/journal.ts";
-import { asOpenError } from "../../src/journal/opening.ts";
+import { type FileJournal, lockJournal } from "../../src/journal/journal.ts";
+import { toOpenError } from "../../src/journal/opening.ts";
 import type { Clock, Disk, LogSink } from "../../src/ports.ts";
-import type { StoreWish } from "../../src/snapshot/backends/open-backend.ts";
+import type { BackendPreference } from "../../src/snapshot/backends/open-backend.ts";
 import { olderSnapshotPath } from "../../src/snapshot/backends/snapshot-files.ts";
-import { CheckpointKeeper } from "../../src/snapshot/checkpointer.ts";
+import { Checkpointer } from "../../src/snapshot/checkpointer.ts";
 import type { SnapshotNotice } from "../../src/snapshot/errors.ts";
 import { type OpenedSnapshot, openSnapshot } from "../../src/snapshot/open-snapshot.ts";
 import { testRandom } from "../journal/harness.ts";
 
 /** Segments small enough to fill with a few entries. */
-export const tinySegments = { segmentBytesMin: 4_096, segmentBytesMax: 4_096, segmentBytesLeast: 1_024 };
+export const tinySegments = { minSegmentBytes: 4_096, maxSegmentBytes: 4_096, lowSpaceSegmentBytes: 1_024 };
 
 const never = { records: 2 ** 40, bytes: 2 ** 40, everyMs: 2 ** 40 };
 
@@ -32,7 +32,7 @@ export interface MachineOptions {
   readonly clock: Clock;
   /** Advances a fake clock. Called repeatedly while waiting. */
   readonly tick?: () => void;
-  readonly wish?: StoreWish;
+  readonly wish?: BackendPreference;
   readonly limits?: typeof tinySegments;
   /** Seeds the generated IDs. */
   readonly seed?: number;
@@ -43,22 +43,22 @@ export interface MachineOptions {
 /** An open data directory. */
 export class Machine implements LogSink {
   readonly state: State;
-  readonly journal: OpenedJournal;
+  readonly journal: FileJournal;
   readonly snapshot: OpenedSnapshot;
   readonly history: History;
-  readonly keeper: CheckpointKeeper;
+  readonly checkpointer: Checkpointer;
   readonly notices: readonly (JournalNotice | SnapshotNotice)[];
   /** The entries replayed after the snapshot, by index. */
   readonly replayed: ReadonlyMap<number, Entry>;
   /** The entries acknowledged since opening, by index. */
   readonly committedEntries = new Map<number, Entry>();
-  refusals = 0;
+  rejectedCount = 0;
   failure: unknown;
   readonly #tick: () => void;
 
   private constructor(
     options: MachineOptions,
-    journal: OpenedJournal,
+    journal: FileJournal,
     snapshot: OpenedSnapshot,
     replayed: ReadonlyMap<number, Entry>,
     notices: (JournalNotice | SnapshotNotice)[],
@@ -74,10 +74,10 @@ export class Machine implements LogSink {
       directory,
       disk,
       count: RecentBlocks.of(this.state).baseCount,
-      retention: everyRow,
+      retention: unlimitedRetention,
     });
-    this.history = new History({ state: this.state, archive, retention: everyRow, clock });
-    this.keeper = new CheckpointKeeper(
+    this.history = new History({ state: this.state, archive, retention: unlimitedRetention, clock });
+    this.checkpointer = new Checkpointer(
       {
         state: snapshot.state,
         store: snapshot.store,
@@ -94,7 +94,7 @@ export class Machine implements LogSink {
   }
 
   static async open(options: MachineOptions): Promise<Machine> {
-    const { directory, disk, clock, wish = "file", isSimulated = false, seed = 1 } = options;
+    const { directory, disk, clock, wish: preference = "file", isSimulated = false, seed = 1 } = options;
     const notices: (JournalNotice | SnapshotNotice)[] = [];
     const replayed = new Map<number, Entry>();
     const report = (notice: JournalNotice | SnapshotNotice): void => {
@@ -113,7 +113,10 @@ export class Machine implements LogSink {
     });
     let snapshot: OpenedSnapshot | undefined;
     try {
-      snapshot = await openSnapshot({ directory, disk, clock, wish, limits: { retiredMax: 3 }, report }, locked.found);
+      snapshot = await openSnapshot(
+        { directory, disk, clock, preference, limits: { maxRetired: 3 }, report },
+        locked.found,
+      );
       const { state, base } = snapshot;
       RecentBlocks.of(state);
       const journal = locked.recover(base, (index, term, entry) => {
@@ -124,7 +127,7 @@ export class Machine implements LogSink {
     } catch (error) {
       locked.abandon();
       await snapshot?.store.close();
-      throw asOpenError(error, directory);
+      throw toOpenError(error, directory);
     }
   }
 
@@ -137,8 +140,8 @@ export class Machine implements LogSink {
     // Nothing waits on this.
   }
 
-  refused(entries: readonly Entry[]): void {
-    this.refusals += entries.length;
+  rejected(entries: readonly Entry[]): void {
+    this.rejectedCount += entries.length;
   }
 
   failed(error: unknown): void {
@@ -152,33 +155,33 @@ export class Machine implements LogSink {
   /** Proposes entries and waits until they're committed or rejected. */
   async commit(...entries: readonly Entry[]): Promise<void> {
     for (const entry of entries) this.journal.propose(entry);
-    await this.#ticking(this.journal.drain());
+    await this.#tickUntil(this.journal.drain());
   }
 
   async close(): Promise<void> {
-    await this.keeper.abandon();
+    await this.checkpointer.abandon();
     await this.snapshot.store.close();
-    await this.#ticking(this.journal.close());
+    await this.#tickUntil(this.journal.close());
   }
 
-  async #ticking(done: Promise<void>): Promise<void> {
-    let isOver = false;
-    const over = done.finally(() => {
-      isOver = true;
+  async #tickUntil(done: Promise<void>): Promise<void> {
+    let isSettled = false;
+    const settledPromise = done.finally(() => {
+      isSettled = true;
     });
     // Avoids an unhandled rejection while we poll. The `await` below still throws.
-    over.catch(() => undefined);
-    while (!isOver) {
+    settledPromise.catch(() => undefined);
+    while (!isSettled) {
       await new Promise<void>((resolve) => setImmediate(resolve));
       this.#tick();
     }
-    await over;
+    await settledPromise;
   }
 }
 
 /** Applies `entries` to an empty state. */
 export function stateOf(entries: Iterable<Entry>): State {
-  const state = new State({ retiredMax: 3 });
+  const state = new State({ maxRetired: 3 });
   for (const entry of entries) apply(state, state.appliedIndex + 1, 0, entry);
   return state;
 }

@@ -4,11 +4,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
-import { openFileStore } from "../../src/snapshot/backends/file-backend.ts";
-import { openLmdbStore } from "../../src/snapshot/backends/lmdb-backend.ts";
+import { openFileBackend } from "../../src/snapshot/backends/file-backend.ts";
+import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { SimDisk } from "../support/sim-disk.ts";
-import type { StoreRig } from "./store-contract.ts";
+import type { BackendRig } from "./store-contract.ts";
 
 /** Creates a temporary directory. Call `dispose` to remove it. */
 export function temporaryDirectory(): { readonly directory: string; dispose(): void } {
@@ -17,12 +17,12 @@ export function temporaryDirectory(): { readonly directory: string; dispose(): v
 }
 
 /** An LMDB backend in a temporary directory. */
-export function lmdbRig(): StoreRig {
+export function lmdbRig(): BackendRig {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
   return {
-    open: () => openLmdbStore(path, { disk: nodeDisk }),
-    openAt: (at) => openLmdbStore(at, { disk: nodeDisk }),
+    open: () => openLmdbBackend(path, { disk: nodeDisk }),
+    openAt: (at) => openLmdbBackend(at, { disk: nodeDisk }),
     path: (name) => join(directory, name),
     readFile: () => readFileSync(path),
     writeFile: (bytes) => writeFileSync(path, bytes),
@@ -31,13 +31,13 @@ export function lmdbRig(): StoreRig {
 }
 
 /** A file backend in a temporary directory. */
-export function fileRig(): StoreRig {
+export function fileRig(): BackendRig {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot.pages");
   const options = { disk: nodeDisk, clock: systemClock() };
   return {
-    open: () => openFileStore(path, options),
-    openAt: (at) => openFileStore(at, options),
+    open: () => openFileBackend(path, options),
+    openAt: (at) => openFileBackend(at, options),
     path: (name) => join(directory, name),
     readFile: () => readFileSync(path),
     writeFile: (bytes) => writeFileSync(path, bytes),
@@ -46,15 +46,15 @@ export function fileRig(): StoreRig {
 }
 
 /** A file backend on a simulated disk that also returns short reads and writes. */
-export function simRig(): StoreRig {
+export function simRig(): BackendRig {
   const disk = new SimDisk();
-  disk.makeDirectory("/data");
-  disk.transferBytesMax = 100_000;
+  disk.createDirectory("/data");
+  disk.maxTransferBytes = 100_000;
   const path = "/data/kron.snapshot.pages";
   const options = { disk, clock: systemClock() };
   return {
-    open: () => openFileStore(path, options),
-    openAt: (at) => openFileStore(at, options),
+    open: () => openFileBackend(path, options),
+    openAt: (at) => openFileBackend(at, options),
     path: (name) => join("/data", name),
     readFile: () => disk.contents(path),
     writeFile: (bytes) => disk.put(path, bytes),

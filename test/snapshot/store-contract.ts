@@ -1,16 +1,16 @@
 /** Contract tests that every snapshot backend must pass. */
 
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
-import type { SnapshotBatch, SnapshotStore } from "../../src/ports.ts";
+import type { SnapshotBackend, SnapshotBatch } from "../../src/ports.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import type { Suite } from "../support/suite.ts";
 
 /** A fixture for one kind of backend, in its own directory. */
-export interface StoreRig {
+export interface BackendRig {
   /** Opens the backend at the fixture's main path. */
-  open(): Promise<SnapshotStore>;
+  open(): Promise<SnapshotBackend>;
   /** Opens a copy at `path`. */
-  openAt(path: string): Promise<SnapshotStore>;
+  openAt(path: string): Promise<SnapshotBackend>;
   /** Returns the path of a sibling file. */
   path(name: string): string;
   /** Reads the backend's raw file. */
@@ -26,7 +26,7 @@ export function bytesOf(text: string): Uint8Array {
 }
 
 /** Returns the key-value pairs from `from` up to, but not including, `to`, as strings. */
-export function pairsOf(store: SnapshotStore, from = "\x00", to = "\xff"): [string, string][] {
+export function pairsOf(store: SnapshotBackend, from = "\x00", to = "\xff"): [string, string][] {
   const pairs: [string, string][] = [];
   store.visit({ from: bytesOf(from), to: bytesOf(to) }, (key, value) => {
     pairs.push([Buffer.from(key).toString("latin1"), Buffer.from(value).toString("latin1")]);
@@ -36,7 +36,7 @@ export function pairsOf(store: SnapshotStore, from = "\x00", to = "\xff"): [stri
 }
 
 /** Writes `pairs` in one batch. An undefined value removes the key. */
-export function put(store: SnapshotStore, pairs: Readonly<Record<string, string | undefined>>): Promise<void> {
+export function put(store: SnapshotBackend, pairs: Readonly<Record<string, string | undefined>>): Promise<void> {
   return store.write(async (batch) => {
     for (const [key, value] of Object.entries(pairs)) {
       if (value === undefined) batch.remove(bytesOf(key));
@@ -55,10 +55,10 @@ export function turn(): Promise<void> {
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
 
 /** Registers the contract tests on a suite. */
-export function testStoreContract(test: Suite, makeRig: () => StoreRig): void {
-  const add = (name: string, body: (store: SnapshotStore, rig: StoreRig) => Promise<void>): void => {
+export function testBackendContract(test: Suite, createRig: () => BackendRig): void {
+  const add = (name: string, body: (store: SnapshotBackend, rig: BackendRig) => Promise<void>): void => {
     test(name, async () => {
-      const rig = makeRig();
+      const rig = createRig();
       const store = await rig.open();
       try {
         await body(store, rig);
@@ -76,7 +76,7 @@ export function testStoreContract(test: Suite, makeRig: () => StoreRig): void {
   addLargeContents(add);
 }
 
-type Add = (name: string, body: (store: SnapshotStore, rig: StoreRig) => Promise<void>) => void;
+type Add = (name: string, body: (store: SnapshotBackend, rig: BackendRig) => Promise<void>) => void;
 
 function addReads(add: Add): void {
   add("starts out empty", async (store) => {
@@ -252,9 +252,9 @@ function addLongWrites(add: Add): void {
     throws(() => store.get(bytesOf("a")), hasCode("KRON_STOPPED"));
     throws(() => pairsOf(store), hasCode("KRON_STOPPED"));
     await rejects(put(store, { a: "3" }), hasCode("KRON_STOPPED"));
-    const again = await rig.open();
-    deepEqual(pairsOf(again), [["a", "1"]]);
-    await again.close();
+    const reopened = await rig.open();
+    deepEqual(pairsOf(reopened), [["a", "1"]]);
+    await reopened.close();
   });
 }
 
@@ -262,13 +262,13 @@ function addFiles(add: Add): void {
   add("persists writes across reopening", async (store, rig) => {
     await put(store, { a: "1", b: "2".repeat(9000) });
     await store.close();
-    const again = await rig.open();
-    deepEqual(pairsOf(again), [
+    const reopened = await rig.open();
+    deepEqual(pairsOf(reopened), [
       ["a", "1"],
       ["b", "2".repeat(9000)],
     ]);
-    await put(again, { c: "3" });
-    await again.close();
+    await put(reopened, { c: "3" });
+    await reopened.close();
     const third = await rig.open();
     equal(pairsOf(third).length, 3);
     await third.close();
@@ -300,14 +300,14 @@ function addLargeContents(add: Add): void {
       batch.put(bytesOf("small"), bytesOf("1"));
     });
     await store.close();
-    const again = await rig.open();
-    ok(big.equals(again.get(bytesOf("big")) ?? new Uint8Array(0)));
-    await put(again, { big: "now small" });
-    deepEqual(pairsOf(again), [
+    const reopened = await rig.open();
+    ok(big.equals(reopened.get(bytesOf("big")) ?? new Uint8Array(0)));
+    await put(reopened, { big: "now small" });
+    deepEqual(pairsOf(reopened), [
       ["big", "now small"],
       ["small", "1"],
     ]);
-    await again.close();
+    await reopened.close();
   });
 
   add("handles 50,000 keys", async (store, rig) => {
@@ -322,10 +322,10 @@ function addLargeContents(add: Add): void {
       for (let number = 0; number < 50_000; number += 3) batch.remove(keyOf(number));
     });
     await store.close();
-    const again = await rig.open();
+    const reopened = await rig.open();
     let count = 0;
     let expected = 0;
-    again.visit({ from: keyOf(0), to: keyOf(50_000) }, (key) => {
+    reopened.visit({ from: keyOf(0), to: keyOf(50_000) }, (key) => {
       while (expected % 3 === 0) expected += 1;
       count += 1;
       ok(Buffer.from(key).equals(keyOf(expected)));
@@ -333,8 +333,8 @@ function addLargeContents(add: Add): void {
       return true;
     });
     equal(count, 33_333);
-    equal(again.get(keyOf(3)), undefined);
-    ok(again.get(keyOf(4)) !== undefined);
-    await again.close();
+    equal(reopened.get(keyOf(3)), undefined);
+    ok(reopened.get(keyOf(4)) !== undefined);
+    await reopened.close();
   });
 }

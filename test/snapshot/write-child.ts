@@ -7,18 +7,18 @@
  */
 
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
-import { openLmdbStore } from "../../src/snapshot/backends/lmdb-backend.ts";
+import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
 
-const [path = "", ending = "", afterMs = "0"] = process.argv.slice(2);
-const store = await openLmdbStore(path, { disk: nodeDisk });
+const [path = "", exitMode = "", afterMs = "0"] = process.argv.slice(2);
+const store = await openLmdbBackend(path, { disk: nodeDisk });
 let round = Number(
   Buffer.from(store.get(Buffer.from("k0")) ?? "0")
     .toString()
     .slice(0, 8),
 );
 
-if (ending === "exit") setTimeout(() => process.exit(7), Number(afterMs));
-if (ending === "throw") {
+if (exitMode === "exit") setTimeout(() => process.exit(7), Number(afterMs));
+if (exitMode === "throw") {
   setTimeout(() => {
     throw new Error("nobody catches this");
   }, Number(afterMs));

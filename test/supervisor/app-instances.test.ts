@@ -6,7 +6,7 @@ import {
   type ChildProcesses,
   type ChildProcessHandle,
   type ChildProcessListener,
-  reportText,
+  formatReport,
 } from "../../src/supervisor/child/child-driver.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
@@ -90,7 +90,7 @@ test("preparing to stop disables restarts and leaves ready processes running", a
   const stopped = rig.instances.stop();
   await rig.exit(1);
   await stopped;
-  await rig.instances.whenOver();
+  await rig.instances.whenFinished();
 });
 
 test("force() kills all processes", async () => {
@@ -102,24 +102,24 @@ test("force() kills all processes", async () => {
 test("reports an instance that failed permanently", async () => {
   const rig = await Rig.ready(1, { restart: "never" });
   await rig.exit(0);
-  await rig.instances.whenOver();
+  await rig.instances.whenFinished();
   assert.ok(rig.instances.hasFailed);
   assert.equal(rig.instances.views(), [{ instance: 0, state: "failed", pid: undefined, restarts: 0 }]);
 });
 
 test("reloads an instance that exceeds its memory limit", async () => {
   const rig = await Rig.ready(2);
-  rig.instances.noteMemoryHigh(1, 300 * 1024 ** 2, 200 * 1024 ** 2);
+  rig.instances.onMemoryHigh(1, 300 * 1024 ** 2, 200 * 1024 ** 2);
   await rig.settle();
   assert.equal(rig.counts(), [1, 2]);
-  assert.ok(rig.told.some((line) => line.includes("app-1 (pid 101) is using 300 MiB")));
+  assert.ok(rig.reports.some((line) => line.includes("app-1 (pid 101) is using 300 MiB")));
 });
 
 test("restarts an instance over its memory limit if the reload is blocked or it's using twice the limit", async () => {
   const signalsAfter = async (bytes: number, isBlocked: boolean): Promise<string[]> => {
     const rig = await Rig.ready(1);
     const [old = []] = rig.signals();
-    rig.instances.noteMemoryHigh(0, bytes, 100);
+    rig.instances.onMemoryHigh(0, bytes, 100);
     await rig.exit(0, { code: 1, signal: undefined, isFailure: true, isBlocked });
     return old;
   };
@@ -147,14 +147,14 @@ test("a reload falls back to a restart only if that's allowed and the old proces
 test("formats each kind of report", () => {
   const exit = { code: undefined, signal: "SIGSEGV", isFailure: true } as const;
   const lines = [
-    reportText(0, { what: "restarting", delayMs: 0, failures: 1 }, undefined),
-    reportText(0, { what: "restarting", delayMs: 2_000, failures: 3 }, undefined),
-    reportText(1, { what: "reload-failed", reason: { kind: "exited", exit } }, 5),
-    reportText(1, { what: "reload-failed", reason: { kind: "not-ready", timeoutMs: 5_000 } }, 5),
-    reportText(1, { what: "reload-failed", reason: { kind: "not-running" } }, undefined),
-    reportText(0, { what: "failed", reason: "too-often" }, undefined),
-    reportText(0, { what: "failed", reason: "not-to-be-restarted" }, undefined),
-    reportText(
+    formatReport(0, { what: "restarting", delayMs: 0, failures: 1 }, undefined),
+    formatReport(0, { what: "restarting", delayMs: 2_000, failures: 3 }, undefined),
+    formatReport(1, { what: "reload-failed", reason: { kind: "exited", exit } }, 5),
+    formatReport(1, { what: "reload-failed", reason: { kind: "not-ready", timeoutMs: 5_000 } }, 5),
+    formatReport(1, { what: "reload-failed", reason: { kind: "not-running" } }, undefined),
+    formatReport(0, { what: "failed", reason: "too-often" }, undefined),
+    formatReport(0, { what: "failed", reason: "not-to-be-restarted" }, undefined),
+    formatReport(
       0,
       { what: "exited", exit: { code: undefined, signal: undefined, error: new Error("none"), isFailure: true } },
       5,
@@ -174,7 +174,7 @@ test("formats each kind of report", () => {
 
 test.run();
 
-class Place implements ChildProcesses {
+class FakeProcesses implements ChildProcesses {
   readonly started: { readonly listener: ChildProcessListener; readonly signals: string[] }[] = [];
   readonly #instance: number;
 
@@ -196,17 +196,17 @@ class Place implements ChildProcesses {
 class Rig {
   readonly clock = new VirtualClock();
   readonly awaited: boolean[] = [];
-  readonly told: string[] = [];
+  readonly reports: string[] = [];
   readonly instances: AppInstances;
-  readonly #places: Place[];
+  readonly #processes: FakeProcesses[];
 
   constructor(count: number, policy: Partial<ChildPolicy> = {}) {
-    this.#places = Array.from({ length: count }, (_, instance) => new Place(instance));
+    this.#processes = Array.from({ length: count }, (_, instance) => new FakeProcesses(instance));
     this.instances = new AppInstances({
-      processes: this.#places,
+      processes: this.#processes,
       policy: { ...defaultChildPolicy, ...policy },
       clock: this.clock,
-      report: (instance, report, pid) => this.told.push(reportText(instance, report, pid)),
+      report: (instance, report, pid) => this.reports.push(formatReport(instance, report, pid)),
       awaited: (isAwaited) => this.awaited.push(isAwaited),
     });
   }
@@ -220,20 +220,20 @@ class Rig {
 
   /** Returns how many processes each instance has spawned. */
   counts(): number[] {
-    return this.#places.map(({ started }) => started.length);
+    return this.#processes.map(({ started }) => started.length);
   }
 
   signals(): string[][] {
-    return this.#places.map(({ started }) => started.at(-1)?.signals ?? []);
+    return this.#processes.map(({ started }) => started.at(-1)?.signals ?? []);
   }
 
   async ready(instance: number): Promise<void> {
-    this.#places[instance]?.started.at(-1)?.listener.ready();
+    this.#processes[instance]?.started.at(-1)?.listener.ready();
     await this.settle();
   }
 
   async exit(instance: number, exit: ExitInfo = { code: 7, signal: undefined, isFailure: true }): Promise<void> {
-    this.#places[instance]?.started.at(-1)?.listener.exited(exit);
+    this.#processes[instance]?.started.at(-1)?.listener.exited(exit);
     await this.settle();
     await this.clock.advance(0);
   }

@@ -3,7 +3,7 @@
 import * as assert from "uvu/assert";
 import { kronJson } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
-import { endSupervised, nextEvent, Supervised } from "./supervised.ts";
+import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
 
 const test = suite("supervised app crashes");
 
@@ -24,7 +24,7 @@ test("killed between runs, the app resumes running its timer after the restart",
     [...new Set(entries.map(({ outcome }) => outcome))].filter((outcome) => !outcomes.has(outcome)),
     [],
   );
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("a run interrupted by process.exit() or SIGKILL is retried", async () => {
@@ -33,7 +33,7 @@ test("a run interrupted by process.exit() or SIGKILL is retried", async () => {
   for (const what of ["die", "wait"]) {
     const lost = nextEvent(attached, "RUN_LOST");
     const again = nextEvent(attached, "RUN_SUCCEEDED");
-    await supervised.begin(what);
+    await supervised.startRun(what);
     if (what === "wait") process.kill(supervised.appPid, "SIGKILL");
     const { runId } = await lost;
     const succeeded = await again;
@@ -41,16 +41,16 @@ test("a run interrupted by process.exit() or SIGKILL is retried", async () => {
   }
   assert.is(supervised.appPids.length, 3);
   await supervised.stop();
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("an interrupted job runs in the next process, and finished() returns its result", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
-  const made = await attached.enqueue("job", { what: "die" });
-  assert.equal([made.action, (await made.finished()).result], ["created", "again in generation 1"]);
+  const job = await attached.enqueue("job", { what: "die" });
+  assert.equal([job.action, (await job.finished()).result], ["created", "again in generation 1"]);
   await supervised.stop();
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("a run has one outcome if the app dies between finishing it and reporting it", async () => {
@@ -59,7 +59,7 @@ test("a run has one outcome if the app dies between finishing it and reporting i
   for (let run = 0; run < 5; run++) {
     const ready = supervised.next(/is ready/);
     const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
-    const runId = await supervised.begin("end and die");
+    const runId = await supervised.startRun("end and die");
     assert.is((await succeeded).runId, runId);
     await ready;
   }
@@ -69,9 +69,9 @@ test("a run has one outcome if the app dies between finishing it and reporting i
     Array(5).fill("SUCCEEDED"),
   );
   await supervised.stop();
-  const noted = supervised.noted().map((line) => line.split(" ").slice(3, 5).join(" "));
-  assert.is(new Set(noted).size, noted.length, "no attempt started twice");
-  supervised.assertSound();
+  const attempts = supervised.recordedAttempts().map((line) => line.split(" ").slice(3, 5).join(" "));
+  assert.is(new Set(attempts).size, attempts.length, "no attempt started twice");
+  supervised.assertHealthy();
 });
 
 test("restarts an app that's killed during startup", async () => {
@@ -84,7 +84,7 @@ test("restarts an app that's killed during startup", async () => {
   await again;
   await supervised.next(/is ready/).catch(() => undefined);
   await supervised.stop();
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("kills an app that's stuck in an infinite loop, and records a timeout", async () => {
@@ -92,21 +92,21 @@ test("kills an app that's stuck in an infinite loop, and records a timeout", asy
   const attached = await supervised.kron();
   const timedOut = nextEvent(attached, "RUN_TIMED_OUT", "short");
   const ready = supervised.next(/is ready/);
-  await supervised.begin("loop", "short");
+  await supervised.startRun("loop", "short");
   await timedOut;
   await ready;
   assert.is(supervised.appPids.length, 2);
   const [entry] = await attached.history("short");
   assert.is(entry?.failures[0]?.outcome, "TIMED_OUT");
   await supervised.stop();
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("abandons a callback that ignores its signal, and leaves the app running", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
   const timedOut = nextEvent(attached, "RUN_TIMED_OUT", "short");
-  await supervised.begin("ignore", "short");
+  await supervised.startRun("ignore", "short");
   await timedOut;
   const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
   await attached.trigger("job");
@@ -114,7 +114,7 @@ test("abandons a callback that ignores its signal, and leaves the app running", 
   await supervised.stop();
 });
 
-test.after(endSupervised);
+test.after(killAllSupervisors);
 test.run();
 
 interface Entry {

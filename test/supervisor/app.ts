@@ -8,34 +8,34 @@ import { appendFileSync, readFileSync } from "node:fs";
 import type { RunContext } from "../../src/index.ts";
 import { kron } from "../support/shipped.ts";
 
-const [way = "plain", file = ""] = process.argv.slice(2);
+const [mode = "plain", file = ""] = process.argv.slice(2);
 const generation = file === "" ? "" : readOr(`${file}.generation`, "1");
 
 print(`app ${process.pid} generation ${generation} supervised ${process.env.KRON_SUPERVISED === undefined}`);
-if (way === "crash" || generation === "crash") process.exit(3);
-if (way === "end") process.exit(0);
-if (way === "never" || generation === "never") setInterval(() => undefined, 1_000);
-else if (way === "send") {
+if (mode === "crash" || generation === "crash") process.exit(3);
+if (mode === "end") process.exit(0);
+if (mode === "never" || generation === "never") setInterval(() => undefined, 1_000);
+else if (mode === "send") {
   process.send?.("ready");
   setInterval(() => undefined, 1_000);
 } else await main();
 
 async function main(): Promise<void> {
-  if (way === "stubborn") process.on("SIGTERM", () => print("no"));
-  if (way === "drain") process.once("SIGTERM", () => void kron.shutdown().then(() => print("drained")));
+  if (mode === "stubborn") process.on("SIGTERM", () => print("no"));
+  if (mode === "drain") process.once("SIGTERM", () => void kron.shutdown().then(() => print("drained")));
   const retry = { maxAttempts: 5, backoff: "fixed", base: "10ms" } as const;
   kron.task("job", job);
   await kron.schedule("job", { every: "1h", overlap: "allow", retry, timeout: "60s", grace: "200ms" }, job);
   await kron.schedule("short", { every: "1h", overlap: "allow", retry: false, timeout: "300ms", grace: "200ms" }, job);
-  if (way === "busy") {
+  if (mode === "busy") {
     const busy = { every: "20ms", overlap: "allow", misfire: "all", retry, history: { count: 100_000 } } as const;
     await kron.schedule("busy", busy, (context) => {
-      note("busy", context);
+      recordAttempt("busy", context);
       return new Promise<void>((resolve) => setTimeout(resolve, 30));
     });
   }
-  if (way === "due")
-    await kron.schedule("due", { every: "500ms", overlap: "skip", retry }, (context) => note("due", context));
+  if (mode === "due")
+    await kron.schedule("due", { every: "500ms", overlap: "skip", retry }, (context) => recordAttempt("due", context));
   await kron.start();
   print("started");
 }
@@ -44,7 +44,7 @@ async function job(context: RunContext): Promise<unknown> {
   const { payload, attempt, signal } = context;
   const { what = "nothing" } = (payload ?? {}) as { what?: string };
   const signalled = what === "hand over" || what === "pause" ? once(process, "SIGUSR2") : undefined;
-  note(what, context);
+  recordAttempt(what, context);
   // Only the first attempt acts on the payload. Later ones just show that there was a retry.
   if (attempt > 1) return `again in generation ${generation}`;
   switch (what) {
@@ -63,7 +63,7 @@ async function job(context: RunContext): Promise<unknown> {
       return undefined;
     case "pause":
       await signalled;
-      return note("done", context);
+      return recordAttempt("done", context);
     case "loop":
       for (;;) Math.sqrt(2);
     case "fail":
@@ -85,7 +85,7 @@ async function job(context: RunContext): Promise<unknown> {
   }
 }
 
-function note(what: string, { runId, attempt }: RunContext): void {
+function recordAttempt(what: string, { runId, attempt }: RunContext): void {
   if (file !== "") appendFileSync(file, `${what} ${runId} ${attempt} ${process.pid}\n`);
   if (what !== "busy") print(`${what} ${runId} attempt ${attempt}`);
 }
@@ -94,11 +94,11 @@ function print(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
-function readOr(path: string, otherwise: string): string {
+function readOr(path: string, fallback: string): string {
   try {
     return readFileSync(path, "utf8").trim();
   } catch {
     // The test hasn't set a value.
-    return otherwise;
+    return fallback;
   }
 }

@@ -5,14 +5,14 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { snapshotPath } from "../../src/snapshot/backends/snapshot-files.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { kronBeside } from "../bin/kron-process.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import { endSupervised, nextEvent, Supervised } from "./supervised.ts";
+import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
 
 const test = suite("supervised deployments", 120_000);
 
@@ -21,54 +21,57 @@ const startKron = `import { Kron } from ${JSON.stringify(libraryPath)}; const kr
 
 test("a release that fails between kron.start() and listen() doesn't replace the working one", async () => {
   const port = await freePort();
-  const folder = folderWith({ "app.mjs": `${startKron} ${serve(port, '"good"')}` });
+  const folder = createDirectoryWith({ "app.mjs": `${startKron} ${serve(port, '"good"')}` });
   const supervised = start(folder, "app.mjs");
   await supervised.line(/listens/);
   await supervised.line(/is ready/);
   writeFileSync(join(folder, "app.mjs"), `${startKron} await kron.list(); throw new Error("no database");`);
-  assert.is((await kronBeside(["reload", "--data-dir", supervised.dataDir])).exitCode, 1);
-  assert.is(await answerOf(port), "good");
+  assert.is((await kronAsync(["reload", "--data-dir", supervised.dataDir])).exitCode, 1);
+  assert.is(await fetchText(port), "good");
   const other = await freePort();
   writeFileSync(join(folder, "app.mjs"), `${startKron} ${serve(other, '"moved"')}`);
-  assert.is((await kronBeside(["reload", "--data-dir", supervised.dataDir])).exitCode, 0);
-  assert.is(await answerOf(other), "moved");
+  assert.is((await kronAsync(["reload", "--data-dir", supervised.dataDir])).exitCode, 0);
+  assert.is(await fetchText(other), "moved");
   await supervised.stop();
 });
 
 test("reloads npm start without a failed request, and sends its server one SIGTERM", async () => {
   const port = await freePort();
-  const folder = folderWith({
+  const directory = createDirectoryWith({
     "package.json": JSON.stringify({ scripts: { start: "node app.mjs | cat; true" } }),
     "app.mjs": `${hello} ${serve(port, "String(process.pid)")}
       const stay = setInterval(() => undefined, 1000);
       process.once("SIGTERM", () => setTimeout(() => { console.log("saved", process.pid); process.exit(); }, 200));`,
   });
-  const supervised = Supervised.start("start", [], { folder, script: "npm", cwd: folder });
+  const supervised = Supervised.start("start", [], { directory, script: "npm", cwd: directory });
   await supervised.line(/listens/);
   await supervised.line(/is ready/);
-  const answers = new Set([await answerOf(port)]);
+  const responses = new Set([await fetchText(port)]);
   supervised.signal("SIGHUP");
-  while (answers.size < 2) answers.add(await answerOf(port));
-  await supervised.line(new RegExp(`pid ${[...answers][1]}\\) is ready and has replaced`));
+  while (responses.size < 2) responses.add(await fetchText(port));
+  await supervised.line(new RegExp(`pid ${[...responses][1]}\\) is ready and has replaced`));
   await supervised.stop();
-  for (const pid of answers) await supervised.line(new RegExp(`saved ${pid}`));
+  for (const pid of responses) await supervised.line(new RegExp(`saved ${pid}`));
 });
 
 test("a release that fails after a slow npm prestart doesn't replace an app that has no port", async () => {
   const manifest = (prestart: string): string => JSON.stringify({ scripts: { prestart, start: "node app.mjs" } });
-  const folder = folderWith({ "package.json": manifest("true"), "app.mjs": `${hello} setInterval(() => 0, 1000);` });
-  const supervised = Supervised.start("start", [], { folder, script: "npm", cwd: folder });
+  const directory = createDirectoryWith({
+    "package.json": manifest("true"),
+    "app.mjs": `${hello} setInterval(() => 0, 1000);`,
+  });
+  const supervised = Supervised.start("start", [], { directory, script: "npm", cwd: directory });
   await supervised.line(/generation/);
   await supervised.line(/is ready/);
   // npm is idle during this step for longer than it takes an idle app to count as ready.
-  writeFileSync(join(folder, "package.json"), manifest("sleep 4; false"));
-  assert.is((await kronBeside(["reload", "--data-dir", supervised.dataDir])).exitCode, 1);
+  writeFileSync(join(directory, "package.json"), manifest("sleep 4; false"));
+  assert.is((await kronAsync(["reload", "--data-dir", supervised.dataDir])).exitCode, 1);
   assert.ok(isAlive(supervised.appPid));
   await supervised.stop();
 });
 
 test("doesn't restart an app while the server from its previous command is still running", async () => {
-  const folder = folderWith({
+  const directory = createDirectoryWith({
     "package.json": JSON.stringify({ scripts: { start: "node app.mjs; true" } }),
     "app.mjs": `import { existsSync, rmSync, writeFileSync } from "node:fs";
       console.log("parent", process.ppid, "beside another", existsSync("runs"));
@@ -76,7 +79,7 @@ test("doesn't restart an app while the server from its previous command is still
       process.once("SIGTERM", () => setTimeout(() => { rmSync("runs"); process.exit(); }, 2000));
       ${startKron}`,
   });
-  const supervised = Supervised.start("start", [], { folder, script: "npm", cwd: folder });
+  const supervised = Supervised.start("start", [], { directory, script: "npm", cwd: directory });
   const [, parent] = await supervised.line(/parent (\d+)/);
   await supervised.line(/is ready/);
   const next = supervised.next(/beside another (\w+)/);
@@ -86,7 +89,7 @@ test("doesn't restart an app while the server from its previous command is still
 });
 
 test("an app's child processes, including detached ones, get time to exit before they're killed", async () => {
-  const folder = folderWithChildren();
+  const folder = createAppWithChildren();
   const supervised = start(folder, "app.mjs", ["--drain", "3s"]);
   await until(() => supervised.appPids.length === 3, "the children are running");
   await supervised.stop();
@@ -95,24 +98,24 @@ test("an app's child processes, including detached ones, get time to exit before
 });
 
 test("an app's detached children exit when the supervisor is killed", async () => {
-  const supervised = start(folderWithChildren(), "app.mjs");
+  const supervised = start(createAppWithChildren(), "app.mjs");
   await until(() => supervised.appPids.length === 3, "the children are running");
   await supervised.kill();
 });
 
 test("a reload follows the symlink to the new release, even if the old one was deleted", async () => {
   const code = `console.log("in", process.cwd()); process.send("ready"); setInterval(() => undefined, 1000);`;
-  const folder = realpathSync(scratchDirectory());
-  const current = join(folder, "current");
-  mkdirSync(join(folder, "one"));
-  writeFileSync(join(folder, "one", "app.mjs"), code);
-  cpSync(join(folder, "one"), join(folder, "two"), { recursive: true });
+  const directory = realpathSync(scratchDirectory());
+  const current = join(directory, "current");
+  mkdirSync(join(directory, "one"));
+  writeFileSync(join(directory, "one", "app.mjs"), code);
+  cpSync(join(directory, "one"), join(directory, "two"), { recursive: true });
   symlinkSync("one", current);
-  const supervised = Supervised.start("x", [], { folder, script: "app.mjs", cwd: current });
+  const supervised = Supervised.start("x", [], { directory, script: "app.mjs", cwd: current });
   await supervised.line(/is ready/);
   rmSync(current);
   symlinkSync("two", current);
-  rmSync(join(folder, "one"), { recursive: true });
+  rmSync(join(directory, "one"), { recursive: true });
   supervised.signal("SIGHUP");
   await supervised.line(/\| in .*two$/);
   await supervised.line(/has replaced/);
@@ -120,30 +123,30 @@ test("a reload follows the symlink to the new release, even if the old one was d
 });
 
 test("the supervisor still reloads, runs timers and checkpoints after its own files are deleted", async () => {
-  const folder = realpathSync(scratchDirectory());
-  const current = join(folder, "current");
+  const directory = realpathSync(scratchDirectory());
+  const current = join(directory, "current");
   const release = (name: string): string => {
-    const installed = join(folder, name, "node_modules", "kron-scheduler");
+    const installed = join(directory, name, "node_modules", "kron-scheduler");
     cpSync(repositoryPath("dist/lib"), join(installed, "dist", "lib"), { recursive: true });
     cpSync(repositoryPath("package.json"), join(installed, "package.json"));
     symlinkSync(repositoryPath("node_modules"), join(installed, "node_modules"));
-    writeFileSync(join(folder, name, "app.mjs"), 'process.send("ready"); setInterval(() => undefined, 1000);');
-    writeFileSync(join(folder, name, "job.mjs"), 'export { default } from "./name.mjs";');
-    writeFileSync(join(folder, name, "name.mjs"), `export default () => "${name}";`);
+    writeFileSync(join(directory, name, "app.mjs"), 'process.send("ready"); setInterval(() => undefined, 1000);');
+    writeFileSync(join(directory, name, "job.mjs"), 'export { default } from "./name.mjs";');
+    writeFileSync(join(directory, name, "name.mjs"), `export default () => "${name}";`);
     rmSync(current, { force: true });
     symlinkSync(name, current);
     return join(installed, "dist", "lib", "kron.js");
   };
   const program = release("one");
   writeFileSync(join(current, "kron.config.json"), JSON.stringify({ snapshot: "lmdb" }));
-  const supervised = Supervised.start("x", [], { folder, script: "app.mjs", cwd: current, program });
+  const supervised = Supervised.start("x", [], { directory, script: "app.mjs", cwd: current, program });
   await supervised.line(/is ready/);
   const reload = async (): Promise<void> => {
-    const { exitCode, stderr } = await kronBeside(["reload", "--data-dir", supervised.dataDir]);
+    const { exitCode, stderr } = await kronAsync(["reload", "--data-dir", supervised.dataDir]);
     assert.is(exitCode, 0, stderr);
   };
   release("two");
-  rmSync(join(folder, "one"), { recursive: true });
+  rmSync(join(directory, "one"), { recursive: true });
   await reload();
   const kron = await supervised.kron();
   const resultOf = async (id: string, target: { module: string } | { command: string[] }): Promise<unknown> => {
@@ -151,7 +154,7 @@ test("the supervisor still reloads, runs timers and checkpoints after its own fi
     await kron.schedule(id, { after: 0, ...target });
     return (await succeeded).result;
   };
-  assert.equal(await resultOf("command", { command: ["pwd", "-P"] }), { exitCode: 0, stdout: `${folder}/two\n` });
+  assert.equal(await resultOf("command", { command: ["pwd", "-P"] }), { exitCode: 0, stdout: `${directory}/two\n` });
   assert.is(await resultOf("first", { module: join(current, "job.mjs") }), "two");
   assert.is((await kron.search({ id: "first" })).items.length, 1);
   assert.is((await kron.changeSelection("pause", { prefix: "none" }, { dryRun: true })).matchedCount, 0);
@@ -177,23 +180,23 @@ test("SIGTERM to every process lets runs finish, and SIGTERM to the app alone st
   process.kill(supervised.appPid, "SIGTERM");
   await supervised.line(/app-0 was killed by SIGTERM/);
   await until(() => supervised.lines.filter((line) => line.includes("is ready")).length === 2, "the app has restarted");
-  await supervised.begin("slow");
+  await supervised.startRun("slow");
   process.kill(supervised.appPid, "SIGTERM");
   supervised.signal("SIGTERM");
   await (await supervised.kron()).shutdown();
   assert.equal(await supervised.exited, { code: 0, signal: null });
-  const { stdout } = await kronBeside(["timer", "history", "job", "--data-dir", supervised.dataDir]);
+  const { stdout } = await kronAsync(["timer", "history", "job", "--data-dir", supervised.dataDir]);
   assert.match(stdout, /SUCCEEDED/);
   assert.is(supervised.appPids.length, 2);
 });
 
 test("a new supervisor waits for a killed supervisor's app to exit before starting its own", async () => {
   const killed = await Supervised.ready("stubborn");
-  await killed.begin("ignore");
+  await killed.startRun("ignore");
   await (await killed.kron()).shutdown();
   killed.signal("SIGKILL");
   await killed.exited;
-  const next = Supervised.start("plain", [], { folder: killed.folder });
+  const next = Supervised.start("plain", [], { directory: killed.directory });
   await next.line(/supervising/);
   const kron = await next.kron();
   const { runId } = await kron.trigger("short");
@@ -209,11 +212,11 @@ test("--watch restarts an app that can't run alongside its replacement", async (
     closeSync(openSync("../lock", "wx"));
     process.on("SIGTERM", () => { rmSync("../lock"); process.exit(); });
     console.log("${name}"); process.send("ready"); setInterval(() => undefined, 1000);`;
-  const folder = scratchDirectory();
-  const cwd = join(folder, "app");
+  const directory = scratchDirectory();
+  const cwd = join(directory, "app");
   mkdirSync(cwd);
   writeFileSync(join(cwd, "app.mjs"), code("first"));
-  const supervised = Supervised.start("x", ["--watch"], { folder, script: "app.mjs", cwd });
+  const supervised = Supervised.start("x", ["--watch"], { directory, script: "app.mjs", cwd });
   await supervised.line(/is ready/);
   writeFileSync(join(cwd, "app.mjs"), code("second"));
   await supervised.line(/restarting app-0 .*instead/);
@@ -221,18 +224,18 @@ test("--watch restarts an app that can't run alongside its replacement", async (
   await supervised.stop();
 });
 
-test.after(endSupervised);
+test.after(killAllSupervisors);
 test.run();
 
-function folderWith(files: Readonly<Record<string, string>>): string {
+function createDirectoryWith(files: Readonly<Record<string, string>>): string {
   const folder = scratchDirectory();
   for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
   return folder;
 }
 
 /** Two of the children need time to save their work, and the third ignores SIGTERM. */
-function folderWithChildren(): string {
-  return folderWith({
+function createAppWithChildren(): string {
+  return createDirectoryWith({
     "app.mjs": `import { spawn } from "node:child_process";
       for (const name of ["plain", "detached", "stubborn"])
         spawn(process.execPath, ["child.mjs", name], { detached: name !== "plain", stdio: "inherit" });`,
@@ -245,15 +248,15 @@ function folderWithChildren(): string {
   });
 }
 
-function start(folder: string, script: string, options: readonly string[] = []): Supervised {
-  return Supervised.start("x", options, { folder, script, cwd: folder });
+function start(directory: string, script: string, options: readonly string[] = []): Supervised {
+  return Supervised.start("x", options, { directory, script, cwd: directory });
 }
 
-function serve(port: number, answer: string): string {
+function serve(port: number, body: string): string {
   return `import http from "node:http";
-    http.createServer((_, response) => response.end(${answer})).listen(${port}, () => console.log("listens"));`;
+    http.createServer((_, response) => response.end(${body})).listen(${port}, () => console.log("listens"));`;
 }
 
-async function answerOf(port: number): Promise<string> {
+async function fetchText(port: number): Promise<string> {
   return (await fetch(`http://127.0.0.1:${port}`)).text();
 }

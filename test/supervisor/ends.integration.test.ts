@@ -7,7 +7,7 @@ import { kron, kronJson } from "../bin/command-line.ts";
 import { isAlive } from "../support/processes.ts";
 import { make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { endSupervised, Supervised } from "./supervised.ts";
+import { killAllSupervisors, Supervised } from "./supervised.ts";
 
 const test = suite("supervisor exits");
 
@@ -16,7 +16,7 @@ test("gives up on an app that keeps crashing, and exits with code 1", async () =
   assert.equal(await supervised.exited, { code: 1, signal: null });
   assert.is(supervised.lines.filter((line) => line.includes("app-0 exited with code 3")).length, 4);
   assert.ok(supervised.lines.some((line) => line.includes("failed too many times")));
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("when the app won't be restarted, the supervisor exits with 1 for a failure and 0 for a clean exit", async () => {
@@ -51,12 +51,12 @@ test("kills an app that hasn't exited by the drain timeout", async () => {
   const supervised = await Supervised.ready("stubborn", ["--drain", "500ms"]);
   await supervised.stop();
   assert.ok(supervised.lines.some((line) => line.includes("killing it")));
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("a job can enqueue follow-up work while the supervisor is draining", async () => {
   const supervised = await Supervised.ready();
-  await supervised.begin("hand over");
+  await supervised.startRun("hand over");
   supervised.signal("SIGTERM");
   await supervised.line(/for 1 running attempt to finish/);
   process.kill(supervised.appPid, "SIGUSR2");
@@ -66,13 +66,13 @@ test("a job can enqueue follow-up work while the supervisor is draining", async 
 
 test("a second SIGINT kills everything, interrupts running attempts, and exits with code 130", async () => {
   const supervised = await Supervised.ready();
-  await supervised.begin("ignore");
+  await supervised.startRun("ignore");
   supervised.signal("SIGINT");
   await supervised.line(/for 1 running attempt to finish/);
   supervised.signal("SIGINT");
   assert.equal(await supervised.exited, { code: 130, signal: null });
   supervised.assertAllGone();
-  supervised.assertSound();
+  supervised.assertHealthy();
   const { runs } = kronJson(["timer", "status", "job", "--data-dir", supervised.dataDir]) as {
     runs: { state: string }[];
   };
@@ -82,7 +82,7 @@ test("a second SIGINT kills everything, interrupts running attempts, and exits w
 test("a shutdown that interrupts a run names it and exits with code 7", async () => {
   const supervised = Supervised.start("plain", [], { environment: { KRON_DRAIN: "300ms" } });
   await supervised.line(/is ready/);
-  const runId = await supervised.begin("ignore");
+  const runId = await supervised.startRun("ignore");
   await (await supervised.kron()).shutdown();
   const { exitCode, stdout, stderr } = kron(["runtime", "shutdown", "--progress", "--data-dir", supervised.dataDir]);
   assert.equal(
@@ -95,7 +95,7 @@ test("a shutdown that interrupts a run names it and exits with code 7", async ()
     supervised.lines.some((line) => line.includes("stopping 1 run")),
     supervised.lines.join("\n"),
   );
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("the app and its timers survive a deploy that deletes the data directory", async () => {
@@ -106,7 +106,7 @@ test("the app and its timers survive a deploy that deletes the data directory", 
   assert.is(kron(["timer", "trigger", "job", "--wait", ...at]).exitCode, 0);
   await supervised.line(/recreated/);
   await supervised.stop();
-  supervised.assertSound();
+  supervised.assertHealthy();
   assert.match(kron(["logs", ...at]).stdout, "attempt 1");
 });
 
@@ -125,5 +125,5 @@ test("the app keeps running after the scheduler fails, and gets SIGTERM when the
   await supervised.line(/drained/);
 });
 
-test.after(endSupervised);
+test.after(killAllSupervisors);
 test.run();

@@ -3,7 +3,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
-import { checkIsFile, findEntry, habitNotes } from "../../bin/commands/process/supervise.ts";
+import { checkIsFile, compatibilityWarnings, findEntry } from "../../bin/commands/process/supervise.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
@@ -12,9 +12,9 @@ import { suite } from "../support/suite.ts";
 const test = suite("pm2 compatibility");
 
 test("each instance gets its own NODE_APP_INSTANCE, and is stopped with the signal that it handles", async () => {
-  const folder = scratchDirectory();
+  const directory = scratchDirectory();
   writeFileSync(
-    join(folder, "app.cjs"),
+    join(directory, "app.cjs"),
     `const instance = process.env.NODE_APP_INSTANCE;
     const save = (signal) => { console.log("saved at", signal); process.exit(); };
     process.on("SIGINT", save);
@@ -29,16 +29,16 @@ test("each instance gets its own NODE_APP_INSTANCE, and is stopped with the sign
     });
     setInterval(() => {}, 1_000);`,
   );
-  const run = new KronProcess(["supervise", "app.cjs", "-i", "3"], { cwd: folder });
-  for (const instance of [0, 1, 2]) await run.printed(new RegExp(`app-${instance} . instance ${instance}`));
+  const run = new KronProcess(["supervise", "app.cjs", "-i", "3"], { cwd: directory });
+  for (const instance of [0, 1, 2]) await run.waitForStdout(new RegExp(`app-${instance} . instance ${instance}`));
   run.child.kill("SIGTERM");
-  await run.ended();
+  await run.exited();
   assert.equal(run.stdout.match(/.*saved.*/g)?.sort(), ["app-0 | saved at SIGINT", "app-1 | saved at SIGTERM"]);
   assert.not.match(run.stderr, "SIGKILL");
 });
 
 test("resolves the entry point from a name with no extension, or from a directory", async () => {
-  const folder = folderWith({
+  const directory = createDirectoryWith({
     "server.mjs": "",
     "a/package.json": '{ "main": "dist/main" }',
     "a/dist/main.js": "",
@@ -47,13 +47,13 @@ test("resolves the entry point from a name with no extension, or from a director
     "c/package.json": '{ "scripts": { "start": "next start" } }',
     "job.py": "",
   });
-  const entries = await Promise.all(["server", "a", "b", "c"].map((name) => findEntry(join(folder, name))));
+  const entries = await Promise.all(["server", "a", "b", "c"].map((name) => findEntry(join(directory, name))));
   assert.equal(
     entries,
-    ["server.mjs", "a/dist/main.js", "b/index.js", "c"].map((name) => join(folder, name)),
+    ["server.mjs", "a/dist/main.js", "b/index.js", "c"].map((name) => join(directory, name)),
   );
-  assert.match(await hintOf(() => checkIsFile(join(folder, "c"))), "or kron supervise npm start");
-  assert.match(await hintOf(() => findEntry(join(folder, "job.py"))), "kron timer add");
+  assert.match(await hintOf(() => checkIsFile(join(directory, "c"))), "or kron supervise npm start");
+  assert.match(await hintOf(() => findEntry(join(directory, "job.py"))), "kron timer add");
 });
 
 test("rejects an ecosystem file, and suggests equivalent commands with secrets redacted", async () => {
@@ -74,16 +74,16 @@ test("rejects an ecosystem file, and suggests equivalent commands with secrets r
     env,
     cron_restart: "0 3 * * *",
   };
-  const folder = folderWith({
+  const directory = createDirectoryWith({
     "ecosystem.config.cjs": `module.exports = ${JSON.stringify({ apps: [api, mail] })}`,
     "apps.json": JSON.stringify([{ script: "npm", args: ["start"], cwd: "." }]),
     "apps.yml": "apps:",
   });
-  const hint = (name: string): Promise<string> => hintOf(() => findEntry(join(folder, name)));
+  const hint = (name: string): Promise<string> => hintOf(() => findEntry(join(directory, name)));
   assert.is(
     await hint("ecosystem.config.cjs"),
     [
-      `Use \`cd ${folder} && kron supervise api.js -i max --watch-path . --max-memory 300M --drain 5000ms --data-dir .kron-api\``,
+      `Use \`cd ${directory} && kron supervise api.js -i max --watch-path . --max-memory 300M --drain 5000ms --data-dir .kron-api\``,
       "and `cd /srv/mail && NODE_ENV=production TOKEN=… kron supervise mail.js --restart never --data-dir .kron-mail -- --queue out`;",
       "for cron_restart, see docs/migrate/pm2.md",
     ].join(" "),
@@ -99,42 +99,44 @@ test("preserves quoted arguments from an ecosystem file, and suggests no command
     { name: "job", script: "job.py" },
     { name: "tool", script: "tool", interpreter: "ruby" },
   ];
-  const folder = folderWith({
+  const directory = createDirectoryWith({
     "apps.json": JSON.stringify(apps),
     "py.json": JSON.stringify(apps.slice(1)),
     tool: "",
     "bin/www": "#!/usr/bin/env node",
   });
-  const hint = await hintOf(() => findEntry(join(folder, "apps.json")));
+  const hint = await hintOf(() => findEntry(join(directory, "apps.json")));
   assert.equal(hint.match(/kron supervise [^`]*/g), [
     "kron supervise bin/www --data-dir .kron-web -- --title 'My App' '--motto=a b' ''",
   ]);
   assert.match(hint, "api, job, tool");
-  assert.not.match(await hintOf(() => findEntry(join(folder, "py.json"))), "kron supervise");
+  assert.not.match(await hintOf(() => findEntry(join(directory, "py.json"))), "kron supervise");
 });
 
 test("warns about socket.io with multiple instances, in-memory schedulers, and a path after --watch", () => {
-  const folder = folderWith({
+  const directory = createDirectoryWith({
     "package.json": JSON.stringify({ dependencies: { "socket.io": "4", "node-cron": "4" } }),
     "src/a.js": "",
   });
-  const script = join(folder, "src/a.js");
+  const script = join(directory, "src/a.js");
   const subjects = (instances: number, ...args: string[]): unknown[] =>
-    habitNotes({ script, args, instances }, [script, "--watch", ...args]).map((note) => note.split(/:? /)[0]);
+    compatibilityWarnings({ script, args, instances }, [script, "--watch", ...args]).map(
+      (note) => note.split(/:? /)[0],
+    );
   assert.equal(subjects(2), ["socket.io", "node-cron"]);
   assert.equal(subjects(1, "other"), ["node-cron"]);
-  assert.equal(subjects(1, folder), ["node-cron", "--watch"]);
+  assert.equal(subjects(1, directory), ["node-cron", "--watch"]);
 });
 
 test.run();
 
-function folderWith(files: Readonly<Record<string, string>>): string {
-  const folder = scratchDirectory();
+function createDirectoryWith(files: Readonly<Record<string, string>>): string {
+  const directory = scratchDirectory();
   for (const [name, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(folder, name)), { recursive: true });
-    writeFileSync(join(folder, name), text, { mode: 0o644 });
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    writeFileSync(join(directory, name), text, { mode: 0o644 });
   }
-  return folder;
+  return directory;
 }
 
 async function hintOf(call: () => unknown): Promise<string> {

@@ -6,7 +6,7 @@ import * as assert from "uvu/assert";
 import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { suite } from "../support/suite.ts";
-import { endSupervised, nextEvent, Supervised } from "./supervised.ts";
+import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
 
 const test = suite("supervisor lifecycle");
 
@@ -26,7 +26,7 @@ test("callbacks run in the app, and the supervisor serves CLI commands", async (
   const { pid, instance, state, callbacks, restarts } = runtime.apps[0] ?? {};
   assert.equal([pid, instance, state, callbacks, restarts], [supervised.appPid, 0, "ready", 2, 0]);
   await supervised.stop();
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("the app receives its supervisor's address but doesn't pass it on to child processes", async () => {
@@ -42,14 +42,14 @@ test("prefixes output with the instance name, and logs it unchanged", async () =
   const supervised = await Supervised.ready("plain", ["-i", "2"]);
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`^${name} \\| started$`));
   await supervised.stop();
-  const kept = readFileSync(join(supervised.dataDir, "logs", "app.log"), "utf8");
-  assert.is(kept.split("\n").filter((line) => line === "started").length, 2);
+  const logged = readFileSync(join(supervised.dataDir, "logs", "app.log"), "utf8");
+  assert.is(logged.split("\n").filter((line) => line === "started").length, 2);
 });
 
 test("restarts a killed app, and immediately retries its interrupted runs", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
-  await supervised.begin("wait");
+  await supervised.startRun("wait");
   const lost = nextEvent(attached, "RUN_LOST");
   const again = nextEvent(attached, "RUN_SUCCEEDED");
   process.kill(supervised.appPid, "SIGKILL");
@@ -58,12 +58,12 @@ test("restarts a killed app, and immediately retries its interrupted runs", asyn
   assert.is((await again).attempt, 2);
   assert.is(supervised.appPids.length, 2);
   await supervised.stop();
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("the supervisor reports a callback that throws", async () => {
   const supervised = await Supervised.ready();
-  const runId = await supervised.begin("fail");
+  const runId = await supervised.startRun("fail");
   const [line] = await supervised.line(/^\{.*RUN_FAILED.*\}$/);
   const { timerId, attempt, error, ...others } = JSON.parse(line) as Record<string, unknown>;
   assert.equal([timerId, others.runId, attempt], ["job", runId, 1]);
@@ -73,12 +73,12 @@ test("the supervisor reports a callback that throws", async () => {
 
 test("a shutdown lets active runs finish, then stops the app", async () => {
   const supervised = await Supervised.ready("drain");
-  await supervised.begin("slow");
+  await supervised.startRun("slow");
   await supervised.stop();
   const drained = supervised.lines.findIndex((line) => line.includes("| drained"));
   assert.ok(drained > 0, supervised.lines.join("\n"));
   assert.is(historyOf(supervised, "job")[0]?.outcome, "SUCCEEDED");
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("kron runtime shutdown stops the supervisor like SIGTERM", async () => {
@@ -98,7 +98,7 @@ test("rejects a missing app or an invalid option before opening the data directo
 
 test("a second supervisor on the same directory reports which process holds it", async () => {
   const supervised = await Supervised.ready();
-  const second = Supervised.start("plain", [], { folder: supervised.folder });
+  const second = Supervised.start("plain", [], { directory: supervised.directory });
   assert.is((await second.exited).code, 5);
   assert.ok(
     second.lines.some((line) => line.includes(`already in use by process ${supervised.pid}`)),
@@ -108,32 +108,32 @@ test("a second supervisor on the same directory reports which process holds it",
 });
 
 test("an app with its own data directory runs an independent scheduler there", async () => {
-  const folder = scratchDirectory();
-  const script = join(folder, "own.mjs");
+  const directory = scratchDirectory();
+  const script = join(directory, "own.mjs");
   const body = `import { Kron } from ${JSON.stringify(libraryPath)};
-    const kron = new Kron({ dataDir: ${JSON.stringify(join(folder, "own"))}, snapshot: "file" });
+    const kron = new Kron({ dataDir: ${JSON.stringify(join(directory, "own"))}, snapshot: "file" });
     await kron.start();
     console.log("own", (await kron.runtime()).dataDir, process.env.KRON_HOME);
     process.send("ready");
     process.once("SIGTERM", () => kron.shutdown());`;
   writeFileSync(script, body);
-  const supervised = Supervised.start("x", [], { folder, script });
+  const supervised = Supervised.start("x", [], { directory, script });
   const [, own, home] = await supervised.line(/\| own (\S+) (\S+)/);
-  assert.equal([own, home], [join(folder, "own"), supervised.dataDir]);
+  assert.equal([own, home], [join(directory, "own"), supervised.dataDir]);
   await supervised.line(/is ready/);
   await supervised.stop();
 });
 
 test("shows the error from a script that throws", async () => {
-  const folder = scratchDirectory();
-  const script = join(folder, "broken.mjs");
+  const directory = scratchDirectory();
+  const script = join(directory, "broken.mjs");
   writeFileSync(script, "console.log(process.argv.slice(2).join());\nthrow new Error('as planned');\n");
-  const supervised = Supervised.start("x", ["--restart", "never"], { folder, script });
+  const supervised = Supervised.start("x", ["--restart", "never"], { directory, script });
   assert.is((await supervised.exited).code, 1);
   assert.ok(supervised.lines.some((line) => line.startsWith("app-0 ! ") && line.includes("as planned")));
 });
 
-test.after(endSupervised);
+test.after(killAllSupervisors);
 test.run();
 
 interface Status {

@@ -7,15 +7,15 @@ import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { suite } from "../support/suite.ts";
-import { endSupervised, Supervised } from "./supervised.ts";
+import { killAllSupervisors, Supervised } from "./supervised.ts";
 
 const test = suite("supervisor logs");
 
 test("ps lists the supervisor and its instances, and logs follows their output across a rotation", async () => {
-  const folder = scratchDirectory();
-  const script = join(folder, "talker.mjs");
+  const directory = scratchDirectory();
+  const script = join(directory, "talker.mjs");
   writeFileSync(script, `for (let i = 0; i < 30; i++) console.log("line", i);\nsetInterval(() => {}, 1_000);\n`);
-  const supervised = Supervised.start("x", [], { folder, script });
+  const supervised = Supervised.start("x", [], { directory, script });
   const here = ["--data-dir", supervised.dataDir];
   await supervised.line(/line 29/);
   const { processes } = kronJson(["ps", ...here]) as { processes: { name: string; pid: number; rssBytes: number }[] };
@@ -30,29 +30,29 @@ test("ps lists the supervisor and its instances, and logs follows their output a
   assert.is(kron(["logs", "-n", "2", ...here]).stdout, "line 28\nline 29\n");
   const path = join(supervised.dataDir, "logs", "app.log");
   const follower = new KronProcess(["logs", "-f", "-n", "1", ...here]);
-  await follower.printed(/line 29/);
+  await follower.waitForStdout(/line 29/);
   writeFileSync(path, "after\n", { flag: "a" });
   renameSync(path, `${path}.1`);
   writeFileSync(path, "in the next\n");
-  await follower.printed(/after\nin the next\n/);
+  await follower.waitForStdout(/after\nin the next\n/);
   follower.child.kill();
-  await follower.ended();
+  await follower.exited();
   assert.not.match(follower.stdout, /line 28/);
   await supervised.stop();
 });
 
 test("under journald, the supervisor and the app's Kron log plain text with priority prefixes", async () => {
-  const folder = scratchDirectory();
-  const script = join(folder, "charge.mjs");
+  const directory = scratchDirectory();
+  const script = join(directory, "charge.mjs");
   writeFileSync(
     script,
     `import { Kron } from ${JSON.stringify(libraryPath)};
-    const kron = new Kron({ dataDir: ${JSON.stringify(join(folder, "own"))} });
+    const kron = new Kron({ dataDir: ${JSON.stringify(join(directory, "own"))} });
     kron.schedule("charge", { after: "1ms", retry: false }, () => { throw new Error("no such card"); });
     await kron.start();
     console.log("app", process.pid, "generation");`,
   );
-  const supervised = Supervised.start("x", [], { folder, script, environment: { KRON_LOG_FORMAT: "journal" } });
+  const supervised = Supervised.start("x", [], { directory, script, environment: { KRON_LOG_FORMAT: "journal" } });
   await supervised.line(/^<6>kron: supervising /);
   await supervised.line(/^<4>app-0 ! charge: attempt 1 of 1 failed, giving up: Error: no such card \(charge\.mjs:3\)/);
   assert.match(kron(["logs", "--data-dir", supervised.dataDir]).stdout, /^charge: attempt 1 of 1 failed/m);
@@ -64,7 +64,7 @@ test("under journald, the supervisor and the app's Kron log plain text with prio
 
 test("a second app on the same data directory gets a hint to use its own", async () => {
   const supervised = await Supervised.ready();
-  const script = join(supervised.folder, "mail.mjs");
+  const script = join(supervised.directory, "mail.mjs");
   writeFileSync(script, "");
   const { exitCode, stderr } = kron(["supervise", script, "--data-dir", supervised.dataDir]);
   assert.is(exitCode, 5);
@@ -73,5 +73,5 @@ test("a second app on the same data directory gets a hint to use its own", async
   await supervised.stop();
 });
 
-test.after(endSupervised);
+test.after(killAllSupervisors);
 test.run();

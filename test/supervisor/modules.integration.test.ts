@@ -13,9 +13,9 @@ import { nextEvent, Supervised } from "./supervised.ts";
 const test = suite("supervised modules");
 
 /** Writes the test modules, and returns a function that resolves a file name in their directory. */
-function writeModules({ folder }: Supervised): (name: string) => string {
-  mkdirSync(join(folder, "jobs"), { recursive: true });
-  const at = (name: string): string => join(folder, "jobs", name);
+function writeModules({ directory }: Supervised): (name: string) => string {
+  mkdirSync(join(directory, "jobs"), { recursive: true });
+  const at = (name: string): string => join(directory, "jobs", name);
   writeFileSync(at("pid.mjs"), "export default () => process.pid;");
   writeFileSync(
     at("waits.mjs"),
@@ -50,7 +50,7 @@ test("a module runs in a host process, which appears in the status", async () =>
   );
   await supervised.stop();
   assert.is(isAlive(result as number), false);
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("killing a host interrupts its attempts immediately, and they're retried in a new host", async () => {
@@ -69,7 +69,7 @@ test("killing a host interrupts its attempts immediately, and they're retried in
   assert.is((await again).result, "again");
   assert.is.not(pidIn(at("pid-1")), pidIn(at("pid-2")));
   await supervised.stop();
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("killing the supervisor kills its hosts", async () => {

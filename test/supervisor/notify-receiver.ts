@@ -13,7 +13,7 @@ while True:
 `;
 
 /** Returns the reason that the receiver can't run on this machine, or undefined if it can. */
-export function whyNoReceiver(): string | undefined {
+export function receiverSkipReason(): string | undefined {
   if (process.platform !== "linux") return `systemd isn't available on ${process.platform}`;
   return ["python3", "systemd-notify"]
     .filter((command) => spawnSync(command, ["--version"]).status !== 0)
@@ -24,7 +24,7 @@ export function whyNoReceiver(): string | undefined {
 export class NotifyReceiver {
   readonly messages: string[] = [];
   readonly #child: ChildProcess;
-  #notice: () => void = () => undefined;
+  #onMessage: () => void = () => undefined;
 
   private constructor(child: ChildProcess) {
     this.#child = child;
@@ -39,27 +39,27 @@ export class NotifyReceiver {
       const lines = (rest + text).split("\n");
       rest = lines.pop() ?? "";
       receiver.messages.push(...lines);
-      receiver.#notice();
+      receiver.#onMessage();
     });
-    await receiver.got(/^bound$/);
+    await receiver.waitFor(/^bound$/);
     receiver.messages.length = 0;
     return receiver;
   }
 
   /** Resolves with the first matching message, waiting for one if necessary. */
-  async got(pattern: RegExp): Promise<string> {
+  async waitFor(pattern: RegExp): Promise<string> {
     for (;;) {
       const found = this.messages.find((message) => pattern.test(message));
       if (found !== undefined) return found;
       await new Promise<void>((resolve) => {
-        this.#notice = resolve;
+        this.#onMessage = resolve;
       });
     }
   }
 
   async close(): Promise<void> {
-    const ended = new Promise((resolve) => this.#child.once("close", resolve));
+    const exited = new Promise((resolve) => this.#child.once("close", resolve));
     this.#child.kill("SIGKILL");
-    await ended;
+    await exited;
   }
 }

@@ -5,35 +5,35 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
-import { NotifyReceiver, whyNoReceiver } from "./notify-receiver.ts";
-import { endSupervised, Supervised } from "./supervised.ts";
+import { NotifyReceiver, receiverSkipReason } from "./notify-receiver.ts";
+import { killAllSupervisors, Supervised } from "./supervised.ts";
 
 const test = suite("supervisor under systemd");
-const why = whyNoReceiver();
+const skipReason = receiverSkipReason();
 
-const tells = "notifies systemd on ready, reload and stop, and hides the notify socket from the app";
-if (why !== undefined) test.skip(tells, why);
+const title = "notifies systemd on ready, reload and stop, and hides the notify socket from the app";
+if (skipReason !== undefined) test.skip(title, skipReason);
 else {
-  test(tells, async () => {
-    const folder = scratchDirectory();
-    const address = join(folder, "notify");
+  test(title, async () => {
+    const directory = scratchDirectory();
+    const address = join(directory, "notify");
     const receiver = await NotifyReceiver.listen(address);
     const environment = { NOTIFY_SOCKET: address, WATCHDOG_USEC: "200000" };
-    const supervised = Supervised.start("plain", [], { folder, environment });
-    await receiver.got(/^READY=1\|STATUS=Supervising .*app\.js$/);
-    await receiver.got(/^WATCHDOG=1$/);
+    const supervised = Supervised.start("plain", [], { directory, environment });
+    await receiver.waitFor(/^READY=1\|STATUS=Supervising .*app\.js$/);
+    await receiver.waitFor(/^WATCHDOG=1$/);
     await supervised.line(/is ready/);
     assert.not.match(readFileSync(`/proc/${supervised.appPid}/environ`, "latin1"), /NOTIFY_SOCKET|WATCHDOG_USEC/);
     receiver.messages.length = 0;
     supervised.signal("SIGHUP");
-    await receiver.got(/^RELOADING=1\|MONOTONIC_USEC=\d+$/);
-    await receiver.got(/^READY=1/);
+    await receiver.waitFor(/^RELOADING=1\|MONOTONIC_USEC=\d+$/);
+    await receiver.waitFor(/^READY=1/);
     supervised.signal("SIGTERM");
-    await receiver.got(/^STOPPING=1/);
+    await receiver.waitFor(/^STOPPING=1/);
     assert.is((await supervised.exited).code, 0);
     await receiver.close();
   });
 }
 
-test.after(endSupervised);
+test.after(killAllSupervisors);
 test.run();

@@ -4,7 +4,7 @@ import { execSync } from "node:child_process";
 import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import * as assert from "uvu/assert";
-import { ignoredPaths, PathWatch } from "../../src/supervisor/path-watch.ts";
+import { createIgnoreMatcher, PathWatcher } from "../../src/supervisor/path-watch.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
@@ -14,7 +14,7 @@ import { suite } from "../support/suite.ts";
 const test = suite("file watching");
 
 test("detects every change, however the file or its directory is replaced", async () => {
-  const ways: readonly (readonly [watched: string, save: string])[] = [
+  const cases: readonly (readonly [watched: string, save: string])[] = [
     ["app", "echo $V > app/a.js"],
     ["app", "echo $V > new; mv new app/a.js"],
     ["app", "mv app/a.js app/a.js~; echo $V > app/a.js"],
@@ -24,48 +24,48 @@ test("detects every change, however the file or its directory is replaced", asyn
     ["app", "mkdir new; echo $V > new/a.js; mv app old$V; mv new app"],
     ["app", "mkdir new$V; echo $V > new$V/a.js; mv app old$V; ln -s new$V app"],
   ];
-  const follow = async ([watched, save]: (typeof ways)[number]): Promise<void> => {
-    const folder = scratchDirectory();
-    execSync("mkdir app; echo 0 > app/a.js", { cwd: folder });
+  const follow = async ([watched, save]: (typeof cases)[number]): Promise<void> => {
+    const directory = scratchDirectory();
+    execSync("mkdir app; echo 0 > app/a.js", { cwd: directory });
     let seen = "";
-    const watch = await watchIn(folder, watched, () => {
-      seen = execSync("cat app/a.js 2>&1; true", { cwd: folder, encoding: "utf8" }).trim();
+    const watch = await watchIn(directory, watched, () => {
+      seen = execSync("cat app/a.js 2>&1; true", { cwd: directory, encoding: "utf8" }).trim();
     });
     try {
       for (const [version, command] of [save, save, "echo $V > app/a.js"].entries()) {
-        execSync(`V=${version + 1}; ${command}`, { cwd: folder });
+        execSync(`V=${version + 1}; ${command}`, { cwd: directory });
         await until(() => seen === String(version + 1), `change ${version + 1} of ${watched} by ${save}`);
       }
     } finally {
       watch.close();
     }
   };
-  await Promise.all(ways.map(follow));
+  await Promise.all(cases.map(follow));
 });
 
 test("--watch reloads for source files, not for data that the app writes", async () => {
-  const folder = scratchDirectory();
+  const directory = scratchDirectory();
   const app = `require("node:fs").writeFileSync("cache.json", String(process.pid));
     console.log("started"); process.send("ready"); setInterval(() => {}, 1_000);`;
-  writeFileSync(join(folder, "www"), app);
-  const run = new KronProcess(["supervise", "www", "--watch"], { cwd: folder });
+  writeFileSync(join(directory, "www"), app);
+  const run = new KronProcess(["supervise", "www", "--watch"], { cwd: directory });
   const changed = (): string[] => `${run.stdout}${run.stderr}`.match(/[\w.]+(?= changed)/g) ?? [];
-  await run.printed(/started/);
+  await run.waitForStdout(/started/);
   for (const [index, name] of ["lib.ts", "www"].entries()) {
-    writeFileSync(join(folder, name), `${app}\n`);
+    writeFileSync(join(directory, name), `${app}\n`);
     // The log names the last changed file of a burst, so it would name this one if it weren't ignored.
-    writeFileSync(join(folder, "output.txt"), name);
+    writeFileSync(join(directory, "output.txt"), name);
     await until(() => run.stdout.split("started").length > index + 2, `the reload for ${name}`);
   }
   run.child.kill("SIGTERM");
-  await run.ended();
+  await run.exited();
   assert.equal(changed(), ["lib.ts", "www"]);
 });
 
 test("ignores node_modules, hidden files and given patterns, but not explicitly watched paths", () => {
   const paths = [".", "node_modules/mine", ".env", "/srv/.hidden/app"].map((path) => resolve(path));
-  const isIgnored = ignoredPaths(paths, ["uploads/", "*.json", "./data", "src/**/*.test.js", "**/a(?).js"]);
-  const left = [
+  const isIgnored = createIgnoreMatcher(paths, ["uploads/", "*.json", "./data", "src/**/*.test.js", "**/a(?).js"]);
+  const ignoredByDefault = [
     "node_modules",
     "a/node_modules/b.js",
     ".git/HEAD",
@@ -74,7 +74,7 @@ test("ignores node_modules, hidden files and given patterns, but not explicitly 
     "a.log",
     "node_modules/mine/.git",
   ];
-  const given = ["a/uploads/b", "a/b.json", "data/a", "src/a.test.js", "src/a/b/c.test.js", "b/a(1).js"];
+  const ignoredByPattern = ["a/uploads/b", "a/b.json", "data/a", "src/a.test.js", "src/a/b/c.test.js", "b/a(1).js"];
   const watched = [
     "a.js",
     ".env",
@@ -86,41 +86,41 @@ test("ignores node_modules, hidden files and given patterns, but not explicitly 
     "a.json5",
   ];
   assert.equal(
-    [...left, ...given, ...watched].filter((path) => isIgnored(resolve(path))),
-    [...left, ...given],
+    [...ignoredByDefault, ...ignoredByPattern, ...watched].filter((path) => isIgnored(resolve(path))),
+    [...ignoredByDefault, ...ignoredByPattern],
   );
 });
 
 test("ignore patterns match through a symlink", () => {
   const link = join(scratchDirectory(), "current");
   symlinkSync(process.cwd(), link);
-  const isIgnored = ignoredPaths([link], ["./data"]);
+  const isIgnored = createIgnoreMatcher([link], ["./data"]);
   assert.equal([isIgnored(join(link, "data/a")), isIgnored(join(link, "a/data"))], [true, false]);
 });
 
 test("--watch waits for a build, restarts an app that has exited, and ignores files that the app and Kron write", async () => {
-  const folder = scratchDirectory();
+  const directory = scratchDirectory();
   const build = (version: number): void =>
     writeFileSync(
-      join(folder, "app.cjs"),
+      join(directory, "app.cjs"),
       `require("node:fs").writeFileSync("state.json", ""); console.log("version ${version}");`,
     );
   build(1);
   const launcher = ["sh", "-c", 'exec "$@" > out.txt', "sh"];
   const options = ["--watch", "--watch-ignore", "*.json", "--data-dir", "data"];
-  const run = new KronProcess(["supervise", "app.cjs", ...options], { cwd: folder, launcher });
-  await run.said(/the app isn't running/);
-  execSync("rm app.cjs", { cwd: folder });
-  await run.said(/app.cjs is missing/);
+  const run = new KronProcess(["supervise", "app.cjs", ...options], { cwd: directory, launcher });
+  await run.waitForStderr(/the app isn't running/);
+  execSync("rm app.cjs", { cwd: directory });
+  await run.waitForStderr(/app.cjs is missing/);
   for (const version of [2, 3]) {
     const from = run.stderr.length;
     build(version);
-    await run.said(/app-0 (exited|was killed)/, from);
+    await run.waitForStderr(/app-0 (exited|was killed)/, from);
   }
   run.child.kill("SIGTERM");
-  assert.is((await run.ended()).exitCode, 0);
+  assert.is((await run.exited()).exitCode, 0);
   assert.is(
-    readFileSync(join(folder, "out.txt"), "utf8"),
+    readFileSync(join(directory, "out.txt"), "utf8"),
     [1, 2, 3].map((version) => `app-0 | version ${version}\n`).join(""),
   );
   assert.equal(run.stderr.match(/[\w.]+ changed/g), ["app.cjs changed", "app.cjs changed"]);
@@ -129,13 +129,13 @@ test("--watch waits for a build, restarts an app that has exited, and ignores fi
 test.run();
 
 /** Resolves once the watcher is ready. */
-function watchIn(folder: string, watched: string, changed: () => void): Promise<PathWatch> {
-  const paths = [join(folder, watched)];
+function watchIn(directory: string, watched: string, changed: () => void): Promise<PathWatcher> {
+  const paths = [join(directory, watched)];
   return new Promise((resolve) => {
-    const watch: PathWatch = new PathWatch({
+    const watch: PathWatcher = new PathWatcher({
       paths,
       ignore: [],
-      dataDir: join(folder, "data"),
+      dataDir: join(directory, "data"),
       clock: systemClock(),
       warn: assert.unreachable,
       ready: () => resolve(watch),

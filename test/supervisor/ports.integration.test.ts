@@ -8,12 +8,12 @@ import type { AddressInfo } from "node:net";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { kronBeside } from "../bin/kron-process.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
-import { endSupervised, Supervised } from "./supervised.ts";
+import { killAllSupervisors, Supervised } from "./supervised.ts";
 
 const test = suite("port sharing");
 
@@ -25,18 +25,18 @@ test("instances of a plain HTTP server share a port, and no request fails during
     ["-i", "2"],
   );
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*is ready`));
-  const answered = new Set<string>();
-  let isOver = false;
+  const responders = new Set<string>();
+  let isStopped = false;
   const clients = Array.from({ length: 8 }, async () => {
-    while (!isOver) answered.add(await ask({ port }));
+    while (!isStopped) responders.add(await fetchText({ port }));
   });
   supervised.signal("SIGHUP");
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*has replaced`));
   const [old, current] = [supervised.appPids.slice(0, 2), supervised.appPids.slice(2)];
-  isOver = true;
+  isStopped = true;
   await Promise.all(clients);
-  assert.ok(old.some((pid) => answered.has(String(pid))));
-  assert.ok(current.includes(Number(await ask({ port }))), "the new processes respond");
+  assert.ok(old.some((pid) => responders.has(String(pid))));
+  assert.ok(current.includes(Number(await fetchText({ port }))), "the new processes respond");
   await supervised.stop();
 });
 
@@ -47,18 +47,18 @@ test("kron restart drops no requests, even though no process is listening for a 
     server.listen(${port});
     process.on("SIGTERM", () => server.close(() => process.exit()));`);
   await supervised.line(/app-0 .*is ready/);
-  const answered = new Set<string>();
-  let isOver = false;
+  const responders = new Set<string>();
+  let isStopped = false;
   const clients = Array.from({ length: 8 }, async () => {
-    while (!isOver) answered.add(await ask({ port }));
+    while (!isStopped) responders.add(await fetchText({ port }));
   });
-  await until(() => answered.size === 1, "a response from the first process");
-  const { exitCode, stderr } = await kronBeside(["restart", "--data-dir", supervised.dataDir]);
+  await until(() => responders.size === 1, "a response from the first process");
+  const { exitCode, stderr } = await kronAsync(["restart", "--data-dir", supervised.dataDir]);
   assert.is(exitCode, 0, stderr);
-  await until(() => answered.size === 2, "a response from the second process");
-  isOver = true;
+  await until(() => responders.size === 2, "a response from the second process");
+  isStopped = true;
   await Promise.all(clients);
-  assert.equal([...answered], supervised.appPids.map(String));
+  assert.equal([...responders], supervised.appPids.map(String));
   await supervised.stop();
 });
 
@@ -76,14 +76,14 @@ test("instances share a Unix socket even if each unlinks it first, and each gets
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*is ready`));
   for (const name of ["app-0", "app-1"]) {
     const [, port, pid] = await supervised.line(new RegExp(`${name} \\| port (\\d+) (\\d+)`));
-    assert.is(await ask({ port: Number(port) }), pid);
+    assert.is(await fetchText({ port: Number(port) }), pid);
   }
   await supervised.line(/is there true/);
   assert.is(statSync(path).mode & 0o666, 0o666);
-  const first = Number(await ask({ socketPath: path }));
+  const first = Number(await fetchText({ socketPath: path }));
   process.kill(first, "SIGSTOP");
   assert.is(
-    Number(await ask({ socketPath: path })),
+    Number(await fetchText({ socketPath: path })),
     supervised.appPids.find((pid) => pid !== first),
   );
   process.kill(first, "SIGCONT");
@@ -91,7 +91,7 @@ test("instances share a Unix socket even if each unlinks it first, and each gets
   supervised.signal("SIGHUP");
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*has replaced`));
   await until(() => !old.some(isAlive), "the old processes have exited");
-  assert.not.ok(old.includes(Number(await ask({ socketPath: path }))));
+  assert.not.ok(old.includes(Number(await fetchText({ socketPath: path }))));
   await supervised.stop();
   assert.equal(readdirSync(dirname(path)), []);
 });
@@ -120,16 +120,16 @@ test("listen() fails and succeeds as it does without a supervisor", async () => 
     console.log("at once", first.listen(${port}).address().port, first.listening);
     first.close((error) => console.log("closed", error, first.address()));
     console.log("abstract", await listen(http.createServer(), "\\0kron-test-${port}"));`);
-  const told = async (what: string): Promise<string> =>
+  const outputOf = async (what: string): Promise<string> =>
     (await supervised.line(new RegExp(`\\| ${what} (.*)`)))[1] ?? "";
-  assert.is(await told("first"), "127.0.0.1");
-  assert.is(await told("second"), `EADDRINUSE ${port}`);
-  assert.is(await told("taken"), `EADDRINUSE ${taken}`);
-  assert.is(await told("again"), "0.0.0.0");
-  assert.is(await told("any"), "127.0.0.1");
-  assert.is(await told("at once"), `${port} true`);
-  assert.is(await told("closed"), "undefined null");
-  assert.is(await told("abstract"), "undefined");
+  assert.is(await outputOf("first"), "127.0.0.1");
+  assert.is(await outputOf("second"), `EADDRINUSE ${port}`);
+  assert.is(await outputOf("taken"), `EADDRINUSE ${taken}`);
+  assert.is(await outputOf("again"), "0.0.0.0");
+  assert.is(await outputOf("any"), "127.0.0.1");
+  assert.is(await outputOf("at once"), `${port} true`);
+  assert.is(await outputOf("closed"), "undefined null");
+  assert.is(await outputOf("abstract"), "undefined");
   other.close();
   await supervised.stop();
 });
@@ -147,11 +147,11 @@ test("a server in a worker thread shares its port between instances, and across 
     "both instances are listening",
   );
   const old = [...supervised.appPids];
-  assert.ok(old.includes(Number(await ask({ port }))));
+  assert.ok(old.includes(Number(await fetchText({ port }))));
   supervised.signal("SIGHUP");
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*has replaced`));
   await until(() => !old.some(isAlive), "the old processes have exited");
-  assert.ok(supervised.appPids.slice(2).includes(Number(await ask({ port }))));
+  assert.ok(supervised.appPids.slice(2).includes(Number(await fetchText({ port }))));
   await supervised.stop();
 });
 
@@ -179,20 +179,20 @@ test("a reload closes HTTP/2 sessions after their streams finish, and server.clo
   await supervised.stop();
 });
 
-test.after(endSupervised);
+test.after(killAllSupervisors);
 test.run();
 
 function startApp(body: string, options: readonly string[] = []): Supervised {
-  const folder = scratchDirectory();
-  const script = join(folder, "server.mjs");
+  const directory = scratchDirectory();
+  const script = join(directory, "server.mjs");
   writeFileSync(script, `import http from "node:http";\nconsole.log("app", process.pid, "generation");\n${body}\n`);
-  return Supervised.start("x", options, { folder, script });
+  return Supervised.start("x", options, { directory, script });
 }
 
 /** Sends a request on a new connection, and returns the response body. */
-function ask(place: { readonly port: number } | { readonly socketPath: string }): Promise<string> {
+function fetchText(address: { readonly port: number } | { readonly socketPath: string }): Promise<string> {
   return new Promise((resolve, reject) => {
-    get({ ...place, host: "127.0.0.1", agent: false }, (response) => {
+    get({ ...address, host: "127.0.0.1", agent: false }, (response) => {
       let text = "";
       response.setEncoding("utf8").on("data", (part: string) => {
         text += part;

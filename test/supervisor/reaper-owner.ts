@@ -19,25 +19,25 @@ import type { Logger } from "../../src/ports.ts";
 import { Reaper } from "../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 
-const [phase = "", graceMs = "", text = ""] = process.argv.slice(2);
+const [phase = "", graceMs = "", command = ""] = process.argv.slice(2);
 const silent = (): void => undefined;
 const logger: Logger = {
   debug: silent,
   info: silent,
   error: silent,
-  warn: (_fields, message) => say(`warned ${message}`),
+  warn: (_fields, message) => print(`warned ${message}`),
 };
 const reaper = new Reaper({ clock: systemClock(), random: systemRandom(), logger, graceMs: Number(graceMs) });
 
 const expected = reaper.expect();
 const [name, mark] = expected.variable;
-const child = spawn("/bin/sh", ["-c", text], {
+const child = spawn("/bin/sh", ["-c", command], {
   detached: true,
   stdio: ["ignore", "inherit", "ignore"],
   env: { ...process.env, [name]: mark },
 });
-say(`child ${child.pid}`);
-say(`reaper ${reaper.pid}`);
+print(`child ${child.pid}`);
+print(`reaper ${reaper.pid}`);
 
 if (phase === "expected") process.kill(process.pid, "SIGKILL");
 const release = expected.watch(child.pid ?? 0);
@@ -45,11 +45,11 @@ if (phase === "early") process.kill(process.pid, "SIGKILL");
 if (phase === "exit") process.exit(0);
 if (phase === "released") release();
 if (phase === "closed") reaper.close();
-say("ready");
+print("ready");
 // Stay alive until killed. The reaper alone doesn't keep the process running.
-setInterval(() => say(`reaper ${reaper.pid}`), 20);
+setInterval(() => print(`reaper ${reaper.pid}`), 20);
 
 /** Writes synchronously, because the process may be killed on the next line. */
-function say(line: string): void {
+function print(line: string): void {
   writeSync(1, `${line}\n`);
 }

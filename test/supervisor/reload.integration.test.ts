@@ -6,23 +6,23 @@ import * as assert from "uvu/assert";
 import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
-import { endSupervised, nextEvent, Supervised } from "./supervised.ts";
+import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
 
 const test = suite("app reloads", 90_000);
 
 test("a reload under load neither loses nor duplicates runs", async () => {
   const supervised = await Supervised.ready("busy");
   for (const generation of ["2", "3"]) {
-    await until(() => supervised.noted().length > 30 * Number(generation), "runs continue");
+    await until(() => supervised.recordedAttempts().length > 30 * Number(generation), "runs continue");
     supervised.setGeneration(generation);
     const reloaded = kron(["reload", "--data-dir", supervised.dataDir]);
     assert.is(reloaded.exitCode, 0, reloaded.stderr);
     await supervised.line(new RegExp(`app \\d+ generation ${generation}`));
   }
-  const before = supervised.noted().length;
-  await until(() => supervised.noted().length > before + 20, "the new process is running jobs");
+  const before = supervised.recordedAttempts().length;
+  await until(() => supervised.recordedAttempts().length > before + 20, "the new process is running jobs");
   await supervised.stop();
-  const noted = supervised.noted().map((line) => line.split(" "));
+  const noted = supervised.recordedAttempts().map((line) => line.split(" "));
   const runIds = noted.map(([, runId]) => runId);
   assert.is(new Set(runIds).size, runIds.length, "no run started twice");
   assert.ok(noted.every(([, , attempt]) => attempt === "1"));
@@ -35,13 +35,13 @@ test("a reload under load neither loses nor duplicates runs", async () => {
     [],
   );
   assert.is(new Set(noted.map(([, , , pid]) => pid)).size, 3, "three processes ran them");
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("an active run finishes in the old process while the new one takes new runs", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
-  await supervised.begin("slow");
+  await supervised.startRun("slow");
   supervised.setGeneration("2");
   const slow = nextEvent(attached, "RUN_SUCCEEDED");
   supervised.signal("SIGHUP");
@@ -52,9 +52,9 @@ test("an active run finishes in the old process while the new one takes new runs
   const next = nextEvent(attached, "RUN_SUCCEEDED");
   await attached.trigger("job");
   assert.is((await next).result, current);
-  await until(() => !isThere(old), "the old process has exited");
+  await until(() => !isRunning(old), "the old process has exited");
   await supervised.stop();
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("if the new process crashes or isn't ready, the reload fails with the reason and the old one keeps running", async () => {
@@ -87,8 +87,8 @@ test("kron restart replaces the app, and kron reload fails when no supervisor is
 test("spreads runs evenly across instances, and reloads every instance", async () => {
   const supervised = Supervised.start("plain", ["-i", "2", "--drain", "1s"]);
   await Promise.all([supervised.line(/app-0 .*is ready/), supervised.line(/app-1 .*is ready/)]);
-  for (let run = 0; run < 4; run++) await supervised.begin("wait");
-  const pids = supervised.noted().map((line) => line.split(" ")[3]);
+  for (let run = 0; run < 4; run++) await supervised.startRun("wait");
+  const pids = supervised.recordedAttempts().map((line) => line.split(" ")[3]);
   assert.is(pids.length, 4, "each run started once");
   assert.is(new Set(pids).size, 2, "both instances have runs");
   assert.is(pids.filter((pid) => pid === pids[0]).length, 2, "the runs are split evenly");
@@ -98,23 +98,23 @@ test("spreads runs evenly across instances, and reloads every instance", async (
   supervised.signal("SIGINT");
   supervised.signal("SIGINT");
   await supervised.exited;
-  supervised.assertSound();
+  supervised.assertHealthy();
 });
 
 test("--watch reloads once for a burst of changes, and reports a reload that fails", async () => {
-  const folder = scratchDirectory();
-  const script = join(folder, "app", "main.mjs");
+  const directory = scratchDirectory();
+  const script = join(directory, "app", "main.mjs");
   const write = (text: string): void => writeFileSync(script, text);
   const { mkdirSync } = await import("node:fs");
-  mkdirSync(join(folder, "app"));
+  mkdirSync(join(directory, "app"));
   const alive = "process.send('ready'); setInterval(() => undefined, 1000);";
   write(`console.log('one'); ${alive}`);
-  const supervised = Supervised.start("x", ["--watch", "--max-restarts", "0"], { folder, script });
+  const supervised = Supervised.start("x", ["--watch", "--max-restarts", "0"], { directory, script });
   await supervised.line(/is ready/);
   const reloaded = supervised.next(/has replaced/);
   write(`console.log('two'); ${alive}`);
   appendFileSync(script, "\n");
-  copyFileSync(script, join(folder, "app", "other.mjs"));
+  copyFileSync(script, join(directory, "app", "other.mjs"));
   await reloaded;
   assert.is(supervised.lines.filter((line) => line.includes(" changed")).length, 1);
   await supervised.line(/\| two/);
@@ -126,7 +126,7 @@ test("--watch reloads once for a burst of changes, and reports a reload that fai
 
 test("reloads an instance that stays over its memory limit", async () => {
   const supervised = await Supervised.ready("plain", ["--max-memory", "200MB"]);
-  await supervised.begin("grow");
+  await supervised.startRun("grow");
   await supervised.line(/is using \d+ MiB of memory/);
   await supervised.line(/has replaced/);
   supervised.signal("SIGINT");
@@ -134,10 +134,10 @@ test("reloads an instance that stays over its memory limit", async () => {
   await supervised.exited;
 });
 
-test.after(endSupervised);
+test.after(killAllSupervisors);
 test.run();
 
-function isThere(pid: number | undefined): boolean {
+function isRunning(pid: number | undefined): boolean {
   try {
     return process.kill(pid ?? 0, 0);
   } catch {

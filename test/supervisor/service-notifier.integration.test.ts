@@ -5,10 +5,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import type { Logger } from "../../src/ports.ts";
-import { type NotifierParts, ServiceNotifier, sendNotice } from "../../src/supervisor/service-notifier.ts";
+import { type NotifierDeps, ServiceNotifier, sendNotice } from "../../src/supervisor/service-notifier.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
-import { NotifyReceiver, whyNoReceiver } from "./notify-receiver.ts";
+import { NotifyReceiver, receiverSkipReason } from "./notify-receiver.ts";
 
 const test = suite("service notifier");
 
@@ -20,9 +20,9 @@ interface Rig {
   readonly notifier: ServiceNotifier;
 }
 
-function rig(given: Record<string, string>, more: Partial<NotifierParts> = {}): Rig {
+function rig(variables: Record<string, string>, more: Partial<NotifierDeps> = {}): Rig {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
-  const environment = { ...given };
+  const environment = { ...variables };
   const [sent, warnings]: [string[], string[]] = [[], []];
   const ignore = (): void => undefined;
   const logger: Logger = { debug: ignore, info: ignore, error: ignore, warn: (_f, message) => warnings.push(message) };
@@ -37,17 +37,17 @@ const address = { NOTIFY_SOCKET: "/run/notify" };
 
 test("watchdog pings never push a state change out of the queue when systemd is slow", async () => {
   const sent: string[] = [];
-  const answers: (() => void)[] = [];
+  const resolvers: (() => void)[] = [];
   const send = (_address: string, [first = ""]: readonly string[]): Promise<void> => {
     sent.push(first);
-    return new Promise((resolve) => answers.push(resolve));
+    return new Promise((resolve) => resolvers.push(resolve));
   };
   const { notifier, clock } = rig({ ...address, WATCHDOG_USEC: "200000" }, { send });
   notifier.watch(() => true);
   notifier.ready("Running");
   await clock.advance(2_000);
   notifier.close();
-  while (answers.length > 0) await Promise.resolve(answers.shift()?.());
+  while (resolvers.length > 0) await Promise.resolve(resolvers.shift()?.());
   assert.equal(sent, ["WATCHDOG=1", "READY=1", "WATCHDOG=1"]);
 });
 
@@ -59,7 +59,7 @@ test("reports ready, reloading, stopping and status, and removes systemd's envir
     PATH: "/bin",
   });
   assert.equal(environment, { PATH: "/bin" });
-  assert.ok(notifier.isOn);
+  assert.ok(notifier.isEnabled);
   notifier.ready("2 timers\nMAINPID=1");
   notifier.status("3 timers");
   notifier.status("3 timers");
@@ -76,7 +76,7 @@ test("does nothing without a socket", async () => {
   notifier.watch(() => true);
   await clock.advance("10s");
   notifier.close();
-  assert.equal([sent, notifier.isOn], [[], false]);
+  assert.equal([sent, notifier.isEnabled], [[], false]);
 });
 
 test("pings the watchdog at half its interval, only while healthy and only if the PID matches", async () => {
@@ -130,19 +130,19 @@ test("sends messages one at a time, queues the newest 16, and warns once per out
   assert.is(warnings.length, 2);
 });
 
-const why = whyNoReceiver();
-const arrives = "systemd-notify delivers messages intact, and fails when nothing is listening";
-if (why !== undefined) test.skip(arrives, why);
+const skipReason = receiverSkipReason();
+const title = "systemd-notify delivers messages intact, and fails when nothing is listening";
+if (skipReason !== undefined) test.skip(title, skipReason);
 else {
-  test(arrives, async () => {
+  test(title, async () => {
     const directory = mkdtempSync(join(tmpdir(), "kron-notify-"));
     const path = join(directory, "søcket");
     const receiver = await NotifyReceiver.listen(path);
     await sendNotice(path, ["READY=1", "STATUS=ünïcode"]);
     assert.is(receiver.messages[0], "READY=1|STATUS=ünïcode");
     await receiver.close();
-    const refused = await sendNotice(path, ["READY=1"]).catch((error: Error) => error.message);
-    assert.match(refused ?? "", /systemd-notify/);
+    const errorMessage = await sendNotice(path, ["READY=1"]).catch((error: Error) => error.message);
+    assert.match(errorMessage ?? "", /systemd-notify/);
     rmSync(directory, { recursive: true, force: true });
   });
 }

@@ -5,17 +5,17 @@ import * as assert from "uvu/assert";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { defaultChildPolicy } from "../../src/supervisor/child/child.ts";
 import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
-import { readSuperviseOptions, type SuperviseOptions } from "../../src/supervisor/supervise-options.ts";
+import { parseSuperviseOptions, type SuperviseOptions } from "../../src/supervisor/supervise-options.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("supervise options");
 
 const node = { version: "v20.20.0", stripsTypes: false };
-const read = (options: SuperviseOptions, script = "app.js") => readSuperviseOptions(script, ["a"], options, node);
+const parse = (options: SuperviseOptions, script = "app.js") => parseSuperviseOptions(script, ["a"], options, node);
 
 test("applies the defaults", () => {
-  assert.equal(read({}), {
+  assert.equal(parse({}), {
     script: resolve("app.js"),
     isCommand: false,
     workingDirectory: resolve("."),
@@ -44,7 +44,7 @@ test("refers to the working directory by the symlink that points to it", () => {
 });
 
 test("parses each option", () => {
-  const settings = read({
+  const settings = parse({
     instances: "4",
     maxMemory: "512MB",
     waitReady: true,
@@ -59,7 +59,7 @@ test("parses each option", () => {
     ...defaultChildPolicy,
     readyTimeoutMs: 5_000,
     restart: "always",
-    restartsMax: 0,
+    maxRestarts: 0,
     backoffBaseMs: 10,
   });
   assert.equal(settings.nodeArgs, ["--inspect"]);
@@ -67,18 +67,18 @@ test("parses each option", () => {
 
 test("accepts pm2's syntax for instances and sizes", () => {
   const all = availableParallelism();
-  const counts = ["max", "0", "-1", "-99"].map((instances) => read({ instances }).instances);
+  const counts = ["max", "0", "-1", "-99"].map((instances) => parse({ instances }).instances);
   assert.equal(
     counts,
     [all, all, all - 1, all - 99].map((count) => Math.min(64, Math.max(1, count))),
   );
-  const sizes = ["32768K", "300M", "1g"].map((maxMemory) => read({ maxMemory }).maxMemoryBytes);
+  const sizes = ["32768K", "300M", "1g"].map((maxMemory) => parse({ maxMemory }).maxMemoryBytes);
   assert.equal(sizes, [32 * 1024 ** 2, 300 * 1024 ** 2, 1024 ** 3]);
 });
 
 test("--watch watches the app's directory, and --watch-path watches the given paths", () => {
-  assert.equal(read({ watch: true }, "src/app.js").watchPaths, [resolve("src")]);
-  assert.equal(read({ watchPath: ["lib", "conf.json"] }).watchPaths, [resolve("lib"), resolve("conf.json")]);
+  assert.equal(parse({ watch: true }, "src/app.js").watchPaths, [resolve("src")]);
+  assert.equal(parse({ watchPath: ["lib", "conf.json"] }).watchPaths, [resolve("lib"), resolve("conf.json")]);
 });
 
 test("rejects an invalid option by name", () => {
@@ -96,16 +96,16 @@ test("rejects an invalid option by name", () => {
     [{ watchPath: [""] }, "--watch-path"],
   ];
   for (const [options, what] of cases) {
-    const error = thrownBy(() => read(options));
+    const error = thrownBy(() => parse(options));
     assert.ok(isKronError(error) && /^KRON_(OPTION|DURATION)_INVALID$/.test(error.code), what);
     assert.match(error.message, what);
   }
-  assert.match(String(thrownBy(() => read({}, ""))), /the app/);
+  assert.match(String(thrownBy(() => parse({}, ""))), /the app/);
 });
 
 test("runs a TypeScript entry point if Node.js supports it, adding any flag that it needs", () => {
   const args = (version: string, stripsTypes: boolean, nodeArg: readonly string[] = []) =>
-    readSuperviseOptions("app.ts", [], { nodeArg }, { version, stripsTypes }).nodeArgs;
+    parseSuperviseOptions("app.ts", [], { nodeArg }, { version, stripsTypes }).nodeArgs;
   assert.equal(args("v24.0.0", true), []);
   assert.equal(args("v22.6.0", false), ["--experimental-strip-types"]);
   assert.equal(args("v20.20.0", false, ["--import=tsx"]), ["--import=tsx"]);

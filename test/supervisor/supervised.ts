@@ -19,11 +19,11 @@ export interface Exit {
   readonly signal: NodeJS.Signals | null;
 }
 
-const all = new Set<ChildProcess>();
+const supervisors = new Set<ChildProcess>();
 
 /** Kills any supervisors left behind by failed tests. Call it in `test.after`. */
-export function endSupervised(): void {
-  for (const child of all) child.kill("SIGKILL");
+export function killAllSupervisors(): void {
+  for (const child of supervisors) child.kill("SIGKILL");
 }
 
 /** A supervisor under test. */
@@ -39,59 +39,59 @@ export class Supervised {
   #kron: Kron | undefined;
 
   private constructor(
-    folder: string,
-    way: string,
+    directory: string,
+    mode: string,
     options: readonly string[],
     script: string,
     more: Readonly<Record<string, string>>,
     cwd: string | undefined,
     program: string,
   ) {
-    this.dataDir = join(folder, "data");
-    this.file = join(folder, "noted");
+    this.dataDir = join(directory, "data");
+    this.file = join(directory, "noted");
     const { KRON_HOME: _home, FORCE_COLOR: _color, ...environment } = process.env;
     this.child = spawn(
       process.execPath,
-      [program, "--data-dir", this.dataDir, "supervise", ...options, script, way, this.file],
+      [program, "--data-dir", this.dataDir, "supervise", ...options, script, mode, this.file],
       { cwd, stdio: ["ignore", "pipe", "pipe"], env: { ...environment, TZ: "UTC", ...more } },
     );
-    all.add(this.child);
+    supervisors.add(this.child);
     for (const stream of [this.child.stdout, this.child.stderr]) this.#read(stream);
     this.exited = new Promise((resolve) => {
       this.child.once("exit", (code, signal) => {
-        all.delete(this.child);
+        supervisors.delete(this.child);
         resolve({ code, signal });
       });
     });
   }
 
   /**
-   * Starts a supervisor with the app in mode `way`. `more` overrides the directory, script, environment, working directory or `kron`
+   * Starts a supervisor with the app in mode `mode`. `more` overrides the directory, script, environment, working directory or `kron`
    * binary.
    */
   static start(
-    way: string,
+    mode: string,
     options: readonly string[] = [],
     more: {
-      readonly folder?: string;
+      readonly directory?: string;
       readonly script?: string;
       readonly cwd?: string;
       readonly program?: string;
       readonly environment?: Readonly<Record<string, string>>;
     } = {},
   ): Supervised {
-    const { folder = scratchDirectory(), script = appPath, environment = {} } = more;
-    return new Supervised(folder, way, options, script, environment, more.cwd, more.program ?? programPath);
+    const { directory = scratchDirectory(), script = appPath, environment = {} } = more;
+    return new Supervised(directory, mode, options, script, environment, more.cwd, more.program ?? programPath);
   }
 
   /** Starts a supervisor and waits until the app is ready. */
-  static async ready(way = "plain", options: readonly string[] = [], folder?: string): Promise<Supervised> {
-    const supervised = Supervised.start(way, options, folder === undefined ? {} : { folder });
+  static async ready(mode = "plain", options: readonly string[] = [], directory?: string): Promise<Supervised> {
+    const supervised = Supervised.start(mode, options, directory === undefined ? {} : { directory });
     await supervised.line(/app-0 .*is ready/);
     return supervised;
   }
 
-  get folder(): string {
+  get directory(): string {
     return join(this.dataDir, "..");
   }
 
@@ -116,14 +116,14 @@ export class Supervised {
 
   /** Resolves with the first matching line of output, waiting for one if necessary. */
   line(pattern: RegExp, from = 0): Promise<RegExpMatchArray> {
-    const look = (): RegExpMatchArray | undefined => {
+    const findMatch = (): RegExpMatchArray | undefined => {
       for (const line of this.lines.slice(from)) {
         const match = line.match(pattern);
         if (match !== null) return match;
       }
       return undefined;
     };
-    return until(look, () => `a line matching ${pattern}. Output so far:\n${this.lines.join("\n")}`);
+    return until(findMatch, () => `a line matching ${pattern}. Output so far:\n${this.lines.join("\n")}`);
   }
 
   /** Like `line`, but ignores earlier output. */
@@ -132,14 +132,14 @@ export class Supervised {
   }
 
   /** Triggers a timer, waits for its first attempt to start, and returns the run ID. */
-  async begin(what: string, timer = "job"): Promise<string> {
+  async startRun(what: string, timer = "job"): Promise<string> {
     const { runId } = await (await this.kron()).trigger(timer, { payload: { what } });
     await this.line(new RegExp(`${what} ${runId} attempt 1`));
     return runId;
   }
 
   /** Returns one line for each attempt that the app has started. */
-  noted(): string[] {
+  recordedAttempts(): string[] {
     return existsSync(this.file) ? readFileSync(this.file, "utf8").trim().split("\n") : [];
   }
 
@@ -175,7 +175,7 @@ export class Supervised {
   }
 
   /** Asserts that `kron doctor` finds no problems. Call it after the supervisor has exited. */
-  assertSound(): void {
+  assertHealthy(): void {
     const { exitCode, stdout, stderr } = runKron(["doctor", "--data-dir", this.dataDir]);
     assert.is(exitCode, 0, `${stdout}${stderr}`);
   }
@@ -185,11 +185,11 @@ export class Supervised {
     stream?.on("data", (chunk: Buffer) => {
       const lines = (rest + chunk.toString("utf8")).split("\n");
       rest = lines.pop() ?? "";
-      for (const line of lines) this.#take(line);
+      for (const line of lines) this.#onLine(line);
     });
   }
 
-  #take(line: string): void {
+  #onLine(line: string): void {
     this.lines.push(line);
     const app = /app-\d+ . app (\d+) generation/.exec(line);
     if (app !== null) this.appPids.push(Number(app[1]));

@@ -5,7 +5,7 @@ import { kronJson } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
-import { endSupervised, Supervised } from "./supervised.ts";
+import { killAllSupervisors, Supervised } from "./supervised.ts";
 
 const test = suite("supervisor crashes", 90_000);
 
@@ -20,10 +20,10 @@ for (const { phase, way, what } of [
 ]) {
   test(`killed ${phase}: the app exits in time, and the next supervisor accounts for every run`, async () => {
     const supervised = await Supervised.ready(way);
-    if (what !== undefined) await supervised.begin(what);
+    if (what !== undefined) await supervised.startRun(what);
     assert.ok((await supervised.kill()) < killDeadlineMs);
-    supervised.assertSound();
-    await accountFor(supervised, what === undefined ? 0 : 1);
+    supervised.assertHealthy();
+    await checkRecovery(supervised, what === undefined ? 0 : 1);
   });
 }
 
@@ -31,7 +31,7 @@ test("killed during startup or a reload: no app process is left behind", async (
   const starting = Supervised.start("never");
   await starting.line(/app \d+ generation/);
   assert.ok((await starting.kill()) < killDeadlineMs);
-  starting.assertSound();
+  starting.assertHealthy();
 
   const reloading = await Supervised.ready();
   reloading.setGeneration("never");
@@ -40,23 +40,23 @@ test("killed during startup or a reload: no app process is left behind", async (
   await next;
   assert.is(reloading.appPids.filter(isAlive).length, 2);
   assert.ok((await reloading.kill()) < killDeadlineMs);
-  await accountFor(reloading, 0);
+  await checkRecovery(reloading, 0);
 });
 
 test("killed while runs are finishing: no attempt is repeated after the restart", async () => {
   const supervised = await Supervised.ready("busy");
   await supervised.line(/started/);
   const untilMs = performance.now() + 20_000;
-  while (supervised.noted().length < 30 && performance.now() < untilMs)
+  while (supervised.recordedAttempts().length < 30 && performance.now() < untilMs)
     await new Promise((done) => setTimeout(done, 10));
   // A 30 ms run starts every 20 ms, so some run is always about to finish.
   await supervised.kill();
-  supervised.assertSound();
-  const again = await Supervised.ready("busy", [], supervised.folder);
+  supervised.assertHealthy();
+  const again = await Supervised.ready("busy", [], supervised.directory);
   await again.line(/started/);
   await again.stop();
-  again.assertSound();
-  const noted = again.noted().map((line) => line.split(" "));
+  again.assertHealthy();
+  const noted = again.recordedAttempts().map((line) => line.split(" "));
   const attempts = noted.map(([, runId, attempt]) => `${runId} ${attempt}`);
   assert.is(new Set(attempts).size, attempts.length, "no attempt started twice");
 });
@@ -67,10 +67,10 @@ test("killed before recording a result: the app spools it for the next superviso
   await supervised.line(/pause .* attempt 1/);
   supervised.signal("SIGSTOP");
   process.kill(supervised.appPid, "SIGUSR2");
-  await until(() => supervised.noted().some((line) => line.startsWith("done")), "the handler has finished");
+  await until(() => supervised.recordedAttempts().some((line) => line.startsWith("done")), "the handler has finished");
   supervised.signal("SIGKILL");
   await until(() => !isAlive(supervised.appPid), "the app has exited");
-  const again = await Supervised.ready("plain", [], supervised.folder);
+  const again = await Supervised.ready("plain", [], supervised.directory);
   const kron = await again.kron();
   const { outcome, attempts } = await until(async () => (await kron.history("job"))[0], "the result is recorded");
   assert.equal([outcome, attempts], ["SUCCEEDED", 1]);
@@ -80,23 +80,23 @@ test("killed before recording a result: the app spools it for the next superviso
 test("the app exits on its own if both the supervisor and the reaper are killed", async () => {
   const supervised = await Supervised.ready("drain");
   const { appPid } = supervised;
-  const reapers = await reaperOf(supervised.pid);
+  const reapers = await findReapers(supervised.pid);
   assert.is(reapers.length, 1);
   for (const pid of reapers) process.kill(pid, "SIGKILL");
   assert.ok((await supervised.kill()) < killDeadlineMs);
   assert.not.ok(isAlive(appPid));
 });
 
-test.after(endSupervised);
+test.after(killAllSupervisors);
 test.run();
 
 /** Restarts the supervisor on the same directory, and asserts that `lostCount` runs were interrupted and then retried successfully. */
-async function accountFor(killed: Supervised, lostCount: number): Promise<void> {
+async function checkRecovery(killed: Supervised, lostCount: number): Promise<void> {
   killed.setGeneration("1");
-  const again = await Supervised.ready("plain", [], killed.folder);
+  const again = await Supervised.ready("plain", [], killed.directory);
   if (lostCount > 0) await again.line(/attempt 2/);
   await again.stop();
-  again.assertSound();
+  again.assertHealthy();
   const { entries } = kronJson(["timer", "history", "job", "--data-dir", again.dataDir]) as { entries: Entry[] };
   assert.is(entries.length, lostCount);
   for (const { outcome, failures } of entries) assert.equal([outcome, failures[0]?.outcome], ["SUCCEEDED", "LOST"]);
@@ -108,7 +108,7 @@ interface Entry {
 }
 
 /** Returns the PIDs of the shell processes among the children of `pid`. */
-async function reaperOf(pid: number): Promise<number[]> {
+async function findReapers(pid: number): Promise<number[]> {
   const { readFileSync, readdirSync } = await import("node:fs");
   return readdirSync("/proc").flatMap((name) => {
     try {

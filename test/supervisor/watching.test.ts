@@ -4,9 +4,9 @@ import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { PassThrough, Writable } from "node:stream";
 import * as assert from "uvu/assert";
-import { Reconnecting, type ReconnectingOptions } from "../../src/runtime/attached/remote-runtime.ts";
+import { Reconnector, type ReconnectorOptions } from "../../src/runtime/attached/remote-runtime.ts";
 import { AppOutput, type AppOutputOptions, colorVariables } from "../../src/supervisor/app-output.ts";
-import { MemoryGuard, overMin, quietMs, residentBytes } from "../../src/supervisor/memory-guard.ts";
+import { cooldownMs, MemoryGuard, minChecksOverLimit, residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { supervisionVariable, takeSupervision } from "../../src/supervisor/supervision.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { quiet } from "../support/quiet.ts";
@@ -29,13 +29,13 @@ test("prints whole lines with an instance prefix, and logs the raw bytes", async
   const rig = new OutputRig();
   const [out, error] = [rig.stream(0, "stdout"), rig.stream(3, "stderr")];
   out.write("one\ntw");
-  await turn();
+  await flush();
   error.write("\u001b[31mbad\n");
-  await turn();
+  await flush();
   out.write("o\n\nrest");
-  await turn();
+  await flush();
   out.end();
-  await turn();
+  await flush();
   assert.equal(rig.shown, "app-0 | one\napp-3 ! \u001b[31mbad\napp-0 | two\napp-0 | \napp-0 | rest\n");
   assert.is(rig.kept, "one\ntw\u001b[31mbad\no\n\nrest");
 });
@@ -43,14 +43,14 @@ test("prints whole lines with an instance prefix, and logs the raw bytes", async
 test("puts a line's priority before the prefix under journald", async () => {
   const rig = new OutputRig({ isJournal: true });
   rig.stream(0, "stderr").write("<4>bad\nplain <4>\n");
-  await turn();
+  await flush();
   assert.is(rig.shown, "<4>app-0 ! bad\napp-0 ! plain <4>\n");
 });
 
 test("flushes an overlong line early, and colors the prefix if color is enabled", async () => {
   const rig = new OutputRig({ useColor: true });
   rig.stream(1, "stdout").write("x".repeat(70_000));
-  await turn();
+  await flush();
   assert.match(rig.shown, "mapp-1 | \u001b[0mxxx");
 });
 
@@ -58,9 +58,9 @@ test("strips terminal colors from the log file", async () => {
   const rig = new OutputRig({ useColor: true });
   const out = rig.stream(0, "stdout");
   out.write("\u001b[1;3");
-  await turn();
+  await flush();
   out.write("2mgrün\u001b[0m\n");
-  await turn();
+  await flush();
   assert.match(rig.shown, "\u001b[1;32mgrün");
   assert.is(rig.kept, "grün\n");
 });
@@ -70,9 +70,9 @@ test("close() waits for remaining output, but not for a stream that stays open",
   const [late, open] = [rig.stream(0, "stdout"), rig.stream(1, "stdout")];
   open.write("unfinished");
   const closed = rig.output.close();
-  await turn();
+  await flush();
   late.end("last\n");
-  await turn();
+  await flush();
   await rig.clock.advance("2s");
   await closed;
   assert.is(rig.shown, "app-0 | last\napp-1 | unfinished\n");
@@ -87,14 +87,14 @@ test("forces color in the app, except in production or if the user has already c
 
 test("reports high memory after several consecutive samples, then stays quiet for a while", () => {
   const guard = new MemoryGuard(100);
-  const looks = (bytes: readonly number[], nowMs: number, pid = 1): boolean[] =>
-    bytes.map((size) => guard.isTooMuch(pid, size, nowMs));
-  assert.equal(looks([101, 101, 100, 101, 101, 101], 0), [false, false, false, false, false, true]);
-  assert.equal(looks([200, 200, 200, 200], quietMs - 1), [false, false, false, false]);
-  assert.equal(looks([200], quietMs), [true]);
-  assert.equal(looks([200, 200], 3 * quietMs), [false, false]);
+  const sample = (bytes: readonly number[], nowMs: number, pid = 1): boolean[] =>
+    bytes.map((size) => guard.shouldReload(pid, size, nowMs));
+  assert.equal(sample([101, 101, 100, 101, 101, 101], 0), [false, false, false, false, false, true]);
+  assert.equal(sample([200, 200, 200, 200], cooldownMs - 1), [false, false, false, false]);
+  assert.equal(sample([200], cooldownMs), [true]);
+  assert.equal(sample([200, 200], 3 * cooldownMs), [false, false]);
   assert.equal(
-    looks(Array(overMin).fill(200), 3 * quietMs, 2),
+    sample(Array(minChecksOverLimit).fill(200), 3 * cooldownMs, 2),
     [false, false, true],
     "a new process starts a new count",
   );
@@ -169,15 +169,22 @@ class OutputRig {
         done();
       },
     });
-    const keep = (bytes: Uint8Array): void => {
+    const writeToLog = (bytes: Uint8Array): void => {
       this.kept += Buffer.from(bytes).toString();
     };
-    this.output = new AppOutput({ stdout: sink, stderr: sink, clock: this.clock, keep, useColor: false, ...options });
+    this.output = new AppOutput({
+      stdout: sink,
+      stderr: sink,
+      clock: this.clock,
+      writeToLog,
+      useColor: false,
+      ...options,
+    });
   }
 
   stream(instance: number, name: "stdout" | "stderr"): PassThrough {
     const stream = new PassThrough();
-    this.output.take(instance, name, stream);
+    this.output.consume(instance, name, stream);
     return stream;
   }
 }
@@ -188,8 +195,8 @@ class ReconnectingRig {
   mayConnect = false;
   ended = 0;
 
-  constructor(options: Pick<ReconnectingOptions, "isSupervised" | "isUrgent">) {
-    new Reconnecting({
+  constructor(options: Pick<ReconnectorOptions, "isSupervised" | "isUrgent">) {
+    new Reconnector({
       ...options,
       clock: this.clock,
       logger: quiet,
@@ -198,7 +205,7 @@ class ReconnectingRig {
         this.triedAtMs.push(this.clock.monotonicMs());
         if (!this.mayConnect) throw new Error("nobody is there");
       },
-      end: () => {
+      exit: () => {
         this.ended += 1;
       },
     });
@@ -206,6 +213,6 @@ class ReconnectingRig {
 }
 
 /** Yields long enough for the streams to flush. */
-async function turn(): Promise<void> {
+async function flush(): Promise<void> {
   for (let count = 0; count < 3; count++) await new Promise((resolve) => setImmediate(resolve));
 }

@@ -31,7 +31,7 @@ interface TimerAccount {
 interface RunAccount {
   attempts: number;
   /** The attempt limit. It's set when an attempt fails, and a later definition can't revoke a retry already granted. */
-  attemptsMax: number;
+  maxAttempts: number;
   /** The running attempt's fencing token, or 0 between attempts. */
   token: number;
   isFinished: boolean;
@@ -54,8 +54,8 @@ export interface Account {
 /** Checks the log entry by entry, and throws at the first inconsistency. */
 export function checkAccount(entries: readonly Entry[]): Account {
   const checker = new Checker();
-  for (const entry of entries) checker.take(entry);
-  checker.end();
+  for (const entry of entries) checker.checkEntry(entry);
+  checker.finish();
   return { state: checker.state, ...checker.counts, tokens: checker.tokens };
 }
 
@@ -66,68 +66,72 @@ class Checker {
   readonly #timers = new Map<number, TimerAccount>();
   readonly #runs = new Map<number, RunAccount>();
 
-  take(entry: Entry): void {
+  checkEntry(entry: Entry): void {
     const [atMs] = entry;
     const provisional = this.state.distrust?.timers ?? [];
     // Check each record against the state immediately after it's applied.
     apply(this.state, this.state.appliedIndex + 1, 0, entry, (record, outcome) => {
       if (outcome.kind === "run") this.#run(record, outcome);
-      else if (outcome.kind === "timer") this.#timer(record, outcome.slot, atMs);
+      else if (outcome.kind === "timer") this.#timer(record, outcome.timerIndex, atMs);
       else if (record[0] === Kind.RUNTIME_STARTED) this.#reboot(atMs);
       else if (record[0] === Kind.CLOCK_DISTRUSTED || record[0] === Kind.CLOCK_TRUSTED) this.#followClock(provisional);
     });
   }
 
   /** Provisional due times move with the clock. `engine/bad-clocks` checks that they move by the right amount. */
-  #followClock(slots: Iterable<number>): void {
+  #followClock(timerIndexes: Iterable<number>): void {
     const { anchorMs, nextAtMs, lastScheduledAtMs } = this.state.timers;
-    for (const slot of slots) {
-      const account = this.#accountOf(slot);
-      account.anchorMs = anchorMs.get(slot);
-      account.nextAtMs = nextAtMs.get(slot);
-      account.latestAtMs = lastScheduledAtMs.get(slot);
+    for (const timerIndex of timerIndexes) {
+      const account = this.#accountOf(timerIndex);
+      account.anchorMs = anchorMs.get(timerIndex);
+      account.nextAtMs = nextAtMs.get(timerIndex);
+      account.latestAtMs = lastScheduledAtMs.get(timerIndex);
       account.lastAtMs = Math.min(account.lastAtMs, account.latestAtMs);
     }
   }
 
-  end(): void {
-    for (const [slot, account] of this.#timers) {
-      assert.equal(this.state.timers.nextAtMs.get(slot), account.nextAtMs, `next due time of timer ${slot}`);
+  finish(): void {
+    for (const [timerIndex, account] of this.#timers) {
+      assert.equal(
+        this.state.timers.nextAtMs.get(timerIndex),
+        account.nextAtMs,
+        `next due time of timer ${timerIndex}`,
+      );
     }
     for (const [id, run] of this.#runs) assert.equal(run.isFinished, !this.state.runs.has(id));
   }
 
-  #timer(record: LogRecord, slot: number, atMs: number): void {
+  #timer(record: LogRecord, timerIndex: number, atMs: number): void {
     switch (record[0]) {
       case Kind.TIMER_CREATED:
-        this.#timers.set(slot, {
-          definition: this.#definition(slot),
+        this.#timers.set(timerIndex, {
+          definition: this.#definition(timerIndex),
           anchorMs: record[3],
           nextAtMs: record[4],
           lastAtMs: 0,
           latestAtMs: 0,
           ahead: undefined,
-          running: this.#timers.get(slot)?.running ?? new Set(),
+          running: this.#timers.get(timerIndex)?.running ?? new Set(),
         });
         break;
       case Kind.TIMER_UPDATED: {
-        const account = this.#accountOf(slot);
+        const account = this.#accountOf(timerIndex);
         if (record[4] !== -1) {
           const isOpen = account.nextAtMs !== 0 && account.nextAtMs <= atMs;
           assert.ok(!isOpen, `an update left the occurrence ${account.nextAtMs} without an outcome`);
           account.anchorMs = record[3];
           account.nextAtMs = record[4];
         }
-        account.definition = this.#definition(slot);
+        account.definition = this.#definition(timerIndex);
         // An instant that was already consumed doesn't fire again.
         if (isOneShot(account.definition) && record[4] === account.latestAtMs) account.nextAtMs = 0;
         // The user chooses a one-time timer's due time, so it may precede runs from an earlier schedule.
-        if (record[4] === 0) this.#goOn(slot, account);
+        if (record[4] === 0) this.#checkFixedDelay(timerIndex, account);
         if (record[4] !== -1 && isOneShot(account.definition)) account.lastAtMs = 0;
         break;
       }
       case Kind.TIMER_CANCELLED: {
-        const account = this.#accountOf(slot);
+        const account = this.#accountOf(timerIndex);
         const isOpen = account.nextAtMs !== 0 && account.nextAtMs <= atMs;
         assert.ok(!isOpen, `a cancellation left the occurrence ${account.nextAtMs} without an outcome`);
         account.nextAtMs = 0;
@@ -135,19 +139,19 @@ class Checker {
       }
       case Kind.TIMER_REWOUND: {
         // The clock was wrong. An earlier occurrence is next, and occurrences that ran early aren't repeated.
-        const account = this.#accountOf(slot);
+        const account = this.#accountOf(timerIndex);
         account.anchorMs = record[2];
         account.nextAtMs = record[3];
         account.lastAtMs = 0;
-        account.latestAtMs = this.state.timers.lastScheduledAtMs.get(slot);
-        account.ahead = this.state.timers.aheadOf(slot);
+        account.latestAtMs = this.state.timers.lastScheduledAtMs.get(timerIndex);
+        account.ahead = this.state.timers.aheadOf(timerIndex);
         break;
       }
       case Kind.RUN_MISSED:
       case Kind.RUN_SKIPPED_OVERLAP: {
         const [kind, , firstAtMs, lastAtMs, count, nextAtMs] = record;
         this.counts[kind === Kind.RUN_MISSED ? "missed" : "skipped"] += count;
-        this.#consume(slot, firstAtMs, lastAtMs, count, nextAtMs);
+        this.#consume(timerIndex, firstAtMs, lastAtMs, count, nextAtMs);
         break;
       }
       default:
@@ -155,52 +159,52 @@ class Checker {
   }
 
   #run(record: LogRecord, run: Run): void {
-    const account = this.#accountOf(run.slot);
+    const account = this.#accountOf(run.timerIndex);
     switch (record[0]) {
       case Kind.RUN_DUE:
-        this.#consume(run.slot, record[2], record[2], 1, record[3]);
-        this.#begin(run, record[5] !== 0, account);
+        this.#consume(run.timerIndex, record[2], record[2], 1, record[3]);
+        this.#createRun(run, record[5] !== 0, account);
         break;
       case Kind.RUN_TRIGGERED:
-        this.#begin(run, record[2] === 1, account);
+        this.#createRun(run, record[2] === 1, account);
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED:
         this.#attempt(run, account, record[0] === Kind.RUN_STARTED && record[3] === 1);
         break;
       case Kind.RUN_RELEASED:
-        this.#giveBack(run, account);
+        this.#release(run, account);
         break;
       case Kind.RUN_HASTENED:
         break;
       default:
-        this.#endAttempt(record, run, account);
+        this.#finishAttempt(record, run, account);
     }
   }
 
-  #begin(run: Run, starts: boolean, account: TimerAccount): void {
+  #createRun(run: Run, starts: boolean, account: TimerAccount): void {
     assert.ok(!this.#runs.has(run.id), "a run is created only once");
-    this.#runs.set(run.id, { attempts: 0, attemptsMax: 1, token: 0, isFinished: false });
+    this.#runs.set(run.id, { attempts: 0, maxAttempts: 1, token: 0, isFinished: false });
     if (starts) this.#attempt(run, account);
   }
 
-  #attempt(run: Run, account: TimerAccount, isAhead = false): void {
+  #attempt(run: Run, account: TimerAccount, isPrefetched = false): void {
     const runAccount = this.#runOf(run);
     assert.equal(runAccount.token, 0, "an attempt starts only after the previous one finishes");
     assert.ok(!this.tokens.has(run.token), "tokens are unique");
     const { overlap, concurrency } = account.definition;
     if (overlap !== "allow") assert.equal(account.running.size, 0, `overlap under ${overlap}`);
     else if (concurrency > 0)
-      assert.ok(account.running.size < concurrency * (isAhead ? 2 : 1), "more runs than allowed");
+      assert.ok(account.running.size < concurrency * (isPrefetched ? 2 : 1), "more runs than allowed");
     runAccount.attempts += 1;
-    assert.ok(runAccount.attempts <= runAccount.attemptsMax, "more attempts than allowed");
+    assert.ok(runAccount.attempts <= runAccount.maxAttempts, "more attempts than allowed");
     runAccount.token = run.token;
     this.tokens.add(run.token);
     account.running.add(run.id);
   }
 
   /** A released attempt never executed, so it doesn't count. */
-  #giveBack(run: Run, account: TimerAccount): void {
+  #release(run: Run, account: TimerAccount): void {
     const runAccount = this.#runOf(run);
     assert.notEqual(runAccount.token, 0, "only a running attempt can be released");
     runAccount.attempts -= 1;
@@ -209,7 +213,7 @@ class Checker {
     this.counts.released += 1;
   }
 
-  #endAttempt(record: LogRecord, run: Run, account: TimerAccount): void {
+  #finishAttempt(record: LogRecord, run: Run, account: TimerAccount): void {
     const runAccount = this.#runOf(run);
     assert.ok(!runAccount.isFinished, "a finished run does not change");
     account.running.delete(run.id);
@@ -220,16 +224,16 @@ class Checker {
     else if (record[0] === Kind.RUN_CANCELLED) this.counts.cancelled += 1;
     else if (runAccount.isFinished) this.counts.dead += 1;
     if (run.state === "retrying") {
-      runAccount.attemptsMax = account.definition.retry.maxAttempts + run.interruptions;
+      runAccount.maxAttempts = account.definition.retry.maxAttempts + run.interruptions;
       // An interrupted attempt is retried even if the timer's policy has changed since it started.
-      if (record[8] === 1) runAccount.attemptsMax = Math.max(runAccount.attemptsMax, run.attempt + 1);
+      if (record[8] === 1) runAccount.maxAttempts = Math.max(runAccount.maxAttempts, run.attempt + 1);
     }
-    if (runAccount.isFinished) this.#goOn(run.slot, account);
+    if (runAccount.isFinished) this.#checkFixedDelay(run.timerIndex, account);
   }
 
   /** A fixed-delay timer gets its next due time when a run finishes, or from an update if no run is active. */
-  #goOn(slot: number, account: TimerAccount): void {
-    const nextAtMs = this.state.timers.nextAtMs.get(slot);
+  #checkFixedDelay(timerIndex: number, account: TimerAccount): void {
+    const nextAtMs = this.state.timers.nextAtMs.get(timerIndex);
     if (account.nextAtMs !== 0 || nextAtMs === 0) return;
     assert.ok(isFixedDelay(account.definition), "only a fixed-delay timer waits for its run to finish");
     assert.ok(nextAtMs > account.lastAtMs, "due times increase");
@@ -237,8 +241,8 @@ class Checker {
   }
 
   /** Checks that occurrences get their outcomes in order, with no gaps or duplicates. */
-  #consume(slot: number, firstAtMs: number, lastAtMs: number, count: number, nextAtMs: number): void {
-    const account = this.#accountOf(slot);
+  #consume(timerIndex: number, firstAtMs: number, lastAtMs: number, count: number, nextAtMs: number): void {
+    const account = this.#accountOf(timerIndex);
     assert.equal(firstAtMs, account.nextAtMs, "outcomes are recorded in occurrence order");
     assert.ok(firstAtMs > account.lastAtMs, "due times increase");
     let atMs = firstAtMs;
@@ -251,24 +255,24 @@ class Checker {
     account.lastAtMs = lastAtMs;
     account.latestAtMs = Math.max(account.latestAtMs, lastAtMs);
     account.nextAtMs = nextAtMs;
-    this.#goOn(slot, account);
+    this.#checkFixedDelay(timerIndex, account);
   }
 
   #reboot(atMs: number): void {
-    for (const [slot, account] of this.#timers) {
+    for (const [timerIndex, account] of this.#timers) {
       if (!isReboot(account.definition) || account.nextAtMs !== 0) continue;
-      if (this.state.timers.status.get(slot) === Status.CANCELLED) continue;
-      account.nextAtMs = this.state.timers.nextAtMs.get(slot);
+      if (this.state.timers.status.get(timerIndex) === Status.CANCELLED) continue;
+      account.nextAtMs = this.state.timers.nextAtMs.get(timerIndex);
       assert.equal(account.nextAtMs, Math.max(atMs, account.latestAtMs + 1), "@reboot is due at startup");
     }
   }
 
-  #definition(slot: number): TimerDefinition {
-    return this.state.definitions.get(this.state.timers.definition.get(slot));
+  #definition(timerIndex: number): TimerDefinition {
+    return this.state.definitions.get(this.state.timers.definition.get(timerIndex));
   }
 
-  #accountOf(slot: number): TimerAccount {
-    const account = this.#timers.get(slot);
+  #accountOf(timerIndex: number): TimerAccount {
+    const account = this.#timers.get(timerIndex);
     assert.ok(account !== undefined);
     return account;
   }
@@ -282,15 +286,15 @@ class Checker {
 
 /** Returns the next occurrence after `atMs`, skipping those consumed while the clock was ahead. */
 function expectedAfter(account: TimerAccount, atMs: number): number {
-  const nextMs = countedAfter(account, atMs);
+  const nextMs = enumerateNext(account, atMs);
   const { ahead } = account;
   return ahead !== undefined && nextMs >= ahead.fromMs && nextMs <= ahead.toMs
-    ? countedAfter(account, ahead.toMs)
+    ? enumerateNext(account, ahead.toMs)
     : nextMs;
 }
 
 /** Returns the next occurrence after `atMs`, counting from the anchor for intervals and second by second for cron. */
-function countedAfter({ definition, anchorMs }: TimerAccount, atMs: number): number {
+function enumerateNext({ definition, anchorMs }: TimerAccount, atMs: number): number {
   const { schedule } = definition;
   if (schedule.kind === "every") {
     if (isFixedDelay(definition)) return 0;

@@ -11,7 +11,7 @@ export function copyDirectory(from: string, to: string): void {
 }
 
 /** Returns the sorted relative paths of all files under a directory. */
-export function filesBelow(directory: string): string[] {
+export function filesUnder(directory: string): string[] {
   const names = readdirSync(directory, { recursive: true, encoding: "utf8" });
   return names.filter((name) => !lstatSync(join(directory, name)).isDirectory()).sort();
 }

@@ -11,22 +11,22 @@ import { promisify } from "node:util";
 const workMs = 40;
 const workRounds = 50_000;
 /** At 5 seconds, calibration used a tenth of the CPU time of a busy test run. */
-const sliceMsMax = 20_000;
+const maxSliceMs = 20_000;
 /** Polling backs off, since each poll may send a request or spawn a process. */
-const pauseMsMin = 5;
-const pauseMsMax = 100;
+const minPauseMs = 5;
+const maxPauseMs = 100;
 
-/** Calls `expired` once after `usualMs`, or later if the machine is slow or busy. */
+/** Calls `onExpired` once after `timeoutMs`, or later if the machine is slow or busy. */
 export class Deadline {
-  readonly #expired: () => void;
-  #leftMs: number;
+  readonly #onExpired: () => void;
+  #remainingMs: number;
   #slowness = 1;
   #timer: NodeJS.Timeout | undefined;
-  #isIdle = false;
+  #isUnrefed = false;
 
-  constructor(usualMs: number, expired: () => void) {
-    this.#leftMs = usualMs;
-    this.#expired = expired;
+  constructor(timeoutMs: number, onExpired: () => void) {
+    this.#remainingMs = timeoutMs;
+    this.#onExpired = onExpired;
     this.#wait();
   }
 
@@ -37,22 +37,22 @@ export class Deadline {
 
   /** Lets the process exit before the deadline. */
   unref(): this {
-    this.#isIdle = true;
+    this.#isUnrefed = true;
     this.#timer?.unref();
     return this;
   }
 
   #wait(): void {
-    const sliceMs = Math.min(this.#leftMs * this.#slowness, sliceMsMax);
+    const sliceMs = Math.min(this.#remainingMs * this.#slowness, maxSliceMs);
     const timer = setTimeout(async () => {
       this.#slowness = await measureSlowness();
-      this.#leftMs -= sliceMs / this.#slowness;
+      this.#remainingMs -= sliceMs / this.#slowness;
       if (this.#timer !== timer) return;
-      if (this.#leftMs < 1) this.#expired();
+      if (this.#remainingMs < 1) this.#onExpired();
       else this.#wait();
     }, sliceMs);
     this.#timer = timer;
-    if (this.#isIdle) timer.unref();
+    if (this.#isUnrefed) timer.unref();
   }
 }
 
@@ -65,25 +65,25 @@ async function measureSlowness(): Promise<number> {
 }
 
 /**
- * Polls `look` until it returns something other than `undefined` or `false`, and resolves to that value. On timeout, rejects with `what` in
+ * Polls `poll` until it returns something other than `undefined` or `false`, and resolves to that value. On timeout, rejects with `description` in
  * the message.
  */
 export async function until<Found>(
-  look: () => Found | Promise<Found>,
-  what: string | (() => string),
-  usualMs = 60_000,
+  poll: () => Found | Promise<Found>,
+  description: string | (() => string),
+  timeoutMs = 60_000,
 ): Promise<Exclude<Found, undefined | false>> {
-  let isLate = false;
-  const deadline = new Deadline(usualMs, () => {
-    isLate = true;
+  let isExpired = false;
+  const deadline = new Deadline(timeoutMs, () => {
+    isExpired = true;
   });
   try {
-    for (let pauseMs = pauseMsMin; ; pauseMs = Math.min(pauseMs * 1.5, pauseMsMax)) {
-      const found = await look();
+    for (let pauseMs = minPauseMs; ; pauseMs = Math.min(pauseMs * 1.5, maxPauseMs)) {
+      const found = await poll();
       if (found !== undefined && found !== false) return found as Exclude<Found, undefined | false>;
-      if (isLate)
+      if (isExpired)
         throw new Error(
-          `Timed out after ${usualMs / 1_000} s waiting for: ${typeof what === "string" ? what : what()}`,
+          `Timed out after ${timeoutMs / 1_000} s waiting for: ${typeof description === "string" ? description : description()}`,
         );
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }

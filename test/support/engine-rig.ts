@@ -5,22 +5,22 @@
 
 import { definitionKey } from "../../src/core/model/definition-codec.ts";
 import { defaultRetention } from "../../src/core/model/history.ts";
-import { loggedPayload } from "../../src/core/model/payload.ts";
+import { toLoggedPayload } from "../../src/core/model/payload.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
-import { type NotifyOptions, readNotify } from "../../src/core/options/notify-options.ts";
+import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
-import { readTaskLimit } from "../../src/core/policy/task-limit.ts";
+import { parseTaskLimit } from "../../src/core/policy/task-limit.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { Commands, type ScheduleResult } from "../../src/engine/commands/commands.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
-import { GivenCallbacks, type Registration } from "../../src/engine/commands/registration.ts";
+import { RegisteredCallbacks, type Registration } from "../../src/engine/commands/registration.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events/events.ts";
 import type { Message } from "../../src/engine/execution/app-protocol.ts";
 import type { ProcessCondition } from "../../src/engine/execution/apps.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
-import { timerViewer, viewRow } from "../../src/engine/views.ts";
+import { createTimerViewer, viewRow } from "../../src/engine/views.ts";
 import { History } from "../../src/history/history.ts";
 import type { CancelWait, Clock, Heartbeat, Logger } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
@@ -28,7 +28,7 @@ import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { Callback, OutputSink, RunContext } from "../../src/runners/callback-context.ts";
 import { RunnerSet } from "../../src/runners/target-runners.ts";
 import type { AppAttempts } from "../../src/runtime/attached/app-attempts.ts";
-import { keepingOutput } from "../../src/runtime/local/output-recorder.ts";
+import { createOutputRecorder } from "../../src/runtime/local/output-recorder.ts";
 import { toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { VirtualClock } from "../../src/testing.ts";
@@ -38,7 +38,7 @@ import { RigCallbacks } from "./rig-callbacks.ts";
 import { RigTargets } from "./rig-targets.ts";
 
 /** A recorded event. */
-export interface Told {
+export interface RecordedEvent {
   readonly name: keyof KronEvents;
   readonly event: unknown;
 }
@@ -61,7 +61,7 @@ export interface RigOptions {
   /** Don't open the engine, so that the test can do it. */
   readonly isNew?: boolean;
   /** Whether the event sink subscribes to routine run events. Defaults to true. */
-  readonly wantsUsualRuns?: boolean;
+  readonly wantsRoutineRuns?: boolean;
   readonly notify?: readonly NotifyOptions[];
   /** Whether to record each process's name in the log: `rig@host:1`, `rig@host:2`, and so on. */
   readonly hasNames?: boolean;
@@ -71,7 +71,7 @@ export interface RigOptions {
 export const rigStart = "2026-01-01T00:00:00Z";
 
 const zones = systemZones();
-const silent = (): void => undefined;
+const noop = (): void => undefined;
 
 /** One process's view of the clock. Killing it cancels all of its timeouts. */
 class ProcessClock implements Clock {
@@ -94,7 +94,7 @@ class ProcessClock implements Clock {
   }
 
   wakeAfter(delayMs: number, wake: () => void): CancelWait {
-    if (this.isDead) return silent;
+    if (this.isDead) return noop;
     this.longestWaitMs = Math.max(this.longestWaitMs, delayMs);
     const cancel = this.#clock.wakeAfter(delayMs, () => {
       this.#cancels.delete(cancel);
@@ -120,17 +120,17 @@ const notLeader = (): KronError => new KronError("KRON_NOT_LEADER", "Another nod
 export class EngineRig {
   readonly clock: VirtualClock;
   readonly store = new MemoryStore();
-  readonly told: Told[] = [];
+  readonly emitted: RecordedEvent[] = [];
   readonly warnings: string[] = [];
   readonly output: OutputSink = {
     toDate,
-    line: (_order, level, message) => this.told.push({ name: "log", event: { level, message } }),
-    progress: (_order, fraction) => this.told.push({ name: "progress", event: { fraction } }),
+    line: (_order, level, message) => this.emitted.push({ name: "log", event: { level, message } }),
+    progress: (_order, fraction) => this.emitted.push({ name: "progress", event: { fraction } }),
   };
   /** The attached apps that the test has created, by ID. */
   readonly apps = new Map<string, { readonly condition: ProcessCondition; readonly left: readonly Message[] }>();
   /** Adopts the next engine's running attempts if that engine steps down. */
-  heir: AppAttempts | undefined;
+  successor: AppAttempts | undefined;
   /** The `notify` option for the next start. */
   notify: readonly NotifyOptions[] | undefined;
   readonly heartbeats: Heartbeat[] = [];
@@ -144,7 +144,7 @@ export class EngineRig {
   source!: History;
   processClock!: ProcessClock;
   /** The callbacks scheduled by the current process. */
-  scheduled!: GivenCallbacks;
+  scheduled!: RegisteredCallbacks;
   /** Wraps `runner` to simulate the loss of a callback's process. */
   callbacks!: RigCallbacks;
   readonly #options: RigOptions;
@@ -154,7 +154,7 @@ export class EngineRig {
     this.#options = options;
     this.notify = options.notify;
     this.clock = new VirtualClock(options.start ?? rigStart, { quietTurns: options.quietTurns ?? 3 });
-    this.clock.onIdle(() => this.log === undefined || this.log.isQuiet);
+    this.clock.onIdle(() => this.log === undefined || this.log.isIdle);
     this.start();
   }
 
@@ -164,17 +164,17 @@ export class EngineRig {
     const clock = new ProcessClock(this.clock);
     const state = new State({ ...defaultStateLimits, ...this.#options.limits });
     this.source = new History({ state, retention: defaultRetention, clock: this.clock });
-    const { heir } = this;
+    const { successor } = this;
     const runner = new CallbackRunner(
       clock,
-      keepingOutput(this.output, () => this.engine),
-      (slot) => state.timers.reference(slot),
+      createOutputRecorder(this.output, () => this.engine),
+      (timerIndex) => state.timers.reference(timerIndex),
     );
     const callbacks = new RigCallbacks(runner);
     const targets = new RigTargets();
-    const targetOf = (slot: number) => state.definitions.get(state.timers.definition.get(slot)).target;
+    const targetOf = (timerIndex: number) => state.definitions.get(state.timers.definition.get(timerIndex)).target;
     const warn: Logger["warn"] = (_fields, message) => this.warnings.push(message);
-    const logger: Logger = { debug: silent, info: silent, warn, error: warn, ...this.#options.logger };
+    const logger: Logger = { debug: noop, info: noop, warn, error: warn, ...this.#options.logger };
     const engine = new Engine({
       state,
       clock,
@@ -183,29 +183,29 @@ export class EngineRig {
       orphanAfterMs,
       ...(this.#options.hasNames === true && { process: `rig@host:${this.#boots + 1}` }),
       history: () => this.source,
-      surroundings: {
+      processProbe: {
         realClock: clock,
         conditionOf: (id) => this.apps.get(id)?.condition ?? "gone",
-        leftBy: (id) => this.apps.get(id)?.left ?? [],
+        spooledMessagesOf: (id) => this.apps.get(id)?.left ?? [],
       },
-      heir: heir && ((attempts) => heir.adopt(attempts)),
+      adoptAttempts: successor && ((attempts) => successor.adopt(attempts)),
       runner: new RunnerSet(callbacks, { module: targets, command: targets, http: targets, hook: targets }, targetOf),
       recurrences: new Recurrences(zones),
       keepAlive: true,
-      notify: { source: "application", rules: this.notify && readNotify(this.notify) },
+      notify: { source: "application", rules: this.notify && parseNotify(this.notify) },
       sendHeartbeat: (heartbeat) => this.heartbeats.push(heartbeat),
       events: {
-        has: (_name, isUsual) => isUsual !== true || this.#options.wantsUsualRuns !== false,
-        emit: (name, event) => this.#tell(name, event),
+        has: (_name, isUsual) => isUsual !== true || this.#options.wantsRoutineRuns !== false,
+        emit: (name, event) => this.#emit(name, event),
         tap: (...applied) => this.#options.events?.tap?.(...applied),
       },
     });
-    for (const [index, entry] of this.store.entries().entries()) engine.ledger.replay(index + 1, 0, entry);
+    for (const [index, entry] of this.store.entries().entries()) engine.logWriter.replay(index + 1, 0, entry);
     const log = new MemoryLog(this.store);
-    log.start(engine.ledger);
+    log.start(engine.logWriter);
     this.#boots += 1;
     if (this.#options.isNew !== true)
-      engine.open({ log, boot: heir?.id ?? `boot-${this.#boots}`, whyNotHere: notLeader });
+      engine.open({ log, boot: successor?.id ?? `boot-${this.#boots}`, notLeaderError: notLeader });
     if (this.#options.isFollower !== true) engine.step("lead");
     Object.assign(this, {
       engine,
@@ -214,14 +214,14 @@ export class EngineRig {
       targets,
       callbacks,
       processClock: clock,
-      scheduled: new GivenCallbacks(),
+      scheduled: new RegisteredCallbacks(),
       commands: new Commands(engine, maxWaiting, this.#options.isHeapFull),
     });
-    this.scheduled.endStart(engine.clock.monotonicMs());
+    this.scheduled.onStarted(engine.clock.monotonicMs());
   }
 
-  #tell<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
-    this.told.push({ name, event });
+  #emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
+    this.emitted.push({ name, event });
     this.#options.events?.emit(name, event);
   }
 
@@ -229,9 +229,9 @@ export class EngineRig {
   replicate(other: EngineRig): void {
     for (const entry of other.store.entries().slice(this.store.length)) {
       this.store.append(entry);
-      this.engine.ledger.committed(this.store.length, 0, entry);
+      this.engine.logWriter.committed(this.store.length, 0, entry);
     }
-    this.engine.ledger.settled();
+    this.engine.logWriter.settled();
   }
 
   /** Simulates a crash. Running handlers may continue, but have no effect. */
@@ -249,13 +249,13 @@ export class EngineRig {
   schedule(
     id: string,
     options: ScheduleOptions,
-    callback: Callback = silent,
+    callback: Callback = noop,
     terms: Pick<Registration, "isDeclared" | "requestId"> = {},
   ): Promise<ScheduleResult> {
     const registration = { ...this.registrationOf(id, options), ...terms };
-    const attach = (slot: number): void => {
-      this.callbacks.comeBack(slot);
-      this.runner.register(slot, callback);
+    const attach = (timerIndex: number): void => {
+      this.callbacks.rejoin(timerIndex);
+      this.runner.register(timerIndex, callback);
     };
     return this.commands.schedule(registration, attach, this.scheduled);
   }
@@ -264,46 +264,46 @@ export class EngineRig {
   registrationOf(id: string, options: ScheduleOptions): Registration {
     const request = parseScheduleOptions(id, options, (schedule) => this.engine.recurrences.compile(id, schedule));
     const key = definitionKey(request.definition);
-    return { ...request, key, payload: loggedPayload(request.payload), askedAtMs: this.clock.nowMs() };
+    return { ...request, key, payload: toLoggedPayload(request.payload), requestedAtMs: this.clock.nowMs() };
   }
 
   /** Defines a task in the current process. */
   task(name: string, callback: Callback, limits: WorkerTaskOptions = {}): void {
-    this.runner.registerTask(name, callback, readTaskLimit(name, { ...limits }));
-    this.engine.noteTasks();
+    this.runner.registerTask(name, callback, parseTaskLimit(name, { ...limits }));
+    this.engine.onTasksChanged();
   }
 
   /** Simulates the exit of the process that holds these timers' callbacks. */
   leave(...ids: string[]): void {
-    const slots = ids.map((id) => findTimer(this.engine.data, id));
-    for (const slot of slots) this.callbacks.leave(slot);
-    for (const slot of slots) this.callbacks.lose(slot);
-    this.engine.noteRunners(slots);
+    const timerIndexes = ids.map((id) => findTimer(this.engine.data, id));
+    for (const timerIndex of timerIndexes) this.callbacks.leave(timerIndex);
+    for (const timerIndex of timerIndexes) this.callbacks.lose(timerIndex);
+    this.engine.onRunnersChanged(timerIndexes);
   }
 
   /** Undoes `leave`. */
-  comeBack(...ids: string[]): void {
+  rejoin(...ids: string[]): void {
     for (const id of ids) {
-      const slot = findTimer(this.engine.data, id);
-      this.callbacks.comeBack(slot);
-      this.engine.noteCallback(slot);
+      const timerIndex = findTimer(this.engine.data, id);
+      this.callbacks.rejoin(timerIndex);
+      this.engine.onCallbackRegistered(timerIndex);
     }
   }
 
   /** Schedules a timer and waits for the log to commit it. */
-  async add(id: string, options: ScheduleOptions, callback: Callback = silent): Promise<ScheduleResult> {
+  async add(id: string, options: ScheduleOptions, callback: Callback = noop): Promise<ScheduleResult> {
     return this.settle(this.schedule(id, options, callback));
   }
 
   /** Like `add`, but as a declaration (a call before `start()`). */
-  async declare(id: string, options: ScheduleOptions, callback: Callback = silent): Promise<ScheduleResult> {
+  async declare(id: string, options: ScheduleOptions, callback: Callback = noop): Promise<ScheduleResult> {
     return this.settle(this.schedule(id, options, callback, { isDeclared: true }));
   }
 
   /** Awaits a promise that can settle without advancing the clock. */
   async settle<T>(promise: Promise<T>): Promise<T> {
     // Avoid an unhandled rejection while the clock settles. The caller still sees it.
-    promise.catch(silent);
+    promise.catch(noop);
     await this.clock.settle();
     return promise;
   }
@@ -313,9 +313,9 @@ export class EngineRig {
   }
 
   row(id: string): TimerRow {
-    const slot = findTimer(this.engine.data, id);
-    const prospect = this.engine.scheduler.prospectOf(slot);
-    return timerViewer(this.engine.data)(slot, prospect);
+    const timerIndex = findTimer(this.engine.data, id);
+    const prospect = this.engine.scheduler.blockedReasonOf(timerIndex);
+    return createTimerViewer(this.engine.data)(timerIndex, prospect);
   }
 
   history(id: string): HistoryEntry[] {
@@ -327,14 +327,14 @@ export class EngineRig {
   }
 
   /** Returns the history, oldest first, with each row formatted as `OUTCOME(reason) <count>x@<seconds since start>`. */
-  account(id: string): string[] {
+  historySummary(id: string): string[] {
     const startMs = Date.parse(this.#options.start ?? rigStart);
     return this.history(id)
       .reverse()
       .map((row) => {
         const times = row.count > 1 ? `${row.count}x` : "";
-        const what = row.reason === undefined ? row.outcome : `${row.outcome}(${row.reason})`;
-        return `${what} ${times}@${(row.scheduledAtMs - startMs) / 1_000}`;
+        const label = row.reason === undefined ? row.outcome : `${row.outcome}(${row.reason})`;
+        return `${label} ${times}@${(row.scheduledAtMs - startMs) / 1_000}`;
       });
   }
 
@@ -346,7 +346,9 @@ export class EngineRig {
   }
 
   eventsOf<Name extends keyof KronEvents>(name: Name): KronEvents[Name][0][] {
-    return this.told.filter((one) => one.name === name).map((one) => one.event as KronEvents[Name][0]);
+    return this.emitted
+      .filter((recorded) => recorded.name === name)
+      .map((recorded) => recorded.event as KronEvents[Name][0]);
   }
 
   /** Resolves after `ms` of virtual time. Use it to simulate slow handlers. */
@@ -359,10 +361,10 @@ export class EngineRig {
 
 /** A handler that takes `ms` of virtual time. Records its start times (in seconds since it was created), contexts, and peak concurrency. */
 export class Work {
-  readonly began: number[] = [];
+  readonly startedAt: number[] = [];
   readonly contexts: RunContext[] = [];
   executing = 0;
-  executingMost = 0;
+  peakExecuting = 0;
   readonly #rig: EngineRig;
   readonly #ms: number;
   readonly #startMs: number;
@@ -376,9 +378,9 @@ export class Work {
   /** The handler. Rejects early with the abort reason if its signal is aborted. */
   readonly run: Callback = async (context) => {
     this.contexts.push(context);
-    this.began.push((this.#rig.clock.nowMs() - this.#startMs) / 1_000);
+    this.startedAt.push((this.#rig.clock.nowMs() - this.#startMs) / 1_000);
     this.executing += 1;
-    this.executingMost = Math.max(this.executingMost, this.executing);
+    this.peakExecuting = Math.max(this.peakExecuting, this.executing);
     const { signal } = context;
     try {
       await new Promise<void>((resolve, reject) => {

@@ -8,11 +8,11 @@ import { createServer } from "node:net";
 export async function freePort(): Promise<number> {
   for (;;) {
     const port = 10_000 + Math.floor(Math.random() * 20_000);
-    if ((await isReserved(port)) && (await isFree(port))) return port;
+    if ((await tryReserve(port)) && (await isFree(port))) return port;
   }
 }
 
-function isReserved(port: number): Promise<boolean> {
+function tryReserve(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = createSocket("udp4").unref();
     socket.once("error", () => resolve(false));

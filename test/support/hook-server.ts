@@ -17,7 +17,7 @@ export interface HookCall {
 /** Records webhook requests. Doesn't keep the process alive. */
 export class HookServer {
   readonly calls: HookCall[] = [];
-  answer: (response: ServerResponse) => void = (response) => void response.end("ok");
+  respond: (response: ServerResponse) => void = (response) => void response.end("ok");
   /** The server's URL, with the path `/s3cret`. */
   url = "";
 
@@ -26,7 +26,7 @@ export class HookServer {
     const server = createServer(async (request, response) => {
       const body = await text(request).catch(() => "");
       hook.calls.push({ line: `${request.method} ${request.url}`, headers: request.headers, body });
-      hook.answer(response);
+      hook.respond(response);
     });
     server.on("connection", (socket) => socket.unref());
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve).unref());
@@ -39,7 +39,7 @@ export class HookServer {
     return this.calls.map(({ body }) => JSON.parse(body));
   }
 
-  async called(count: number): Promise<void> {
+  async waitForCalls(count: number): Promise<void> {
     await until(() => this.calls.length >= count, `${count} webhook requests`);
   }
 }

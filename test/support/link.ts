@@ -19,7 +19,7 @@ export class SlowLink {
     for (const socket of this.#sockets) socket.pause();
   }
 
-  mend(): void {
+  restore(): void {
     const sockets = [...this.#sockets];
     const resume = (): void => {
       // The link may have been cut again.
@@ -33,19 +33,19 @@ export class SlowLink {
   /** Pipes two sockets together in both directions. */
   join(near: Socket, far: Socket): void {
     for (const socket of [near, far]) socket.on("error", ignore);
-    this.#carry(near, far);
-    this.#carry(far, near);
+    this.#forward(near, far);
+    this.#forward(far, near);
   }
 
   /** Forwards data from `from` to `to`, in order and with the link's delay. */
-  #carry(from: Socket, to: Socket): void {
-    const late: Buffer[] = [];
+  #forward(from: Socket, to: Socket): void {
+    const delayed: Buffer[] = [];
     this.#sockets.add(from);
     from.on("data", (chunk: Buffer) => {
-      if (this.delayMs === 0 && late.length === 0) to.write(chunk);
+      if (this.delayMs === 0 && delayed.length === 0) to.write(chunk);
       else {
-        late.push(chunk);
-        setTimeout(() => to.write(late.shift() ?? ""), this.delayMs);
+        delayed.push(chunk);
+        setTimeout(() => to.write(delayed.shift() ?? ""), this.delayMs);
       }
     });
     if (this.#isCut) from.pause();

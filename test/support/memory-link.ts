@@ -16,7 +16,7 @@ export class MemoryLink implements Link {
   closeError: KronError | undefined;
   isClosed = false;
   #outbox: (readonly unknown[])[] = [];
-  #kept: Messages[] = [];
+  #buffered: Messages[] = [];
   #listener: ((messages: Messages) => void) | undefined;
   #closeListeners: ((error: KronError | undefined) => void)[] = [];
 
@@ -30,7 +30,7 @@ export class MemoryLink implements Link {
 
   onMessages(listener: (messages: Messages) => void): void {
     this.#listener = listener;
-    for (const messages of this.#kept.splice(0)) this.receive(messages);
+    for (const messages of this.#buffered.splice(0)) this.receive(messages);
   }
 
   onClose(listener: (error: KronError | undefined) => void): void {
@@ -52,7 +52,7 @@ export class MemoryLink implements Link {
   receive(messages: Messages): void {
     if (this.isClosed || messages.length === 0) return;
     if (this.#listener === undefined) {
-      this.#kept.push(messages);
+      this.#buffered.push(messages);
       return;
     }
     try {

@@ -34,13 +34,13 @@ export class MemoryLog implements Log {
   /** While true, entries are rejected with `KRON_DISK_FULL` instead of committing. */
   isFull = false;
   /** If set, `propose` throws this error. */
-  obstacle: KronError | undefined;
+  proposeError: KronError | undefined;
   /** Added to `pendingBytes`, to simulate a backlog. */
   extraBytes = 0;
   readonly #store: MemoryStore;
   #sink: LogSink | undefined;
   #pending: Entry[] = [];
-  #isTurnAsked = false;
+  #isCommitScheduled = false;
   #isClosed = false;
   #isDead = false;
 
@@ -61,13 +61,13 @@ export class MemoryLog implements Log {
   }
 
   /** Whether the log will stay idle until the next call. */
-  get isQuiet(): boolean {
+  get isIdle(): boolean {
     return this.#isDead || this.isHeld || this.#pending.length === 0;
   }
 
   propose(entry: Entry): void {
     if (this.#isDead) return;
-    if (this.obstacle !== undefined) throw this.obstacle;
+    if (this.proposeError !== undefined) throw this.proposeError;
     if (this.#isClosed) throw new KronError("KRON_STOPPED", "The log is closed");
     // Like the real logs, throw if the entry can't be encoded.
     packCopy(entry);
@@ -81,7 +81,7 @@ export class MemoryLog implements Log {
     if (this.#isDead || sink === undefined || this.#pending.length === 0) return;
     const entries = this.#pending.splice(0, count);
     if (this.isFull) {
-      sink.refused(entries, new KronError("KRON_DISK_FULL", "No space left in memory"));
+      sink.rejected(entries, new KronError("KRON_DISK_FULL", "No space left in memory"));
       return;
     }
     for (const entry of entries) {
@@ -102,7 +102,7 @@ export class MemoryLog implements Log {
     const entries = this.#pending;
     this.#pending = [];
     dropped.push(...entries);
-    this.#sink?.refused(entries, error);
+    this.#sink?.rejected(entries, error);
   }
 
   /** Fails permanently, as after a failed sync. */
@@ -128,10 +128,10 @@ export class MemoryLog implements Log {
   }
 
   #commitNextTurn(): void {
-    if (this.#isTurnAsked) return;
-    this.#isTurnAsked = true;
+    if (this.#isCommitScheduled) return;
+    this.#isCommitScheduled = true;
     void nextTurn().then(() => {
-      this.#isTurnAsked = false;
+      this.#isCommitScheduled = false;
       if (!this.isHeld) this.commit();
     });
   }

@@ -1,10 +1,10 @@
 /** An in-memory snapshot backend with fault injection. */
 
-import type { SnapshotBatch, SnapshotRange, SnapshotStore } from "../../src/ports.ts";
+import type { SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 
 /** Stores values under hex-encoded keys, which sort in the same order as the raw keys. */
-export class MemorySnapshots implements SnapshotStore {
+export class MemorySnapshots implements SnapshotBackend {
   readonly kind = "file";
   readonly values = new Map<string, Uint8Array>();
   /** How many more `put` or `remove` calls succeed before they start to fail. */

@@ -1,7 +1,7 @@
 /** Simulates the next version of Kron in this process, by loading a second copy of the modules that supports one more format. */
 
 import { register } from "node:module";
-import { formatMax } from "../../src/core/model/format.ts";
+import { maxFormat } from "../../src/core/model/format.ts";
 import type { Clock } from "../../src/ports.ts";
 import { systemClock } from "../../src/system/system.ts";
 
@@ -14,12 +14,12 @@ export async function resolve(specifier, context, next) {
 export async function load(url, context, next) {
   const loaded = await next(url, context);
   if (!url.endsWith("/core/model/format.js?next")) return loaded;
-  return { ...loaded, source: String(loaded.source).replace("formatMax = ${formatMax};", "formatMax = ${formatMax + 1};") };
+  return { ...loaded, source: String(loaded.source).replace("maxFormat = ${maxFormat};", "maxFormat = ${maxFormat + 1};") };
 }`;
 register(`data:text/javascript,${encodeURIComponent(hooks)}`);
 
 /** The newest format that the next version supports. */
-export const nextFormat = formatMax + 1;
+export const nextFormat = maxFormat + 1;
 
 /** Imports a module from the next version. `path` is relative to `src`, such as `kron.js`. */
 export async function importNext<Module>(path: string): Promise<Module> {
@@ -27,12 +27,12 @@ export async function importNext<Module>(path: string): Promise<Module> {
 }
 
 /** Returns a real-time clock, and a function that steps it past the leader's delay before a format upgrade. */
-export function leapingClock(): { readonly clock: Clock; readonly leap: () => void } {
+export function steppableClock(): { readonly clock: Clock; readonly leap: () => void } {
   const real = systemClock();
   let aheadMs = 0;
   const clock = { ...real, nowMs: () => real.nowMs() + aheadMs, monotonicMs: () => real.monotonicMs() + aheadMs };
-  const leap = (): void => {
+  const step = (): void => {
     aheadMs += 61_000;
   };
-  return { clock, leap };
+  return { clock, leap: step };
 }

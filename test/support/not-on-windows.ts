@@ -14,7 +14,7 @@ const skipped: Readonly<Record<string, readonly string[]>> = {
     "nodeDisk reports what exists",
     "acquireLock() is exclusive",
     "prepareDirectory() skips ownership and permission checks",
-    "makeDirectory() creates parent directories",
+    "createDirectory() creates parent directories",
     "a file that isn't executable",
     "all attempts of a run share one log file",
     "only the owner can access log files",
@@ -58,6 +58,6 @@ const skipped: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Returns the reason this test can't run on Windows, or undefined if it can. */
-export function whyNotOnWindows(title: string): string | undefined {
-  return Object.keys(skipped).find((why) => skipped[why]?.some((part) => title.includes(part)));
+export function windowsSkipReason(title: string): string | undefined {
+  return Object.keys(skipped).find((reason) => skipped[reason]?.some((part) => title.includes(part)));
 }

@@ -3,7 +3,7 @@
  * is free and nothing can affect the host's network. The namespace starts with only a loopback interface, and disappears when the process
  * exits.
  *
- * If namespaces aren't permitted, the process continues as it is and `whyNoNetwork` holds the reason.
+ * If namespaces aren't permitted, the process continues as it is and `networkSkipReason` holds the reason.
  */
 
 import { execFileSync, spawnSync } from "node:child_process";
@@ -11,32 +11,32 @@ import { REPORT_FD, REPORT_VARIABLE } from "./report.ts";
 
 const insideVariable = "TEST_KRON_OWN_NETWORK";
 /** Probes for everything the tests need: bridges, veth pairs, and creating and entering nested namespaces. */
-const trial = [
+const probeScript = [
   "ip link add trial type bridge",
   "ip link add cable type veth peer name plug",
   "unshare --net nsenter --net=/proc/self/ns/net true",
 ].join(" && ");
 /** Try a user namespace first, which works for regular users and in most containers. Real root doesn't need one. */
-const ways = [["--map-root-user", "--net"], ["--net"]] as const;
+const strategies = [["--map-root-user", "--net"], ["--net"]] as const;
 
 /** Why this process has no private network, or undefined if it has one. */
-export const whyNoNetwork: string | undefined = process.env[insideVariable] === undefined ? enter() : undefined;
-if (whyNoNetwork === undefined) execFileSync("ip", ["link", "set", "lo", "up"]);
+export const networkSkipReason: string | undefined = process.env[insideVariable] === undefined ? enter() : undefined;
+if (networkSkipReason === undefined) execFileSync("ip", ["link", "set", "lo", "up"]);
 
 /** Never returns on success. Otherwise, returns the reason for the failure. */
 function enter(): string {
-  let why = "";
-  for (const way of ways) {
-    const { status, stderr, error } = spawnSync("unshare", [...way, "sh", "-c", trial], { encoding: "utf8" });
-    if (status === 0) process.exit(goOn(way));
-    why ||= error?.message ?? stderr.trim().split("\n").at(-1) ?? "";
+  let reason = "";
+  for (const flags of strategies) {
+    const { status, stderr, error } = spawnSync("unshare", [...flags, "sh", "-c", probeScript], { encoding: "utf8" });
+    if (status === 0) process.exit(reexecute(flags));
+    reason ||= error?.message ?? stderr.trim().split("\n").at(-1) ?? "";
   }
-  return `network namespaces are unavailable: ${why}`;
+  return `network namespaces are unavailable: ${reason}`;
 }
 
-function goOn(way: readonly string[]): number {
+function reexecute(flags: readonly string[]): number {
   const reports = process.env[REPORT_VARIABLE] === undefined ? [] : [REPORT_FD];
-  const { status } = spawnSync("unshare", [...way, process.execPath, ...process.execArgv, ...process.argv.slice(1)], {
+  const { status } = spawnSync("unshare", [...flags, process.execPath, ...process.execArgv, ...process.argv.slice(1)], {
     stdio: ["inherit", "inherit", "inherit", ...reports],
     env: { ...process.env, [insideVariable]: "yes" },
   });

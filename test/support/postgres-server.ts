@@ -26,10 +26,12 @@ const execute = promisify(execFile);
 /** A cached empty cluster. Each build deletes it, so it won't linger across PostgreSQL upgrades. */
 const emptyData = repositoryPath("dist/postgres/data.tar");
 
-/** Looks for a program on the `PATH`, then in `folders`. Returns undefined if it isn't installed. */
-export function findProgram(name: string, folders: readonly string[] = []): string | undefined {
-  const places = [...(process.env.PATH ?? "").split(delimiter), ...folders].map((folder) => join(folder, name));
-  return places.find((place) => existsSync(place));
+/** Looks for a program on the `PATH`, then in `directories`. Returns undefined if it isn't installed. */
+export function findProgram(name: string, directories: readonly string[] = []): string | undefined {
+  const candidates = [...(process.env.PATH ?? "").split(delimiter), ...directories].map((directory) =>
+    join(directory, name),
+  );
+  return candidates.find((candidate) => existsSync(candidate));
 }
 
 /** The reason to skip PostgreSQL tests, or undefined if PostgreSQL is installed. */
@@ -39,11 +41,11 @@ export const postgresMissing =
     : undefined;
 
 function findPostgres(name: string): string | undefined {
-  const versionsFolder = "/usr/lib/postgresql";
-  const versions = existsSync(versionsFolder) ? readdirSync(versionsFolder) : [];
+  const versionsDirectory = "/usr/lib/postgresql";
+  const versions = existsSync(versionsDirectory) ? readdirSync(versionsDirectory) : [];
   return findProgram(
     name,
-    versions.map((version) => join(versionsFolder, version, "bin")),
+    versions.map((version) => join(versionsDirectory, version, "bin")),
   );
 }
 
@@ -71,7 +73,7 @@ export class PostgresServer {
     const initdb = findPostgres("initdb");
     if (initdb === undefined) throw new Error(postgresMissing);
     const directory = mkdtempSync(join(tmpdir(), "kron-postgres-"));
-    makeData(initdb, directory);
+    createData(initdb, directory);
     const server = new PostgresServer(directory, await freePort(), settings);
     await server.restart();
     return server;
@@ -124,7 +126,7 @@ export class PostgresServer {
   }
 
   /** Like `sql`, but blocks the event loop. */
-  sqlNow(text: string): void {
+  sqlSync(text: string): void {
     execFileSync(findPostgres("psql") ?? "", ["-Xq", "-v", "ON_ERROR_STOP=1", this.url], {
       input: text,
       timeout: 60_000,
@@ -185,9 +187,9 @@ export class PostgresServer {
     const child = this.#process;
     this.#process = undefined;
     if (child === undefined || child.exitCode !== null) return;
-    const ended = new Promise((resolve) => child.once("exit", resolve));
+    const exited = new Promise((resolve) => child.once("exit", resolve));
     child.kill(signal);
-    await ended;
+    await exited;
   }
 
   /** Stops the server and deletes its files. */
@@ -198,7 +200,7 @@ export class PostgresServer {
 }
 
 /** Creates the cluster in `directory`/data. `initdb` takes a second of CPU time, so the first test caches its output for the rest. */
-function makeData(initdb: string, directory: string): void {
+function createData(initdb: string, directory: string): void {
   const user = unprivilegedUser(directory);
   if (existsSync(emptyData)) {
     execFileSync("tar", ["-xf", emptyData, "-C", directory]);

@@ -12,7 +12,7 @@ let reaper: Reaper | undefined;
  * Kills the process group led by `child` when this process exits, for any reason. The runner can't, because it doesn't know about that
  * group.
  */
-export function endWithThisProcess(child: ChildProcess): void {
+export function killOnExit(child: ChildProcess): void {
   reaper ??= new Reaper({ clock: systemClock(), random: systemRandom(), logger: quiet, graceMs: 1_000 });
   if (child.pid !== undefined) child.once("close", reaper.watch(child.pid));
 }

@@ -7,9 +7,9 @@ import { Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { recordFields } from "../../src/core/model/record-shape.ts";
 import { defaultRetry } from "../../src/core/model/retry.ts";
 import type { Run } from "../../src/core/model/run.ts";
-import { readNotify } from "../../src/core/options/notify-options.ts";
+import { parseNotify } from "../../src/core/options/notify-options.ts";
 import type { State } from "../../src/core/state/state.ts";
-import { instantMsMax } from "../../src/core/time/instant.ts";
+import { maxInstantMs } from "../../src/core/time/instant.ts";
 import { boom, boomWith, definitionOf } from "./state-lab.ts";
 
 // `FORMAT_RAISED` would always be a no-op here.
@@ -42,7 +42,7 @@ type ProgressKind =
   | typeof Kind.RUN_LOST
   | typeof Kind.RUN_CANCELLED;
 const runKinds = kinds.filter((kind) => kind >= Kind.RUN_DUE && kind < Kind.WORKER_REGISTERED);
-const rules = readNotify([{ task: "alert", gather: 5, repeat: 50 }]);
+const rules = parseNotify([{ task: "alert", gather: 5, repeat: 50 }]);
 const task = { kind: "task", task: "mail" } as const;
 
 /** Draws choices from a fixed list of numbers, so fast-check can shrink a log by shrinking the list. */
@@ -77,11 +77,11 @@ export class RandomRecords {
   }
 
   /** Tracks a timer so that later records refer to it, even after it's gone. */
-  noteTimer(reference: number): void {
+  trackTimer(reference: number): void {
     this.#references.push(reference);
   }
 
-  noteRun(run: Run): void {
+  trackRun(run: Run): void {
     this.#runs.push(run);
   }
 
@@ -103,16 +103,17 @@ export class RandomRecords {
   }
 
   /** Returns a record that restores a tombstoned ID, if there is one. */
-  #restoring(draw: Draw): LogRecord {
-    const { endedIds } = this.#state;
-    const id = Array.from({ length: 6 }, (_, n) => `t${n}`).find((one) => endedIds.get(one) !== undefined) ?? "t0";
+  #restoreRecord(draw: Draw): LogRecord {
+    const { tombstones } = this.#state;
+    const id =
+      Array.from({ length: 6 }, (_, n) => `t${n}`).find((candidate) => tombstones.get(candidate) !== undefined) ?? "t0";
     const definition = encodeDefinition(definitionOf({ schedule: { kind: "at" } }));
-    const lastRow = endedIds.get(id)?.lastRow ?? 0;
+    const lastRow = tombstones.get(id)?.lastRow ?? 0;
     return [Kind.TIMER_RESTORED, id, definition, lastRow, this.#payload(draw), [], null, 1, 1, 1, 1, 0, 0, 0, 0, 1];
   }
 
   /** Returns a record that's likely, but not certain, to be accepted. */
-  sensible(draw: Draw): LogRecord {
+  plausible(draw: Draw): LogRecord {
     const timer = draw.of(this.#references.slice(-5)) ?? 0;
     const kind = draw.of(draw.below(3) === 0 ? kinds : runKinds);
     switch (kind) {
@@ -154,7 +155,7 @@ export class RandomRecords {
       case Kind.TIMERS_FORGOTTEN:
         return [kind, [timer, draw.of(this.#references) ?? 0]];
       case Kind.TIMER_RESTORED:
-        return this.#restoring(draw);
+        return this.#restoreRecord(draw);
       case Kind.IDS_DROPPED:
         return [kind, draw.below(3), draw.below(2)];
       case Kind.RUN_DUE:
@@ -182,12 +183,12 @@ export class RandomRecords {
 
   /** Returns a record for a timer's next occurrence, or for a manually triggered run. */
   #occurrence(draw: Draw, kind: OccurrenceKind, timer: number): LogRecord {
-    const slot = this.#state.timers.resolve(timer) ?? 0;
-    const nextMs = inRange(draw.below(12) === 0 ? this.atMs : this.#state.timers.nextAtMs.get(slot));
+    const timerIndex = this.#state.timers.resolve(timer) ?? 0;
+    const nextMs = clampInstant(draw.below(12) === 0 ? this.atMs : this.#state.timers.nextAtMs.get(timerIndex));
     const start = draw.below(3) === 0 ? 0 : 1;
-    const lastMs = inRange(kind === Kind.RUN_MISSED ? nextMs + draw.below(2) * 7 : nextMs);
+    const lastMs = clampInstant(kind === Kind.RUN_MISSED ? nextMs + draw.below(2) * 7 : nextMs);
     const count = lastMs === nextMs ? 1 : 2;
-    const laterMs = inRange(draw.of([lastMs + 10, 0, lastMs + 1, lastMs]) ?? 0);
+    const laterMs = clampInstant(draw.of([lastMs + 10, 0, lastMs + 1, lastMs]) ?? 0);
     switch (kind) {
       case Kind.RUN_DUE:
         return [kind, timer, nextMs, laterMs, draw.below(3), draw.below(3) === 0 ? 2 : start];
@@ -263,7 +264,7 @@ export class RandomRecords {
     const kind = draw.of(kinds) ?? Kind.RUN_DUE;
     const fields = recordFields(kind) ?? [];
     const nextMs = this.#state.timers.nextAtMs.get(draw.below(4));
-    const times = [0, 1, this.atMs, inRange(nextMs), inRange(nextMs + 1), instantMsMax, instantMsMax - 1];
+    const times = [0, 1, this.atMs, clampInstant(nextMs), clampInstant(nextMs + 1), maxInstantMs, maxInstantMs - 1];
     const counts = [
       ...this.#references,
       ...this.#runs.map((run) => run.token),
@@ -328,6 +329,6 @@ function ending(draw: Draw): [] | [Ending] {
 }
 
 /** Hostile times can be the maximum instant, so clamp any time derived from them. */
-function inRange(atMs: number): number {
-  return Math.min(atMs, instantMsMax);
+function clampInstant(atMs: number): number {
+  return Math.min(atMs, maxInstantMs);
 }

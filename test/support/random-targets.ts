@@ -37,7 +37,7 @@ const ranges = fc.array(fc.tuple(fc.integer({ min: 100, max: 300 }), fc.integer(
   maxLength: 3,
 });
 
-/** Targets that `readTarget` can return. */
+/** Targets that `parseTarget` can return. */
 export const targets: fc.Arbitrary<TargetSpec> = fc.oneof(
   fc.constant({ kind: "callback" as const }),
   record({ kind: fc.constant("task" as const), task: fc.constantFrom("mail", "mail,", '"') }),
@@ -74,7 +74,7 @@ export const targets: fc.Arbitrary<TargetSpec> = fc.oneof(
   }),
 );
 
-/** Options that `readTarget` accepts. */
+/** Options that `parseTarget` accepts. */
 export const targetOptions: fc.Arbitrary<TargetOptions> = fc.oneof(
   fc.constant({}),
   record<TargetOptions>({

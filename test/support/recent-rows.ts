@@ -2,14 +2,14 @@
 
 import type { FinishedRun, HistoryFilter } from "../../src/core/model/history.ts";
 import type { State } from "../../src/core/state/state.ts";
-import { type BlockRows, rowFinder, rowsOf } from "../../src/history/block.ts";
+import { type BlockRows, createRowFinder, rowsOf } from "../../src/history/block.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import { blockFilterOf, seriesNames } from "../../src/history/summary.ts";
 
 /** Returns the matching rows, newest first. Call `RecentBlocks.of(state)` before any rows are added. */
 export function recentRows(state: State, filter: HistoryFilter = {}): FinishedRun[] {
   const recent = RecentBlocks.of(state);
-  const finder = rowFinder(filter, blockFilterOf(filter), { nowMs: 0, ageMs: 0 });
+  const finder = createRowFinder(filter, blockFilterOf(filter), { nowMs: 0, ageMs: 0 });
   const find = (rows: BlockRows | undefined): FinishedRun[] =>
     rows === undefined ? [] : finder(rows, Number.POSITIVE_INFINITY);
   const closed = recent.waiting.flatMap((block) => find(rowsOf(block)));

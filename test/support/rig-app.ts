@@ -1,9 +1,9 @@
 /** An attached app for an `EngineRig`. It runs real attempts over a link that the test can suspend or cut. */
 
-import { passOutput } from "../../src/api/workers/app-requests.ts";
+import { forwardOutput } from "../../src/api/workers/app-requests.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
-import { readTaskLimit, type TaskLimit } from "../../src/core/policy/task-limit.ts";
+import { parseTaskLimit, type TaskLimit } from "../../src/core/policy/task-limit.ts";
 import { FromApp, type Message } from "../../src/engine/execution/app-protocol.ts";
 import type { App, ProcessCondition } from "../../src/engine/execution/apps.ts";
 import type { Link } from "../../src/ports.ts";
@@ -28,7 +28,7 @@ export class RigApp {
   /** Messages that the app spooled to the data directory. */
   readonly left: Message[] = [];
   /** Each time the runtime closed the app's connection, as `blocked` or `closed`. */
-  readonly closings: string[] = [];
+  readonly closeReasons: string[] = [];
   /** Messages received from the runtime. */
   readonly received: Message[] = [];
   /** The link backlog that the runtime sees. */
@@ -75,9 +75,9 @@ export class RigApp {
       link: far,
       pid: 7,
       isOwn: this.#options.isOwn === true,
-      output: (order, message) => passOutput(output, order, message),
+      output: (order, message) => forwardOutput(output, order, message),
       close: (_error, isBlocked) => {
-        this.closings.push(isBlocked ? "blocked" : "closed");
+        this.closeReasons.push(isBlocked ? "blocked" : "closed");
         far.close();
       },
     });
@@ -89,8 +89,8 @@ export class RigApp {
       },
     });
     for (const [name, { callback, limit }] of this.#tasks) this.#addTask(name, callback, limit);
-    for (const id of this.callbacks.keys()) engine.apps.addCallback(this.app, engine.data.timers.slotOf(id) ?? -1);
-    await this.#rig.settle(engine.apps.makeReady(this.app, this.#options.concurrency ?? 64));
+    for (const id of this.callbacks.keys()) engine.apps.addCallback(this.app, engine.data.timers.indexOf(id) ?? -1);
+    await this.#rig.settle(engine.apps.markReady(this.app, this.#options.concurrency ?? 64));
   }
 
   /** Schedules a timer with a callback in this app, and waits for the commit. */
@@ -102,11 +102,13 @@ export class RigApp {
   schedule(id: string, options: ScheduleOptions, callback: Callback): Promise<unknown> {
     const { commands, engine } = this.#rig;
     this.callbacks.set(id, callback);
-    return commands.schedule(this.#rig.registrationOf(id, options), (slot) => engine.apps.addCallback(this.app, slot));
+    return commands.schedule(this.#rig.registrationOf(id, options), (timerIndex) =>
+      engine.apps.addCallback(this.app, timerIndex),
+    );
   }
 
   task(name: string, callback: Callback, limits: WorkerTaskOptions = {}): void {
-    this.#addTask(name, callback, readTaskLimit(name, { ...limits }));
+    this.#addTask(name, callback, parseTaskLimit(name, { ...limits }));
   }
 
   /** Stops the app from reading or sending messages. */
@@ -138,9 +140,9 @@ export class RigApp {
   }
 
   /** Shuts down while disconnected, spooling results to the data directory. The process stays alive. */
-  leaveInDirectory(): void {
+  shutDownDisconnected(): void {
     this.attempts.leave();
-    this.left.push(...this.attempts.ends, [FromApp.LEAVE]);
+    this.left.push(...this.attempts.results, [FromApp.LEAVE]);
   }
 
   /** Sends a raw message to the runtime. */

@@ -1,9 +1,9 @@
 /** Simulates callbacks that live in processes that can exit and come back. */
 
 import type { TaskLimit } from "../../src/core/policy/task-limit.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, Runner } from "../../src/ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpec, Runner } from "../../src/ports.ts";
 
-const lost: AttemptEnd = { kind: "lost", error: new Error("The process with the callback is gone") };
+const lost: AttemptResult = { kind: "lost", error: new Error("The process with the callback is gone") };
 
 /** Delegates attempts to another runner while the callback's process is alive. */
 export class RigCallbacks implements Runner {
@@ -11,7 +11,7 @@ export class RigCallbacks implements Runner {
   /** Timers whose callback's process has exited. */
   readonly #gone = new Set<number>();
   /** Functions that interrupt running attempts, by timer index. */
-  readonly #ends = new Map<number, Set<() => void>>();
+  readonly #interrupters = new Map<number, Set<() => void>>();
 
   constructor(inner: Runner) {
     this.#inner = inner;
@@ -25,51 +25,51 @@ export class RigCallbacks implements Runner {
     return this.#inner.taskLimits?.() ?? [];
   }
 
-  roomFor(task: string): number {
-    return this.#inner.roomFor?.(task) ?? Number.POSITIVE_INFINITY;
+  capacityFor(task: string): number {
+    return this.#inner.capacityFor?.(task) ?? Number.POSITIVE_INFINITY;
   }
 
-  canRun(slot: number): boolean {
-    return this.#inner.canRun(slot) && !this.#gone.has(slot);
+  canRun(timerIndex: number): boolean {
+    return this.#inner.canRun(timerIndex) && !this.#gone.has(timerIndex);
   }
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
-    const { slot } = order;
-    if (this.#gone.has(slot)) {
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+    const { timerIndex } = spec;
+    if (this.#gone.has(timerIndex)) {
       done(lost);
       return { abort: () => undefined };
     }
-    const ends = this.#ends.get(slot) ?? new Set();
-    this.#ends.set(slot, ends);
+    const interrupters = this.#interrupters.get(timerIndex) ?? new Set();
+    this.#interrupters.set(timerIndex, interrupters);
     // Ignore the handler's result once its process has exited.
-    let isOver = false;
-    const end = (how: AttemptEnd): void => {
-      if (isOver) return;
-      isOver = true;
-      ends.delete(lose);
-      done(how);
+    let isFinished = false;
+    const end = (result: AttemptResult): void => {
+      if (isFinished) return;
+      isFinished = true;
+      interrupters.delete(lose);
+      done(result);
     };
     const lose = (): void => end(lost);
-    ends.add(lose);
-    return this.#inner.start(order, end);
+    interrupters.add(lose);
+    return this.#inner.start(spec, end);
   }
 
-  free(slot: number, reference: number): void {
-    this.#inner.free?.(slot, reference);
+  free(timerIndex: number, reference: number): void {
+    this.#inner.free?.(timerIndex, reference);
   }
 
   /** Marks the timer's process as gone, without notifying the engine. */
-  leave(slot: number): void {
-    this.#gone.add(slot);
+  leave(timerIndex: number): void {
+    this.#gone.add(timerIndex);
   }
 
   /** Reports the timer's running attempts as lost. */
-  lose(slot: number): void {
-    for (const lose of [...(this.#ends.get(slot) ?? [])]) lose();
+  lose(timerIndex: number): void {
+    for (const lose of [...(this.#interrupters.get(timerIndex) ?? [])]) lose();
   }
 
   /** Marks the timer's callback as available again. */
-  comeBack(slot: number): void {
-    this.#gone.delete(slot);
+  rejoin(timerIndex: number): void {
+    this.#gone.delete(timerIndex);
   }
 }

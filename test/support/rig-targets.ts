@@ -1,12 +1,12 @@
 /** A fake runner for module, command, and HTTP targets. The test decides when and how each attempt finishes. */
 
-import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../../src/ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../../src/ports.ts";
 
 /** An attempt controlled by the test. */
 export class RigAttempt implements AttemptHandle {
-  readonly order: AttemptOrder;
+  readonly spec: AttemptSpec;
   /** Finishes the attempt with the given result. */
-  readonly end: (end: AttemptEnd) => void;
+  readonly end: (end: AttemptResult) => void;
   /** The abort reasons received. There should be at most one. */
   readonly aborts: Error[] = [];
   terminations = 0;
@@ -15,8 +15,8 @@ export class RigAttempt implements AttemptHandle {
   /** See `AttemptHandle`. Undefined unless the test sets it. */
   executingMs?: () => number | undefined;
 
-  constructor(order: AttemptOrder, end: (end: AttemptEnd) => void) {
-    this.order = order;
+  constructor(spec: AttemptSpec, end: (end: AttemptResult) => void) {
+    this.spec = spec;
     this.end = end;
   }
 
@@ -37,8 +37,8 @@ export class RigTargets implements TargetRunner {
   /** Called as each attempt starts. */
   onStart: ((attempt: RigAttempt) => void) | undefined;
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
-    const attempt = new RigAttempt(order, done);
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+    const attempt = new RigAttempt(spec, done);
     this.attempts.push(attempt);
     this.onStart?.(attempt);
     return attempt;

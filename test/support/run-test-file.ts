@@ -25,10 +25,10 @@ const outputGraceMs = 3_000;
  * Campaigns run against the published bundle, without coverage. They repeat paths that other tests cover, and coverage would double their
  * time.
  */
-const unwatched = { NODE_V8_COVERAGE: undefined, TEST_KRON_PROGRAM: undefined };
+const withoutCoverage = { NODE_V8_COVERAGE: undefined, TEST_KRON_PROGRAM: undefined };
 /** The compile cache that a run's processes share on Node.js 22 and later. Each build deletes it. */
 const compiledPath = fileURLToPath(new URL("../../compiled", import.meta.url));
-const outputBytesMax = 16 * 1024 * 1024;
+const maxOutputBytes = 16 * 1024 * 1024;
 const groups = new Set<number>();
 
 /** Kills every running test process and its descendants. */
@@ -40,7 +40,7 @@ export function killTestProcesses(): void {
  * Runs `root`/`file` and resolves when it exits. Kills it if a test overruns its own deadline by `silenceMs`, or if any other phase takes
  * that long. Never rejects.
  */
-export async function runTestFile(root: string, file: string, silenceMs: number, isAgain = false): Promise<FileResult> {
+export async function runTestFile(root: string, file: string, silenceMs: number, isRetry = false): Promise<FileResult> {
   const startedMs = performance.now();
   const child = spawn(process.execPath, [join(root, file)], {
     detached: true,
@@ -48,10 +48,10 @@ export async function runTestFile(root: string, file: string, silenceMs: number,
     // `NODE_EXTRA_CA_CERTS` makes every child process load hundreds of certificates, which dominates its startup time. Only package
     // managers need them.
     env: {
-      ...ownEnvironment(),
+      ...environmentWithoutNpm(),
       // Coverage is less precise for functions loaded from the compile cache.
       ...(process.env.NODE_V8_COVERAGE === undefined ? { NODE_COMPILE_CACHE: compiledPath } : {}),
-      ...(tierOf(file) === "campaign" ? unwatched : {}),
+      ...(tierOf(file) === "campaign" ? withoutCoverage : {}),
       ...(isForRegistry(file) ? {} : { NODE_EXTRA_CA_CERTS: undefined }),
       [REPORT_VARIABLE]: String(REPORT_FD),
     },
@@ -60,17 +60,17 @@ export async function runTestFile(root: string, file: string, silenceMs: number,
   const reports = child.stdio[REPORT_FD] as Readable;
   const reported = collect([reports]);
   const running = (): string => reported().split("\n").at(-2) ?? "";
-  const ending = await waitForEnd(child, reports, silenceMs, running);
+  const exitStatus = await waitForExit(child, reports, silenceMs, running);
   // About once in several thousand processes, Node.js 20 deadlocks on exit between the main thread and a compiler thread.
-  if (!isAgain && ending.exit === "SIGKILL" && running().endsWith(END_OF_FILE)) {
+  if (!isRetry && exitStatus.exit === "SIGKILL" && running().endsWith(END_OF_FILE)) {
     return runTestFile(root, file, silenceMs, true);
   }
-  const report = readReport(reported().split("\n").at(-1) ?? "");
+  const report = parseReport(reported().split("\n").at(-1) ?? "");
   const seconds = (performance.now() - startedMs) / 1000;
-  return { file, report, troubles: judge(report, ending), output: output(), seconds };
+  return { file, report, troubles: findFailures(report, exitStatus), output: output(), seconds };
 }
 
-interface Ending {
+interface ExitStatus {
   readonly exit: string;
   readonly troubles: readonly string[];
 }
@@ -81,30 +81,35 @@ function collect(streams: readonly (Readable | null)[]): () => string {
   for (const stream of streams) {
     stream?.on("data", (chunk: Buffer) => {
       bytes += chunk.length;
-      if (bytes <= outputBytesMax) chunks.push(chunk);
+      if (bytes <= maxOutputBytes) chunks.push(chunk);
     });
   }
   return () => Buffer.concat(chunks).toString("utf8");
 }
 
 /** Resolves once the process has exited and its output has closed, killing it if necessary. */
-function waitForEnd(child: ChildProcess, reports: Readable, silenceMs: number, running: () => string): Promise<Ending> {
+function waitForExit(
+  child: ChildProcess,
+  reports: Readable,
+  silenceMs: number,
+  running: () => string,
+): Promise<ExitStatus> {
   const troubles: string[] = [];
   let exit: string | undefined;
   if (child.pid !== undefined) groups.add(child.pid);
-  const listen = (): Deadline => {
-    const [, ownMs = "0", name = "startup"] = /^(\d+) (.*)$/.exec(running()) ?? [];
-    const wholeMs = Number(ownMs) + silenceMs;
-    return new Deadline(wholeMs, () => {
-      troubles.push(`no progress for ${wholeMs / 1000} s in ${name}; killed`);
+  const startDeadline = (): Deadline => {
+    const [, testMs = "0", name = "startup"] = /^(\d+) (.*)$/.exec(running()) ?? [];
+    const totalMs = Number(testMs) + silenceMs;
+    return new Deadline(totalMs, () => {
+      troubles.push(`no progress for ${totalMs / 1000} s in ${name}; killed`);
       killGroup(child.pid);
     });
   };
-  let deadline = listen();
+  let deadline = startDeadline();
   reports.on("data", () => {
     if (exit !== undefined) return;
     deadline.clear();
-    deadline = listen();
+    deadline = startDeadline();
   });
   return new Promise((resolve) => {
     child.on("error", (error) => {
@@ -138,7 +143,7 @@ function killGroup(pid: number | undefined): void {
   }
 }
 
-function readReport(text: string): TestReport | undefined {
+function parseReport(text: string): TestReport | undefined {
   try {
     return JSON.parse(text) as TestReport;
   } catch {
@@ -147,7 +152,7 @@ function readReport(text: string): TestReport | undefined {
   }
 }
 
-function judge(report: TestReport | undefined, { exit, troubles }: Ending): string[] {
+function findFailures(report: TestReport | undefined, { exit, troubles }: ExitStatus): string[] {
   const all = [...troubles];
   if (report === undefined) all.push(`no report (exit ${exit}); does it use test/support/suite.ts?`);
   else all.push(...report.troubles);
@@ -157,6 +162,6 @@ function judge(report: TestReport | undefined, { exit, troubles }: Ending): stri
 }
 
 /** Returns the environment without npm's variables. Otherwise, `npm run --silent` would silence every npm that a test starts. */
-function ownEnvironment(): NodeJS.ProcessEnv {
+function environmentWithoutNpm(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("npm_")));
 }

@@ -11,7 +11,7 @@ let directories = 0;
 process.on("exit", removeDirectories);
 
 /** A no-op handler. */
-export const silent = (): void => undefined;
+export const noop = (): void => undefined;
 
 /** Returns an unused data directory path. */
 export function freshDirectory(): string {

@@ -47,16 +47,16 @@ export function freshSeed(): number {
 }
 
 /** Whether to run every case, as in `npm run coverage` and `npm run test:all`. */
-const isWhole = process.env.TEST_WHOLE !== undefined;
+const isFullRun = process.env.TEST_WHOLE !== undefined;
 /** Coprime with field and frame sizes, so that a sample hits every byte position within them. */
 const sampleStep = 5;
 
 /** Returns all cases in a full run, or every fifth case to keep `npm test` fast. */
 export function casesOf<T>(all: Iterable<T>): readonly T[] {
-  return [...all].filter((_, at) => isWhole || at % sampleStep === 0);
+  return [...all].filter((_, at) => isFullRun || at % sampleStep === 0);
 }
 
 /** Scales a number of cases or random rounds the same way as `casesOf`. */
 export function roundsOf(count: number): number {
-  return isWhole ? count : Math.ceil(count / sampleStep);
+  return isFullRun ? count : Math.ceil(count / sampleStep);
 }

@@ -1,7 +1,7 @@
 /** Calls the IPC service on top of an `EngineRig` without a socket. Arguments and results still go through the codec. */
 
 import type { ServedRuntime } from "../../src/api/handlers/served-runtime.ts";
-import { serviceMethods } from "../../src/api/handlers/service.ts";
+import { createServiceMethods } from "../../src/api/handlers/service.ts";
 import { defaultRetention } from "../../src/core/model/history.ts";
 import { EventHub } from "../../src/engine/events/event-hub.ts";
 import { History } from "../../src/history/history.ts";
@@ -20,7 +20,7 @@ export class FakeStream implements IpcStream {
   credit: number;
   end: () => void;
   error: KronError | undefined;
-  isOver = false;
+  isClosed = false;
   readonly #controller = new AbortController();
   readonly #listeners: (() => void)[] = [];
   #waiters: (() => void)[] = [];
@@ -35,7 +35,7 @@ export class FakeStream implements IpcStream {
   }
 
   push(item: unknown): boolean {
-    if (this.credit === 0 || this.isOver) return false;
+    if (this.credit === 0 || this.isClosed) return false;
     this.credit -= 1;
     this.items.push(overTheWire(item, true));
     return true;
@@ -46,7 +46,7 @@ export class FakeStream implements IpcStream {
   }
 
   ready(): Promise<void> {
-    if (this.credit > 0 || this.isOver) return Promise.resolve();
+    if (this.credit > 0 || this.isClosed) return Promise.resolve();
     return new Promise((resolve) => this.#waiters.push(resolve));
   }
 
@@ -68,7 +68,7 @@ export class FakeStream implements IpcStream {
   }
 
   #finish(): void {
-    this.isOver = true;
+    this.isClosed = true;
     this.#controller.abort();
     for (const resolve of this.#waiters.splice(0)) resolve();
   }
@@ -114,7 +114,7 @@ export class ServiceRig {
       taskHolders: () => [{ pid: 5, tasks: rig.runner.tasks }],
       hosts: () => [],
     };
-    this.methods = serviceMethods(this.runtime);
+    this.methods = createServiceMethods(this.runtime);
   }
 
   /** Calls a method, settles the clock, and returns the response as a client would receive it. */
@@ -126,8 +126,8 @@ export class ServiceRig {
     const method = this.methods.get(name);
     if (method?.kind !== "unary") throw new Error(`No unary method named ${name}`);
     const call: IpcCall = { peer, signal };
-    const answer = await this.rig.settle((async () => method.call(overTheWire(params), call))());
-    return overTheWire(answer, true);
+    const response = await this.rig.settle((async () => method.call(overTheWire(params), call))());
+    return overTheWire(response, true);
   }
 
   /** Opens a stream. */
@@ -144,7 +144,7 @@ export class ServiceRig {
   /** Collects all items of a finite stream. Rejects if the stream fails. */
   async collect(name: string, params: unknown = null): Promise<unknown[]> {
     const stream = this.open(name, params);
-    while (!stream.isOver) await new Promise((resolve) => setImmediate(resolve));
+    while (!stream.isClosed) await new Promise((resolve) => setImmediate(resolve));
     if (stream.error !== undefined) throw stream.error;
     return stream.items;
   }
@@ -156,12 +156,12 @@ export class ServiceRig {
  */
 function overTheWire(value: unknown, allowUndefined = false): unknown {
   const { bytes, start, end } = packValue([value], allowUndefined);
-  const [arrived] = unpackValue(
+  const [decoded] = unpackValue(
     new Uint8Array(bytes.subarray(start, end)),
     0,
     end - start,
     undefined,
     allowUndefined,
   ) as readonly unknown[];
-  return arrived;
+  return decoded;
 }

@@ -61,7 +61,7 @@ export class SimDisk implements Disk {
   /** Return an error code to fail a call based on its name or path. */
   failIf: ((call: string, path: string) => string | undefined) | undefined;
   /** Caps the bytes per read or write, to simulate short transfers. */
-  transferBytesMax = Number.POSITIVE_INFINITY;
+  maxTransferBytes = Number.POSITIVE_INFINITY;
   /** Remaining free space. A write that needs more is cut short, and the next one fails with ENOSPC. */
   freeBytes = Number.POSITIVE_INFINITY;
   /** While true, asynchronous syncs wait for `releaseSyncs`. */
@@ -88,26 +88,26 @@ export class SimDisk implements Disk {
   }
 
   /** Returns a copy of a file's contents, including unsynced writes. */
-  contents(given: string): Buffer {
-    const path = slashed(given);
+  contents(rawPath: string): Buffer {
+    const path = normalizePath(rawPath);
     const inode = this.#find(path);
     return Buffer.from(inode.data.subarray(0, inode.size));
   }
 
   /** Replaces a file durably. */
-  put(given: string, bytes: Uint8Array): void {
-    const path = slashed(given);
+  put(rawPath: string, bytes: Uint8Array): void {
+    const path = normalizePath(rawPath);
     const inode = newInode();
     inode.data = Buffer.from(bytes);
     inode.size = bytes.length;
-    makeDurable(inode);
+    markDurable(inode);
     this.#names.set(path, inode);
     this.#durableNames.set(path, inode);
   }
 
   /** Removes a file durably. */
-  drop(given: string): void {
-    const path = slashed(given);
+  drop(rawPath: string): void {
+    const path = normalizePath(rawPath);
     this.#names.delete(path);
     this.#durableNames.delete(path);
   }
@@ -141,9 +141,9 @@ export class SimDisk implements Disk {
 
   /** Returns the disk as it would be after a power loss, leaving this one unchanged. */
   crash(choice: CrashChoice): SimDisk {
-    const kept = choice.names(this.#nameChanges.length);
+    const survivingCount = choice.names(this.#nameChanges.length);
     const names = new Map(this.#durableNames);
-    for (const change of this.#nameChanges.slice(0, kept)) change(names);
+    for (const change of this.#nameChanges.slice(0, survivingCount)) change(names);
     const after = new Map<string, Inode>();
     for (const [path, inode] of names) after.set(path, crashInode(inode, path, choice));
     return new SimDisk(after, this.#directories);
@@ -151,22 +151,22 @@ export class SimDisk implements Disk {
 
   // The `Disk` interface.
 
-  openRead(given: string): FileHandle {
-    const path = slashed(given);
+  openRead(rawPath: string): FileHandle {
+    const path = normalizePath(rawPath);
     this.#begin("openRead", path);
     return this.#register({ inode: this.#find(path), path, isWritable: false });
   }
 
-  openWrite(given: string, options: { readonly create: boolean; readonly exclusive?: boolean }): FileHandle {
-    const path = slashed(given);
+  openWrite(rawPath: string, options: { readonly create: boolean; readonly exclusive?: boolean }): FileHandle {
+    const path = normalizePath(rawPath);
     this.#begin("openWrite", path);
     let inode = this.#names.get(path);
     if (inode !== undefined && options.exclusive === true) throw diskError("EEXIST");
     if (inode === undefined) {
       if (!options.create) throw diskError("ENOENT");
       inode = newInode();
-      const made = inode;
-      this.#change((names) => names.set(path, made));
+      const created = inode;
+      this.#change((names) => names.set(path, created));
     }
     return this.#register({ inode, path, isWritable: true });
   }
@@ -179,7 +179,7 @@ export class SimDisk implements Disk {
   read(file: FileHandle, into: Uint8Array, position: number): number {
     const { inode, path } = this.#opened(file);
     this.#begin("read", path);
-    const count = Math.max(0, Math.min(into.length, inode.size - position, this.transferBytesMax));
+    const count = Math.max(0, Math.min(into.length, inode.size - position, this.maxTransferBytes));
     into.set(inode.data.subarray(position, position + count));
     return count;
   }
@@ -191,7 +191,7 @@ export class SimDisk implements Disk {
     const growth = Math.max(0, position + from.length - inode.size);
     if (growth > 0 && this.freeBytes <= 0) throw diskError("ENOSPC");
     const cut = Math.max(0, growth - this.freeBytes);
-    const count = Math.min(from.length - cut, this.transferBytesMax);
+    const count = Math.min(from.length - cut, this.maxTransferBytes);
     const grown = Math.max(0, position + count - inode.size);
     this.freeBytes -= grown;
     resize(inode, Math.max(inode.size, position + count));
@@ -244,15 +244,15 @@ export class SimDisk implements Disk {
     settle(inode, covered);
   }
 
-  syncDirectory(given: string): void {
-    const path = slashed(given);
+  syncDirectory(rawPath: string): void {
+    const path = normalizePath(rawPath);
     this.#begin("syncDirectory", path);
     this.#durableNames = new Map(this.#names);
     this.#nameChanges = [];
   }
 
-  rename(givenFrom: string, givenTo: string): void {
-    const [from, to] = [slashed(givenFrom), slashed(givenTo)];
+  rename(rawFrom: string, rawTo: string): void {
+    const [from, to] = [normalizePath(rawFrom), normalizePath(rawTo)];
     this.#begin("rename", from);
     const inode = this.#find(from);
     this.#change((names) => {
@@ -261,34 +261,34 @@ export class SimDisk implements Disk {
     });
   }
 
-  remove(given: string): void {
-    const path = slashed(given);
+  remove(rawPath: string): void {
+    const path = normalizePath(rawPath);
     this.#begin("remove", path);
     this.freeBytes += this.#find(path).size;
     this.#change((names) => names.delete(path));
   }
 
-  list(given: string): string[] {
-    const path = slashed(given);
+  list(rawPath: string): string[] {
+    const path = normalizePath(rawPath);
     this.#begin("list", path);
     const prefix = `${path}/`;
     return [...this.#names.keys()].filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));
   }
 
-  exists(given: string): boolean {
-    const path = slashed(given);
+  exists(rawPath: string): boolean {
+    const path = normalizePath(rawPath);
     this.#begin("exists", path);
     return this.#names.has(path) || this.#directories.has(path);
   }
 
-  makeDirectory(given: string): void {
-    const path = slashed(given);
+  createDirectory(rawPath: string): void {
+    const path = normalizePath(rawPath);
     this.#begin("makeDirectory", path);
     this.#directories.add(path);
   }
 
-  stat(given: string): ReturnType<Disk["stat"]> {
-    const path = slashed(given);
+  stat(rawPath: string): ReturnType<Disk["stat"]> {
+    const path = normalizePath(rawPath);
     this.#begin("stat", path);
     if (this.#directories.has(path)) return { kind: "directory", mode: 0o700, uid, bytes: 0 };
     const inode = this.#names.get(path);
@@ -377,7 +377,7 @@ function settle(inode: Inode, { size, sectors }: Snapshot): void {
   }
 }
 
-function makeDurable(inode: Inode): void {
+function markDurable(inode: Inode): void {
   inode.durable = inode.data;
   inode.isShared = true;
   inode.durableSize = inode.size;
@@ -410,7 +410,7 @@ function crashInode(inode: Inode, path: string, choice: CrashChoice): Inode {
     if (fate === "new") sectorOf(inode.data, sector).copy(after.data, start);
     else if (fate === "garbage") garbage(sector).copy(after.data, start);
   }
-  makeDurable(after);
+  markDurable(after);
   return after;
 }
 
@@ -426,6 +426,6 @@ function garbage(sector: number): Buffer {
 }
 
 /** Normalizes the backslashes that `join` produces on Windows. */
-function slashed(path: string): string {
+function normalizePath(path: string): string {
   return process.platform === "win32" ? path.replaceAll("\\", "/") : path;
 }

@@ -7,15 +7,15 @@ import type { Claim, Report, ReportResult } from "../../src/api/contract/work-ap
 import { EngineWorkApi } from "../../src/api/workers/engine-work-api.ts";
 import type { EngineRig } from "./engine-rig.ts";
 import type { Seeded } from "./seeded.ts";
-import { nameOf } from "./worker-rig.ts";
+import { attemptRefOf } from "./worker-rig.ts";
 
 /** The simulation's hooks and shared state. */
 export interface WorkersHost {
   readonly rig: EngineRig;
   readonly random: Seeded;
   /** Called when a worker claims an attempt. `isHeld` returns whether it still holds the lease. */
-  begun(claim: Claim, isHeld: () => boolean): void;
-  check(isRight: boolean, what: string): void;
+  onClaimed(claim: Claim, isHeld: () => boolean): void;
+  check(condition: boolean, message: string): void;
   readonly isCalm: boolean;
 }
 
@@ -28,33 +28,34 @@ export class SimulatedWorkers {
   readonly #api: EngineWorkApi;
   #requests = 0;
 
-  constructor(host: WorkersHost, life: number) {
+  constructor(host: WorkersHost, generation: number) {
     this.#host = host;
     this.#api = new EngineWorkApi(host.rig.engine, simulatedLeaseMs);
-    for (const name of ["w0", "w1", "w2"]) void this.#work(name, life).catch(() => undefined);
+    for (const name of ["w0", "w1", "w2"]) void this.#work(name, generation).catch(() => undefined);
   }
 
   /** Claims work until the engine dies, retrying rejected requests after a delay. */
-  async #work(name: string, life: number): Promise<never> {
+  async #work(name: string, generation: number): Promise<never> {
     const { random, rig } = this.#host;
     for (;;) {
-      const claims = await this.#claim(name, life).catch(() => undefined);
+      const claims = await this.#claim(name, generation).catch(() => undefined);
       if (claims === undefined) await rig.sleep(500);
       for (const claim of claims ?? []) {
-        const held = () => rig.engine.workforce.leases.get(runNumber(claim))?.order.fencingToken === claim.fencingToken;
-        this.#host.begun(claim, held);
+        const held = () =>
+          rig.engine.workerRegistry.leases.get(runNumber(claim))?.spec.fencingToken === claim.fencingToken;
+        this.#host.onClaimed(claim, held);
         void this.#execute(name, claim).catch(() => undefined);
       }
       await rig.sleep(random.int(0, this.#host.isCalm ? 200 : 2_000));
     }
   }
 
-  async #claim(workerId: string, life: number): Promise<readonly Claim[]> {
+  async #claim(workerId: string, generation: number): Promise<readonly Claim[]> {
     const { random, rig, isCalm } = this.#host;
     const controller = new AbortController();
     if (!isCalm && random.chance(0.2)) rig.clock.wakeAfter(random.int(0, 3_000), () => controller.abort());
     this.#requests += 1;
-    const requestId = random.chance(0.5) ? `${life}/${this.#requests}` : undefined;
+    const requestId = random.chance(0.5) ? `${generation}/${this.#requests}` : undefined;
     const max = random.int(1, 4);
     const request = { workerId, tasks: ["job"], max, waitMs: 2_000, signal: controller.signal, requestId };
     const claims = await this.#api.claim(request);
@@ -73,10 +74,10 @@ export class SimulatedWorkers {
 
   async #execute(workerId: string, claim: Claim): Promise<void> {
     const { random, rig } = this.#host;
-    const isFrozen = !this.#host.isCalm && random.chance(0.15);
-    for (let left = isFrozen ? 8_000 : random.int(0, 9_000); left > 0; left -= 1_500) {
-      await rig.sleep(Math.min(left, 1_500));
-      if (isFrozen) continue;
+    const isStalled = !this.#host.isCalm && random.chance(0.15);
+    for (let remainingMs = isStalled ? 8_000 : random.int(0, 9_000); remainingMs > 0; remainingMs -= 1_500) {
+      await rig.sleep(Math.min(remainingMs, 1_500));
+      if (isStalled) continue;
       const { stop } = await this.#api.heartbeat(workerId, null);
       if (stop.some(({ runId }) => runId === claim.runId) && random.chance(0.7)) break;
     }
@@ -98,7 +99,7 @@ export class SimulatedWorkers {
   #reportOn(claim: Claim): Report {
     const { random } = this.#host;
     const error = { name: "Error", message: "no luck" };
-    const name = nameOf(claim);
+    const name = attemptRefOf(claim);
     return random.pick<Report>([
       { ...name, outcome: "succeeded", result: { n: 1 } },
       { ...name, outcome: "succeeded" },

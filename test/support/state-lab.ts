@@ -24,7 +24,7 @@ export function boomWith(details: LoggedDetails): LoggedError {
 }
 
 /** Returns a definition with default values, including a one-second interval. */
-export function definitionOf(parts: Partial<TimerDefinition> = {}): TimerDefinition {
+export function definitionOf(overrides: Partial<TimerDefinition> = {}): TimerDefinition {
   return {
     schedule: { kind: "every", everyMs: 1_000 },
     target: { kind: "callback" },
@@ -36,26 +36,26 @@ export function definitionOf(parts: Partial<TimerDefinition> = {}): TimerDefinit
     jitterMs: 0,
     jitterMode: "stable",
     concurrency: 0,
-    ...parts,
+    ...overrides,
   };
 }
 
 /** Returns a cron definition. `apply` ignores the expression unless it's `@reboot`. */
-export function cronOf(expression: string, parts: Partial<TimerDefinition> = {}): TimerDefinition {
+export function cronOf(expression: string, overrides: Partial<TimerDefinition> = {}): TimerDefinition {
   const schedule = { kind: "cron", expression, timezone: "UTC", dst: "vixie", dayMatch: "or" } as const;
-  return definitionOf({ schedule, ...parts });
+  return definitionOf({ schedule, ...overrides });
 }
 
 /** Returns a one-time timer's definition. */
-export function onceOf(parts: Partial<TimerDefinition> = {}): TimerDefinition {
-  return definitionOf({ schedule: { kind: "at" }, ...parts });
+export function onceOf(overrides: Partial<TimerDefinition> = {}): TimerDefinition {
+  return definitionOf({ schedule: { kind: "at" }, ...overrides });
 }
 
-/** Returns a record that evicts the oldest finished timers beyond `retiredMax`, or nothing if there are none. */
-export function forgetting({ retired, limits, timers }: State): LogRecord[] {
-  if (retired.size <= limits.retiredMax) return [];
-  const oldest = [...retired.keys()].slice(0, retired.size - limits.retiredMax);
-  return [[Kind.TIMERS_FORGOTTEN, oldest.map((slot) => timers.reference(slot))]];
+/** Returns a record that evicts the oldest finished timers beyond `maxRetired`, or nothing if there are none. */
+export function evictionRecords({ retired, limits, timers }: State): LogRecord[] {
+  if (retired.size <= limits.maxRetired) return [];
+  const oldest = [...retired.keys()].slice(0, retired.size - limits.maxRetired);
+  return [[Kind.TIMERS_FORGOTTEN, oldest.map((timerIndex) => timers.reference(timerIndex))]];
 }
 
 /** A state that tests drive one record at a time. */
@@ -69,10 +69,11 @@ export class StateLab {
     RecentBlocks.of(this.state);
   }
 
-  /** Applies an entry and checks the invariants. Like an engine, it follows up by evicting the oldest timers beyond `retiredMax`. */
+  /** Applies an entry and checks the invariants. Like an engine, it follows up by evicting the oldest timers beyond `maxRetired`. */
   entry(...records: LogRecord[]): Applied {
     const applied = apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, ...records]);
-    for (const record of forgetting(this.state)) apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, record]);
+    for (const record of evictionRecords(this.state))
+      apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, record]);
     assert.equal(checkState(this.state), []);
     return applied;
   }
@@ -90,7 +91,7 @@ export class StateLab {
   }
 
   /** Applies a record that must be rejected with `code`, and returns the reason. */
-  refused(record: LogRecord, code: KronErrorCode): string {
+  rejected(record: LogRecord, code: KronErrorCode): string {
     const outcome = this.do(record);
     if (outcome.kind !== "refused") throw new Error(`Expected a rejection, got ${JSON.stringify(outcome)}`);
     assert.is(outcome.code, code);
@@ -101,27 +102,27 @@ export class StateLab {
   create(id: string, definition: TimerDefinition, nextAtMs: number, payload: unknown = null): number {
     const outcome = this.do([Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, nextAtMs, payload]);
     if (outcome.kind !== "timer") throw new Error(`Expected a timer, got ${JSON.stringify(outcome)}`);
-    return this.state.timers.reference(outcome.slot);
+    return this.state.timers.reference(outcome.timerIndex);
   }
 
   /** Returns an existing timer's index. */
-  slot(id: string): number {
-    const slot = this.state.timers.slotOf(id);
-    if (slot === undefined) throw new Error(`Timer ${id} doesn't exist`);
-    return slot;
+  timerIndex(id: string): number {
+    const timerIndex = this.state.timers.indexOf(id);
+    if (timerIndex === undefined) throw new Error(`Timer ${id} doesn't exist`);
+    return timerIndex;
   }
 
   /** Returns an existing timer's reference. */
   reference(id: string): number {
-    return this.state.timers.reference(this.slot(id));
+    return this.state.timers.reference(this.timerIndex(id));
   }
 
   nextAtMs(id: string): number {
-    return this.state.timers.nextAtMs.get(this.slot(id));
+    return this.state.timers.nextAtMs.get(this.timerIndex(id));
   }
 
   status(id: string): number {
-    return this.state.timers.status.get(this.slot(id));
+    return this.state.timers.status.get(this.timerIndex(id));
   }
 
   /** A timer's history, newest first. */

@@ -11,7 +11,7 @@ import { writeSync } from "node:fs";
 import { inspect } from "node:util";
 import { suite as uvuSuite } from "uvu";
 import { Deadline } from "./deadline.ts";
-import { whyNotOnWindows } from "./not-on-windows.ts";
+import { windowsSkipReason } from "./not-on-windows.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport } from "./report.ts";
 
 type TestBody = () => void | Promise<void>;
@@ -20,9 +20,9 @@ type TestBody = () => void | Promise<void>;
 export interface Suite {
   (name: string, body: TestBody): void;
   /** Counts a test as skipped and prints why. */
-  skip(name: string, why: string): void;
-  /** If `why` is set, skips every test and hook that is added from here on. */
-  skipRest(why: string | undefined): void;
+  skip(name: string, reason: string): void;
+  /** If `reason` is set, skips every test and hook that is added from here on. */
+  skipRest(reason: string | undefined): void;
   before(hook: TestBody): void;
   after(hook: TestBody): void;
   beforeEach(hook: TestBody): void;
@@ -62,15 +62,15 @@ export function suite(name: string, deadlineMs = testMs): Suite {
 
   let restSkipReason: string | undefined;
 
-  const skip = (title: string, why: string): void => {
+  const skip = (title: string, reason: string): void => {
     counts.skipped += 1;
-    process.stdout.write(`skipped: ${name}: ${title} (${why})\n`);
+    process.stdout.write(`skipped: ${name}: ${title} (${reason})\n`);
   };
 
   const add = (title: string, body: TestBody): void => {
-    const why = restSkipReason ?? (process.platform === "win32" ? whyNotOnWindows(title) : undefined);
-    if (why !== undefined) {
-      skip(title, why);
+    const reason = restSkipReason ?? (process.platform === "win32" ? windowsSkipReason(title) : undefined);
+    if (reason !== undefined) {
+      skip(title, reason);
       return;
     }
     counts.registered += 1;
@@ -82,7 +82,7 @@ export function suite(name: string, deadlineMs = testMs): Suite {
         counts.passed += 1;
       } catch (error) {
         counts.failed += 1;
-        throw showable(error);
+        throw toPrintableError(error);
       }
     });
   };
@@ -103,8 +103,8 @@ export function suite(name: string, deadlineMs = testMs): Suite {
 
   return Object.assign(add, {
     skip,
-    skipRest(why: string | undefined): void {
-      restSkipReason ??= why;
+    skipRest(reason: string | undefined): void {
+      restSkipReason ??= reason;
     },
     before: (hook: TestBody): void => inner.before(guard("before", hook)),
     after: (hook: TestBody): void => inner.after(guard("after", hook)),
@@ -119,12 +119,12 @@ export function suite(name: string, deadlineMs = testMs): Suite {
 }
 
 /** uvu assumes that `error.details` is a string, and crashes on ours, which is an object. */
-function showable(error: unknown): unknown {
+function toPrintableError(error: unknown): unknown {
   const { details } = (error ?? {}) as { details?: unknown };
   if (!(error instanceof Error) || typeof details !== "object") return error;
-  const shown = new Error(`${error.message} ${inspect(details)}`, { cause: error });
-  if (error.stack !== undefined) shown.stack = error.stack;
-  return shown;
+  const printable = new Error(`${error.message} ${inspect(details)}`, { cause: error });
+  if (error.stack !== undefined) printable.stack = error.stack;
+  return printable;
 }
 
 async function withDeadline(body: TestBody, deadlineMs: number, title: string): Promise<void> {

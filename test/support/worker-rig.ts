@@ -24,19 +24,19 @@ export class WorkerRig {
   }
 
   /** Requests work. Resolves when some is available, or after `waitMs`. */
-  ask(workerId: string, more: Partial<ClaimRequest> = {}): Promise<readonly Claim[]> {
+  requestWork(workerId: string, overrides: Partial<ClaimRequest> = {}): Promise<readonly Claim[]> {
     const { signal } = new AbortController();
-    return this.api.claim({ workerId, tasks: ["mail"], max: 1, waitMs: 0, signal, ...more });
+    return this.api.claim({ workerId, tasks: ["mail"], max: 1, waitMs: 0, signal, ...overrides });
   }
 
   /** Requests work and waits for the log to commit the claims. */
-  async claim(workerId: string, more: Partial<ClaimRequest> = {}): Promise<readonly Claim[]> {
-    return this.rig.settle(this.ask(workerId, more));
+  async claim(workerId: string, overrides: Partial<ClaimRequest> = {}): Promise<readonly Claim[]> {
+    return this.rig.settle(this.requestWork(workerId, overrides));
   }
 
   /** Claims a single run, and throws if none is available. */
-  async claimOne(workerId: string, more: Partial<ClaimRequest> = {}): Promise<Claim> {
-    const [claim] = await this.claim(workerId, more);
+  async claimOne(workerId: string, overrides: Partial<ClaimRequest> = {}): Promise<Claim> {
+    const [claim] = await this.claim(workerId, overrides);
     if (claim === undefined) throw new Error(`Worker "${workerId}" claimed no runs`);
     return claim;
   }
@@ -44,24 +44,24 @@ export class WorkerRig {
   /** Sends reports in one request. Returns `ok` or the rejection reason for each. */
   async report(workerId: string, ...reports: Report[]): Promise<string[]> {
     const results = await this.rig.settle(this.api.report(workerId, undefined, reports));
-    return results.map(textOf);
+    return results.map(formatResult);
   }
 
   async succeed(workerId: string, claim: Claim, result?: unknown): Promise<string[]> {
-    return this.report(workerId, { ...nameOf(claim), outcome: "succeeded", result });
+    return this.report(workerId, { ...attemptRefOf(claim), outcome: "succeeded", result });
   }
 
   async fail(workerId: string, claim: Claim, noRetry = false): Promise<string[]> {
     const error = { name: "Error", message: "boom" };
-    return this.report(workerId, { ...nameOf(claim), outcome: "failed", error, noRetry });
+    return this.report(workerId, { ...attemptRefOf(claim), outcome: "failed", error, noRetry });
   }
 }
 
 /** Returns the fields that identify an attempt in a report. */
-export function nameOf({ runId, fencingToken }: Claim): { runId: string; fencingToken: number } {
+export function attemptRefOf({ runId, fencingToken }: Claim): { runId: string; fencingToken: number } {
   return { runId, fencingToken };
 }
 
-function textOf(result: ReportResult): string {
+function formatResult(result: ReportResult): string {
   return result.ok ? "ok" : String(result.reason);
 }

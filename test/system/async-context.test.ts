@@ -1,7 +1,7 @@
 import { AsyncLocalStorage, executionAsyncId, executionAsyncResource } from "node:async_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as assert from "uvu/assert";
-import { outsideRequests } from "../../src/system/async-context.ts";
+import { runInRootContext } from "../../src/system/async-context.ts";
 import { make, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -11,9 +11,9 @@ test.after(removeDirectories);
 test("handlers, listeners and loggers don't inherit async context from callers or from each other", async () => {
   const user = new AsyncLocalStorage<string>();
   const seen = new Set<string>();
-  const enter = (what: string): void => {
-    seen.add(`${what}: ${user.getStore() ?? "none"}`);
-    user.enterWith(what);
+  const enter = (label: string): void => {
+    seen.add(`${label}: ${user.getStore() ?? "none"}`);
+    user.enterWith(label);
   };
   const log = (): void => enter("logger");
   const kron = make({ ipc: false, logger: { debug: log, info: log, warn: log, error: log } });
@@ -36,9 +36,9 @@ test("handlers, listeners and loggers don't inherit async context from callers o
 });
 
 test("each call gets its own async resource and ID, so hooks can't share context through them", () => {
-  const [one, other] = [1, 2].map(() => outsideRequests(() => [executionAsyncId(), executionAsyncResource()]));
-  assert.is.not(one?.[0], other?.[0]);
-  assert.is.not(one?.[1], other?.[1]);
+  const [first, second] = [1, 2].map(() => runInRootContext(() => [executionAsyncId(), executionAsyncResource()]));
+  assert.is.not(first?.[0], second?.[0]);
+  assert.is.not(first?.[1], second?.[1]);
 });
 
 test.run();

@@ -15,7 +15,7 @@ import { repositoryPath } from "../tooling/source-files.ts";
 const test = suite("stack traces");
 const { Client, Kron, Worker } = (await import(libraryPath)) as typeof Package;
 const thisFile = fileURLToPath(import.meta.url);
-const nothing = (): void => undefined;
+const noop = (): void => undefined;
 
 async function stackOf(call: () => unknown): Promise<string[]> {
   try {
@@ -29,7 +29,7 @@ async function stackOf(call: () => unknown): Promise<string[]> {
 test("an error's stack starts at the caller's line, whether it's thrown synchronously or later", async () => {
   const dataDir = scratchDirectory();
   const kron = new Kron({ dataDir, ipc: false, snapshot: "file" });
-  const task = kron.task("mail", nothing);
+  const task = kron.task("mail", noop);
   await kron.start();
   const payload = { a: { b: { c: { d: { e: new Date() } } } } } as object;
   const client = new Client("http://127.0.0.1:1");
@@ -37,9 +37,9 @@ test("an error's stack starts at the caller's line, whether it's thrown synchron
     () => new Kron({ concurrency: -1 }),
     () => new Client("no address at all"),
     () => new Worker("http://127.0.0.1:1", { concurrency: -1 }),
-    () => kron.task("", nothing),
-    () => kron.schedule("t", { cron: "0 25 * * *" }, nothing),
-    () => kron.tenant("acme").schedule("t", { every: "1h", payload }, nothing),
+    () => kron.task("", noop),
+    () => kron.schedule("t", { cron: "0 25 * * *" }, noop),
+    () => kron.tenant("acme").schedule("t", { every: "1h", payload }, noop),
     () => kron.enqueue("mail", payload),
     () => task.enqueue(payload),
     () => client.pause(""),
@@ -64,7 +64,7 @@ test("stack traces keep private method names", async () => {
   Error.stackTraceLimit = 50;
   const stack = await new Promise<string>((resolve) => {
     kron.on("timer", () => resolve(`${new Error("here").stack}`));
-    void kron.schedule("t", { every: "1h" }, nothing);
+    void kron.schedule("t", { every: "1h" }, noop);
   });
   Error.stackTraceLimit = stackTraceLimit;
   await kron.shutdown();
@@ -73,12 +73,12 @@ test("stack traces keep private method names", async () => {
 });
 
 test("an uncaught error prints the app's line, or at most a single line of Kron's source", () => {
-  const folder = scratchDirectory();
+  const directory = scratchDirectory();
   const printed = (name: string, line: string): string => {
     const path = JSON.stringify(repositoryPath("dist/lib/index.js"));
     const head = name.endsWith(".mjs") ? `import { Kron } from ${path};` : `const { Kron } = require(${path});`;
-    writeFileSync(join(folder, name), `${head}\nconst kron = new Kron({ dataDir: "data", ipc: false });\n${line}\n`);
-    const { stderr } = spawnSync(process.execPath, ["--no-warnings", name], { cwd: folder, encoding: "utf8" });
+    writeFileSync(join(directory, name), `${head}\nconst kron = new Kron({ dataDir: "data", ipc: false });\n${line}\n`);
+    const { stderr } = spawnSync(process.execPath, ["--no-warnings", name], { cwd: directory, encoding: "utf8" });
     return stderr.split("\n")[1] ?? stderr;
   };
   for (const line of [

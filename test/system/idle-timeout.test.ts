@@ -1,7 +1,7 @@
 /** Detecting that a process has stopped sending its once-a-second heartbeat. */
 
 import * as assert from "uvu/assert";
-import { Silence } from "../../src/system/waiting.ts";
+import { IdleTimeout } from "../../src/system/waiting.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 
@@ -9,21 +9,21 @@ const test = suite("idle timeout");
 
 function listen() {
   const clock = new VirtualClock();
-  const heard = { silences: 0 };
-  const silence = new Silence(clock, 30_000, () => heard.silences++);
-  return { clock, silence, heard };
+  const counts = { silences: 0 };
+  const idleTimeout = new IdleTimeout(clock, 30_000, () => counts.silences++);
+  return { clock, silence: idleTimeout, heard: counts };
 }
 
 test("stays quiet while messages arrive, and fires once after they stop", async () => {
-  const { clock, silence, heard } = listen();
+  const { clock, silence: idleTimeout, heard: counts } = listen();
   for (let second = 0; second < 120; second++) {
-    silence.noteMessage();
+    idleTimeout.reset();
     await clock.advance(1_000);
   }
   await clock.advance(29_000);
-  assert.is(heard.silences, 0);
+  assert.is(counts.silences, 0);
   await clock.advance(120_000);
-  assert.is(heard.silences, 1);
+  assert.is(counts.silences, 1);
 });
 
 test("counts checks rather than elapsed time, so a suspended machine doesn't cause a timeout", () => {
@@ -33,22 +33,22 @@ test("counts checks rather than elapsed time, so a suspended machine doesn't cau
     wakes.push(wake);
     return () => undefined;
   };
-  let silences = 0;
-  const silence = new Silence(clock, 30_000, () => silences++);
-  const look = () => wakes.pop()?.();
-  for (let looks = 0; looks < 9; looks++) look();
-  silence.noteMessage();
-  for (let looks = 0; looks < 10; looks++) look();
-  assert.is(silences, 0);
-  look();
-  assert.is(silences, 1);
+  let timeouts = 0;
+  const idleTimeout = new IdleTimeout(clock, 30_000, () => timeouts++);
+  const check = () => wakes.pop()?.();
+  for (let checks = 0; checks < 9; checks++) check();
+  idleTimeout.reset();
+  for (let checks = 0; checks < 10; checks++) check();
+  assert.is(timeouts, 0);
+  check();
+  assert.is(timeouts, 1);
 });
 
 test("never fires after stop()", async () => {
-  const { clock, silence, heard } = listen();
-  silence.stop();
+  const { clock, silence: idleTimeout, heard: counts } = listen();
+  idleTimeout.stop();
   await clock.advance(120_000);
-  assert.is(heard.silences, 0);
+  assert.is(counts.silences, 0);
 });
 
 test.run();

@@ -1,14 +1,14 @@
 import { equal } from "uvu/assert";
 import { KronError } from "../../src/primitives/errors.ts";
-import { type LogLine, logText } from "../../src/system/logger.ts";
+import { formatLogLine, type LogLine } from "../../src/system/logger.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("text log format");
-const places = { directory: "/srv/shop", kron: "/srv/shop/node_modules/kron-scheduler/dist/" };
+const paths = { directory: "/srv/shop", kron: "/srv/shop/node_modules/kron-scheduler/dist/" };
 
-function textOf(message: string, fields: object): string[] {
+function format(message: string, fields: object): string[] {
   const line: LogLine = { level: "warn", message, fields, atMs: 0 };
-  return logText(line, places);
+  return formatLogLine(line, paths);
 }
 
 test("a failure shows its error and location, followed by the app's stack frames", () => {
@@ -19,7 +19,7 @@ test("a failure shows its error and location, followed by the app's stack frames
     "    at process.processTicksAndRejections (node:internal/process/task_queues:95:5)",
   ].join("\n");
   const fields = { type: "RUN_FAILED", timerId: "charge", runId: "run_1", attempt: 1, error };
-  equal(textOf("charge: attempt 1 of 3 failed, next in 30s", fields), [
+  equal(format("charge: attempt 1 of 3 failed, next in 30s", fields), [
     "charge: attempt 1 of 3 failed, next in 30s: Error: payment gateway down (app.mjs:12)",
     "    at charge (app.mjs:12:9)",
   ]);
@@ -27,38 +27,38 @@ test("a failure shows its error and location, followed by the app's stack frames
 
 test("keeps Kron's frames when there are no others", () => {
   const frame = "    at f (/srv/shop/node_modules/kron-scheduler/dist/lib/a.js:1:2)";
-  equal(textOf("m", { timerId: "a", error: `Error: x\n${frame}` }).length, 2);
+  equal(format("m", { timerId: "a", error: `Error: x\n${frame}` }).length, 2);
 });
 
 test("an expected error shows its hint instead of Kron's frames", () => {
   const err = new KronError("KRON_DISK_FULL", "The disk is full", { hint: "Free some space" });
   err.stack = "KronError: The disk is full\n    at f (/srv/shop/node_modules/kron-scheduler/dist/lib/a.js:1:2)";
-  equal(textOf("A write failed", { err }), [
+  equal(format("A write failed", { err }), [
     "kron: A write failed: KronError: The disk is full",
     "  hint: Free some space",
   ]);
-  equal(textOf("A write failed", { cause: err }), ["kron: A write failed cause='The disk is full'"]);
+  equal(format("A write failed", { cause: err }), ["kron: A write failed cause='The disk is full'"]);
 });
 
 test("keeps the frames of an internal error even though it has a code", () => {
   const frame = "    at f (/srv/shop/node_modules/kron-scheduler/dist/lib/a.js:1:2)";
   for (const code of ["ERR_INVALID_ARG_TYPE", "KRON_INTERNAL"]) {
     const err = Object.assign(new TypeError("x"), { code, stack: `TypeError: x\n${frame}` });
-    equal(textOf("m", { err }).length, 2);
+    equal(format("m", { err }).length, 2);
   }
 });
 
 test("other lines get a kron: prefix, their fields and their hint", () => {
-  equal(textOf("The disk is full", { dataDir: "/srv/my data", free: 3, hint: "Make room" }), [
+  equal(format("The disk is full", { dataDir: "/srv/my data", free: 3, hint: "Make room" }), [
     "kron: The disk is full dataDir='/srv/my data' free=3",
     "  hint: Make room",
   ]);
-  equal(textOf("A\u001b[2Jb", { err: undefined }), ["kron: A·[2Jb"]);
+  equal(format("A\u001b[2Jb", { err: undefined }), ["kron: A·[2Jb"]);
 });
 
 test("mentions a timer's ID only once", () => {
-  equal(textOf("A due timer waits", { timerId: "a", reason: "full" }), ["a: A due timer waits reason=full"]);
-  equal(textOf('Timer "a" cannot run yet', { timerId: "a" }), ['Timer "a" cannot run yet']);
+  equal(format("A due timer waits", { timerId: "a", reason: "full" }), ["a: A due timer waits reason=full"]);
+  equal(format('Timer "a" cannot run yet', { timerId: "a" }), ['Timer "a" cannot run yet']);
 });
 
 test.run();

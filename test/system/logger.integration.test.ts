@@ -98,10 +98,10 @@ test("defaultLogger() honors KRON_LOG_FORMAT", async () => {
   const text = await stderrOf(`
     const log = (KRON_LOG_FORMAT) => defaultLogger({ KRON_LOG_FORMAT }).warn({}, "said");
     for (const format of ["text", "Journal", "json", "xml"]) log(format);`);
-  const [plain, journal, json, refusal, usual] = text.split("\n");
+  const [plain, journal, json, warning, fallback] = text.split("\n");
   assert.equal([plain, journal], ["kron: said", "<4>kron: said"]);
-  for (const line of [json, usual]) assert.is((JSON.parse(line ?? "") as { msg: string }).msg, "said");
-  assert.match(refusal ?? "", /Unknown KRON_LOG_FORMAT \\"xml\\"/);
+  for (const line of [json, fallback]) assert.is((JSON.parse(line ?? "") as { msg: string }).msg, "said");
+  assert.match(warning ?? "", /Unknown KRON_LOG_FORMAT \\"xml\\"/);
 });
 
 test("defaultLogger() loses no lines when the process exits immediately", async () => {

@@ -1,7 +1,7 @@
 import { Worker } from "node:worker_threads";
 import * as assert from "uvu/assert";
 import { AssertionError } from "../../src/primitives/assert.ts";
-import { nextTurn, systemClock, systemRandom, waitMsMax } from "../../src/system/system.ts";
+import { maxWaitMs, nextTurn, systemClock, systemRandom } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("system clock and randomness");
@@ -33,11 +33,11 @@ test("monotonicMs() is consistent across threads", async () => {
     `import(${url}).then(({ systemClock }) => require("worker_threads").parentPort.postMessage(systemClock().monotonicMs()))`,
     { eval: true },
   );
-  const thereMs = await new Promise<number>((resolve) => worker.on("message", resolve));
+  const workerMs = await new Promise<number>((resolve) => worker.on("message", resolve));
   const afterMs = clock.monotonicMs();
   await worker.terminate();
   // Allow for a small error, since each thread has to estimate its own clock's origin.
-  assert.ok(beforeMs - 0.1 < thereMs && thereMs < afterMs + 0.1, `${beforeMs} < ${thereMs} < ${afterMs}`);
+  assert.ok(beforeMs - 0.1 < workerMs && workerMs < afterMs + 0.1, `${beforeMs} < ${workerMs} < ${afterMs}`);
 });
 
 test("wakeAfter() fires once, and not early", async () => {
@@ -76,11 +76,11 @@ test("wakeAfter() keeps the process alive by default", () => {
   const clock = systemClock();
   const timers = (): number => process.getActiveResourcesInfo().filter((name) => name === "Timeout").length;
   const before = timers();
-  const cancels = [clock.wakeAfter(waitMsMax, () => undefined, false)];
+  const cancels = [clock.wakeAfter(maxWaitMs, () => undefined, false)];
   assert.is(timers(), before);
   cancels.push(
-    clock.wakeAfter(waitMsMax, () => undefined, true),
-    clock.wakeAfter(waitMsMax, () => undefined),
+    clock.wakeAfter(maxWaitMs, () => undefined, true),
+    clock.wakeAfter(maxWaitMs, () => undefined),
   );
   assert.is(timers(), before + 2);
   for (const cancel of cancels) cancel();
@@ -88,7 +88,7 @@ test("wakeAfter() keeps the process alive by default", () => {
 });
 
 test("wakeAfter() rejects delays that setTimeout would mishandle", () => {
-  for (const delayMs of [-1, Number.NaN, waitMsMax + 1, Number.POSITIVE_INFINITY])
+  for (const delayMs of [-1, Number.NaN, maxWaitMs + 1, Number.POSITIVE_INFINITY])
     assert.throws(
       () => systemClock().wakeAfter(delayMs, () => undefined),
       (error: unknown) => error instanceof AssertionError,
@@ -97,10 +97,10 @@ test("wakeAfter() rejects delays that setTimeout would mishandle", () => {
 
 test("bytes() returns fresh random bytes in their own buffer", () => {
   const random = systemRandom();
-  const one = random.bytes(32);
-  assert.is(one.length, 32);
-  assert.is(one.buffer.byteLength, 32);
-  assert.not.equal(one, random.bytes(32));
+  const first = random.bytes(32);
+  assert.is(first.length, 32);
+  assert.is(first.buffer.byteLength, 32);
+  assert.not.equal(first, random.bytes(32));
   assert.is(random.bytes(0).length, 0);
 });
 

@@ -1,13 +1,13 @@
 import * as assert from "uvu/assert";
-import { checkNode } from "../../src/system/version.ts";
+import { checkNodeVersion } from "../../src/system/version.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("Node.js version check");
 
-test("checkNode() names the supported versions when Node is too old", () => {
-  checkNode();
+test("checkNodeVersion() names the supported versions when Node is too old", () => {
+  checkNodeVersion();
   assert.throws(
-    () => checkNode(null, "v18.20.8"),
+    () => checkNodeVersion(null, "v18.20.8"),
     (error: Error) => error.message === "Kron requires Node.js 20.19+, 22.13+, or 24+, but this is v18.20.8",
   );
 });

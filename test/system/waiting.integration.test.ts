@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { until, within } from "../../src/system/waiting.ts";
+import { pollUntil, resolvesWithin } from "../../src/system/waiting.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 
@@ -17,9 +17,9 @@ test("within() reports whether a promise settles in time", async () => {
     [1_001, false],
   ] as const) {
     const clock = new VirtualClock();
-    const answer = within(clock, after(clock, tookMs), 1_000);
+    const result = resolvesWithin(clock, after(clock, tookMs), 1_000);
     await clock.advance("2s");
-    assert.is(await answer, isInTime);
+    assert.is(await result, isInTime);
   }
 });
 
@@ -29,11 +29,11 @@ test("within() allows time for pending results after an event loop stall past th
     [2_500, false],
   ] as const) {
     const clock = new VirtualClock();
-    const answer = within(clock, after(clock, tookMs), 1_000);
+    const result = resolvesWithin(clock, after(clock, tookMs), 1_000);
     const monotonicMs = clock.monotonicMs.bind(clock);
     clock.monotonicMs = () => monotonicMs() + 30_000;
     await clock.advance("3s");
-    assert.is(await answer, isInTime);
+    assert.is(await result, isInTime);
   }
 });
 
@@ -47,12 +47,12 @@ test("until() allows time for pending messages after an event loop stall past th
     void after(clock, tookMs).then(() => {
       isDone = true;
     });
-    const answer = until(clock, () => isDone, 1_000);
+    const result = pollUntil(clock, () => isDone, 1_000);
     await clock.advance("500ms");
     const monotonicMs = clock.monotonicMs.bind(clock);
     clock.monotonicMs = () => monotonicMs() + 30_000;
     await clock.advance("3s");
-    assert.is(await answer, isInTime);
+    assert.is(await result, isInTime);
   }
 });
 

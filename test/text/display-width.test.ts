@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { counted, displayWidth, fitted } from "../../src/text/format.ts";
+import { displayWidth, pluralize, truncateToWidth } from "../../src/text/format.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("display width");
@@ -17,17 +17,17 @@ test("displayWidth() counts columns", () => {
 });
 
 test("truncated text never exceeds the given width", () => {
-  assert.is(fitted("abcd", 4), "abcd");
-  assert.is(fitted("abcde", 4), "abc…");
-  assert.is(fitted("日本語", 4), "日…");
-  assert.is(fitted("日本語", 2), "…");
-  assert.is(fitted("ab", 1), "…");
-  assert.is(fitted("ab", 0), "");
+  assert.is(truncateToWidth("abcd", 4), "abcd");
+  assert.is(truncateToWidth("abcde", 4), "abc…");
+  assert.is(truncateToWidth("日本語", 4), "日…");
+  assert.is(truncateToWidth("日本語", 2), "…");
+  assert.is(truncateToWidth("ab", 1), "…");
+  assert.is(truncateToWidth("ab", 0), "");
 });
 
 test("pluralizes every count except one", () => {
   assert.equal(
-    [0, 1, 2].map((count) => counted(count, "run")),
+    [0, 1, 2].map((count) => pluralize(count, "run")),
     ["0 runs", "1 run", "2 runs"],
   );
 });

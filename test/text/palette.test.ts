@@ -1,14 +1,14 @@
 import { is, ok } from "uvu/assert";
 import {
-  answeredBackground,
   backgroundOf,
   cellCode,
-  colourDepth,
+  colorDepth,
   hasUnicode,
+  parseBackgroundResponse,
   terminalDepth,
+  toAsciiSymbols,
   toneCode,
   toneOf,
-  withAsciiSigns,
 } from "../../src/text/palette.ts";
 import { suite } from "../support/suite.ts";
 import { xtermColour } from "../tui/xterm-colour.ts";
@@ -27,7 +27,7 @@ test("detects the terminal's color depth", () => {
 });
 
 test("uses color only on a terminal, subject to NO_COLOR and FORCE_COLOR", () => {
-  const depth = (env: Record<string, string>, isTerminal = true) => colourDepth(env, isTerminal, undefined);
+  const depth = (env: Record<string, string>, isTerminal = true) => colorDepth(env, isTerminal, undefined);
   is(depth({ TERM: "xterm" }), "8");
   is(depth({ TERM: "xterm" }, false), "none");
   is(depth({ TERM: "xterm", NO_COLOR: "1" }), "none");
@@ -43,11 +43,11 @@ test("uses color only on a terminal, subject to NO_COLOR and FORCE_COLOR", () =>
 });
 
 test("a color flag overrides the environment", () => {
-  is(colourDepth({ TERM: "xterm", FORCE_COLOR: "3" }, true, false), "none");
-  is(colourDepth({ TERM: "xterm", NO_COLOR: "1" }, false, true), "8");
-  is(colourDepth({ TERM: "xterm-256color", FORCE_COLOR: "0" }, false, true), "256");
-  is(colourDepth({ TERM: "xterm", FORCE_COLOR: "3" }, false, true), "true");
-  is(colourDepth({ TERM: "dumb" }, false, true), "8");
+  is(colorDepth({ TERM: "xterm", FORCE_COLOR: "3" }, true, false), "none");
+  is(colorDepth({ TERM: "xterm", NO_COLOR: "1" }, false, true), "8");
+  is(colorDepth({ TERM: "xterm-256color", FORCE_COLOR: "0" }, false, true), "256");
+  is(colorDepth({ TERM: "xterm", FORCE_COLOR: "3" }, false, true), "true");
+  is(colorDepth({ TERM: "dumb" }, false, true), "8");
 });
 
 test("maps status words to tones, and tones to SGR codes", () => {
@@ -75,15 +75,15 @@ test("every tone has a contrast ratio of at least 4.5 on every background, inclu
   const terminals = { dark, light, unknown: [...dark, ...light] };
   for (const background of ["dark", "light", "unknown"] as const) {
     for (const depth of ["none", "8", "256", "true"] as const) {
-      for (const [text, behind] of terminals[background]) {
-        if (depth === "8" && text !== 0 && behind !== 0) continue;
+      for (const [text, backgroundColor] of terminals[background]) {
+        if (depth === "8" && text !== 0 && backgroundColor !== 0) continue;
         const codes = tones.flatMap((tone) => [
           toneCode(tone, depth, background),
-          ...([undefined, "bar", "selected"] as const).map((look) => cellCode(tone, depth, background, look)),
+          ...([undefined, "bar", "selected"] as const).map((highlight) => cellCode(tone, depth, background, highlight)),
         ]);
         for (const code of codes) {
-          const contrast = contrastOf(code, text, behind);
-          ok(contrast >= 4.5, `${code} on ${behind.toString(16)} has ${contrast}`);
+          const contrast = contrastOf(code, text, backgroundColor);
+          ok(contrast >= 4.5, `${code} on ${backgroundColor.toString(16)} has ${contrast}`);
         }
       }
     }
@@ -97,14 +97,14 @@ test("detects the background from the environment or the terminal's response", (
   is(backgroundOf({ COLORFGBG: "15;10" }), "unknown");
   is(backgroundOf({ COLORFGBG: "0;15", KRON_THEME: "dark" }), "dark");
   is(backgroundOf({ TERM: "linux" }), "dark");
-  is(answeredBackground("rgb:fdfd/f6f6/e3e3"), "light");
-  is(answeredBackground("rgb:2e/34/40"), "dark");
-  is(answeredBackground("rgb:8000/8000/8000"), "unknown");
-  is(answeredBackground("?"), "unknown");
+  is(parseBackgroundResponse("rgb:fdfd/f6f6/e3e3"), "light");
+  is(parseBackgroundResponse("rgb:2e/34/40"), "dark");
+  is(parseBackgroundResponse("rgb:8000/8000/8000"), "unknown");
+  is(parseBackgroundResponse("?"), "unknown");
 });
 
 test("the ASCII fallback preserves the width of truncated text", () => {
-  is(withAsciiSigns("… and repo…  1 → 2, … ü"), "... and repo~  1 -> 2, ... ü");
+  is(toAsciiSymbols("… and repo…  1 → 2, … ü"), "... and repo~  1 -> 2, ... ü");
 });
 
 test("uses Unicode if the locale is UTF-8 or unset", () => {
@@ -115,22 +115,22 @@ test("uses Unicode if the locale is UTF-8 or unset", () => {
 });
 
 /** Returns the WCAG 2 contrast ratio of text with the given SGR parameters, in an xterm with the given default colors. */
-function contrastOf(code: string, ownText: number, ownBackground: number): number {
-  let [text, background] = [ownText, ownBackground];
-  for (const [part, many] of code.matchAll(/[34]8;5;(\d+)|\d+/g)) {
-    const isOfSixteen = part.length === 2;
-    if (many === undefined && !isOfSixteen) continue;
-    const colour = xtermColour(isOfSixteen ? Number(part[1]) + (part[0] === "9" ? 8 : 0) : Number(many));
-    if (part[0] === "4") background = colour;
-    else text = colour;
+function contrastOf(code: string, defaultText: number, defaultBackground: number): number {
+  let [text, background] = [defaultText, defaultBackground];
+  for (const [part, paletteIndex] of code.matchAll(/[34]8;5;(\d+)|\d+/g)) {
+    const isBasicColor = part.length === 2;
+    if (paletteIndex === undefined && !isBasicColor) continue;
+    const color = xtermColour(isBasicColor ? Number(part[1]) + (part[0] === "9" ? 8 : 0) : Number(paletteIndex));
+    if (part[0] === "4") background = color;
+    else text = color;
   }
   const [one, other] = [luminanceOf(text) + 0.05, luminanceOf(background) + 0.05];
   return Math.max(one / other, other / one);
 }
 
-function luminanceOf(colour: number): number {
+function luminanceOf(color: number): number {
   const linear = (shift: number): number => {
-    const part = ((colour >> shift) & 0xff) / 0xff;
+    const part = ((color >> shift) & 0xff) / 0xff;
     return part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4;
   };
   return 0.2126 * linear(16) + 0.7152 * linear(8) + 0.0722 * linear(0);

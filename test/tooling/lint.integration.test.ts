@@ -18,7 +18,7 @@ const uses = (specifier: string): string => `import { x } from "${specifier}";\n
 const usesType = (specifier: string): string => `import type { X } from "${specifier}";\nexport type Y = X;\n`;
 
 /** Code that must be rejected. Paths must be unique, since diagnostics are matched by file name. */
-const refused: readonly Sample[] = [
+const rejected: readonly Sample[] = [
   ["core importing an I/O module", layers, "src/core/model/r1.ts", uses("../../journal/frame.ts")],
   ["primitives importing core", layers, "src/primitives/r1.ts", uses("../core/r9.ts")],
   ["core importing a port", layers, "src/core/model/r2.ts", usesType("../../ports.ts")],
@@ -104,7 +104,7 @@ test.before(() => {
   const root = mkdtempSync(join(tmpdir(), "kron-lint-"));
   try {
     for (const name of ["biome.json", "package.json"]) copyFileSync(repositoryPath(name), join(root, name));
-    const files = [...refused.map(([, , path, source]) => [path, source] as const)];
+    const files = [...rejected.map(([, , path, source]) => [path, source] as const)];
     files.push(...allowed.map(([, path, source]) => [path, source] as const), ...Object.entries(support));
     for (const [path, source] of files) {
       mkdirSync(dirname(join(root, path)), { recursive: true });
@@ -132,7 +132,7 @@ function lint(root: string): readonly Diagnostic[] {
   return (JSON.parse(result.stdout) as { diagnostics: Diagnostic[] }).diagnostics;
 }
 
-for (const [title, rule, path] of refused) {
+for (const [title, rule, path] of rejected) {
   test(`rejects ${title}`, () => {
     assert.ok(findings.get(path)?.has(rule), `${rule} should reject ${path}; found ${[...(findings.get(path) ?? [])]}`);
   });

@@ -10,29 +10,30 @@ import { repositoryPath } from "./source-files.ts";
 
 const test = suite("release");
 
-let folder = "";
-let tools = "";
-const git = (...args: readonly string[]): string => execFileSync("git", args, { cwd: folder, encoding: "utf8" }).trim();
+let directory = "";
+let binDirectory = "";
+const git = (...args: readonly string[]): string =>
+  execFileSync("git", args, { cwd: directory, encoding: "utf8" }).trim();
 
 /** Runs the release script. Returns its exit code, its stderr, and the calls it made to CI and npm. */
 function release(args: readonly string[], env: Readonly<Record<string, string>> = {}) {
-  const calls = join(tools, "calls");
+  const calls = join(binDirectory, "calls");
   writeFileSync(calls, "");
   const { status, stderr } = spawnSync(process.execPath, [repositoryPath("scripts/release.mjs"), ...args], {
-    cwd: folder,
+    cwd: directory,
     encoding: "utf8",
-    env: { ...process.env, PATH: `${tools}:${process.env.PATH}`, CALLS: calls, ...env },
+    env: { ...process.env, PATH: `${binDirectory}:${process.env.PATH}`, CALLS: calls, ...env },
   });
   return { status, stderr, calls: readFileSync(calls, "utf8").replace(/^(whoami|version).*\n/gm, "") };
 }
 
 test.before(() => {
-  [folder, tools] = [scratchDirectory(), scratchDirectory()];
-  writeFileSync(join(tools, "npm"), '#!/bin/sh\necho "$*" | tee -a "$CALLS"\n', { mode: 0o755 });
-  mkdirSync(join(folder, ".ci"));
-  writeFileSync(join(folder, ".ci/run"), 'echo checks >> "$CALLS"; test -z "$FAILS"\n');
-  writeFileSync(join(folder, "package.json"), '{ "version": "0.9.0", "repository": "somewhere" }');
-  writeFileSync(join(folder, "CHANGELOG.md"), "## Unreleased\n\n- A change.\n");
+  [directory, binDirectory] = [scratchDirectory(), scratchDirectory()];
+  writeFileSync(join(binDirectory, "npm"), '#!/bin/sh\necho "$*" | tee -a "$CALLS"\n', { mode: 0o755 });
+  mkdirSync(join(directory, ".ci"));
+  writeFileSync(join(directory, ".ci/run"), 'echo checks >> "$CALLS"; test -z "$FAILS"\n');
+  writeFileSync(join(directory, "package.json"), '{ "version": "0.9.0", "repository": "somewhere" }');
+  writeFileSync(join(directory, "CHANGELOG.md"), "## Unreleased\n\n- A change.\n");
   git("init", "--quiet", "--initial-branch=main");
   git("config", "user.name", "Ada");
   git("config", "user.email", "ada@example.org");
@@ -53,10 +54,10 @@ test("checks, publishes, commits, and tags a release, and rejects a repeat", () 
   assert.equal(release(["0.10.0"]), { status: 0, stderr: "", calls: "checks\npublish --tag latest\n" });
   assert.is(git("describe"), "v0.10.0");
   assert.match(
-    readFileSync(join(folder, "CHANGELOG.md"), "utf8"),
+    readFileSync(join(directory, "CHANGELOG.md"), "utf8"),
     /^## Unreleased\n\n## 0\.10\.0 - [\d-]+\n\n- A change/,
   );
-  writeFileSync(join(folder, "forgotten.txt"), "");
+  writeFileSync(join(directory, "forgotten.txt"), "");
   const again = release(["0.10.0"]);
   assert.match(again.stderr, /tag v0\.10\.0 already exists\n.*uncommitted changes\n.*lists no changes/);
   assert.is(again.calls, "");

@@ -14,7 +14,7 @@ const good = `const test = suite("good"); test("holds", () => {}); test.run();`;
 const hang = "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);";
 
 /** Files that must fail: a description, the expected runner output, and the source. */
-const failures: readonly (readonly [title: string, said: RegExp, source: string])[] = [
+const failures: readonly (readonly [title: string, expectedOutput: RegExp, source: string])[] = [
   ["a failing test", /1 failed/, `const test = suite("s"); test("t", () => { throw new Error("no"); }); test.run();`],
   [
     "an error that has a details object",
@@ -99,10 +99,10 @@ const failures: readonly (readonly [title: string, said: RegExp, source: string]
 const bad = Object.fromEntries(failures.map(([, , source], at) => [`bad-${at}.test.js`, source]));
 const badRun = runFixtures({ ...bad, "good.test.js": good });
 
-for (const [at, [title, said]] of failures.entries()) {
+for (const [at, [title, expectedOutput]] of failures.entries()) {
   test(`a file with ${title} fails`, () => {
     const [, printed = ""] = badRun.output.split(new RegExp(`^FAIL bad-${at}\\.test \\(`, "m"));
-    assert.match(printed.split(/^(?:FAIL|ok) +\S+\.test \(/m)[0] ?? "", said);
+    assert.match(printed.split(/^(?:FAIL|ok) +\S+\.test \(/m)[0] ?? "", expectedOutput);
   });
 }
 
@@ -187,7 +187,7 @@ test("counts each skipped test, and fails on a skip with --no-skips", () => {
 });
 
 /** Arguments that must be rejected before anything runs. */
-const refusals: readonly (readonly [title: string, said: RegExp, args: readonly string[]])[] = [
+const invalidArguments: readonly (readonly [title: string, expectedOutput: RegExp, args: readonly string[]])[] = [
   ["a non-numeric --jobs", /--jobs must be a whole number/, ["--jobs", "many"]],
   ["--jobs 0", /--jobs must be a whole number/, ["--jobs", "0"]],
   ["an unknown tier", /--tier must be one of/, ["--tier", "fast"]],
@@ -200,10 +200,10 @@ test("fails on an unmatched pattern, but still runs the others", () => {
   assert.equal([run.lastLine, run.exitCode], ["1 passed, 1 failed, 0 skipped", 1]);
 });
 
-for (const [title, said, args] of refusals) {
+for (const [title, expectedOutput, args] of invalidArguments) {
   test(`rejects ${title}`, () => {
     const run = runFixtures({ "good.test.js": good }, args);
-    assert.match(run.output, said);
+    assert.match(run.output, expectedOutput);
     assert.is(run.lastLine, "0 passed, 1 failed, 0 skipped");
     assert.is(run.exitCode, 1);
   });

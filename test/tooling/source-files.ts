@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 
 // The repository root, relative to dist/test/tooling/.
 const repositoryRoot = fileURLToPath(new URL("../../../", import.meta.url));
-const foreignFolders = new Set(["node_modules", "dist", "coverage", ".git", ".kron"]);
+const ignoredDirectories = new Set(["node_modules", "dist", "coverage", ".git", ".kron"]);
 
 /** Resolves `path` against the repository root. */
 export function repositoryPath(path: string): string {
@@ -28,10 +28,10 @@ export function repositoryFiles(): SourceFile[] {
     .sort((a, b) => (a.path < b.path ? -1 : 1));
 }
 
-function listFiles(folder: string): string[] {
-  return readdirSync(repositoryPath(folder), { withFileTypes: true }).flatMap((entry) => {
-    if (foreignFolders.has(entry.name)) return [];
-    const path = folder === "" ? entry.name : `${folder}/${entry.name}`;
+function listFiles(directory: string): string[] {
+  return readdirSync(repositoryPath(directory), { withFileTypes: true }).flatMap((entry) => {
+    if (ignoredDirectories.has(entry.name)) return [];
+    const path = directory === "" ? entry.name : `${directory}/${entry.name}`;
     if (entry.isDirectory()) return listFiles(path);
     return entry.isFile() ? [path] : [];
   });

@@ -26,9 +26,9 @@ else {
     const child = spawn(process.execPath, ["--input-type=module", "-e", script], { env, stdio: "pipe" });
     const running = new LiveProcess(child);
     const pid = Number(await running.line(/^\d+$/));
-    const ended = once(running.child, "exit");
+    const exited = once(running.child, "exit");
     running.child.kill("SIGKILL");
-    await ended;
+    await exited;
     await until(() => !isAlive(pid), "the terminal's program to exit");
   });
 }

@@ -3,14 +3,14 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Seeded } from "../support/seeded.ts";
-import { askDoctor } from "./doctor-check.ts";
+import { checkWithDoctor } from "./doctor-check.ts";
 import type { Fact } from "./facts.ts";
 import { HistoryLedger } from "./history-ledger.ts";
-import { type Life, live } from "./life.ts";
-import { drawLife, type LifePlan, settlingLife } from "./life-plan.ts";
+import { type ProcessResult, runProcess } from "./life.ts";
+import { finalProcessPlan, type ProcessPlan, randomProcessPlan } from "./life-plan.ts";
 import { Recorder } from "./recorder.ts";
-import { drawDirectoryPlan } from "./runtime-options.ts";
-import { addTo, emptyTally, type Tally } from "./tally.ts";
+import { randomDirectoryPlan } from "./runtime-options.ts";
+import { addTo, emptyStats, type TortureStats } from "./tally.ts";
 import { tear } from "./tear.ts";
 
 /** The problems found in a directory. */
@@ -24,14 +24,14 @@ export interface Failure {
 
 /** The result for one directory. */
 export interface ChainResult {
-  readonly tally: Tally;
+  readonly tally: TortureStats;
   readonly failure: Failure | undefined;
 }
 
 const tearChance = 0.6;
 
 /** Runs `rounds` processes in a new directory under `root`, checking after each, and then one more to drain it. */
-export async function runChain(root: string, seed: number, rounds: number, keeps: boolean): Promise<ChainResult> {
+export async function runChain(root: string, seed: number, rounds: number, keepFiles: boolean): Promise<ChainResult> {
   const chain = new Chain(root, seed);
   for (let round = 1; round <= rounds + 1; round++) {
     const problems = await chain.round(round > rounds);
@@ -39,29 +39,29 @@ export async function runChain(root: string, seed: number, rounds: number, keeps
     chain.writeFacts(problems);
     return { tally: chain.tally, failure: { seed, round, directory: chain.home, problems } };
   }
-  if (keeps) chain.writeFacts([]);
+  if (keepFiles) chain.writeFacts([]);
   else rmSync(chain.home, { recursive: true, force: true });
   return { tally: chain.tally, failure: undefined };
 }
 
 class Chain {
   readonly home: string;
-  readonly tally = emptyTally();
+  readonly tally = emptyStats();
   readonly #directory: string;
   readonly #random: Seeded;
-  readonly #plan: ReturnType<typeof drawDirectoryPlan>;
+  readonly #plan: ReturnType<typeof randomDirectoryPlan>;
   readonly #recorder: Recorder;
   /** The highest index known to be durable at the last simulated power loss. */
   #durable = 0;
   /** Whether an acknowledged write might exist only in the page cache. */
-  #mayOweSync = false;
+  #mayHaveUnsyncedAcks = false;
   /** Whether a sync has failed since a process last opened the directory. */
   #mayHaveFailedSync = false;
-  readonly #ledger: HistoryLedger;
+  readonly #logWriter: HistoryLedger;
   /** Every fact, plan, and injected fault, for debugging. */
-  readonly #story: (
+  readonly #trace: (
     | Fact
-    | { readonly kind: "life"; readonly plan: LifePlan }
+    | { readonly kind: "life"; readonly plan: ProcessPlan }
     | { readonly kind: "torn"; how: string }
   )[] = [];
 
@@ -70,33 +70,37 @@ class Chain {
     this.#directory = join(this.home, "data");
     mkdirSync(this.home);
     this.#random = new Seeded(seed);
-    this.#plan = drawDirectoryPlan(this.#random);
+    this.#plan = randomDirectoryPlan(this.#random);
     this.#recorder = new Recorder(this.#plan.historyRows);
-    this.#ledger = new HistoryLedger(this.#plan.isPruned);
+    this.#logWriter = new HistoryLedger(this.#plan.isPruned);
   }
 
   /** Runs one process and checks the result. */
-  async round(settles: boolean): Promise<string[]> {
+  async round(isFinal: boolean): Promise<string[]> {
     const random = this.#random;
-    const plan = settles
-      ? settlingLife(random, this.#directory, this.#plan)
-      : drawLife(random, this.#directory, this.#plan);
-    this.#story.push({ kind: "life", plan });
-    const life = await live(plan);
-    for (const fact of life.facts) {
-      this.#story.push(fact);
-      this.#recorder.take(fact);
-      this.#ledger.take(fact);
+    const plan = isFinal
+      ? finalProcessPlan(random, this.#directory, this.#plan)
+      : randomProcessPlan(random, this.#directory, this.#plan);
+    this.#trace.push({ kind: "life", plan });
+    const processResult = await runProcess(plan);
+    for (const fact of processResult.facts) {
+      this.#trace.push(fact);
+      this.#recorder.record(fact);
+      this.#logWriter.take(fact);
     }
-    this.#recorder.endLife();
-    this.#tally(life, settles);
-    this.#tear(life);
+    this.#recorder.onProcessExit();
+    this.#updateStats(processResult, isFinal);
+    this.#tear(processResult);
     // The recorder needs each timer's latest rows, so a pruned directory is left to the ledger and the doctor.
     const { isPruned } = this.#plan;
-    const problems = [...life.troubles, ...this.#ledger.problems, ...(isPruned ? [] : this.#recorder.problems)];
+    const problems = [
+      ...processResult.problems,
+      ...this.#logWriter.problems,
+      ...(isPruned ? [] : this.#recorder.problems),
+    ];
     // If the final process already failed, the doctor's report would only add noise.
-    if (problems.length === 0 || !settles) problems.push(...(await this.#askDoctor(life, settles)));
-    if (settles && !isPruned && problems.length === 0) {
+    if (problems.length === 0 || !isFinal) problems.push(...(await this.#checkWithDoctor(processResult, isFinal)));
+    if (isFinal && !isPruned && problems.length === 0) {
       this.#recorder.finish();
       problems.push(...this.#recorder.problems);
       this.tally.stretches = this.#recorder.stretches;
@@ -106,41 +110,41 @@ class Chain {
 
   /** Writes the trace and any problems next to the data directory, for debugging. */
   writeFacts(problems: readonly string[]): void {
-    writeFileSync(join(this.home, "facts.jsonl"), this.#story.map((fact) => `${JSON.stringify(fact)}\n`).join(""));
+    writeFileSync(join(this.home, "facts.jsonl"), this.#trace.map((fact) => `${JSON.stringify(fact)}\n`).join(""));
     if (problems.length > 0) writeFileSync(join(this.home, "problems.txt"), `${problems.join("\n")}\n`);
   }
 
   /** Simulates power loss by damaging unsynced bytes, unless they might include acknowledged writes. */
-  #tear({ facts, wasKilled }: Life): void {
+  #tear({ facts, wasKilled }: ProcessResult): void {
     const has = (test: (fact: Fact) => boolean): boolean => facts.some(test);
-    if (has(({ kind }) => kind === "open")) this.#mayOweSync = false;
-    this.#mayOweSync ||= has((fact) => fact.kind === "disk" && fact.trouble === "full");
-    this.#mayOweSync ||= has((fact) => fact.kind === "options" && !fact.isSyncedFirst);
-    if (this.#mayOweSync || !wasKilled || !this.#random.chance(tearChance)) return;
+    if (has(({ kind }) => kind === "open")) this.#mayHaveUnsyncedAcks = false;
+    this.#mayHaveUnsyncedAcks ||= has((fact) => fact.kind === "disk" && fact.trouble === "full");
+    this.#mayHaveUnsyncedAcks ||= has((fact) => fact.kind === "options" && !fact.isSyncedFirst);
+    if (this.#mayHaveUnsyncedAcks || !wasKilled || !this.#random.chance(tearChance)) return;
     const torn = tear(this.#directory, this.#random, this.#durable);
     if (torn === undefined) return;
     this.#durable = torn.durable;
-    this.#story.push({ kind: "torn", how: torn.how });
+    this.#trace.push({ kind: "torn", how: torn.how });
     this.tally.tears += 1;
   }
 
-  #askDoctor({ facts }: Life, isSettled: boolean): Promise<string[]> {
+  #checkWithDoctor({ facts }: ProcessResult, isSettled: boolean): Promise<string[]> {
     if (facts.some(({ kind }) => kind === "open")) this.#mayHaveFailedSync = false;
     this.#mayHaveFailedSync ||= facts.some((fact) => fact.kind === "disk" && fact.trouble === "sync");
     const expected = {
-      mayBeEmpty: !this.#recorder.isFounded,
+      mayBeEmpty: !this.#recorder.wasOpened,
       mayHaveFailedSync: this.#mayHaveFailedSync,
-      mayMissHistory: this.#ledger.mayReportMissingRows,
+      mayMissHistory: this.#logWriter.mayReportMissingRows,
       isSettled,
     };
     const inProcess = !isSettled && this.#random.chance(0.8);
-    return askDoctor(["--data-dir", this.#directory], expected, inProcess);
+    return checkWithDoctor(["--data-dir", this.#directory], expected, inProcess);
   }
 
-  #tally({ facts, wasKilled }: Life, settles: boolean): void {
+  #updateStats({ facts, wasKilled }: ProcessResult, isFinal: boolean): void {
     const { runs, facts: factCount, checkpoints } = this.#recorder;
     addTo(this.tally, {
-      ...(settles ? {} : { rounds: 1 }),
+      ...(isFinal ? {} : { rounds: 1 }),
       kills: wasKilled ? 1 : 0,
       fullDisks: facts.some((fact) => fact.kind === "disk" && fact.trouble === "full") ? 1 : 0,
       failedSyncs: facts.some((fact) => fact.kind === "disk" && fact.trouble === "sync") ? 1 : 0,

@@ -16,11 +16,11 @@ interface DoctorReport {
 }
 
 const program = fileURLToPath(new URL("../../lib/kron.js", import.meta.url));
-const reportBytesMax = 64 << 20;
-const nothingThere = 3;
+const maxReportBytes = 64 << 20;
+const notFoundExitCode = 3;
 
 /** Which findings are acceptable. */
-export interface Expected {
+export interface DoctorExpectations {
   /** Nothing may have been written yet. */
   readonly mayBeEmpty: boolean;
   /** A sync failed, which the doctor reports until the next start. */
@@ -31,14 +31,14 @@ export interface Expected {
   readonly isSettled: boolean;
 }
 
-/** Returns the problems found. `place` is the CLI flag and value that locate the log. */
-export async function askDoctor(
-  place: readonly ["--data-dir" | "--store", string],
-  expected: Expected,
+/** Returns the problems found. `location` is the CLI flag and value that locate the log. */
+export async function checkWithDoctor(
+  location: readonly ["--data-dir" | "--store", string],
+  expected: DoctorExpectations,
   inProcess: boolean,
 ): Promise<string[]> {
-  const { code, stdout, stderr } = inProcess ? await callDoctor(place[1]) : await runDoctor(place);
-  if (code === nothingThere && expected.mayBeEmpty) return [];
+  const { code, stdout, stderr } = inProcess ? await callDoctor(location[1]) : await runDoctor(location);
+  if (code === notFoundExitCode && expected.mayBeEmpty) return [];
   let report: DoctorReport;
   try {
     report = JSON.parse(stdout) as DoctorReport;
@@ -59,23 +59,23 @@ export async function askDoctor(
   return problems;
 }
 
-interface Answer {
+interface DoctorOutput {
   readonly code: unknown;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-function runDoctor(place: readonly string[]): Promise<Answer> {
-  const args = [program, "doctor", "--json", ...place];
+function runDoctor(location: readonly string[]): Promise<DoctorOutput> {
+  const args = [program, "doctor", "--json", ...location];
   return new Promise((resolve) => {
-    execFile(process.execPath, args, { maxBuffer: reportBytesMax }, (error, stdout, stderr) =>
+    execFile(process.execPath, args, { maxBuffer: maxReportBytes }, (error, stdout, stderr) =>
       resolve({ code: error === null ? 0 : (error.code ?? error.signal), stdout, stderr }),
     );
   });
 }
 
-async function callDoctor(directory: string): Promise<Answer> {
-  const output = new HeldOutput({ ...plainOutput, isJson: true });
+async function callDoctor(directory: string): Promise<DoctorOutput> {
+  const output = new CapturedOutput({ ...plainOutput, isJson: true });
   try {
     const code = await doctor({
       name: "doctor",
@@ -94,7 +94,7 @@ async function callDoctor(directory: string): Promise<Answer> {
 }
 
 /** Captures output instead of printing it. */
-class HeldOutput extends Output {
+class CapturedOutput extends Output {
   text = "";
 
   override line(text = ""): void {

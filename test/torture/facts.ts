@@ -14,7 +14,7 @@ export type Rule =
   | { readonly kind: "once"; readonly key: string };
 
 /** The kinds of request that a process makes. */
-export type AskKind = "schedule" | "pause" | "resume" | "cancel" | "trigger" | "checkpoint";
+export type RequestKind = "schedule" | "pause" | "resume" | "cancel" | "trigger" | "checkpoint";
 
 /** Every timer's payload. It identifies the definition, and lets a later process register the same one again. */
 export interface Mark {
@@ -97,7 +97,7 @@ export type Fact =
   | {
       readonly kind: "asked";
       readonly ask: number;
-      readonly what: AskKind;
+      readonly what: RequestKind;
       readonly id: string;
       readonly mark?: string;
       readonly rule?: Rule;

@@ -15,22 +15,22 @@ export class HistoryOrder {
   }
 
   /** Call when the process exits. */
-  endLife(): void {
+  onProcessExit(): void {
     if (this.#items.at(-1) !== gap) this.#items.push(gap);
   }
 
   /**
-   * Checks the history, which retains at least `rowsMax` rows. Every reported run must appear in order, unless it's old enough to be
+   * Checks the history, which retains at least `maxRows` rows. Every reported run must appear in order, unless it's old enough to be
    * pruned. Unreported runs are allowed only where a process exited.
    */
-  *check(rows: readonly SurveyedRow[], rowsMax: number): Generator<string> {
+  *check(rows: readonly SurveyedRow[], maxRows: number): Generator<string> {
     const keys = rows.map(rowKey);
-    const problem = this.#compare(keys, rowsMax);
+    const problem = this.#compare(keys, maxRows);
     if (problem !== undefined) yield problem;
     this.#items = keys;
   }
 
-  #compare(keys: readonly string[], rowsMax: number): string | undefined {
+  #compare(keys: readonly string[], maxRows: number): string | undefined {
     let at = keys.length - 1;
     for (let i = this.#items.length - 1; i >= 0; i--) {
       const item = this.#items[i];
@@ -38,7 +38,7 @@ export class HistoryOrder {
         const before = this.#items[i - 1];
         while (at >= 0 && keys[at] !== before) at -= 1;
       } else if (at < 0) {
-        if (keys.length >= rowsMax) return undefined;
+        if (keys.length >= maxRows) return undefined;
         return `${String(item)} was told and is not in the history, which has ${keys.length} rows`;
       } else if (keys[at] === item) {
         at -= 1;
@@ -52,10 +52,10 @@ export class HistoryOrder {
 
 /** Identifies a history row. */
 export function rowKey({ runId, outcome, firstMs, dueMs }: SurveyedRow): string {
-  return runId ?? passedKey(outcome, firstMs, dueMs);
+  return runId ?? missedKey(outcome, firstMs, dueMs);
 }
 
 /** Identifies a range of missed or skipped occurrences. */
-export function passedKey(outcome: string, firstMs: number, dueMs: number): string {
+export function missedKey(outcome: string, firstMs: number, dueMs: number): string {
   return `${outcome} ${firstMs} at ${dueMs}`;
 }

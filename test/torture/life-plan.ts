@@ -11,7 +11,7 @@ export interface KillPlan {
 }
 
 /** The plan for one process. */
-export interface LifePlan {
+export interface ProcessPlan {
   readonly directory: string;
   readonly seed: number;
   readonly plan: DirectoryPlan;
@@ -27,20 +27,20 @@ export interface LifePlan {
 }
 
 /** Picks a random plan that ends in a kill, or occasionally in a graceful shutdown. */
-export function drawLife(random: Seeded, directory: string, plan: DirectoryPlan): LifePlan {
+export function randomProcessPlan(random: Seeded, directory: string, plan: DirectoryPlan): ProcessPlan {
   const base = {
     directory,
     plan,
     seed: random.int(0, 2 ** 30),
-    disk: plan.hasOwnDisk ? drawDisk(random) : undefined,
+    disk: plan.hasFaultyDisk ? randomDiskPlan(random) : undefined,
     closesAfterMs: undefined,
     checkpointsAfterMs: random.chance(0.4) ? random.int(0, 80) : undefined,
     settles: false,
   };
   const dies = base.disk?.diesAtOperation !== undefined;
-  const kill = (when: KillPlan["when"], least: number, most: number): LifePlan => ({
+  const kill = (when: KillPlan["when"], minMs: number, maxMs: number): ProcessPlan => ({
     ...base,
-    kill: { when, afterMs: random.int(least, most) },
+    kill: { when, afterMs: random.int(minMs, maxMs) },
   });
   const chance = random.fraction();
   // Give the faulty disk time to reach its kill point.
@@ -55,7 +55,7 @@ export function drawLife(random: Seeded, directory: string, plan: DirectoryPlan)
 }
 
 /** The plan for a directory's final process, which finishes every run. */
-export function settlingLife(random: Seeded, directory: string, plan: DirectoryPlan): LifePlan {
+export function finalProcessPlan(random: Seeded, directory: string, plan: DirectoryPlan): ProcessPlan {
   return {
     directory,
     plan,
@@ -68,9 +68,9 @@ export function settlingLife(random: Seeded, directory: string, plan: DirectoryP
   };
 }
 
-function drawDisk(random: Seeded): DiskPlan {
+function randomDiskPlan(random: Seeded): DiskPlan {
   const plan: DiskPlan = {
-    syncDelayMsMax: random.pick([0, 1, 5]),
+    maxSyncDelayMs: random.pick([0, 1, 5]),
     full: undefined,
     failsAtSync: undefined,
     diesAtOperation: undefined,

@@ -5,26 +5,26 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { Deadline } from "../support/deadline.ts";
 import type { Fact } from "./facts.ts";
-import type { LifePlan } from "./life-plan.ts";
+import type { ProcessPlan } from "./life-plan.ts";
 
 /** The result of running one process. */
-export interface Life {
+export interface ProcessResult {
   readonly facts: readonly Fact[];
   /** Whether it died from a signal, sent by either the parent or itself. */
   readonly wasKilled: boolean;
   /** Any unexpected behavior. */
-  readonly troubles: readonly string[];
+  readonly problems: readonly string[];
 }
 
 const workload = fileURLToPath(new URL("./workload.js", import.meta.url));
 /** The time limit for a process with no planned kill. */
-const lifeMsMax = 60_000;
+const maxProcessMs = 60_000;
 /** A planned kill may wait for a step that never comes, such as a checkpoint after Kron has failed. */
-const killMsMax = 3_000;
-const errorCharsMax = 8_192;
+const maxKillMs = 3_000;
+const maxErrorChars = 8_192;
 
-/** Runs a process according to `plan`. Misbehavior is returned in `troubles` rather than thrown. */
-export async function live(plan: LifePlan): Promise<Life> {
+/** Runs a process according to `plan`. Misbehavior is returned in `problems` rather than thrown. */
+export async function runProcess(plan: ProcessPlan): Promise<ProcessResult> {
   const child = spawn(process.execPath, [workload, JSON.stringify(plan)], {
     stdio: ["ignore", "pipe", "pipe", "pipe"],
   });
@@ -32,15 +32,17 @@ export async function live(plan: LifePlan): Promise<Life> {
   const { kill } = plan;
   const timers: NodeJS.Timeout[] = [];
   const killIn = (ms: number): void => void timers.push(setTimeout(() => child.kill("SIGKILL"), ms));
-  const last = new Deadline(kill === undefined ? lifeMsMax : killMsMax + kill.afterMs, () => child.kill("SIGKILL"));
+  const deadline = new Deadline(kill === undefined ? maxProcessMs : maxKillMs + kill.afterMs, () =>
+    child.kill("SIGKILL"),
+  );
   const reach = (when: string): void => {
     if (kill?.when === when) killIn(kill.afterMs);
   };
   reach("spawned");
-  let printed = "";
+  let output = "";
   for (const stream of [child.stdout, child.stderr]) {
     stream?.on("data", (chunk: Buffer) => {
-      printed = (printed + chunk.toString("utf8")).slice(-errorCharsMax);
+      output = (output + chunk.toString("utf8")).slice(-maxErrorChars);
     });
   }
   const facts: Fact[] = [];
@@ -55,15 +57,15 @@ export async function live(plan: LifePlan): Promise<Life> {
     }
   }
   const [code, signal] = (await exited) as [number | null, string | null];
-  last.clear();
+  deadline.clear();
   for (const timer of timers) clearTimeout(timer);
-  const troubles = [...judgeEnd(plan, facts, code, signal)];
-  if (printed !== "") troubles.push(`Unexpected output: ${printed}`);
-  return { facts, wasKilled: signal !== null, troubles };
+  const problems = [...checkExit(plan, facts, code, signal)];
+  if (output !== "") problems.push(`Unexpected output: ${output}`);
+  return { facts, wasKilled: signal !== null, problems };
 }
 
-function* judgeEnd(
-  plan: LifePlan,
+function* checkExit(
+  plan: ProcessPlan,
   facts: readonly Fact[],
   code: number | null,
   signal: string | null,

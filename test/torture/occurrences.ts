@@ -18,7 +18,7 @@ interface Accounted {
 }
 
 /** A period under one schedule. */
-export interface Stretch {
+export interface Period {
   /** Undefined if there's no schedule, or it isn't known. */
   rule: Rule | undefined;
   /** The log time at which the period started, or undefined if that wasn't reported. */
@@ -27,7 +27,7 @@ export interface Stretch {
 
 /** One timer's occurrences. */
 export class Occurrences {
-  readonly #stretches: Stretch[] = [];
+  readonly #periods: Period[] = [];
   readonly #accounted = new Map<string, Accounted>();
   /** Run IDs by due time, across all schedules. Two runs with the same due time would share an idempotency key. */
   readonly #runAt = new Map<number, string>();
@@ -35,24 +35,24 @@ export class Occurrences {
   checked = 0;
 
   /** Starts a new period. */
-  begin(rule: Rule | undefined, fromMs: number | undefined): Stretch {
-    const stretch: Stretch = { rule, fromMs };
-    this.#stretches.push(stretch);
-    return stretch;
+  begin(rule: Rule | undefined, fromMs: number | undefined): Period {
+    const period: Period = { rule, fromMs };
+    this.#periods.push(period);
+    return period;
   }
 
   /** Returns the preceding period. */
-  before(stretch: Stretch): Stretch | undefined {
-    return this.#stretches[this.#stretches.indexOf(stretch) - 1];
+  before(period: Period): Period | undefined {
+    return this.#periods[this.#periods.indexOf(period) - 1];
   }
 
   /** Undoes a `begin` that turned out not to change the schedule. */
-  merge(stretch: Stretch): void {
-    this.#stretches.splice(this.#stretches.indexOf(stretch), 1);
+  merge(period: Period): void {
+    this.#periods.splice(this.#periods.indexOf(period), 1);
   }
 
   /** Records that an occurrence became a run. Returns a problem if it already had one. */
-  ran(scheduledMs: number, dueMs: number, runId: string): string | undefined {
+  recordRun(scheduledMs: number, dueMs: number, runId: string): string | undefined {
     if (this.#accounted.has(runId)) return undefined;
     this.#accounted.set(runId, { firstMs: scheduledMs, lastMs: scheduledMs, count: 1, dueMs, what: runId });
     const other = this.#runAt.get(scheduledMs);
@@ -61,30 +61,30 @@ export class Occurrences {
   }
 
   /** Records missed or skipped occurrences. */
-  passed(outcome: string, firstMs: number, lastMs: number, count: number, dueMs: number): void {
+  recordMissed(outcome: string, firstMs: number, lastMs: number, count: number, dueMs: number): void {
     const what = `${outcome} ${firstMs} at ${dueMs}`;
     this.#accounted.set(what, { firstMs, lastMs, count, dueMs, what });
   }
 
   /** Yields any inconsistencies. `nextMs` is the timer's next due time, or undefined if there's none or it's unknown. */
   *check(nextMs: number | undefined): Generator<string> {
-    const all = [...this.#accounted.values()].sort((one, other) => one.firstMs - other.firstMs);
+    const all = [...this.#accounted.values()].sort((range, other) => range.firstMs - other.firstMs);
     // An outcome recorded in the same millisecond as a change belongs to the earlier period, if it fits there.
     let left: readonly Accounted[] = [];
-    for (let i = 0; i < this.#stretches.length; i++) {
-      const { rule, fromMs } = this.#stretches[i] as Stretch;
-      const next = this.#stretches[i + 1];
+    for (let i = 0; i < this.#periods.length; i++) {
+      const { rule, fromMs } = this.#periods[i] as Period;
+      const next = this.#periods[i + 1];
       const before = left;
       left = [];
       if (rule === undefined || fromMs === undefined || (next !== undefined && next.fromMs === undefined)) continue;
       const toMs = next?.fromMs ?? Number.POSITIVE_INFINITY;
       this.checked += 1;
       if (rule.kind === "grid") {
-        const within = all.filter((one) => before.includes(one) || (one.dueMs > fromMs && one.dueMs <= toMs));
+        const within = all.filter((range) => before.includes(range) || (range.dueMs > fromMs && range.dueMs <= toMs));
         left = yield* checkGrid(rule, fromMs, next, within, nextMs);
       }
-      const hasHad = all.some(({ dueMs }) => dueMs >= fromMs);
-      if (rule.kind === "once" && next === undefined && nextMs === undefined && !hasHad) {
+      const hasOccurred = all.some(({ dueMs }) => dueMs >= fromMs);
+      if (rule.kind === "once" && next === undefined && nextMs === undefined && !hasOccurred) {
         yield `its only occurrence (${rule.key}) is neither accounted for nor to come`;
       }
     }
@@ -97,28 +97,28 @@ type Grid = Extract<Rule, { kind: "grid" }>;
 function* checkGrid(
   { stepMs, isAligned, key }: Grid,
   fromMs: number,
-  next: Stretch | undefined,
+  next: Period | undefined,
   within: readonly Accounted[],
   nextMs: number | undefined,
 ): Generator<string, Accounted[]> {
   const toMs = next?.fromMs ?? Number.POSITIVE_INFINITY;
-  const firstMsMax = isAligned ? (Math.floor(fromMs / stepMs) + 1) * stepMs : fromMs + stepMs;
+  const maxFirstMs = isAligned ? (Math.floor(fromMs / stepMs) + 1) * stepMs : fromMs + stepMs;
   let expectedMs: number | undefined;
   const left: Accounted[] = [];
-  for (const one of within) {
-    const { firstMs, lastMs, count, dueMs, what } = one;
+  for (const range of within) {
+    const { firstMs, lastMs, count, dueMs, what } = range;
     if (dueMs === toMs) {
       const isInstant = next?.rule?.key === `at ${firstMs}`;
-      const fits = expectedMs === undefined ? !isInstant && firstMs <= firstMsMax : firstMs === expectedMs;
+      const fits = expectedMs === undefined ? !isInstant && firstMs <= maxFirstMs : firstMs === expectedMs;
       if (!fits) {
-        left.push(one);
+        left.push(range);
         continue;
       }
     }
     if (lastMs !== firstMs + (count - 1) * stepMs) yield `${what}: ${count} occurrences up to ${lastMs} of ${key}`;
     if (isAligned && firstMs % stepMs !== 0) yield `${what}: ${firstMs} isn't a due time of ${key}`;
-    if (expectedMs === undefined ? firstMs > firstMsMax : firstMs > expectedMs) {
-      yield `${expectedMs ?? firstMsMax} has no outcome under ${key}, the next that has is ${firstMs} (${what})`;
+    if (expectedMs === undefined ? firstMs > maxFirstMs : firstMs > expectedMs) {
+      yield `${expectedMs ?? maxFirstMs} has no outcome under ${key}, the next that has is ${firstMs} (${what})`;
     }
     if (expectedMs !== undefined && firstMs < expectedMs) {
       yield `${what}: ${firstMs} already has an outcome under ${key}; expected ${expectedMs}`;
@@ -126,10 +126,10 @@ function* checkGrid(
     expectedMs = lastMs + stepMs;
   }
   if (toMs !== Number.POSITIVE_INFINITY) {
-    if ((expectedMs ?? firstMsMax) <= toMs) yield `${expectedMs ?? firstMsMax} has no outcome, ${key} ended at ${toMs}`;
+    if ((expectedMs ?? maxFirstMs) <= toMs) yield `${expectedMs ?? maxFirstMs} has no outcome, ${key} ended at ${toMs}`;
   } else if (nextMs !== undefined) {
-    if (expectedMs === undefined ? nextMs > firstMsMax : nextMs !== expectedMs) {
-      yield `${expectedMs ?? firstMsMax} of ${key} has no outcome and is not to come, the next is ${nextMs}`;
+    if (expectedMs === undefined ? nextMs > maxFirstMs : nextMs !== expectedMs) {
+      yield `${expectedMs ?? maxFirstMs} of ${key} has no outcome and is not to come, the next is ${nextMs}`;
     }
   }
   return left;

@@ -11,9 +11,9 @@ type Options = ScheduleOptions;
  * Generates options with a payload that identifies them. `mark` must be unique within the directory. A one-time timer's `at` is no earlier
  * than `earliestMs`, because Kron rejects a time at which the timer last occurred.
  */
-export function drawOptions(random: Seeded, mark: string, earliestMs: number): ScheduleOptions<Mark> {
+export function randomOptions(random: Seeded, mark: string, earliestMs: number): ScheduleOptions<Mark> {
   const overlap = random.pick(["delay", "skip", "allow", "queue", "replace"] as const);
-  const { schedule, rule } = drawSchedule(random, overlap, earliestMs);
+  const { schedule, rule } = randomSchedule(random, overlap, earliestMs);
   const options: Options = {
     ...schedule,
     overlap,
@@ -26,40 +26,40 @@ export function drawOptions(random: Seeded, mark: string, earliestMs: number): S
           maxDelay: random.int(20, 40),
           jitter: random.chance(0.3),
         },
-    misfire: drawMisfire(random),
+    misfire: randomMisfire(random),
     grace: random.int(0, 20),
     ...(random.chance(0.3) && { timeout: random.int(5, 40) }),
     ...(random.chance(0.1) && rule.kind !== "once" && { jitter: random.int(1, 10) }),
     ...(overlap === "allow" && random.chance(0.7) && { concurrency: random.int(1, 3) }),
   };
-  return { ...options, payload: { mark, rule, options, fill: drawFill(random) } };
+  return { ...options, payload: { mark, rule, options, fill: randomPadding(random) } };
 }
 
 /** Generates a one-time timer that's due within a minute, for bulk loads. */
-export function drawBulkOptions(random: Seeded, mark: string): ScheduleOptions<Mark> {
+export function randomBulkOptions(random: Seeded, mark: string): ScheduleOptions<Mark> {
   const after = random.chance(0.5) ? random.int(0, 400) : random.int(400, 60_000);
   const options: Options = { after, retry: false };
   return { ...options, payload: { mark, rule: { kind: "once", key: `after ${after}` }, options, fill: "" } };
 }
 
 /** A one-time timer that's never due during a test. */
-export function oneDayOff(mark: string): ScheduleOptions<Mark> {
+export function farFutureOptions(mark: string): ScheduleOptions<Mark> {
   const options: Options = { after: "1d" };
   return { ...options, payload: { mark, rule: { kind: "once", key: "after 1d" }, options, fill: "" } };
 }
 
 /** Generates padding that's usually short, but sometimes spans many sectors. */
-export function drawFill(random: Seeded): string {
+export function randomPadding(random: Seeded): string {
   return "x".repeat(random.chance(0.9) ? random.int(0, 200) : random.int(200, 20_000));
 }
 
-function drawMisfire(random: Seeded): Options["misfire"] {
+function randomMisfire(random: Seeded): Options["misfire"] {
   const mode: MisfirePolicy["mode"] = random.pick(["skip", "once", "all"]);
   if (mode === "skip" || random.chance(0.4)) return mode;
   return { mode, within: random.int(20, 2_000), ...(mode === "all" && { max: random.int(1, 20) }) };
 }
 
-function drawSchedule(random: Seeded, overlap: string, earliestMs: number): { schedule: Options; rule: Rule } {
+function randomSchedule(random: Seeded, overlap: string, earliestMs: number): { schedule: Options; rule: Rule } {
   switch (random.int(0, 6)) {
     case 0: {
       const after = random.int(0, 150);
@@ -70,7 +70,7 @@ function drawSchedule(random: Seeded, overlap: string, earliestMs: number): { sc
       return { schedule: { at }, rule: { kind: "once", key: `at ${at}` } };
     }
     case 2:
-      return drawCron(random);
+      return randomCron(random);
     default: {
       const every = random.chance(0.8) ? random.int(10, 60) : random.int(60, 400);
       const schedule: Options = { every: random.chance(0.5) ? every : `${every}ms` };
@@ -81,7 +81,7 @@ function drawSchedule(random: Seeded, overlap: string, earliestMs: number): { sc
   }
 }
 
-function drawCron(random: Seeded): { schedule: Options; rule: Rule } {
+function randomCron(random: Seeded): { schedule: Options; rule: Rule } {
   if (random.chance(0.2))
     return { schedule: { cron: "@reboot" }, rule: { kind: "free", key: "@reboot", isReboot: true } };
   const [cron, stepMs] = random.pick([

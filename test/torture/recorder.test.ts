@@ -6,12 +6,12 @@ import { suite } from "../support/suite.ts";
 import type { Fact, Rule, SurveyedRow, SurveyedTimer } from "./facts.ts";
 import { Occurrences } from "./occurrences.ts";
 import { Recorder } from "./recorder.ts";
-import { emptyTally, findTooLittle } from "./tally.ts";
+import { emptyStats, findCoverageGaps } from "./tally.ts";
 
 const test = suite("torture/recorder");
 
 const rule: Rule = { kind: "grid", key: "every 50", stepMs: 50, isAligned: false };
-const rowsMax = 100;
+const maxRows = 100;
 
 const asked = (ask: number, what: "schedule" | "pause" | "cancel" | "trigger", mark = "m1"): Fact => ({
   kind: "asked",
@@ -57,13 +57,13 @@ const row = (runId: string, firstMs: number, token: number, more: Partial<Survey
   token,
   ...more,
 });
-const shown = (rows: readonly SurveyedRow[], nextMs: number, more: Partial<SurveyedTimer> = {}): Fact => ({
+const survey = (rows: readonly SurveyedRow[], nextMs: number, more: Partial<SurveyedTimer> = {}): Fact => ({
   kind: "survey",
   timers: [{ id: "t", state: "scheduled", mark: "m1", rule, nextMs, isJittered: false, live: 0, rows, ...more }],
 });
 
 /** A timer that's created at 1,000 and runs twice. */
-const founding: readonly Fact[] = [
+const setup: readonly Fact[] = [
   ...[asked(1, "schedule"), timer("TIMER_CREATED", 1_000), done(1)],
   ...[run("RUN_DUE", "r1", 0), run("RUN_STARTED", "r1", 1), began("r1", 1, 10, 1_050)],
   run("RUN_SUCCEEDED", "r1", 1),
@@ -73,11 +73,11 @@ const founding: readonly Fact[] = [
 const rows = [row("r1", 1_050, 10), row("r2", 1_100, 20)] as const;
 
 /** Returns the problems found in a series of process reports. Each process exits, and the last one has finished all runs. */
-function judge(...lives: readonly (readonly Fact[])[]): string[] {
-  const recorder = new Recorder(rowsMax);
-  for (const facts of lives) {
-    for (const fact of facts) recorder.take(fact);
-    recorder.endLife();
+function findProblems(...processes: readonly (readonly Fact[])[]): string[] {
+  const recorder = new Recorder(maxRows);
+  for (const facts of processes) {
+    for (const fact of facts) recorder.record(fact);
+    recorder.onProcessExit();
   }
   recorder.finish();
   return recorder.problems;
@@ -91,19 +91,19 @@ function assertFinds(problems: readonly string[], expected: RegExp): void {
 }
 
 test("finds no problems in a consistent trace", () => {
-  assert.equal(judge(founding, [shown(rows, 1_150)]), []);
+  assert.equal(findProblems(setup, [survey(rows, 1_150)]), []);
 });
 
 test("accepts changes that went unreported when a process died", () => {
-  const untold = [...rows, row("r3", 1_150, 31, { attempts: 2, failures: [[1, "LOST"]] })];
+  const unreported = [...rows, row("r3", 1_150, 31, { attempts: 2, failures: [[1, "LOST"]] })];
   const lost = [run("RUN_DUE", "r3", 0), began("r3", 1, 30, 1_150)];
   const retried = [run("RUN_LOST", "r3", 1), began("r3", 2, 31, 1_150)];
-  assert.equal(judge([...founding, ...lost], retried, [shown(untold, 1_200)]), []);
+  assert.equal(findProblems([...setup, ...lost], retried, [survey(unreported, 1_200)]), []);
 });
 
 test("detects a missing timer and an unexpected one", () => {
-  assertFinds(judge(founding, [{ kind: "survey", timers: [] }]), /t: is gone, and was active/);
-  assertFinds(judge([shown([], 1_150)]), /nobody had asked for it/);
+  assertFinds(findProblems(setup, [{ kind: "survey", timers: [] }]), /t: is gone, and was active/);
+  assertFinds(findProblems([survey([], 1_150)]), /nobody had asked for it/);
 });
 
 test("allows either start time for overlapping schedule changes, but not for sequential ones", () => {
@@ -112,98 +112,104 @@ test("allows either start time for overlapping schedule changes, but not for seq
     ...fact,
     rule: other,
   }));
-  const [toldSecond, toldThird] = [timer("TIMER_UPDATED", 1_110), timer("TIMER_UPDATED", 1_118)];
-  const crossing = [second, third, toldSecond, toldThird, done(2), done(3)] as Fact[];
-  const apart = [second, toldSecond, done(2), third, toldThird, done(3)] as Fact[];
+  const [secondEvent, thirdEvent] = [timer("TIMER_UPDATED", 1_110), timer("TIMER_UPDATED", 1_118)];
+  const overlapping = [second, third, secondEvent, thirdEvent, done(2), done(3)] as Fact[];
+  const sequential = [second, secondEvent, done(2), third, thirdEvent, done(3)] as Fact[];
   const runs = [run("RUN_DUE", "r3", 0), began("r3", 1, 30, 1_134), run("RUN_SUCCEEDED", "r3", 1)];
-  const end = shown([...rows, row("r3", 1_134, 30)], 1_150, { mark: "m3", rule: other });
-  assert.equal(judge([...founding, ...crossing, ...runs], [end]), []);
-  assertFinds(judge([...founding, ...apart, ...runs], [end]), /1126 has no outcome/);
+  const end = survey([...rows, row("r3", 1_134, 30)], 1_150, { mark: "m3", rule: other });
+  assert.equal(findProblems([...setup, ...overlapping, ...runs], [end]), []);
+  assertFinds(findProblems([...setup, ...sequential, ...runs], [end]), /1126 has no outcome/);
 });
 
 test("detects a lost acknowledged definition", () => {
   const second = [asked(2, "schedule", "m2"), timer("TIMER_UPDATED", 1_120), done(2)];
-  assertFinds(judge([...founding, ...second], [shown(rows, 1_150)]), /has definition m1, and m2 was the last/);
+  assertFinds(findProblems([...setup, ...second], [survey(rows, 1_150)]), /has definition m1, and m2 was the last/);
 });
 
 test("detects a lost pause or cancellation, but allows either result if it was never acknowledged", () => {
   const pause = [asked(2, "pause"), timer("TIMER_PAUSED", 1_120), done(2)];
-  assertFinds(judge([...founding, ...pause], [shown(rows, 1_150)]), /is scheduled, and was paused/);
+  assertFinds(findProblems([...setup, ...pause], [survey(rows, 1_150)]), /is scheduled, and was paused/);
   const cancel = [asked(2, "cancel"), timer("TIMER_CANCELLED", 1_120), done(2)];
-  assertFinds(judge([...founding, ...cancel], [shown(rows, 1_150)]), /is scheduled, and was cancelled/);
-  assert.equal(judge([...founding, asked(2, "pause")], [shown(rows, 1_150)]), []);
-  assert.equal(judge([...founding, asked(2, "pause")], [shown(rows, 1_150, { state: "paused" })]), []);
-  assertFinds(judge([...founding, timer("TIMER_PAUSED", 1_120)], [shown(rows, 1_150)]), /nobody had asked/);
+  assertFinds(findProblems([...setup, ...cancel], [survey(rows, 1_150)]), /is scheduled, and was cancelled/);
+  assert.equal(findProblems([...setup, asked(2, "pause")], [survey(rows, 1_150)]), []);
+  assert.equal(findProblems([...setup, asked(2, "pause")], [survey(rows, 1_150, { state: "paused" })]), []);
+  assertFinds(findProblems([...setup, timer("TIMER_PAUSED", 1_120)], [survey(rows, 1_150)]), /nobody had asked/);
 });
 
 test("detects a finished run that's missing from the history or has a different outcome", () => {
-  assertFinds(judge(founding, [shown([rows[0]], 1_150)]), /r2 was told/);
-  assertFinds(judge(founding, [shown([rows[1]], 1_150)]), /r1 was told and is not in the history/);
-  assertFinds(judge(founding, [shown([], 1_150)]), /r2 was told and is not in the history/);
+  assertFinds(findProblems(setup, [survey([rows[0]], 1_150)]), /r2 was told/);
+  assertFinds(findProblems(setup, [survey([rows[1]], 1_150)]), /r1 was told and is not in the history/);
+  assertFinds(findProblems(setup, [survey([], 1_150)]), /r2 was told and is not in the history/);
   const dead = row("r2", 1_100, 20, { outcome: "DEAD", failures: [[1, "FAILED"]] });
-  assertFinds(judge(founding, [shown([rows[0], dead], 1_150)]), /r2 was SUCCEEDED and is DEAD/);
+  assertFinds(findProblems(setup, [survey([rows[0], dead], 1_150)]), /r2 was SUCCEEDED and is DEAD/);
   const others = [row("r0", 1_000, 5), ...rows];
-  assertFinds(judge(founding, [shown(others, 1_150)]), /r0 is in the history and was never told/);
-  assertFinds(judge(founding, [shown([rows[0], { ...rows[1], token: 21 }], 1_150)]), /result of token 21/);
+  assertFinds(findProblems(setup, [survey(others, 1_150)]), /r0 is in the history and was never told/);
+  assertFinds(findProblems(setup, [survey([rows[0], { ...rows[1], token: 21 }], 1_150)]), /result of token 21/);
 });
 
 test("allows missing rows only when the history is full", () => {
-  const many = Array.from({ length: rowsMax }, (_, n) => ({ ...row(`x${n}`, 1_150 + n * 50, 100 + n), n }));
-  const told = many.flatMap(({ runId, firstMs, token }) => [
+  const many = Array.from({ length: maxRows }, (_, n) => ({ ...row(`x${n}`, 1_150 + n * 50, 100 + n), n }));
+  const reported = many.flatMap(({ runId, firstMs, token }) => [
     began(runId ?? "", 1, token ?? 0, firstMs),
     run("RUN_SUCCEEDED", runId ?? "", 1),
   ]);
-  const nextMs = 1_150 + rowsMax * 50;
-  assert.equal(judge([...founding, ...told], [shown(many, nextMs)]), []);
-  assertFinds(judge([...founding, ...told], [shown(many.slice(1), nextMs)]), /x0 was told and is not in the history/);
+  const nextMs = 1_150 + maxRows * 50;
+  assert.equal(findProblems([...setup, ...reported], [survey(many, nextMs)]), []);
+  assertFinds(
+    findProblems([...setup, ...reported], [survey(many.slice(1), nextMs)]),
+    /x0 was told and is not in the history/,
+  );
 });
 
 test("detects an attempt that starts twice, out of order, or after its run finished", () => {
-  assertFinds(judge([...founding, began("r2", 1, 21, 1_100)], [shown(rows, 1_150)]), /r2 attempt 1 began twice/);
-  assertFinds(judge([...founding, began("r2", 2, 21, 1_100)], [shown(rows, 1_150)]), /began after its run was SUCC/);
+  assertFinds(findProblems([...setup, began("r2", 1, 21, 1_100)], [survey(rows, 1_150)]), /r2 attempt 1 began twice/);
+  assertFinds(
+    findProblems([...setup, began("r2", 2, 21, 1_100)], [survey(rows, 1_150)]),
+    /began after its run was SUCC/,
+  );
   const early = [began("r3", 1, 30, 1_150), began("r3", 2, 31, 1_150)];
-  assertFinds(judge([...founding, ...early], [shown(rows, 1_200)]), /nothing was said of the end of attempt 1/);
-  assertFinds(judge([...founding, began("r3", 1, 15, 1_150)], [shown(rows, 1_200)]), /token 15 after 20/);
+  assertFinds(findProblems([...setup, ...early], [survey(rows, 1_200)]), /nothing was said of the end of attempt 1/);
+  assertFinds(findProblems([...setup, began("r3", 1, 15, 1_150)], [survey(rows, 1_200)]), /token 15 after 20/);
   const unlost = row("r3", 1_150, 31, { attempts: 2 });
-  const lives = [[...founding, began("r3", 1, 30, 1_150)], [began("r3", 2, 31, 1_150)]] as const;
-  assertFinds(judge(...lives, [shown([...rows, unlost], 1_200)]), /r3 attempt 1 has no end in the history/);
+  const processes = [[...setup, began("r3", 1, 30, 1_150)], [began("r3", 2, 31, 1_150)]] as const;
+  assertFinds(findProblems(...processes, [survey([...rows, unlost], 1_200)]), /r3 attempt 1 has no end in the history/);
 });
 
 test("detects a run without an outcome", () => {
-  assertFinds(judge([...founding, run("RUN_DUE", "r3", 0)], [shown(rows, 1_150)]), /r3 has no outcome/);
-  assertFinds(judge([...founding, asked(2, "trigger"), done(2, "r9")], [shown(rows, 1_150)]), /r9 was triggered/);
+  assertFinds(findProblems([...setup, run("RUN_DUE", "r3", 0)], [survey(rows, 1_150)]), /r3 has no outcome/);
+  assertFinds(findProblems([...setup, asked(2, "trigger"), done(2, "r9")], [survey(rows, 1_150)]), /r9 was triggered/);
 });
 
 test("detects an occurrence with two runs", () => {
   const second = [began("r3", 1, 30, 1_100), run("RUN_SUCCEEDED", "r3", 1)];
   const both = [...rows, row("r3", 1_100, 30)];
-  assertFinds(judge([...founding, ...second], [shown(both, 1_150)]), /1100 became r2 and r3/);
+  assertFinds(findProblems([...setup, ...second], [survey(both, 1_150)]), /1100 became r2 and r3/);
 });
 
 test("detects two runs with the same idempotency key across a schedule change", () => {
   const occurrences = new Occurrences();
-  assert.is(occurrences.ran(1_100, 1_100, "r2"), undefined);
+  assert.is(occurrences.recordRun(1_100, 1_100, "r2"), undefined);
   occurrences.begin({ kind: "once", key: "at 1100" }, 1_200);
-  assert.match(occurrences.ran(1_100, 1_200, "r3") ?? "", /1100 became r2 and r3/);
+  assert.match(occurrences.recordRun(1_100, 1_200, "r3") ?? "", /1100 became r2 and r3/);
 });
 
 test("detects a first, middle, or last occurrence without an outcome", () => {
   const third = [began("r3", 1, 30, 1_200), run("RUN_SUCCEEDED", "r3", 1)];
   assertFinds(
-    judge([...founding, ...third], [shown([...rows, row("r3", 1_200, 30)], 1_250)]),
+    findProblems([...setup, ...third], [survey([...rows, row("r3", 1_200, 30)], 1_250)]),
     /1150 has no outcome under every 50, the next that has is 1200/,
   );
-  assertFinds(judge(founding, [shown(rows, 1_200)]), /1150 of every 50 has no outcome and is not to come/);
-  const late = [asked(1, "schedule"), timer("TIMER_CREATED", 900), ...founding.slice(2)];
-  assertFinds(judge(late, [shown(rows, 1_150)]), /950 has no outcome/);
-  assertFinds(judge(founding, [shown(rows, 1_150, { nextMs: undefined })]), /never due again/);
+  assertFinds(findProblems(setup, [survey(rows, 1_200)]), /1150 of every 50 has no outcome and is not to come/);
+  const late = [asked(1, "schedule"), timer("TIMER_CREATED", 900), ...setup.slice(2)];
+  assertFinds(findProblems(late, [survey(rows, 1_150)]), /950 has no outcome/);
+  assertFinds(findProblems(setup, [survey(rows, 1_150, { nextMs: undefined })]), /never due again/);
 });
 
 test("detects occurrences lost in a schedule change", () => {
   const change: Fact[] = [{ ...asked(2, "schedule", "m2"), rule: { ...rule, key: "every 70", stepMs: 70 } } as Fact];
   change.push(timer("TIMER_UPDATED", 1_240), done(2));
-  const after = (nextMs: number) => [shown(rows, nextMs, { mark: "m2" })];
-  assertFinds(judge([...founding, ...change], after(1_310)), /1150 has no outcome, every 50 ended at 1240/);
+  const after = (nextMs: number) => [survey(rows, nextMs, { mark: "m2" })];
+  assertFinds(findProblems([...setup, ...change], after(1_310)), /1150 has no outcome, every 50 ended at 1240/);
   const missed: Fact = {
     kind: "missed",
     event: {
@@ -217,21 +223,30 @@ test("detects occurrences lost in a schedule change", () => {
     },
   };
   const passed = { ...row("", 1_150, 0), outcome: "MISSED", runId: undefined, lastMs: 1_200, count: 2, dueMs: 1_240 };
-  const whole = [shown([...rows, passed as SurveyedRow], 1_310, { mark: "m2" })];
-  assert.equal(judge([...founding, missed, ...change], whole), []);
+  const complete = [survey([...rows, passed as SurveyedRow], 1_310, { mark: "m2" })];
+  assert.equal(findProblems([...setup, missed, ...change], complete), []);
 });
 
 test("accepts an unacknowledged update that left the schedule unchanged", () => {
   const update = [asked(2, "schedule", "m2"), timer("TIMER_UPDATED", 1_160)];
-  assert.equal(judge([...founding, ...update], [shown(rows, 1_150, { mark: "m2" })]), []);
+  assert.equal(findProblems([...setup, ...update], [survey(rows, 1_150, { mark: "m2" })]), []);
 });
 
 test("flags a campaign that exercised too little to be meaningful", () => {
-  const killedAtOnce = { ...emptyTally(), rounds: 30, kills: 30 };
-  assert.equal(findTooLittle(killedAtOnce), ["no facts", "only 0 runs in 30 rounds"]);
-  assert.equal(findTooLittle({ ...killedAtOnce, facts: 900, runs: 300 }), []);
-  const long = { ...killedAtOnce, facts: 900, runs: 300, rounds: 100, tears: 9, fullDisks: 9, checkpoints: 9, lost: 9 };
-  assert.equal(findTooLittle(long), ["no stretches"]);
+  const killedImmediately = { ...emptyStats(), rounds: 30, kills: 30 };
+  assert.equal(findCoverageGaps(killedImmediately), ["no facts", "only 0 runs in 30 rounds"]);
+  assert.equal(findCoverageGaps({ ...killedImmediately, facts: 900, runs: 300 }), []);
+  const long = {
+    ...killedImmediately,
+    facts: 900,
+    runs: 300,
+    rounds: 100,
+    tears: 9,
+    fullDisks: 9,
+    checkpoints: 9,
+    lost: 9,
+  };
+  assert.equal(findCoverageGaps(long), ["no stretches"]);
 });
 
 test.run();

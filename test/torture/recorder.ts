@@ -7,10 +7,10 @@
  * - Every occurrence is accounted for exactly once (see `occurrences.ts`).
  */
 
-import { Asks } from "./asks.ts";
+import { PendingRequests } from "./asks.ts";
 import type { Fact, SurveyedTimer } from "./facts.ts";
-import { RunBook } from "./run-book.ts";
-import { TimerBook } from "./timer-book.ts";
+import { RunTracker } from "./run-book.ts";
+import { TimerTracker } from "./timer-book.ts";
 
 /** Checks one directory. */
 export class Recorder {
@@ -22,70 +22,70 @@ export class Recorder {
   stretches = 0;
   /** The number of acknowledged checkpoints. */
   checkpoints = 0;
-  readonly runs: RunBook;
-  readonly #asks = new Asks();
-  readonly #timers = new Map<string, TimerBook>();
+  readonly runs: RunTracker;
+  readonly #requests = new PendingRequests();
+  readonly #timers = new Map<string, TimerTracker>();
   readonly #historyRows: number;
   /** Whether a process has opened the directory, so that it can't be empty. */
-  #isFounded = false;
+  #wasOpened = false;
   #last: readonly SurveyedTimer[] = [];
   /** Facts that arrived between the start of a survey and its result. */
-  #held: Fact[] | undefined;
+  #buffered: Fact[] | undefined;
 
   /** `historyRows` is the minimum number of history rows retained per timer. */
   constructor(historyRows: number) {
     this.#historyRows = historyRows;
-    this.runs = new RunBook((problem) => this.problems.push(problem));
+    this.runs = new RunTracker((problem) => this.problems.push(problem));
   }
 
-  get isFounded(): boolean {
-    return this.#isFounded;
+  get wasOpened(): boolean {
+    return this.#wasOpened;
   }
 
   /** Processes a fact from the current process. */
-  take(fact: Fact): void {
-    if (fact.kind === "surveying") this.#held = [];
-    else if (fact.kind !== "survey" && this.#held !== undefined) this.#held.push(fact);
-    else this.#take(fact);
-    if (fact.kind === "survey") this.#takeHeld();
+  record(fact: Fact): void {
+    if (fact.kind === "surveying") this.#buffered = [];
+    else if (fact.kind !== "survey" && this.#buffered !== undefined) this.#buffered.push(fact);
+    else this.#record(fact);
+    if (fact.kind === "survey") this.#flushBuffered();
   }
 
-  #takeHeld(): void {
-    for (const fact of this.#held ?? []) this.#take(fact);
-    this.#held = undefined;
+  #flushBuffered(): void {
+    for (const fact of this.#buffered ?? []) this.#record(fact);
+    this.#buffered = undefined;
   }
 
-  #take(fact: Fact): void {
+  #record(fact: Fact): void {
     this.facts += 1;
     switch (fact.kind) {
       case "asked":
-        this.#asks.ask(fact);
+        this.#requests.ask(fact);
         if (fact.id !== "") this.#timer(fact.id);
         break;
       case "done":
         this.#done(fact);
         break;
       case "refused":
-        this.#asks.settle(fact.ask);
+        this.#requests.settle(fact.ask);
         break;
       case "timer":
-        this.#timer(fact.event.timerId).told(fact.event);
+        this.#timer(fact.event.timerId).onEvent(fact.event);
         break;
       case "missed":
         this.#timer(fact.event.timerId).missed(fact.event);
         break;
       case "run":
-        if (this.runs.told(fact.event)) this.#timer(fact.event.timerId).finished(fact.event.runId);
+        if (this.runs.onEvent(fact.event)) this.#timer(fact.event.timerId).finished(fact.event.runId);
         break;
       case "began":
-        this.runs.began(fact);
-        if (!fact.isManual) this.#timer(fact.timerId).ran(fact.scheduledMs, fact.dueMs, fact.runId);
+        this.runs.onStarted(fact);
+        if (!fact.isManual) this.#timer(fact.timerId).recordRun(fact.scheduledMs, fact.dueMs, fact.runId);
         break;
       case "survey":
         this.#survey(fact.timers);
         break;
       case "open":
-        this.#isFounded = true;
+        this.#wasOpened = true;
         break;
       default:
         // Progress reports don't count as checked facts.
@@ -94,11 +94,11 @@ export class Recorder {
   }
 
   /** Call when the process has exited and all its facts have been processed. */
-  endLife(): void {
-    this.#takeHeld();
-    this.#asks.endLife();
-    this.runs.endLife();
-    for (const timer of this.#timers.values()) timer.endLife();
+  onProcessExit(): void {
+    this.#flushBuffered();
+    this.#requests.onProcessExit();
+    this.runs.onProcessExit();
+    for (const timer of this.#timers.values()) timer.onProcessExit();
   }
 
   /** Runs the final checks. Call after a survey taken once all runs have finished. */
@@ -113,11 +113,11 @@ export class Recorder {
   }
 
   #done({ ask, changed, runId }: Extract<Fact, { kind: "done" }>): void {
-    const asked = this.#asks.settle(ask);
-    if (asked?.what === "schedule") this.#timer(asked.id).scheduled(asked, changed);
-    if (asked?.what === "checkpoint") this.checkpoints += 1;
+    const request = this.#requests.settle(ask);
+    if (request?.what === "schedule") this.#timer(request.id).scheduled(request, changed);
+    if (request?.what === "checkpoint") this.checkpoints += 1;
     if (runId !== undefined && !this.runs.has(runId))
-      this.problems.push(`${asked?.id}/${runId} was triggered but never created`);
+      this.problems.push(`${request?.id}/${runId} was triggered but never created`);
   }
 
   #survey(timers: readonly SurveyedTimer[]): void {
@@ -127,14 +127,14 @@ export class Recorder {
       if (!this.#timers.has(id)) this.problems.push(`${id} is there, and nobody had asked for it`);
       for (const row of rows) this.runs.row(id, row);
     }
-    this.#asks.forgetPast();
+    this.#requests.clearPast();
     this.#last = timers;
   }
 
-  #timer(id: string): TimerBook {
+  #timer(id: string): TimerTracker {
     let timer = this.#timers.get(id);
     if (timer === undefined) {
-      timer = new TimerBook(id, this.#asks, (problem) => this.problems.push(problem));
+      timer = new TimerTracker(id, this.#requests, (problem) => this.problems.push(problem));
       this.#timers.set(id, timer);
     }
     return timer;

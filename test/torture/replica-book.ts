@@ -14,16 +14,16 @@ export type Change = "active" | "paused" | "cancelled" | { readonly mark: string
  * `undone` means that the job's transaction was rolled back. `unchanged` means that the timer has finished or was already in the requested
  * state, for example because the same call succeeded before its connection was lost.
  */
-type Fate = "asked" | "made" | "unchanged" | "refused" | "undone";
+type RequestStatus = "asked" | "made" | "unchanged" | "refused" | "undone";
 
 /** An enqueued job (with its timer ID, once known), or a change to a timer. */
-export type Asked =
-  | { readonly kind: "job"; readonly mark: string; readonly fate: Fate; readonly timer?: string }
-  | { readonly kind: "change"; readonly id: string; readonly what: Change; readonly fate: Fate };
+export type RequestFact =
+  | { readonly kind: "job"; readonly mark: string; readonly fate: RequestStatus; readonly timer?: string }
+  | { readonly kind: "change"; readonly id: string; readonly what: Change; readonly fate: RequestStatus };
 
 /** One line of a replica's report. */
 export type ReplicaFact =
-  | Asked
+  | RequestFact
   /** A handler was called. `mark` identifies the job, if it is one. */
   | {
       readonly kind: "began";
@@ -82,7 +82,7 @@ const tickMs = 1_000;
 export const onceRate = 10;
 
 /** Checks one store's facts in arrival order. */
-export class ReplicaBook {
+export class ReplicaChecker {
   readonly problems: string[] = [];
   /** The number of handler calls. */
   begun = 0;
@@ -91,31 +91,31 @@ export class ReplicaBook {
   /** The number of warnings about lost changes. */
   warned = 0;
   /** Whether the database may lose writes made now. */
-  isDoubtful = false;
-  /** The job marks and timer IDs that were touched while `isDoubtful` was set. */
-  readonly #doubted = new Set<string>();
-  readonly #orderedAtMs = new Map<string, number>();
+  mayLoseWrites = false;
+  /** The job marks and timer IDs that were touched while `mayLoseWrites` was set. */
+  readonly #possiblyLost = new Set<string>();
+  readonly #enqueuedAtMs = new Map<string, number>();
   readonly #numbered: Numbered[] = [];
   readonly #attempts = new Map<string, number>();
   /** The process in which each attempt returned. */
   readonly #finished = new Map<string, string>();
-  readonly #excused = new Set<string>();
+  readonly #repeatsAllowed = new Set<string>();
   readonly #jobs = new Map<
     string,
-    { fate: Fate; begun: number; hasBegun?: true; timer?: string | undefined; run?: string; heard?: unknown }
+    { fate: RequestStatus; begun: number; hasBegun?: true; timer?: string | undefined; run?: string; heard?: unknown }
   >();
   /** Each timer's confirmed state, and its possible state while a change is pending. */
-  readonly #timers = new Map<string, { readonly sure: Known; readonly perhaps?: Known }>();
+  readonly #timers = new Map<string, { readonly confirmed: Known; readonly possible?: Known }>();
   readonly #shown = new Set<string>();
   readonly #rows = new Map<string, Row>();
   readonly #ticks = new Map<string, Row[]>();
 
-  take(fact: ReplicaFact): void {
+  record(fact: ReplicaFact): void {
     if ("fate" in fact && fact.fate === "made") this.made += 1;
-    if (this.isDoubtful && "fate" in fact) this.#doubted.add(fact.kind === "job" ? fact.mark : fact.id);
+    if (this.mayLoseWrites && "fate" in fact) this.#possiblyLost.add(fact.kind === "job" ? fact.mark : fact.id);
     switch (fact.kind) {
       case "ordered":
-        this.#orderedAtMs.set(fact.mark, fact.atMs);
+        this.#enqueuedAtMs.set(fact.mark, fact.atMs);
         break;
       case "numbered":
         this.#numbered.push(fact);
@@ -136,10 +136,11 @@ export class ReplicaBook {
         this.#finished.set(`${fact.run}#${fact.attempt}`, fact.by);
         break;
       case "vanished":
-        if (!this.#doubted.has(fact.mark)) this.problems.push(`Job ${fact.mark} was made, and is not known any more`);
+        if (!this.#possiblyLost.has(fact.mark))
+          this.problems.push(`Job ${fact.mark} was made, and is not known any more`);
         break;
       case "heard":
-        if (!this.isDoubtful) this.#job(fact.mark).heard = fact.token;
+        if (!this.mayLoseWrites) this.#job(fact.mark).heard = fact.token;
         break;
       case "timer":
         this.#compare(fact);
@@ -157,19 +158,19 @@ export class ReplicaBook {
   }
 
   /** Allows a process's finished work to be repeated, because it's about to be killed, suspended, or partitioned. */
-  excuse(name: string): void {
-    this.#excused.add(name);
+  allowRepeats(name: string): void {
+    this.#repeatsAllowed.add(name);
   }
 
   /** The timer IDs of the jobs that are definitely in the log. */
-  get timersOfJobs(): readonly string[] {
-    const sure = [...this.#jobs].filter(([mark, { begun }]) => begun > 0 && !this.#doubted.has(mark));
-    return sure.flatMap(([, { timer }]) => timer || []);
+  get jobTimerIds(): readonly string[] {
+    const confirmed = [...this.#jobs].filter(([mark, { begun }]) => begun > 0 && !this.#possiblyLost.has(mark));
+    return confirmed.flatMap(([, { timer }]) => timer || []);
   }
 
   /** Runs the final checks against the complete history. */
   finish(): void {
-    this.#checkNumbers();
+    this.#checkIdentifiers();
     const starts: number[] = [];
     const rowOfTimer = new Map([...this.#rows.values()].map((row) => [row.timer, row]));
     for (const [mark, { fate, timer = "", run, heard, begun, hasBegun }] of this.#jobs) {
@@ -179,7 +180,7 @@ export class ReplicaBook {
       if (isOnce && begun > 1) this.problems.push(`Job ${mark} began ${begun} times, with retry: false`);
       if (isOnce && row?.startedMs !== undefined) starts.push(row.startedMs);
       if (fate === "undone" && hasBegun) this.problems.push(`Job ${mark} ran, and was rolled back`);
-      if ((isOnce && row?.outcome === "DEAD") || this.#doubted.has(mark)) continue;
+      if ((isOnce && row?.outcome === "DEAD") || this.#possiblyLost.has(mark)) continue;
       if (fate === "made" && (!hasBegun || row?.outcome !== "SUCCEEDED")) {
         this.problems.push(`Job ${mark} was acknowledged, and ${hasBegun ? `is ${row?.outcome}` : "never began"}`);
       }
@@ -198,9 +199,9 @@ export class ReplicaBook {
       const [run = ""] = attempt.split("#");
       if (!this.#rows.has(run)) this.problems.push(`Run ${run} began (${token}), and has no outcome`);
     }
-    for (const [id, { sure, perhaps = sure }] of this.#timers) {
-      const isThere = [sure, perhaps].every(({ state }) => state !== "absent" && state !== "cancelled");
-      if (isThere && !this.#shown.has(id) && !this.#doubted.has(id))
+    for (const [id, { confirmed, possible = confirmed }] of this.#timers) {
+      const mustExist = [confirmed, possible].every(({ state }) => state !== "absent" && state !== "cancelled");
+      if (mustExist && !this.#shown.has(id) && !this.#possiblyLost.has(id))
         this.problems.push(`Timer ${id} was acknowledged, and is not there`);
     }
     for (const [timer, rows] of this.#ticks) {
@@ -217,7 +218,7 @@ export class ReplicaBook {
   /**
    * Checks that no key, run ID, or fencing token is reused, and that a job's token exceeds those of all attempts before it was enqueued.
    */
-  #checkNumbers(): void {
+  #checkIdentifiers(): void {
     const users = new Map<string, string>();
     const use = (number: string, user: string): void => {
       const before = users.get(number) ?? user;
@@ -231,49 +232,51 @@ export class ReplicaBook {
       use(`Token ${token}`, `${key} at ${atMs}`);
       use(`Run ${runId}`, key);
       if (order !== undefined) use(`Key ${key}`, order);
-      const orderedAtMs = this.#orderedAtMs.get(order ?? "") ?? 0;
-      const before = greatest.findLast((one) => one.atMs < orderedAtMs);
+      const enqueuedAtMs = this.#enqueuedAtMs.get(order ?? "") ?? 0;
+      const before = greatest.findLast((one) => one.atMs < enqueuedAtMs);
       if (before !== undefined && token <= before.token)
         this.problems.push(`Job ${order} got the token ${token} after ${before.token}`);
       if (token > (greatest.at(-1)?.token ?? 0)) greatest.push(fact);
     }
   }
 
-  #change({ id, what, fate }: Extract<Asked, { kind: "change" }>): void {
-    const { sure, perhaps = sure } = this.#timers.get(id) ?? { sure: { state: "absent", mark: undefined } };
-    if (fate === "asked") this.#timers.set(id, { sure, perhaps: after(sure, what) });
+  #change({ id, what, fate }: Extract<RequestFact, { kind: "change" }>): void {
+    const { confirmed, possible = confirmed } = this.#timers.get(id) ?? {
+      confirmed: { state: "absent", mark: undefined },
+    };
+    if (fate === "asked") this.#timers.set(id, { confirmed, possible: after(confirmed, what) });
     else {
-      const isSo = fate === "made" || (fate === "unchanged" && sure.state !== "cancelled");
-      this.#timers.set(id, { sure: isSo ? perhaps : sure });
+      const isApplied = fate === "made" || (fate === "unchanged" && confirmed.state !== "cancelled");
+      this.#timers.set(id, { confirmed: isApplied ? possible : confirmed });
     }
   }
 
   #compare({ id, state, mark }: Extract<ReplicaFact, { kind: "timer" }>): void {
     const known = this.#timers.get(id);
     // Timers shared by all replicas aren't tracked.
-    if (known === undefined || this.#doubted.has(id)) return;
+    if (known === undefined || this.#possiblyLost.has(id)) return;
     this.#shown.add(id);
-    const { sure, perhaps = sure } = known;
+    const { confirmed, possible = confirmed } = known;
     // Any other state means that a run is in progress or the timer has finished.
     const now = { scheduled: "active", orphaned: "active", paused: "paused", cancelled: "cancelled" }[state as string];
     const fits = (known: Known["state"]): boolean =>
       now === undefined || known === now || (known === "there" && now !== "cancelled");
-    if ([sure, perhaps].some((one) => one.mark === mark && fits(one.state))) return;
-    const expected = perhaps === sure ? [sure] : [sure, perhaps];
-    const texts = expected.map((one) => `${one.state} as ${one.mark}`);
-    this.problems.push(`Timer ${id} is ${state} as ${mark}, and was ${texts.join(" or ")}`);
+    if ([confirmed, possible].some((one) => one.mark === mark && fits(one.state))) return;
+    const expected = possible === confirmed ? [confirmed] : [confirmed, possible];
+    const descriptions = expected.map((one) => `${one.state} as ${one.mark}`);
+    this.problems.push(`Timer ${id} is ${state} as ${mark}, and was ${descriptions.join(" or ")}`);
   }
 
   #began({ run, attempt, token, mark }: Began): void {
     this.begun += 1;
     if (mark !== undefined) this.#job(mark).hasBegun = true;
-    if (this.isDoubtful) return;
+    if (this.mayLoseWrites) return;
     const key = `${run}#${attempt}`;
     const before = this.#attempts.get(key);
     if (before !== undefined) this.problems.push(`Attempt ${key} began twice, as ${before} and ${token}`);
     this.#attempts.set(key, token);
     const by = this.#finished.get(`${run}#${attempt - 1}`);
-    if (by !== undefined && !this.#excused.has(by))
+    if (by !== undefined && !this.#repeatsAllowed.has(by))
       this.problems.push(`Run ${run} was finished by ${by}, and began again`);
     if (mark === undefined) return;
     const job = this.#job(mark);

@@ -9,9 +9,9 @@ import { poolWith } from "../postgres/pools.ts";
 import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { faultyDisk } from "./faulty-disk.ts";
-import { drawOptions } from "./random-options.ts";
-import { type Asked, type Change, onceRate } from "./replica-book.ts";
-import { tell } from "./tell.ts";
+import { randomOptions } from "./random-options.ts";
+import { type Change, onceRate, type RequestFact } from "./replica-book.ts";
+import { reportFact } from "./tell.ts";
 
 /** A replica's configuration. */
 export interface ReplicaPlan {
@@ -28,20 +28,20 @@ export interface ReplicaPlan {
 const { url, dataDir, name, seed, settles } = JSON.parse(process.argv[2] ?? "") as ReplicaPlan;
 const random = new Seeded(seed);
 const database = url === undefined ? undefined : Database.open(url);
-const silent = (): void => undefined;
-const logger = { debug: silent, info: silent, warn: silent, error: silent };
+const noop = (): void => undefined;
+const logger = { debug: noop, info: noop, warn: noop, error: noop };
 /** Half of the replicas get a disk that's briefly full. */
 const full = settles || random.chance(0.5) ? undefined : { fromWrite: random.int(1, 2_000), times: random.int(1, 10) };
-const diskPlan = { syncDelayMsMax: 0, full, failsAtSync: undefined, diesAtOperation: undefined };
+const diskPlan = { maxSyncDelayMs: 0, full, failsAtSync: undefined, diesAtOperation: undefined };
 const skews = [0, 0, -3_600_000, -40_000, 2_000, 40_000, 3_600_000];
 const clock = skewedClock(random.pick(skews));
 /** How long the next handler blocks the event loop. When set, it's longer than the lease. */
-let computeMs = 0;
+let blockMs = 0;
 /** The heartbeat thread can't copy this kind of pool, so a process that has one must not block past its lease. */
 const hasCustomPool = url !== undefined && random.chance(0.3);
 const kron = new Kron({
   ...(url === undefined
-    ? { dataDir, disk: faultyDisk(diskPlan, random, silent), ipc: true }
+    ? { dataDir, disk: faultyDisk(diskPlan, random, noop), ipc: true }
     : { store: { ...(hasCustomPool ? { pool: poolWith("stream", url) } : { url }), lease: "2s" }, clock }),
   logger,
   history: { count: 100_000 },
@@ -52,25 +52,37 @@ const tenants = [null, "acme", "globex"] as const;
 type Tenant = (typeof tenants)[number];
 const jobCallers = 3;
 const ownTimers = 3;
-const refusals = ["KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE", "KRON_CONFLICT", "KRON_QUEUE_FULL", "KRON_DISK_FULL"];
+const rejectionCodes = [
+  "KRON_TIMER_NOT_FOUND",
+  "KRON_TIMER_STATE",
+  "KRON_CONFLICT",
+  "KRON_QUEUE_FULL",
+  "KRON_DISK_FULL",
+];
 /** After these errors, the request may or may not have taken effect. */
-const unknown = ["KRON_OUTCOME_UNKNOWN", "KRON_DISCONNECTED", "KRON_NOT_LEADER", "KRON_UNREACHABLE", "KRON_STOPPED"];
+const unknownOutcomeCodes = [
+  "KRON_OUTCOME_UNKNOWN",
+  "KRON_DISCONNECTED",
+  "KRON_NOT_LEADER",
+  "KRON_UNREACHABLE",
+  "KRON_STOPPED",
+];
 /** Startup errors to retry, as a service manager would. */
-const notYet = ["KRON_STORE_FAILED", "KRON_UNREACHABLE", "KRON_DIR_LOCKED", "KRON_DISK_FULL"];
+const retryableStartCodes = ["KRON_STORE_FAILED", "KRON_UNREACHABLE", "KRON_DIR_LOCKED", "KRON_DISK_FULL"];
 let marks = 0;
 /** Timers that no other process changes. */
-const own = Array.from({ length: ownTimers }, nextMark);
+const ownTimerIds = Array.from({ length: ownTimers }, nextMark);
 
-process.on("uncaughtException", trouble);
-process.on("unhandledRejection", trouble);
+process.on("uncaughtException", reportError);
+process.on("unhandledRejection", reportError);
 process.on("SIGWINCH", () => {
   clock.aheadMs = random.pick(skews);
 });
 process.on("SIGURG", () => {
-  if (!hasCustomPool) computeMs = random.int(2_500, 5_000);
+  if (!hasCustomPool) blockMs = random.int(2_500, 5_000);
 });
 const task = kron.task("work", { retry: { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 } }, work);
-kron.on("warning", ({ code }) => code === "KRON_CHANGES_LOST" && tell({ kind: "warned" }));
+kron.on("warning", ({ code }) => code === "KRON_CHANGES_LOST" && reportFact({ kind: "warned" }));
 kron.task("once", { retry: false, rate: `${onceRate}/1s` }, work);
 for (const tenant of tenants) {
   const options = {
@@ -82,11 +94,11 @@ for (const tenant of tenants) {
   if (!settles) void timersOf(tenant).schedule("tick", { ...options, task: "work" });
 }
 await start();
-if (settles) await settle();
+if (settles) await drain();
 else {
-  for (let n = 0; n < jobCallers; n += 1) void repeat(handOver);
+  for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJob);
   for (let n = 0; n < ownTimers; n += 1) void repeat(() => change(n));
-  if (url !== undefined) void repeat(copyState);
+  if (url !== undefined) void repeat(maybeCheckpoint);
 }
 
 /** Retries while the database is down or no process can become leader. */
@@ -96,7 +108,7 @@ async function start(): Promise<void> {
       return await kron.start({ signals: true, attach });
     } catch (error) {
       attach = url === undefined;
-      if (!isKronError(error) || !notYet.includes(error.code)) throw error;
+      if (!isKronError(error) || !retryableStartCodes.includes(error.code)) throw error;
       await sleep(100);
     }
   }
@@ -110,90 +122,90 @@ async function repeat(step: () => Promise<void>): Promise<void> {
 }
 
 /** Occasionally writes a snapshot, which replaces entries in the database. */
-async function copyState(): Promise<void> {
+async function maybeCheckpoint(): Promise<void> {
   // This can fail in many ways while the database is down.
-  if (random.chance(0.01)) await kron.checkpoint().catch(silent);
+  if (random.chance(0.01)) await kron.checkpoint().catch(noop);
 }
 
 /** Enqueues a job, sometimes in a transaction that may be rolled back. */
-async function handOver(): Promise<void> {
+async function enqueueJob(): Promise<void> {
   const tenant = random.pick(tenants);
   const task = random.chance(0.1) ? "once" : "work";
   const mark = `${task} ${nextMark()}`;
-  tell({ kind: "ordered", mark, atMs: Date.now() });
-  if (database !== undefined && random.chance(0.3)) return handOverWithin(database, tenant, task, mark);
-  const asked = { kind: "job" as const, mark, fate: "asked" as const, timer: "" };
-  await ask(asked, async () => {
+  reportFact({ kind: "ordered", mark, atMs: Date.now() });
+  if (database !== undefined && random.chance(0.3)) return enqueueInTransaction(database, tenant, task, mark);
+  const requestFact = { kind: "job" as const, mark, fate: "asked" as const, timer: "" };
+  await request(requestFact, async () => {
     const job = await timersOf(tenant).enqueue(task, mark);
-    asked.timer = `${tenant}/${job.timerId}`;
-    if (random.chance(0.2)) void hear(mark, job.finished());
+    requestFact.timer = `${tenant}/${job.timerId}`;
+    if (random.chance(0.2)) void reportResult(mark, job.finished());
   });
 }
 
-async function handOverWithin(database: Database, tenant: Tenant, task: string, mark: string): Promise<void> {
-  const isUndone = random.chance(0.2);
-  const undo = new Error("Deliberate rollback");
-  tell({ kind: "job", mark, fate: isUndone ? "undone" : "asked" });
+async function enqueueInTransaction(database: Database, tenant: Tenant, task: string, mark: string): Promise<void> {
+  const isRolledBack = random.chance(0.2);
+  const rollback = new Error("Deliberate rollback");
+  reportFact({ kind: "job", mark, fate: isRolledBack ? "undone" : "asked" });
   try {
     const { timerId } = await database.transaction(async (query) => {
       const job = await timersOf(tenant)
         .within((statement) => query(statement))
         .enqueue(task, mark);
-      if (isUndone) throw undo;
+      if (isRolledBack) throw rollback;
       return job;
     });
-    tell({ kind: "job", mark, fate: "made", timer: `${tenant}/${timerId}` });
+    reportFact({ kind: "job", mark, fate: "made", timer: `${tenant}/${timerId}` });
   } catch (error) {
     // Any other error means that the database is down.
-    if (error !== undo) await sleep(20);
+    if (error !== rollback) await sleep(20);
   }
 }
 
 /** Reports the result of `finished` for a job. */
-async function hear(mark: string, finished: Promise<{ readonly result: unknown }>): Promise<void> {
+async function reportResult(mark: string, finished: Promise<{ readonly result: unknown }>): Promise<void> {
   try {
-    tell({ kind: "heard", mark, token: (await finished).result });
+    reportFact({ kind: "heard", mark, token: (await finished).result });
   } catch (error) {
-    if (isKronError(error, "KRON_TIMER_NOT_FOUND")) tell({ kind: "vanished", mark });
-    else if (!isKronError(error) || !unknown.includes(error.code)) trouble(error);
+    if (isKronError(error, "KRON_TIMER_NOT_FOUND")) reportFact({ kind: "vanished", mark });
+    else if (!isKronError(error) || !unknownOutcomeCodes.includes(error.code)) reportError(error);
   }
 }
 
 /** Changes a timer that no other process changes. */
 async function change(at: number): Promise<void> {
-  const id = own[at] ?? "";
-  const make = (what: Change, work: () => Promise<unknown>): Promise<void> =>
-    ask({ kind: "change", id, what, fate: "asked" }, work);
+  const id = ownTimerIds[at] ?? "";
+  const applyChange = (what: Change, work: () => Promise<unknown>): Promise<void> =>
+    request({ kind: "change", id, what, fate: "asked" }, work);
   switch (random.int(0, 5)) {
     case 0:
-      return make("paused", () => kron.pause(id));
+      return applyChange("paused", () => kron.pause(id));
     case 1:
-      return make("active", () => kron.resume(id));
+      return applyChange("active", () => kron.resume(id));
     case 2:
-      return make("cancelled", () => kron.cancel(id));
+      return applyChange("cancelled", () => kron.cancel(id));
     case 3:
-      return ask(undefined, () => kron.trigger(id, { payload: { order: nextMark() } }));
+      return request(undefined, () => kron.trigger(id, { payload: { order: nextMark() } }));
     default: {
       const mark = nextMark();
-      const options = drawOptions(random, mark, Date.now()) as Parameters<typeof task.schedule>[1];
-      return make({ mark }, () => task.schedule(id, options));
+      const options = randomOptions(random, mark, Date.now()) as Parameters<typeof task.schedule>[1];
+      return applyChange({ mark }, () => task.schedule(id, options));
     }
   }
 }
 
 /** Reports a request, runs `work`, and reports the result. */
-async function ask(asked: Asked | undefined, work: () => Promise<unknown>): Promise<void> {
-  const answer = (fate: Asked["fate"]): void => asked && tell({ ...asked, fate });
-  answer("asked");
+async function request(requestFact: RequestFact | undefined, work: () => Promise<unknown>): Promise<void> {
+  const reportStatus = (fate: RequestFact["fate"]): void => requestFact && reportFact({ ...requestFact, fate });
+  reportStatus("asked");
   try {
     const { changed } = Object(await work());
-    answer(changed === false ? "unchanged" : "made");
+    reportStatus(changed === false ? "unchanged" : "made");
   } catch (error) {
-    if (!isKronError(error)) return trouble(error);
-    if (refusals.includes(error.code)) return answer("refused");
-    if (!unknown.includes(error.code)) return trouble(error);
+    if (!isKronError(error)) return reportError(error);
+    if (rejectionCodes.includes(error.code)) return reportStatus("refused");
+    if (!unknownOutcomeCodes.includes(error.code)) return reportError(error);
     // The change may still take effect, so switch to a new timer.
-    if (asked?.kind === "change") own[own.indexOf(asked.id)] = nextMark();
+    if (requestFact?.kind === "change") ownTimerIds[ownTimerIds.indexOf(requestFact.id)] = nextMark();
   }
 }
 
@@ -209,16 +221,16 @@ async function work({
 }: RunContext): Promise<number> {
   const mark = typeof payload === "string" ? payload : undefined;
   const order = mark ?? (Object(payload) as { readonly order?: string }).order;
-  tell({ kind: "numbered", key, runId, token, order, atMs: Date.now() });
-  tell({ kind: "began", run: runOf(tenant, timerId, runId), attempt, token, mark });
+  reportFact({ kind: "numbered", key, runId, token, order, atMs: Date.now() });
+  reportFact({ kind: "began", run: runOf(tenant, timerId, runId), attempt, token, mark });
   const finish = (): number => {
     // After an abort, Kron has already decided to repeat the work. Other timers may time out before the signal arrives.
     if (!signal.aborted && (mark !== undefined || timerId === "tick"))
-      tell({ kind: "finished", by: name, run: runOf(tenant, timerId, runId), attempt });
+      reportFact({ kind: "finished", by: name, run: runOf(tenant, timerId, runId), attempt });
     return token;
   };
-  if (computeMs > 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, computeMs);
-  computeMs = 0;
+  if (blockMs > 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockMs);
+  blockMs = 0;
   if (settles || random.chance(0.5)) return finish();
   // Make some runs long enough to be in progress when a fault hits.
   const workMs = random.int(0, random.chance(0.3) ? 1_000 : 60);
@@ -228,11 +240,11 @@ async function work({
 }
 
 /** Waits for all enqueued jobs to finish, and reports the final state. */
-async function settle(): Promise<void> {
+async function drain(): Promise<void> {
   const waiting = `select count(*)::int as count, max(error) as error from kron.outbox`;
   while (database !== undefined) {
     const [row] = (await database.query(waiting)).rows;
-    if (row?.error) trouble(new Error(`The outbox contains a rejected job: ${row.error}`));
+    if (row?.error) reportError(new Error(`The outbox contains a rejected job: ${row.error}`));
     if (row?.count === 0) break;
     await sleep(100);
   }
@@ -241,9 +253,9 @@ async function settle(): Promise<void> {
     for (const { id, state, payload } of await timers.list()) {
       const isJob = typeof payload === "string";
       const { mark } = (payload ?? {}) as { readonly mark?: string };
-      if (!isJob) tell({ kind: "timer", id, state, mark });
+      if (!isJob) reportFact({ kind: "timer", id, state, mark });
       // Pausing a finished timer rejects.
-      if (!isJob) await timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || trouble(error));
+      if (!isJob) await timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
     }
     // A job is `waiting` while its task is at its rate limit.
     const isOpen = ({ state }: { readonly state: string }): boolean => state === "scheduled" || state === "waiting";
@@ -256,8 +268,8 @@ async function settle(): Promise<void> {
         const times = { firstMs: scheduledAtMs, lastMs: lastScheduledAtMs, startedMs: startedAtMs };
         const run = runId && runOf(tenant, id, runId);
         const foundCount = searched.get(`${id} ${runId}`) ?? 0;
-        if (run && foundCount !== 1) trouble(new Error(`Search found ${run} ${foundCount} times`));
-        tell({ kind: "row", timer: `${tenant}/${id}`, run, outcome, token: result, ...times });
+        if (run && foundCount !== 1) reportError(new Error(`Search found ${run} ${foundCount} times`));
+        reportFact({ kind: "row", timer: `${tenant}/${id}`, run, outcome, token: result, ...times });
       }
     }
   }
@@ -270,7 +282,7 @@ async function countSearchResults(timers: TenantTimers): Promise<ReadonlyMap<str
   const counts = new Map<string, number>();
   for (let cursor: string | undefined; ; ) {
     const { items, next, isDamaged } = await timers.search({ state: "finished", limit: 1_000, cursor });
-    if (isDamaged) trouble(new Error("Search reports damaged history"));
+    if (isDamaged) reportError(new Error("Search reports damaged history"));
     for (const key of items.map(({ timerId, runId }) => `${timerId} ${runId}`))
       counts.set(key, (counts.get(key) ?? 0) + 1);
     if (next === undefined) return counts;
@@ -295,6 +307,6 @@ function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-function trouble(error: unknown): void {
-  tell({ kind: "trouble", message: error instanceof Error ? (error.stack ?? error.message) : String(error) });
+function reportError(error: unknown): void {
+  reportFact({ kind: "trouble", message: error instanceof Error ? (error.stack ?? error.message) : String(error) });
 }

@@ -10,8 +10,8 @@ import * as assert from "uvu/assert";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
-import { failureText, torture } from "./rounds.ts";
-import { findTooLittle, tallyText } from "./tally.ts";
+import { formatFailure, torture } from "./rounds.ts";
+import { findCoverageGaps, formatStats } from "./tally.ts";
 
 const test = suite("replica torture", 500_000);
 const rounds = 8;
@@ -22,12 +22,12 @@ async function check(shared: "directory" | "store"): Promise<void> {
   const root = mkdtempSync(join(tmpdir(), "kron-torture-"));
   const options = { rounds, seed, root, jobs: 1, keeps: false, shared, onProgress: () => undefined };
   const { tally, failures } = await torture(options);
-  console.log(tallyText(tally));
+  console.log(formatStats(tally));
   assert.equal(
-    failures.map((failure) => failureText(failure, shared)),
+    failures.map((failure) => formatFailure(failure, shared)),
     [],
   );
-  assert.equal(findTooLittle(tally, shared), []);
+  assert.equal(findCoverageGaps(tally, shared), []);
   rmSync(root, { recursive: true, force: true });
 }
 

@@ -20,44 +20,44 @@ import { type OpenSnapshot, PostgresServer } from "../support/postgres-server.ts
 import { quiet } from "../support/quiet.ts";
 import { Seeded } from "../support/seeded.ts";
 import type { ChainResult } from "./chain.ts";
-import { askDoctor } from "./doctor-check.ts";
+import { checkWithDoctor } from "./doctor-check.ts";
 import type { ReplicaPlan } from "./replica.ts";
-import { ReplicaBook, type ReplicaFact } from "./replica-book.ts";
-import { emptyTally } from "./tally.ts";
+import { ReplicaChecker, type ReplicaFact } from "./replica-book.ts";
+import { emptyStats } from "./tally.ts";
 
 const program = fileURLToPath(new URL("./replica.js", import.meta.url));
 const replicaCount = 3;
-const pauseMsMax = 1_500;
+const maxPauseMs = 1_500;
 const stallMs = 500;
-const freezeMsMax = 10_000;
-const readOnlyMsMax = 4_000;
+const maxFreezeMs = 10_000;
+const maxReadOnlyMs = 4_000;
 /** The number of handler calls that shows progress after a fault. */
-const progressMin = 30;
+const minProgress = 30;
 /** Longer than the replicas' lease, so no leader from before a rollback is still serving. */
-const setbackMs = 4_000;
+const rollbackMs = 4_000;
 
 /** Injects `rounds` faults and checks the replicas' reports. */
 export async function runReplicas(
   root: string,
   seed: number,
   rounds: number,
-  keeps: boolean,
+  keepFiles: boolean,
   hasStore: boolean,
 ): Promise<ChainResult> {
   const home = join(root, `seed-${seed}`);
   mkdirSync(home);
   const fleet = new Fleet(seed, join(home, "data"), hasStore ? await PostgresServer.start() : undefined);
   const problems = await fleet.run(rounds);
-  const { tally, story } = fleet;
-  if (problems.length === 0 && !keeps) rmSync(home, { recursive: true });
-  else writeFileSync(join(home, "facts.jsonl"), story.map((line) => `${JSON.stringify(line)}\n`).join(""));
+  const { tally, trace } = fleet;
+  if (problems.length === 0 && !keepFiles) rmSync(home, { recursive: true });
+  else writeFileSync(join(home, "facts.jsonl"), trace.map((line) => `${JSON.stringify(line)}\n`).join(""));
   const failure = { seed, round: tally.rounds, directory: home, problems };
   return { tally, failure: problems.length === 0 ? undefined : failure };
 }
 
 /** Database-mode faults that don't stop a process. */
 const mishaps = ["broken statements", "read-only", "cleaned", "clock set", "computing"] as const;
-type Mishap = (typeof mishaps)[number];
+type MinorFault = (typeof mishaps)[number];
 
 interface Replica {
   readonly child: ChildProcess;
@@ -66,15 +66,15 @@ interface Replica {
 }
 
 class Fleet {
-  readonly tally = emptyTally();
-  readonly story: object[] = [];
+  readonly tally = emptyStats();
+  readonly trace: object[] = [];
   readonly #directory: string;
   /** Undefined if the processes share a data directory. */
   #server: PostgresServer | undefined;
   /** An unrelated transaction that stays open until the next crash or rollback. */
   #transaction: OpenSnapshot | undefined;
   readonly #random: Seeded;
-  readonly #book = new ReplicaBook();
+  readonly #checker = new ReplicaChecker();
   readonly #replicas = new Map<string, Replica>();
   readonly #starting = new Set<string>();
   #count = 0;
@@ -86,20 +86,20 @@ class Fleet {
   }
 
   async run(rounds: number): Promise<readonly string[]> {
-    const { problems } = this.#book;
+    const { problems } = this.#checker;
     try {
       for (let n = 0; n < replicaCount; n += 1) await this.#start();
-      await this.#goOn("at the start");
+      await this.#waitForProgress("at the start");
       while (this.tally.rounds < rounds && problems.length === 0) await this.#round();
-      if (problems.length === 0) await this.#settle();
+      if (problems.length === 0) await this.#drain();
     } catch (error) {
       problems.push(error instanceof Error ? error.message : String(error));
     } finally {
-      for (const name of this.#replicas.keys()) await this.#end(name, "SIGKILL");
+      for (const name of this.#replicas.keys()) await this.#stop(name, "SIGKILL");
       await this.#transaction?.close();
       await this.#server?.remove();
     }
-    Object.assign(this.tally, { facts: this.#book.made, runs: this.#book.begun });
+    Object.assign(this.tally, { facts: this.#checker.made, runs: this.#checker.begun });
     return problems;
   }
 
@@ -108,17 +108,17 @@ class Fleet {
     const random = this.#random;
     const anyone = random.pick([...this.#replicas.keys()]);
     const victim = (random.chance(0.5) ? this.#holder() : undefined) ?? anyone;
-    const ofStore =
+    const databaseFaults =
       this.#server === undefined
         ? []
         : (["mishap", "mishap", "mishap", "cut", "crash", "dump", "restore", "failover", "transaction"] as const);
-    const fault = random.pick(["kill", "kill", "freeze", "freeze", ...ofStore, "stop"] as const);
+    const fault = random.pick(["kill", "kill", "freeze", "freeze", ...databaseFaults, "stop"] as const);
     this.tally.rounds += 1;
-    this.#note({ fault, victim });
+    this.#addToTrace({ fault, victim });
     // A suspended leader loses its lease, along with its own unrecorded results. Other runs wait 10 s for their process.
     if (fault === "kill" || fault === "cut" || (fault === "freeze" && this.#server !== undefined))
-      this.#book.excuse(victim);
-    if (fault === "crash") for (const name of this.#replicas.keys()) this.#book.excuse(name);
+      this.#checker.allowRepeats(victim);
+    if (fault === "crash") for (const name of this.#replicas.keys()) this.#checker.allowRepeats(name);
     switch (fault) {
       case "kill":
         this.tally.kills += 1;
@@ -129,11 +129,11 @@ class Fleet {
           this.#replicas.get(victim)?.child.kill("SIGSTOP");
           await new Promise((resolve) => setTimeout(resolve, stallMs));
         }
-        await this.#end(victim, "SIGKILL");
+        await this.#stop(victim, "SIGKILL");
         await this.#start();
         break;
       case "stop":
-        await this.#end(victim, "SIGTERM");
+        await this.#stop(victim, "SIGTERM");
         await this.#start();
         break;
       case "freeze":
@@ -142,7 +142,7 @@ class Fleet {
         this.#replicas.get(victim)?.child.kill("SIGSTOP");
         if (this.#server !== undefined) break;
         // A suspended process keeps its directory lock, so there's no failover.
-        await new Promise((resolve) => setTimeout(resolve, random.int(0, freezeMsMax)));
+        await new Promise((resolve) => setTimeout(resolve, random.int(0, maxFreezeMs)));
         this.#heal();
         break;
       case "cut":
@@ -152,7 +152,7 @@ class Fleet {
         break;
       case "mishap":
         this.tally.mishaps += 1;
-        await this.#cause(random.pick(mishaps), victim);
+        await this.#injectMinorFault(random.pick(mishaps), victim);
         break;
       case "crash":
         this.tally.crashes += 1;
@@ -169,21 +169,21 @@ class Fleet {
         break;
       case "restore":
       case "failover":
-        if (this.#server !== undefined) await this.#setBack(this.#server, fault);
+        if (this.#server !== undefined) await this.#rollBack(this.#server, fault);
         break;
     }
-    if (random.chance(0.7)) await this.#goOn(`after round ${this.tally.rounds} (${fault} ${victim})`);
-    await new Promise((resolve) => setTimeout(resolve, random.int(0, pauseMsMax)));
+    if (random.chance(0.7)) await this.#waitForProgress(`after round ${this.tally.rounds} (${fault} ${victim})`);
+    await new Promise((resolve) => setTimeout(resolve, random.int(0, maxPauseMs)));
     if (random.chance(0.5)) this.#heal();
   }
 
-  async #cause(mishap: Mishap, victim: string): Promise<void> {
+  async #injectMinorFault(minorFault: MinorFault, victim: string): Promise<void> {
     const random = this.#random;
     const { child, relay } = this.#replicas.get(victim) ?? {};
-    this.#note({ mishap });
-    switch (mishap) {
+    this.#addToTrace({ mishap: minorFault });
+    switch (minorFault) {
       case "broken statements": {
-        this.#book.excuse(victim);
+        this.#checker.allowRepeats(victim);
         // Use a separate generator, so that the timing-dependent number of statements doesn't affect later faults.
         const own = new Seeded(random.int(0, 2 ** 30));
         if (relay === undefined) return;
@@ -191,12 +191,12 @@ class Fleet {
         return;
       }
       case "read-only":
-        for (const name of this.#replicas.keys()) this.#book.excuse(name);
-        return this.#refuseWrites(random.int(0, readOnlyMsMax));
+        for (const name of this.#replicas.keys()) this.#checker.allowRepeats(name);
+        return this.#rejectWrites(random.int(0, maxReadOnlyMs));
       case "cleaned":
         // A process may be writing a file concurrently.
-        for (const name of readdirSync(this.#temporary))
-          rmSync(join(this.#temporary, name), { recursive: true, force: true, maxRetries: 10 });
+        for (const name of readdirSync(this.#tempDirectory))
+          rmSync(join(this.#tempDirectory, name), { recursive: true, force: true, maxRetries: 10 });
         return;
       // A process ignores these two signals until it adds listeners for them.
       case "clock set":
@@ -206,7 +206,7 @@ class Fleet {
     }
   }
 
-  async #refuseWrites(ms: number): Promise<void> {
+  async #rejectWrites(ms: number): Promise<void> {
     const database = Database.open(`${this.#server?.url}?options=-c%20default_transaction_read_only%3Doff`);
     for (const value of ["on", "off"]) {
       await database.query(`alter system set default_transaction_read_only = ${value}`);
@@ -217,17 +217,17 @@ class Fleet {
   }
 
   /** The processes' temporary directory. */
-  get #temporary(): string {
-    const folder = `${this.#directory}-temporary`;
-    mkdirSync(folder, { recursive: true });
-    return folder;
+  get #tempDirectory(): string {
+    const directory = `${this.#directory}-temporary`;
+    mkdirSync(directory, { recursive: true });
+    return directory;
   }
 
   /** Takes a dump that spans a checkpoint, restores it into another database, and checks that it has all the earlier jobs. */
   async #startFromDump(server: PostgresServer): Promise<void> {
     this.tally.dumps += 1;
     this.#heal();
-    const expected = this.#book.timersOfJobs;
+    const expected = this.#checker.jobTimerIds;
     const snapshot = await server.openSnapshot();
     const text = "select string_agg(concat(epoch, number), ' ') from kron.snapshot where part = -1";
     try {
@@ -243,25 +243,26 @@ class Fleet {
         for (const { id } of await (tenant === null ? kron : kron.tenant(tenant)).list()) found.add(`${tenant}/${id}`);
       }
       await kron.shutdown();
-      for (const timer of expected) if (!found.has(timer)) this.#book.problems.push(`The dump is missing job ${timer}`);
+      for (const timer of expected)
+        if (!found.has(timer)) this.#checker.problems.push(`The dump is missing job ${timer}`);
     } finally {
       await snapshot.close();
     }
   }
 
   /** Makes the database lose its latest changes, sometimes also killing every process that knew about them. */
-  async #setBack(server: PostgresServer, how: "restore" | "failover"): Promise<void> {
-    const book = this.#book;
+  async #rollBack(server: PostgresServer, how: "restore" | "failover"): Promise<void> {
+    const checker = this.#checker;
     this.tally.setbacks += 1;
     this.#heal();
-    book.isDoubtful = true;
+    checker.mayLoseWrites = true;
     const behind = await Relay.to(server.port);
     const earlier = await (how === "restore" ? server.dump("kron") : server.startStandby(behind.port));
     behind.close();
-    await this.#goOn("before a rollback");
-    const { warned } = book;
-    for (const name of this.#replicas.keys()) book.excuse(name);
-    if (this.#random.chance(0.5)) for (const name of [...this.#replicas.keys()]) await this.#end(name, "SIGKILL");
+    await this.#waitForProgress("before a rollback");
+    const { warned } = checker;
+    for (const name of this.#replicas.keys()) checker.allowRepeats(name);
+    if (this.#random.chance(0.5)) for (const name of [...this.#replicas.keys()]) await this.#stop(name, "SIGKILL");
     if (typeof earlier === "string") {
       // The restore can deadlock with a replica's statement that locks the tables in a different order.
       const restore = () =>
@@ -277,9 +278,9 @@ class Fleet {
       for (const { relay } of this.#replicas.values()) if (relay !== undefined) relay.target = earlier.port;
     }
     while (this.#replicas.size < replicaCount) await this.#start();
-    await until(() => book.warned > warned, `the ${how} is reported`);
-    await new Promise((resolve) => setTimeout(resolve, setbackMs));
-    book.isDoubtful = false;
+    await until(() => checker.warned > warned, `the ${how} is reported`);
+    await new Promise((resolve) => setTimeout(resolve, rollbackMs));
+    checker.mayLoseWrites = false;
   }
 
   /** Returns the process that holds the directory lock, if known. */
@@ -292,41 +293,41 @@ class Fleet {
   #heal(): void {
     for (const { child, relay } of this.#replicas.values()) {
       child.kill("SIGCONT");
-      relay?.link.mend();
+      relay?.link.restore();
       if (relay !== undefined) relay.onRequest = undefined;
     }
   }
 
-  #goOn(when: string): Promise<true> {
-    const before = this.#book.begun;
-    const { problems } = this.#book;
-    return until(() => problems.length > 0 || this.#book.begun > before + progressMin, `runs continue ${when}`);
+  #waitForProgress(when: string): Promise<true> {
+    const before = this.#checker.begun;
+    const { problems } = this.#checker;
+    return until(() => problems.length > 0 || this.#checker.begun > before + minProgress, `runs continue ${when}`);
   }
 
   /** Shuts down all replicas gracefully, then starts a final one to report the end state. */
-  async #settle(): Promise<void> {
+  async #drain(): Promise<void> {
     this.#heal();
-    for (const name of this.#replicas.keys()) await this.#end(name, "SIGTERM");
+    for (const name of this.#replicas.keys()) await this.#stop(name, "SIGTERM");
     const last = await this.#start(true);
-    let hasEnded = false;
+    let hasExited = false;
     // `close` fires only after all output has been read.
     last.once("close", () => {
-      hasEnded = true;
+      hasExited = true;
     });
-    const { problems } = this.#book;
-    await until(() => problems.length > 0 || hasEnded, "all runs finish");
+    const { problems } = this.#checker;
+    await until(() => problems.length > 0 || hasExited, "all runs finish");
     if (problems.length > 0) return;
-    this.#book.finish();
-    const place =
+    this.#checker.finish();
+    const location =
       this.#server === undefined
         ? (["--data-dir", this.#directory] as const)
         : (["--store", this.#server.url] as const);
     const expected = { mayBeEmpty: false, mayHaveFailedSync: false, isSettled: true };
-    problems.push(...(await askDoctor(place, expected, false)));
+    problems.push(...(await checkWithDoctor(location, expected, false)));
   }
 
-  #note(fact: object): void {
-    this.story.push({ atMs: Date.now(), ...fact });
+  #addToTrace(fact: object): void {
+    this.trace.push({ atMs: Date.now(), ...fact });
   }
 
   async #start(settles = false): Promise<ChildProcess> {
@@ -338,7 +339,7 @@ class Fleet {
     const plan: ReplicaPlan = { url, dataDir: this.#directory, name, seed: this.#random.int(0, 2 ** 30), settles };
     const child = spawn(process.execPath, [program, JSON.stringify(plan)], {
       stdio: ["ignore", "inherit", "inherit", "pipe"],
-      env: { ...process.env, TMPDIR: this.#temporary },
+      env: { ...process.env, TMPDIR: this.#tempDirectory },
     });
     this.#replicas.set(name, { child, relay });
     let hasReported = false;
@@ -347,33 +348,34 @@ class Fleet {
       hasReported = true;
       const fact = JSON.parse(line) as ReplicaFact;
       this.#starting.delete(name);
-      this.#note({ name, ...fact });
-      this.#book.take(fact);
+      this.#addToTrace({ name, ...fact });
+      this.#checker.record(fact);
     });
     child.once("exit", (code, signal) => {
-      this.#note({ name, code, signal });
+      this.#addToTrace({ name, code, signal });
       this.#starting.delete(name);
       // A process that's stopped while it has no connection fails to start, and exits with an error.
       const isExpected = code === 0 || (!hasReported && !this.#replicas.has(name));
-      if (signal === null && !isExpected) this.#book.problems.push(`${name} exited unexpectedly with code ${code}`);
+      if (signal === null && !isExpected) this.#checker.problems.push(`${name} exited unexpectedly with code ${code}`);
     });
     return child;
   }
 
-  async #end(name: string, signal: "SIGTERM" | "SIGKILL"): Promise<void> {
+  async #stop(name: string, signal: "SIGTERM" | "SIGKILL"): Promise<void> {
     const replica = this.#replicas.get(name);
     this.#replicas.delete(name);
     if (replica === undefined) return;
     const { child, relay } = replica;
-    let hasEnded = false;
+    let hasExited = false;
     // `close` fires only after all output has been read.
     child.once("close", () => {
-      hasEnded = true;
+      hasExited = true;
     });
     child.kill(signal);
     child.kill("SIGCONT");
-    relay?.link.mend();
-    if (child.exitCode === null && child.signalCode === null) await until(() => hasEnded, `${name} exits on ${signal}`);
+    relay?.link.restore();
+    if (child.exitCode === null && child.signalCode === null)
+      await until(() => hasExited, `${name} exits on ${signal}`);
     relay?.close();
   }
 }

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { Seeded } from "../support/seeded.ts";
 import { type Failure, runChain } from "./chain.ts";
 import { runReplicas } from "./replicas.ts";
-import { addTo, emptyTally, type Tally } from "./tally.ts";
+import { addTo, emptyStats, type TortureStats } from "./tally.ts";
 
 /** What concurrent processes share. If undefined, each directory has one process at a time. */
 export type Shared = "store" | "directory" | undefined;
@@ -23,24 +23,24 @@ export interface TortureOptions {
   /** Keep the directories that passed, too. */
   readonly keeps: boolean;
   /** Called after each directory finishes. */
-  readonly onProgress: (sum: Tally) => void;
+  readonly onProgress: (totals: TortureStats) => void;
 }
 
 /** The combined results. */
 export interface TortureResult {
-  readonly tally: Tally;
+  readonly tally: TortureStats;
   readonly failures: readonly Failure[];
 }
 
 /** The number of rounds per directory, not counting the final drain. */
-const chainRoundsMin = 8;
-const chainRoundsMax = 25;
+const minChainRounds = 8;
+const maxChainRounds = 25;
 
 /** Runs the rounds. After a failure, it starts no new directories. */
 export async function torture(options: TortureOptions): Promise<TortureResult> {
-  const { seed, jobs, root, keeps, shared, onProgress } = options;
+  const { seed, jobs, root, keeps: keepFiles, shared, onProgress } = options;
   mkdirSync(root, { recursive: true });
-  const tally = emptyTally();
+  const tally = emptyStats();
   const failures: Failure[] = [];
   let left = options.rounds;
   let next = seed;
@@ -51,8 +51,8 @@ export async function torture(options: TortureOptions): Promise<TortureResult> {
       next += 1;
       left -= rounds;
       const result = await (shared === undefined
-        ? runChain(root, chainSeed, rounds, keeps)
-        : runReplicas(root, chainSeed, rounds, keeps, shared === "store"));
+        ? runChain(root, chainSeed, rounds, keepFiles)
+        : runReplicas(root, chainSeed, rounds, keepFiles, shared === "store"));
       addTo(tally, result.tally);
       if (result.failure !== undefined) failures.push(result.failure);
       onProgress(tally);
@@ -63,7 +63,7 @@ export async function torture(options: TortureOptions): Promise<TortureResult> {
 }
 
 /** Describes a failure and how to reproduce it. */
-export function failureText({ seed, round, directory, problems }: Failure, shared?: Shared): string {
+export function formatFailure({ seed, round, directory, problems }: Failure, shared?: Shared): string {
   const listed = problems.slice(0, 20).map((problem) => `  ${problem}`);
   const more = problems.length > listed.length ? [`  … and ${problems.length - listed.length} more`] : [];
   return [
@@ -80,5 +80,5 @@ const optionOf = { store: "store", directory: "attach" } as const;
 
 /** Uses its own generator, so that a directory doesn't depend on earlier ones. */
 function roundsOf(seed: number): number {
-  return new Seeded(seed ^ 0x5eed).int(chainRoundsMin, chainRoundsMax);
+  return new Seeded(seed ^ 0x5eed).int(minChainRounds, maxChainRounds);
 }

@@ -4,7 +4,7 @@ import type { AttemptOutcome, RunEvent, RunOutcome } from "../../src/index.ts";
 import type { Fact, SurveyedRow } from "./facts.ts";
 
 type Began = Extract<Fact, { kind: "began" }>;
-type Told = Pick<RunEvent, "type" | "timerId" | "runId" | "attempt">;
+type ReportedEvent = Pick<RunEvent, "type" | "timerId" | "runId" | "attempt">;
 
 interface KnownRun {
   readonly timerId: string;
@@ -13,10 +13,10 @@ interface KnownRun {
   readonly ended: Map<number, AttemptOutcome>;
   outcome: RunOutcome | undefined;
   /** The process in which an attempt last started. */
-  life: number;
+  processNumber: number;
 }
 
-const ends: Readonly<Partial<Record<RunEvent["type"], AttemptOutcome>>> = {
+const attemptOutcomes: Readonly<Partial<Record<RunEvent["type"], AttemptOutcome>>> = {
   RUN_FAILED: "FAILED",
   RUN_TIMED_OUT: "TIMED_OUT",
   RUN_LOST: "LOST",
@@ -28,10 +28,10 @@ const outcomes: Readonly<Partial<Record<RunEvent["type"], RunOutcome>>> = {
 };
 
 /** All of a directory's runs, across processes. */
-export class RunBook {
+export class RunTracker {
   readonly #runs = new Map<string, KnownRun>();
   readonly #report: (problem: string) => void;
-  #life = 0;
+  #processNumber = 0;
   #lastToken = 0;
   /** The number of attempts that were lost. */
   lost = 0;
@@ -49,11 +49,11 @@ export class RunBook {
   }
 
   /** Call when the process exits. Some of its changes may have gone unreported. */
-  endLife(): void {
-    this.#life += 1;
+  onProcessExit(): void {
+    this.#processNumber += 1;
   }
 
-  began({ timerId, runId, attempt, token }: Began): void {
+  onStarted({ timerId, runId, attempt, token }: Began): void {
     const run = this.#of(runId, timerId);
     const name = `${timerId}/${runId} attempt ${attempt}`;
     if (run.outcome !== undefined) this.#report(`${name} began after its run was ${run.outcome}`);
@@ -61,25 +61,25 @@ export class RunBook {
     if (run.ended.has(attempt)) this.#report(`${name} began after it had finished as ${run.ended.get(attempt)}`);
     const last = Math.max(0, ...run.begun.keys());
     if (attempt < last) this.#report(`${name} began after attempt ${last}`);
-    if (last > 0 && run.life === this.#life && !run.ended.has(last)) {
+    if (last > 0 && run.processNumber === this.#processNumber && !run.ended.has(last)) {
       this.#report(`${name} began although nothing was said of the end of attempt ${last}`);
     }
     if (token <= this.#lastToken) this.#report(`${name} has token ${token} after ${this.#lastToken}`);
     this.#lastToken = Math.max(token, this.#lastToken);
     run.begun.set(attempt, token);
-    run.life = this.#life;
+    run.processNumber = this.#processNumber;
   }
 
   /** Processes an event, and returns true if it's the run's outcome. */
-  told({ type, timerId, runId, attempt }: Told): boolean {
+  onEvent({ type, timerId, runId, attempt }: ReportedEvent): boolean {
     if (type === "RUN_DUE" && this.#runs.has(runId)) this.#report(`${timerId}/${runId} was created twice`);
     const run = this.#of(runId, timerId);
     if (run.outcome !== undefined) this.#report(`${timerId}/${runId}: ${type} after its run was ${run.outcome}`);
-    const end = ends[type];
-    if (end !== undefined) {
+    const attemptOutcome = attemptOutcomes[type];
+    if (attemptOutcome !== undefined) {
       if (run.ended.has(attempt)) this.#report(`${timerId}/${runId} attempt ${attempt} finished twice`);
-      run.ended.set(attempt, end);
-      if (end === "LOST") this.lost += 1;
+      run.ended.set(attempt, attemptOutcome);
+      if (attemptOutcome === "LOST") this.lost += 1;
     }
     if (type === "RUN_SUCCEEDED" && !run.begun.has(attempt)) {
       this.#report(`${timerId}/${runId} attempt ${attempt} succeeded without starting`);
@@ -104,9 +104,9 @@ export class RunBook {
     if (attempts < last) this.#report(`${name} began attempt ${last}, but the history has only ${attempts}`);
     const failures = new Map(row.failures);
     for (const [attempt, ended] of run.ended) {
-      const kept = failures.get(attempt);
-      if (kept !== ended)
-        this.#report(`${name} attempt ${attempt} was reported as ${ended}, but the history has ${kept}`);
+      const stored = failures.get(attempt);
+      if (stored !== ended)
+        this.#report(`${name} attempt ${attempt} was reported as ${ended}, but the history has ${stored}`);
     }
     for (let attempt = 1; attempt < attempts + (outcome === "DEAD" ? 1 : 0); attempt++) {
       if (!failures.has(attempt)) this.#report(`${name} attempt ${attempt} has no end in the history`);
@@ -127,7 +127,7 @@ export class RunBook {
   #of(runId: string, timerId: string): KnownRun {
     let run = this.#runs.get(runId);
     if (run === undefined) {
-      run = { timerId, begun: new Map(), ended: new Map(), outcome: undefined, life: this.#life };
+      run = { timerId, begun: new Map(), ended: new Map(), outcome: undefined, processNumber: this.#processNumber };
       this.#runs.set(runId, run);
     }
     return run;

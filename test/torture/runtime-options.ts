@@ -6,7 +6,7 @@ import type { Seeded } from "../support/seeded.ts";
 /** The settings that are fixed for a directory. */
 export interface DirectoryPlan {
   /** Whether to use the fault-injecting `Disk`. */
-  readonly hasOwnDisk: boolean;
+  readonly hasFaultyDisk: boolean;
   /** The number of history rows retained per timer. */
   readonly historyRows: number;
   /** Whether to occasionally create thousands of timers. */
@@ -16,9 +16,9 @@ export interface DirectoryPlan {
 }
 
 /** Picks the settings shared by all of a directory's processes. */
-export function drawDirectoryPlan(random: Seeded): DirectoryPlan {
+export function randomDirectoryPlan(random: Seeded): DirectoryPlan {
   return {
-    hasOwnDisk: random.chance(0.6),
+    hasFaultyDisk: random.chance(0.6),
     historyRows: random.pick([20, 50, 100]),
     isBulky: random.chance(0.06),
     isPruned: random.chance(0.25),
@@ -36,6 +36,6 @@ export function runtimeOptions(random: Seeded, plan: DirectoryPlan): KronOptions
     segmentSize: random.pick([65_536, 65_536, 262_144]),
     checkpoint: { records: random.int(20, 500), size: 65_536, every: random.pick(["50ms", "1m"]) },
     history: { count: plan.historyRows, ...(plan.isPruned && { size: "8KiB" }) },
-    snapshot: plan.hasOwnDisk ? "file" : "auto",
+    snapshot: plan.hasFaultyDisk ? "file" : "auto",
   };
 }

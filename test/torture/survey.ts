@@ -3,15 +3,15 @@
 import type { HistoryEntry, Kron } from "../../src/index.ts";
 import type { Fact, FoundRun, Mark, SurveyedRow, SurveyedTimer } from "./facts.ts";
 
-const rowsMax = 100_000;
+const maxRows = 100_000;
 
 /**
  * Reports a survey. Each history reflects the event loop iteration in which it was requested, but can take longer to read, so the
  * `surveying` fact marks that moment in the trace.
  */
-export async function survey(kron: Kron, tell: (fact: Fact) => void): Promise<void> {
+export async function survey(kron: Kron, reportFact: (fact: Fact) => void): Promise<void> {
   const listed = await kron.list();
-  tell({ kind: "surveying" });
+  reportFact({ kind: "surveying" });
   const timers = listed.map(async (timer): Promise<SurveyedTimer> => {
     const { id, state, payload, nextRunAtMs, options, runningCount, waitingCount } = timer;
     const { mark, rule } = payload as Mark;
@@ -23,11 +23,11 @@ export async function survey(kron: Kron, tell: (fact: Fact) => void): Promise<vo
       nextMs: nextRunAtMs,
       isJittered: options.jitter !== undefined,
       live: runningCount + waitingCount,
-      rows: (await kron.history(id, { limit: rowsMax })).map(surveyRow).reverse(),
+      rows: (await kron.history(id, { limit: maxRows })).map(surveyRow).reverse(),
     };
   });
-  tell({ kind: "survey", timers: await Promise.all(timers) });
-  tell(await searchAll(kron));
+  reportFact({ kind: "survey", timers: await Promise.all(timers) });
+  reportFact(await searchAll(kron));
 }
 
 async function searchAll(kron: Kron): Promise<Fact> {

@@ -3,7 +3,7 @@
 import type { Shared } from "./rounds.ts";
 
 /** Counters for one directory or a whole campaign. */
-export interface Tally {
+export interface TortureStats {
   rounds: number;
   kills: number;
   tears: number;
@@ -15,7 +15,7 @@ export interface Tally {
   cuts: number;
   /** Database crashes. */
   crashes: number;
-  /** The faults in `Mishap`. */
+  /** The faults in `MinorFault`. */
   mishaps: number;
   /** Database dumps that were restored and checked. */
   dumps: number;
@@ -32,7 +32,7 @@ export interface Tally {
 }
 
 /** Returns zeroed counters. */
-export function emptyTally(): Tally {
+export function emptyStats(): TortureStats {
   return {
     rounds: 0,
     kills: 0,
@@ -55,19 +55,19 @@ export function emptyTally(): Tally {
 }
 
 /** Adds `more` to `sum`. */
-export function addTo(sum: Tally, more: Partial<Tally>): void {
-  for (const [name, count] of Object.entries(more)) sum[name as keyof Tally] += count;
+export function addTo(sum: TortureStats, more: Partial<TortureStats>): void {
+  for (const [name, count] of Object.entries(more)) sum[name as keyof TortureStats] += count;
 }
 
 /** After this many rounds, every kind of fault has almost certainly occurred. */
 const roundsForAll = 100;
 
 /** Lists what a campaign exercised too little to be meaningful, as when every process was killed before it started. */
-export function findTooLittle(tally: Tally, shared?: Shared): string[] {
+export function findCoverageGaps(tally: TortureStats, shared?: Shared): string[] {
   const { rounds, runs, kills, facts, crashes, cuts, freezes, mishaps, dumps, setbacks, openTransactions } = tally;
   const isLong = rounds >= roundsForAll;
   const { tears, fullDisks, checkpoints, lost, stretches } = tally;
-  const ofReplicas = {
+  const replicaCounts = {
     facts,
     ...(isLong && {
       kills,
@@ -75,15 +75,17 @@ export function findTooLittle(tally: Tally, shared?: Shared): string[] {
       ...(shared === "store" && { cuts, mishaps, crashes, dumps, setbacks, openTransactions }),
     }),
   };
-  const ofDirectories = { kills, facts, ...(isLong && { tears, fullDisks, checkpoints, lost, stretches }) };
-  const missing = Object.entries(shared === undefined ? ofDirectories : ofReplicas).filter(([, count]) => count === 0);
+  const directoryCounts = { kills, facts, ...(isLong && { tears, fullDisks, checkpoints, lost, stretches }) };
+  const missing = Object.entries(shared === undefined ? directoryCounts : replicaCounts).filter(
+    ([, count]) => count === 0,
+  );
   return [
     ...missing.map(([name]) => `no ${name}`),
     ...(runs < rounds ? [`only ${runs} runs in ${rounds} rounds`] : []),
   ];
 }
 
-const labels: Readonly<Record<keyof Tally, string>> = {
+const labels: Readonly<Record<keyof TortureStats, string>> = {
   rounds: "rounds",
   kills: "kills",
   tears: "tears",
@@ -104,7 +106,7 @@ const labels: Readonly<Record<keyof Tally, string>> = {
 };
 
 /** Formats the nonzero counters on one line. */
-export function tallyText(tally: Tally): string {
-  const names = (Object.keys(labels) as (keyof Tally)[]).filter((name) => tally[name] > 0);
+export function formatStats(tally: TortureStats): string {
+  const names = (Object.keys(labels) as (keyof TortureStats)[]).filter((name) => tally[name] > 0);
   return names.map((name) => `${tally[name]} ${labels[name]}`).join(", ");
 }

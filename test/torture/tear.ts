@@ -19,9 +19,9 @@
 import { closeSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { slotBytes } from "../../src/journal/format/frame.ts";
-import { readSidecar } from "../../src/journal/format/sync-marker.ts";
+import { readSyncMarker } from "../../src/journal/format/sync-marker.ts";
 import { FileWindow } from "../../src/journal/fs/file-window.ts";
-import { activeName, findSealed, sectorBytes, sidecarName } from "../../src/journal/fs/files.ts";
+import { activeName, findSealed, sectorBytes, syncMarkerName } from "../../src/journal/fs/files.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { readJournalFiles } from "../../src/journal/journal-files.ts";
 import { findDurable } from "../../src/journal/segment-scan.ts";
@@ -50,11 +50,11 @@ function findUnsynced(directory: string, durableBefore: number): Unsynced | unde
   const files = readJournalFiles(directory, nodeDisk, (segment, index, _term, _entry, { offset }) => {
     if (segment === activeName) offsets.set(index, offset);
   });
-  const { active, chain, sidecar } = files;
+  const { active, chain, syncMarker } = files;
   if (active === undefined || files.damage !== undefined) return undefined;
   const sealedIndex = findSealed(nodeDisk.list(directory)).length > 0 ? active.firstIndex - 1 : 0;
-  const stated = Math.max(chain.durable, statedBehind(path, active.end.offset));
-  const durable = Math.max(durableBefore, sidecar?.durable ?? 0, stated, sealedIndex);
+  const stated = Math.max(chain.durable, findDurableAfter(path, active.end.offset));
+  const durable = Math.max(durableBefore, syncMarker?.durable ?? 0, stated, sealedIndex);
   const start = offsets.get(durable + 1) ?? active.end.offset;
   const end = endOfData(readFileSync(path));
   return start % sectorBytes === 0 && start < end ? { start, end, durable } : undefined;
@@ -69,17 +69,17 @@ export function tear(directory: string, random: Seeded, durableBefore: number): 
   if (unsynced === undefined) return undefined;
   const file = openSync(join(directory, activeName), "r+");
   try {
-    const how = random.pick([tearSectors, cut, spoil] as const);
+    const how = random.pick([tearSectors, truncateTail, scramble] as const);
     how(file, unsynced, random);
-    const isSidecarTorn = random.chance(0.2) && tearSidecar(directory, random);
+    const isMarkerTorn = random.chance(0.2) && tearSyncMarker(directory, random);
     const { start, end, durable } = unsynced;
-    return { how: `${how.name} of ${start} to ${end}${isSidecarTorn ? ", plus the sync marker" : ""}`, durable };
+    return { how: `${how.name} of ${start} to ${end}${isMarkerTorn ? ", plus the sync marker" : ""}`, durable };
   } finally {
     closeSync(file);
   }
 }
 
-function statedBehind(path: string, offset: number): number {
+function findDurableAfter(path: string, offset: number): number {
   const file = nodeDisk.openRead(path);
   try {
     // Without a salt, every plausible header counts, which errs on the safe side.
@@ -106,28 +106,28 @@ function tearSectors(file: number, { start, end }: Unsynced, random: Seeded): vo
 }
 
 /** Simulates a file whose new length wasn't synced. */
-function cut(file: number, { start, end }: Unsynced, random: Seeded): void {
+function truncateTail(file: number, { start, end }: Unsynced, random: Seeded): void {
   ftruncateSync(file, random.int(start, end));
 }
 
 /** Overwrites a random range with noise. */
-function spoil(file: number, { start, end }: Unsynced, random: Seeded): void {
+function scramble(file: number, { start, end }: Unsynced, random: Seeded): void {
   const at = random.int(start, end - 1);
   const bytes = random.int(1, end - at);
   writeSync(file, noise(bytes, random), 0, bytes, at);
 }
 
-function tearSidecar(directory: string, random: Seeded): boolean {
-  const path = join(directory, sidecarName);
+function tearSyncMarker(directory: string, random: Seeded): boolean {
+  const path = join(directory, syncMarkerName);
   const file = nodeDisk.openWrite(path, { create: false });
   try {
-    const newest = readSidecar(nodeDisk, file, path);
+    const newest = readSyncMarker(nodeDisk, file, path);
     if (newest === undefined || newest.syncFailed) return false;
     const at = (newest.serial % 2) * slotBytes + random.int(0, 80);
     const before = Buffer.alloc(64);
     nodeDisk.read(file, before, at);
     nodeDisk.write(file, noise(before.length, random), at);
-    const older = readSidecar(nodeDisk, file, path);
+    const older = readSyncMarker(nodeDisk, file, path);
     if (older !== undefined && !older.syncFailed && older.firstIndex === newest.firstIndex) return true;
     // Undo the tear: what only this slot recorded was synced before it was relied on.
     nodeDisk.write(file, before, at);

@@ -6,7 +6,7 @@ import { writeSync } from "node:fs";
 export const factsFd = 3;
 
 /** Writes a fact to the parent synchronously, so it survives a kill as soon as this returns. */
-export function tell<Kind extends { readonly kind: string }>(fact: Kind): void {
+export function reportFact<Kind extends { readonly kind: string }>(fact: Kind): void {
   const line = Buffer.from(`${JSON.stringify(fact)}\n`);
   for (let sent = 0; sent < line.length; ) {
     try {

@@ -4,10 +4,10 @@
  */
 
 import type { MissedEvent, TimerEvent, TimerState } from "../../src/index.ts";
-import type { Ask, Asks } from "./asks.ts";
+import type { PendingRequests, ReportedRequest } from "./asks.ts";
 import type { Rule, SurveyedTimer } from "./facts.ts";
-import { HistoryOrder, passedKey } from "./history-order.ts";
-import { Occurrences, type Stretch } from "./occurrences.ts";
+import { HistoryOrder, missedKey } from "./history-order.ts";
+import { Occurrences, type Period } from "./occurrences.ts";
 
 /** `done` is a one-time timer whose occurrence has passed. */
 type Status = "absent" | "active" | "paused" | "done" | "cancelled";
@@ -25,84 +25,84 @@ const statusOf: Readonly<Partial<Record<TimerState, Status>>> = {
 };
 
 /** Checks one timer across all of a directory's processes. */
-export class TimerBook {
+export class TimerTracker {
   readonly id: string;
   readonly occurrences = new Occurrences();
   readonly history = new HistoryOrder();
-  readonly #asks: Asks;
+  readonly #requests: PendingRequests;
   readonly #report: (problem: string) => void;
   #statuses: ReadonlySet<Status> = new Set(["absent"]);
   #mark: string | undefined;
   /** Reported definition changes whose `schedule` call hasn't returned yet. */
-  #unnamed: { readonly type: TimerEvent["type"]; readonly stretch: Stretch }[] = [];
+  #unacknowledged: { readonly type: TimerEvent["type"]; readonly period: Period }[] = [];
   /** Changes that overlapped with other pending changes. */
-  readonly #crowded = new WeakSet<Stretch>();
+  readonly #overlapping = new WeakSet<Period>();
   #isOneShot = false;
   /** Set when an unreported change may have taken effect before the last process exited. */
-  #doubtful: Stretch | undefined;
+  #uncertainPeriod: Period | undefined;
 
-  constructor(id: string, asks: Asks, report: (problem: string) => void) {
+  constructor(id: string, requests: PendingRequests, report: (problem: string) => void) {
     this.id = id;
-    this.#asks = asks;
+    this.#requests = requests;
     this.#report = (problem) => report(`${id}: ${problem}`);
   }
 
-  told({ type, atMs }: TimerEvent): void {
+  onEvent({ type, atMs }: TimerEvent): void {
     const was = this.#statuses;
     switch (type) {
       case "TIMER_CREATED":
-        this.#expectAsk("schedule", type);
+        this.#expectRequest("schedule", type);
         if (!was.has("absent") && !was.has("cancelled")) this.#report(`was created while ${[...was].join(" or ")}`);
         this.#statuses = new Set(["active"]);
         this.#define(type, atMs);
         break;
       case "TIMER_UPDATED":
-        this.#expectAsk("schedule", type);
+        this.#expectRequest("schedule", type);
         if (was.has("absent") && was.size === 1) this.#report("was updated before it was created");
         this.#statuses = new Set([...was].flatMap(updated));
         this.#define(type, atMs);
         break;
       case "TIMER_PAUSED":
-        this.#expectAsk("pause", type);
+        this.#expectRequest("pause", type);
         this.#statuses = new Set(["paused"]);
         break;
       case "TIMER_RESUMED":
-        this.#expectAsk("resume", type);
+        this.#expectRequest("resume", type);
         this.#statuses = new Set(["active"]);
         break;
       case "TIMER_CANCELLED":
-        this.#expectAsk("cancel", type);
+        this.#expectRequest("cancel", type);
         this.#statuses = new Set(["cancelled"]);
-        this.#doubtful = undefined;
+        this.#uncertainPeriod = undefined;
         this.occurrences.begin(undefined, atMs);
         break;
     }
   }
 
   /** Records an acknowledged `schedule` call. Calls arrive in log order. */
-  scheduled({ mark, rule }: Ask, changed: boolean): void {
+  scheduled({ mark, rule }: ReportedRequest, changed: boolean): void {
     if (rule === undefined) return;
     if (changed) {
       this.#mark = mark;
       this.#isOneShot ||= rule.kind === "once";
-      const change = this.#unnamed.shift();
+      const change = this.#unacknowledged.shift();
       if (change === undefined) this.#report(`${mark} was acknowledged without an event`);
-      else this.#name(change.type, change.stretch, rule);
-    } else if (this.#mark !== undefined && mark !== this.#mark && this.#unnamed.length === 0) {
+      else this.#assignRule(change.type, change.period, rule);
+    } else if (this.#mark !== undefined && mark !== this.#mark && this.#unacknowledged.length === 0) {
       this.#report(`${mark} was reported as unchanged, but the last acknowledged definition is ${this.#mark}`);
     }
   }
 
   missed({ type, firstAtMs, lastAtMs, count, atMs }: MissedEvent): void {
     const outcome = type === "RUN_MISSED" ? "MISSED" : "SKIPPED_OVERLAP";
-    this.occurrences.passed(outcome, firstAtMs, lastAtMs, count, atMs);
-    this.history.add(passedKey(outcome, firstAtMs, atMs));
+    this.occurrences.recordMissed(outcome, firstAtMs, lastAtMs, count, atMs);
+    this.history.add(missedKey(outcome, firstAtMs, atMs));
     this.#mayBeDone();
   }
 
   /** Records that an occurrence became a run. */
-  ran(scheduledMs: number, dueMs: number, runId: string): void {
-    const problem = this.occurrences.ran(scheduledMs, dueMs, runId);
+  recordRun(scheduledMs: number, dueMs: number, runId: string): void {
+    const problem = this.occurrences.recordRun(scheduledMs, dueMs, runId);
     if (problem !== undefined) this.#report(problem);
   }
 
@@ -113,114 +113,120 @@ export class TimerBook {
   }
 
   /** Call when the process exits. Its pending requests may still have taken effect. */
-  endLife(): void {
+  onProcessExit(): void {
     const statuses = new Set(this.#statuses);
-    for (const { what } of this.#asks.open(this.id)) {
+    for (const { what } of this.#requests.open(this.id)) {
       if (what === "pause") statuses.add("paused");
       if (what === "resume" || what === "schedule") statuses.add("active");
       if (what === "cancel") statuses.add("cancelled");
     }
     this.#statuses = statuses;
     this.#mayBeDone();
-    for (const { type, stretch } of this.#unnamed) if (type === "TIMER_UPDATED") this.#doubtEndBefore(stretch);
-    this.#unnamed = [];
-    this.history.endLife();
-    const mayHaveChanged = this.#asks.open(this.id).some(({ what }) => what === "schedule" || what === "cancel");
-    if (mayHaveChanged) this.#doubtful ??= this.occurrences.begin(undefined, undefined);
+    for (const { type, period } of this.#unacknowledged)
+      if (type === "TIMER_UPDATED") this.#markPreviousUncertain(period);
+    this.#unacknowledged = [];
+    this.history.onProcessExit();
+    const mayHaveChanged = this.#requests.open(this.id).some(({ what }) => what === "schedule" || what === "cancel");
+    if (mayHaveChanged) this.#uncertainPeriod ??= this.occurrences.begin(undefined, undefined);
   }
 
   /** An unacknowledged update may have kept the same schedule, along with its overdue occurrences. */
-  #doubtEndBefore(stretch: Stretch): void {
-    const before = this.occurrences.before(stretch);
-    const isSame = this.#asks.open(this.id).some(({ rule }) => rule !== undefined && rule.key === before?.rule?.key);
+  #markPreviousUncertain(period: Period): void {
+    const before = this.occurrences.before(period);
+    const isSame = this.#requests
+      .open(this.id)
+      .some(({ rule }) => rule !== undefined && rule.key === before?.rule?.key);
     if (before !== undefined && isSame) before.rule = undefined;
   }
 
-  /** Checks the timer against a survey (`shown` is undefined if it's absent), and narrows down the possible states. */
-  survey(shown: SurveyedTimer | undefined, rowsMax: number): void {
-    if (shown === undefined) {
+  /** Checks the timer against a survey (`surveyed` is undefined if it's absent), and narrows down the possible states. */
+  survey(surveyed: SurveyedTimer | undefined, maxRows: number): void {
+    if (surveyed === undefined) {
       if (!this.#statuses.has("absent")) this.#report(`is gone, and was ${[...this.#statuses].join(" or ")}`);
       return;
     }
     // A one-time timer with no due time shows the state of its unfinished run, which may have been triggered manually.
-    const showsRun = shown.rule.kind === "once" && shown.nextMs === undefined && statusOf[shown.state] === "active";
-    const status = showsRun ? undefined : statusOf[shown.state];
+    const showsRun =
+      surveyed.rule.kind === "once" && surveyed.nextMs === undefined && statusOf[surveyed.state] === "active";
+    const status = showsRun ? undefined : statusOf[surveyed.state];
     const markBefore = this.#mark;
     // A timer with a run in progress could be in any underlying state.
     if (status !== undefined) {
       // A one-time timer also shows as cancelled when its run was cancelled.
-      const lastRow = shown.rows.findLast(({ isManual }) => !isManual);
-      const hasCancelledRun = status === "cancelled" && shown.rule.kind === "once" && lastRow?.outcome === "CANCELLED";
-      const fitting = [...this.#statuses].filter((one) => one === status || (hasCancelledRun && one === "done"));
-      if (fitting.length === 0) this.#report(`is ${shown.state}, and was ${[...this.#statuses].join(" or ")}`);
-      this.#statuses = new Set(fitting.length === 0 ? [status] : fitting);
+      const lastRow = surveyed.rows.findLast(({ isManual }) => !isManual);
+      const hasCancelledRun =
+        status === "cancelled" && surveyed.rule.kind === "once" && lastRow?.outcome === "CANCELLED";
+      const matching = [...this.#statuses].filter((one) => one === status || (hasCancelledRun && one === "done"));
+      if (matching.length === 0) this.#report(`is ${surveyed.state}, and was ${[...this.#statuses].join(" or ")}`);
+      this.#statuses = new Set(matching.length === 0 ? [status] : matching);
     } else if (this.#statuses.has("absent")) {
       this.#statuses = new Set([...this.#statuses].filter((possible) => possible !== "absent"));
     }
-    if (status === "cancelled" && shown.nextMs !== undefined) this.#report("is cancelled and has a next due time");
-    this.#checkMark(shown);
-    const isAsBefore = !this.#statuses.has("cancelled") && shown.mark === markBefore;
-    if (this.#doubtful !== undefined && isAsBefore) this.occurrences.merge(this.#doubtful);
-    this.#doubtful = undefined;
-    for (const problem of this.history.check(shown.rows, rowsMax)) this.#report(problem);
-    for (const { runId, isManual, outcome, firstMs, lastMs, count, dueMs } of shown.rows) {
-      if (runId === undefined) this.occurrences.passed(outcome, firstMs, lastMs, count, dueMs);
-      else if (!isManual) this.ran(firstMs, dueMs, runId);
+    if (status === "cancelled" && surveyed.nextMs !== undefined) this.#report("is cancelled and has a next due time");
+    this.#checkMark(surveyed);
+    const isUnchanged = !this.#statuses.has("cancelled") && surveyed.mark === markBefore;
+    if (this.#uncertainPeriod !== undefined && isUnchanged) this.occurrences.merge(this.#uncertainPeriod);
+    this.#uncertainPeriod = undefined;
+    for (const problem of this.history.check(surveyed.rows, maxRows)) this.#report(problem);
+    for (const { runId, isManual, outcome, firstMs, lastMs, count, dueMs } of surveyed.rows) {
+      if (runId === undefined) this.occurrences.recordMissed(outcome, firstMs, lastMs, count, dueMs);
+      else if (!isManual) this.recordRun(firstMs, dueMs, runId);
     }
   }
 
   /** Checks all occurrences once every run has finished. Returns the number of schedule periods checked. */
-  finish(shown: SurveyedTimer): number {
-    const { nextMs, state, isJittered } = shown;
+  finish(surveyed: SurveyedTimer): number {
+    const { nextMs, state, isJittered } = surveyed;
     for (const problem of this.occurrences.check(isJittered ? undefined : nextMs)) {
       // Jitter shifts the next due time, but we can still check that there is one.
       if (!isJittered || nextMs === undefined || !problem.includes("nor to come")) this.#report(problem);
     }
     const isDone = ["cancelled", "completed", "dead", "missed"].includes(state);
-    const isReboot = shown.rule.kind === "free" && shown.rule.isReboot;
+    const isReboot = surveyed.rule.kind === "free" && surveyed.rule.isReboot;
     if (!isDone && nextMs === undefined && !isReboot) this.#report(`is ${state} and never due again`);
     return this.occurrences.checked;
   }
 
-  #expectAsk(what: "schedule" | "pause" | "resume" | "cancel", type: string): void {
-    if (!this.#asks.isAsking(this.id, what)) this.#report(`${type}, and nobody had asked for it`);
+  #expectRequest(what: "schedule" | "pause" | "resume" | "cancel", type: string): void {
+    if (!this.#requests.isPending(this.id, what)) this.#report(`${type}, and nobody had asked for it`);
   }
 
   #define(type: TimerEvent["type"], atMs: number): void {
-    this.#doubtful = undefined;
-    const stretch = this.occurrences.begin(undefined, atMs);
+    this.#uncertainPeriod = undefined;
+    const period = this.occurrences.begin(undefined, atMs);
     // An overlapping change was computed against the schedule from before this one.
-    if (this.#asks.open(this.id).filter(({ what }) => what === "schedule").length > 1) this.#crowded.add(stretch);
-    this.#unnamed.push({ type, stretch });
+    if (this.#requests.open(this.id).filter(({ what }) => what === "schedule").length > 1)
+      this.#overlapping.add(period);
+    this.#unacknowledged.push({ type, period });
   }
 
-  #name(type: TimerEvent["type"], stretch: Stretch, rule: Rule): void {
-    stretch.rule = rule;
-    const before = this.occurrences.before(stretch);
+  #assignRule(type: TimerEvent["type"], period: Period, rule: Rule): void {
+    period.rule = rule;
+    const before = this.occurrences.before(period);
     // An update that keeps the same schedule also keeps its due times.
     if (type !== "TIMER_UPDATED" || before?.rule?.key !== rule.key) return;
-    if (!this.#crowded.has(before)) {
-      this.occurrences.merge(stretch);
+    if (!this.#overlapping.has(before)) {
+      this.occurrences.merge(period);
       return;
     }
     // A change from a different schedule restarts the due times, while one from the same schedule keeps them. Either is possible here.
     before.rule = undefined;
-    stretch.rule = undefined;
+    period.rule = undefined;
   }
 
   /** A one-time timer can finish from any state once its occurrence has passed. */
   #mayBeDone(): void {
-    if (this.#isOneShot || this.#asks.open(this.id).some(({ rule }) => rule?.kind === "once")) {
+    if (this.#isOneShot || this.#requests.open(this.id).some(({ rule }) => rule?.kind === "once")) {
       this.#statuses = new Set([...this.#statuses, "done"]);
     }
   }
 
   #checkMark({ mark, rule }: SurveyedTimer): void {
     if (mark === this.#mark) return;
-    const open = this.#asks.open(this.id).filter((ask) => ask.mark === mark);
+    const open = this.#requests.open(this.id).filter((request) => request.mark === mark);
     if (open.length === 0) this.#report(`has definition ${mark}, and ${this.#mark} was the last to be acknowledged`);
     // We now know that it took effect before the last process exited, but not when.
-    if (this.#asks.past(this.id).some((ask) => ask.mark === mark)) {
+    if (this.#requests.past(this.id).some((request) => request.mark === mark)) {
       this.#mark = mark;
       this.#isOneShot ||= rule.kind === "once";
       this.occurrences.begin(rule, undefined);

@@ -9,38 +9,38 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
-import { failureText, torture } from "./rounds.ts";
-import { addTo, emptyTally, findTooLittle, tallyText } from "./tally.ts";
+import { formatFailure, torture } from "./rounds.ts";
+import { addTo, emptyStats, findCoverageGaps, formatStats } from "./tally.ts";
 
 const test = suite("torture", 500_000);
 const rounds = 100;
 const seed = seedFromEnvironment();
 /** A fault may never come up by chance, or a slow machine may kill most processes early. If so, we run more batches, up to this many. */
-const partsMax = 6;
+const maxBatches = 6;
 
 test(`no run is lost, repeated or left without an outcome in ${rounds} rounds`, async () => {
   console.log(`KRON_SEED=${seed}`);
   const root = mkdtempSync(join(tmpdir(), "kron-torture-"));
-  const sum = emptyTally();
-  const tooLittle = (): string[] => (sum.rounds < rounds ? ["no rounds"] : findTooLittle(sum));
-  for (let part = 0; part < partsMax && tooLittle().length > 0; part += 1) {
+  const totals = emptyStats();
+  const coverageGaps = (): string[] => (totals.rounds < rounds ? ["no rounds"] : findCoverageGaps(totals));
+  for (let batch = 0; batch < maxBatches && coverageGaps().length > 0; batch += 1) {
     const { tally, failures } = await torture({
       rounds,
-      seed: seed + part * rounds,
+      seed: seed + batch * rounds,
       root,
       jobs: 3,
       keeps: false,
       onProgress: () => undefined,
     });
-    addTo(sum, tally);
-    console.log(tallyText(sum));
+    addTo(totals, tally);
+    console.log(formatStats(totals));
     assert.equal(
-      failures.map((failure) => failureText(failure)),
+      failures.map((failure) => formatFailure(failure)),
       [],
     );
     assert.is(tally.rounds, rounds);
   }
-  assert.equal(tooLittle(), []);
+  assert.equal(coverageGaps(), []);
   rmSync(root, { recursive: true, force: true });
 });
 

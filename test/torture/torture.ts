@@ -11,8 +11,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { failureText, torture } from "./rounds.ts";
-import { findTooLittle, tallyText } from "./tally.ts";
+import { formatFailure, torture } from "./rounds.ts";
+import { findCoverageGaps, formatStats } from "./tally.ts";
 
 const progressMs = 10_000;
 
@@ -43,18 +43,18 @@ const { tally, failures } = await torture({
   root,
   keeps: values.keep,
   shared,
-  onProgress: (sum) => {
+  onProgress: (totals) => {
     if (performance.now() - shownMs < progressMs) return;
     shownMs = performance.now();
-    console.log(`${seconds()} s: ${tallyText(sum)}`);
+    console.log(`${seconds()} s: ${formatStats(totals)}`);
   },
 });
-for (const failure of failures) console.log(`\n${failureText(failure, shared)}`);
-const tooLittle = failures.length === 0 ? findTooLittle(tally, shared) : [];
-if (tooLittle.length > 0) console.log(`\nInsufficient coverage: ${tooLittle.join(", ")}`);
-const isGood = failures.length + tooLittle.length === 0;
-console.log(`\n${tallyText(tally)}, in ${seconds()} s: ${isGood ? "no problems found" : "FAILED"}`);
-if (!isGood) process.exitCode = 1;
+for (const failure of failures) console.log(`\n${formatFailure(failure, shared)}`);
+const coverageGaps = failures.length === 0 ? findCoverageGaps(tally, shared) : [];
+if (coverageGaps.length > 0) console.log(`\nInsufficient coverage: ${coverageGaps.join(", ")}`);
+const hasPassed = failures.length + coverageGaps.length === 0;
+console.log(`\n${formatStats(tally)}, in ${seconds()} s: ${hasPassed ? "no problems found" : "FAILED"}`);
+if (!hasPassed) process.exitCode = 1;
 else if (values.keep) console.log(`kept in ${root}`);
 else rmSync(root, { recursive: true, force: true });
 

@@ -5,64 +5,65 @@
 
 import { isKronError, Kron, type RunContext, type ScheduleOptions } from "../../src/index.ts";
 import { Seeded } from "../support/seeded.ts";
-import { Asker } from "./asker.ts";
+import { Requester } from "./asker.ts";
 import type { Mark } from "./facts.ts";
 import { faultyDisk } from "./faulty-disk.ts";
-import type { LifePlan } from "./life-plan.ts";
-import { drawBulkOptions, drawFill, drawOptions, oneDayOff } from "./random-options.ts";
+import type { ProcessPlan } from "./life-plan.ts";
+import { farFutureOptions, randomBulkOptions, randomOptions, randomPadding } from "./random-options.ts";
 import { runtimeOptions } from "./runtime-options.ts";
 import { survey } from "./survey.ts";
-import { tell } from "./tell.ts";
+import { reportFact } from "./tell.ts";
 
-const life = JSON.parse(process.argv[2] ?? "") as LifePlan;
-const random = new Seeded(life.seed);
+const processPlan = JSON.parse(process.argv[2] ?? "") as ProcessPlan;
+const random = new Seeded(processPlan.seed);
 const ids = Array.from({ length: 12 }, (_, n) => `t${n}`);
-const bulkMax = 3_000;
-const silent = (): void => undefined;
+const maxBulk = 3_000;
+const noop = (): void => undefined;
 let markCount = 0;
 
-const options = runtimeOptions(random, life.plan);
-tell({ kind: "options", isSyncedFirst: options.durability !== "everysec" });
+const options = runtimeOptions(random, processPlan.plan);
+reportFact({ kind: "options", isSyncedFirst: options.durability !== "everysec" });
 const kron = new Kron({
   ...options,
-  ...(life.disk !== undefined && {
-    disk: faultyDisk(life.disk, random, (trouble) => tell({ kind: "disk", trouble })),
+  ...(processPlan.disk !== undefined && {
+    disk: faultyDisk(processPlan.disk, random, (trouble) => reportFact({ kind: "disk", trouble })),
   }),
-  dataDir: life.directory,
-  logger: { debug: silent, info: silent, warn: silent, error: silent },
+  dataDir: processPlan.directory,
+  logger: { debug: noop, info: noop, warn: noop, error: noop },
 });
 kron.on("run", ({ type, timerId, runId, attempt, atMs }) =>
-  tell({ kind: "run", event: { type, timerId, runId, attempt, atMs } }),
+  reportFact({ kind: "run", event: { type, timerId, runId, attempt, atMs } }),
 );
-kron.on("missed", (event) => tell({ kind: "missed", event }));
-kron.on("timer", (event) => tell({ kind: "timer", event }));
-kron.on("error", ({ code, message }) => tell({ kind: "failed", code, message }));
+kron.on("missed", (event) => reportFact({ kind: "missed", event }));
+kron.on("timer", (event) => reportFact({ kind: "timer", event }));
+kron.on("error", ({ code, message }) => reportFact({ kind: "failed", code, message }));
 process.on("uncaughtException", (error) => trouble(error));
 process.on("unhandledRejection", (error) => trouble(error));
 
-const asker = new Asker(kron);
+const requester = new Requester(kron);
 await main();
 
 async function main(): Promise<void> {
-  if (!life.settles) for (const id of ids) if (random.chance(0.25)) void schedule(id);
-  tell({ kind: "loaded" });
+  if (!processPlan.settles) for (const id of ids) if (random.chance(0.25)) void schedule(id);
+  reportFact({ kind: "loaded" });
   try {
     await kron.start();
   } catch (error) {
     if (!isKronError(error)) throw error;
-    tell({ kind: "failed", code: error.code, message: error.stack ?? error.message });
+    reportFact({ kind: "failed", code: error.code, message: error.stack ?? error.message });
     return;
   }
-  asker.noteOpen();
-  await survey(kron, tell);
-  tell({ kind: "open" });
-  await adoptAll();
-  if (life.settles) return settle();
-  if (life.closesAfterMs !== undefined) setTimeout(() => void close(), life.closesAfterMs);
-  if (life.checkpointsAfterMs !== undefined) setTimeout(() => void asker.checkpoint(), life.checkpointsAfterMs);
-  if (life.plan.isBulky && random.chance(0.2)) {
-    for (let n = random.int(500, bulkMax); n > 0; n--) {
-      void asker.schedule(`b${n}`, drawBulkOptions(random, nextMark()), callback);
+  requester.onStarted();
+  await survey(kron, reportFact);
+  reportFact({ kind: "open" });
+  await reregisterHandlers();
+  if (processPlan.settles) return drain();
+  if (processPlan.closesAfterMs !== undefined) setTimeout(() => void close(), processPlan.closesAfterMs);
+  if (processPlan.checkpointsAfterMs !== undefined)
+    setTimeout(() => void requester.checkpoint(), processPlan.checkpointsAfterMs);
+  if (processPlan.plan.isBulky && random.chance(0.2)) {
+    for (let n = random.int(500, maxBulk); n > 0; n--) {
+      void requester.schedule(`b${n}`, randomBulkOptions(random, nextMark()), callback);
     }
   }
   // Runs until the parent kills this process or it shuts down.
@@ -73,49 +74,49 @@ async function main(): Promise<void> {
 }
 
 /** Re-registers handlers for existing timers, as a restarted app would. Some are left orphaned on purpose. */
-async function adoptAll(): Promise<void> {
+async function reregisterHandlers(): Promise<void> {
   for (const { id, payload } of await kron.list()) {
-    if (!life.settles && random.chance(0.1)) continue;
+    if (!processPlan.settles && random.chance(0.1)) continue;
     if ((await kron.status(id))?.state === "cancelled") continue;
     const { options } = payload as Mark;
-    void asker.schedule(id, { ...options, payload: payload as Mark } as ScheduleOptions<Mark>, callback);
+    void requester.schedule(id, { ...options, payload: payload as Mark } as ScheduleOptions<Mark>, callback);
   }
 }
 
 async function callback(context: RunContext<Mark>): Promise<unknown> {
   const { timerId, runId, attempt, fencingToken: token, isManual, scheduledAtMs, dueAtMs } = context;
-  tell({ kind: "began", timerId, runId, attempt, token, isManual, scheduledMs: scheduledAtMs, dueMs: dueAtMs });
-  if (life.settles || random.chance(0.3)) return { token };
+  reportFact({ kind: "began", timerId, runId, attempt, token, isManual, scheduledMs: scheduledAtMs, dueMs: dueAtMs });
+  if (processPlan.settles || random.chance(0.3)) return { token };
   const { signal } = context;
-  const isDeaf = random.chance(0.05);
+  const ignoresAbort = random.chance(0.05);
   await Promise.race([
     sleep(random.int(0, 60)),
     new Promise((_, reject) => {
-      if (!isDeaf) signal.addEventListener("abort", () => reject(signal.reason));
+      if (!ignoresAbort) signal.addEventListener("abort", () => reject(signal.reason));
     }),
   ]);
   if (random.chance(0.25)) throw new Error("no luck");
-  return { token, fill: drawFill(random) };
+  return { token, fill: randomPadding(random) };
 }
 
 function act(): void {
   const id = random.pick(ids);
   switch (random.int(0, 7)) {
     case 0:
-      void asker.change("pause", id, () => kron.pause(id));
+      void requester.change("pause", id, () => kron.pause(id));
       break;
     case 1:
     case 2:
-      void asker.change("resume", id, () => kron.resume(id));
+      void requester.change("resume", id, () => kron.resume(id));
       break;
     case 3: {
       const abort = random.chance(0.5);
-      void asker.change("cancel", id, () => kron.cancel(id, { abort }));
+      void requester.change("cancel", id, () => kron.cancel(id, { abort }));
       break;
     }
     case 4:
     case 5:
-      void asker.trigger(id, random.chance(0.3) ? drawFill(random) : undefined);
+      void requester.trigger(id, random.chance(0.3) ? randomPadding(random) : undefined);
       break;
     default:
       void schedule(id);
@@ -125,50 +126,51 @@ function act(): void {
 function schedule(id: string): Promise<void> {
   // Declaring a time at which the timer last occurred in an earlier process would make startup fail.
   const earliestMs = Date.now() + (kron.state === "new" ? 1 : -100);
-  return asker.schedule(id, drawOptions(random, nextMark(), earliestMs), callback);
+  return requester.schedule(id, randomOptions(random, nextMark(), earliestMs), callback);
 }
 
 function nextMark(): string {
   markCount += 1;
-  return `${life.seed}/${markCount}`;
+  return `${processPlan.seed}/${markCount}`;
 }
 
 /** Pauses all timers, waits until no runs or writes are pending, and shuts down. */
-async function settle(): Promise<void> {
+async function drain(): Promise<void> {
   for (const { id, state } of await kron.list()) {
     if (!["cancelled", "completed", "dead", "missed"].includes(state))
-      void asker.change("pause", id, () => kron.pause(id));
+      void requester.change("pause", id, () => kron.pause(id));
   }
-  const isAlive = async (): Promise<boolean> =>
+  const hasUnfinishedRuns = async (): Promise<boolean> =>
     (await kron.list()).some(({ runningCount, waitingCount, nextRetryAtMs }) => {
       return runningCount + waitingCount > 0 || nextRetryAtMs !== undefined;
     });
   for (;;) {
     // The log is ordered, so once this is durable, so is everything proposed before it.
-    const wasAlive = asker.isBusy || (await isAlive());
-    await asker.schedule("fence", oneDayOff(nextMark()), callback);
-    if (!wasAlive && !(await isAlive())) break;
+    const wasBusy = requester.isBusy || (await hasUnfinishedRuns());
+    await requester.schedule("fence", farFutureOptions(nextMark()), callback);
+    if (!wasBusy && !(await hasUnfinishedRuns())) break;
     await sleep(10);
   }
-  await survey(kron, tell);
-  tell({ kind: "settled" });
+  await survey(kron, reportFact);
+  reportFact({ kind: "settled" });
   await close();
 }
 
 async function close(): Promise<void> {
-  tell({ kind: "closing" });
+  reportFact({ kind: "closing" });
   try {
     await kron.shutdown({ drain: random.int(0, 50) });
   } catch (error) {
     if (!isKronError(error)) throw error;
     // Abandoned runs are treated as lost. A disk that fails here has already reported a fault.
-    if (error.code !== "KRON_SHUTDOWN_TIMEOUT") tell({ kind: "failed", code: error.code, message: error.message });
+    if (error.code !== "KRON_SHUTDOWN_TIMEOUT")
+      reportFact({ kind: "failed", code: error.code, message: error.message });
   }
-  tell({ kind: "closed" });
+  reportFact({ kind: "closed" });
 }
 
 function trouble(error: unknown): void {
-  tell({ kind: "trouble", message: error instanceof Error ? (error.stack ?? error.message) : String(error) });
+  reportFact({ kind: "trouble", message: error instanceof Error ? (error.stack ?? error.message) : String(error) });
 }
 
 function sleep(ms: number): Promise<void> {

@@ -2,7 +2,7 @@ import { PassThrough } from "node:stream";
 import type { ReadStream, WriteStream } from "node:tty";
 import { equal, is, match, not, ok } from "uvu/assert";
 import { VirtualClock } from "../../src/testing.ts";
-import type { ColourDepth, TerminalEnvironment } from "../../src/text/palette.ts";
+import type { ColorDepth, TerminalEnvironment } from "../../src/text/palette.ts";
 import { BlessedScreen, type Input } from "../../src/tui/blessed-screen.ts";
 import { type Row, row } from "../../src/tui/layout/row.ts";
 import { suite } from "../support/suite.ts";
@@ -10,7 +10,7 @@ import { suite } from "../support/suite.ts";
 const test = suite("blessed screen");
 
 /** A screen on fake terminal streams. */
-class Fake {
+class FakeTerminal {
   readonly clock = new VirtualClock();
   readonly stdin = Object.assign(new PassThrough(), {
     isRaw: false,
@@ -24,7 +24,7 @@ class Fake {
   readonly screen: BlessedScreen;
   resizes = 0;
 
-  constructor(depth: ColourDepth = "none", env: TerminalEnvironment = {}) {
+  constructor(depth: ColorDepth = "none", env: TerminalEnvironment = {}) {
     const streams = [this.stdin as unknown as ReadStream, this.stdout as unknown as WriteStream] as const;
     this.screen = new BlessedScreen(...streams, this.clock, env, depth);
     this.screen.enter(
@@ -49,9 +49,9 @@ class Fake {
     return this.written();
   }
 
-  async keys(...pieces: readonly string[]): Promise<string[]> {
-    for (const piece of pieces) {
-      this.stdin.write(piece);
+  async keys(...chunks: readonly string[]): Promise<string[]> {
+    for (const chunk of chunks) {
+      this.stdin.write(chunk);
       await new Promise((resolve) => setImmediate(resolve));
     }
     await this.clock.advance(100);
@@ -64,9 +64,9 @@ function textOf(input: Input): string {
   return input.kind === "click" ? `click ${input.column},${input.row}` : `paste ${input.text}`;
 }
 
-let fake: Fake;
+let fake: FakeTerminal;
 test.beforeEach(() => {
-  fake = new Fake();
+  fake = new FakeTerminal();
 });
 test.afterEach(() => fake.screen.leave());
 
@@ -124,44 +124,44 @@ test("maps tones to colors at each color depth", async () => {
     ["8", "91", "2"],
     ["256", "38;5;210", "38;5;248"],
   ] as const) {
-    const one = new Fake(depth, { KRON_THEME: "dark" });
-    ok((await one.shown(line)).includes(`\u001b[${bad}mbad\u001b[m\u001b[${dim}mdim\u001b[mxy`), depth);
-    one.screen.leave();
+    const terminal = new FakeTerminal(depth, { KRON_THEME: "dark" });
+    ok((await terminal.shown(line)).includes(`\u001b[${bad}mbad\u001b[m\u001b[${dim}mdim\u001b[mxy`), depth);
+    terminal.screen.leave();
   }
   // The selection is visible even without color.
   ok((await fake.shown({ ...line, look: "selected" })).includes("\u001b[7mbaddimxy\u001b[m"));
 });
 
 test("stale rows from before a resize don't truncate later lines", async () => {
-  const one = new Fake("256");
-  await one.shown(row("12345678"));
-  one.stdout.columns = 12;
-  one.stdout.emit("resize");
+  const terminal = new FakeTerminal("256");
+  await terminal.shown(row("12345678"));
+  terminal.stdout.columns = 12;
+  terminal.stdout.emit("resize");
   // The background color query times out, which redraws the last rows.
-  await one.clock.advance(200);
-  match(await one.shown(row("12345678wide")), "wide");
-  one.screen.leave();
+  await terminal.clock.advance(200);
+  match(await terminal.shown(row("12345678wide")), "wide");
+  terminal.screen.leave();
 });
 
 test("queries the terminal's background color and paints a dark one if there's no response", async () => {
   const line = row(["bad", "bad"], "xy   ");
-  for (const [answer, colours] of [
+  for (const [response, colours] of [
     [["\u001b]11;rgb:ffff/ff", "ff/ffff\u001b", "\\a"], "38;5;124"],
     [["\u001b]11;rgb:00/00/00\u0007a"], "38;5;210"],
     [["a"], "48;5;234;38;5;252;38;5;210"],
   ] as const) {
-    const one = new Fake("256");
-    ok((await one.written()).includes("\u001b]11;?\u0007"));
-    ok((await one.shown(line)).includes("\u001b[1mbad"));
-    equal(await one.keys(...answer), ["a"]);
-    await one.clock.advance(200);
-    ok((await one.written()).includes(`\u001b[${colours}mbad`), colours);
-    one.screen.leave();
+    const terminal = new FakeTerminal("256");
+    ok((await terminal.written()).includes("\u001b]11;?\u0007"));
+    ok((await terminal.shown(line)).includes("\u001b[1mbad"));
+    equal(await terminal.keys(...response), ["a"]);
+    await terminal.clock.advance(200);
+    ok((await terminal.written()).includes(`\u001b[${colours}mbad`), colours);
+    terminal.screen.leave();
   }
 });
 
 test("falls back to same-width ASCII without Unicode support", async () => {
-  const plain = new Fake("none", { LANG: "C" });
+  const plain = new FakeTerminal("none", { LANG: "C" });
   ok((await plain.shown(row("›▁█│●✗…ü"))).includes(">_#|ox~?"));
   plain.screen.leave();
 });
@@ -178,15 +178,15 @@ test("redraws everything after a resize", async () => {
 test("leave() restores the terminal, and enter() and leave() can be called again", async () => {
   const listeners = (): number[] =>
     ["exit", "uncaughtException", "SIGTERM", "SIGINT"].map((name) => process.listenerCount(name));
-  const taken = await fake.written();
-  for (const mode of [1049, 1000, 1006, 2004]) ok(taken.includes(`\u001b[?${mode}h`), String(mode));
+  const enterOutput = await fake.written();
+  for (const mode of [1049, 1000, 1006, 2004]) ok(enterOutput.includes(`\u001b[?${mode}h`), String(mode));
   is(fake.stdin.isRaw, true);
   const during = listeners();
   fake.screen.leave();
   fake.screen.leave();
-  const given = await fake.written();
-  for (const mode of [1049, 1000, 1006, 2004]) ok(given.includes(`\u001b[?${mode}l`), String(mode));
-  ok(given.includes("\u001b[?7h"));
+  const leaveOutput = await fake.written();
+  for (const mode of [1049, 1000, 1006, 2004]) ok(leaveOutput.includes(`\u001b[?${mode}l`), String(mode));
+  ok(leaveOutput.includes("\u001b[?7h"));
   is(fake.stdin.isRaw, false);
   is(fake.stdin.listenerCount("data") + fake.stdout.listenerCount("resize"), 0);
   fake.screen.enter(

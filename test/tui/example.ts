@@ -7,13 +7,13 @@ import { initialModel, type Model, type TuiEvent } from "../../src/tui/model/mod
 import { timersQuery } from "../../src/tui/model/timers-pane.ts";
 import { update } from "../../src/tui/model/update.ts";
 import type {
-  DetailFacts,
-  EventFacts,
+  EventInfo,
   Forecast,
-  NodeFacts,
-  RunFacts,
-  TaskFacts,
-  TimerFacts,
+  NodeInfo,
+  RunInfo,
+  TaskInfo,
+  TimerDetail,
+  TimerInfo,
   TimerListRow,
   TimersWindow,
 } from "../../src/tui/source.ts";
@@ -33,7 +33,7 @@ export function modelOf(columns: number, rows: number, ...events: readonly TuiEv
 
 /** Applies `events` to `model` in order. */
 export function after(model: Model, ...events: readonly TuiEvent[]): Model {
-  return events.reduce((held, event) => update(held, event).model, model);
+  return events.reduce((current, event) => update(current, event).model, model);
 }
 
 /** Converts key names to key events. */
@@ -53,7 +53,7 @@ export function statsAt(second: number): RuntimeStats {
   return {
     atMs: nowMs - (120 - second) * 1_000,
     monotonicMs: second * 1_000,
-    isWhole: true,
+    isComplete: true,
     liveRuns: 7,
     status: {
       state: "running",
@@ -130,7 +130,7 @@ export const twoMinutes: readonly TuiEvent[] = [
 const named: readonly (readonly [
   id: string,
   schedule: string,
-  state: TimerFacts["state"],
+  state: TimerInfo["state"],
   inMs: number,
   outcomes: string,
 ])[] = [
@@ -188,7 +188,7 @@ export function windowOf(model: Model, total = 1_284): TimersWindow {
 }
 
 /** Returns the response events for the timer list's queries. */
-export function timersTold(model: Model): TuiEvent[] {
+export function timerResponses(model: Model): TuiEvent[] {
   const window = windowOf(model);
   const ids = window.rows.map(({ id }) => id);
   const outcomes = new Map(ids.map((id) => [id, outcomesOf(named.find(([name]) => name === id)?.[4] ?? "SSSSS")]));
@@ -198,7 +198,7 @@ export function timersTold(model: Model): TuiEvent[] {
   ];
 }
 
-const run = (more: Partial<RunFacts> & Pick<RunFacts, "runId" | "timerId">): RunFacts => ({
+const run = (overrides: Partial<RunInfo> & Pick<RunInfo, "runId" | "timerId">): RunInfo => ({
   state: "running",
   isManual: false,
   attempt: 1,
@@ -207,11 +207,11 @@ const run = (more: Partial<RunFacts> & Pick<RunFacts, "runId" | "timerId">): Run
   startedAtMs: nowMs - 19_000,
   retryAtMs: undefined,
   target: "callback",
-  ...more,
+  ...overrides,
 });
 
 /** Tasks and the processes that handle them. */
-export const tasks: readonly TaskFacts[] = [
+export const tasks: readonly TaskInfo[] = [
   ["encode", ["pid 4720", "pid 4733"], 12, 4, 0, 0, "concurrency"] as const,
   ["remind", ["pid 4720", "pid 4733"], 0, 1, 2, 1, null] as const,
   ["web-hook", ["pid 4733"], 1_204, 0, 0, 0, "rate 10/1m"] as const,
@@ -220,7 +220,7 @@ export const tasks: readonly TaskFacts[] = [
 });
 
 /** Runs in flight. */
-export const runs: readonly RunFacts[] = [
+export const runs: readonly RunInfo[] = [
   run({ runId: "run_00000a1b2c", timerId: "charge-cards" }),
   run({ runId: "run_00000a1b3f", timerId: "import-catalogue", target: "module", startedAtMs: nowMs - 754_000 }),
   run({ runId: "run_00000a1b4k", timerId: "rates-ecb", state: "retrying", attempt: 2, retryAtMs: nowMs + 42_000 }),
@@ -228,7 +228,7 @@ export const runs: readonly RunFacts[] = [
   run({ runId: "run_00000a1b51", timerId: "thumbnails", state: "waiting", attempt: 0, startedAtMs: undefined }),
 ];
 
-const event = (type: string, timerId: string | undefined, text: string, agoMs: number, runId?: string): EventFacts => ({
+const event = (type: string, timerId: string | undefined, text: string, agoMs: number, runId?: string): EventInfo => ({
   type,
   timerId,
   text,
@@ -237,7 +237,7 @@ const event = (type: string, timerId: string | undefined, text: string, agoMs: n
 });
 
 /** Recent events. */
-export const events: readonly EventFacts[] = [
+export const events: readonly EventInfo[] = [
   event("RUN_DUE", "charge-cards", "", 20_000, "run_00000a1b2c"),
   event("RUN_STARTED", "charge-cards", "attempt 1", 20_000, "run_00000a1b2c"),
   event("RUN_FAILED", "rates-ecb", "attempt 2 in 10.0s: Error: 503 from the bank", 18_000, "run_00000a1b4k"),
@@ -309,15 +309,15 @@ export const failures = {
       [7, 4 * minute, "TypeError: Cannot read properties of undefined (reading 'token')"] as const,
       [1, 35 * minute, "KronError: Timed out after 30s"] as const,
     ].map(([at, agoMs, error]) => {
-      return { timer: timers[at] as TimerFacts, atMs: nowMs - agoMs, error, lines: stackOf(error) };
+      return { timer: timers[at] as TimerInfo, atMs: nowMs - agoMs, error, lines: stackOf(error) };
     }),
     scanMs: 0,
   },
 };
 
 /** The detail view of a failing timer. */
-export const detail: DetailFacts = {
-  timer: timers[4] as TimerFacts,
+export const detail: TimerDetail = {
+  timer: timers[4] as TimerInfo,
   lines: [
     ["schedule", "0 16 * * *"],
     ["executes", "module ./jobs.js (export rates)"],
@@ -345,7 +345,7 @@ export const detail: DetailFacts = {
       failures: isDead ? [1, 2, 3].map(failure) : hasFailed ? [failure(1)] : [],
     };
   }),
-  runs: [runs[2] as RunFacts],
+  runs: [runs[2] as RunInfo],
   output: { runId: "run_00000a1b4k", lines: ["asking the bank", "got 503, trying again"] },
   errorLines: stackOf(boom),
 };
@@ -355,7 +355,7 @@ export const detail: DetailFacts = {
  */
 export function clusteredStats(nodeId = 1): RuntimeStats {
   const stats = statsAt(120);
-  const nodeOf = (id: number, more: Partial<NodeFacts>): NodeFacts => ({
+  const nodeOf = (id: number, overrides: Partial<NodeInfo>): NodeInfo => ({
     id,
     address: `10.0.0.${id}:7380`,
     http: `10.0.0.${id}:7379`,
@@ -365,8 +365,8 @@ export function clusteredStats(nodeId = 1): RuntimeStats {
     match: 1_482_117,
     lag: 0,
     clockOffsetMs: 0,
-    isUp: more.health !== "silent",
-    ...more,
+    isUp: overrides.health !== "silent",
+    ...overrides,
   });
   const nodes = [
     nodeOf(1, { role: "leader" }),

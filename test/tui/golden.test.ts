@@ -2,7 +2,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { displayWidth } from "../../src/text/format.ts";
 import { layout } from "../../src/tui/layout/layout.ts";
-import { textOf } from "../../src/tui/layout/row.ts";
+import { rowText } from "../../src/tui/layout/row.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { after, keys, modelOf } from "./example.ts";
@@ -22,18 +22,20 @@ for (const name of Object.keys(screens)) {
 
 test("there are no stale golden files", () => {
   const known = Object.keys(screens).flatMap((name) => sizes.map(([columns, rows]) => goldenPath(name, columns, rows)));
-  const there = readdirSync(repositoryPath("test/golden/tui")).map((name) => repositoryPath(`test/golden/tui/${name}`));
-  assert.equal(there.sort(), known.sort());
+  const actual = readdirSync(repositoryPath("test/golden/tui")).map((name) =>
+    repositoryPath(`test/golden/tui/${name}`),
+  );
+  assert.equal(actual.sort(), known.sort());
 });
 
 test("every screen exactly fills a terminal of any size", () => {
-  for (const [name, make] of Object.entries(screens)) {
+  for (const [name, create] of Object.entries(screens)) {
     for (const columns of [1, 20, 59, 79, 80, 81, 100, 121, 240]) {
       for (const rows of [1, 3, 5, 10, 24, 70]) {
-        const lines = layout(make(columns, rows), columns, rows);
+        const lines = layout(create(columns, rows), columns, rows);
         assert.is(lines.length, rows, `${name} ${columns}×${rows}`);
         for (const line of lines)
-          assert.is(displayWidth(textOf(line)), columns, `${name} ${columns}×${rows}: ${textOf(line)}`);
+          assert.is(displayWidth(rowText(line)), columns, `${name} ${columns}×${rows}: ${rowText(line)}`);
       }
     }
   }
@@ -41,7 +43,7 @@ test("every screen exactly fills a terminal of any size", () => {
 
 test("the timer list's title isn't truncated when the filter has wide characters", () => {
   const model = after(modelOf(80, 24), ...keys("2", "/", ..."日本"));
-  assert.match(layout(model, 80, 24).map(textOf)[2] ?? "", /\/日本 +$/);
+  assert.match(layout(model, 80, 24).map(rowText)[2] ?? "", /\/日本 +$/);
 });
 
 test.run();

@@ -1,10 +1,10 @@
 import { equal, is, match, ok } from "uvu/assert";
 import { layout } from "../../src/tui/layout/layout.ts";
-import { textOf } from "../../src/tui/layout/row.ts";
+import { rowText } from "../../src/tui/layout/row.ts";
 import type { Model } from "../../src/tui/model/model.ts";
 import { timersQuery } from "../../src/tui/model/timers-pane.ts";
-import { update, wantsOf } from "../../src/tui/model/update.ts";
-import type { FailureFacts, TimersWindow } from "../../src/tui/source.ts";
+import { subscriptionsFor, update } from "../../src/tui/model/update.ts";
+import type { FailureInfo, TimersWindow } from "../../src/tui/source.ts";
 import { suite } from "../support/suite.ts";
 import {
   after,
@@ -17,8 +17,8 @@ import {
   nowMs,
   runs,
   statsAt,
+  timerResponses,
   timers,
-  timersTold,
   twoMinutes,
 } from "./example.ts";
 
@@ -27,16 +27,16 @@ const test = suite("terminal UI model");
 /** Returns a connected model that's showing a loaded timer list. */
 function listed(columns = 80, rows = 24): Model {
   const model = after(modelOf(columns, rows, ...twoMinutes), ...keys("2"));
-  return after(model, ...timersTold(model));
+  return after(model, ...timerResponses(model));
 }
 
 /** Presses the keys and returns the resulting effects. */
 function effectsOf(model: Model, ...names: readonly string[]): unknown[] {
   const effects: unknown[] = [];
-  let held = model;
+  let current = model;
   for (const event of keys(...names)) {
-    const step = update(held, event);
-    held = step.model;
+    const step = update(current, event);
+    current = step.model;
     effects.push(...step.effects);
   }
   return effects;
@@ -60,25 +60,28 @@ function answered(model: Model, total: number): Model {
 
 test("requests only the data that's visible", () => {
   const model = modelOf(80, 24, ...twoMinutes);
-  equal(wantsOf(model), { failures: 10 });
-  equal(Object.keys(wantsOf(after(model, ...keys("2")))), ["timers"]);
-  equal(wantsOf(listed()).outcomes?.length, 18);
-  equal(Object.keys(wantsOf(after(model, ...keys("3")))), ["timeline"]);
-  equal(wantsOf(after(model, ...keys("4"))), { runs: true, events: { timerId: undefined, types: ["PROGRESS"] } });
-  equal(Object.keys(wantsOf(after(model, ...keys("6")))), ["events"]);
-  equal(wantsOf(after(model, ...keys("6", " "))), {});
-  is(wantsOf(after(listed(), ...keys("enter"))).detail, "backup-database");
+  equal(subscriptionsFor(model), { failures: 10 });
+  equal(Object.keys(subscriptionsFor(after(model, ...keys("2")))), ["timers"]);
+  equal(subscriptionsFor(listed()).outcomes?.length, 18);
+  equal(Object.keys(subscriptionsFor(after(model, ...keys("3")))), ["timeline"]);
+  equal(subscriptionsFor(after(model, ...keys("4"))), {
+    runs: true,
+    events: { timerId: undefined, types: ["PROGRESS"] },
+  });
+  equal(Object.keys(subscriptionsFor(after(model, ...keys("6")))), ["events"]);
+  equal(subscriptionsFor(after(model, ...keys("6", " "))), {});
+  is(subscriptionsFor(after(listed(), ...keys("enter"))).detail, "backup-database");
 });
 
 test("the overview lists failed timers, and Enter shows the full error", () => {
   const model = after(modelOf(80, 24, ...twoMinutes), failures);
-  const textsOf = (shown: Model): string => layout(shown, 80, 24).map(textOf).join("\n");
-  ok(/› rates-ecb +18s ago {2}Error: 503 from the bank/.test(textsOf(model)));
+  const render = (shown: Model): string => layout(shown, 80, 24).map(rowText).join("\n");
+  ok(/› rates-ecb +18s ago {2}Error: 503 from the bank/.test(render(model)));
   const error = after(model, ...keys("down", "enter"));
-  ok(/┌ sync-crm ─[\s\S]*TypeError: .*[\s\S]*jobs\.js:31:18/.test(textsOf(error)));
+  ok(/┌ sync-crm ─[\s\S]*TypeError: .*[\s\S]*jobs\.js:31:18/.test(render(error)));
   // Long lines wrap.
   equal(
-    textsOf(error)
+    render(error)
       .replace(/[\s│]/g, "")
       .match(/authorised-request\.js:\d+:\d+/)?.[0],
     "authorised-request.js:118:13",
@@ -87,7 +90,7 @@ test("the overview lists failed timers, and Enter shows the full error", () => {
   is(after(error, ...keys("enter")).detail?.id, "sync-crm");
   // The selection follows its timer when the list is reordered.
   const [newest, ...others] = failures.answer.failures;
-  const later = after(error, { ...failures, answer: { failures: [...others, newest as FailureFacts], scanMs: 0 } });
+  const later = after(error, { ...failures, answer: { failures: [...others, newest as FailureInfo], scanMs: 0 } });
   is(later.failures?.cursor, 0);
 });
 
@@ -100,10 +103,10 @@ test("Enter in the detail view shows the full last error", () => {
 });
 
 test("marks the sort column with an arrow", () => {
-  const heads = (model: Model): string => layout(model, 80, 24).map(textOf)[3] ?? "";
-  ok(/TIMER ▲/.test(heads(listed())));
-  ok(/TIMER ▼/.test(heads(after(listed(), ...keys("S")))));
-  ok(/NEXT ▲/.test(heads(after(listed(), ...keys("s")))));
+  const header = (model: Model): string => layout(model, 80, 24).map(rowText)[3] ?? "";
+  ok(/TIMER ▲/.test(header(listed())));
+  ok(/TIMER ▼/.test(header(after(listed(), ...keys("S")))));
+  ok(/NEXT ▲/.test(header(after(listed(), ...keys("s")))));
 });
 
 test("scrolls through 100,000 timers while holding at most three screens of rows", () => {
@@ -164,10 +167,10 @@ test("search runs on Enter, ignores stale responses, and opens an item's details
   const asked = after(typing, ...keys("enter"));
   const item = { timerId: "a", state: "DEAD", atMs: 0, detail: "", payload: "", lines: ["all about a"] };
   const answer = { items: [item, { ...item, lines: ["all about b"] }], isPart: false };
-  const told = (serial: number) => after(asked, { kind: "search", query: { words: "dead", serial }, answer });
-  is(told(0).search.found, undefined);
-  is(JSON.stringify(after(told(1), ...keys("j", "j", "enter")).overlay).includes("all about b"), true);
-  is(after(told(1), ...keys("/", "enter", "escape")).view, "runs");
+  const withResponse = (serial: number) => after(asked, { kind: "search", query: { words: "dead", serial }, answer });
+  is(withResponse(0).search.results, undefined);
+  is(JSON.stringify(after(withResponse(1), ...keys("j", "j", "enter")).overlay).includes("all about b"), true);
+  is(after(withResponse(1), ...keys("/", "enter", "escape")).view, "runs");
 });
 
 test("a filter can be typed, applied and cleared", () => {
@@ -227,7 +230,7 @@ test("the palette matches commands and timers by partial name", () => {
   is(after(listed(), ...keys(":", ..."timel", "enter")).view, "timeline");
   is(after(listed(), ...keys(":", ..."mail-d", "enter")).detail?.id, "mail-digest");
   is(after(listed(), ...keys(":", ..."sort", "down", "enter")).timers.sort, "next");
-  is(after(listed(), ...keys(":", ..."xyz", "enter")).notice?.isBad, true);
+  is(after(listed(), ...keys(":", ..."xyz", "enter")).notice?.isError, true);
 });
 
 test("the palette pauses and resumes everything, starting with a dry run", () => {
@@ -267,16 +270,20 @@ test("computes no rate across a restart or a long gap", () => {
 
 test("keeps the original disconnect time, and reconnects when stats arrive", () => {
   const lost = after(listed(), { kind: "lost", why: "gone" }, { kind: "tick", nowMs: nowMs + 5_000 });
-  equal(after(lost, { kind: "lost", why: "still gone" }).link, { kind: "lost", sinceMs: nowMs, why: "still gone" });
-  equal(after(lost, { kind: "stats", stats: statsAt(121) }).link, { kind: "live" });
+  equal(after(lost, { kind: "lost", why: "still gone" }).connection, {
+    kind: "lost",
+    sinceMs: nowMs,
+    why: "still gone",
+  });
+  equal(after(lost, { kind: "stats", stats: statsAt(121) }).connection, { kind: "live" });
 });
 
 test("distinguishes an unresponsive scheduler from a live or stopped one", () => {
-  const text = (model: Model): string => layout(model, 80, 24).map(textOf).join("\n");
-  const frozen = after(listed(), { kind: "tick", nowMs: nowMs + 12_000 });
-  match(text(frozen), "✗ no response for 12s");
-  match(text(after(frozen, { kind: "stats", stats: statsAt(121) })), "● live");
-  match(text(after(frozen, { kind: "connected" })), "● live");
+  const text = (model: Model): string => layout(model, 80, 24).map(rowText).join("\n");
+  const unresponsive = after(listed(), { kind: "tick", nowMs: nowMs + 12_000 });
+  match(text(unresponsive), "✗ no response for 12s");
+  match(text(after(unresponsive, { kind: "stats", stats: statsAt(121) })), "● live");
+  match(text(after(unresponsive, { kind: "connected" })), "● live");
   const files = after(listed(), { kind: "files", holder: 4711 });
   match(text(files), /✗ unresponsive[\s\S]*Process 4711 isn't responding\. Showing saved data/);
   match(
@@ -296,7 +303,7 @@ test("pausing the event feed freezes it and counts new events", () => {
 test("the detail view ignores responses for other timers", () => {
   const opened = after(listed(), ...keys("enter"));
   is(after(opened, { kind: "detail", query: "other", answer: detail }).detail?.facts, undefined);
-  is(after(opened, { kind: "noDetail", id: "backup-database", why: "gone" }).detail?.trouble, "gone");
+  is(after(opened, { kind: "noDetail", id: "backup-database", why: "gone" }).detail?.error, "gone");
   is(after(opened, ...keys("escape")).view, "timers");
 });
 
@@ -308,12 +315,12 @@ test("one click selects a row and a second opens it", () => {
 });
 
 test("shows the cluster tab only for a cluster", () => {
-  const alone = modelOf(80, 24, ...twoMinutes);
-  is(after(alone, ...keys("7")).view, "overview");
-  is(after(alone, ...keys("left")).view, "events");
-  const asked = after(alone, ...keys(":", ..."cluster", "enter"));
-  ok(layout(asked, 80, 24).some((line) => textOf(line).includes("Not part of a cluster")));
-  const clustered = after(alone, { kind: "stats", stats: clusteredStats() });
+  const standalone = modelOf(80, 24, ...twoMinutes);
+  is(after(standalone, ...keys("7")).view, "overview");
+  is(after(standalone, ...keys("left")).view, "events");
+  const asked = after(standalone, ...keys(":", ..."cluster", "enter"));
+  ok(layout(asked, 80, 24).some((line) => rowText(line).includes("Not part of a cluster")));
+  const clustered = after(standalone, { kind: "stats", stats: clusteredStats() });
   is(after(clustered, ...keys("7")).view, "cluster");
   is(after(clustered, ...keys("left")).view, "cluster");
 });

@@ -1,7 +1,7 @@
 /** Renders terminal UI screens as SVG for the docs, cell by cell, in 256 colors. */
 
 import { displayWidth } from "../../src/text/format.ts";
-import { cellCode, type RowLook, type Tone } from "../../src/text/palette.ts";
+import { cellCode, type RowStyle, type Tone } from "../../src/text/palette.ts";
 import type { Row } from "../../src/tui/layout/row.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { screenRows } from "./screens.ts";
@@ -74,8 +74,8 @@ function drawText(text: string, column: number, y: number, tone: Tone): string[]
   return [...text.matchAll(/\S+(?: \S+)*/g)].map((words) => {
     const [shown] = words;
     const before = displayWidth(text.slice(0, words.index));
-    const place = `x="${xOf(column + before)}" y="${y + 13}" textLength="${round(displayWidth(shown) * cellWidth)}"`;
-    return `<text ${place} fill="${colourOf(tone)}"${weight}>${escaped(shown)}</text>`;
+    const position = `x="${xOf(column + before)}" y="${y + 13}" textLength="${round(displayWidth(shown) * cellWidth)}"`;
+    return `<text ${position} fill="${colourOf(tone)}"${weight}>${escaped(shown)}</text>`;
   });
 }
 
@@ -92,7 +92,7 @@ function drawBlocks(text: string, column: number, y: number, tone: Tone): string
 }
 
 /** Returns a tone's color on a dark background, or a row's highlight color if `look` is given. */
-function colourOf(tone: Tone, look?: RowLook): string {
+function colourOf(tone: Tone, look?: RowStyle): string {
   const [index = tone === "strong" ? 231 : 253] = /(?<=;5;)\d+/.exec(cellCode(tone, "256", "dark", look)) ?? [];
   return `#${xtermColour(Number(index)).toString(16).padStart(6, "0")}`;
 }

@@ -2,8 +2,16 @@ import { equal, is, ok } from "uvu/assert";
 import type { RuntimeStats } from "../../src/api/contract/results.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import type { TuiEvent } from "../../src/tui/model/model.ts";
-import { Feeder } from "../../src/tui/poller.ts";
-import type { Answer, DataName, EventFacts, EventsQuery, Query, Source, TimersQuery } from "../../src/tui/source.ts";
+import { Poller } from "../../src/tui/poller.ts";
+import type {
+  EventInfo,
+  EventsQuery,
+  Query,
+  QueryName,
+  QueryResult,
+  Source,
+  TimersQuery,
+} from "../../src/tui/source.ts";
 import { suite } from "../support/suite.ts";
 import { statsAt } from "./example.ts";
 
@@ -39,7 +47,7 @@ class FakeSource implements Source {
     await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
   }
 
-  async *events(_query: EventsQuery, signal: AbortSignal): AsyncGenerator<EventFacts> {
+  async *events(_query: EventsQuery, signal: AbortSignal): AsyncGenerator<EventInfo> {
     this.asked.push("events");
     this.signals.push(signal);
     for (; this.read < this.eventCount && !signal.aborted; this.read++) {
@@ -47,7 +55,7 @@ class FakeSource implements Source {
     }
   }
 
-  async ask<Name extends DataName>(name: Name, asked: Query<Name>): Promise<Answer<Name>> {
+  async query<Name extends QueryName>(name: Name, asked: Query<Name>): Promise<QueryResult<Name>> {
     const what = name === "timers" ? (asked as TimersQuery).match : name === "detail" ? asked : undefined;
     this.asked.push(what === undefined ? name : `${name} ${what}`);
     if (asked === "nobody") throw new Error("Timer is not known");
@@ -75,129 +83,135 @@ class FakeSource implements Source {
 /** Creates a poller on a virtual clock and records the events it dispatches. */
 function rig(connect: () => Promise<Source> = () => Promise.reject(new Error("nobody is there"))) {
   const clock = new VirtualClock();
-  const told: TuiEvent[] = [];
-  const feeder = new Feeder({ clock, connect, dispatch: (event) => told.push(event) });
+  const dispatched: TuiEvent[] = [];
+  const poller = new Poller({ clock, connect, dispatch: (event) => dispatched.push(event) });
   const source = new FakeSource();
-  feeder.start(source);
-  const count = (kind: TuiEvent["kind"]): number => told.filter((event) => event.kind === kind).length;
-  return { clock, told, feeder, source, count };
+  poller.start(source);
+  const count = (kind: TuiEvent["kind"]): number => dispatched.filter((event) => event.kind === kind).length;
+  return { clock, told: dispatched, feeder: poller, source, count };
 }
 
 test("polls the wanted data once a second, and nothing else", async () => {
-  const { clock, feeder, source, count } = rig();
+  const { clock, feeder: poller, source, count } = rig();
   await clock.advance("5s");
   equal(source.asked, []);
-  feeder.want({ timers: query });
+  poller.want({ timers: query });
   await clock.advance("4500ms");
   is(count("timers"), 5);
-  feeder.want({});
+  poller.want({});
   await clock.advance("5s");
   is(count("timers"), 5);
-  await feeder.stop();
+  await poller.stop();
 });
 
 test("backs off when a query is expensive", async () => {
-  const { clock, feeder, source, count } = rig();
+  const { clock, feeder: poller, source, count } = rig();
   source.scanMs = 200;
-  feeder.want({ timers: query });
+  poller.want({ timers: query });
   await clock.advance("12500ms");
   // 200 ms every 4 s is 5% of the scheduler's time.
   is(count("timers"), 4);
-  await feeder.stop();
+  await poller.stop();
 });
 
 test("sends one request at a time, and skips superseded queries", async () => {
-  const { clock, feeder, source } = rig();
+  const { clock, feeder: poller, source } = rig();
   source.isHeld = true;
-  feeder.want({ timers: query });
+  poller.want({ timers: query });
   await clock.advance("1ms");
-  for (const match of ["a", "ab", "abc"]) feeder.want({ timers: { ...query, match } });
+  for (const match of ["a", "ab", "abc"]) poller.want({ timers: { ...query, match } });
   await clock.advance("500ms");
   equal(source.asked, ["timers "]);
   source.isHeld = false;
   source.release?.();
   await clock.advance("100ms");
   equal(source.asked, ["timers ", "timers abc"]);
-  await feeder.stop();
+  await poller.stop();
 });
 
 test("consumes events no faster than the screen can show them", async () => {
-  const { clock, feeder, source, told } = rig();
+  const { clock, feeder: poller, source, told: dispatched } = rig();
   source.eventCount = 1_000_000;
-  feeder.want({ events: { timerId: undefined, types: undefined } });
+  poller.want({ events: { timerId: undefined, types: undefined } });
   await clock.advance("1s");
   ok(source.read <= 550 && source.read >= 450, `${source.read}`);
-  const batches = told.filter((event) => event.kind === "events");
+  const batches = dispatched.filter((event) => event.kind === "events");
   ok(batches.length <= 10, `${batches.length}`);
-  feeder.want({});
+  poller.want({});
   await clock.advance("1s");
   ok(source.read <= 600, `${source.read}`);
-  await feeder.stop();
+  await poller.stop();
 });
 
 test("reports a lost connection, reconnects, and repeats its queries", async () => {
   const next = new FakeSource();
-  let tries = 0;
-  const { clock, feeder, source, told, count } = rig(async () => {
-    tries += 1;
-    if (tries < 4) throw new Error("nobody is there");
+  let attempts = 0;
+  const {
+    clock,
+    feeder: poller,
+    source,
+    told: dispatched,
+    count,
+  } = rig(async () => {
+    attempts += 1;
+    if (attempts < 4) throw new Error("nobody is there");
     return next;
   });
-  feeder.want({ detail: "a", timeline: { horizonMs: 1_000, buckets: 10 } });
+  poller.want({ detail: "a", timeline: { horizonMs: 1_000, buckets: 10 } });
   await clock.advance("1ms");
   source.lose("it hung up");
   ok(source.signals.every(({ aborted }) => aborted));
-  const lost = told.filter((event) => event.kind === "lost");
+  const lost = dispatched.filter((event) => event.kind === "lost");
   equal(lost, [{ kind: "lost", why: "it hung up" }]);
   await clock.advance("100ms");
-  is(tries, 1);
+  is(attempts, 1);
   await clock.advance("5s");
-  is(tries, 4);
+  is(attempts, 4);
   is(count("connected"), 2);
   ok(next.asked.includes("detail a") && next.asked.includes("timeline"));
-  await feeder.stop();
+  await poller.stop();
   is(next.isClosed, true);
 });
 
 test("reports a missing timer without disconnecting", async () => {
-  const { clock, feeder, told, count } = rig();
-  feeder.want({ detail: "nobody" });
+  const { clock, feeder: poller, told: dispatched, count } = rig();
+  poller.want({ detail: "nobody" });
   await clock.advance("1ms");
-  const trouble = told.find((event) => event.kind === "noDetail");
-  equal(trouble, { kind: "noDetail", id: "nobody", why: "Timer is not known" });
+  const noDetail = dispatched.find((event) => event.kind === "noDetail");
+  equal(noDetail, { kind: "noDetail", id: "nobody", why: "Timer is not known" });
   is(count("lost"), 0);
-  await feeder.stop();
+  await poller.stop();
 });
 
 test("leaves no requests or timers behind when it stops", async () => {
-  const { clock, feeder } = rig();
-  feeder.want({ timers: query, runs: true, events: { timerId: undefined, types: undefined } });
+  const { clock, feeder: poller } = rig();
+  poller.want({ timers: query, runs: true, events: { timerId: undefined, types: undefined } });
   await clock.advance("1ms");
-  await feeder.stop();
+  await poller.stop();
   is(clock.pendingWaits <= 1, true, `${clock.pendingWaits}`);
 });
 
 test("shows offline data and the lock holder until it connects, then closes the offline source", async () => {
   const clock = new VirtualClock();
   const [files, live] = [new FakeSource(), new FakeSource()];
-  const told: unknown[] = [];
-  let tries = 0;
+  const dispatched: unknown[] = [];
+  let attempts = 0;
   const connect = (): Promise<FakeSource> => {
-    tries += 1;
-    return tries < 3 ? Promise.reject(new Error("nobody")) : Promise.resolve(live);
+    attempts += 1;
+    return attempts < 3 ? Promise.reject(new Error("nobody")) : Promise.resolve(live);
   };
   const dispatch = (event: TuiEvent): void => {
-    if (event.kind === "files") told.push(event.holder);
-    if (event.kind === "connected" || event.kind === "lost") told.push(event.kind);
+    if (event.kind === "files") dispatched.push(event.holder);
+    if (event.kind === "connected" || event.kind === "lost") dispatched.push(event.kind);
   };
-  const feeder = new Feeder({ clock, connect, holder: () => (tries === 0 ? undefined : 4711), dispatch });
-  feeder.start(files, false);
-  feeder.want({ failures: 3 });
+  const poller = new Poller({ clock, connect, holder: () => (attempts === 0 ? undefined : 4711), dispatch });
+  poller.start(files, false);
+  poller.want({ failures: 3 });
   await clock.advance("2s");
   ok(files.asked.includes("failures") && live.asked.includes("failures"));
   is(files.isClosed, true);
-  equal(told, [undefined, 4711, 4711, "connected"]);
-  await feeder.stop();
+  equal(dispatched, [undefined, 4711, 4711, "connected"]);
+  await poller.stop();
 });
 
 test.run();

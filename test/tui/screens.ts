@@ -1,7 +1,7 @@
 /** Defines the golden screens. */
 
 import { layout } from "../../src/tui/layout/layout.ts";
-import { type Row, textOf } from "../../src/tui/layout/row.ts";
+import { type Row, rowText } from "../../src/tui/layout/row.ts";
 import type { Model, TuiEvent } from "../../src/tui/model/model.ts";
 import { timelineBuckets } from "../../src/tui/model/update.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
@@ -18,7 +18,7 @@ import {
   runs,
   tasks,
   timelineOf,
-  timersTold,
+  timerResponses,
   twoMinutes,
 } from "./example.ts";
 
@@ -28,18 +28,18 @@ export const sizes: readonly (readonly [columns: number, rows: number])[] = [
   [160, 50],
 ];
 
-type Make = (columns: number, rows: number) => Model;
+type ModelFactory = (columns: number, rows: number) => Model;
 
-const live: Make = (columns, rows) => modelOf(columns, rows, ...twoMinutes, failures);
-const told =
-  (...more: readonly TuiEvent[]): Make =>
+const live: ModelFactory = (columns, rows) => modelOf(columns, rows, ...twoMinutes, failures);
+const withEvents =
+  (...more: readonly TuiEvent[]): ModelFactory =>
   (columns, rows) =>
     after(live(columns, rows), ...more);
-const timersLive: Make = (columns, rows) => {
+const timersLive: ModelFactory = (columns, rows) => {
   const model = after(live(columns, rows), ...keys("2"));
-  return after(model, ...timersTold(model));
+  return after(model, ...timerResponses(model));
 };
-const detailLive: Make = (columns, rows) =>
+const detailLive: ModelFactory = (columns, rows) =>
   after(
     timersLive(columns, rows),
     ...keys("down", "down", "down", "down", "enter"),
@@ -48,15 +48,18 @@ const detailLive: Make = (columns, rows) =>
   );
 
 /** The model for each screen, by name. */
-export const screens: Readonly<Record<string, Make>> = {
+export const screens: Readonly<Record<string, ModelFactory>> = {
   overview: live,
-  "overview-error": told(...keys("enter")),
+  "overview-error": withEvents(...keys("enter")),
   "overview-connecting": (columns, rows) => modelOf(columns, rows),
-  "overview-lost": told({ kind: "lost", why: "The connection was closed" }, { kind: "tick", nowMs: nowMs + 65_000 }),
+  "overview-lost": withEvents(
+    { kind: "lost", why: "The connection was closed" },
+    { kind: "tick", nowMs: nowMs + 65_000 },
+  ),
   timers: timersLive,
   "timers-filter": (columns, rows) => {
     const model = after(live(columns, rows), ...keys("2", "/", ..."tenant-00"));
-    const rowsFound = timersTold(model);
+    const rowsFound = timerResponses(model);
     return after(model, ...rowsFound);
   },
   search: (columns, rows) => {
@@ -66,8 +69,8 @@ export const screens: Readonly<Record<string, Make>> = {
       { ...job, state: "DEAD", detail: "Error: 550 no such mailbox" },
     ];
     const query = { words: "4711", serial: 1 };
-    const asked = after(live(columns, rows), ...keys("/", ..."4711", "enter"));
-    return after(asked, { kind: "search", query, answer: { items, isPart: false } });
+    const searching = after(live(columns, rows), ...keys("/", ..."4711", "enter"));
+    return after(searching, { kind: "search", query, answer: { items, isPart: false } });
   },
   "timers-confirm": (columns, rows) => after(timersLive(columns, rows), ...keys("t")),
   timeline: (columns, rows) => {
@@ -77,13 +80,13 @@ export const screens: Readonly<Record<string, Make>> = {
   },
   runs: (columns, rows) =>
     after(live(columns, rows), ...keys("4"), { kind: "runs", query: true, answer: { runs, isPart: false } }, progress),
-  apps: told(...keys("5"), { kind: "tasks", query: true, answer: { tasks, scanMs: 0 } }),
-  events: told(...keys("6"), { kind: "events", timerId: undefined, items: events }),
-  cluster: told({ kind: "stats", stats: clusteredStats() }, ...keys("7")),
-  "cluster-follower": told({ kind: "stats", stats: clusteredStats(2) }, ...keys("7")),
+  apps: withEvents(...keys("5"), { kind: "tasks", query: true, answer: { tasks, scanMs: 0 } }),
+  events: withEvents(...keys("6"), { kind: "events", timerId: undefined, items: events }),
+  cluster: withEvents({ kind: "stats", stats: clusteredStats() }, ...keys("7")),
+  "cluster-follower": withEvents({ kind: "stats", stats: clusteredStats(2) }, ...keys("7")),
   detail: detailLive,
-  help: told(...keys("?")),
-  palette: told(...keys(":", "c", "a")),
+  help: withEvents(...keys("?")),
+  palette: withEvents(...keys(":", "c", "a")),
 };
 
 /** Returns the path of a screen's golden file. */
@@ -93,13 +96,13 @@ export function goldenPath(name: string, columns: number, rows: number): string 
 
 /** Lays out a screen as styled rows. */
 export function screenRows(name: string, columns: number, rows: number): readonly Row[] {
-  const make = screens[name];
-  if (make === undefined) throw new Error(`Unknown screen: ${name}`);
-  return layout(make(columns, rows), columns, rows);
+  const create = screens[name];
+  if (create === undefined) throw new Error(`Unknown screen: ${name}`);
+  return layout(create(columns, rows), columns, rows);
 }
 
 /** Renders a screen as plain text, without trailing spaces. */
 export function screenText(name: string, columns: number, rows: number): string {
-  const lines = screenRows(name, columns, rows).map((row) => textOf(row).trimEnd());
+  const lines = screenRows(name, columns, rows).map((row) => rowText(row).trimEnd());
   return `${lines.join("\n")}\n`;
 }

@@ -53,7 +53,7 @@ export class Terminal {
   }
 
   /** Whether the alternate screen is active. */
-  get isOther(): boolean {
+  get isAlternateScreen(): boolean {
     return this.#tmux("display-message", "-p", "#{alternate_on}").trim() === "1";
   }
 
@@ -61,7 +61,7 @@ export class Terminal {
     return this.#tmux("display-message", "-p", "#{cursor_flag}").trim() === "1";
   }
 
-  get takesMouse(): boolean {
+  get capturesMouse(): boolean {
     return this.#tmux("display-message", "-p", "#{mouse_any_flag}").trim() === "1";
   }
 
@@ -81,11 +81,11 @@ export class Terminal {
 
   /** Waits until the screen matches `pattern`, or stops matching if `isShown` is false, and returns the screen. */
   async shows(pattern: RegExp, isShown = true): Promise<string> {
-    const look = (): string | undefined => {
+    const check = (): string | undefined => {
       const { screen } = this;
       return pattern.test(screen) === isShown ? screen : undefined;
     };
-    return await until(look, () => `${isShown ? "there is" : "there is no"} ${pattern} in\n${this.screen}`);
+    return await until(check, () => `${isShown ? "there is" : "there is no"} ${pattern} in\n${this.screen}`);
   }
 
   /** The PID of the program running in the terminal. */

@@ -15,10 +15,10 @@ let terminal: Terminal;
 const tui = ["tui", "--data-dir", dataDir];
 
 /** Asserts that the main screen, cursor, line mode and mouse reporting are back to normal. */
-function assertGivenBack(): void {
-  is(terminal.isOther, false);
+function assertRestored(): void {
+  is(terminal.isAlternateScreen, false);
   is(terminal.hasCursor, true);
-  is(terminal.takesMouse, false);
+  is(terminal.capturesMouse, false);
   match(terminal.screen, /^before/);
   match(terminal.screen, / icanon .* echo /s);
 }
@@ -45,7 +45,7 @@ realTerminal("shows the overview, timer list and timer details, then restores th
   terminal = new Terminal(tui);
   const overview = await terminal.shows(/● live[\s\S]*scheduled +30\d/);
   match(overview, /\[1 Overview\]/);
-  is(terminal.isOther, true);
+  is(terminal.isAlternateScreen, true);
   terminal.press("2");
   await terminal.shows(/1 of 304[\s\S]*› endless/);
   terminal.type("/flak");
@@ -56,7 +56,7 @@ realTerminal("shows the overview, timer list and timer details, then restores th
   await terminal.shows(/\[2 Timers\]/);
   terminal.press("q");
   await terminal.shows(/ended with 0/);
-  assertGivenBack();
+  assertRestored();
 });
 
 realTerminal("shows data from disk while Kron is stopped, and connects when it starts", async () => {
@@ -75,7 +75,7 @@ realTerminal("shows data from disk while Kron is stopped, and connects when it s
   await terminal.shows(/● live/);
   terminal.press("q");
   await terminal.shows(/ended with 0/);
-  assertGivenBack();
+  assertRestored();
   await after.kill();
 });
 
@@ -202,7 +202,7 @@ for (const [name, signal] of [
     await terminal.shows(/● live/);
     process.kill(terminal.pid, signal);
     await terminal.shows(signal === "SIGUSR2" ? /boom[\s\S]*ended with 1/ : /ended with (143|129)/);
-    assertGivenBack();
+    assertRestored();
   });
 }
 

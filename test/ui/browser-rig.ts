@@ -3,28 +3,28 @@
 import { once } from "node:events";
 import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
-import type { Refused } from "../../src/ui/browser-protocol.ts";
-import { type Answer, ask, type Question } from "../server/http/http-rig.ts";
+import type { ErrorBody } from "../../src/ui/browser-protocol.ts";
+import { type HttpResponse, type RequestOptions, send } from "../server/http/http-rig.ts";
 
 /** A simulated browser tab with the dashboard open at `path`. */
 export class Page {
   readonly port: number;
   readonly path: string;
-  readonly question: Question;
+  readonly requestOptions: RequestOptions;
 
-  constructor(port: number, path: string, question: Question = {}) {
+  constructor(port: number, path: string, requestOptions: RequestOptions = {}) {
     this.port = port;
     this.path = path;
-    this.question = question;
+    this.requestOptions = requestOptions;
   }
 
-  get(query = "", headers: Question["headers"] = {}): Promise<Answer> {
-    return ask(this.port, "GET", this.path + query, { headers });
+  get(query = "", headers: RequestOptions["headers"] = {}): Promise<HttpResponse> {
+    return send(this.port, "GET", this.path + query, { headers });
   }
 
-  post(query: string, body: unknown = {}, headers: Question["headers"] = {}): Promise<Answer> {
-    const all = { "x-kron": "1", ...this.question.headers, ...headers };
-    return ask(this.port, "POST", `${this.path}?${query}`, { ...this.question, body, headers: all });
+  post(query: string, body: unknown = {}, headers: RequestOptions["headers"] = {}): Promise<HttpResponse> {
+    const all = { "x-kron": "1", ...this.requestOptions.headers, ...headers };
+    return send(this.port, "POST", `${this.path}?${query}`, { ...this.requestOptions, body, headers: all });
   }
 
   /** Calls an operation and returns its result. Rejects on any status other than 200. */
@@ -35,14 +35,14 @@ export class Page {
   }
 
   /** Sends a request that should fail, and returns its status and error code. */
-  async refusal(query: string, body: unknown = {}, headers: Question["headers"] = {}): Promise<string> {
+  async rejection(query: string, body: unknown = {}, headers: RequestOptions["headers"] = {}): Promise<string> {
     const { status, json } = await this.post(query, body, headers);
-    return `${status} ${(json as Partial<Refused> | null)?.error?.code}`;
+    return `${status} ${(json as Partial<ErrorBody> | null)?.error?.code}`;
   }
 
   /** Yields each JSON line of the live update stream. */
   async *pulses(): AsyncGenerator<Record<string, unknown>, void> {
-    const { token, headers } = this.question;
+    const { token, headers } = this.requestOptions;
     const all = { "x-kron": "1", ...headers, ...(token !== undefined && { authorization: `Bearer ${token}` }) };
     const response = await fetch(`http://127.0.0.1:${this.port}${this.path}?pulse`, { method: "POST", headers: all });
     for await (const bytes of response.body ?? []) {

@@ -5,15 +5,15 @@ import { createServer, type IncomingMessage } from "node:http";
 import { join } from "node:path";
 import { type FastifyRequest, fastify } from "fastify";
 import * as assert from "uvu/assert";
-import type { Overview, ProcessList, RunExplained, TimerTable } from "../../src/api/dashboard/responses.ts";
+import type { Overview, ProcessList, RunExplanation, TimerTable } from "../../src/api/dashboard/responses.ts";
 import type { TimerRow } from "../../src/core/views/views.ts";
 import { Kron } from "../../src/kron.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
-import { callable } from "../../src/ui/handler.ts";
+import { allowedOperations } from "../../src/ui/handler.ts";
 import { type DashboardAccess, dashboard } from "../../src/ui.ts";
-import { ask } from "../server/http/http-rig.ts";
+import { send } from "../server/http/http-rig.ts";
 import { quiet } from "../support/quiet.ts";
-import { codeOf, freshDirectory, silent } from "../support/runtimes.ts";
+import { codeOf, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { Page, portOf } from "./browser-rig.ts";
 
@@ -49,14 +49,14 @@ const as = (cookie: string): Page => new Page(port, "/admin/kron", { headers: { 
 const markup = '<img src=x onerror="alert(1)">';
 
 test.before(async () => {
-  await kron.schedule("report", { cron: "0 3 1 1 *", payload: { note: markup } }, silent);
+  await kron.schedule("report", { cron: "0 3 1 1 *", payload: { note: markup } }, noop);
   const http = { url: "http://127.0.0.1:1/?key=s3cret", headers: { authorization: "s3cret" } };
   await kron.schedule("hook", { cron: "0 3 1 1 *", http, maxAttempts: 1 });
   const command = [process.execPath, "-e", "console.log('\\x1b[31mred\\x1b[0m\\nplain')"];
   await kron.schedule("echo", { cron: "0 3 1 1 *", command, env: { TOKEN: "s3cret" } });
   await kron.start();
-  await kron.tenant("acme").schedule("own", { cron: "0 3 1 1 *" }, silent);
-  await kron.tenant("other").schedule("foreign", { cron: "0 3 1 1 *" }, silent);
+  await kron.tenant("acme").schedule("own", { cron: "0 3 1 1 *" }, noop);
+  await kron.tenant("other").schedule("foreign", { cron: "0 3 1 1 *" }, noop);
   port = await portOf(server);
 });
 
@@ -66,8 +66,9 @@ test.after(async () => {
 });
 
 test("dashboard() requires authorize and rejects invalid options", async () => {
-  const wrong = [undefined, {}, { authorize, hostNames: "a" }, { authorize, title: 1 }, { authorize, open: true }];
-  for (const options of wrong) assert.is(await codeOf(() => dashboard(kron, options as never)), "KRON_OPTION_INVALID");
+  const invalid = [undefined, {}, { authorize, hostNames: "a" }, { authorize, title: 1 }, { authorize, open: true }];
+  for (const options of invalid)
+    assert.is(await codeOf(() => dashboard(kron, options as never)), "KRON_OPTION_INVALID");
   assert.is(await codeOf(() => dashboard({} as Kron, { authorize })), "KRON_OPTION_INVALID");
 });
 
@@ -104,15 +105,15 @@ test("every response has a strict Content-Security-Policy, and the page has no i
 });
 
 test("an unauthenticated visitor gets no data", async () => {
-  for (const query of ["session", "pulse", "login", ...callable.map((name) => `call=${name}`)]) {
-    assert.is(await as("").refusal(query), "401 KRON_UNAUTHORIZED", query);
+  for (const query of ["session", "pulse", "login", ...allowedOperations.map((name) => `call=${name}`)]) {
+    assert.is(await as("").rejection(query), "401 KRON_UNAUTHORIZED", query);
   }
   assert.is((await as("").get("?call=overview")).text, (await as("").get()).text);
 });
 
 test("denies access when authorize throws or returns an invalid value, and only logs the error", async () => {
   for (const user of ["noTenant", "admin", "noRole", "nullRole", "noName", "nothing"]) {
-    assert.is(await as(user).refusal("session"), "500 KRON_INTERNAL", user);
+    assert.is(await as(user).rejection("session"), "500 KRON_INTERNAL", user);
   }
   assert.is(((await as("named").post("session")).json as Session).canChange, false);
   const { status, text } = await as("broken").post("session");
@@ -124,7 +125,7 @@ test("the default role is read-only", async () => {
   const { canChange, title, source } = (await as("reader").post("session")).json as Session;
   assert.equal([canChange, title, source], [false, "shop", dataDir]);
   for (const name of ["timer.pause", "timer.trigger", "timer.cancel", "run.cancel", "all.pause"]) {
-    assert.is(await as("reader").refusal(`call=${name}`, { id: "report" }), "403 KRON_FORBIDDEN");
+    assert.is(await as("reader").rejection(`call=${name}`, { id: "report" }), "403 KRON_FORBIDDEN");
   }
   assert.is((await kron.status("report"))?.state, "scheduled");
   await as("operator").call("timer.pause", { id: "report" });
@@ -134,16 +135,16 @@ test("the default role is read-only", async () => {
 
 test("no dashboard user can control what gets executed", async () => {
   for (const name of ["timer.schedule", "timer.update", "job.enqueue", "runtime.shutdown", "constructor"]) {
-    assert.is(await as("operator").refusal(`call=${name}`, { id: "x", options: {} }), "400 KRON_OPTION_INVALID");
+    assert.is(await as("operator").rejection(`call=${name}`, { id: "x", options: {} }), "400 KRON_OPTION_INVALID");
   }
-  assert.is(await as("operator").refusal("call=timer.trigger", { id: "echo", payload: 1 }), "403 KRON_FORBIDDEN");
+  assert.is(await as("operator").rejection("call=timer.trigger", { id: "echo", payload: 1 }), "403 KRON_FORBIDDEN");
   const { runId } = await as("operator").call<{ runId: string }>("timer.trigger", {
     id: "report",
     payload: 1,
     by: "eve",
   });
   await kron.finished(runId);
-  const { entry, payload } = await as("reader").call<RunExplained>("run.explain", { id: "report", runId });
+  const { entry, payload } = await as("reader").call<RunExplanation>("run.explain", { id: "report", runId });
   assert.equal([entry?.startedBy, payload], ["ada", 1]);
 });
 
@@ -154,14 +155,14 @@ test("rejects cross-site requests, even with a valid cookie", async () => {
     { "sec-fetch-site": "same-site" },
   ];
   for (const headers of [...foreign, { origin: "http://127.0.0.1:1" }]) {
-    assert.is(await as("operator").refusal("call=timer.pause", { id: "report" }, headers), "403 KRON_FORBIDDEN");
+    assert.is(await as("operator").rejection("call=timer.pause", { id: "report" }, headers), "403 KRON_FORBIDDEN");
   }
-  const form = await ask(port, "POST", "/?call=timer.pause", {
+  const form = await send(port, "POST", "/?call=timer.pause", {
     body: { id: "report" },
     headers: { cookie: "operator" },
   });
   assert.is(form.status, 403);
-  const preflight = await ask(port, "OPTIONS", "/?call=timer.pause", { headers: { origin: "https://evil.test" } });
+  const preflight = await send(port, "OPTIONS", "/?call=timer.pause", { headers: { origin: "https://evil.test" } });
   assert.equal([preflight.status, preflight.headers["access-control-allow-origin"]], [405, undefined]);
   assert.is.not((await kron.status("report"))?.state, "paused");
 });
@@ -196,7 +197,7 @@ test("rejects an unknown host name over plain HTTP", async () => {
     (await as("reader").post("session", {}, { host, origin, "sec-fetch-site": "same-origin" })).status;
   assert.is(await statusAt("http://evil.test"), 421);
   assert.is(await statusAt("http://evil.test", "127.0.0.1:3000"), 421, "behind a proxy");
-  assert.is(await as("reader").refusal("session", {}, { host: "evil.test" }), "421 KRON_FORBIDDEN");
+  assert.is(await as("reader").rejection("session", {}, { host: "evil.test" }), "421 KRON_FORBIDDEN");
   for (const origin of ["http://shop.test:3000", "http://localhost:3000", "https://shop.example"]) {
     assert.is(await statusAt(origin), 200, origin);
   }
@@ -210,10 +211,10 @@ test("a tenant can access only its own timers", async () => {
   assert.equal(await as("reader").call("tenant.list"), ["acme", "other"]);
   for (const id of ["report", "foreign", "other\u241fforeign"]) {
     for (const name of ["timer.get", "timer.pause", "run.explain"])
-      assert.match(await acme.refusal(`call=${name}`, { id }), /^404 /);
+      assert.match(await acme.rejection(`call=${name}`, { id }), /^404 /);
   }
   for (const query of ["call=overview&tenant=other", "pulse&tenant=other", "call=tenant.list"]) {
-    assert.is(await acme.refusal(query), "403 KRON_FORBIDDEN");
+    assert.is(await acme.rejection(query), "403 KRON_FORBIDDEN");
   }
   assert.not.match(JSON.stringify(await acme.call("search", { tenant: "other" })), /foreign|report/);
   assert.not.match((await acme.post("call=search", { words: "id:other\u241fforeign" })).text, '"timerId"');
@@ -235,24 +236,24 @@ test("a tenant can access only its own timers", async () => {
 test("redacts secrets in every response and returns markup as plain data", async () => {
   for (const id of ["hook", "echo"]) await (await kron.trigger(id)).finished();
   const reader = as("reader");
-  const ofTimer = ["timer.get", "timer.history", "run.explain"];
-  const texts = await Promise.all([
+  const timerQueries = ["timer.get", "timer.history", "run.explain"];
+  const responses = await Promise.all([
     ...["overview", "timeline", "timer.table", "failure.list", "search"].map((name) => reader.call(name)),
-    ...["hook", "echo"].flatMap((id) => ofTimer.map((name) => reader.call(name, { id }))),
+    ...["hook", "echo"].flatMap((id) => timerQueries.map((name) => reader.call(name, { id }))),
   ]);
-  assert.match(JSON.stringify(texts), "[redacted]");
-  assert.not.match(JSON.stringify(texts), "s3cret");
+  assert.match(JSON.stringify(responses), "[redacted]");
+  assert.not.match(JSON.stringify(responses), "s3cret");
   const { headers, json } = await reader.post("call=timer.get", { id: "report" });
   assert.equal(
     [headers["content-type"], (json as TimerRow).timer.payload],
     ["application/json; charset=utf-8", { note: markup }],
   );
-  assert.equal((await reader.call<RunExplained>("run.explain", { id: "echo" })).output, ["red", "plain"]);
+  assert.equal((await reader.call<RunExplanation>("run.explain", { id: "echo" })).output, ["red", "plain"]);
 });
 
 test("rejects an invalid or oversized body", async () => {
   for (const body of ["{", "[]", { limit: 0 }, { after: 1 }, { match: "x".repeat(2 ** 20) }]) {
-    assert.is(await as("reader").refusal("call=timer.table", body), "400 KRON_OPTION_INVALID");
+    assert.is(await as("reader").rejection("call=timer.table", body), "400 KRON_OPTION_INVALID");
   }
 });
 
@@ -285,7 +286,7 @@ test("works in an attached process, and an open page doesn't keep the server fro
   const handle = dashboard(attached, { authorize: () => true });
   const own = createServer((request, response) => void handle(request, response));
   const page = new Page(await portOf(own), "/");
-  assert.is(await page.refusal("call=overview"), "503 KRON_NOT_STARTED");
+  assert.is(await page.rejection("call=overview"), "503 KRON_NOT_STARTED");
   await attached.start({ attach: true });
   const { timerCount, processes } = await page.call<Overview>("overview");
   assert.equal([timerCount, processes.map(({ kind }) => kind)], [3, ["runtime", "application"]]);

@@ -6,11 +6,11 @@ import * as assert from "uvu/assert";
 import type { Overview, Pulse } from "../../src/api/dashboard/responses.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { KronProcess, kronBeside } from "../bin/kron-process.ts";
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { Stores } from "../postgres/stores.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
-import { freshDirectory, make, silent } from "../support/runtimes.ts";
+import { freshDirectory, make, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { Page } from "./browser-rig.ts";
 
@@ -21,42 +21,45 @@ const dataDir = freshDirectory();
 
 async function startApplication() {
   const kron = make({ dataDir });
-  await kron.schedule("report", { cron: "0 3 1 1 *" }, silent);
+  await kron.schedule("report", { cron: "0 3 1 1 *" }, noop);
   await kron.start();
   return kron;
 }
 
 async function open(...flags: string[]) {
   const ui = new KronProcess(["ui", ...(flags.includes("--store") ? [] : ["--data-dir", dataDir]), ...flags]);
-  const url = new URL((await ui.printed(/Dashboard: (\S+)\n/)) ?? "");
-  const stranger = new Page(Number(url.port), "/");
+  const url = new URL((await ui.waitForStdout(/Dashboard: (\S+)\n/)) ?? "");
+  const anonymous = new Page(Number(url.port), "/");
   const link = url.hash.replace("#link=", "");
-  const { token } = (await stranger.post("login", { link })).json as { readonly token: string };
-  return { ui, url, link, stranger, page: new Page(stranger.port, "/", { token }) };
+  const { token } = (await anonymous.post("login", { link })).json as { readonly token: string };
+  return { ui, url, link, stranger: anonymous, page: new Page(anonymous.port, "/", { token }) };
 }
 
 test("exits with code 3 when there's no Kron data to show", async () => {
-  const { exitCode, stderr } = await kronBeside(["ui", "--data-dir", freshDirectory()]);
+  const { exitCode, stderr } = await kronAsync(["ui", "--data-dir", freshDirectory()]);
   assert.is(exitCode, 3, stderr);
 });
 
 test("the login link is single-use, local and read-only by default", async () => {
   const kron = await startApplication();
-  const { ui, url, link, stranger, page } = await open();
+  const { ui, url, link, stranger: anonymous, page } = await open();
   assert.is(url.hostname, "127.0.0.1");
   for (const body of [{ link }, { link: "" }, {}])
-    assert.is(await stranger.refusal("login", body), "401 KRON_UNAUTHORIZED");
+    assert.is(await anonymous.rejection("login", body), "401 KRON_UNAUTHORIZED");
   for (const token of [undefined, link]) {
-    assert.is(await new Page(page.port, "/", { token }).refusal("call=overview"), "401 KRON_UNAUTHORIZED");
+    assert.is(await new Page(page.port, "/", { token }).rejection("call=overview"), "401 KRON_UNAUTHORIZED");
   }
-  assert.is((await stranger.post("login", { link: await ui.printed(/another browser: .*link=(\S+)\n/) })).status, 200);
-  assert.is(await page.refusal("session", {}, { host: "evil.test" }), "421 KRON_FORBIDDEN");
+  assert.is(
+    (await anonymous.post("login", { link: await ui.waitForStdout(/another browser: .*link=(\S+)\n/) })).status,
+    200,
+  );
+  assert.is(await page.rejection("session", {}, { host: "evil.test" }), "421 KRON_FORBIDDEN");
   assert.is(((await page.post("session")).json as Session).canChange, false);
-  assert.is(await page.refusal("call=timer.pause", { id: "report" }), "403 KRON_FORBIDDEN");
+  assert.is(await page.rejection("call=timer.pause", { id: "report" }), "403 KRON_FORBIDDEN");
   assert.is((await page.call<Overview>("overview")).timerCount, 1);
   await page.pulses().next();
   ui.child.kill("SIGINT");
-  assert.is((await ui.ended()).exitCode, 0);
+  assert.is((await ui.exited()).exitCode, 0);
   await kron.shutdown();
 });
 
@@ -69,7 +72,7 @@ else {
     const asTerminal = "--import=data:text/javascript,process.stdout.isTTY=true";
     const env = { DISPLAY: ":9", PATH: bin, HOME: bin, NO_COLOR: "1", NODE_OPTIONS: asTerminal };
     const ui = new KronProcess(["ui", "--data-dir", dataDir], { env });
-    const url = new URL((await ui.printed(/Dashboard: (\S+)\n/)) ?? "");
+    const url = new URL((await ui.waitForStdout(/Dashboard: (\S+)\n/)) ?? "");
     const link = url.hash.replace("#link=", "");
     const path = await until(
       () => existsSync(argumentsPath) && readFileSync(argumentsPath, "utf8").trim(),
@@ -80,7 +83,7 @@ else {
     await new Page(Number(url.port), "/").post("login", { link });
     assert.is(existsSync(path), false, "the file is removed once the link is used");
     ui.child.kill();
-    await ui.ended();
+    await ui.exited();
   });
 }
 
@@ -88,7 +91,7 @@ test("serves read-only data from disk while Kron isn't running", async () => {
   const { ui, page } = await open("--allow-changes");
   const isLive = async (): Promise<boolean> => (await page.call<Pulse>("pulse")).isLive;
   assert.equal([await isLive(), (await page.call<Overview>("overview")).timerCount], [false, 1]);
-  assert.is(await page.refusal("call=timer.pause", { id: "report" }), "503 KRON_STOPPED");
+  assert.is(await page.rejection("call=timer.pause", { id: "report" }), "503 KRON_STOPPED");
   const kron = await startApplication();
   await until(isLive, "the dashboard connects");
   await page.call("timer.pause", { id: "report" });
@@ -96,7 +99,7 @@ test("serves read-only data from disk while Kron isn't running", async () => {
   await kron.shutdown();
   assert.is(await isLive(), false);
   ui.child.kill();
-  await ui.ended();
+  await ui.exited();
 });
 
 const inStore = "with a store, shows each tenant, pauses everything, and reads the database after the app exits";
@@ -105,7 +108,7 @@ else {
   test(inStore, async () => {
     const kron = stores.make()();
     await kron.start();
-    await kron.tenant("acme").schedule("own", { cron: "0 3 1 1 *" }, silent);
+    await kron.tenant("acme").schedule("own", { cron: "0 3 1 1 *" }, noop);
     await (await kron.tenant("acme").trigger("own")).finished();
     const { ui, page } = await open("--allow-changes", "--store", `${stores.url}?kron_schema=${stores.schema}`);
     const countsOf = async (query: string): Promise<number[]> => {
@@ -124,9 +127,9 @@ else {
     assert.is((await page.call<Pulse>("pulse&tenant=acme")).pause?.reason, "move");
     await kron.shutdown();
     assert.equal(await countsOf("overview&tenant=acme"), [1, 1]);
-    assert.match(await page.refusal("call=all.resume"), /^503 /);
+    assert.match(await page.rejection("call=all.resume"), /^503 /);
     ui.child.kill();
-    assert.is((await ui.ended()).exitCode, 0, ui.stderr);
+    assert.is((await ui.exited()).exitCode, 0, ui.stderr);
   });
 }
 

@@ -7,9 +7,9 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import type { Overview, TimerTable } from "../../src/api/dashboard/responses.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
-import { kronBeside } from "../bin/kron-process.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
-import { ask } from "../server/http/http-rig.ts";
+import { send } from "../server/http/http-rig.ts";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { Page } from "./browser-rig.ts";
@@ -21,7 +21,7 @@ const dataDir = join(rig.directory, "data");
 const tokens = new Map<string, string>();
 const port = (): number => Number(rig.address.split(":")[1]);
 const as = (name: string): Page => new Page(port(), "/ui", { token: tokens.get(name) ?? name });
-const token = (...words: string[]) => kronBeside(["token", ...words, "--json", "--data-dir", dataDir]);
+const token = (...args: string[]) => kronAsync(["token", ...args, "--json", "--data-dir", dataDir]);
 
 test.before(async () => {
   await rig.start();
@@ -39,28 +39,28 @@ test.before(async () => {
     ["operator", "report"],
     ["acme", "own"],
   ] as const) {
-    const made = await ask(port(), "PUT", `/v1/timers/${id}`, {
+    const created = await send(port(), "PUT", `/v1/timers/${id}`, {
       token: tokens.get(name),
       body: { every: "1h", task: "t" },
     });
-    assert.is(made.status, 200, made.text);
+    assert.is(created.status, 200, created.text);
   }
 });
 
-test.after(() => rig.end());
+test.after(() => rig.dispose());
 
 test("the page loads without a token, but its calls need read access", async () => {
   for (const path of ["/ui", "/ui/"]) assert.is((await new Page(port(), path).get()).status, 200);
-  for (const name of ["wrong", "worker"]) assert.is(await as(name).refusal("call=overview"), "401 KRON_UNAUTHORIZED");
+  for (const name of ["wrong", "worker"]) assert.is(await as(name).rejection("call=overview"), "401 KRON_UNAUTHORIZED");
   assert.is(((await as("wrong").post("session")).json as Session).login, "token");
   assert.is((await as("reader").call<Overview>("overview")).timerCount, 1);
   assert.is((await as("reader").get("", { host: "evil.test" })).status, 421);
-  assert.is(await as("reader").refusal("session", {}, { origin: "https://evil.test" }), "403 KRON_FORBIDDEN");
+  assert.is(await as("reader").rejection("session", {}, { origin: "https://evil.test" }), "403 KRON_FORBIDDEN");
 });
 
 test("enforces a token's role and tenant, and audits its calls", async () => {
-  assert.is(await as("reader").refusal("call=timer.pause", { id: "report" }), "403 KRON_FORBIDDEN");
-  assert.is(await as("acme").refusal("call=timer.pause", { id: "report" }), "404 KRON_TIMER_NOT_FOUND");
+  assert.is(await as("reader").rejection("call=timer.pause", { id: "report" }), "403 KRON_FORBIDDEN");
+  assert.is(await as("acme").rejection("call=timer.pause", { id: "report" }), "404 KRON_TIMER_NOT_FOUND");
   assert.equal(
     (await as("acme").call<TimerTable>("timer.table")).rows.map(({ id }) => id),
     ["own"],

@@ -48,10 +48,10 @@ export interface Crontab {
   readonly variables: readonly CrontabVariable[];
   readonly problems: readonly CrontabProblem[];
   /** Lines from which a trailing carriage return was stripped. */
-  readonly returnLines: readonly number[];
+  readonly carriageReturnLines: readonly number[];
 }
 
-interface Head {
+interface SchedulePrefix {
   readonly expression: string;
   readonly column: number;
   readonly rest: string;
@@ -59,96 +59,96 @@ interface Head {
 }
 
 /** Longer lines are rejected, since they couldn't be passed as a command argument anyway. */
-export const lineCharactersMax = 64 * 1024;
+export const maxLineLength = 64 * 1024;
 const fieldCount = 5;
 const variablePattern = /^[ \t]*(?:"([^"]*)"|'([^']*)'|([^\s"'=]+))[ \t]*=[ \t]*(.*)$/;
 /** Matches a word that looks like a time field rather than a command or user. Case-sensitive, because `mon` is also a program. */
-const sixthField = /^(?:[*?\d][*\d,/#-]*|(?:SUN|MON|TUE|WED|THU|FRI|SAT)(?:[-,#]\w+)*)(?:[ \t]|$)/;
+const sixthFieldPattern = /^(?:[*?\d][*\d,/#-]*|(?:SUN|MON|TUE|WED|THU|FRI|SAT)(?:[-,#]\w+)*)(?:[ \t]|$)/;
 const namePattern = /^[A-Za-z_][A-Za-z0-9_]*$/;
 
 /** Parses a crontab, collecting every error. With `isSystem`, each entry has a user field before the command. */
-export function readCrontab(text: string, isSystem: boolean): Crontab {
-  const reader = new CrontabReader(isSystem);
+export function parseCrontab(text: string, isSystem: boolean): Crontab {
+  const parser = new CrontabParser(isSystem);
   const lines = text.split("\n");
   // A trailing newline doesn't start another line.
   if (lines.at(-1) === "") lines.pop();
   lines.forEach((line, index) => {
-    reader.take(line, index + 1);
+    parser.parseLine(line, index + 1);
   });
-  return reader;
+  return parser;
 }
 
-class CrontabReader implements Crontab {
+class CrontabParser implements Crontab {
   readonly entries: CrontabEntry[] = [];
   readonly variables: CrontabVariable[] = [];
   readonly problems: CrontabProblem[] = [];
-  readonly returnLines: number[] = [];
+  readonly carriageReturnLines: number[] = [];
   readonly #isSystem: boolean;
-  #inForce: ReadonlyMap<string, string> = new Map();
+  #currentVariables: ReadonlyMap<string, string> = new Map();
 
   constructor(isSystem: boolean) {
     this.#isSystem = isSystem;
   }
 
-  take(raw: string, line: number): void {
+  parseLine(raw: string, line: number): void {
     const text = raw.endsWith("\r") ? raw.slice(0, -1) : raw;
-    if (text !== raw) this.returnLines.push(line);
+    if (text !== raw) this.carriageReturnLines.push(line);
     const start = text.search(/[^ \t]/);
     if (start < 0 || text[start] === "#") return;
-    if (text.length > lineCharactersMax) {
-      this.#problem(line, lineCharactersMax + 1, `Line is too long (limit: ${lineCharactersMax} characters)`);
+    if (text.length > maxLineLength) {
+      this.#addProblem(line, maxLineLength + 1, `Line is too long (limit: ${maxLineLength} characters)`);
     } else if (text.includes("\0")) {
-      this.#problem(line, text.indexOf("\0") + 1, "Line contains a NUL character");
-    } else if (!this.#takeVariable(text, line)) {
-      this.#takeEntry(text, text[start] === "-" ? start + 1 : start, line);
+      this.#addProblem(line, text.indexOf("\0") + 1, "Line contains a NUL character");
+    } else if (!this.#parseVariable(text, line)) {
+      this.#parseEntry(text, text[start] === "-" ? start + 1 : start, line);
     }
   }
 
-  #takeVariable(text: string, line: number): boolean {
+  #parseVariable(text: string, line: number): boolean {
     const [, doubleQuoted, singleQuoted, bare, rest = ""] = variablePattern.exec(text) ?? [];
     const name = doubleQuoted ?? singleQuoted ?? bare;
     // The pattern allows no spaces in a bare name, so "5 * * * * A=b c" is an entry.
     if (name === undefined) return false;
     if (!namePattern.test(name)) {
-      this.#problem(line, text.search(/[^ \t]/) + 1, `Invalid variable name: "${name}"`);
+      this.#addProblem(line, text.search(/[^ \t]/) + 1, `Invalid variable name: "${name}"`);
       return true;
     }
-    const value = unquoted(rest);
+    const value = unquote(rest);
     this.variables.push({ line, name, value });
-    this.#inForce = new Map(this.#inForce).set(name, value);
+    this.#currentVariables = new Map(this.#currentVariables).set(name, value);
     return true;
   }
 
-  #takeEntry(text: string, start: number, line: number): void {
-    const head = this.#head(text, start, line);
+  #parseEntry(text: string, start: number, line: number): void {
+    const head = this.#parseSchedule(text, start, line);
     if (head === undefined) return;
     const { expression, column } = head;
-    if (!expression.startsWith("@") && sixthField.test(head.rest)) {
+    if (!expression.startsWith("@") && sixthFieldPattern.test(head.rest)) {
       const message = `Expected ${fieldCount} fields, got a sixth: ${splitWord(head.rest).word}`;
-      this.#problem(line, head.restColumn, message, "Crontabs have no seconds field, so remove the first field");
+      this.#addProblem(line, head.restColumn, message, "Crontabs have no seconds field, so remove the first field");
       return;
     }
     const words = this.#isSystem ? splitWord(head.rest) : undefined;
     const command = (words ?? head).rest.replace(/^(-[nq]+[ \t]+)+/, "");
     if (command.trim() === "") {
       const expected = this.#isSystem && (words?.word ?? "") === "" ? "a user and a command" : "a command";
-      this.#problem(line, text.length + 1, `Missing ${expected} after ${expression}`);
+      this.#addProblem(line, text.length + 1, `Missing ${expected} after ${expression}`);
       return;
     }
     const user = words?.word;
     const userColumn = user === undefined ? 0 : head.restColumn;
-    this.entries.push({ line, expression, column, user, userColumn, command, variables: this.#inForce });
+    this.entries.push({ line, expression, column, user, userColumn, command, variables: this.#currentVariables });
   }
 
-  #head(text: string, start: number, line: number): Head | undefined {
-    const wanted = text[start] === "@" ? 1 : fieldCount;
+  #parseSchedule(text: string, start: number, line: number): SchedulePrefix | undefined {
+    const expectedCount = text[start] === "@" ? 1 : fieldCount;
     let at = start;
     let end = start;
-    for (let count = 0; count < wanted; count++) {
+    for (let count = 0; count < expectedCount; count++) {
       if (at >= text.length) {
         const got = `${count} ${count === 1 ? "field" : "fields"}`;
         const hint = "The fields are: minute hour day-of-month month day-of-week";
-        this.#problem(line, text.length + 1, `Expected ${wanted} fields and a command, got ${got}`, hint);
+        this.#addProblem(line, text.length + 1, `Expected ${expectedCount} fields and a command, got ${got}`, hint);
         return undefined;
       }
       end = endOfWord(text, at);
@@ -157,13 +157,13 @@ class CrontabReader implements Crontab {
     return { expression: text.slice(start, end), column: start + 1, rest: text.slice(at), restColumn: at + 1 };
   }
 
-  #problem(line: number, column: number, message: string, hint?: string): void {
+  #addProblem(line: number, column: number, message: string, hint?: string): void {
     this.problems.push({ line, column, message, ...(hint !== undefined && { hint }) });
   }
 }
 
 /** Trims a value and strips one pair of matching quotes. */
-function unquoted(text: string): string {
+function unquote(text: string): string {
   const value = text.trim();
   const quote = value[0];
   const isQuoted = value.length >= 2 && (quote === '"' || quote === "'") && value.at(-1) === quote;
@@ -187,8 +187,8 @@ function startOfWord(text: string, from: number): number {
   return at;
 }
 
-function isBlank(letter: string | undefined): boolean {
-  return letter === " " || letter === "\t";
+function isBlank(character: string | undefined): boolean {
+  return character === " " || character === "\t";
 }
 
 /** A crontab command after `%` processing. */
@@ -211,17 +211,17 @@ export function splitCommand(command: string): CrontabCommand {
     if (input === undefined) shellText += text;
     else input += text;
   };
-  for (const letter of command) {
+  for (const character of command) {
     const wasEscaped = isEscaped;
-    if (wasEscaped && letter === "\\" && input === undefined) {
-      shellText += letter;
+    if (wasEscaped && character === "\\" && input === undefined) {
+      shellText += character;
       isEscaped = false;
       continue;
     }
-    isEscaped = letter === "\\";
-    if (wasEscaped && letter !== "%") add("\\");
+    isEscaped = character === "\\";
+    if (wasEscaped && character !== "%") add("\\");
     if (isEscaped) continue;
-    if (letter !== "%" || wasEscaped) add(letter);
+    if (character !== "%" || wasEscaped) add(character);
     else if (input === undefined) input = "";
     else add("\n");
   }

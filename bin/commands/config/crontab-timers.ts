@@ -6,11 +6,11 @@ import { parseCron } from "../../../src/core/time/cron-parse.ts";
 import { commandName } from "../../../src/core/views/command-name.ts";
 import { redactTarget } from "../../../src/core/views/redact.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { shellWord } from "../../format/printable.ts";
+import { shellQuote } from "../../format/printable.ts";
 import { type CrontabEntry, type CrontabProblem, endsInBackground, splitCommand } from "./crontab-lines.ts";
 
 /** How to handle system crontab entries that belong to another user. */
-export type UserChoice = "refuse" | "same" | "runuser";
+export type OtherUsersPolicy = "refuse" | "same" | "runuser";
 
 /** Everything the conversion depends on apart from the crontab itself. */
 export interface CrontabSettings {
@@ -20,7 +20,7 @@ export interface CrontabSettings {
   readonly home: string;
   /** The user that Kron runs as. */
   readonly user: string;
-  readonly users: UserChoice;
+  readonly users: OtherUsersPolicy;
   /** The path to `runuser`, which may not be on the crontab's PATH. */
   readonly runuser: string;
   /** The users in /etc/passwd. A command that starts with a user name suggests a system crontab. */
@@ -39,7 +39,7 @@ export interface CrontabTimer {
 }
 
 /** Validates options the way `schedule(id, options)` does, and throws the same errors. */
-export type CheckTimer = (id: string, options: ScheduleOptions) => Omit<CrontabJob, "name">;
+export type ValidateTimer = (id: string, options: ScheduleOptions) => Omit<CrontabJob, "name">;
 
 /** The converted timers, and the entries that couldn't be converted. */
 export interface CrontabTimers {
@@ -66,59 +66,59 @@ const randomBounds = [
   [0, 6],
 ] as const;
 /** Debian system users that share their name with a program. */
-const programs: ReadonlySet<string> = new Set(["backup", "list", "lp", "mail", "man", "news", "sync"]);
+const programUserNames: ReadonlySet<string> = new Set(["backup", "list", "lp", "mail", "man", "news", "sync"]);
 
 /**
- * Converts entries to timers, in order. `known` holds the timers from an earlier import of this crontab, and `taken` the IDs used by other
+ * Converts entries to timers, in order. `existing` holds the timers from an earlier import of this crontab, and `taken` the IDs used by other
  * sources.
  */
-export function crontabTimers(
+export function convertCrontab(
   entries: readonly CrontabEntry[],
   settings: CrontabSettings,
-  check: CheckTimer,
-  known: ReadonlyMap<string, { readonly definition: TimerDefinition; readonly payload: unknown }> = new Map(),
+  validate: ValidateTimer,
+  existing: ReadonlyMap<string, { readonly definition: TimerDefinition; readonly payload: unknown }> = new Map(),
   taken: ReadonlySet<string> = new Set(),
 ): CrontabTimers {
-  const made: { readonly job: CrontabJob; readonly options: ScheduleOptions; readonly entry: CrontabEntry }[] = [];
+  const converted: { readonly job: CrontabJob; readonly options: ScheduleOptions; readonly entry: CrontabEntry }[] = [];
   const problems: CrontabProblem[] = [];
   const neverDue: CrontabEntry[] = [];
   for (const entry of entries) {
-    const wrongUser = judgeUser(entry, settings);
-    if (wrongUser !== undefined) {
-      problems.push(wrongUser);
+    const userProblem = checkUser(entry, settings);
+    if (userProblem !== undefined) {
+      problems.push(userProblem);
       continue;
     }
     const name = `${settings.idPrefix}${commandName(splitCommand(entry.command).shellText)}`;
-    const options = optionsOf(entry, settings);
+    const options = entryToOptions(entry, settings);
     try {
-      made.push({ job: { name, ...check(name, options) }, options, entry });
+      converted.push({ job: { name, ...validate(name, options) }, options, entry });
     } catch (error) {
       if (isNeverDue(entry.expression, error)) neverDue.push(entry);
-      else problems.push(problemOf(entry, error));
+      else problems.push(errorToProblem(entry, error));
     }
   }
-  const ids = crontabIds(
-    made.map(({ job }) => job),
-    known,
+  const ids = assignIds(
+    converted.map(({ job }) => job),
+    existing,
     taken,
   );
-  const timers = made.map(({ options, entry }, at) => ({ id: ids[at] as string, options, entry }));
+  const timers = converted.map(({ options, entry }, at) => ({ id: ids[at] as string, options, entry }));
   return { timers, problems, neverDue };
 }
 
-function optionsOf(entry: CrontabEntry, settings: CrontabSettings): ScheduleOptions {
+function entryToOptions(entry: CrontabEntry, settings: CrontabSettings): ScheduleOptions {
   const { variables } = entry;
   const { shellText, input } = splitCommand(entry.command);
   const shell = variables.get("SHELL") || defaultShell;
-  const text = endsInBackground(shellText) ? leftBehind(shellText, shell) : shellText;
-  const own = environmentOf(entry);
+  const text = endsInBackground(shellText) ? detachCommand(shellText, shell) : shellText;
+  const entryEnv = environmentOf(entry);
   const user = otherUser(entry, settings);
   const home = variables.get("HOME") || settings.home;
-  const env = user === undefined ? own : { ...userVariables(user, settings), ...own };
+  const env = user === undefined ? entryEnv : { ...userVariables(user, settings), ...entryEnv };
   return {
-    cron: hashRandomRanges(stepsOfCron(entry.expression)),
+    cron: hashRandomRanges(normalizeSteps(entry.expression)),
     timezone: variables.get("CRON_TZ") || settings.zone,
-    ...(user === undefined ? plainCommand(text, shell) : { command: commandOfUser(user, settings, env, shell, text) }),
+    ...(user === undefined ? plainCommand(text, shell) : { command: runuserCommand(user, settings, env, shell, text) }),
     // Kron may not be allowed into another user's home directory, so that command changes directory itself.
     cwd: user === undefined && settings.isDirectory(home) ? home : "/",
     ...(Object.keys(env).length > 0 && { env }),
@@ -133,10 +133,10 @@ function optionsOf(entry: CrontabEntry, settings: CrontabSettings): ScheduleOpti
 /**
  * Rewrites steps to mean what they do in Debian's cron: `5/15` is just 5, and a step larger than the field matches only its first value.
  */
-function stepsOfCron(expression: string): string {
-  return expression.replace(/(?<![^\s,])(\w+)\/\S+/g, "$1").replace(/\/(\d+)/g, (whole, step, offset) => {
+function normalizeSteps(expression: string): string {
+  return expression.replace(/(?<![^\s,])(\w+)\/\S+/g, "$1").replace(/\/(\d+)/g, (match, step, offset) => {
     const size = fieldSizes[fieldIndexAt(expression, offset)] ?? 1;
-    return Number(step) > size ? `/${size}` : whole;
+    return Number(step) > size ? `/${size}` : match;
   });
 }
 
@@ -157,8 +157,8 @@ function plainCommand(text: string, shell: string): Pick<ScheduleOptions, "comma
 }
 
 /** Wraps a background command in its own session, so that it outlives both the run and Kron. Its output is discarded. */
-function leftBehind(text: string, shell: string): string {
-  return `$(command -v setsid) ${shellWord(shell)} -c ${shellWord(text)} >/dev/null 2>&1`;
+function detachCommand(text: string, shell: string): string {
+  return `$(command -v setsid) ${shellQuote(shell)} -c ${shellQuote(text)} >/dev/null 2>&1`;
 }
 
 /** The environment variables that cron sets for a user's commands. */
@@ -167,7 +167,7 @@ function userVariables(user: string, { homeOf }: CrontabSettings): Record<string
 }
 
 /** Builds a `runuser` command line. It passes on only the variables in `env`, because the runtime's environment may hold secrets. */
-function commandOfUser(
+function runuserCommand(
   user: string,
   { runuser }: CrontabSettings,
   env: Readonly<Record<string, string>>,
@@ -193,13 +193,13 @@ function otherUser({ user }: CrontabEntry, settings: CrontabSettings): string | 
 }
 
 /** Validates the entry's user. Also detects a system crontab being parsed as a user crontab, and vice versa. */
-function judgeUser(
+function checkUser(
   { line, user, userColumn, column, expression, command }: CrontabEntry,
   settings: CrontabSettings,
 ): CrontabProblem | undefined {
   if (user === undefined) {
     const [word = ""] = command.split(/[ \t]/, 1);
-    if (!settings.localUsers.has(word) || programs.has(word)) return undefined;
+    if (!settings.localUsers.has(word) || programUserNames.has(word)) return undefined;
     const message = `Expected a command, got the user name ${word}`;
     return {
       line,
@@ -208,29 +208,29 @@ function judgeUser(
       hint: "Add --system if each line has a user field",
     };
   }
-  const place = { line, column: userColumn };
+  const position = { line, column: userColumn };
   if (user === settings.user) return undefined;
   if (settings.homeOf(user) === undefined) {
     const hint = "Remove --system if the lines have no user field";
-    return { ...place, message: `User ${user} doesn't exist on this machine`, hint };
+    return { ...position, message: `User ${user} doesn't exist on this machine`, hint };
   }
   if (settings.users !== "refuse") return undefined;
   const message = `This entry runs as ${user}, but Kron runs as ${settings.user}`;
   const hint = "Use --users runuser if Kron runs as root, or --users same to run everything as Kron's user";
-  return { ...place, message, hint };
+  return { ...position, message, hint };
 }
 
 function isNeverDue(expression: string, error: unknown): boolean {
   if (!isKronError(error, "KRON_CRON_INVALID") || error.details?.field !== "dayOfMonth") return false;
   try {
-    return parseCron(stepsOfCron(expression), 0).kind === "fields";
+    return parseCron(normalizeSteps(expression), 0).kind === "fields";
   } catch {
     // It's a syntax error after all, which the original error already reports.
     return false;
   }
 }
 
-function problemOf({ line, column, variables }: CrontabEntry, error: unknown): CrontabProblem {
+function errorToProblem({ line, column, variables }: CrontabEntry, error: unknown): CrontabProblem {
   if (!isKronError(error)) throw error;
   // The default zone has already been validated, so the bad one must come from CRON_TZ.
   const isVariable = error.code === "KRON_ZONE_INVALID";
@@ -253,25 +253,25 @@ interface CrontabJob {
   readonly payload: unknown;
 }
 
-/** Assigns each job an ID, in order. `known` holds this crontab's existing timers, and `taken` the IDs used by other sources. */
-function crontabIds(
+/** Assigns each job an ID, in order. `existing` holds this crontab's existing timers, and `taken` the IDs used by other sources. */
+function assignIds(
   jobs: readonly CrontabJob[],
-  known: ReadonlyMap<string, Omit<CrontabJob, "name">>,
+  existing: ReadonlyMap<string, Omit<CrontabJob, "name">>,
   taken: ReadonlySet<string>,
 ): string[] {
   const ids = new Map<CrontabJob, string>();
-  const used = new Set([...taken, ...known.keys()]);
-  const left = new Map(
-    [...known].map(([id, timer]) => [id, { ...timer, name: id.replace(/-(\d+|[0-9a-f]{8})$/, "") }]),
+  const used = new Set([...taken, ...existing.keys()]);
+  const unmatched = new Map(
+    [...existing].map(([id, timer]) => [id, { ...timer, name: id.replace(/-(\d+|[0-9a-f]{8})$/, "") }]),
   );
-  for (const keyOf of [exactKey, placeKey, commandKey]) {
+  for (const keyOf of [exactKey, scheduleAndNameKey, commandKey]) {
     const byKey = new Map<string, string[]>();
-    for (const [id, timer] of left) byKey.set(keyOf(timer), [...(byKey.get(keyOf(timer)) ?? []), id]);
+    for (const [id, timer] of unmatched) byKey.set(keyOf(timer), [...(byKey.get(keyOf(timer)) ?? []), id]);
     for (const job of jobs) {
       const id = ids.has(job) ? undefined : byKey.get(keyOf(job))?.shift();
       if (id === undefined) continue;
       ids.set(job, id);
-      left.delete(id);
+      unmatched.delete(id);
     }
   }
   return jobs.map((job) => {
@@ -283,19 +283,19 @@ function crontabIds(
 }
 
 function exactKey(job: CrontabJob): string {
-  return `${timesOf(job)}\n${commandKey(job)}`;
+  return `${scheduleKey(job)}\n${commandKey(job)}`;
 }
 
 function commandKey({ definition: { target }, payload }: CrontabJob): string {
   // The runtime never returns secrets, so compare the redacted forms.
-  const shown = redactTarget(target);
-  return JSON.stringify([shown.kind === "command" ? shown.command : shown, payload]);
+  const redactedTarget = redactTarget(target);
+  return JSON.stringify([redactedTarget.kind === "command" ? redactedTarget.command : redactedTarget, payload]);
 }
 
-function placeKey(job: CrontabJob): string {
-  return `${timesOf(job)}\n${job.name}`;
+function scheduleAndNameKey(job: CrontabJob): string {
+  return `${scheduleKey(job)}\n${job.name}`;
 }
 
-function timesOf({ definition: { schedule } }: CrontabJob): string {
+function scheduleKey({ definition: { schedule } }: CrontabJob): string {
   return schedule.kind === "cron" ? schedule.expression : schedule.kind;
 }

@@ -1,22 +1,22 @@
 /** Defines the configuration commands: `config`, `sync`, `notify` and `install-service`. */
 
 import { KronCommand } from "../../command.ts";
-import { withConfig } from "../process/group.ts";
+import { addConfigOptions } from "../process/group.ts";
 
 /** Adds the configuration commands to `program`. */
 export function addConfigCommands(program: KronCommand): void {
   const config = program.command("config").description("Show settings and where each one comes from");
-  withConfig(config.command("print"))
+  addConfigOptions(config.command("print"))
     .description("Show each setting's value and where it comes from")
     .example("kron config print --config /etc/kron/kron.config.mjs", "Inspect a specific config file")
-    .withoutService()
+    .withoutServiceDetection()
     .does(() => import("./config-print.ts"), "configPrint");
-  withSync(withConfig(program.command("sync")))
+  addSyncOptions(addConfigOptions(program.command("sync")))
     .description("Apply the timers in kron.config.{ts,js,mjs,json}")
     .option("--allow-empty", "Allow --prune even if the config file declares no timers")
     .example("kron sync --dry-run", "Preview the changes")
     .example("kron sync --prune", "Apply the changes and cancel timers that were removed from the file")
-    .withoutService()
+    .withoutServiceDetection()
     .does(() => import("./sync.ts"), "sync");
   program
     .command("notify")
@@ -28,13 +28,13 @@ export function addConfigCommands(program: KronCommand): void {
       "If Kron is running, it sends the alerts using its current rules. Otherwise, this command uses the rules in the config file or, if there are none, the rules from the last start. Exits with 1 if an alert isn't delivered.",
     )
     .example("kron notify test", "Check that every channel works")
-    .withoutService()
+    .withoutServiceDetection()
     .does(() => import("./notify-test.ts"), "notifyTest");
   addServiceCommand(program);
 }
 
 /** Adds the flags that `kron sync` and `kron import crontab` share. */
-export function withSync(command: KronCommand): KronCommand {
+export function addSyncOptions(command: KronCommand): KronCommand {
   return command
     .option("--dry-run", "Show the changes without applying them")
     .option("--prune", "Cancel timers that were removed from the file")
@@ -69,12 +69,12 @@ function addServiceCommand(program: KronCommand): void {
     .note(
       "With --app, this command accepts the same options and arguments as `kron supervise`. Once a service is installed, other commands find its data directory automatically.",
     )
-    .withoutService();
-  const supervise = program.commands.find((one) => one.name() === "supervise");
-  const own = new Set(install.options.map(({ long }) => long));
-  const ofApp = (supervise?.options ?? []).filter(({ long, hidden }) => !hidden && !own.has(long));
-  for (const option of ofApp) install.addOption(option);
-  const ofRuntime = withConfig(new KronCommand()).options.map(({ long }) => long);
-  const passed = ofApp.map((option) => ({ option, needsApp: !ofRuntime.includes(option.long) }));
-  install.does(() => import("./install-service.ts"), "installService", passed);
+    .withoutServiceDetection();
+  const supervise = program.commands.find((command) => command.name() === "supervise");
+  const installFlags = new Set(install.options.map(({ long }) => long));
+  const superviseOptions = (supervise?.options ?? []).filter(({ long, hidden }) => !hidden && !installFlags.has(long));
+  for (const option of superviseOptions) install.addOption(option);
+  const runtimeFlags = addConfigOptions(new KronCommand()).options.map(({ long }) => long);
+  const forwarded = superviseOptions.map((option) => ({ option, needsApp: !runtimeFlags.includes(option.long) }));
+  install.does(() => import("./install-service.ts"), "installService", forwarded);
 }

@@ -4,45 +4,45 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { homedir, userInfo } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
-import { readConfigTimers } from "../../../src/config/config-timers.ts";
-import { readRegistration } from "../../../src/engine/commands/registration.ts";
+import { parseConfigTimers } from "../../../src/config/config-timers.ts";
+import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import type { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { localZoneName } from "../../../src/system/zone-source.ts";
-import { counted } from "../../../src/text/format.ts";
+import { pluralize } from "../../../src/text/format.ts";
 import { withStorage } from "../../connect/connect.ts";
-import { makeRecurrences } from "../../connect/recurrences.ts";
+import { createRecurrences } from "../../connect/recurrences.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { answer } from "../../format/print-result.ts";
+import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import {
   type Crontab,
   type CrontabEntry,
   type CrontabProblem,
   endsInBackground,
-  readCrontab,
+  parseCrontab,
   splitCommand,
 } from "./crontab-lines.ts";
 import {
-  type CheckTimer,
   type CrontabSettings,
   type CrontabTimer,
   type CrontabTimers,
-  crontabTimers,
-  type UserChoice,
+  convertCrontab,
+  type OtherUsersPolicy,
+  type ValidateTimer,
 } from "./crontab-timers.ts";
 import { type SyncOptions, syncConfig } from "./sync.ts";
 import { withTimerStore } from "./timer-store.ts";
 
 /** If the directory service takes longer than this, the user is treated as unknown. */
-const getentMsMax = 30_000;
+const getentTimeoutMs = 30_000;
 
 /** If neither `--prune` nor `--no-prune` is given, we prune unless the crontab came from standard input. */
 type ImportCrontabOptions = SyncOptions &
-  Options<"home" | "prefix", "user" | "system" | "skipInvalid" | "asConfig"> & { readonly users?: UserChoice };
+  Options<"home" | "prefix", "user" | "system" | "skipInvalid" | "asConfig"> & { readonly users?: OtherUsersPolicy };
 
-interface Reading {
+interface ConvertedCrontab {
   readonly source: CrontabSource;
   readonly timers: readonly CrontabTimer[];
   readonly problems: readonly CrontabProblem[];
@@ -55,35 +55,36 @@ export async function importCrontab(
   files: readonly string[],
   options: ImportCrontabOptions,
 ): Promise<ExitCodeValue> {
-  const recurrences = makeRecurrences();
-  const settings = settingsOf(options, recurrences, context.zoneName);
+  const recurrences = createRecurrences();
+  const settings = resolveSettings(options, recurrences, context.zoneName);
   if ((files.length === 0) !== (options.user === true)) {
     throw new CommandError(
       ExitCode.USAGE,
       "Pass either crontab files (- for standard input) or --user to read `crontab -l`",
     );
   }
-  const readings = await convert(context, files, options.system === true, settings, recurrences);
-  const wrong = readings.filter(({ problems }) => problems.length > 0);
-  if (wrong.length > 0 && options.skipInvalid !== true) return reportProblems(context, wrong, options.asConfig);
+  const conversions = await convert(context, files, options.system === true, settings, recurrences);
+  const invalid = conversions.filter(({ problems }) => problems.length > 0);
+  if (invalid.length > 0 && options.skipInvalid !== true) return reportProblems(context, invalid, options.asConfig);
   const { output } = context;
   if (options.asConfig === true) {
-    for (const problem of wrong.flatMap(({ problems }) => problems)) output.message(`skipped: ${problemText(problem)}`);
-    const name = readings.length === 1 ? readings[0]?.source.name : "crontab files";
-    output.json({ name, timers: declared(readings.flatMap(({ timers }) => timers)) });
+    for (const problem of invalid.flatMap(({ problems }) => problems))
+      output.message(`skipped: ${formatProblem(problem)}`);
+    const name = conversions.length === 1 ? conversions[0]?.source.name : "crontab files";
+    output.json({ name, timers: toConfigTimers(conversions.flatMap(({ timers }) => timers)) });
     return ExitCode.OK;
   }
   let exitCode: ExitCodeValue = ExitCode.OK;
-  for (const reading of readings) {
-    const { source, timers, problems, differences } = reading;
-    const config = { ...readConfigTimers(declared(timers), undefined, recurrences), source: source.name };
+  for (const conversion of conversions) {
+    const { source, timers, problems, differences } = conversion;
+    const config = { ...parseConfigTimers(toConfigTimers(timers), undefined, recurrences), source: source.name };
     // An invalid entry could correspond to any existing timer, so it isn't safe to prune.
-    const prune = (options.prune ?? source.isLasting) && problems.length === 0;
-    const facts = { entries: timers.map(({ id, entry: { line } }) => ({ id, line })), problems, differences };
-    if (readings.length > 1 && !output.options.isJson) output.line(`${printable(source.name)}:`);
-    const code = await syncConfig(context, config, { ...options, prune }, facts);
+    const prune = (options.prune ?? source.hasStableName) && problems.length === 0;
+    const fields = { entries: timers.map(({ id, entry: { line } }) => ({ id, line })), problems, differences };
+    if (conversions.length > 1 && !output.options.isJson) output.line(`${printable(source.name)}:`);
+    const code = await syncConfig(context, config, { ...options, prune }, fields);
     if (code !== ExitCode.OK) exitCode = code;
-    if (!output.options.isJson) printNotes(context, reading, readings.length > 1);
+    if (!output.options.isJson) printNotes(context, conversion, conversions.length > 1);
   }
   return exitCode;
 }
@@ -95,48 +96,57 @@ async function convert(
   isSystem: boolean,
   settings: CrontabSettings,
   recurrences: Recurrences,
-): Promise<Reading[]> {
+): Promise<ConvertedCrontab[]> {
   const marks = await withStorage(context, async (storage) => (await storage.openMarks()).read());
   const taken = new Set([...marks.values()].flatMap((ids) => [...ids.keys()]));
-  const check: CheckTimer = (id, own) => readRegistration(id, own, recurrences, 0);
-  const readings: Reading[] = [];
-  for (const source of crontabSources(files, settings.user, isSystem, [...marks.keys()])) {
+  const validate: ValidateTimer = (id, own) => parseRegistration(id, own, recurrences, 0);
+  const conversions: ConvertedCrontab[] = [];
+  for (const source of readCrontabSources(files, settings.user, isSystem, [...marks.keys()])) {
     const own = new Set(marks.get(source.name)?.keys());
-    const known = own.size === 0 ? undefined : await withTimerStore(context, true, (store) => store.recorded(own));
-    const crontab = readCrontab(source.text, source.isSystem);
-    const made = crontabTimers(
+    const existing = own.size === 0 ? undefined : await withTimerStore(context, true, (store) => store.recorded(own));
+    const crontab = parseCrontab(source.text, source.isSystem);
+    const converted = convertCrontab(
       crontab.entries,
       settings,
-      check,
-      known,
+      validate,
+      existing,
       new Set([...taken].filter((id) => !own.has(id))),
     );
-    for (const { id } of made.timers) taken.add(id);
-    const problems = [...crontab.problems, ...made.problems].sort((a, b) => a.line - b.line);
-    readings.push({ source, timers: made.timers, problems, differences: crontabDifferences(crontab, made, settings) });
+    for (const { id } of converted.timers) taken.add(id);
+    const problems = [...crontab.problems, ...converted.problems].sort((a, b) => a.line - b.line);
+    conversions.push({
+      source,
+      timers: converted.timers,
+      problems,
+      differences: crontabDifferences(crontab, converted, settings),
+    });
   }
-  return readings;
+  return conversions;
 }
 
-function declared(timers: readonly CrontabTimer[]): object {
+function toConfigTimers(timers: readonly CrontabTimer[]): object {
   return Object.fromEntries(timers.map(({ id, options }) => [id, options]));
 }
 
-function settingsOf(options: ImportCrontabOptions, recurrences: Recurrences, named?: string): CrontabSettings {
+function resolveSettings(
+  options: ImportCrontabOptions,
+  recurrences: Recurrences,
+  requestedZone?: string,
+): CrontabSettings {
   const { home = homedir(), prefix = "cron:" } = options;
-  const zone = named ?? localZoneName();
+  const zone = requestedZone ?? localZoneName();
   // Validate the zone up front, so that it's reported once rather than for every entry.
   try {
     recurrences.compile("", { kind: "cron", expression: "@daily", timezone: zone, dst: "vixie", dayMatch: "or" });
   } catch (error) {
-    if (!isKronError(error, "KRON_ZONE_INVALID") || named !== undefined) throw error;
+    if (!isKronError(error, "KRON_ZONE_INVALID") || requestedZone !== undefined) throw error;
     const message = `This machine's time zone isn't an IANA zone: TZ=${process.env.TZ ?? zone}`;
     throw new CommandError(ExitCode.USAGE, message, "Pass the crontab's time zone, such as --tz Europe/Riga");
   }
   const { username, uid } = userInfo();
   const runuser = ["/usr/sbin/runuser", "/sbin/runuser", "/usr/bin/runuser"].find((path) => existsSync(path));
   const users = options.users ?? (uid === 0 && runuser !== undefined ? "runuser" : "refuse");
-  const localUsers = localHomes();
+  const localUsers = readLocalHomes();
   return {
     zone,
     home,
@@ -145,15 +155,15 @@ function settingsOf(options: ImportCrontabOptions, recurrences: Recurrences, nam
     user: username,
     runuser: runuser ?? "runuser",
     localUsers,
-    homeOf: homesOfUsers(localUsers),
+    homeOf: createHomeLookup(localUsers),
     isDirectory: (path) => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true,
   };
 }
 
 /** Reads each user's home directory from /etc/passwd. */
-function localHomes(): ReadonlyMap<string, string | undefined> {
+function readLocalHomes(): ReadonlyMap<string, string | undefined> {
   try {
-    return homesIn(readFileSync("/etc/passwd", "utf8"));
+    return parsePasswd(readFileSync("/etc/passwd", "utf8"));
   } catch {
     // Windows and some sandboxes don't have this file.
     return new Map();
@@ -161,7 +171,7 @@ function localHomes(): ReadonlyMap<string, string | undefined> {
 }
 
 /** Returns a home directory lookup that tries /etc/passwd, then `getent`, which also covers directory services such as LDAP. */
-function homesOfUsers(local: ReadonlyMap<string, string | undefined>): (user: string) => string | undefined {
+function createHomeLookup(local: ReadonlyMap<string, string | undefined>): (user: string) => string | undefined {
   const others = new Map<string, string | undefined>();
   return (user) => {
     if (local.has(user)) return local.get(user);
@@ -175,10 +185,10 @@ function homeByGetent(user: string): string | undefined {
   if (user.startsWith("-")) return undefined;
   try {
     const output = execFileSync("getent", ["passwd", user], {
-      timeout: getentMsMax,
+      timeout: getentTimeoutMs,
       stdio: ["ignore", "pipe", "ignore"],
     });
-    return homesIn(output.toString("utf8")).get(user);
+    return parsePasswd(output.toString("utf8")).get(user);
   } catch {
     // The user doesn't exist, or `getent` isn't installed.
     return undefined;
@@ -186,46 +196,55 @@ function homeByGetent(user: string): string | undefined {
 }
 
 /** Parses passwd(5) lines into a map from user name to home directory. */
-function homesIn(lines: string): Map<string, string | undefined> {
+function parsePasswd(lines: string): Map<string, string | undefined> {
   const fields = lines.split("\n").map((line) => line.split(":"));
   return new Map(fields.map(([user = "", , , , , home]) => [user, home]));
 }
 
-function reportProblems(context: CommandContext, wrong: readonly Reading[], isConfig = false): ExitCodeValue {
+function reportProblems(
+  context: CommandContext,
+  invalid: readonly ConvertedCrontab[],
+  isConfig = false,
+): ExitCodeValue {
   const { output } = context;
   // Problems go to stdout, as in `kron doctor`, except with `--as-config`, where stdout is probably redirected to a config file.
   const print = (text: string): void => (isConfig ? output.message(text) : output.line(text));
   let count = 0;
-  for (const { source, problems } of wrong) {
+  for (const { source, problems } of invalid) {
     count += problems.length;
-    answer(context, { source: source.name, outcome: "refused", problems }, () => {
-      if (wrong.length > 1) print(`${printable(source.name)}:`);
-      for (const problem of problems) print(problemText(problem));
+    printResult(context, { source: source.name, outcome: "refused", problems }, () => {
+      if (invalid.length > 1) print(`${printable(source.name)}:`);
+      for (const problem of problems) print(formatProblem(problem));
     });
   }
   if (output.options.isJson) return ExitCode.USAGE;
-  const place = wrong.length > 1 ? `${wrong.length} crontabs` : `the ${printable(wrong[0]?.source.name ?? "")}`;
+  const location =
+    invalid.length > 1 ? `${invalid.length} crontabs` : `the ${printable(invalid[0]?.source.name ?? "")}`;
   const hint = "Add --skip-invalid to import the valid entries";
-  throw new CommandError(ExitCode.USAGE, `${counted(count, "problem")} in ${place}; nothing was changed`, hint);
+  throw new CommandError(ExitCode.USAGE, `${pluralize(count, "problem")} in ${location}; nothing was changed`, hint);
 }
 
-function problemText({ line, column, message, hint }: CrontabProblem): string {
+function formatProblem({ line, column, message, hint }: CrontabProblem): string {
   return `line ${line}, column ${column}: ${printable(message)}${hint === undefined ? "" : ` (${printable(hint)})`}`;
 }
 
 /** Prints the skipped entries and the differences from cron. */
-function printNotes({ output }: CommandContext, { problems, differences }: Reading, isOneOfMany: boolean): void {
-  for (const problem of problems) output.message(`skipped: ${problemText(problem)}`);
+function printNotes(
+  { output }: CommandContext,
+  { problems, differences }: ConvertedCrontab,
+  isOneOfMany: boolean,
+): void {
+  for (const problem of problems) output.message(`skipped: ${formatProblem(problem)}`);
   if (problems.length > 0) {
     const [entries, they] = problems.length === 1 ? ["1 entry", "it is"] : [`${problems.length} entries`, "they are"];
     output.line(`skipped: ${entries}; no timers will be removed until ${they} fixed`);
   }
   // The general differences are only printed when importing a single crontab.
-  const shown = isOneOfMany ? differences.filter(({ lines }) => lines.length > 0) : differences;
+  const relevant = isOneOfMany ? differences.filter(({ lines }) => lines.length > 0) : differences;
   output.line();
-  if (shown.length === 0) return;
+  if (relevant.length === 0) return;
   output.line("How this compares with cron:");
-  for (const { lines, message } of shown) {
+  for (const { lines, message } of relevant) {
     const where = lines.length === 0 ? "" : ` (${lines.length === 1 ? "line" : "lines"} ${lines.join(", ")})`;
     output.line(`  - ${message}${where}`);
   }
@@ -239,51 +258,70 @@ interface CrontabSource {
   /** Whether entries have a user field. */
   readonly isSystem: boolean;
   /** Whether this name will refer to the same crontab on the next import, which lets us detect removed entries. */
-  readonly isLasting: boolean;
+  readonly hasStableName: boolean;
 }
 
-const bytesMax = 1024 * 1024;
-const crontabMsMax = 30_000;
+const maxCrontabBytes = 1024 * 1024;
+const crontabTimeoutMs = 30_000;
 const standardInput = 0;
 
 /**
- * Reads the given crontabs, or the current user's if `files` is empty. A file that was imported from a directory before (per `marked`) and
+ * Reads the given crontabs, or the current user's if `files` is empty. A file that was imported from a directory before (per `importedSources`) and
  * has since been deleted is treated as empty. Throws `CommandError`.
  */
-function crontabSources(
+function readCrontabSources(
   files: readonly string[],
   user: string,
   isSystem: boolean,
-  marked: readonly string[],
+  importedSources: readonly string[],
 ): CrontabSource[] {
   if (files.length === 0) {
-    return [{ text: decoded(listed(), "crontab -l"), name: `crontab of ${user}`, isSystem, isLasting: true }];
+    return [
+      {
+        text: decodeCrontab(readUserCrontab(), "crontab -l"),
+        name: `crontab of ${user}`,
+        isSystem,
+        hasStableName: true,
+      },
+    ];
   }
   return files.flatMap((file): CrontabSource[] => {
     if (file === "-") {
       const name = "standard input";
       return [
-        { text: decoded(bytesOf(standardInput, name), name), name: `crontab ${name}`, isSystem, isLasting: false },
+        {
+          text: decodeCrontab(readBytes(standardInput, name), name),
+          name: `crontab ${name}`,
+          isSystem,
+          hasStableName: false,
+        },
       ];
     }
     const path = resolve(file);
-    if (statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return [crontabFile(path, isSystem)];
+    if (statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return [readCrontabFile(path, isSystem)];
     // Like cron, skip names with a dot, which are backups or package manager leftovers.
     const present = readdirSync(path).filter((name) => /^[\w-]+$/.test(name));
-    const gone = marked.filter((name) => dirname(name) === `crontab ${path}` && !present.includes(basename(name)));
+    const deleted = importedSources.filter(
+      (name) => dirname(name) === `crontab ${path}` && !present.includes(basename(name)),
+    );
     return [
-      ...present.sort().map((name) => crontabFile(join(path, name), isSystem)),
-      ...gone.map((name) => ({ text: "", name, isSystem, isLasting: true })),
+      ...present.sort().map((name) => readCrontabFile(join(path, name), isSystem)),
+      ...deleted.map((name) => ({ text: "", name, isSystem, hasStableName: true })),
     ];
   });
 }
 
-function crontabFile(path: string, isSystem: boolean): CrontabSource {
+function readCrontabFile(path: string, isSystem: boolean): CrontabSource {
   const hasUsers = isSystem || path === "/etc/crontab" || dirname(path) === "/etc/cron.d";
-  return { text: decoded(bytesOf(path, path), path), name: `crontab ${path}`, isSystem: hasUsers, isLasting: true };
+  return {
+    text: decodeCrontab(readBytes(path, path), path),
+    name: `crontab ${path}`,
+    isSystem: hasUsers,
+    hasStableName: true,
+  };
 }
 
-function bytesOf(file: number | string, name: string): Uint8Array {
+function readBytes(file: number | string, name: string): Uint8Array {
   try {
     return readFileSync(file);
   } catch (error) {
@@ -293,23 +331,26 @@ function bytesOf(file: number | string, name: string): Uint8Array {
   }
 }
 
-function listed(): Uint8Array {
+function readUserCrontab(): Uint8Array {
   try {
     return execFileSync("crontab", ["-l"], {
-      maxBuffer: bytesMax + 1,
-      timeout: crontabMsMax,
+      maxBuffer: maxCrontabBytes + 1,
+      timeout: crontabTimeoutMs,
       stdio: ["ignore", "pipe", "pipe"],
     });
   } catch (error) {
     const { code, stderr, message } = error as NodeJS.ErrnoException & { readonly stderr?: Buffer };
-    const why = code === "ENOENT" ? "crontab isn't installed" : stderr?.toString("utf8").trim() || message;
-    throw new CommandError(ExitCode.NOT_FOUND, `Cannot run crontab -l: ${printable(why)}`);
+    const reason = code === "ENOENT" ? "crontab isn't installed" : stderr?.toString("utf8").trim() || message;
+    throw new CommandError(ExitCode.NOT_FOUND, `Cannot run crontab -l: ${printable(reason)}`);
   }
 }
 
-function decoded(bytes: Uint8Array, name: string): string {
-  if (bytes.length > bytesMax) {
-    throw new CommandError(ExitCode.USAGE, `${printable(name)} is too large (limit: ${counted(bytesMax, "byte")})`);
+function decodeCrontab(bytes: Uint8Array, name: string): string {
+  if (bytes.length > maxCrontabBytes) {
+    throw new CommandError(
+      ExitCode.USAGE,
+      `${printable(name)} is too large (limit: ${pluralize(maxCrontabBytes, "byte")})`,
+    );
   }
   try {
     return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
@@ -327,57 +368,61 @@ interface CrontabDifference {
 }
 
 /** Minutes per hour and hours per day. A step that doesn't divide these evenly produces uneven intervals. */
-const evenSpans = [60, 24] as const;
+const fieldSpans = [60, 24] as const;
 
 /** Lists the differences that apply to this crontab, general ones first. */
 export function crontabDifferences(
-  { variables, returnLines }: Crontab,
+  { variables, carriageReturnLines }: Crontab,
   { timers, neverDue }: Pick<CrontabTimers, "timers" | "neverDue">,
   settings: CrontabSettings,
 ): CrontabDifference[] {
   const entries = timers.map(({ entry }) => entry);
-  const having = (name: string): number[] => linesOf(entries, (entry) => entry.variables.has(name));
-  const setting = (test: (name: string, value: string) => boolean): number[] =>
+  const linesWithVariable = (name: string): number[] => linesOf(entries, (entry) => entry.variables.has(name));
+  const linesAssigning = (test: (name: string, value: string) => boolean): number[] =>
     variables.filter(({ name, value }) => test(name, value)).map(({ line }) => line);
-  const some: CrontabDifference[] = [
-    { code: "mail", lines: setting((name) => name.startsWith("MAIL")), message: texts.mailTo },
-    { code: "cron-tz", lines: having("CRON_TZ"), message: texts.cronTz },
-    { code: "tz", lines: having("TZ"), message: texts.tz },
-    { code: "random-delay", lines: having("RANDOM_DELAY"), message: texts.randomDelay },
-    { code: "shell", lines: linesOf(entries, hasOtherShell), message: texts.shell },
-    { code: "literal-value", lines: setting((_name, value) => value.includes("$")), message: texts.literalValue },
-    { code: "reboot", lines: linesOf(entries, ({ expression }) => expression === "@reboot"), message: texts.reboot },
-    { code: "percent", lines: linesOf(entries, ({ command }) => command.includes("%")), message: texts.percent },
-    { code: "uneven-step", lines: linesOf(entries, hasUnevenStep), message: texts.unevenStep },
-    { code: "never-due", lines: neverDue.map(({ line }) => line), message: texts.neverDue },
-    { code: "other-reading", lines: linesOf(entries, isReadOtherwise), message: texts.otherReading },
-    { code: "background", lines: linesOf(entries, isLeftBehind), message: texts.background },
-    { code: "writes", lines: linesOf(entries, ({ command }) => redirection.test(command)), message: texts.writes },
-    { code: "user", lines: otherUsers(entries, settings), message: userText(settings) },
-    { code: "carriage-return", lines: returnLines, message: texts.carriageReturn },
+  const specific: CrontabDifference[] = [
+    { code: "mail", lines: linesAssigning((name) => name.startsWith("MAIL")), message: messages.mailTo },
+    { code: "cron-tz", lines: linesWithVariable("CRON_TZ"), message: messages.cronTz },
+    { code: "tz", lines: linesWithVariable("TZ"), message: messages.tz },
+    { code: "random-delay", lines: linesWithVariable("RANDOM_DELAY"), message: messages.randomDelay },
+    { code: "shell", lines: linesOf(entries, hasOtherShell), message: messages.shell },
+    {
+      code: "literal-value",
+      lines: linesAssigning((_name, value) => value.includes("$")),
+      message: messages.literalValue,
+    },
+    { code: "reboot", lines: linesOf(entries, ({ expression }) => expression === "@reboot"), message: messages.reboot },
+    { code: "percent", lines: linesOf(entries, ({ command }) => command.includes("%")), message: messages.percent },
+    { code: "uneven-step", lines: linesOf(entries, hasUnevenStep), message: messages.unevenStep },
+    { code: "never-due", lines: neverDue.map(({ line }) => line), message: messages.neverDue },
+    { code: "other-reading", lines: linesOf(entries, differsFromDebianCron), message: messages.otherReading },
+    { code: "background", lines: linesOf(entries, runsInBackground), message: messages.background },
+    { code: "writes", lines: linesOf(entries, ({ command }) => redirection.test(command)), message: messages.writes },
+    { code: "user", lines: otherUsers(entries, settings), message: otherUsersMessage(settings) },
+    { code: "carriage-return", lines: carriageReturnLines, message: messages.carriageReturn },
   ];
-  return [...general(settings), ...some.filter(({ lines }) => lines.length > 0)];
+  return [...generalDifferences(settings), ...specific.filter(({ lines }) => lines.length > 0)];
 }
 
-function general({ zone, home }: CrontabSettings): CrontabDifference[] {
+function generalDifferences({ zone, home }: CrontabSettings): CrontabDifference[] {
   const all = (code: string, message: string): CrontabDifference => ({ code, lines: [], message });
   return [
     all(
       "time-zone",
       `Times are in ${zone} unless the crontab sets CRON_TZ. Unlike cron, Kron keeps using that zone if the machine's zone changes`,
     ),
-    all("clock-changes", texts.clockChanges),
-    all("overlap", texts.overlap),
-    all("missed", texts.missed),
-    all("failure", texts.failure),
-    all("output", texts.output),
-    all("environment", texts.environment),
+    all("clock-changes", messages.clockChanges),
+    all("overlap", messages.overlap),
+    all("missed", messages.missed),
+    all("failure", messages.failure),
+    all("output", messages.output),
+    all("environment", messages.environment),
     all("directory", `Commands start in ${home} unless the crontab sets HOME, as they do under cron`),
-    all("granularity", texts.granularity),
+    all("granularity", messages.granularity),
   ];
 }
 
-const texts = {
+const messages = {
   clockChanges:
     'Daylight saving time works as in Debian\'s cron (dst: "vixie"). Setting the clock manually never repeats a run',
   overlap:
@@ -408,7 +453,7 @@ const texts = {
   carriageReturn: "A trailing carriage return was removed; cron would have passed it to the command",
 } as const;
 
-function userText({ user, users }: CrontabSettings): string {
+function otherUsersMessage({ user, users }: CrontabSettings): string {
   return users === "runuser"
     ? "Other users' commands run through runuser, with the same environment as under cron. This requires Kron to run as root"
     : `Other users' commands run as ${user}`;
@@ -424,9 +469,9 @@ function hasOtherShell({ variables }: CrontabEntry): boolean {
 }
 
 function hasUnevenStep({ expression }: CrontabEntry): boolean {
-  return expression.split(/[ \t]+/, evenSpans.length).some((field, at) => {
+  return expression.split(/[ \t]+/, fieldSpans.length).some((field, at) => {
     const steps = [...field.matchAll(/\*\/(\d+)/g)].map(([, step]) => Number(step));
-    return steps.some((step) => step > 0 && (evenSpans[at] ?? 60) % step !== 0);
+    return steps.some((step) => step > 0 && (fieldSpans[at] ?? 60) % step !== 0);
   });
 }
 
@@ -435,14 +480,14 @@ const redirection = />\s*(?![\s&>]|\/dev\/null)/;
 /** Day and month names in order, for detecting a range that wraps around. */
 const names = "sunmontuewedthufrisatjanfebmaraprmayjunjulaugsepoctnovdec";
 
-function isReadOtherwise({ expression }: CrontabEntry): boolean {
+function differsFromDebianCron({ expression }: CrontabEntry): boolean {
   if (expression.startsWith("@")) return false;
-  const place = (end = ""): number => (/^\d/.test(end) ? Number(end) : names.indexOf(end.toLowerCase()));
+  const location = (end = ""): number => (/^\d/.test(end) ? Number(end) : names.indexOf(end.toLowerCase()));
   const ranges = [...expression.matchAll(/(\w+)-(\w+)/g)];
-  return /[#?]|(?<![^\s,])\w+\//.test(expression) || ranges.some(([, from, to]) => place(from) > place(to));
+  return /[#?]|(?<![^\s,])\w+\//.test(expression) || ranges.some(([, from, to]) => location(from) > location(to));
 }
 
-function isLeftBehind({ command }: CrontabEntry): boolean {
+function runsInBackground({ command }: CrontabEntry): boolean {
   return endsInBackground(splitCommand(command).shellText);
 }
 

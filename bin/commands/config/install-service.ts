@@ -6,22 +6,22 @@ import { homedir } from "node:os";
 import { delimiter, dirname, isAbsolute, join, sep } from "node:path";
 import type { Option } from "commander";
 import { readMarks } from "../../../src/config/sync.ts";
-import { sidecarName } from "../../../src/journal/fs/files.ts";
+import { syncMarkerName } from "../../../src/journal/fs/files.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { linkedDirectory, resolveLinked } from "../../../src/supervisor/linked-directory.ts";
 import type { SuperviseOptions } from "../../../src/supervisor/supervise-options.ts";
-import { type ConfigOptions, commandConfig } from "../../connect/command-config.ts";
-import { unitDirectory, unitMark } from "../../connect/installed-services.ts";
+import { type ConfigOptions, loadCommandConfig } from "../../connect/command-config.ts";
+import { unitDirectory, unitHeader } from "../../connect/installed-services.ts";
 import { type CommandContext, jsonVersion, type Options } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
-import { printable, shellWord } from "../../format/printable.ts";
+import { printable, shellQuote } from "../../format/printable.ts";
 
 type InstallServiceOptions = ConfigOptions &
   SuperviseOptions &
   Options<"name" | "exec" | "app" | "runAs", "user" | "dryRun" | "force">;
 
 /** A `kron supervise` option that is forwarded to the service's command line. */
-interface PassedOption {
+interface ForwardedOption {
   readonly option: Option;
   /** Whether the option requires `--app`, because `kron runtime start` doesn't have it. */
   readonly needsApp: boolean;
@@ -32,17 +32,17 @@ const namePattern = /^[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}$/;
 /** Writes the unit file, or prints it with `--dry-run`. */
 export async function installService(
   context: CommandContext,
-  passed: readonly PassedOption[],
+  forwarded: readonly ForwardedOption[],
   args: readonly string[],
   options: InstallServiceOptions,
 ): Promise<void> {
-  const unit = await unitOptions(context, passedWords(passed, options), args, options);
+  const unit = await unitOptions(context, forwardedArgs(forwarded, options), args, options);
   const { name, isUser } = unit;
-  const text = systemdUnit(unit);
+  const text = renderSystemdUnit(unit);
   const path = join(unitDirectory(isUser), `${name}.service`);
   const { output } = context;
   const isWritten = options.dryRun !== true;
-  if (isWritten) write(path, text, options.force === true);
+  if (isWritten) writeUnit(path, text, options.force === true);
   const next = nextSteps(unit);
   // Skip the usual JSON header, whose `dataDir` would be this command's rather than the service's.
   const head = { version: jsonVersion, command: context.name, name, isUser, path };
@@ -51,8 +51,8 @@ export async function installService(
   } else if (isWritten) {
     output.line(`written: ${printable(path)}`);
     output.line(`data directory: ${printable(dataDirOf(unit))}`);
-    if (unit.dataDir === undefined && existsSync(join(context.dataDir, sidecarName))) {
-      const here = printable(shellWord(context.dataDir));
+    if (unit.dataDir === undefined && existsSync(join(context.dataDir, syncMarkerName))) {
+      const here = printable(shellQuote(context.dataDir));
       output.message(`note: the service won't run the timers in ${here}; to use them, add --data-dir ${here} --force`);
     }
     output.line("next:");
@@ -62,7 +62,7 @@ export async function installService(
 
 async function unitOptions(
   context: CommandContext,
-  passed: readonly string[],
+  forwarded: readonly string[],
   args: readonly string[],
   options: InstallServiceOptions,
 ): Promise<UnitOptions> {
@@ -77,53 +77,61 @@ async function unitOptions(
     throw new CommandError(ExitCode.USAGE, "--run-as takes a user name, and can't be combined with --user");
   }
   if (app === undefined && args.length > 0) {
-    const hint = `To run an app, use: kron install-service --app ${printable(shellWord(args[0] ?? ""))}`;
+    const hint = `To run an app, use: kron install-service --app ${printable(shellQuote(args[0] ?? ""))}`;
     throw new CommandError(ExitCode.USAGE, "Positional arguments require --app", hint);
   }
-  const work = app === undefined ? await runtimeWork(context, options) : await appWork(context, app, args, options);
+  const workload =
+    app === undefined ? await runtimeWorkload(context, options) : await appWorkload(context, app, args, options);
   return {
     name,
     isUser: user,
-    runAs: runAs ?? (user || work.appFolder === undefined ? undefined : ownerOf(work.workingDirectory)),
-    ...work,
-    command: [...program(options.exec), ...work.command, ...passed],
+    runAs: runAs ?? (user || workload.appDirectory === undefined ? undefined : ownerOf(workload.workingDirectory)),
+    ...workload,
+    command: [...kronCommand(options.exec), ...workload.command, ...forwarded],
     args,
     killPath: ["/bin/kill", "/usr/bin/kill"].find((path) => existsSync(path)) ?? "/bin/kill",
   };
 }
 
-type Work = Pick<
+type Workload = Pick<
   UnitOptions,
-  "searchPath" | "command" | "workingDirectory" | "appFolder" | "drainMs" | "dataDir" | "hasCrontab"
+  "searchPath" | "command" | "workingDirectory" | "appDirectory" | "drainMs" | "dataDir" | "hasCrontab"
 >;
 
 /** Validates the configuration now, since an error would keep the service from starting. */
-async function runtimeWork(context: CommandContext, options: InstallServiceOptions): Promise<Work> {
-  const { file, drainMs, layers, dataDir, source } = await commandConfig(context, options);
-  const command = ["runtime", "start", ...(file === undefined ? [] : ["--config", linked(file)])];
-  const workingDirectory = linked(file === undefined ? "." : dirname(file));
-  const isGiven = layers.get("dataDir") !== undefined;
+async function runtimeWorkload(context: CommandContext, options: InstallServiceOptions): Promise<Workload> {
+  const { file, drainMs, layers, dataDir, source } = await loadCommandConfig(context, options);
+  const command = ["runtime", "start", ...(file === undefined ? [] : ["--config", absoluteKeepingSymlinks(file)])];
+  const workingDirectory = absoluteKeepingSymlinks(file === undefined ? "." : dirname(file));
+  const hasExplicitDataDir = layers.get("dataDir") !== undefined;
   // Detect timers imported from a crontab, either directly or through `--as-config`.
   const { name = "kron", user: isUser = false } = options;
-  const sources = [source, ...readMarks(dataDirOf({ dataDir: isGiven ? dataDir : undefined, isUser, name })).keys()];
-  const hasCrontab = sources.some((one) => one.startsWith("crontab "));
-  return { command, workingDirectory, drainMs, dataDir: isGiven ? dataDir : undefined, hasCrontab };
+  const sources = [
+    source,
+    ...readMarks(dataDirOf({ dataDir: hasExplicitDataDir ? dataDir : undefined, isUser, name })).keys(),
+  ];
+  const hasCrontab = sources.some((candidate) => candidate.startsWith("crontab "));
+  return { command, workingDirectory, drainMs, dataDir: hasExplicitDataDir ? dataDir : undefined, hasCrontab };
 }
 
 /** Validates the options now, the way `kron supervise` will. */
-async function appWork(
+async function appWorkload(
   context: CommandContext,
   script: string,
   args: readonly string[],
   options: InstallServiceOptions,
-): Promise<Work> {
-  const { readSupervised } = await import("../process/supervise.ts");
-  const { app, config } = await readSupervised(context, script, args, options);
-  const folder = app.isCommand ? app.workingDirectory : appFolder(app.script, app.workingDirectory);
+): Promise<Workload> {
+  const { resolveSuperviseSettings } = await import("../process/supervise.ts");
+  const { app, config } = await resolveSuperviseSettings(context, script, args, options);
+  const directory = app.isCommand ? app.workingDirectory : appDirectory(app.script, app.workingDirectory);
   return {
-    command: ["supervise", app.script, ...(config.file === undefined ? [] : ["--config", linked(config.file)])],
-    workingDirectory: folder,
-    appFolder: writableFolder(folder),
+    command: [
+      "supervise",
+      app.script,
+      ...(config.file === undefined ? [] : ["--config", absoluteKeepingSymlinks(config.file)]),
+    ],
+    workingDirectory: directory,
+    appDirectory: writableDirectory(directory),
     ...(app.isCommand && { searchPath: searchPathFor(app.script) }),
     // Runs get one drain timeout, and then the app gets another.
     drainMs: 2 * app.policy.stopTimeoutMs,
@@ -134,32 +142,40 @@ async function appWork(
 
 /** systemd's default `PATH` lacks the nvm and pnpm directories. Returns one that includes `command` and the current Node.js. */
 function searchPathFor(command: string): string {
-  const found = process.env.PATH?.split(delimiter).find((one) => isAbsolute(one) && existsSync(join(one, command)));
-  const usual = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-  return [...new Set([dirname(process.execPath), linked(found ?? dirname(process.execPath)), ...usual])].join(":");
+  const found = process.env.PATH?.split(delimiter).find(
+    (candidate) => isAbsolute(candidate) && existsSync(join(candidate, command)),
+  );
+  const defaultPath = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+  return [
+    ...new Set([
+      dirname(process.execPath),
+      absoluteKeepingSymlinks(found ?? dirname(process.execPath)),
+      ...defaultPath,
+    ]),
+  ].join(":");
 }
 
 /**
  * Finds the project root for `script`: the working directory if it's a package that contains the script, else the nearest package above the
  * script, else the script's own directory.
  */
-function appFolder(script: string, here: string): string {
-  const isProject = (folder: string): boolean => existsSync(join(folder, "package.json"));
+function appDirectory(script: string, here: string): string {
+  const isProject = (directory: string): boolean => existsSync(join(directory, "package.json"));
   if (isProject(here) && script.startsWith(here + sep)) return here;
-  for (let folder = dirname(script); folder !== dirname(folder); folder = dirname(folder)) {
-    if (isProject(folder)) return folder;
+  for (let directory = dirname(script); directory !== dirname(directory); directory = dirname(directory)) {
+    if (isProject(directory)) return directory;
   }
   return dirname(script);
 }
 
-/** Returns the owner of `folder`, so that the app can write to it. Throws for root, which requires an explicit `--run-as root`. */
-function ownerOf(folder: string): string {
-  const { uid } = statSync(folder);
+/** Returns the owner of `directory`, so that the app can write to it. Throws for root, which requires an explicit `--run-as root`. */
+function ownerOf(directory: string): string {
+  const { uid } = statSync(directory);
   if (uid === 0) {
-    const hint = `Change its owner (chown -R shop ${shellWord(folder)}), or add --run-as <user>. To run as root anyway, use --run-as root`;
+    const hint = `Change its owner (chown -R shop ${shellQuote(directory)}), or add --run-as <user>. To run as root anyway, use --run-as root`;
     throw new CommandError(
       ExitCode.USAGE,
-      `Cannot choose a user for the app, because ${printable(folder)} is owned by root`,
+      `Cannot choose a user for the app, because ${printable(directory)} is owned by root`,
       hint,
     );
   }
@@ -168,22 +184,22 @@ function ownerOf(folder: string): string {
 }
 
 /** Converts the options back to command-line arguments. Paths become absolute, since the service may have a different working directory. */
-function passedWords(passed: readonly PassedOption[], options: InstallServiceOptions): string[] {
+function forwardedArgs(forwarded: readonly ForwardedOption[], options: InstallServiceOptions): string[] {
   // The unit doesn't inherit our environment, and its stop timeout is derived from this value, so pass it as a flag.
   const given: Readonly<Record<string, unknown>> = { drain: process.env.KRON_DRAIN || undefined, ...options };
-  return passed.flatMap(({ option, needsApp }) => {
+  return forwarded.flatMap(({ option, needsApp }) => {
     const { long = "", flags, negate } = option;
     const value = given[option.attributeName()];
     if (value === undefined || value === negate) return [];
     if (needsApp && options.app === undefined) throw new CommandError(ExitCode.USAGE, `${long} requires --app`);
     if (typeof value === "boolean") return [long];
-    const texts = [value].flat().map(String);
-    return texts.map((text) => `${long}=${/<(path|file)>/.test(flags) ? linked(text) : text}`);
+    const values = [value].flat().map(String);
+    return values.map((text) => `${long}=${/<(path|file)>/.test(flags) ? absoluteKeepingSymlinks(text) : text}`);
   });
 }
 
 /** Makes a path absolute without resolving symlinks such as `current`, so that the service isn't pinned to today's release. */
-function linked(path: string): string {
+function absoluteKeepingSymlinks(path: string): string {
   return resolveLinked(linkedDirectory(""), path);
 }
 
@@ -191,21 +207,21 @@ function linked(path: string): string {
  * systemd resolves symlinks only when the service starts. For a symlinked release, returns the parent directory, so that the next release
  * is still writable after a reload.
  */
-function writableFolder(folder: string): string {
-  return lstatSync(folder).isSymbolicLink() ? dirname(realpathSync(folder)) : folder;
+function writableDirectory(directory: string): string {
+  return lstatSync(directory).isSymbolicLink() ? dirname(realpathSync(directory)) : directory;
 }
 
 /** Returns the command that runs `kron`: `exec` if given, or else the current installation. */
-function program(exec: string | undefined): string[] {
+function kronCommand(exec: string | undefined): string[] {
   if (exec === undefined) {
-    return [process.execPath, linked(realpathSync(process.argv[1] ?? ""))];
+    return [process.execPath, absoluteKeepingSymlinks(realpathSync(process.argv[1] ?? ""))];
   }
   if (isAbsolute(exec)) return [exec];
   const hint = "systemd doesn't search your PATH, so pass the full path";
   throw new CommandError(ExitCode.USAGE, `Expected --exec to be an absolute path, got "${printable(exec)}"`, hint);
 }
 
-function write(path: string, text: string, force: boolean): void {
+function writeUnit(path: string, text: string, force: boolean): void {
   try {
     mkdirSync(dirname(path), { recursive: true });
     writeFileSync(path, text, { flag: force ? "w" : "wx", mode: 0o644 });
@@ -223,7 +239,7 @@ function nextSteps({ name, isUser, dataDir, runAs }: UnitOptions): string[] {
   const control = isUser ? "systemctl --user" : "systemctl";
   const owner = runAs === undefined ? "" : ` -o ${runAs}`;
   return [
-    ...(dataDir === undefined || existsSync(dataDir) ? [] : [`install -d -m 0700${owner} ${shellWord(dataDir)}`]),
+    ...(dataDir === undefined || existsSync(dataDir) ? [] : [`install -d -m 0700${owner} ${shellQuote(dataDir)}`]),
     `${control} daemon-reload`,
     `${control} enable --now ${name}.service`,
     `${control} status ${name}.service`,
@@ -242,7 +258,7 @@ export interface UnitOptions {
   readonly args: readonly string[];
   readonly workingDirectory: string;
   /** The directory that the app may write to. */
-  readonly appFolder?: string;
+  readonly appDirectory?: string;
   /** Overrides systemd's default `PATH`. */
   readonly searchPath?: string;
   /** Undefined to use the default data directory. */
@@ -261,8 +277,8 @@ export interface UnitOptions {
  * versions.
  */
 function dataDirOf({ dataDir, isUser, name }: Pick<UnitOptions, "dataDir" | "isUser" | "name">): string {
-  const states = isUser ? process.env.XDG_STATE_HOME || join(homedir(), ".local", "state") : "/var/lib";
-  return dataDir ?? join(states, name);
+  const stateDirectory = isUser ? process.env.XDG_STATE_HOME || join(homedir(), ".local", "state") : "/var/lib";
+  return dataDir ?? join(stateDirectory, name);
 }
 
 /** Added to the drain timeout, to allow for aborting and killing attempts and for the final checkpoint. */
@@ -277,42 +293,42 @@ const watchdogSeconds = 30;
  * - `ReadWritePaths=` also takes quotes, but its only escapes are `\\` and `\"`.
  * - `WorkingDirectory=` takes the rest of the line verbatim, and a trailing backslash would continue it onto the next line.
  */
-export function systemdUnit(options: UnitOptions): string {
-  const sections = [head(options), service(options), hardening(options), install(options)];
+export function renderSystemdUnit(options: UnitOptions): string {
+  const sections = [head(options), serviceSection(options), hardeningSettings(options), installSection(options)];
   return `${sections.map((lines) => lines.join("\n")).join("\n\n")}\n`;
 }
 
 /** Quotes one word of `ExecStart=`. Set `isProgram` for the first. Throws `KRON_OPTION_INVALID` if systemd would reject the path. */
-export function execWord(text: string, isProgram: boolean): string {
+export function quoteExecWord(text: string, isProgram: boolean): string {
   if (isProgram && /[\p{Cc}"'\\]/u.test(text)) {
-    throw unwritable(text, "an executable path without quotes, backslashes, or control characters");
+    throw unsupportedPathError(text, "an executable path without quotes, backslashes, or control characters");
   }
   const escaped = text
     .replace(/[\\"]/g, "\\$&")
     .replace(/%/g, "%%")
-    .replace(/\p{Cc}/gu, (letter) => `\\x${letter.charCodeAt(0).toString(16).padStart(2, "0")}`);
+    .replace(/\p{Cc}/gu, (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, "0")}`);
   const word = isProgram ? escaped : escaped.replace(/\$/g, "$$$$");
   return /^[\w@%+=:,./$-]+$/.test(word) ? word : `"${word}"`;
 }
 
 /** Quotes a path for `ReadWritePaths=`. Throws `KRON_OPTION_INVALID` if it contains control characters. */
-export function listedPath(path: string): string {
-  refuseControls(path, "a path");
+export function quoteListedPath(path: string): string {
+  rejectControlCharacters(path, "a path");
   const escaped = path.replace(/[\\"]/g, "\\$&").replace(/%/g, "%%");
   return /^[\w@%+=:,./-]+$/.test(escaped) ? escaped : `"${escaped}"`;
 }
 
 /** Escapes a path for `WorkingDirectory=`. Throws `KRON_OPTION_INVALID` if it can't be written verbatim. */
-export function plainPath(path: string): string {
-  refuseControls(path, "a working directory");
+export function escapeWorkingDirectory(path: string): string {
+  rejectControlCharacters(path, "a working directory");
   if (/^\s|[\s\\]$/u.test(path))
-    throw unwritable(path, "a working directory that doesn't end with a backslash or a space");
+    throw unsupportedPathError(path, "a working directory that doesn't end with a backslash or a space");
   return path.replace(/%/g, "%%");
 }
 
 function head({ name, isUser }: UnitOptions): string[] {
   return [
-    `${unitMark} To change it, use systemctl edit, or rerun that command with --force.`,
+    `${unitHeader} To change it, use systemctl edit, or rerun that command with --force.`,
     "",
     "[Unit]",
     `Description=Kron scheduler (${name})`,
@@ -321,10 +337,12 @@ function head({ name, isUser }: UnitOptions): string[] {
   ];
 }
 
-function service(options: UnitOptions): string[] {
+function serviceSection(options: UnitOptions): string[] {
   const { command, workingDirectory, dataDir, isUser, runAs, drainMs, killPath, name, hasCrontab } = options;
   const args = options.args.length === 0 ? [] : ["--", ...options.args];
-  const words = [...command, "--data-dir", dataDirOf(options), ...args].map((word, at) => execWord(word, at === 0));
+  const words = [...command, "--data-dir", dataDirOf(options), ...args].map((word, at) =>
+    quoteExecWord(word, at === 0),
+  );
   return [
     "[Service]",
     "# Kron notifies systemd when it's ready, reloading, or stopping, and pings the watchdog.",
@@ -338,8 +356,8 @@ function service(options: UnitOptions): string[] {
     `WatchdogSec=${watchdogSeconds}s`,
     `ExecStart=${words.join(" ")}`,
     `ExecReload=${killPath} -HUP $MAINPID`,
-    `WorkingDirectory=${plainPath(workingDirectory)}`,
-    ...(options.searchPath === undefined ? [] : [`Environment=${listedPath(`PATH=${options.searchPath}`)}`]),
+    `WorkingDirectory=${escapeWorkingDirectory(workingDirectory)}`,
+    ...(options.searchPath === undefined ? [] : [`Environment=${quoteListedPath(`PATH=${options.searchPath}`)}`]),
     ...(hasCrontab ? ["# cron loads this file for its jobs too.", "EnvironmentFile=-/etc/environment"] : []),
     ...(runAs === undefined || isUser ? [] : [`User=${runAs}`]),
     ...(dataDir === undefined && !isUser ? [`StateDirectory=${name}`, "StateDirectoryMode=0700"] : []),
@@ -359,7 +377,7 @@ function service(options: UnitOptions): string[] {
   ];
 }
 
-function hardening({ isUser, dataDir, appFolder, hasCrontab }: UnitOptions): string[] {
+function hardeningSettings({ isUser, dataDir, appDirectory: appFolder, hasCrontab }: UnitOptions): string[] {
   if (hasCrontab) {
     return [
       "# No sandboxing, so crontab jobs can still write files, use sudo, and send mail.",
@@ -367,7 +385,7 @@ function hardening({ isUser, dataDir, appFolder, hasCrontab }: UnitOptions): str
     ];
   }
   const writable = [appFolder, dataDir].flatMap((path) =>
-    path === undefined ? [] : `ReadWritePaths=${listedPath(path)}`,
+    path === undefined ? [] : `ReadWritePaths=${quoteListedPath(path)}`,
   );
   if (isUser) {
     return ["# Jobs can't gain privileges. Remove this line if they use sudo.", "NoNewPrivileges=yes"];
@@ -393,15 +411,15 @@ function hardening({ isUser, dataDir, appFolder, hasCrontab }: UnitOptions): str
   ];
 }
 
-function install({ isUser }: UnitOptions): string[] {
+function installSection({ isUser }: UnitOptions): string[] {
   return ["[Install]", `WantedBy=${isUser ? "default.target" : "multi-user.target"}`];
 }
 
-function refuseControls(path: string, what: string): void {
-  if (/\p{Cc}/u.test(path)) throw unwritable(path, `${what} without control characters`);
+function rejectControlCharacters(path: string, what: string): void {
+  if (/\p{Cc}/u.test(path)) throw unsupportedPathError(path, `${what} without control characters`);
 }
 
-function unwritable(path: string, expected: string): KronError {
+function unsupportedPathError(path: string, expected: string): KronError {
   return new KronError("KRON_OPTION_INVALID", `Expected ${expected}, got ${JSON.stringify(path)}`, {
     hint: "systemd can't handle this path, so use a symlink with a simpler name",
   });

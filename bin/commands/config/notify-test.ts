@@ -1,29 +1,30 @@
 /** `kron notify test`: sends a test alert to each channel in the `notify` option, the same way a real alert is sent. */
 
-import { outcomesOf, sendTestNotifications } from "../../../src/admin/test-notifications.ts";
-import { ask } from "../../../src/api/contract/call-operation.ts";
-import { commandConfig } from "../../connect/command-config.ts";
+import { sendTestNotifications, waitForDeliveries } from "../../../src/admin/test-notifications.ts";
+import { callOperation } from "../../../src/api/contract/call-operation.ts";
+import { loadCommandConfig } from "../../connect/command-config.ts";
 import { tryRuntime, withStorage } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { answer } from "../../format/print-result.ts";
+import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 
 /** Sends the alerts through the runtime, or from this process if none is running. Exits with 1 if any alert isn't delivered. */
 export async function notifyTest(context: CommandContext, options: Options<"config">): Promise<ExitCodeValue> {
-  const config = await commandConfig(context, options);
-  const place = { ...context, dataDir: config.dataDir };
-  const byRuntime = await tryRuntime(place, async ({ client }) => {
-    const waitFor = (id: string) => ask(client, "run.wait", { id }, { deadlineMs: 0 });
-    return await outcomesOf(await client.call("notify.test", {}), waitFor);
+  const config = await loadCommandConfig(context, options);
+  const configuredContext = { ...context, dataDir: config.dataDir };
+  const runtimeResult = await tryRuntime(configuredContext, async ({ client }) => {
+    const waitFor = (id: string) => callOperation(client, "run.wait", { id }, { deadlineMs: 0 });
+    return await waitForDeliveries(await client.call("notify.test", {}), waitFor);
   });
   const channels =
-    byRuntime ?? (await sendTestNotifications(config, () => withStorage(place, (storage) => storage.readState())));
+    runtimeResult ??
+    (await sendTestNotifications(config, () => withStorage(configuredContext, (storage) => storage.readState())));
   if (channels.length === 0) {
     const hint = "Set the `notify` option in new Kron() or kron.config.*, then restart Kron";
     throw new CommandError(ExitCode.NOT_FOUND, "No notification rules are configured", hint);
   }
-  answer(place, { via: byRuntime === undefined ? "files" : "socket", channels }, () => {
+  printResult(configuredContext, { via: runtimeResult === undefined ? "files" : "socket", channels }, () => {
     for (const { rule, channel, error } of channels) {
       context.output.line(
         `rule ${rule}, ${printable(channel)}: ${error === undefined ? "delivered" : printable(error)}`,

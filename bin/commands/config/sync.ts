@@ -2,19 +2,19 @@
 
 import { type SyncRequest, type SyncResult, syncTimers } from "../../../src/config/sync.ts";
 import type { OptionChange, SyncStep } from "../../../src/core/plan/sync-plan.ts";
-import { redacted } from "../../../src/core/views/redact.ts";
-import { cutText } from "../../../src/primitives/describe.ts";
+import { redactValue } from "../../../src/core/views/redact.ts";
+import { truncateText } from "../../../src/primitives/describe.ts";
 import type { Tone } from "../../../src/text/palette.ts";
-import { type ConfigOptions, commandConfig } from "../../connect/command-config.ts";
+import { type ConfigOptions, loadCommandConfig } from "../../connect/command-config.ts";
 import { withStorage } from "../../connect/connect.ts";
-import { atService } from "../../connect/installed-services.ts";
+import { withServiceDirectory } from "../../connect/installed-services.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { jsonText } from "../../format/output.ts";
-import { answer } from "../../format/print-result.ts";
+import { formatJson } from "../../format/output.ts";
+import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import { type Column, printTable, type Table } from "../../format/table.ts";
-import { scheduleText } from "../../format/timer-text.ts";
+import { formatSchedule } from "../../format/timer-text.ts";
 import { type DisplayZone, displayZone } from "../../format/times.ts";
 import { withTimerStore } from "./timer-store.ts";
 
@@ -23,8 +23,8 @@ export type SyncOptions = Options<never, "dryRun" | "prune" | "adopt">;
 
 const columns: readonly Column[] = [
   { heading: "ACTION" },
-  { heading: "TIMER", widthMin: 24, isId: true },
-  { heading: "DETAIL", widthMin: 12 },
+  { heading: "TIMER", minWidth: 24, isId: true },
+  { heading: "DETAIL", minWidth: 12 },
 ];
 /** How the summary describes each kind of step, before and after it's applied. */
 const stepLabels: Readonly<Record<string, readonly [planned: string, done: string]>> = {
@@ -35,7 +35,7 @@ const stepLabels: Readonly<Record<string, readonly [planned: string, done: strin
   refuse: ["rejected", "rejected"],
   forget: ["to untrack", "untracked"],
 };
-const textCharactersMax = 100;
+const maxValueLength = 100;
 
 const stepTones: Readonly<Record<SyncStep["kind"], Tone>> = {
   create: "good",
@@ -50,11 +50,11 @@ const stepTones: Readonly<Record<SyncStep["kind"], Tone>> = {
 
 /** Applies the configuration, or previews the changes with `--dry-run`. */
 export async function sync(
-  given: CommandContext,
+  baseContext: CommandContext,
   options: ConfigOptions & SyncOptions & Options<never, "allowEmpty">,
 ): Promise<ExitCodeValue> {
   const { prune = false, allowEmpty = false } = options;
-  const config = await commandConfig(given, options);
+  const config = await loadCommandConfig(baseContext, options);
   if (config.file === undefined) {
     const hint = "Create a kron.config.{ts,js,mjs,json} file, or pass --config";
     throw new CommandError(ExitCode.USAGE, "No config file found in the working directory", hint);
@@ -63,25 +63,26 @@ export async function sync(
     const message = `${config.file} declares no timers, so --prune would cancel all of its existing ones`;
     throw new CommandError(ExitCode.USAGE, message, "If that's what you want, add --allow-empty");
   }
-  const configured = { ...given, dataDir: config.dataDir };
-  const context = config.layers.has("dataDir") || given.store !== undefined ? configured : atService(configured);
+  const configured = { ...baseContext, dataDir: config.dataDir };
+  const context =
+    config.layers.has("dataDir") || baseContext.store !== undefined ? configured : withServiceDirectory(configured);
   return await syncConfig(context, config, options);
 }
 
-/** Syncs the timers with a configuration and prints the steps. `more` holds extra fields for the JSON output. */
+/** Syncs the timers with a configuration and prints the steps. `extraFields` holds extra fields for the JSON output. */
 export async function syncConfig(
   context: CommandContext,
   { source, timers }: Pick<SyncRequest, "source" | "timers">,
   { dryRun: isDryRun = false, prune = false, adopt = false }: SyncOptions,
-  more: object = {},
+  extraFields: object = {},
 ): Promise<ExitCodeValue> {
-  const request = { source, timers, prune, adopt, isDryRun, onRefused: "stop" } as const;
+  const request = { source, timers, prune, adopt, isDryRun, onRejected: "stop" } as const;
   const result = await withStorage(context, async (storage) => {
     const markStore = await storage.openMarks();
     return withTimerStore(context, isDryRun, (store) => syncTimers({ ...request, markStore }, store));
   });
-  const facts = { source, isDryRun, isDone: result.isDone, counts: stepCounts(result), steps: stepsJson(result) };
-  answer(context, { ...facts, ...more }, () => printSteps(context, result));
+  const fields = { source, isDryRun, isDone: result.isDone, counts: stepCounts(result), steps: stepsJson(result) };
+  printResult(context, { ...fields, ...extraFields }, () => printSteps(context, result));
   return result.steps.some(({ kind }) => kind === "refuse") ? ExitCode.FAILURE : ExitCode.OK;
 }
 
@@ -106,8 +107,11 @@ function printSteps(context: CommandContext, result: SyncResult): void {
 
 /** Builds a table of the steps that are worth showing. */
 export function stepsTable({ steps }: SyncResult, zone: DisplayZone): Table {
-  const shown = steps.filter((step) => step.kind !== "forget" && (step.kind !== "unchanged" || step.isUnsure));
-  return { columns, rows: shown.map((step) => [[step.kind, stepTones[step.kind]], step.id, whatText(step, zone)]) };
+  const notable = steps.filter((step) => step.kind !== "forget" && (step.kind !== "unchanged" || step.isUnsure));
+  return {
+    columns,
+    rows: notable.map((step) => [[step.kind, stepTones[step.kind]], step.id, describeStep(step, zone)]),
+  };
 }
 
 function stepsJson({ steps }: SyncResult): object[] {
@@ -128,12 +132,12 @@ function stepsJson({ steps }: SyncResult): object[] {
   });
 }
 
-function whatText(step: SyncStep, zone: DisplayZone): string {
+function describeStep(step: SyncStep, zone: DisplayZone): string {
   switch (step.kind) {
     case "create":
-      return scheduleText(step.declared.definition, step.declared.atMs ?? 0, zone);
+      return formatSchedule(step.declared.definition, step.declared.atMs ?? 0, zone);
     case "update": {
-      const changes = step.changes.map(redactedChange).map(changeText).join("; ");
+      const changes = step.changes.map(redactedChange).map(formatChange).join("; ");
       return step.adopts ? `adopts a timer that was created elsewhere: ${changes}` : changes;
     }
     case "unchanged":
@@ -153,15 +157,15 @@ function whatText(step: SyncStep, zone: DisplayZone): string {
   }
 }
 
-function changeText({ option, before, after }: OptionChange): string {
-  return `${printable(option)}: ${valueText(before)} → ${valueText(after)}`;
+function formatChange({ option, before, after }: OptionChange): string {
+  return `${printable(option)}: ${formatValue(before)} → ${formatValue(after)}`;
 }
 
-function valueText(value: unknown): string {
-  return value === undefined ? "none" : cutText(jsonText(value), textCharactersMax);
+function formatValue(value: unknown): string {
+  return value === undefined ? "none" : truncateText(formatJson(value), maxValueLength);
 }
 
 /** The plan has already redacted the target, but not the payload or the request body. */
 function redactedChange({ option, before, after }: OptionChange): OptionChange {
-  return { option, before: redacted(before), after: redacted(after) };
+  return { option, before: redactValue(before), after: redactValue(after) };
 }

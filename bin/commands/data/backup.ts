@@ -3,18 +3,18 @@
 import { realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { hashFile } from "../../../src/admin/backup.ts";
-import { skippedText } from "../../../src/admin/doctor/next-start.ts";
+import { formatSkipped } from "../../../src/admin/doctor/next-start.ts";
 import { checkDirectory } from "../../../src/admin/presence.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { messageOf } from "../../../src/primitives/errors.ts";
-import { counted } from "../../../src/text/format.ts";
+import { pluralize } from "../../../src/text/format.ts";
 import { withStorage } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
-import { answer } from "../../format/print-result.ts";
+import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
-import { printLabelled } from "../../format/table.ts";
-import { displayZone, fullTime } from "../../format/times.ts";
+import { printLabeled } from "../../format/table.ts";
+import { displayZone, formatFullTime } from "../../format/times.ts";
 
 /** Writes the backup and prints a summary of it. */
 export async function backup(
@@ -25,28 +25,28 @@ export async function backup(
   const { dataDir, store, output, nowMs, progress } = context;
   const zone = displayZone(context);
   if (store === undefined) checkDirectory(dataDir);
-  const path = checkTarget(store === undefined ? dataDir : undefined, file, force);
+  const path = resolveDestination(store === undefined ? dataDir : undefined, file, force);
   const { snapshotCause, isInPart, skipped, ...written } = await withStorage(context, (storage) =>
     storage.backUp(path, uncommitted),
   );
   progress.begin("hashing the backup", "bytes", written.bytes);
   const sha256 = await hashFile(path, progress);
-  if (skipped !== undefined) output.message(`note: ${skippedText(skipped)}`);
+  if (skipped !== undefined) output.message(`note: ${formatSkipped(skipped)}`);
   if (snapshotCause !== undefined) {
-    const why = messageOf(snapshotCause);
+    const reason = messageOf(snapshotCause);
     output.message(
-      `note: the latest snapshot is unusable (${printable(why)}), but the backup is complete; run \`kron doctor\``,
+      `note: the latest snapshot is unusable (${printable(reason)}), but the backup is complete; run \`kron doctor\``,
     );
   }
   if (isInPart)
     output.message("warning: some history is damaged or missing and isn't in the backup; run `kron doctor`");
   const { asOfEntry, asOfMs, timers, unfinishedRuns, bytes } = written;
   const history = isInPart ? "all readable history" : "all history";
-  answer(context, { file: path, ...written, sha256, isHistoryDamaged: isInPart }, () =>
-    printLabelled(output, [
+  printResult(context, { file: path, ...written, sha256, isHistoryDamaged: isInPart }, () =>
+    printLabeled(output, [
       ["written:", printable(path)],
-      ["as of:", `entry ${asOfEntry}, ${fullTime(asOfMs, zone, nowMs())}`],
-      ["timers:", `${timers}, with ${counted(unfinishedRuns, "unfinished run")} and ${history}`],
+      ["as of:", `entry ${asOfEntry}, ${formatFullTime(asOfMs, zone, nowMs())}`],
+      ["timers:", `${timers}, with ${pluralize(unfinishedRuns, "unfinished run")} and ${history}`],
       ["bytes:", String(bytes)],
       ["sha-256:", sha256],
     ]),
@@ -54,7 +54,7 @@ export async function backup(
 }
 
 /** Validates the destination and returns its real path. Throws a `CommandError` if it can't be used. */
-function checkTarget(dataDir: string | undefined, file: string, isForced: boolean): string {
+function resolveDestination(dataDir: string | undefined, file: string, isForced: boolean): string {
   if (file === "-") {
     throw new CommandError(
       ExitCode.USAGE,
@@ -72,9 +72,9 @@ function checkTarget(dataDir: string | undefined, file: string, isForced: boolea
   if (dataDir !== undefined && `${real}/`.startsWith(`${realpathSync(dataDir)}/`)) {
     throw new CommandError(ExitCode.USAGE, `Expected a path outside the data directory, got ${printable(path)}`);
   }
-  const found = nodeDisk.stat(real);
-  if (found === undefined) return real;
-  if (found.kind !== "file") {
+  const stats = nodeDisk.stat(real);
+  if (stats === undefined) return real;
+  if (stats.kind !== "file") {
     const message = `${printable(path)} exists and isn't a regular file`;
     throw new CommandError(ExitCode.FAILURE, message);
   }

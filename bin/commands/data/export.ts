@@ -1,14 +1,14 @@
 /** `kron export`: prints every timer as JSON Lines, followed by the run history with `--history`. */
 
-import { headLine, historyLine, timerLine } from "../../../src/admin/export.ts";
+import { headerLine, historyLine, timerLine } from "../../../src/admin/export.ts";
 import type { Offline } from "../../../src/admin/offline.ts";
 import type { State } from "../../../src/core/state/state.ts";
-import { counted } from "../../../src/text/format.ts";
+import { pluralize } from "../../../src/text/format.ts";
 import { withStorage } from "../../connect/connect.ts";
-import { reportReading } from "../../connect/notes.ts";
+import { reportDamage } from "../../connect/notes.ts";
 import { type CommandContext, jsonVersion, type Options } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
-import { notePrunedHistory } from "../../format/times.ts";
+import { reportPrunedHistory } from "../../format/times.ts";
 
 /** Prints a header line, the timers sorted by ID, and then the history, newest first. */
 export async function exportLines(
@@ -30,15 +30,15 @@ async function printExport(
   let unfinished = 0;
   let redacted = 0;
   try {
-    output.jsonLine(headLine(state, { version: jsonVersion, uuid: source.reading.uuid, nowMs: nowMs(), hasHistory }));
-    const timers = timersOf(state).sort((one, other) => (one.id < other.id ? -1 : 1));
+    output.jsonLine(headerLine(state, { version: jsonVersion, uuid: source.reading.uuid, nowMs: nowMs(), hasHistory }));
+    const timers = exportableTimers(state).sort((a, b) => (a.id < b.id ? -1 : 1));
     context.progress.begin("writing timers", "timers", timers.length);
-    for (const { slot } of timers) {
-      const line = timerLine(state, slot, secrets);
+    for (const { timerIndex } of timers) {
+      const line = timerLine(state, timerIndex, secrets);
       output.jsonLine(line);
       context.progress.add(1, "timers");
       if (line.redacted !== undefined) redacted += 1;
-      unfinished += state.timers.liveRuns.get(slot);
+      unfinished += state.timers.liveRuns.get(timerIndex);
     }
     if (hasHistory) {
       context.progress.begin("writing history", "runs");
@@ -46,7 +46,7 @@ async function printExport(
         for (const row of rows) output.jsonLine(historyLine(row));
         context.progress.add(rows.length, "runs");
       }
-      notePrunedHistory(context, await history.gaps());
+      reportPrunedHistory(context, await history.gaps());
     }
   } finally {
     await source.close();
@@ -55,27 +55,27 @@ async function printExport(
     const what = unfinished === 1 ? "1 unfinished run isn't" : `${unfinished} unfinished runs aren't`;
     output.message(`note: ${what} included in the export; use \`kron backup\` for a full copy`);
   }
-  const endedCount = state.endedIds.size;
-  if (endedCount > 0) {
+  const tombstoneCount = state.tombstones.size;
+  if (tombstoneCount > 0) {
     output.message(
-      `note: the export omits ${counted(endedCount, "older finished job")}; use \`kron backup\` for a full copy`,
+      `note: the export omits ${pluralize(tombstoneCount, "older finished job")}; use \`kron backup\` for a full copy`,
     );
   }
   if (redacted > 0) {
     output.message(
-      `note: secrets were redacted from ${counted(redacted, "timer")}; fill them in before importing, or export with --secrets`,
+      `note: secrets were redacted from ${pluralize(redacted, "timer")}; fill them in before importing, or export with --secrets`,
     );
   }
-  return reportReading(context, source);
+  return reportDamage(context, source);
 }
 
-function timersOf(state: State): { readonly id: string; readonly slot: number }[] {
+function exportableTimers(state: State): { readonly id: string; readonly timerIndex: number }[] {
   const { timers } = state;
   const found = [];
-  for (let slot = 0; slot < timers.slotCount; slot++) {
-    const id = timers.idOf(slot);
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    const id = timers.idOf(timerIndex);
     // Skip notification timers, which belong to this runtime's rules.
-    if (id !== undefined && state.definitionOf(slot).notification === undefined) found.push({ id, slot });
+    if (id !== undefined && state.definitionOf(timerIndex).notification === undefined) found.push({ id, timerIndex });
   }
   return found;
 }

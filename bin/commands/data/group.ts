@@ -1,10 +1,10 @@
 /** Defines the commands that inspect, repair and copy stored data. */
 
 import type { KronCommand } from "../../command.ts";
-import { withSync } from "../config/group.ts";
+import { addSyncOptions } from "../config/group.ts";
 
-const journal = () => import("./journal.ts");
-const stores = () => import("./store.ts");
+const loadJournal = () => import("./journal.ts");
+const loadStore = () => import("./store.ts");
 const storeUrl = "--store postgres://app@db.internal/app";
 
 /** Adds the data commands to `program`. */
@@ -34,7 +34,7 @@ export function addDataCommands(program: KronCommand): void {
       "kron restore /mnt/backups/kron-2026-11-24.bak --data-dir ./restored",
       "Restore without touching the current data directory",
     )
-    .withoutService()
+    .withoutServiceDetection()
     .does(() => import("./restore.ts"), "restore");
   program
     .command("export")
@@ -50,35 +50,35 @@ export function addDataCommands(program: KronCommand): void {
 
 function addJournalCommands(program: KronCommand): void {
   // The `log` alias comes from Kron for Python's `kron log compact`.
-  const noun = program.command("journal").alias("log").description("Verify, dump, compact, or repair the journal");
-  noun
+  const group = program.command("journal").alias("log").description("Verify, dump, compact, or repair the journal");
+  group
     .command("verify")
     .description("Verify every checksum in the journal and snapshots")
     .example("kron journal verify --data-dir /mnt/copy/.kron", "Verify a copy of a data directory")
-    .does(journal, "journalVerify");
-  noun
+    .does(loadJournal, "journalVerify");
+  group
     .command("dump")
     .description("Print journal entries as JSON Lines")
     .option("--from <index>", "First entry to print")
     .option("--to <index>", "Last entry to print")
     .option("-n, --limit <count>", "Maximum number of entries")
     .example("kron journal dump --from 1000 --limit 10", "Print ten entries, starting at entry 1000")
-    .does(journal, "journalDump");
-  noun
+    .does(loadJournal, "journalDump");
+  group
     .command("compact")
     .withoutStore()
     .description("Write a checkpoint and delete obsolete journal segments")
     .example("kron journal compact", "Reclaim disk space")
     .example("kron log compact", "The same command, under its Kron for Python name")
     .does(() => import("./journal.ts"), "journalCompact");
-  noun
+  group
     .command("repair")
     .withoutStore()
     .description("Truncate a corrupt journal (Kron must be stopped)")
     .option("--accept-loss", "Discard acknowledged entries that can't be read")
     .example("kron journal repair", "See what's damaged without changing anything")
     .example("kron journal repair --accept-loss", "Truncate the journal, if you have no backup to restore")
-    .does(journal, "journalRepair");
+    .does(loadJournal, "journalRepair");
 }
 
 function addImportCommands(program: KronCommand): void {
@@ -96,8 +96,8 @@ function addImportCommands(program: KronCommand): void {
     )
     .does(() => import("./import.ts"), "importLines");
   // This subcommand takes precedence over `kron import [file]`. To import a file named `crontab`, pass `./crontab`.
-  withSync(imports.command("crontab [files...]"))
-    .alsoAs("--zone", "--tz")
+  addSyncOptions(imports.command("crontab [files...]"))
+    .optionAlias("--zone", "--tz")
     .description("Import crontab entries from files, directories, standard input (-), or `crontab -l` (--user)")
     .option("--user", "Read your own crontab with `crontab -l`")
     .option("--system", "Expect a user field on each line (automatic for /etc/crontab and /etc/cron.d)")
@@ -126,14 +126,14 @@ function addStoreCommands(program: KronCommand): void {
     .command("status")
     .description("Show the current leader and the size of the store")
     .example(`kron store status ${storeUrl}`, "See which process is the leader")
-    .withoutService()
-    .does(stores, "storeStatus");
+    .withoutServiceDetection()
+    .does(loadStore, "storeStatus");
   store
     .command("check")
     .description("Check the database's durability settings (exits with 6 if they're unsafe)")
     .example(`kron store check ${storeUrl}`, "Check a database before you first start Kron")
-    .withoutService()
-    .does(stores, "storeCheck");
+    .withoutServiceDetection()
+    .does(loadStore, "storeCheck");
   store
     .command("migrate")
     .description("Create Kron's tables")
@@ -141,6 +141,6 @@ function addStoreCommands(program: KronCommand): void {
       `kron store migrate ${storeUrl.replace("app@", "admin@")}`,
       "Connect as a database user who can create tables",
     )
-    .withoutService()
-    .does(stores, "storeMigrate");
+    .withoutServiceDetection()
+    .does(loadStore, "storeMigrate");
 }

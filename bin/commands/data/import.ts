@@ -1,26 +1,26 @@
 /** `kron import [file]`: recreates the timers in an export through the regular API operations. */
 
 import { createReadStream } from "node:fs";
-import { type ImportedTimer, ImportReader, type NumberedLine } from "../../../src/admin/import.ts";
-import { inGroups } from "../../../src/admin/timer-store.ts";
+import { type ImportedTimer, ImportParser, type NumberedLine } from "../../../src/admin/import.ts";
+import { inBatches } from "../../../src/admin/timer-store.ts";
 import type { Caller } from "../../../src/api/contract/operations.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import type { Progress } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { counted } from "../../../src/text/format.ts";
-import { makeRecurrences } from "../../connect/recurrences.ts";
+import { pluralize } from "../../../src/text/format.ts";
+import { createRecurrences } from "../../connect/recurrences.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { answer } from "../../format/print-result.ts";
-import { printable, shortened } from "../../format/printable.ts";
+import { printResult } from "../../format/print-result.ts";
+import { printable, truncateText } from "../../format/printable.ts";
 import { withTimerStore } from "../config/timer-store.ts";
 
 type OnConflict = "fail" | "skip" | "replace";
-type Tally = Record<"created" | "replaced" | "skipped", number>;
+type ImportCounts = Record<"created" | "replaced" | "skipped", number>;
 
-const conflictsShown = 20;
+const maxListedConflicts = 20;
 /** Limits the payload bytes that are waiting to be written at any one time. */
-const groupBytesMax = 8 * 1024 * 1024;
+const maxBatchBytes = 8 * 1024 * 1024;
 
 /** Imports the timers, or only reports what would change with `--dry-run`. */
 export async function importLines(
@@ -28,87 +28,92 @@ export async function importLines(
   file: string | undefined,
   { onConflict = "fail", dryRun = false }: Options<never, "dryRun"> & { readonly onConflict?: OnConflict },
 ): Promise<ExitCodeValue> {
-  const reader = new ImportReader(makeRecurrences());
-  for await (const line of linesOf(file ?? "-", context.progress)) reader.take(line);
+  const reader = new ImportParser(createRecurrences());
+  for await (const line of readLines(file ?? "-", context.progress)) reader.addLine(line);
   reader.finish();
   if (reader.problemCount > 0) return reportProblems(context, reader);
-  const tally: Tally = { created: 0, replaced: 0, skipped: 0 };
+  const counts: ImportCounts = { created: 0, replaced: 0, skipped: 0 };
   try {
-    await importInto(context, reader.timers, { onConflict, isDryRun: dryRun }, tally);
+    await importInto(context, reader.timers, { onConflict, isDryRun: dryRun }, counts);
   } catch (error) {
-    const done = dryRun ? 0 : tally.created + tally.replaced;
-    const note = `note: up to ${counted(done, "timer")} may already be imported; rerun with --on-conflict skip to continue`;
+    const done = dryRun ? 0 : counts.created + counts.replaced;
+    const note = `note: up to ${pluralize(done, "timer")} may already be imported; rerun with --on-conflict skip to continue`;
     if (done > 0) context.output.message(note);
     throw error;
   }
-  report(context, reader, tally, dryRun);
+  printSummary(context, reader, counts, dryRun);
   return ExitCode.OK;
 }
 
-/** Writes the timers, updating `tally` as it goes so that the counts survive a failure. */
+/** Writes the timers, updating `counts` as it goes so that the counts survive a failure. */
 function importInto(
   context: CommandContext,
   timers: readonly ImportedTimer[],
   { onConflict, isDryRun }: { readonly onConflict: OnConflict; readonly isDryRun: boolean },
-  tally: Tally,
-): Promise<Tally> {
+  counts: ImportCounts,
+): Promise<ImportCounts> {
   return withTimerStore(context, isDryRun, async (store) => {
     const existing = await store.recorded(new Set(timers.map(({ id }) => id)));
     if (existing.size > 0 && onConflict === "fail") throw conflictError([...existing.keys()]);
     context.progress.begin("writing timers", "timers", timers.length);
-    const bytesMax = timers.reduce((most, { payloadBytes }) => Math.max(most, payloadBytes), 1);
-    await inGroups(timers, Math.min(store.atOnce, Math.ceil(groupBytesMax / bytesMax)), async (timer) => {
-      const exists = existing.has(timer.id);
-      const isChanged = !(exists && onConflict === "skip") && (isDryRun || (await write(store.asked, timer, exists)));
-      tally[isChanged ? (exists ? "replaced" : "created") : "skipped"] += 1;
-      context.progress.add(1, "timers");
-    });
-    return tally;
+    const largestPayloadBytes = timers.reduce((largest, { payloadBytes }) => Math.max(largest, payloadBytes), 1);
+    await inBatches(
+      timers,
+      Math.min(store.concurrency, Math.ceil(maxBatchBytes / largestPayloadBytes)),
+      async (timer) => {
+        const exists = existing.has(timer.id);
+        const isChanged =
+          !(exists && onConflict === "skip") && (isDryRun || (await importTimer(store.caller, timer, exists)));
+        counts[isChanged ? (exists ? "replaced" : "created") : "skipped"] += 1;
+        context.progress.add(1, "timers");
+      },
+    );
+    return counts;
   });
 }
 
 /** Creates or replaces one timer, and resolves to whether anything changed. */
-async function write(
-  asked: Caller,
+async function importTimer(
+  client: Caller,
   { id, options, fromMs, isPaused }: ImportedTimer,
   exists: boolean,
 ): Promise<boolean> {
-  const scheduled = asked.call("timer.schedule", { id, options, isDeclared: true, imported: { fromMs, isPaused } });
+  const scheduled = client.call("timer.schedule", { id, options, isDeclared: true, imported: { fromMs, isPaused } });
   if (!exists) return (await scheduled).action !== "unchanged";
   // Send both calls together, so that the timer can't fire between them.
-  const status = isPaused ? asked.call("timer.pause", { id }) : asked.call("timer.resume", { id, catchUp: true });
-  const [{ action }, { changed }] = await Promise.all([scheduled, status.catch(ignoreEnded)]);
+  const status = isPaused ? client.call("timer.pause", { id }) : client.call("timer.resume", { id, catchUp: true });
+  const [{ action }, { changed }] = await Promise.all([scheduled, status.catch(ignoreFinished)]);
   return action !== "unchanged" || changed;
 }
 
 /** A job that has already finished here can't be paused or resumed. */
-function ignoreEnded(error: unknown): { readonly changed: false } {
+function ignoreFinished(error: unknown): { readonly changed: false } {
   if (isKronError(error, "KRON_TIMER_STATE")) return { changed: false };
   throw error;
 }
 
 function conflictError(ids: readonly string[]): CommandError {
-  const shown = ids.slice(0, conflictsShown).map((id) => `"${shortened(id, 60)}"`);
-  const more = ids.length > shown.length ? ` and ${ids.length - shown.length} more` : "";
+  const listed = ids.slice(0, maxListedConflicts).map((id) => `"${truncateText(id, 60)}"`);
+  const more = ids.length > listed.length ? ` and ${ids.length - listed.length} more` : "";
   return new CommandError(
     ExitCode.FAILURE,
-    `${counted(ids.length, "timer")} already ${ids.length === 1 ? "exists" : "exist"}: ${shown.join(", ")}${more}; nothing was changed`,
+    `${pluralize(ids.length, "timer")} already ${ids.length === 1 ? "exists" : "exist"}: ${listed.join(", ")}${more}; nothing was changed`,
     "Use --on-conflict skip to keep existing timers, or --on-conflict replace to overwrite them",
   );
 }
 
-function reportProblems(context: CommandContext, reader: ImportReader): ExitCodeValue {
+function reportProblems(context: CommandContext, reader: ImportParser): ExitCodeValue {
   const { output } = context;
   const { problems, problemCount } = reader;
-  answer(context, { outcome: "refused", problemCount, problems }, () => {
+  printResult(context, { outcome: "refused", problemCount, problems }, () => {
     for (const { line, message } of problems) output.message(`line ${line}: ${printable(message)}`);
     if (problemCount > problems.length) output.message(`… and ${problemCount - problems.length} more`);
-    throw new CommandError(ExitCode.USAGE, `${counted(problemCount, "problem")} in the import; nothing was changed`);
+    throw new CommandError(ExitCode.USAGE, `${pluralize(problemCount, "problem")} in the import; nothing was changed`);
   });
   return ExitCode.USAGE;
 }
 
-function report(context: CommandContext, reader: ImportReader, tally: Tally, isDryRun: boolean): void {
+function printSummary(context: CommandContext, reader: ImportParser, counts: ImportCounts, isDryRun: boolean): void {
   const { output } = context;
   const { historyLines, finishedTimers, moved } = reader;
   const outcome = isDryRun ? "would be imported" : "imported";
@@ -116,23 +121,25 @@ function report(context: CommandContext, reader: ImportReader, tally: Tally, isD
     [finishedTimers, "timer", " that had already finished (completed, dead, missed, or cancelled)"],
     [historyLines, "line", " of history; to restore history too, use `kron backup` and `kron restore`"],
   ] as const;
-  answer(context, { outcome, ...tally, moved, finishedTimers, historyLines }, () => {
-    output.line(`${outcome}: ${tally.created} created, ${tally.replaced} replaced, ${tally.skipped} skipped`);
-    for (const [count, what, why] of notes) {
-      if (count > 0) output.message(`note: ignored ${counted(count, what)}${why}`);
+  printResult(context, { outcome, ...counts, moved, finishedTimers, historyLines }, () => {
+    output.line(`${outcome}: ${counts.created} created, ${counts.replaced} replaced, ${counts.skipped} skipped`);
+    for (const [count, what, reason] of notes) {
+      if (count > 0) output.message(`note: ignored ${pluralize(count, what)}${reason}`);
     }
     if (moved > 0)
-      output.message(`note: ${counted(moved, "due time")} changed, because this machine has different time zone rules`);
+      output.message(
+        `note: ${pluralize(moved, "due time")} changed, because this machine has different time zone rules`,
+      );
   });
 }
 
 /** Large enough for the biggest payload, even if every character is escaped. */
-const lineBytesMax = 4 * 1024 * 1024;
+const maxLineBytes = 4 * 1024 * 1024;
 
 const newline = 0x0a;
 
 /** Yields the nonblank lines of a file, or of standard input for `-`. Throws a `CommandError` if they can't be read. */
-export async function* linesOf(path: string, progress: Progress): AsyncGenerator<NumberedLine> {
+export async function* readLines(path: string, progress: Progress): AsyncGenerator<NumberedLine> {
   // Pipes and devices have no known size.
   progress.begin("reading lines", "bytes", path === "-" ? undefined : nodeDisk.stat(path)?.bytes || undefined);
   const source: AsyncIterable<Buffer> = path === "-" ? process.stdin : createReadStream(path);
@@ -142,7 +149,7 @@ export async function* linesOf(path: string, progress: Progress): AsyncGenerator
   let bytes = 0;
   const take = (part: Buffer): void => {
     bytes += part.length;
-    if (bytes > lineBytesMax) throw unreadable(number, `is too long (limit: ${counted(lineBytesMax, "byte")})`);
+    if (bytes > maxLineBytes) throw invalidLineError(number, `is too long (limit: ${pluralize(maxLineBytes, "byte")})`);
     parts.push(part);
   };
   const text = (): string => {
@@ -151,7 +158,7 @@ export async function* linesOf(path: string, progress: Progress): AsyncGenerator
     bytes = 0;
     return line;
   };
-  for await (const chunk of readable(source, path)) {
+  for await (const chunk of withReadErrors(source, path)) {
     progress.add(chunk.length, "bytes");
     let from = 0;
     for (let end = chunk.indexOf(newline); end >= 0; end = chunk.indexOf(newline, from)) {
@@ -167,7 +174,7 @@ export async function* linesOf(path: string, progress: Progress): AsyncGenerator
   if (last.trim() !== "") yield { number, text: last };
 }
 
-async function* readable(source: AsyncIterable<Buffer>, path: string): AsyncGenerator<Buffer> {
+async function* withReadErrors(source: AsyncIterable<Buffer>, path: string): AsyncGenerator<Buffer> {
   try {
     yield* source;
   } catch (error) {
@@ -183,10 +190,10 @@ function decode(decoder: InstanceType<typeof TextDecoder>, bytes: Uint8Array, nu
     return decoder.decode(bytes);
   } catch {
     // The decoder's error has no useful detail.
-    throw unreadable(number, "isn't valid UTF-8");
+    throw invalidLineError(number, "isn't valid UTF-8");
   }
 }
 
-function unreadable(number: number, why: string): CommandError {
-  return new CommandError(ExitCode.USAGE, `Line ${number} ${why}; nothing was changed`);
+function invalidLineError(number: number, reason: string): CommandError {
+  return new CommandError(ExitCode.USAGE, `Line ${number} ${reason}; nothing was changed`);
 }

@@ -1,9 +1,9 @@
 /** `kron journal verify`, `dump`, `repair` and `compact`. */
 
 import { basename } from "node:path";
-import { readingJson, skippedText, snapshotsJson, verdictText } from "../../../src/admin/doctor/next-start.ts";
+import { formatSkipped, formatVerdict, readingJson, snapshotsJson } from "../../../src/admin/doctor/next-start.ts";
 import {
-  type Compacted,
+  type CompactResult,
   compactDirectory,
   type EntryVisitor,
   recordJson,
@@ -13,50 +13,52 @@ import { checkDirectory } from "../../../src/admin/presence.ts";
 import type { DirectorySizes } from "../../../src/api/contract/results.ts";
 import type { Entry } from "../../../src/core/model/record.ts";
 import { formatInstant } from "../../../src/core/time/instant.ts";
-import type { EntryWhere } from "../../../src/journal/reader.ts";
+import type { EntryLocation } from "../../../src/journal/reader.ts";
 import type { RepairReport } from "../../../src/journal/repair.ts";
 import { messageOf } from "../../../src/primitives/errors.ts";
-import type { ExaminedSnapshot } from "../../../src/snapshot/inspect-snapshots.ts";
-import { bytesText, counted } from "../../../src/text/format.ts";
+import type { InspectedSnapshot } from "../../../src/snapshot/inspect-snapshots.ts";
+import { formatBytes, pluralize } from "../../../src/text/format.ts";
 import { tryRuntime, withStorage } from "../../connect/connect.ts";
 import { lockOptions } from "../../connect/notes.ts";
-import { type CommandContext, jsonVersion, type Options, readCount } from "../../context.ts";
+import { type CommandContext, jsonVersion, type Options, parseCountOption } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { answer } from "../../format/print-result.ts";
+import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
-import { type LabelledText, printLabelled } from "../../format/table.ts";
+import { type LabeledValue, printLabeled } from "../../format/table.ts";
 
 /** Verifies every journal frame and snapshot value, and checks that no acknowledged entry is missing. */
 export async function journalVerify(context: CommandContext): Promise<ExitCodeValue> {
   const { output } = context;
   const { reading, records, snapshots, start } = await withStorage(context, (storage) => storage.verify());
   const isDamaged = reading.verdict.kind === "corrupt" || reading.skipped !== undefined;
-  answer(context, { ...readingJson(reading), records, snapshots: snapshotsJson(snapshots) }, () => {
+  printResult(context, { ...readingJson(reading), records, snapshots: snapshotsJson(snapshots) }, () => {
     const { entries, firstIndex, lastIndex, durableIndex, segments, bytes } = reading;
-    const isApart = !start.isPossible && reading.verdict.kind !== "corrupt";
-    printLabelled(output, [
-      context.store === undefined ? ["segments:", `${segments} (${bytesText(bytes)})`] : ["size:", bytesText(bytes)],
+    const hasSnapshotMismatch = !start.isPossible && reading.verdict.kind !== "corrupt";
+    printLabeled(output, [
+      context.store === undefined
+        ? ["segments:", `${segments} (${formatBytes(bytes)})`]
+        : ["size:", formatBytes(bytes)],
       [
         "entries:",
-        `${entries}${entries === 0 ? "" : ` (${firstIndex} to ${lastIndex})`}, ${counted(records, "record")}`,
+        `${entries}${entries === 0 ? "" : ` (${firstIndex} to ${lastIndex})`}, ${pluralize(records, "record")}`,
       ],
       ["synced:", `at least through entry ${durableIndex}`],
-      ...snapshots.map((snapshot): LabelledText => ["snapshot:", snapshotText(snapshot)]),
-      ["verdict:", verdictText(reading)],
-      ...(reading.skipped === undefined ? [] : [["skipped:", skippedText(reading.skipped)] as const]),
+      ...snapshots.map((snapshot): LabeledValue => ["snapshot:", formatSnapshot(snapshot)]),
+      ["verdict:", formatVerdict(reading)],
+      ...(reading.skipped === undefined ? [] : [["skipped:", formatSkipped(reading.skipped)] as const]),
       ...(isDamaged && start.isPossible ? [["start:", "OK, no data was lost"] as const] : []),
-      ...(isApart ? [["start:", `WILL FAIL: ${printable(start.why)}`] as const] : []),
+      ...(hasSnapshotMismatch ? [["start:", `WILL FAIL: ${printable(start.why)}`] as const] : []),
     ]);
   });
   const hasProblem = snapshots.some(({ error }) => error !== undefined);
   return isDamaged || !start.isPossible || hasProblem ? ExitCode.PROBLEMS : ExitCode.OK;
 }
 
-function snapshotText({ path, error, meta, verified }: ExaminedSnapshot): string {
+function formatSnapshot({ path, error, meta, verified }: InspectedSnapshot): string {
   const name = basename(path);
   if (error !== undefined) return `${name}: BAD: ${printable(messageOf(error))}`;
   if (meta === undefined || verified === undefined) return `${name}: empty`;
-  const values = `${counted(verified.values, "value")} (${bytesText(verified.bytes)})`;
+  const values = `${pluralize(verified.values, "value")} (${formatBytes(verified.bytes)})`;
   return `${name}: as of entry ${meta.appliedIndex}, ${values}, all checksums OK`;
 }
 
@@ -66,10 +68,10 @@ export async function journalDump(
   options: Options<"from" | "to" | "limit">,
 ): Promise<ExitCodeValue> {
   const { output } = context;
-  const endless = Number.MAX_SAFE_INTEGER;
-  const to = readCount(options.to, "--to", endless, 1, endless);
-  const limit = readCount(options.limit, "--limit", endless, 0, endless);
-  let next = readCount(options.from, "--from", 1, 1, endless);
+  const unlimited = Number.MAX_SAFE_INTEGER;
+  const to = parseCountOption(options.to, "--to", unlimited, 1, unlimited);
+  const limit = parseCountOption(options.limit, "--limit", unlimited, 0, unlimited);
+  let next = parseCountOption(options.from, "--from", 1, 1, unlimited);
   let count = 0;
   const visit: EntryVisitor = (index, term, entry, where) => {
     if (index > to || count >= limit) return false;
@@ -91,14 +93,14 @@ export async function journalDump(
   return ExitCode.PROBLEMS;
 }
 
-function entryJson(index: number, term: number, [atMs, ...records]: Entry, where: EntryWhere | undefined): object {
+function entryJson(index: number, term: number, [atMs, ...records]: Entry, where: EntryLocation | undefined): object {
   // The log can hold any integer, including ones outside the range of `Date`.
   const at = atMs <= 8.64e15 ? formatInstant(atMs) : null;
   return { version: jsonVersion, index, term, atMs, at, ...where, records: records.map(recordJson) };
 }
 
 /** A range of entries that survives in neither the journal nor the snapshot. */
-interface Lost {
+interface LostRange {
   readonly firstIndex: number;
   readonly lastIndex: number;
 }
@@ -114,22 +116,22 @@ export async function journalRepair(
   const { dataDir, output } = context;
   const { snapshotIndex, ...report } = await repairDirectory(dataDir, acceptLoss);
   const { outcome, damage = null, skipped = null, lastIndex, setAside } = report;
-  const lost = lostOf(report);
-  const facts = { outcome, damage, skipped, lost: lost ?? null, snapshotIndex, lastIndex, setAside };
-  answer(context, facts, () => printRepair(context, report, lost));
+  const lost = findLostRange(report);
+  const fields = { outcome, damage, skipped, lost: lost ?? null, snapshotIndex, lastIndex, setAside };
+  printResult(context, fields, () => printRepair(context, report, lost));
   if (outcome !== "loss not accepted") return ExitCode.OK;
   output.message("hint: restore a backup, or discard the damaged entries with `kron journal repair --accept-loss`");
   return ExitCode.PROBLEMS;
 }
 
 /** Entries that the snapshot covers aren't lost, even if they're damaged in the journal. */
-function lostOf({ knownIndex, lastIndex }: RepairReport): Lost | undefined {
+function findLostRange({ knownIndex, lastIndex }: RepairReport): LostRange | undefined {
   return knownIndex > lastIndex ? { firstIndex: lastIndex + 1, lastIndex: knownIndex } : undefined;
 }
 
-function printRepair({ output }: CommandContext, report: RepairReport, lost: Lost | undefined): void {
+function printRepair({ output }: CommandContext, report: RepairReport, lost: LostRange | undefined): void {
   const { outcome, damage, skipped, lastIndex, setAside } = report;
-  if (skipped !== undefined) output.message(`note: ${skippedText(skipped)}`);
+  if (skipped !== undefined) output.message(`note: ${formatSkipped(skipped)}`);
   if (damage === undefined) {
     output.line("nothing to repair: no acknowledged changes are missing");
     return;
@@ -144,7 +146,7 @@ function printRepair({ output }: CommandContext, report: RepairReport, lost: Los
 }
 
 /** A checkpoint of a million timers takes seconds, or minutes on a slow disk. */
-const compactMsMax = 3_600_000;
+const compactTimeoutMs = 3_600_000;
 
 /**
  * Writes both snapshot generations, deletes the segments that they replace, and prints the sizes before and after.
@@ -156,27 +158,27 @@ export async function journalCompact(context: CommandContext): Promise<void> {
   const { dataDir, output, progress } = context;
   checkDirectory(dataDir);
   const onHistoryRestored = (restoredRows: number, lostRows: number): void => {
-    const restored = counted(restoredRows, "row");
+    const restored = pluralize(restoredRows, "row");
     output.message(`note: history was damaged; ${restored} restored from the journal, ${lostRows} lost`);
   };
-  const byRuntime = await tryRuntime(context, ({ client }): Promise<Compacted> => {
+  const runtimeResult = await tryRuntime(context, ({ client }): Promise<CompactResult> => {
     progress.begin("waiting for Kron to compact", "");
-    return client.call("journal.compact", null, { deadlineMs: compactMsMax });
+    return client.call("journal.compact", null, { deadlineMs: compactTimeoutMs });
   });
   const { asOfEntry, before, after } =
-    byRuntime ?? (await compactDirectory({ ...lockOptions(context), onHistoryRestored }));
-  const via = byRuntime === undefined ? "files" : "socket";
+    runtimeResult ?? (await compactDirectory({ ...lockOptions(context), onHistoryRestored }));
+  const via = runtimeResult === undefined ? "files" : "socket";
   const sizes = (sizeOf: (sizes: DirectorySizes) => string): string =>
     `${sizeOf(before)} before, ${sizeOf(after)} after`;
-  answer(context, { via, asOfEntry, before, after }, () =>
-    printLabelled(output, [
+  printResult(context, { via, asOfEntry, before, after }, () =>
+    printLabeled(output, [
       ["snapshot:", `as of entry ${asOfEntry}, plus a fallback copy of the same size`],
       [
         "journal:",
-        sizes(({ segments, journalBytes }) => `${counted(segments, "segment")} (${bytesText(journalBytes)})`),
+        sizes(({ segments, journalBytes }) => `${pluralize(segments, "segment")} (${formatBytes(journalBytes)})`),
       ],
-      ["snapshots:", sizes(({ snapshotBytes }) => bytesText(snapshotBytes))],
-      ["total:", sizes(({ journalBytes, snapshotBytes }) => bytesText(journalBytes + snapshotBytes))],
+      ["snapshots:", sizes(({ snapshotBytes }) => formatBytes(snapshotBytes))],
+      ["total:", sizes(({ journalBytes, snapshotBytes }) => formatBytes(journalBytes + snapshotBytes))],
     ]),
   );
 }

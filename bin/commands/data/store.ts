@@ -1,27 +1,27 @@
 /** `kron store status`, `check` and `migrate`: administration of a PostgreSQL store. */
 
-import { readStore, type StoreSettings } from "../../../src/config/store-options.ts";
+import { parseStore, type StoreSettings } from "../../../src/config/store-options.ts";
 import { Database } from "../../../src/postgres/database.ts";
-import { noTables } from "../../../src/postgres/store-node.ts";
-import { findProblems, readStoreFacts } from "../../../src/postgres/store-status.ts";
-import { makeOutbox, migrate, readSecret, schemaVersion } from "../../../src/postgres/tables/schema.ts";
+import { noTablesError } from "../../../src/postgres/store-node.ts";
+import { findProblems, readStoreSummary } from "../../../src/postgres/store-status.ts";
+import { createOutbox, migrate, readSecret, schemaVersion } from "../../../src/postgres/tables/schema.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
-import { bytesText } from "../../../src/text/format.ts";
+import { formatBytes } from "../../../src/text/format.ts";
 import { type CommandContext, jsonVersion } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { printLabelled } from "../../format/table.ts";
+import { printLabeled } from "../../format/table.ts";
 
 /** Prints the store's leader, size and entry count. */
 export function storeStatus(context: CommandContext): Promise<void> {
   return withStore(context, async (database, schema) => {
-    const facts = await readStoreFacts(database, schema);
+    const fields = await readStoreSummary(database, schema);
     const { output } = context;
-    print(context, facts, () => {
-      printLabelled(output, [
-        ["schema", facts.schema],
-        ["size", bytesText(facts.bytes)],
-        ["leader", facts.owner ?? "none"],
-        ["entries", `${facts.entries} (${facts.copiedEntries} in the latest snapshot)`],
+    printStoreResult(context, fields, () => {
+      printLabeled(output, [
+        ["schema", fields.schema],
+        ["size", formatBytes(fields.bytes)],
+        ["leader", fields.owner ?? "none"],
+        ["entries", `${fields.entries} (${fields.copiedEntries} in the latest snapshot)`],
       ]);
     });
   });
@@ -32,7 +32,7 @@ export function storeCheck(context: CommandContext): Promise<ExitCodeValue> {
   return withStore(context, async (database) => {
     const problems = await findProblems(database);
     const { output } = context;
-    print(context, { problems }, () => {
+    printStoreResult(context, { problems }, () => {
       if (problems.length === 0) output.line("no problems found");
       for (const { name, message, hint } of problems) output.line(`${name}: ${message}\n  hint: ${hint}`);
     });
@@ -45,24 +45,24 @@ export function storeMigrate(context: CommandContext): Promise<void> {
   return withDatabase(context, async (database, place) => {
     const { schema } = place;
     const isNew = (await readSecret(database, schema)) === undefined;
-    const tools = { clock: systemClock(), random: systemRandom() };
-    await migrate(database, place, tools);
-    await makeOutbox(database, place, tools.clock);
+    const deps = { clock: systemClock(), random: systemRandom() };
+    await migrate(database, place, deps);
+    await createOutbox(database, place, deps.clock);
     const text = `${schema}: ${isNew ? "tables created" : "tables already exist"}`;
-    print(context, { schema, tables: schemaVersion, isNew }, () => context.output.line(text));
+    printStoreResult(context, { schema, tables: schemaVersion, isNew }, () => context.output.line(text));
   });
 }
 
 /** Like `answer`, but the JSON has no `dataDir` field. */
-function print({ name, output }: CommandContext, facts: object, toPeople: () => void): void {
-  if (output.options.isJson) output.json({ version: jsonVersion, command: name, ...facts });
-  else toPeople();
+function printStoreResult({ name, output }: CommandContext, fields: object, printText: () => void): void {
+  if (output.options.isJson) output.json({ version: jsonVersion, command: name, ...fields });
+  else printText();
 }
 
 /** Like `withDatabase`, but rejects if Kron's tables don't exist. */
 function withStore<T>(context: CommandContext, work: (database: Database, schema: string) => Promise<T>): Promise<T> {
   return withDatabase(context, async (database, { schema }) => {
-    if ((await readSecret(database, schema)) === undefined) throw noTables(schema);
+    if ((await readSecret(database, schema)) === undefined) throw noTablesError(schema);
     return work(database, schema);
   });
 }
@@ -75,8 +75,8 @@ async function withDatabase<T>(
     const hint = "Add --store postgres://user@host/database";
     throw new CommandError(ExitCode.USAGE, "This command requires --store", hint);
   }
-  const settings = readStore(store);
-  const database = Database.open(settings.place);
+  const settings = parseStore(store);
+  const database = Database.open(settings.connection);
   try {
     return await work(database, settings);
   } finally {

@@ -8,21 +8,21 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import type { ReplayQuery } from "../../../src/runtime/storage/replay-events.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { requireStorage, waitForRuntime, withStorage } from "../../connect/connect.ts";
-import { reportReading, sayNoRuntime } from "../../connect/notes.ts";
-import { type CommandContext, type Options, readCount } from "../../context.ts";
+import { reportDamage, warnNotRunning } from "../../connect/notes.ts";
+import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { eventJson, eventLine, type ShownEvent } from "../../format/timer-text.ts";
-import { displayZone, localTime, readMoment } from "../../format/times.ts";
+import { eventJson, formatEventLine, type PrintableEvent } from "../../format/timer-text.ts";
+import { displayZone, formatLocalTime, parseTimeOption } from "../../format/times.ts";
 
 /** Each `type` is an event type, or a `kron.on()` event name that covers several types. */
 type EventsOptions = Options<"limit" | "since" | "after" | "to" | "timer", "follow"> & {
   readonly type?: readonly string[];
 };
 type Filter = Pick<ReplayQuery, "types" | "timerId">;
-type Past = Omit<ReplayQuery, keyof Filter>;
-type Show = (event: ShownEvent) => void;
+type EventRange = Omit<ReplayQuery, keyof Filter>;
+type PrintEvent = (event: PrintableEvent) => void;
 
-const everything: Past = {
+const fullRange: EventRange = {
   after: endOfEntry(0),
   untilIndex: Number.POSITIVE_INFINITY,
   sinceMs: Number.NEGATIVE_INFINITY,
@@ -36,68 +36,68 @@ const window = 4_096;
 export async function events(context: CommandContext, options: EventsOptions): Promise<ExitCodeValue> {
   const { output } = context;
   await requireStorage(context);
-  const past = pastOf(options, context);
-  const filter = { types: typesOf(options.type), timerId: options.timer };
+  const past = parseRange(options, context);
+  const filter = { types: expandTypes(options.type), timerId: options.timer };
   const zone = displayZone(context);
-  const show: Show = (event) => {
+  const printEvent: PrintEvent = (event) => {
     if (output.options.isJson) output.jsonLine(eventJson(event));
-    else output.line(eventLine(event, zone, output));
+    else output.line(formatEventLine(event, zone, output));
   };
-  if (options.follow !== true) return await showPast(context, { ...filter, ...past }, show);
+  if (options.follow !== true) return await printPast(context, { ...filter, ...past }, printEvent);
   if (context.isOffline) {
     throw new CommandError(ExitCode.USAGE, "-f needs Kron to be running, so it can't be combined with --offline");
   }
   if (options.to !== undefined) throw new CommandError(ExitCode.USAGE, "-f can't be combined with --to");
-  const isPastWanted = [options.limit, options.since, options.after].some((option) => option !== undefined);
-  return follow(context, filter, isPastWanted ? past : undefined, show);
+  const includesPast = [options.limit, options.since, options.after].some((option) => option !== undefined);
+  return follow(context, filter, includesPast ? past : undefined, printEvent);
 }
 
 /** Converts the options to a range of past events. Defaults to the last 20. */
-function pastOf({ limit, since, after, to }: EventsOptions, context: CommandContext): Past {
+function parseRange({ limit, since, after, to }: EventsOptions, context: CommandContext): EventRange {
   const index = (text: string | undefined, option: string, fallback: number): number =>
-    text === undefined ? fallback : readCount(text, option, 0, 0, Number.MAX_SAFE_INTEGER);
+    text === undefined ? fallback : parseCountOption(text, option, 0, 0, Number.MAX_SAFE_INTEGER);
   const isAll = limit === undefined && (since !== undefined || after !== undefined);
   return {
     after: endOfEntry(index(after, "--after", 0)),
     untilIndex: index(to, "--to", Number.POSITIVE_INFINITY),
-    sinceMs: since === undefined ? Number.NEGATIVE_INFINITY : readMoment(since, "--since", context),
-    limit: isAll ? undefined : readCount(limit, "--limit", 20, 1, 100_000),
+    sinceMs: since === undefined ? Number.NEGATIVE_INFINITY : parseTimeOption(since, "--since", context),
+    limit: isAll ? undefined : parseCountOption(limit, "--limit", 20, 1, 100_000),
   };
 }
 
-function typesOf(words: readonly string[] | undefined): ReadonlySet<EventType> | undefined {
+function expandTypes(words: readonly string[] | undefined): ReadonlySet<EventType> | undefined {
   if (words === undefined) return undefined;
   return new Set(allTypes.filter((type) => words.includes(type) || words.includes(eventTypes[type])));
 }
 
 /** Prints past events, followed by any problems found in the files. */
-async function showPast(context: CommandContext, wanted: ReplayQuery, show: Show): Promise<ExitCodeValue> {
-  const { timerId } = wanted;
+async function printPast(context: CommandContext, query: ReplayQuery, printEvent: PrintEvent): Promise<ExitCodeValue> {
+  const { timerId } = query;
   let count = 0;
-  const offline = await replay(context, wanted, (event) => {
+  const offline = await replay(context, query, (event) => {
     count += 1;
-    show(event);
+    printEvent(event);
   });
   // Empty output would be misleading for a timer that doesn't exist, so report that as an error.
-  if (count === 0 && timerId !== undefined && offline.state.endedIds.get(timerId) === undefined) {
+  if (count === 0 && timerId !== undefined && offline.state.tombstones.get(timerId) === undefined) {
     (await import("../../../src/engine/commands/find-timer.ts")).findTimer(offline.state, timerId);
   }
-  return reportReading(context, offline);
+  return reportDamage(context, offline);
 }
 
 /** Prints past events and notes any entries that were pruned. Returns the data as it was read, already closed. */
-async function replay(context: CommandContext, wanted: ReplayQuery, show: Show) {
+async function replay(context: CommandContext, query: ReplayQuery, printEvent: PrintEvent) {
   const { replayEvents } = await import("../../../src/runtime/storage/replay-events.ts");
   const { output } = context;
   const { reading, pruned } = await withStorage(context, async (storage) => {
-    const result = await replayEvents((watch) => storage.replay(watch), wanted, show);
+    const result = await replayEvents((watch) => storage.replay(watch), query, printEvent);
     await result.reading.close();
     return result;
   });
   if (pruned === undefined) return reading;
-  if (output.options.isJson) show({ type: "DROPPED", event: pruned });
+  if (output.options.isJson) printEvent({ type: "DROPPED", event: pruned });
   output.message(
-    `note: events up to ${localTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron history\` shows the outcomes of those runs`,
+    `note: events up to ${formatLocalTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron history\` shows the outcomes of those runs`,
   );
   return reading;
 }
@@ -106,35 +106,40 @@ async function replay(context: CommandContext, wanted: ReplayQuery, show: Show) 
  * Prints `past`, then follows new events until the process is stopped. After a reconnect, it catches up from the journal, so no event is
  * lost or repeated. Waits while no runtime is running, and rejects on any other error.
  */
-async function follow(context: CommandContext, filter: Filter, past: Past | undefined, show: Show): Promise<never> {
+async function follow(
+  context: CommandContext,
+  filter: Filter,
+  past: EventRange | undefined,
+  printEvent: PrintEvent,
+): Promise<never> {
   const { output } = context;
-  const asked = { types: filter.types && [...filter.types], timerId: filter.timerId, begin: true };
+  const request = { types: filter.types && [...filter.types], timerId: filter.timerId, begin: true };
   let backlog = past;
   let position = endOfEntry(0);
-  const take = async (item: FeedItem): Promise<void> => {
+  const onItem = async (item: FeedItem): Promise<void> => {
     if (item.kind === "dropped") {
-      show({ type: "DROPPED", event: { atMs: systemClock().nowMs(), count: item.count } });
+      printEvent({ type: "DROPPED", event: { atMs: systemClock().nowMs(), count: item.count } });
       position = item.position;
     } else if (item.kind === "begin") {
-      if (backlog !== undefined) await replay(context, { ...filter, ...backlog, untilIndex: item.index }, show);
+      if (backlog !== undefined) await replay(context, { ...filter, ...backlog, untilIndex: item.index }, printEvent);
       backlog = undefined;
       position = endOfEntry(item.index);
     } else {
-      show(item);
+      printEvent(item);
       if (item.index !== undefined) position = nextPosition(position, item.index);
     }
   };
-  let isTold = false;
+  let hasNotified = false;
   const onAbsent = (): void => {
-    if (!isTold) sayNoRuntime(context, "waiting for it to start");
-    isTold = true;
+    if (!hasNotified) warnNotRunning(context, "waiting for it to start");
+    hasNotified = true;
   };
   for (;;) {
     const { client } = await waitForRuntime(context, { onAbsent });
-    isTold = true;
+    hasNotified = true;
     try {
-      for await (const item of client.stream("events", asked, { window })) {
-        await take(item);
+      for await (const item of client.stream("events", request, { window })) {
+        await onItem(item);
         output.flush();
       }
     } catch (error) {
@@ -144,6 +149,6 @@ async function follow(context: CommandContext, filter: Filter, past: Past | unde
     } finally {
       await client.close();
     }
-    backlog ??= { ...everything, after: position };
+    backlog ??= { ...fullRange, after: position };
   }
 }

@@ -7,7 +7,7 @@ import { restartPolicies } from "../../../src/supervisor/child/child.ts";
 import type { KronCommand } from "../../command.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 
-const processes = () => import("./processes.ts");
+const loadProcesses = () => import("./processes.ts");
 
 /** The MCP SDK is an optional peer dependency, because it takes 21 MB. */
 async function loadMcp(): Promise<typeof import("./mcp.ts")> {
@@ -21,14 +21,14 @@ async function loadMcp(): Promise<typeof import("./mcp.ts")> {
 }
 
 /** Every event type, plus the `kron.on()` event names that cover several types. */
-const eventWords = [...eventTypeNames, ...new Set(Object.values(eventTypes))].filter(
+const eventTypeChoices = [...eventTypeNames, ...new Set(Object.values(eventTypes))].filter(
   (word, at, all) => all.findIndex((one) => one.toUpperCase() === word.toUpperCase()) === at,
 );
 
 /** Adds the process and monitoring commands to `program`. */
 export function addRuntimeCommands(program: KronCommand): void {
   const runtime = program.command("runtime").description("Start, inspect, or shut down the scheduler");
-  withConfig(runtime.command("start"))
+  addConfigOptions(runtime.command("start"))
     .description("Start a standalone scheduler for command, HTTP, and module timers")
     .note(
       "SIGTERM or SIGINT starts a graceful shutdown (see --drain), and a second signal exits immediately. SIGHUP reloads the configuration, or shuts down if Kron is running in a terminal.",
@@ -41,20 +41,20 @@ export function addRuntimeCommands(program: KronCommand): void {
       "kron runtime start --config /etc/kron/kron.config.mjs --log-level debug",
       "Use a specific config file, with debug logging",
     )
-    .withoutService()
+    .withoutServiceDetection()
     .does(() => import("./runtime-start.ts"), "runtimeStart");
   runtime
     .command("status")
     .description("Show the scheduler's status")
     .example("kron runtime status --json", "Get the scheduler's state, load, and memory use as JSON")
-    .does(processes, "runtimeStatus");
+    .does(loadProcesses, "runtimeStatus");
   runtime
     .command("trust-clock")
     .description("Trust a clock that's behind the journal, and move timers back to match it")
     .note("Check the clock first. If it's really behind, jobs will run early once it's corrected.")
     .example("kron runtime trust-clock", "Run this after correcting a clock that was ahead")
-    .does(processes, "trustClock");
-  withDrain(runtime.command("shutdown"))
+    .does(loadProcesses, "trustClock");
+  configureShutdown(runtime.command("shutdown"))
     .description("Shut down the scheduler gracefully")
     .example("kron runtime shutdown --drain 30s", "Give active runs 30 seconds to finish");
   program
@@ -85,7 +85,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .option("--since <when>", "Show events since a timestamp, a date, or a duration ago, such as 15m")
     .option("--after <index>", "Show events after this journal index, such as that of the last event you processed")
     .option("--to <index>", "Show events up to this journal index")
-    .choices("--type <types>", "Filter by type (comma-separated; `run` matches every run event)", eventWords)
+    .choices("--type <types>", "Filter by type (comma-separated; `run` matches every run event)", eventTypeChoices)
     .option("--timer <id>", "Filter by timer")
     .example("kron events -f --type RUN_FAILED,RUN_DEAD", "Watch for failures")
     .example("kron events -f --since 10m", "Show the last ten minutes, then follow")
@@ -95,7 +95,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .command("mcp")
     .description("Start an MCP server on stdio for AI agents")
     .option("--allow-changes", "Let the agent create, update, and trigger timers")
-    .repeated("--allow <kind>", "Target kinds that the agent may schedule besides tasks (repeatable)", [
+    .repeatableOption("--allow <kind>", "Target kinds that the agent may schedule besides tasks (repeatable)", [
       "http",
       "command",
       "module",
@@ -109,11 +109,11 @@ export function addRuntimeCommands(program: KronCommand): void {
 }
 
 /** Sets up `command` as the shutdown command for a runtime or server. */
-export function withDrain(command: KronCommand): KronCommand {
+export function configureShutdown(command: KronCommand): KronCommand {
   return command
     .option("--drain <duration>", "How long to wait for active runs (default: the drain timeout Kron was started with)")
     .note("If the shutdown interrupts any runs, this command lists them and exits with 7.")
-    .does(processes, "runtimeShutdown");
+    .does(loadProcesses, "runtimeShutdown");
 }
 
 function addSuperviseCommands(program: KronCommand): void {
@@ -126,8 +126,8 @@ function addSuperviseCommands(program: KronCommand): void {
       "Number of app processes, or max for one per CPU; each run goes to only one of them (default: 1)",
     )
     .option("--watch", "Reload the app when a source file in its directory changes")
-    .repeated("--watch-path <path>", "Reload the app when this file or directory changes (repeatable)")
-    .repeated(
+    .repeatableOption("--watch-path <path>", "Reload the app when this file or directory changes (repeatable)")
+    .repeatableOption(
       "--watch-ignore <pattern>",
       "Ignore changes to this name or path, such as uploads or '*.json' (repeatable)",
     )
@@ -145,17 +145,17 @@ function addSuperviseCommands(program: KronCommand): void {
       "On shutdown, how long to wait for active runs, and again for the app (default: $KRON_DRAIN or 10s)",
     )
     .option("--concurrency <count>", "Maximum concurrent runs (default: 64)")
-    .hinted(
+    .optionWithSuggestions(
       "--durability <how>",
       "When to sync to disk: always, group:<duration>, or everysec (default: always)",
-      durabilityWords,
+      durabilityChoices,
     )
     .option(
       "--metrics <address>",
       "Serve Prometheus metrics at this address, such as 127.0.0.1:9464 (env: KRON_METRICS)",
     )
     .option("--config <file>", "Config file for the scheduler (default: kron.config.* in the working directory)")
-    .repeated("--node-arg <arg>", "Option to pass to Node.js when starting the app (repeatable)")
+    .repeatableOption("--node-arg <arg>", "Option to pass to Node.js when starting the app (repeatable)")
     .note(
       "Put the app's own options after --. SIGTERM or SIGINT starts a graceful shutdown, and a second signal exits immediately. SIGHUP reloads the app, or shuts down if the supervisor is running in a terminal.",
     )
@@ -168,25 +168,25 @@ function addSuperviseCommands(program: KronCommand): void {
       "Run four instances with a memory limit, passing --port to the app",
     )
     .example("kron supervise app.js --watch", "Reload on file changes during development")
-    .withoutService()
+    .withoutServiceDetection()
     .does(() => import("./supervise.ts"), "supervise");
   program
     .command("reload")
     .withoutStore()
     .description("Reload a supervised app with zero downtime")
     .example("kron reload", "After a deploy, start the new version and stop the old one once it's ready")
-    .does(processes, "renew", "reload");
+    .does(loadProcesses, "reloadOrRestart", "reload");
   program
     .command("restart")
     .withoutStore()
     .description("Stop a supervised app, then start it again")
     .example("kron restart", "Use this instead of reload if the old and new processes can't overlap")
-    .does(processes, "renew", "restart");
+    .does(loadProcesses, "reloadOrRestart", "restart");
   program
     .command("ps")
     .description("List Kron's process and its app processes")
     .example("kron ps", "Show each process's state and memory use")
-    .does(processes, "ps");
+    .does(loadProcesses, "ps");
   program
     .command("logs")
     .withoutStore()
@@ -205,7 +205,7 @@ function addWorkerCommand(program: KronCommand): void {
     .description("Start a worker that runs a server's jobs")
     .command("start <tasks>")
     .description("Run jobs using the task handlers that a module exports")
-    .repeated(
+    .repeatableOption(
       "--server <url>",
       "Server URL; repeat it for each cluster node (default: $KRON_SERVER, else the data directory's server)",
     )
@@ -217,7 +217,7 @@ function addWorkerCommand(program: KronCommand): void {
     .option("--tls-ca <file>", "CA certificates for verifying the server (PEM)")
     .option("--tls-cert <file>", "Client certificate (PEM)")
     .option("--tls-key <file>", "Client private key (PEM)")
-    .hinted("--log-level <level>", "Minimum log level (default: $KRON_LOG_LEVEL or info)", logLevels)
+    .optionWithSuggestions("--log-level <level>", "Minimum log level (default: $KRON_LOG_LEVEL or info)", logLevels)
     .note(
       "Export each handler by name, or export a default object that maps task names to handlers. Pass the token in KRON_TOKEN or with --token-file. There's no flag for the token itself, because other users can see command-line arguments.",
     )
@@ -232,25 +232,25 @@ function addWorkerCommand(program: KronCommand): void {
       "kron worker start tasks.js --server https://kron.example.org:7379 --concurrency 50",
       "Connect to a remote server and run 50 jobs at a time",
     )
-    .withoutService()
+    .withoutServiceDetection()
     .does(() => import("./worker-start.ts"), "workerStart");
 }
 
 /** The fixed values of `--durability`, which also accepts `group:<duration>`. */
-const durabilityWords = ["always", "everysec"] as const;
+const durabilityChoices = ["always", "everysec"] as const;
 
 /** Adds the options shared by every command that reads a config file. */
-export function withConfig(command: KronCommand): KronCommand {
+export function addConfigOptions(command: KronCommand): KronCommand {
   return command
     .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")
-    .hinted("--log-level <level>", "Minimum log level (env: KRON_LOG_LEVEL)", logLevels)
+    .optionWithSuggestions("--log-level <level>", "Minimum log level (env: KRON_LOG_LEVEL)", logLevels)
     .option("--concurrency <count>", "Maximum concurrent runs (env: KRON_CONCURRENCY)")
-    .hinted(
+    .optionWithSuggestions(
       "--durability <how>",
       "When to sync to disk: always, group:<duration>, or everysec (env: KRON_DURABILITY)",
-      durabilityWords,
+      durabilityChoices,
     )
-    .hinted(
+    .optionWithSuggestions(
       "--profile <name>",
       "Tuning profile: standard, or edge for small boards with SD cards (env: KRON_PROFILE)",
       ["standard", "edge"],

@@ -1,8 +1,8 @@
 /** Keeps tool results small enough for an agent's context. A list is split into pages; anything else is truncated, and says so. */
 
 import { isPlainObject } from "../../../src/core/options/option-parser.ts";
-import { cutText } from "../../../src/primitives/describe.ts";
-import { jsonText } from "../../format/output.ts";
+import { truncateText } from "../../../src/primitives/describe.ts";
+import { formatJson } from "../../format/output.ts";
 
 /** A widely used client rejects results above 25,000 tokens, and JSON full of IDs and timestamps can take a token per two characters. */
 export const maxResultChars = 40_000;
@@ -22,7 +22,7 @@ export async function fetchPage(limit: number, fetch: (limit: number) => Promise
   const items = page.items.map((item) => truncateToFit(withoutStacks(item), maxItemChars));
   let chars = 0;
   const fittingCount = items.findIndex((item) => {
-    chars += jsonText(item).length + 1;
+    chars += formatJson(item).length + 1;
     return chars > maxItemsChars;
   });
   return fittingCount < 1 ? { ...page, items } : fetchPage(fittingCount, fetch);
@@ -31,10 +31,10 @@ export async function fetchPage(limit: number, fetch: (limit: number) => Promise
 /** Returns `value`, or a copy with ever shorter strings and collections until its JSON fits. Each cut leaves a marker. */
 export function truncateToFit(value: unknown, maxChars: number): unknown {
   let result = value;
-  for (let maxLength = maxChars; maxLength >= 32 && jsonText(result).length > maxChars; maxLength >>= 1) {
+  for (let maxLength = maxChars; maxLength >= 32 && formatJson(result).length > maxChars; maxLength >>= 1) {
     result = truncate(value, maxLength, 0);
   }
-  return jsonText(result).length > maxChars ? cutText(jsonText(result), maxChars / 8) : result;
+  return formatJson(result).length > maxChars ? truncateText(formatJson(result), maxChars / 8) : result;
 }
 
 /** Kron's own objects have fewer fields than this, so only objects in user data lose any. */
@@ -43,7 +43,7 @@ const minFields = 40;
 function truncate(value: unknown, maxLength: number, depth: number): unknown {
   if (typeof value === "string") {
     const excess = value.length - maxLength;
-    return excess > 0 ? `${cutText(value, maxLength)} [${excess} characters truncated]` : value;
+    return excess > 0 ? `${truncateText(value, maxLength)} [${excess} characters truncated]` : value;
   }
   if (value instanceof Uint8Array) return value.length > maxLength ? `[${value.length} bytes truncated]` : value;
   if (typeof value !== "object" || value === null) return value;

@@ -8,7 +8,7 @@
 
 import { type CallToolResult, Server, type Tool } from "@modelcontextprotocol/server";
 import { serveStdio } from "@modelcontextprotocol/server/stdio";
-import { ask, askList } from "../../../src/api/contract/call-operation.ts";
+import { callOperation, fetchList } from "../../../src/api/contract/call-operation.ts";
 import {
   type Caller,
   type InputOf,
@@ -22,12 +22,12 @@ import type { JsonSchema } from "../../../src/api/contract/schema.ts";
 import { tenantSeparator } from "../../../src/core/model/ids.ts";
 import {
   optionError,
+  parseChoice,
+  parseInteger,
   type RawOptions,
-  readChoice,
-  readCount,
-  readOptions,
+  validateOptions,
 } from "../../../src/core/options/option-parser.ts";
-import { ownTargets } from "../../../src/core/options/target-options.ts";
+import { builtInTargets } from "../../../src/core/options/target-options.ts";
 import { applicationTargets } from "../../../src/core/policy/privileges.ts";
 import type { TimerRow } from "../../../src/core/views/views.ts";
 import { RunLogSplitter } from "../../../src/logs/run-log-format.ts";
@@ -39,11 +39,11 @@ import { packageVersion } from "../../../src/system/version.ts";
 import { type Access, withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, hintOf } from "../../exit-codes.ts";
-import { jsonText } from "../../format/output.ts";
+import { formatJson } from "../../format/output.ts";
 import { fetchPage, maxResultChars, type ResultPage, truncateToFit } from "./mcp-results.ts";
 
 /** An operation exposed as a tool. */
-interface Offer {
+interface ExposedTool {
   readonly name: MethodName;
   readonly tool: Tool;
   /** Input fields that we set and the agent can't override. */
@@ -51,7 +51,7 @@ interface Offer {
 }
 
 /** These are either endless streams or formatted for the dashboards and Prometheus. */
-const notForAgents: readonly string[] = [
+const excludedOperations: readonly string[] = [
   "events",
   "stats",
   "output.list",
@@ -61,11 +61,11 @@ const notForAgents: readonly string[] = [
   "runtime.metrics",
 ];
 /** Input fields reserved for Kron's own clients. */
-const ownMembers = ["targets", "imported", "isDeclared", "follow", "by", "traceparent"];
-const itemsDefault = 50;
-const itemsMax = 1_000;
+const reservedFields = ["targets", "imported", "isDeclared", "follow", "by", "traceparent"];
+const defaultPageSize = 50;
+const maxPageSize = 1_000;
 /** JSON escapes can make each character six times as long. */
-const outputCharsMax = Math.floor(maxResultChars / 6) - 100;
+const maxOutputChars = Math.floor(maxResultChars / 6) - 100;
 /** Some clients skip a tool with an untyped parameter, or send its value as a JSON string. */
 const scalarsAndObjects = ["object", "string", "number", "boolean", "null"].map((type) => ({ type }));
 const anyJson = { anyOf: [...scalarsAndObjects, { type: "array", items: { anyOf: scalarsAndObjects } }] };
@@ -85,58 +85,60 @@ export async function mcp(
 ): Promise<void> {
   const { allowChanges = false, allow = [] } = options;
   if (allow.length > 0 && !allowChanges) throw new CommandError(ExitCode.USAGE, "--allow requires --allow-changes");
-  const targets = [...applicationTargets, ...allow.map((kind) => readChoice(kind, "--allow", ownTargets))];
-  const offers = methodNames.flatMap((name) => offerOf(name, allowChanges, targets) ?? []);
+  const targets = [...applicationTargets, ...allow.map((kind) => parseChoice(kind, "--allow", builtInTargets))];
+  const exposedTools = methodNames.flatMap((name) => exposeOperation(name, allowChanges, targets) ?? []);
   // Serialize changes, since only one offline change can hold the directory lock.
   let lastChange: Promise<unknown> = Promise.resolve();
-  const call = (name: string, given: unknown, signal: AbortSignal): Promise<CallToolResult> => {
-    const offer = offers.find(({ tool }) => tool.name === name);
-    if (offer === undefined) return Promise.resolve(failure(unknownTool(name, offers)));
-    const answer = () => callTool(context, offer, given, signal).then(success).catch(failure);
-    if (offer.tool.annotations?.readOnlyHint === true) return answer();
-    const answered = lastChange.then(answer);
-    lastChange = answered;
-    return answered;
+  const call = (name: string, args: unknown, signal: AbortSignal): Promise<CallToolResult> => {
+    const exposed = exposedTools.find(({ tool }) => tool.name === name);
+    if (exposed === undefined) return Promise.resolve(errorResult(unknownToolError(name, exposedTools)));
+    const execute = () => callTool(context, exposed, args, signal).then(successResult).catch(errorResult);
+    if (exposed.tool.annotations?.readOnlyHint === true) return execute();
+    const result = lastChange.then(execute);
+    lastChange = result;
+    return result;
   };
-  const makeServer = (): Server => {
+  const createServer = (): Server => {
     const server = new Server(
       { name: "kron", version: packageVersion() },
       { capabilities: { tools: {} }, instructions },
     );
-    server.setRequestHandler("tools/list", () => ({ tools: offers.map(({ tool }) => tool) }));
+    server.setRequestHandler("tools/list", () => ({ tools: exposedTools.map(({ tool }) => tool) }));
     server.setRequestHandler("tools/call", ({ params }, { mcpReq }) =>
       call(params.name, params.arguments ?? {}, mcpReq.signal),
     );
     return server;
   };
-  const served = serveStdio(makeServer, { onerror: (error) => context.output.message(`kron mcp: ${error.message}`) });
+  const connection = serveStdio(createServer, {
+    onerror: (error) => context.output.message(`kron mcp: ${error.message}`),
+  });
   await new Promise((resolve) => process.stdin.once("end", resolve).once("close", resolve));
   await lastChange;
-  await served.close();
+  await connection.close();
 }
 
 /**
- * Builds the tool for an operation, or returns undefined if it isn't exposed. Without `mayChange`, changes are exposed only as dry runs.
+ * Builds the tool for an operation, or returns undefined if it isn't exposed. Without `allowChanges`, changes are exposed only as dry runs.
  */
-function offerOf(name: MethodName, mayChange: boolean, targets: readonly string[]): Offer | undefined {
-  const { kind, byLeader, summary }: Operation = operations[name];
+function exposeOperation(name: MethodName, allowChanges: boolean, targets: readonly string[]): ExposedTool | undefined {
+  const { kind, requiresLeader, summary }: Operation = operations[name];
   const { json } = operations[name].input;
-  const isDryRun = kind === "change" && !mayChange;
+  const isDryRun = kind === "change" && !allowChanges;
   // Changes that don't go through the leader are administrative: shutdown, compaction, cluster membership.
-  if (notForAgents.includes(name) || (kind === "change" && !byLeader)) return undefined;
+  if (excludedOperations.includes(name) || (kind === "change" && !requiresLeader)) return undefined;
   if (isDryRun && !("dryRun" in json.properties)) return undefined;
-  const hidden = [...ownMembers, ...(isDryRun ? ["dryRun", "requestId"] : [])];
+  const hidden = [...reservedFields, ...(isDryRun ? ["dryRun", "requestId"] : [])];
   const properties = Object.fromEntries(
     Object.entries(json.properties)
-      .filter(([member]) => !hidden.includes(member))
-      .map(([member, schema]): [string, JsonSchema] => [
-        member,
+      .filter(([field]) => !hidden.includes(field))
+      .map(([field, schema]): [string, JsonSchema] => [
+        field,
         (schema.type ?? schema.anyOf) ? schema : { ...schema, ...anyJson },
       ]),
   );
   if (isPaged(name)) {
-    const description = `Default ${itemsDefault}. A page has fewer items if they're large`;
-    properties.limit = { type: "integer", description, minimum: 1, maximum: itemsMax };
+    const description = `Default ${defaultPageSize}. A page has fewer items if they're large`;
+    properties.limit = { type: "integer", description, minimum: 1, maximum: maxPageSize };
   }
   if (name === "run.output") {
     properties.cursor = {
@@ -150,82 +152,101 @@ function offerOf(name: MethodName, mayChange: boolean, targets: readonly string[
     inputSchema: { ...json, properties } as unknown as Tool["inputSchema"],
     annotations: { readOnlyHint: kind !== "change" || isDryRun },
   };
-  const own = { targets, by: `agent of ${userName()}`.slice(0, 100), ...(isDryRun && { dryRun: true }) };
-  return { name, tool, fixed: Object.fromEntries(Object.entries(own).filter(([member]) => member in json.properties)) };
+  const fixedValues = { targets, by: `agent of ${userName()}`.slice(0, 100), ...(isDryRun && { dryRun: true }) };
+  return {
+    name,
+    tool,
+    fixed: Object.fromEntries(Object.entries(fixedValues).filter(([field]) => field in json.properties)),
+  };
 }
 
 function isPaged(name: MethodName): boolean {
   return name === "search" || isList(name);
 }
 
-function unknownTool(name: string, offers: readonly Offer[]): Error {
-  const isChange = methodNames.some((one) => one.replace(".", "_") === name && operations[one].kind === "change");
-  const isReadOnly = offers.every(({ tool }) => tool.annotations?.readOnlyHint === true);
+function unknownToolError(name: string, exposedTools: readonly ExposedTool[]): Error {
+  const isChange = methodNames.some(
+    (method) => method.replace(".", "_") === name && operations[method].kind === "change",
+  );
+  const isReadOnly = exposedTools.every(({ tool }) => tool.annotations?.readOnlyHint === true);
   const hint =
     isChange && isReadOnly
       ? "To make changes, start kron mcp with --allow-changes"
       : didYouMean(
           name,
-          offers.map(({ tool }) => tool.name),
+          exposedTools.map(({ tool }) => tool.name),
         );
   return optionError("name", `Unknown tool: ${quote(name)}`, hint);
 }
 
-async function callTool(context: CommandContext, offer: Offer, given: unknown, signal: AbortSignal): Promise<unknown> {
-  const members = new Set(Object.keys(offer.tool.inputSchema.properties ?? {}));
-  const input: RawOptions = { ...readOptions(given, "the arguments", "", members), ...offer.fixed };
-  if (!isPaged(offer.name)) return dispatch(context, offer, input, signal);
-  const fetch = (limit: number) => dispatch(context, offer, { ...input, limit }, signal) as Promise<ResultPage>;
-  return fetchPage(readCount(input.limit ?? itemsDefault, "limit", 1, itemsMax), fetch);
+async function callTool(
+  context: CommandContext,
+  exposed: ExposedTool,
+  args: unknown,
+  signal: AbortSignal,
+): Promise<unknown> {
+  const fields = new Set(Object.keys(exposed.tool.inputSchema.properties ?? {}));
+  const input: RawOptions = { ...validateOptions(args, "the arguments", "", fields), ...exposed.fixed };
+  if (!isPaged(exposed.name)) return dispatch(context, exposed, input, signal);
+  const fetch = (limit: number) => dispatch(context, exposed, { ...input, limit }, signal) as Promise<ResultPage>;
+  return fetchPage(parseInteger(input.limit ?? defaultPageSize, "limit", 1, maxPageSize), fetch);
 }
 
 /** Sends the call to the runtime, or runs it against the stored data. */
 async function dispatch(
   context: CommandContext,
-  offer: Offer,
+  exposed: ExposedTool,
   input: RawOptions,
   signal: AbortSignal,
 ): Promise<unknown> {
-  return withConnection(context, accessFor(offer, input), ({ client }) => answerOf(client, offer.name, input, signal));
+  return withConnection(context, accessFor(exposed, input), ({ client }) =>
+    executeOperation(client, exposed.name, input, signal),
+  );
 }
 
-function accessFor({ name, tool }: Offer, input: RawOptions): Access {
-  if (operations[name].readsFiles || input.dryRun === true) return "read";
-  const isAboutRuns = /^(run|notify)\.|trigger|retry/.test(`${name} ${input.action}`);
+function accessFor({ name, tool }: ExposedTool, input: RawOptions): Access {
+  if (operations[name].worksOffline || input.dryRun === true) return "read";
+  const needsRuntime = /^(run|notify)\.|trigger|retry/.test(`${name} ${input.action}`);
   // Offline changes take the lock, which a read-only session must never do.
-  return isAboutRuns || tool.annotations?.readOnlyHint === true ? "runtime" : "write";
+  return needsRuntime || tool.annotations?.readOnlyHint === true ? "runtime" : "write";
 }
 
-async function answerOf(asked: Caller, name: MethodName, input: RawOptions, signal: AbortSignal): Promise<unknown> {
-  if (name === "run.output") return outputOf(asked, input, signal);
+async function executeOperation(
+  client: Caller,
+  name: MethodName,
+  input: RawOptions,
+  signal: AbortSignal,
+): Promise<unknown> {
+  if (name === "run.output") return readOutputPage(client, input, signal);
   const returnsTimers = name === "timer.get" || name === "timer.list";
-  const shown = (item: unknown): unknown => (returnsTimers && item !== null ? timerOf(item as TimerRow) : item);
+  const format = (item: unknown): unknown => (returnsTimers && item !== null ? toTimerResult(item as TimerRow) : item);
   const options = { deadlineMs, signal };
   // The runtime validates the input.
-  if (operations[name].kind !== "stream") return shown(await ask(asked, name as "run.list", input, options));
-  const { items, next, gaps } = await askList(asked, name as "run.list", input, options);
-  return { items: items.map(shown), next, ...gaps };
+  if (operations[name].kind !== "stream")
+    return format(await callOperation(client, name as "run.list", input, options));
+  const { items, next, gaps } = await fetchList(client, name as "run.list", input, options);
+  return { items: items.map(format), next, ...gaps };
 }
 
 /** Removes the payload from the timer's options, since the timer already has it at the top level. */
-function timerOf({ timer }: TimerRow): object {
+function toTimerResult({ timer }: TimerRow): object {
   const { payload: _, ...options } = timer.options;
   return { ...timer, options };
 }
 
 /** Returns the tail of a run's output, or the part before `cursor`, which is a character offset. */
-async function outputOf(asked: Caller, { cursor, ...input }: RawOptions, signal: AbortSignal) {
-  const end = cursor === undefined ? Number.POSITIVE_INFINITY : readCount(Number(cursor), "cursor", 1, 2 ** 48);
+async function readOutputPage(client: Caller, { cursor, ...input }: RawOptions, signal: AbortSignal) {
+  const end = cursor === undefined ? Number.POSITIVE_INFINITY : parseInteger(Number(cursor), "cursor", 1, 2 ** 48);
   const decoder = new TextDecoder();
   const splitter = new RunLogSplitter();
   let output = "";
   let length = 0;
-  for await (const chunk of asked.stream("run.output", input as InputOf<"run.output">, { signal })) {
+  for await (const chunk of client.stream("run.output", input as InputOf<"run.output">, { signal })) {
     for (const piece of splitter.push(chunk)) {
       const text =
-        piece.kind === "output" ? decoder.decode(piece.bytes, { stream: true }) : `${jsonText(piece.mark)}\n`;
+        piece.kind === "output" ? decoder.decode(piece.bytes, { stream: true }) : `${formatJson(piece.mark)}\n`;
       const wanted = text.slice(0, end - length);
-      output = (output + wanted).slice(-outputCharsMax);
+      output = (output + wanted).slice(-maxOutputChars);
       length += wanted.length;
     }
   }
@@ -233,12 +254,12 @@ async function outputOf(asked: Caller, { cursor, ...input }: RawOptions, signal:
 }
 
 /** Truncates oversized results instead of failing. Any change has already been applied, and an error would suggest otherwise. */
-function success(result: unknown): CallToolResult {
-  return { content: [{ type: "text", text: jsonText(truncateToFit(result, maxResultChars)) }] };
+function successResult(result: unknown): CallToolResult {
+  return { content: [{ type: "text", text: formatJson(truncateToFit(result, maxResultChars)) }] };
 }
 
-function failure(error: unknown): CallToolResult {
+function errorResult(error: unknown): CallToolResult {
   const code = isKronError(error) ? error.code : null;
-  const text = jsonText({ error: { code, message: messageOf(error), hint: hintOf(error) ?? null } });
+  const text = formatJson({ error: { code, message: messageOf(error), hint: hintOf(error) ?? null } });
   return { isError: true, content: [{ type: "text", text }] };
 }

@@ -5,58 +5,58 @@
 
 import { findLockHolder } from "../../../src/admin/presence.ts";
 import type { ProcessView, RuntimeStatus } from "../../../src/api/contract/results.ts";
-import { readDrain } from "../../../src/core/options/option-parser.ts";
-import { distrustHint, distrustText } from "../../../src/core/state/clock-history.ts";
-import { pauseText } from "../../../src/core/state/pauses.ts";
+import { parseDrain } from "../../../src/core/options/option-parser.ts";
+import { distrustHint, formatDistrustWarning } from "../../../src/core/state/clock-history.ts";
+import { formatPause } from "../../../src/core/state/pauses.ts";
 import { formatDuration } from "../../../src/core/time/duration.ts";
-import { redacted } from "../../../src/core/views/redact.ts";
+import { redactValue } from "../../../src/core/views/redact.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { residentBytes } from "../../../src/supervisor/memory-guard.ts";
-import { systemClock, waitMsMax } from "../../../src/system/system.ts";
-import { until } from "../../../src/system/waiting.ts";
-import { bytesText, counted, durationText } from "../../../src/text/format.ts";
+import { maxWaitMs, systemClock } from "../../../src/system/system.ts";
+import { pollUntil } from "../../../src/system/waiting.ts";
+import { formatBytes, formatShortDuration, pluralize } from "../../../src/text/format.ts";
 import { type RuntimeConnection, withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { answer, answerList } from "../../format/print-result.ts";
+import { printList, printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
-import { type Cell, type Column, type LabelledText, printLabelled } from "../../format/table.ts";
-import { displayZone, fullTime } from "../../format/times.ts";
+import { type Cell, type Column, type LabeledValue, printLabeled } from "../../format/table.ts";
+import { displayZone, formatFullTime } from "../../format/times.ts";
 
 /** Prints the runtime's status. Exits with 4 if it isn't running. */
 export function runtimeStatus(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ status }) => {
     const { dataDir, ...runtime } = status;
     const { state, mode, pid, version, startedAtMs, timers, running, concurrency, waiting, due, abandoned } = status;
-    answer(context, { runtime }, () => {
+    printResult(context, { runtime }, () => {
       const zone = displayZone(context);
-      const time = (ms: number): string => fullTime(ms, zone, context.nowMs());
+      const time = (ms: number): string => formatFullTime(ms, zone, context.nowMs());
       const untilMs = status.clockDistrustedUntilMs;
-      const lines: readonly LabelledText[] = [
+      const lines: readonly LabeledValue[] = [
         ["state", status.isWritable ? state : `${state}, but the disk is full, so changes are rejected`],
-        ...(untilMs === null ? [] : [["clock", `${distrustText(untilMs)}. ${distrustHint}`] as const]),
-        ...status.pauses.map((pause) => ["paused", printable(pauseText(pause, time))] as const),
+        ...(untilMs === null ? [] : [["clock", `${formatDistrustWarning(untilMs)}. ${distrustHint}`] as const]),
+        ...status.pauses.map((pause) => ["paused", printable(formatPause(pause, time))] as const),
         ["process", `${pid}, ${mode}, Kron ${printable(version)}`],
         context.store === undefined
           ? ["data_dir", printable(dataDir)]
-          : ["store", printable(String(redacted(context.store)))],
+          : ["store", printable(String(redactValue(context.store)))],
         ["started", time(startedAtMs)],
         ["timers", `${timers} (${due} due)`],
         ["runs", `${running} running (limit: ${concurrency}), ${waiting} waiting`],
-        ["memory", bytesText(status.rssBytes)],
+        ["memory", formatBytes(status.rssBytes)],
         ["journal", `entry ${status.lastIndex}, ${time(status.lastAtMs)}`],
         ...(abandoned > 0
           ? [
               [
                 "abandoned",
-                `${counted(abandoned, "attempt")} ignored the abort signal and may still be running`,
+                `${pluralize(abandoned, "attempt")} ignored the abort signal and may still be running`,
               ] as const,
             ]
           : []),
-        ...namedProcesses(status).map(([name, one]) => [name, processText(one)] as const),
+        ...namedProcesses(status).map(([name, view]) => [name, formatProcess(view)] as const),
       ];
-      const shown = lines.map(([label, text]) => [`${label}:`, text] as const);
-      printLabelled(context.output, shown, 13);
+      const labeled = lines.map(([label, text]) => [`${label}:`, text] as const);
+      printLabeled(context.output, labeled, 13);
     });
   });
 }
@@ -65,7 +65,7 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
 export function trustClock(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ client }) => {
     const result = await client.call("clock.trust", {});
-    answer(context, result, () => {
+    printResult(context, result, () => {
       context.output.line(result.changed ? "The clock is now trusted" : "The clock is already trusted");
     });
   });
@@ -80,11 +80,11 @@ function namedProcesses({ apps, hosts }: RuntimeStatus): (readonly [name: string
 }
 
 /** For example, `ready, process 4711, 2 callbacks, 1 running attempt, restarted once`. */
-export function processText({ state, pid, callbacks, running, restarts = 0 }: ProcessView): string {
+export function formatProcess({ state, pid, callbacks, running, restarts = 0 }: ProcessView): string {
   const parts = [printable(state)];
   if (pid !== null) parts.push(`process ${pid}`);
-  if (callbacks !== undefined) parts.push(counted(callbacks, "callback"));
-  if (running !== undefined) parts.push(counted(running, "running attempt"));
+  if (callbacks !== undefined) parts.push(pluralize(callbacks, "callback"));
+  if (running !== undefined) parts.push(pluralize(running, "running attempt"));
   if (restarts > 0) parts.push(`restarted ${restarts === 1 ? "once" : `${restarts} times`}`);
   return parts.join(", ");
 }
@@ -104,21 +104,21 @@ export function ps(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ status }) => {
     // The processes of a store may be on other machines, so their PIDs can't be looked up here.
     const isLocal = context.store === undefined;
-    const own = [status.mode === "supervised" ? "supervisor" : "runtime", status] as const;
+    const runtimeProcess = [status.mode === "supervised" ? "supervisor" : "runtime", status] as const;
     const processes = await Promise.all(
-      [own, ...namedProcesses(status)].map(([name, view]) => readProcess(name, view, isLocal)),
+      [runtimeProcess, ...namedProcesses(status)].map(([name, view]) => readProcess(name, view, isLocal)),
     );
     const nowMs = systemClock().nowMs();
     const rows = processes.map(({ name, pid, state, startedAtMs, rssBytes, running, restarts }): Cell[] => [
       name,
       pid === null ? "-" : String(pid),
       state,
-      startedAtMs === null ? "-" : durationText(nowMs - startedAtMs),
-      rssBytes === null ? "-" : bytesText(rssBytes),
+      startedAtMs === null ? "-" : formatShortDuration(nowMs - startedAtMs),
+      rssBytes === null ? "-" : formatBytes(rssBytes),
       String(running),
       String(restarts),
     ]);
-    answerList(context, {}, ["processes", processes], "", () => ({ columns, rows }));
+    printList(context, {}, ["processes", processes], "", () => ({ columns, rows }));
   });
 }
 
@@ -129,26 +129,32 @@ async function readProcess(name: string, view: ProcessView, isLocal: boolean) {
 }
 
 /** Added to the drain timeout, to allow for grace periods, the final checkpoint and closing files. */
-const closingMs = 30_000;
+const shutdownMarginMs = 30_000;
 
 /** Requests a shutdown and waits for the directory lock to be released. If any runs were interrupted, lists them and exits with 7. */
 export function runtimeShutdown(context: CommandContext, { drain }: Options<"drain">): Promise<ExitCodeValue> {
   const { output } = context;
-  const givenMs = drain === undefined ? undefined : readDrain(drain, "--drain");
-  return withConnection(context, "runtime", async (live) => {
-    const { pid, drainMs, state } = live.status;
-    const askedMs = givenMs ?? drainMs;
-    if (live.status.running > 0 && state === "running" && output.options.showsProgress) {
-      output.message(`waiting up to ${formatDuration(askedMs)} for ${counted(live.status.running, "running attempt")}`);
+  const flagDrainMs = drain === undefined ? undefined : parseDrain(drain, "--drain");
+  return withConnection(context, "runtime", async (connection) => {
+    const { pid, drainMs, state } = connection.status;
+    const requestedDrainMs = flagDrainMs ?? drainMs;
+    if (connection.status.running > 0 && state === "running" && output.options.showsProgress) {
+      output.message(
+        `waiting up to ${formatDuration(requestedDrainMs)} for ${pluralize(connection.status.running, "running attempt")}`,
+      );
     }
     // A shutdown that's already in progress keeps its own timeout. A supervisor then waits that long again for its app.
-    const deadlineMs = Math.min(waitMsMax, Math.max(askedMs, drainMs) + closingMs);
-    const { running, cutRuns } = await live.client.call("runtime.shutdown", { drainMs: askedMs }, { deadlineMs });
-    await waitForRelease(context, live, drainMs + closingMs);
+    const deadlineMs = Math.min(maxWaitMs, Math.max(requestedDrainMs, drainMs) + shutdownMarginMs);
+    const { running, cutRuns } = await connection.client.call(
+      "runtime.shutdown",
+      { drainMs: requestedDrainMs },
+      { deadlineMs },
+    );
+    await waitForRelease(context, connection, drainMs + shutdownMarginMs);
     // `kron server shutdown` shares this handler, and reports the same command name in JSON.
-    answer({ ...context, name: "runtime shutdown" }, { pid, running, outcome: "stopped", cutRuns }, () => {
-      const cut = cutRuns.length === 0 ? "" : `, interrupting ${counted(cutRuns.length, "run")}:`;
-      output.line(`Kron (process ${pid}) has stopped${cut}`);
+    printResult({ ...context, name: "runtime shutdown" }, { pid, running, outcome: "stopped", cutRuns }, () => {
+      const interruptedNote = cutRuns.length === 0 ? "" : `, interrupting ${pluralize(cutRuns.length, "run")}:`;
+      output.line(`Kron (process ${pid}) has stopped${interruptedNote}`);
       for (const { timerId, runId } of cutRuns) output.line(`  ${runId} (${printable(timerId)})`);
     });
     return cutRuns.length === 0 ? ExitCode.OK : ExitCode.INCOMPLETE;
@@ -166,7 +172,7 @@ async function waitForRelease(
     isClosed = true;
   });
   const isReleased = (): boolean => isClosed && (store !== undefined || findLockHolder(dataDir) !== status.pid);
-  if (await until(systemClock(), isReleased, ms)) return;
+  if (await pollUntil(systemClock(), isReleased, ms)) return;
   throw new CommandError(
     ExitCode.FAILURE,
     `Process ${status.pid} hasn't released the data directory after ${ms} ms`,
@@ -177,9 +183,9 @@ async function waitForRelease(
 /**
  * Reloads or restarts the supervised app. Exits with 1 if the new process doesn't become ready. A failed reload leaves the old one running.
  */
-export function renew(context: CommandContext, how: "reload" | "restart"): Promise<void> {
+export function reloadOrRestart(context: CommandContext, action: "reload" | "restart"): Promise<void> {
   return withConnection(context, "runtime", async ({ client, status }) => {
-    const renewed = client.call(`supervisor.${how}`, null, { deadlineMs: 0 }).catch((error: unknown) => {
+    const request = client.call(`supervisor.${action}`, null, { deadlineMs: 0 }).catch((error: unknown) => {
       if (!isKronError(error, "KRON_IPC_METHOD_UNKNOWN")) throw error;
       throw new CommandError(
         ExitCode.FAILURE,
@@ -187,9 +193,9 @@ export function renew(context: CommandContext, how: "reload" | "restart"): Promi
         "Only apps started with `kron supervise` can be reloaded or restarted",
       );
     });
-    const { instances } = (await renewed) as { readonly instances: number };
-    answer(context, { pid: status.pid, instances }, () =>
-      context.output.line(`${instances === 1 ? "app" : `${instances} app instances`} ${how}ed`),
+    const { instances } = (await request) as { readonly instances: number };
+    printResult(context, { pid: status.pid, instances }, () =>
+      context.output.line(`${instances === 1 ? "app" : `${instances} app instances`} ${action}ed`),
     );
   });
 }

@@ -1,6 +1,6 @@
 /** `kron runtime start`: a standalone runtime, for timers that don't need an app. */
 
-import { recordedOf, timerStore } from "../../../src/admin/timer-store.ts";
+import { timerStore, toRecordedTimer } from "../../../src/admin/timer-store.ts";
 import type { ConfigProblem } from "../../../src/config/config-timers.ts";
 import { type Config, readConfig } from "../../../src/config/read-config.ts";
 import { type SyncResult, syncTimers, type TimerStore } from "../../../src/config/sync.ts";
@@ -11,23 +11,29 @@ import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
 import { reserve } from "../../../src/runtime/storage/service-files.ts";
 import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
-import { outliveOwnFiles } from "../../../src/system/process/package-files.ts";
+import { preloadOwnFiles } from "../../../src/system/process/package-files.ts";
 import { exitSoon } from "../../../src/system/process/stop-signals.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { counted } from "../../../src/text/format.ts";
-import { type ConfigOptions, commandConfig, configRequest } from "../../connect/command-config.ts";
+import { pluralize } from "../../../src/text/format.ts";
+import { type ConfigOptions, configRequest, loadCommandConfig } from "../../connect/command-config.ts";
 import { withStorage } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { listenToCommandSignals, logEvents, logShutdown, present, runtimeLogger } from "../../format/terminal.ts";
+import {
+  createServiceLogger,
+  listenToCommandSignals,
+  logEvents,
+  logShutdown,
+  omitUndefined,
+} from "../../format/terminal.ts";
 import { displayZone } from "../../format/times.ts";
 
 /** Runs the runtime in the foreground until it's stopped. */
 export async function runtimeStart(context: CommandContext, options: ConfigOptions): Promise<ExitCodeValue> {
   const clock = systemClock();
-  const config = await commandConfig(context, options);
+  const config = await loadCommandConfig(context, options);
   const zone = displayZone(context);
-  const logger = runtimeLogger(config.logLevel ?? "info", zone);
+  const logger = createServiceLogger(config.logLevel ?? "info", zone);
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   const service = new RuntimeService(config, {
     clock,
@@ -36,7 +42,7 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
     context,
     readConfig: () => readConfig(configRequest(options)),
   });
-  const silence = listenToCommandSignals({
+  const removeSignalHandlers = listenToCommandSignals({
     stop: (signal) => service.stop(signal),
     force: (signal) =>
       logger.error(
@@ -48,12 +54,12 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
   try {
     return await service.run();
   } finally {
-    silence();
+    removeSignalHandlers();
     notifier.close();
   }
 }
 
-interface ServiceParts {
+interface ServiceDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly notifier: ServiceNotifier;
@@ -62,42 +68,42 @@ interface ServiceParts {
   readonly readConfig: () => Promise<Config>;
 }
 
-type Ending =
+type StopReason =
   | { readonly kind: "asked"; readonly by: string; readonly drainMs?: number }
   | { readonly kind: "failed"; readonly error: KronError };
 
 /** How often we send a status line to systemd. This timer also keeps the process alive. */
-const statusMs = 30_000;
+const statusIntervalMs = 30_000;
 
 /** Runs a runtime until it gets a signal or a shutdown request, or fails. SIGHUP reloads the configuration. */
 class RuntimeService {
-  readonly #parts: ServiceParts;
+  readonly #deps: ServiceDeps;
   readonly #kron: Kron;
   /** Looks up a timer and its definition. Finds nothing until the runtime has started. */
-  #find = async (_id: string): Promise<TimerRow | null> => null;
-  readonly #ending: Promise<Ending>;
+  #findTimer = async (_id: string): Promise<TimerRow | null> => null;
+  readonly #stopRequested: Promise<StopReason>;
   #config: Config;
-  #end: (ending: Ending) => void = () => undefined;
+  #requestStop: (ending: StopReason) => void = () => undefined;
   /** Serializes reloads. */
   #reloads: Promise<void> = Promise.resolve();
   #isStarted = false;
-  #isEnding = false;
+  #isStopping = false;
   /** The number of attempts that the shutdown has interrupted. */
-  #stoppedCount = 0;
+  #interruptedCount = 0;
 
-  constructor(config: Config, parts: ServiceParts) {
+  constructor(config: Config, deps: ServiceDeps) {
     const { runtime, dataDir, baseDir } = config;
     this.#config = config;
-    this.#parts = parts;
+    this.#deps = deps;
     // As for every other command, --store overrides KRON_HOME and the configuration.
     const { dataDir: _, ...options } = runtime;
-    const { store } = parts.context;
-    const place = store === undefined ? { dataDir } : { store };
+    const { store } = deps.context;
+    const location = store === undefined ? { dataDir } : { store };
     // Run modules in a separate process, so that they can't crash the runtime.
-    this.#kron = new Kron({ ...options, ...place, isolate: "process", baseDir, logger: parts.logger });
-    this.#ending = new Promise((resolve) => {
-      this.#end = (ending) => {
-        this.#isEnding = true;
+    this.#kron = new Kron({ ...options, ...location, isolate: "process", baseDir, logger: deps.logger });
+    this.#stopRequested = new Promise((resolve) => {
+      this.#requestStop = (ending) => {
+        this.#isStopping = true;
         resolve(ending);
       };
     });
@@ -105,36 +111,36 @@ class RuntimeService {
 
   /** Starts the runtime, waits for a stop, and shuts it down. Rejects if it fails to start. */
   async run(): Promise<ExitCodeValue> {
-    const { clock, logger, notifier } = this.#parts;
+    const { clock, logger, notifier } = this.#deps;
     logEvents(this.#kron, logger);
     this.#kron.on("run", ({ type, ending }) => {
       const isStopped = type === "RUN_LOST" || (ending !== undefined && type !== "RUN_TIMED_OUT");
-      if (this.#isEnding && isStopped) this.#stoppedCount += 1;
+      if (this.#isStopping && isStopped) this.#interruptedCount += 1;
     });
-    this.#kron.on("error", (error) => this.#end({ kind: "failed", error }));
-    this.#kron.on("shutdown", ({ drainMs }) => this.#end({ kind: "asked", by: "a command", drainMs }));
+    this.#kron.on("error", (error) => this.#requestStop({ kind: "failed", error }));
+    this.#kron.on("shutdown", ({ drainMs }) => this.#requestStop({ kind: "asked", by: "a command", drainMs }));
     let cancelStatus = (): void => undefined;
     try {
       const started = this.#start();
-      await Promise.race([started, this.#ending]);
-      if (this.#isEnding) {
+      await Promise.race([started, this.#stopRequested]);
+      if (this.#isStopping) {
         started.catch(() => undefined);
-        return await this.#close(await this.#ending);
+        return await this.#close(await this.#stopRequested);
       }
       this.#isStarted = true;
-      void outliveOwnFiles(linkedDirectory(""));
+      void preloadOwnFiles(linkedDirectory(""));
       const view = await this.#kron.runtime();
-      if (view.dataDir !== undefined) reserve(view.dataDir, notifier.isOn ? "kron runtime start" : undefined);
+      if (view.dataDir !== undefined) reserve(view.dataDir, notifier.isEnabled ? "kron runtime start" : undefined);
       logger.info({ dataDir: view.dataDir, timers: view.timers, config: this.#config.file }, "Kron is ready");
-      notifier.ready(statusText(view.timers, view.running));
+      notifier.ready(formatStatus(view.timers, view.running));
       // Keep pinging while draining, which can outlast the watchdog timeout.
       notifier.watch(() => this.#kron.state === "running" || this.#kron.state === "draining");
       const tick = (): void => {
-        void this.#tellStatus();
-        cancelStatus = clock.wakeAfter(statusMs, tick);
+        void this.#reportStatus();
+        cancelStatus = clock.wakeAfter(statusIntervalMs, tick);
       };
       tick();
-      const ending = await this.#ending;
+      const ending = await this.#stopRequested;
       await this.#reloads;
       return await this.#close(ending);
     } catch (error) {
@@ -148,14 +154,14 @@ class RuntimeService {
 
   async #start(): Promise<void> {
     const runtime = await startPaused(this.#kron, () => this.#config.drainMs);
-    this.#find = (id) => runtime.ask("timer.get", { id, orNull: true });
+    this.#findTimer = (id) => runtime.execute("timer.get", { id, orNull: true });
     await this.#sync();
     await runtime.ready();
   }
 
   /** Starts a graceful shutdown. `by` says what requested it. */
   stop(by: string): void {
-    this.#end({ kind: "asked", by });
+    this.#requestStop({ kind: "asked", by });
   }
 
   /** Rereads the configuration and syncs the timers. Logs any changed options that need a restart. */
@@ -164,8 +170,8 @@ class RuntimeService {
   }
 
   async #reload(): Promise<void> {
-    const { logger, notifier } = this.#parts;
-    if (this.#isEnding) return;
+    const { logger, notifier } = this.#deps;
+    if (this.#isStopping) return;
     if (!this.#isStarted) {
       logger.info({}, "Ignoring the reload, because Kron is still starting");
       return;
@@ -174,27 +180,28 @@ class RuntimeService {
     let outcome = "Reloaded";
     try {
       const before = this.#config;
-      const config = await this.#parts.readConfig();
+      const config = await this.#deps.readConfig();
       this.#config = { ...config, dataDir: before.dataDir };
-      const waiting = changedOptions(before, config);
-      if (waiting.length > 0) logger.warn({ options: waiting }, "These options won't take effect until Kron restarts");
+      const restartOptions = changedOptions(before, config);
+      if (restartOptions.length > 0)
+        logger.warn({ options: restartOptions }, "These options won't take effect until Kron restarts");
       const { steps } = await this.#sync();
       logger.info({ timers: steps.length }, "Configuration reloaded");
     } catch (error) {
       outcome = "Reload failed; keeping the previous configuration";
-      this.#tellFailure(error);
+      this.#logReloadFailure(error);
     }
     const { timers, running } = await this.#kron.runtime();
-    notifier.ready(`${outcome}. ${statusText(timers, running)}`);
+    notifier.ready(`${outcome}. ${formatStatus(timers, running)}`);
   }
 
   async #sync(): Promise<SyncResult> {
-    const { logger, context } = this.#parts;
+    const { logger, context } = this.#deps;
     const { dataDir, source, timers } = this.#config;
     const request = { source, timers, prune: false, adopt: false, isDryRun: false } as const;
     const result = await withStorage({ ...context, dataDir }, async (storage) => {
       const markStore = await storage.openMarks();
-      return syncTimers({ ...request, markStore, onRefused: "skip" }, storeOf(this.#kron, this.#find));
+      return syncTimers({ ...request, markStore, onRejected: "skip" }, asTimerStore(this.#kron, this.#findTimer));
     });
     for (const step of result.steps) {
       if (step.kind === "refuse")
@@ -208,34 +215,34 @@ class RuntimeService {
     return result;
   }
 
-  async #close(ending: Ending): Promise<ExitCodeValue> {
-    const { logger, notifier } = this.#parts;
+  async #close(ending: StopReason): Promise<ExitCodeValue> {
+    const { logger, notifier } = this.#deps;
     if (ending.kind === "failed") {
       const { code, message, hint } = ending.error;
-      logger.error(present({ code, hint }), message);
+      logger.error(omitUndefined({ code, hint }), message);
       await this.#kron.shutdown({ drain: 0 }).catch(() => undefined);
       return ExitCode.FAILURE;
     }
     const { drainMs = this.#config.drainMs } = ending;
-    const stay = this.#isStarted ? undefined : exitSoon();
-    const tell = ({ running }: { readonly running: number }): void => {
-      if (running > 0) stay?.();
+    const cancelEarlyExit = this.#isStarted ? undefined : exitSoon();
+    const reportStopping = ({ running }: { readonly running: number }): void => {
+      if (running > 0) cancelEarlyExit?.();
       logger.info({ by: ending.by, running, drainMs }, "Shutting down; waiting for active runs to finish");
-      notifier.stopping(`Stopping: ${counted(running, "attempt")} running`);
+      notifier.stopping(`Stopping: ${pluralize(running, "attempt")} running`);
     };
     // Don't hold up the shutdown for this, because a store's leader may be unreachable.
-    this.#kron.runtime().then(tell, () => undefined);
-    const stopped = this.#kron.shutdown({ drain: drainMs }).then(() => this.#stoppedCount);
+    this.#kron.runtime().then(reportStopping, () => undefined);
+    const stopped = this.#kron.shutdown({ drain: drainMs }).then(() => this.#interruptedCount);
     return await logShutdown(logger, "Kron", stopped);
   }
 
-  async #tellStatus(): Promise<void> {
+  async #reportStatus(): Promise<void> {
     const { timers, running } = await this.#kron.runtime();
-    if (!this.#isEnding) this.#parts.notifier.status(statusText(timers, running));
+    if (!this.#isStopping) this.#deps.notifier.status(formatStatus(timers, running));
   }
 
-  #tellFailure(error: unknown): void {
-    const { logger } = this.#parts;
+  #logReloadFailure(error: unknown): void {
+    const { logger } = this.#deps;
     const problems = isKronError(error, "KRON_CONFIG_INVALID") ? error.details?.problems : undefined;
     for (const problem of (problems ?? []) as readonly ConfigProblem[])
       logger.error({ ...problem }, "Invalid configuration");
@@ -252,14 +259,14 @@ function changedOptions(before: Config, after: Config): string[] {
   return before.logLevel === after.logLevel ? changed : [...changed, "logLevel"];
 }
 
-function statusText(timers: number, running: number): string {
-  return `${counted(timers, "timer")}, ${counted(running, "attempt")} running`;
+function formatStatus(timers: number, running: number): string {
+  return `${pluralize(timers, "timer")}, ${pluralize(running, "attempt")} running`;
 }
 
 /** Adapts a started `kron` to the `TimerStore` interface. */
-function storeOf(kron: Kron, find: (id: string) => Promise<TimerRow | null>): TimerStore {
+function asTimerStore(kron: Kron, find: (id: string) => Promise<TimerRow | null>): TimerStore {
   return timerStore({
-    find: async (id) => recordedOf(await find(id)),
+    find: async (id) => toRecordedTimer(await find(id)),
     schedule: (id, options) => kron.schedule(id, options),
     cancel: (id) => kron.cancel(id),
   });

@@ -2,30 +2,30 @@
 
 import { existsSync, readFileSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, parse, resolve } from "node:path";
-import { checkKronOptions, ofConfiguration } from "../../../src/config/kron-options.ts";
+import { fromConfigFile, parseKronOptions } from "../../../src/config/kron-options.ts";
 import { type Config, loadConfigFile } from "../../../src/config/read-config.ts";
 import { isPlainObject } from "../../../src/core/options/option-parser.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
-import { Supervisor, type SupervisorParts, type SupervisorPhase } from "../../../src/runtime/modes/supervisor.ts";
+import { Supervisor, type SupervisorDeps, type SupervisorPhase } from "../../../src/runtime/modes/supervisor.ts";
 import { reserve } from "../../../src/runtime/storage/service-files.ts";
 import { resolveLinked } from "../../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import {
   nodeCommands,
-  readSuperviseOptions,
+  parseSuperviseOptions,
   type SuperviseOptions,
   type SuperviseSettings,
 } from "../../../src/supervisor/supervise-options.ts";
-import { defaultLogger, journalPriorities, logFormat } from "../../../src/system/logger.ts";
+import { createDefaultLogger, journalPriorities, logFormat } from "../../../src/system/logger.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { type ConfigOptions, commandConfig } from "../../connect/command-config.ts";
+import { type ConfigOptions, loadCommandConfig } from "../../connect/command-config.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { printable, shellWord } from "../../format/printable.ts";
-import { listenToCommandSignals, neverWaitForOutput } from "../../format/terminal.ts";
+import { printable, shellQuote } from "../../format/printable.ts";
+import { enableNonBlockingOutput, listenToCommandSignals } from "../../format/terminal.ts";
 
 /** How long to wait for killed processes to exit. */
-const forceMs = 10_000;
+const forceTimeoutMs = 10_000;
 
 const exitCodes = { clean: ExitCode.OK, failed: ExitCode.FAILURE, "cut-short": ExitCode.INCOMPLETE } as const;
 
@@ -36,23 +36,23 @@ export async function supervise(
   args: readonly string[],
   options: SuperviseOptions & ConfigOptions,
 ): Promise<ExitCodeValue> {
-  const { app, config } = await readSupervised(context, script, args, options);
+  const { app, config } = await resolveSuperviseSettings(context, script, args, options);
   const { dataDir } = config;
   // Keep symlinks unresolved, so that commands and modules run from the current release, like the app.
   const baseDir = resolveLinked(app.workingDirectory, config.baseDir);
-  const logger = defaultLogger({ ...process.env, KRON_LOG_LEVEL: config.logLevel });
-  const runtime = ofConfiguration(checkKronOptions({ ...config.runtime, dataDir, baseDir, logger }));
+  const logger = createDefaultLogger({ ...process.env, KRON_LOG_LEVEL: config.logLevel });
+  const runtime = fromConfigFile(parseKronOptions({ ...config.runtime, dataDir, baseDir, logger }));
   const format = logFormat(process.env);
-  const print: SupervisorParts["print"] = (line, level = "info") => {
+  const print: SupervisorDeps["print"] = (line, level = "info") => {
     process.stderr.write(`${format === "journal" ? journalPriorities[level] : ""}kron: ${printable(line)}\n`);
   };
-  neverWaitForOutput((lines) =>
+  enableNonBlockingOutput((lines) =>
     print(`output wasn't read fast enough (lines dropped: ${lines}); \`kron logs\` still has the app's output`, "warn"),
   );
   const { clock } = runtime;
   // The notifier removes systemd's variables from the environment, so that the app can't send notifications for the service.
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
-  const signals = new Signals(print);
+  const signals = new SignalHandler(print);
   try {
     const { depth, messageDepth } = context.output.options;
     const { stdout, stderr } = process;
@@ -70,15 +70,15 @@ export async function supervise(
     }).catch((error: unknown) => {
       throw isKronError(error, "KRON_DIR_LOCKED") ? lockedError(error, script) : error;
     });
-    reserve(dataDir, notifier.isOn ? "kron supervise" : undefined);
+    reserve(dataDir, notifier.isEnabled ? "kron supervise" : undefined);
     const name = app.isCommand ? [app.script, ...args].join(" ") : app.script;
     print(`supervising ${name} (supervisor pid ${process.pid}, data directory ${dataDir})`);
     if (config.timers.length > 0)
       print(`supervise doesn't create the timers in ${config.file}; run kron sync to apply them`);
-    for (const note of habitNotes(app, process.argv)) print(note, "warn");
+    for (const note of compatibilityWarnings(app, process.argv)) print(note, "warn");
     signals.attach(supervisor);
-    const end = await supervisor.whenEnded();
-    return signals.exitCode ?? exitCodes[end];
+    const result = await supervisor.whenExited();
+    return signals.exitCode ?? exitCodes[result];
   } finally {
     signals.close();
     notifier.close();
@@ -86,19 +86,19 @@ export async function supervise(
 }
 
 /** Validates the arguments and configuration for `supervise` without starting anything. Rejects on the first invalid option. */
-export async function readSupervised(
+export async function resolveSuperviseSettings(
   context: CommandContext,
   script: string,
   args: readonly string[],
   options: SuperviseOptions & ConfigOptions,
 ): Promise<{ readonly app: SuperviseSettings; readonly config: Config }> {
-  const app = readSuperviseOptions(await findEntry(script), args, options, {
+  const app = parseSuperviseOptions(await findEntry(script), args, options, {
     version: process.version,
     stripsTypes: Boolean((process.features as { typescript?: unknown }).typescript),
   });
   if (!app.isCommand) checkIsFile(app.script);
   for (const path of app.watchPaths ?? []) checkIsWatchable(path);
-  const config = await commandConfig(context, options);
+  const config = await loadCommandConfig(context, options);
   // `config.drainMs` already reflects `--drain` and `KRON_DRAIN`.
   return { app: { ...app, policy: { ...app.policy, stopTimeoutMs: config.drainMs } }, config };
 }
@@ -120,11 +120,11 @@ function notify(notifier: ServiceNotifier, phase: SupervisorPhase, script: strin
 
 /** The usual cause is another app in the same project using the default data directory. */
 function lockedError({ message, details, cause }: KronError, script: string): KronError {
-  const own = `--data-dir .kron-${parse(script).name}`;
+  const dataDirFlag = `--data-dir .kron-${parse(script).name}`;
   return new KronError("KRON_DIR_LOCKED", message, {
     cause,
     details,
-    hint: `Each app needs its own data directory: kron supervise ${script} ${own}`,
+    hint: `Each app needs its own data directory: kron supervise ${script} ${dataDirFlag}`,
   });
 }
 
@@ -136,25 +136,25 @@ function checkIsWatchable(path: string): void {
 }
 
 /** The first signal starts a graceful shutdown, the second forces it, and the third exits immediately. SIGHUP reloads. */
-class Signals {
+class SignalHandler {
   readonly close: () => void;
   /** Set once the shutdown has been forced. */
   exitCode: ExitCodeValue | undefined;
   #supervisor: Supervisor | undefined;
   #isStopping = false;
 
-  constructor(print: SupervisorParts["print"]) {
+  constructor(print: SupervisorDeps["print"]) {
     this.close = listenToCommandSignals({
       stop: (signal) => {
         this.#isStopping = true;
         print(`${signal}: shutting down; send it again to force`);
         void this.#supervisor?.stop();
       },
-      ignores: (signal) => {
+      shouldIgnore: (signal) => {
         if (this.exitCode !== undefined) return false;
         this.exitCode = signal === "SIGINT" ? ExitCode.FORCED_BY_SIGINT : ExitCode.FORCED_BY_SIGTERM;
         print(`${signal} again: forcing shutdown`);
-        systemClock().wakeAfter(forceMs, () => process.exit(this.exitCode), false);
+        systemClock().wakeAfter(forceTimeoutMs, () => process.exit(this.exitCode), false);
         this.#supervisor?.force();
         return true;
       },
@@ -180,12 +180,12 @@ class Signals {
 type Fields = Readonly<Record<string, unknown>>;
 
 const extensions = ["", ".js", ".mjs", ".cjs", ".ts"];
-const otherLanguage = /\.(py|rb|php|sh)$/;
-const ecosystemName = /^(ecosystem|pm2|process)\b.*\.config\.[cm]?js$|^ecosystem\.[cm]?js$|\.(json5?|ya?ml)$/;
+const otherLanguagePattern = /\.(py|rb|php|sh)$/;
+const ecosystemFilePattern = /^(ecosystem|pm2|process)\b.*\.config\.[cm]?js$|^ecosystem\.[cm]?js$|\.(json5?|ya?ml)$/;
 /** Packages that schedule in memory, and so fire once in every process. */
 const timerPackages = ["node-cron", "node-schedule", "cron", "croner", "@nestjs/schedule", "toad-scheduler"];
 /** Only these values appear in hints, since others may be secrets. */
-const shownVariables = ["NODE_ENV", "PORT", "HOST", "TZ"];
+const safeVariables = ["NODE_ENV", "PORT", "HOST", "TZ"];
 
 /**
  * Resolves `script` the way Node.js does: the extension is optional, and a directory resolves to its `main` or index file. Symlinks aren't
@@ -195,11 +195,11 @@ const shownVariables = ["NODE_ENV", "PORT", "HOST", "TZ"];
 export async function findEntry(script: string): Promise<string> {
   const entry = resolveEntry(script);
   if (entry === undefined || script === "") return script;
-  if (ecosystemName.test(basename(entry))) {
+  if (ecosystemFilePattern.test(basename(entry))) {
     const message = `Expected an app's entry point, got the config file ${entry}`;
     throw new KronError("KRON_OPTION_INVALID", message, { hint: await ecosystemHint(entry) });
   }
-  if (otherLanguage.test(entry)) {
+  if (otherLanguagePattern.test(entry)) {
     const hint = "Kron only supervises Node.js apps. To run another program on a schedule, use kron timer add";
     throw new KronError("KRON_OPTION_INVALID", `Expected a Node.js app, got ${entry}`, { hint });
   }
@@ -207,7 +207,7 @@ export async function findEntry(script: string): Promise<string> {
 }
 
 function resolveEntry(script: string): string | undefined {
-  const { main } = manifestIn(script) ?? {};
+  const { main } = readManifest(script) ?? {};
   const names = [
     script,
     ...(typeof main === "string" ? [join(script, main), join(script, main, "index")] : []),
@@ -215,14 +215,14 @@ function resolveEntry(script: string): string | undefined {
   ];
   return names
     .flatMap((name) => extensions.map((extension) => name + extension))
-    .find((path) => statsOf(path)?.isFile());
+    .find((path) => tryStat(path)?.isFile());
 }
 
 /** Throws `KRON_OPTION_INVALID` unless `path` is a file. */
 export function checkIsFile(path: string): void {
-  const found = statsOf(path);
+  const found = tryStat(path);
   if (found?.isFile() === true) return;
-  const { scripts } = manifestIn(found === undefined ? "." : path) ?? {};
+  const { scripts } = readManifest(found === undefined ? "." : path) ?? {};
   const other = isPlainObject(scripts) && "start" in scripts ? ", or kron supervise npm start" : "";
   const message = found ? `Cannot find an entry point in the directory ${path}` : `App not found: ${path}`;
   throw new KronError("KRON_OPTION_INVALID", message, {
@@ -231,19 +231,19 @@ export function checkIsFile(path: string): void {
 }
 
 /** Returns warnings about setups that would misbehave silently. `words` is the command line. */
-export function habitNotes(
+export function compatibilityWarnings(
   app: Pick<SuperviseSettings, "script" | "args" | "instances">,
   words: readonly string[],
 ): string[] {
-  let folder = dirname(app.script);
-  while (manifestIn(folder) === undefined && folder !== dirname(folder)) folder = dirname(folder);
-  const used = Object.keys(Object(manifestIn(folder)?.dependencies));
+  let directory = dirname(app.script);
+  while (readManifest(directory) === undefined && directory !== dirname(directory)) directory = dirname(directory);
+  const dependencies = Object.keys(Object(readManifest(directory)?.dependencies));
   const notes: string[] = [];
-  if (app.instances > 1 && used.some((name) => name.endsWith("socket.io")))
+  if (app.instances > 1 && dependencies.some((name) => name.endsWith("socket.io")))
     notes.push(
       'socket.io: sticky sessions aren\'t supported; connect with transports: ["websocket"], or run a single instance',
     );
-  const timers = timerPackages.find((name) => used.includes(name));
+  const timers = timerPackages.find((name) => dependencies.includes(name));
   if (timers !== undefined) {
     const each = app.instances > 1 ? "in every instance, and " : "";
     notes.push(
@@ -251,27 +251,27 @@ export function habitNotes(
     );
   }
   const watched = words.includes("--watch") ? words[words.indexOf("--watch") + 1] : undefined;
-  if (watched !== undefined && app.args.length > 0 && statsOf(watched)?.isDirectory() === true)
-    notes.push(`--watch doesn't take a path; to watch ${watched}, use --watch-path ${shellWord(watched)}`);
+  if (watched !== undefined && app.args.length > 0 && tryStat(watched)?.isDirectory() === true)
+    notes.push(`--watch doesn't take a path; to watch ${watched}, use --watch-path ${shellQuote(watched)}`);
   return notes;
 }
 
 /** Suggests the equivalent `kron supervise` command for each app in an ecosystem file. */
 async function ecosystemHint(path: string): Promise<string> {
-  const more = "see docs/migrate/pm2.md";
+  const docsHint = "see docs/migrate/pm2.md";
   // If the file can't be loaded, fall back to the generic hint.
   const loaded = await loadConfigFile({ path, directory: process.cwd(), clock: systemClock() }).catch(() => undefined);
   const apps = [Object(loaded?.exported).apps ?? loaded?.exported]
     .flat()
     .filter((app): app is Fields => isPlainObject(app) && typeof app.script === "string");
-  if (apps.length === 0) return `Pass the app's entry point: kron supervise server.js; for pm2's options, ${more}`;
+  if (apps.length === 0) return `Pass the app's entry point: kron supervise server.js; for pm2's options, ${docsHint}`;
   const nodeApps = apps.filter((app) => isNodeApp(app, dirname(path)));
-  const commands = nodeApps.map((app) => `\`${commandOf(app, dirname(path), apps.length > 1)}\``);
-  const others = [...new Set(nodeApps.flatMap(Object.keys))].filter((name) => !translated.includes(name));
+  const commands = nodeApps.map((app) => `\`${toSuperviseCommand(app, dirname(path), apps.length > 1)}\``);
+  const others = [...new Set(nodeApps.flatMap(Object.keys))].filter((name) => !translatedFields.includes(name));
   const unsupported = apps.filter((app) => !nodeApps.includes(app)).map(({ name, script }) => name ?? script);
   return [
     commands.length > 0 && `Use ${commands.join(" and ")}`,
-    others.length > 0 && `for ${others.join(", ")}, ${more}`,
+    others.length > 0 && `for ${others.join(", ")}, ${docsHint}`,
     unsupported.length > 0 &&
       `Kron only supervises Node.js apps, so use another process manager for ${unsupported.join(", ")}`,
   ]
@@ -281,26 +281,26 @@ async function ecosystemHint(path: string): Promise<string> {
 
 /** A script without an extension is either a file, as in `bin/www`, or a program on the PATH, as in `python`. */
 function isNodeApp({ script, cwd = ".", interpreter = "node" }: Fields, directory: string): boolean {
-  const [program = ""] = listOf(script);
+  const [program = ""] = splitWords(script);
   if (nodeCommands.includes(basename(program)) || /\.[cm]?[jt]s$/.test(program)) return true;
   const entry = resolveEntry(resolve(directory, String(cwd), program));
-  if (entry === undefined || otherLanguage.test(entry) || basename(String(interpreter)) !== "node") return false;
+  if (entry === undefined || otherLanguagePattern.test(entry) || basename(String(interpreter)) !== "node") return false;
   // Rules out binaries and the scripts of other interpreters.
   const source = readFileSync(entry, "latin1");
   return !source.includes("\0") && !/^#!(?!.*node)/.test(source);
 }
 
 /** Splits a string into words at whitespace outside of quotes, and removes the quotes. */
-function listOf(value: unknown): string[] {
+function splitWords(value: unknown): string[] {
   if (Array.isArray(value)) return value.map(String);
   const words = String(value ?? "").match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? [];
   return words.map((word) => word.replace(/"([^"]*)"|'([^']*)'/g, "$1$2"));
 }
 
-const each = (option: string, value: unknown): string[] => listOf(value).flatMap((one) => [option, one]);
+const each = (option: string, value: unknown): string[] => splitWords(value).flatMap((one) => [option, one]);
 
 /** Translates each field of a pm2 app to Kron's flags. */
-const optionsOf: Readonly<Record<string, (value: unknown, app: Fields) => readonly string[]>> = {
+const pm2Translations: Readonly<Record<string, (value: unknown, app: Fields) => readonly string[]>> = {
   instances: (value) => ["-i", String(value)],
   watch: (value) => (value === false ? [] : each("--watch-path", value === true ? "." : value)),
   ignore_watch: (value, { watch }) => (watch ? each("--watch-ignore", value) : []),
@@ -311,34 +311,34 @@ const optionsOf: Readonly<Record<string, (value: unknown, app: Fields) => readon
   wait_ready: (value) => (value ? ["--wait-ready"] : []),
   listen_timeout: (value) => ["--ready-timeout", `${value}ms`],
   kill_timeout: (value) => ["--drain", `${value}ms`],
-  node_args: (value) => listOf(value).map((one) => `--node-arg=${one}`),
+  node_args: (value) => splitWords(value).map((one) => `--node-arg=${one}`),
 };
-const translated = [...Object.keys(optionsOf), "name", "script", "args", "cwd", "env", "exec_mode"];
+const translatedFields = [...Object.keys(pm2Translations), "name", "script", "args", "cwd", "env", "exec_mode"];
 
-function commandOf(app: Fields, folder: string, needsDirectory: boolean): string {
-  const [script = "", ...args] = [...listOf(app.script), ...listOf(app.args)];
-  const options = Object.entries(optionsOf).flatMap(([name, wordsOf]) =>
-    app[name] === undefined ? [] : wordsOf(app[name], app),
+function toSuperviseCommand(app: Fields, directory: string, needsDirectory: boolean): string {
+  const [script = "", ...args] = [...splitWords(app.script), ...splitWords(app.args)];
+  const options = Object.entries(pm2Translations).flatMap(([name, translate]) =>
+    app[name] === undefined ? [] : translate(app[name], app),
   );
   if (needsDirectory) options.push("--data-dir", `.kron-${app.name ?? parse(script).name}`);
   const variables = Object.entries(Object(app.env)).map(
-    ([name, value]) => `${name}=${shownVariables.includes(name) ? shellWord(String(value)) : "…"}`,
+    ([name, value]) => `${name}=${safeVariables.includes(name) ? shellQuote(String(value)) : "…"}`,
   );
-  const cwd = typeof app.cwd === "string" ? app.cwd : folder;
-  const words = ["kron", "supervise", script, ...options, ...(args.length > 0 ? ["--", ...args] : [])].map(shellWord);
-  return [...(cwd === "." ? [] : ["cd", shellWord(cwd), "&&"]), ...variables, ...words].join(" ");
+  const cwd = typeof app.cwd === "string" ? app.cwd : directory;
+  const words = ["kron", "supervise", script, ...options, ...(args.length > 0 ? ["--", ...args] : [])].map(shellQuote);
+  return [...(cwd === "." ? [] : ["cd", shellQuote(cwd), "&&"]), ...variables, ...words].join(" ");
 }
 
-function manifestIn(folder: string): Fields | undefined {
+function readManifest(directory: string): Fields | undefined {
   try {
-    return Object(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")));
+    return Object(JSON.parse(readFileSync(join(directory, "package.json"), "utf8")));
   } catch {
     // It's missing or invalid. If that matters, Node.js will report it.
     return undefined;
   }
 }
 
-function statsOf(path: string): Stats | undefined {
+function tryStat(path: string): Stats | undefined {
   try {
     return statSync(path);
   } catch {

@@ -1,16 +1,16 @@
 /** The terminal dashboard's data source. Every string that it returns is safe to print. */
 
 import type { OperationClient } from "../../../src/admin/offline-client.ts";
-import { ask, askTimer } from "../../../src/api/contract/call-operation.ts";
+import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
 import { type InputOf, type OutputOf, operations } from "../../../src/api/contract/operations.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../../src/api/contract/results.ts";
 import { fillPage } from "../../../src/api/contract/search-query.ts";
-import { selectionText, timersText } from "../../../src/api/contract/selection-text.ts";
+import { formatSelectionResult, formatTimerCount } from "../../../src/api/contract/selection-text.ts";
 import type { TableTimer } from "../../../src/api/dashboard/responses.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { isPlainObject } from "../../../src/core/options/option-parser.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
-import { redacted } from "../../../src/core/views/redact.ts";
+import { redactValue } from "../../../src/core/views/redact.ts";
 import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../../src/core/views/views.ts";
 import type { EventType } from "../../../src/engine/events/event-types.ts";
 import { lastLinesOf, listRunLogs } from "../../../src/logs/run-log-reader.ts";
@@ -18,75 +18,75 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { residentBytes } from "../../../src/supervisor/memory-guard.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { bytesText, counted } from "../../../src/text/format.ts";
+import { formatBytes, pluralize } from "../../../src/text/format.ts";
 import type {
   Action,
-  Answer,
-  DataName,
-  EventFacts,
+  Confirmation,
+  EventInfo,
   EventsQuery,
-  FailureFacts,
-  FoundFacts,
-  HistoryFacts,
-  OutputFacts,
+  FailureInfo,
+  HistoryInfo,
+  OutputTail,
   Query,
-  Question,
+  QueryName,
+  QueryResult,
+  SearchResult,
   Source,
-  TimerFacts,
+  TimerInfo,
 } from "../../../src/tui/source.ts";
 import type { CommandContext } from "../../context.ts";
-import { jsonText } from "../../format/output.ts";
-import { printable, shortened } from "../../format/printable.ts";
+import { formatJson } from "../../format/output.ts";
+import { printable, truncateText } from "../../format/printable.ts";
 import {
-  errorHead,
-  eventDetail,
+  errorSummary,
+  formatEventDetail,
+  formatPolicies,
+  formatReason,
+  formatResult,
+  formatSchedule,
+  formatTarget,
   itemDetail,
   itemLines,
-  payloadHead,
-  policyText,
-  reasonText,
-  resultText,
-  scheduleText,
+  payloadPreview,
   scopedIdOf,
-  targetText,
 } from "../../format/timer-text.ts";
-import { type DisplayZone, localTime } from "../../format/times.ts";
+import { type DisplayZone, formatLocalTime } from "../../format/times.ts";
 
-const nextRuns = 10;
-const historyEntries = 50;
-const compactMsMax = 3_600_000;
+const nextRunCount = 10;
+const historyLimit = 50;
+const longCallTimeoutMs = 3_600_000;
 /** The most events that can be in flight, or queued in the runtime. The rest are dropped, which keeps the view current. */
-const eventsAhead = 64;
+const eventWindow = 64;
 
 /** Reads from a runtime over its socket, or from the stored data if none is running. */
 export class LiveSource implements Source {
   readonly #client: OperationClient;
-  readonly #asks: Asks;
+  readonly #fetchers: Fetchers;
   /** The redacted store URL, shown instead of the leader's temporary directory. */
   readonly #store: string | undefined;
 
   constructor(client: OperationClient, { dataDir, store }: CommandContext, zone: DisplayZone) {
-    this.#store = store && String(redacted(store));
+    this.#store = store && String(redactValue(store));
     this.#client = client;
-    this.#asks = asksOf(client, store === undefined ? dataDir : undefined, zone);
+    this.#fetchers = createFetchers(client, store === undefined ? dataDir : undefined, zone);
   }
 
   async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
     for await (const stats of this.#client.stream("stats", null, { window: 4, signal }))
-      yield await statsFacts(stats, this.#store);
+      yield await enrichStats(stats, this.#store);
   }
 
-  async *events({ timerId, types }: EventsQuery, signal: AbortSignal): AsyncGenerator<EventFacts> {
-    const params = { timerId, types: types as readonly EventType[] | undefined, keep: eventsAhead };
-    const stream = this.#client.stream("events", params, { window: eventsAhead, signal });
-    for await (const item of stream as AsyncIterable<EventOrGap>) yield eventFacts(item);
+  async *events({ timerId, types }: EventsQuery, signal: AbortSignal): AsyncGenerator<EventInfo> {
+    const params = { timerId, types: types as readonly EventType[] | undefined, keep: eventWindow };
+    const stream = this.#client.stream("events", params, { window: eventWindow, signal });
+    for await (const item of stream as AsyncIterable<EventOrGap>) yield toEventRow(item);
   }
 
-  ask<Name extends DataName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<Answer<Name>> {
-    return this.#asks[name](query, signal);
+  query<Name extends QueryName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<QueryResult<Name>> {
+    return this.#fetchers[name](query, signal);
   }
 
-  async act(action: Action): Promise<string | Question> {
+  async act(action: Action): Promise<string | Confirmation> {
     const client = this.#client;
     switch (action.kind) {
       case "timer.trigger": {
@@ -99,18 +99,18 @@ export class LiveSource implements Source {
       }
       case "selection.change": {
         const { kind, input } = action;
-        const result = await client.call(kind, { ...input, by: userName() }, { deadlineMs: compactMsMax });
+        const result = await client.call(kind, { ...input, by: userName() }, { deadlineMs: longCallTimeoutMs });
         return selectionOutcome(input, result);
       }
       case "all.pause":
       case "all.resume":
-        return pauseOutcome(action, await client.call(action.kind, action.input, { deadlineMs: compactMsMax }));
+        return pauseOutcome(action, await client.call(action.kind, action.input, { deadlineMs: longCallTimeoutMs }));
       case "run.cancel": {
         const { state } = await client.call(action.kind, { runId: action.runId });
         return `${action.runId}: ${state}`;
       }
       case "journal.compact":
-        return compactText(await client.call(action.kind, null, { deadlineMs: compactMsMax }));
+        return formatCompaction(await client.call(action.kind, null, { deadlineMs: longCallTimeoutMs }));
       case "supervisor.reload":
         await client.call(action.kind, null, { deadlineMs: 0 });
         return "App reloaded";
@@ -121,7 +121,7 @@ export class LiveSource implements Source {
     }
   }
 
-  onClose(listener: (why: string) => void): void {
+  onClose(listener: (reason: string) => void): void {
     this.#client.onClose((error) => listener(printable(error?.message ?? "Kron closed the connection")));
   }
 
@@ -131,16 +131,16 @@ export class LiveSource implements Source {
 }
 
 /** A fetch function for each kind of data. */
-type Asks = {
-  readonly [Name in DataName]: (query: Query<Name>, signal: AbortSignal) => Promise<Answer<Name>>;
+type Fetchers = {
+  readonly [Name in QueryName]: (query: Query<Name>, signal: AbortSignal) => Promise<QueryResult<Name>>;
 };
 
-function asksOf(client: OperationClient, dataDir: string | undefined, zone: DisplayZone): Asks {
+function createFetchers(client: OperationClient, dataDir: string | undefined, zone: DisplayZone): Fetchers {
   return {
     async timers({ match, state, ...rest }, signal) {
       const query = { ...rest, match: match || undefined, state: state && [state] };
       const { rows, offset, total, scanMs } = await client.call("timer.table", query, { signal });
-      return { rows: rows.map((row) => ({ ...timerFacts(row, zone), cursor: row.cursor })), offset, total, scanMs };
+      return { rows: rows.map((row) => ({ ...toTimerRow(row, zone), cursor: row.cursor })), offset, total, scanMs };
     },
     async outcomes(ids, signal) {
       const { rows } = await client.call("timer.table", { ids, limit: ids.length, lastRuns: true }, { signal });
@@ -152,7 +152,7 @@ function asksOf(client: OperationClient, dataDir: string | undefined, zone: Disp
         { sort: "failed", descending: true, limit },
         { signal },
       );
-      return { failures: rows.map((row) => failureFacts(row, zone)), scanMs };
+      return { failures: rows.map((row) => toFailureRow(row, zone)), scanMs };
     },
     async timeline({ horizonMs, buckets }, signal) {
       const query = { since: "0s", span: horizonMs, steps: buckets };
@@ -168,21 +168,21 @@ function asksOf(client: OperationClient, dataDir: string | undefined, zone: Disp
     },
     async detail(id, signal) {
       const [row, nextRunsMs, history, runs] = await Promise.all([
-        askTimer(client, id, { signal }),
-        client.call("timer.next", { id, count: nextRuns }, { signal }),
-        ask(client, "timer.history", { id, limit: historyEntries }, { signal }),
-        ask(client, "run.list", { timerId: id, limit: runsMax }, { signal }),
+        fetchTimer(client, id, { signal }),
+        client.call("timer.next", { id, count: nextRunCount }, { signal }),
+        callOperation(client, "timer.history", { id, limit: historyLimit }, { signal }),
+        callOperation(client, "run.list", { timerId: id, limit: maxRuns }, { signal }),
       ]);
       const { delayedBy } = row.timer;
       return {
-        timer: timerFacts(
+        timer: toTimerRow(
           { ...row.timer, id: row.id, schedule: row.definition.schedule, anchorMs: row.anchorMs },
           zone,
         ),
         nextRunsMs,
         isFixedDelay: isFixedDelay(row.definition),
         lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],
-        history: history.map(historyFacts),
+        history: history.map(toHistoryRow),
         runs: runs.map(withTenant),
         output: dataDir === undefined ? undefined : lastOutput(dataDir, id),
         errorLines: errorLines(row.timer.lastError),
@@ -190,9 +190,9 @@ function asksOf(client: OperationClient, dataDir: string | undefined, zone: Disp
     },
     async search({ words }, signal) {
       try {
-        const input = { words, timezone: zone.name, limit: foundMax };
-        const page = await fillPage((part) => ask(client, "search", part, { signal }), input);
-        const items = page.items.map((item) => foundFacts(item, zone));
+        const input = { words, timezone: zone.name, limit: maxSearchResults };
+        const page = await fillPage((part) => callOperation(client, "search", part, { signal }), input);
+        const items = page.items.map((item) => toSearchRow(item, zone));
         const gap = page.isDamaged ? "damaged" : page.prunedUntilMs !== undefined && "pruned";
         return { items, isPart: page.next !== undefined, ...(gap && { gap }) };
       } catch (error) {
@@ -201,36 +201,36 @@ function asksOf(client: OperationClient, dataDir: string | undefined, zone: Disp
       }
     },
     async runs(_all, signal) {
-      const runs = await ask(client, "run.list", { limit: runsMax }, { signal });
-      return { runs: runs.map(withTenant), isPart: runs.length === runsMax };
+      const runs = await callOperation(client, "run.list", { limit: maxRuns }, { signal });
+      return { runs: runs.map(withTenant), isPart: runs.length === maxRuns };
     },
     async tasks(_all, signal) {
       const clock = systemClock();
-      const askedMs = clock.monotonicMs();
+      const startMs = clock.monotonicMs();
       const views = await client.call("task.list", undefined, { signal });
       const tasks = views.map(({ pids, workers, ...task }) => ({
         ...task,
         task: printable(task.task),
         holders: [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers.map(printable)],
       }));
-      return { tasks, scanMs: clock.monotonicMs() - askedMs };
+      return { tasks, scanMs: clock.monotonicMs() - startMs };
     },
   };
 }
 
 /** There can be very many unfinished runs, so we only show the oldest. */
-const runsMax = 500;
+const maxRuns = 500;
 
-const foundMax = 200;
+const maxSearchResults = 200;
 
-function foundFacts(item: SearchItem, zone: DisplayZone): FoundFacts {
+function toSearchRow(item: SearchItem, zone: DisplayZone): SearchResult {
   return {
     timerId: scopedIdOf(item),
     state: item.outcome ?? item.state,
     atMs: item.atMs,
     detail: itemDetail(item),
-    payload: payloadHead(item.payload) ?? "",
-    lines: itemLines(item, (ms) => localTime(ms, zone)).map(([label, text]) => label.padEnd(12) + text),
+    payload: payloadPreview(item.payload) ?? "",
+    lines: itemLines(item, (ms) => formatLocalTime(ms, zone)).map(([label, text]) => label.padEnd(12) + text),
   };
 }
 
@@ -240,41 +240,44 @@ function withTenant(run: RunView): RunView {
 }
 
 /** After a dry run, returns a confirmation prompt for exactly the timers that it matched. Otherwise, describes the result. */
-function selectionOutcome(input: InputOf<"selection.change">, result: OutputOf<"selection.change">): string | Question {
+function selectionOutcome(
+  input: InputOf<"selection.change">,
+  result: OutputOf<"selection.change">,
+): string | Confirmation {
   const ids = result.timers.filter(({ changed }) => changed).map(({ timerId }) => timerId);
-  if (!result.isDryRun || ids.length === 0) return selectionText(result);
+  if (!result.isDryRun || ids.length === 0) return formatSelectionResult(result);
   const verb = result.action.charAt(0).toUpperCase() + result.action.slice(1);
-  const first = `${shortened(ids[0] ?? "", 30)}${ids.length > 1 ? ", …" : ""}`;
+  const first = `${truncateText(ids[0] ?? "", 30)}${ids.length > 1 ? ", …" : ""}`;
   const action = { kind: "selection.change", input: { ...input, ids, dryRun: false } } as const;
-  return { question: `${verb} ${timersText(ids.length)} (${first})?`, action };
+  return { question: `${verb} ${formatTimerCount(ids.length)} (${first})?`, action };
 }
 
 /** After a dry run, returns a confirmation prompt with its counts. Otherwise, describes the result. */
 function pauseOutcome(
   { kind, input }: Extract<Action, { readonly kind: "all.pause" | "all.resume" }>,
   { changed, timerCount, passedCount, runCount, missedCount }: OutputOf<"all.pause">,
-): string | Question {
+): string | Confirmation {
   const isPause = kind === "all.pause";
   if (!isPause && !changed) return "No global pause is in effect";
-  const due = `${counted(passedCount, "occurrence")} ${isPause ? "will come" : "came"} due: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
+  const due = `${pluralize(passedCount, "occurrence")} ${isPause ? "will come" : "came"} due: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
   if (input.dryRun !== true) return isPause ? "Paused all timers and jobs" : `Resumed all timers and jobs. ${due}`;
-  const question = `${isPause ? "Pause" : "Resume"} ${timersText(timerCount)}? ${due}.`;
+  const question = `${isPause ? "Pause" : "Resume"} ${formatTimerCount(timerCount)}? ${due}.`;
   return { question, action: { kind, input: { ...input, dryRun: false } } };
 }
 
-function compactText({ before, after }: OutputOf<"journal.compact">): string {
-  const bytes = (sizes: DirectorySizes): string => bytesText(sizes.journalBytes + sizes.snapshotBytes);
+function formatCompaction({ before, after }: OutputOf<"journal.compact">): string {
+  const bytes = (sizes: DirectorySizes): string => formatBytes(sizes.journalBytes + sizes.snapshotBytes);
   return `Compacted: ${bytes(before)} before, ${bytes(after)} after`;
 }
 
-const linesMax = 40;
+const maxOutputLines = 40;
 
 /** Returns the tail of the timer's latest output, or undefined if there is none or it's unreadable. */
-function lastOutput(dataDir: string, timerId: string): OutputFacts | undefined {
+function lastOutput(dataDir: string, timerId: string): OutputTail | undefined {
   try {
     const [newest] = listRunLogs(dataDir, timerId);
     if (newest === undefined) return undefined;
-    const lines = lastLinesOf(newest.path, linesMax).filter((line) => line !== "");
+    const lines = lastLinesOf(newest.path, maxOutputLines).filter((line) => line !== "");
     return { runId: newest.runId, lines: lines.map((line) => printable(line.replaceAll("\t", "  "))) };
   } catch {
     // The directory may belong to another user. We can still show everything else.
@@ -282,41 +285,41 @@ function lastOutput(dataDir: string, timerId: string): OutputFacts | undefined {
   }
 }
 
-const noteLengthMax = 200;
+const maxNoteLength = 200;
 
 /** Adds each process's memory use to the stats. We look it up here to keep that cost out of the runtime. */
-async function statsFacts(stats: RuntimeStats, store: string | undefined): Promise<RuntimeStats> {
+async function enrichStats(stats: RuntimeStats, store: string | undefined): Promise<RuntimeStats> {
   const { status } = stats;
-  const texts = { dataDir: printable(store ?? status.dataDir), version: printable(status.version) };
+  const printableFields = { dataDir: printable(store ?? status.dataDir), version: printable(status.version) };
   // The processes of a store may be on other machines, so their PIDs can't be looked up here.
-  if (store !== undefined) return { ...stats, status: { ...status, ...texts } };
+  if (store !== undefined) return { ...stats, status: { ...status, ...printableFields } };
   const [apps, hosts] = await Promise.all([status.apps, status.hosts].map((all) => Promise.all(all.map(withMemory))));
-  return { ...stats, status: { ...status, ...texts, apps: apps ?? [], hosts: hosts ?? [] } };
+  return { ...stats, status: { ...status, ...printableFields, apps: apps ?? [], hosts: hosts ?? [] } };
 }
 
-async function withMemory(one: ProcessView): Promise<ProcessView> {
-  const rssBytes = one.pid === null ? undefined : await residentBytes(one.pid);
-  return rssBytes === undefined ? one : { ...one, rssBytes };
+async function withMemory(view: ProcessView): Promise<ProcessView> {
+  const rssBytes = view.pid === null ? undefined : await residentBytes(view.pid);
+  return rssBytes === undefined ? view : { ...view, rssBytes };
 }
 
-function timerFacts(timer: Pick<TableTimer, keyof TimerFacts | "anchorMs">, zone: DisplayZone): TimerFacts {
-  return { ...timer, schedule: scheduleText(timer, timer.anchorMs, zone) };
+function toTimerRow(timer: Pick<TableTimer, keyof TimerInfo | "anchorMs">, zone: DisplayZone): TimerInfo {
+  return { ...timer, schedule: formatSchedule(timer, timer.anchorMs, zone) };
 }
 
-function failureFacts(row: TableTimer, zone: DisplayZone): FailureFacts {
+function toFailureRow(row: TableTimer, zone: DisplayZone): FailureInfo {
   const { lastError, failedAtMs = 0 } = row;
-  const error = lastError === undefined ? "" : errorHead(lastError, noteLengthMax);
-  return { timer: timerFacts(row, zone), atMs: failedAtMs, error, lines: errorLines(lastError) };
+  const error = lastError === undefined ? "" : errorSummary(lastError, maxNoteLength);
+  return { timer: toTimerRow(row, zone), atMs: failedAtMs, error, lines: errorLines(lastError) };
 }
 
 /** Formats an error's stack (or its name and message, if it has none), then its code and details. */
 function errorLines(error: ErrorInfo | undefined): string[] {
   if (error === undefined) return [];
   const { name, message, stack = `${name}: ${message}`, code, details = {} } = error;
-  const more = Object.entries(details).map(
-    ([member, value]) => `${member}: ${typeof value === "string" ? value : jsonText(value)}`,
+  const detailLines = Object.entries(details).map(
+    ([field, value]) => `${field}: ${typeof value === "string" ? value : formatJson(value)}`,
   );
-  return [stack, ...(code === undefined ? [] : [`code: ${code}`]), ...more]
+  return [stack, ...(code === undefined ? [] : [`code: ${code}`]), ...detailLines]
     .flatMap((text) => text.split("\n"))
     .map(printable);
 }
@@ -335,21 +338,21 @@ function definitionLines(
     ],
   ];
   return [
-    ["schedule", scheduleText(definition, anchorMs, zone)],
-    ["target", targetText(definition.target) ?? "app callback"],
+    ["schedule", formatSchedule(definition, anchorMs, zone)],
+    ["target", formatTarget(definition.target) ?? "app callback"],
     ...(timer.tags.length === 0 ? [] : [["tags", printable(timer.tags.join(", "))] as const]),
     ["totals", counts.join(", ")],
-    ...(lastError === undefined ? [] : [["last error", errorHead(lastError, noteLengthMax)] as const]),
-    ...policyText(definition)
+    ...(lastError === undefined ? [] : [["last error", errorSummary(lastError, maxNoteLength)] as const]),
+    ...formatPolicies(definition)
       .split("; ")
       .map((part, at) => [at === 0 ? "policy" : "", part] as const),
     ...(payload === null || payload === undefined
       ? []
-      : [["payload", shortened(jsonText(payload), noteLengthMax)] as const]),
+      : [["payload", truncateText(formatJson(payload), maxNoteLength)] as const]),
   ];
 }
 
-function historyFacts(entry: HistoryEntry): HistoryFacts {
+function toHistoryRow(entry: HistoryEntry): HistoryInfo {
   const { outcome, isManual, finishedAtMs, durationMs, attempts, count, failures } = entry;
   return {
     outcome,
@@ -358,38 +361,38 @@ function historyFacts(entry: HistoryEntry): HistoryFacts {
     tookMs: durationMs,
     attempts,
     count,
-    note: noteOf(entry),
+    note: historyNote(entry),
     failures: failures.map((failure) => ({
       attempt: failure.attempt,
       outcome: failure.outcome,
       tookMs: failure.durationMs,
-      error: errorHead(failure.error, noteLengthMax) + (failure.ending === undefined ? "" : ` (${failure.ending})`),
+      error: errorSummary(failure.error, maxNoteLength) + (failure.ending === undefined ? "" : ` (${failure.ending})`),
     })),
   };
 }
 
-function noteOf({ outcome, reason, failures, result, resultNote }: HistoryEntry): string {
-  if (reason !== undefined) return reasonText(reason);
+function historyNote({ outcome, reason, failures, result, resultNote }: HistoryEntry): string {
+  if (reason !== undefined) return formatReason(reason);
   const last = failures.at(-1);
-  if (outcome === "DEAD" && last !== undefined) return errorHead(last.error, noteLengthMax);
-  if (result !== undefined) return resultText(result, noteLengthMax);
+  if (outcome === "DEAD" && last !== undefined) return errorSummary(last.error, maxNoteLength);
+  if (result !== undefined) return formatResult(result, maxNoteLength);
   return resultNote === undefined ? "" : printable(resultNote);
 }
 
-function eventFacts(item: EventOrGap): EventFacts {
+function toEventRow(item: EventOrGap): EventInfo {
   if (item.kind === "dropped") {
-    const text = `${counted(item.count, "event")} arrived too fast to display`;
+    const text = `${pluralize(item.count, "event")} arrived too fast to display`;
     return { type: "DROPPED", atMs: undefined, timerId: undefined, runId: undefined, text };
   }
-  const members = isPlainObject(item.event) ? item.event : {};
-  const { atMs, timerId, runId, fraction } = members;
+  const fields = isPlainObject(item.event) ? item.event : {};
+  const { atMs, timerId, runId, fraction } = fields;
   return {
     type: item.type,
     atMs: typeof atMs === "number" ? atMs : undefined,
     timerId: typeof timerId === "string" ? timerId : undefined,
     runId: typeof runId === "string" ? runId : undefined,
     // The run ID has its own column.
-    text: eventDetail({ ...members, runId: undefined }),
+    text: formatEventDetail({ ...fields, runId: undefined }),
     ...(item.type === "PROGRESS" && typeof fraction === "number" && { fraction }),
   };
 }

@@ -24,15 +24,15 @@ const niceness = 10;
 export async function tui(context: CommandContext, view: ViewName | undefined): Promise<ExitCodeValue> {
   const { stdin, stdout, env } = process;
   if (!stdin.isTTY || !stdout.isTTY || env.TERM === "dumb") {
-    const others =
+    const alternatives =
       view === "cluster" ? "`kron server nodes`" : "`kron runtime status`, `kron timer list`, or `kron events -f`";
     if (!stdin.isTTY || !stdout.isTTY) {
-      throw new CommandError(ExitCode.USAGE, "This command needs a terminal", `In a script, use ${others}`);
+      throw new CommandError(ExitCode.USAGE, "This command needs a terminal", `In a script, use ${alternatives}`);
     }
     throw new CommandError(
       ExitCode.USAGE,
       "This command needs a terminal with cursor movement, but TERM=dumb",
-      `Use ${others} instead`,
+      `Use ${alternatives} instead`,
     );
   }
   if (context.output.options.isJson) {
@@ -50,20 +50,20 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   const { client, via } = await connect(context, hasData ? "read" : "runtime");
   // The dashboard rereads the files periodically, and a progress bar would draw over it.
   context.output.progress.end();
-  yieldToOthers();
+  lowerPriority();
   const clock = systemClock();
   const screen = new BlessedScreen(stdin, stdout, clock, env, context.output.options.depth);
   const holder = (): number | undefined =>
     context.isOffline || store !== undefined ? undefined : findLockHolder(dataDir);
   const suspend = process.platform === "win32" ? undefined : suspendProcess;
   const app = new Tui({ clock, zone, screen, connect: reconnect, holder, view, suspend });
-  const ended = endedBySignal(app);
+  const signalHandlers = restoreOnSignal(app);
   await app.run(new LiveSource(client, context, zone), via === "socket");
-  ended.close();
+  signalHandlers.close();
   return ExitCode.OK;
 }
 
-function yieldToOthers(): void {
+function lowerPriority(): void {
   try {
     setPriority(niceness);
   } catch {
@@ -72,7 +72,7 @@ function yieldToOthers(): void {
 }
 
 /** On a signal, restores the terminal and then re-raises the signal. */
-function endedBySignal(app: Tui): { close(): void } {
+function restoreOnSignal(app: Tui): { close(): void } {
   const listeners = signals.map((signal) => {
     const listener = (): void => {
       app.stop();

@@ -5,14 +5,14 @@ import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync }
 import { homedir, tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import type { OperationClient } from "../../../src/admin/offline-client.ts";
-import { ask } from "../../../src/api/contract/call-operation.ts";
+import { callOperation } from "../../../src/api/contract/call-operation.ts";
 import { operations } from "../../../src/api/contract/operations.ts";
 import { isKronError, KronError, messageOf } from "../../../src/primitives/errors.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import type { CallableName } from "../../../src/ui/handler.ts";
 import { listenOnLoopback } from "../../../src/ui/on-loopback.ts";
 import { connect } from "../../connect/connect.ts";
-import { type CommandContext, type Options, readCount } from "../../context.ts";
+import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { printable } from "../../format/printable.ts";
 
@@ -21,11 +21,11 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
   const { output, dataDir, store } = context;
   if (output.options.isJson)
     throw new CommandError(ExitCode.USAGE, "This command is interactive and doesn't support --json");
-  const port = readCount(options.port, "--port", 0, 0, 65_535);
+  const port = parseCountOption(options.port, "--port", 0, 0, 65_535);
   const canChange = options.allowChanges === true;
-  const sources = new Sources(context);
-  const show = (link: string, what: string): void => {
-    output.line(`${what}: ${output.toned("strong", link)}`);
+  const sources = new SourceCache(context);
+  const printLink = (link: string, label: string): void => {
+    output.line(`${label}: ${output.colored("strong", link)}`);
     output.flush();
   };
   let removeRedirect: (() => void) | undefined;
@@ -44,13 +44,13 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
       ask: (name, input, signal) => sources.ask(name, input, signal),
       onLink(link) {
         removeRedirect?.();
-        show(link, "Link for another browser");
+        printLink(link, "Link for another browser");
       },
     });
     const stopped = new Promise((resolve) => process.once("SIGINT", resolve).once("SIGTERM", resolve));
-    show(server.link, "Dashboard");
-    const role = canChange ? "" : " Read-only. Use --allow-changes to enable actions.";
-    output.message(`Each link works once.${role} Press Ctrl-C to stop.`);
+    printLink(server.link, "Dashboard");
+    const readOnlyNote = canChange ? "" : " Read-only. Use --allow-changes to enable actions.";
+    output.message(`Each link works once.${readOnlyNote} Press Ctrl-C to stop.`);
     if (options.open !== false && process.stdout.isTTY) removeRedirect = openBrowser(server.link);
     await stopped;
     await server.close();
@@ -72,14 +72,14 @@ function openBrowser(link: string): (() => void) | undefined {
     darwin: ["open"],
     win32: ["rundll32", "url.dll,FileProtocolHandler"],
   };
-  const [command = "xdg-open", ...words] = commands[platform] ?? [];
+  const [command = "xdg-open", ...args] = commands[platform] ?? [];
   try {
     // Browsers installed as snaps, as on Ubuntu, can read neither /tmp nor hidden directories in the home directory.
     const parent = existsSync(join(homedir(), "snap")) ? homedir() : tmpdir();
     const directory = mkdtempSync(join(parent, "kron-ui-"));
     const path = join(directory, "login.html");
     writeFileSync(path, `<!doctype html>\n<meta http-equiv="refresh" content="0; url=${link}">\n`, { mode: 0o600 });
-    spawn(command, [...words, path], { stdio: "ignore", detached: true })
+    spawn(command, [...args, path], { stdio: "ignore", detached: true })
       .on("error", () => undefined)
       .unref();
     return () => rmSync(directory, { recursive: true, force: true });
@@ -103,10 +103,10 @@ interface Source {
  * Changed files are reread after this long, or after 20 times the duration of the last read if that's longer. Reopening also detects a
  * runtime that has since started.
  */
-const filesMsMin = 2_000;
+const minRereadIntervalMs = 2_000;
 
 /** Keeps one source open, and replaces it when it goes stale. */
-class Sources {
+class SourceCache {
   readonly #context: CommandContext;
   #opening: Promise<Source> | undefined;
 
@@ -119,16 +119,16 @@ class Sources {
     await this.#current();
   }
 
-  async ask(name: CallableName, input: object, signal: AbortSignal, isRepeated = false): Promise<unknown> {
+  async ask(name: CallableName, input: object, signal: AbortSignal, isRetry = false): Promise<unknown> {
     try {
       const { client, calls } = await this.#current();
-      const call = ask(client, name, input as never, { signal });
+      const call = callOperation(client, name, input as never, { signal });
       calls.add(call);
       return await call.finally(() => calls.delete(call));
     } catch (error) {
       if (isKronError(error, "KRON_PATH_NOT_FOUND")) throw new KronError("KRON_UNREACHABLE", error.message);
-      const mayRepeat = !isRepeated && operations[name].kind !== "change" && isKronError(error, "KRON_DISCONNECTED");
-      if (!mayRepeat) throw error;
+      const canRetry = !isRetry && operations[name].kind !== "change" && isKronError(error, "KRON_DISCONNECTED");
+      if (!canRetry) throw error;
       return this.ask(name, input, signal, true);
     }
   }
@@ -138,12 +138,12 @@ class Sources {
   }
 
   async #current(): Promise<Source> {
-    const known = this.#opening;
-    const source = await known?.catch(() => undefined);
+    const previous = this.#opening;
+    const source = await previous?.catch(() => undefined);
     if (source !== undefined && (performance.now() < source.staleAtMs || source.isCurrent())) return source;
     // Another call may have reopened it while we were waiting.
     const latest = this.#opening;
-    if (latest !== undefined && latest !== known) return latest;
+    if (latest !== undefined && latest !== previous) return latest;
     this.#opening = (async () => {
       await Promise.allSettled(source?.calls ?? []);
       await source?.close();
@@ -154,14 +154,15 @@ class Sources {
 }
 
 async function openSource(context: CommandContext): Promise<Source> {
-  const fromMs = performance.now();
-  const before = filesText(context.dataDir);
+  const startMs = performance.now();
+  const before = directoryFingerprint(context.dataDir);
   const { client, via } = await connect(context, "read");
   context.output.progress.clear();
   const nowMs = performance.now();
-  const staleAtMs = via === "files" ? nowMs + Math.max(filesMsMin, 20 * (nowMs - fromMs)) : Number.POSITIVE_INFINITY;
+  const staleAtMs =
+    via === "files" ? nowMs + Math.max(minRereadIntervalMs, 20 * (nowMs - startMs)) : Number.POSITIVE_INFINITY;
   const isCurrent = (): boolean =>
-    via === "files" && context.store === undefined && filesText(context.dataDir) === before;
+    via === "files" && context.store === undefined && directoryFingerprint(context.dataDir) === before;
   const source = { client, staleAtMs, isCurrent, calls: new Set<Promise<unknown>>(), close: () => client.close() };
   client.onClose(() => {
     source.staleAtMs = 0;
@@ -170,7 +171,7 @@ async function openSource(context: CommandContext): Promise<Source> {
 }
 
 /** Returns a string that changes whenever a file in the directory does. */
-function filesText(dataDir: string): string {
+function directoryFingerprint(dataDir: string): string {
   const names = existsSync(dataDir) ? readdirSync(dataDir) : [];
   return names.map((name) => `${name} ${statSync(join(dataDir, name), { throwIfNoEntry: false })?.mtimeMs}`).join();
 }

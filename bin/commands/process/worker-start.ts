@@ -7,11 +7,11 @@ import { Worker } from "../../../src/client.ts";
 import { logLevels } from "../../../src/core/model/run-details.ts";
 import {
   isPlainObject,
-  numberIn,
-  readChoice,
-  readCount,
-  readDrain,
-  readWorkerLease,
+  parseChoice,
+  parseDrain,
+  parseInteger,
+  parseWorkerLease,
+  toNumberIfNumeric,
 } from "../../../src/core/options/option-parser.ts";
 import type { Clock, Logger } from "../../../src/ports.ts";
 import { describe } from "../../../src/primitives/describe.ts";
@@ -22,7 +22,7 @@ import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { listenToCommandSignals, runtimeLogger } from "../../format/terminal.ts";
+import { createServiceLogger, listenToCommandSignals } from "../../format/terminal.ts";
 import { displayZone } from "../../format/times.ts";
 
 type WorkerStartOptions = ServerOptions &
@@ -36,26 +36,26 @@ export async function workerStart(
   options: WorkerStartOptions,
 ): Promise<ExitCodeValue> {
   const clock = systemClock();
-  const level = readChoice(...flagOrVariable(options.logLevel, "--log-level", "KRON_LOG_LEVEL", "info"), logLevels);
+  const level = parseChoice(...flagOrVariable(options.logLevel, "--log-level", "KRON_LOG_LEVEL", "info"), logLevels);
   const zone = displayZone(context);
-  const logger = runtimeLogger(level, zone);
-  const drainMs = readDrain(...flagOrVariable(options.drain, "--drain", "KRON_DRAIN"));
-  const lease = readWorkerLease(options.lease, "--lease");
-  const concurrency = readCount(numberIn(options.concurrency) ?? 16, "--concurrency", 1, 10_000);
+  const logger = createServiceLogger(level, zone);
+  const drainMs = parseDrain(...flagOrVariable(options.drain, "--drain", "KRON_DRAIN"));
+  const lease = parseWorkerLease(options.lease, "--lease");
+  const concurrency = parseInteger(toNumberIfNumeric(options.concurrency) ?? 16, "--concurrency", 1, 10_000);
   const { server, token } = findServer(options, process.env, context.dataDir, clock);
   const worker = new Worker(server, {
     token,
     logger,
     id: options.id,
     lease,
-    tls: tlsOf(options),
+    tls: readTlsFiles(options),
     concurrency,
   });
   const tasks = await loadTasks(path);
-  for (const [name, task] of tasks) worker.task(name, logged(task, logger));
+  for (const [name, task] of tasks) worker.task(name, withLogging(task, logger));
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   let stopped: Promise<void> = Promise.resolve();
-  const silence = listenToCommandSignals({
+  const removeSignalHandlers = listenToCommandSignals({
     stop: (signal) => {
       logger.info({ signal, drainMs }, "Shutting down; waiting for active runs to finish");
       notifier.stopping("Stopping: waiting for active runs");
@@ -77,13 +77,13 @@ export async function workerStart(
     logger.warn({ ...error.details }, error.message);
     return ExitCode.INCOMPLETE;
   } finally {
-    silence();
+    removeSignalHandlers();
     notifier.close();
   }
 }
 
 /** Wraps a handler to log each attempt's outcome locally. The run history itself is on the server. */
-function logged(task: Callback, logger: Logger): Callback {
+function withLogging(task: Callback, logger: Logger): Callback {
   return async (context) => {
     const { timerId, runId, attempt } = context;
     try {
@@ -97,13 +97,13 @@ function logged(task: Callback, logger: Logger): Callback {
   };
 }
 
-function tlsOf({ tlsCa, tlsCert, tlsKey }: WorkerStartOptions) {
+function readTlsFiles({ tlsCa, tlsCert, tlsKey }: WorkerStartOptions) {
   const read = (path: string | undefined): Buffer | undefined => (path === undefined ? undefined : readFileSync(path));
   return { ca: read(tlsCa), cert: read(tlsCert), key: read(tlsKey) };
 }
 
 /** How often the token file is reread, so that tokens can be rotated before they expire. */
-const tokenAgeMsMax = 5_000;
+const tokenCacheMs = 5_000;
 
 interface WorkerServer {
   readonly server: readonly string[];
@@ -121,27 +121,27 @@ function findServer(
   clock: Clock,
 ): WorkerServer {
   const { KRON_SERVER: servers = "", KRON_TOKEN: variable = "" } = environment;
-  const given = options.server ?? servers.split(/[\s,]+/).filter((address) => address !== "");
-  const found = given.length > 0 ? undefined : readWords(join(dataDir, httpFileName));
-  if (given.length === 0 && found === undefined) {
+  const addresses = options.server ?? servers.split(/[\s,]+/).filter((address) => address !== "");
+  const found = addresses.length > 0 ? undefined : readTrimmed(join(dataDir, httpFileName));
+  if (addresses.length === 0 && found === undefined) {
     const hint = "Pass --server https://kron.example.org:7379, or start one here with `kron server start`";
     throw new CommandError(ExitCode.UNREACHABLE, `No server is running in ${dataDir}`, hint);
   }
   const file = options.tokenFile;
-  const own = found === undefined ? undefined : readWords(join(dataDir, clusterTokenName));
+  const clusterToken = found === undefined ? undefined : readTrimmed(join(dataDir, clusterTokenName));
   return {
-    server: found === undefined ? given : [found],
-    token: file !== undefined ? tokenIn(file, clock) : variable !== "" ? variable : own,
+    server: found === undefined ? addresses : [found],
+    token: file !== undefined ? createTokenReader(file, clock) : variable !== "" ? variable : clusterToken,
   };
 }
 
-/** Returns a function that reads the token from a file, caching it for `tokenAgeMsMax`. */
-function tokenIn(path: string, clock: Clock): () => string {
+/** Returns a function that reads the token from a file, caching it for `tokenCacheMs`. */
+function createTokenReader(path: string, clock: Clock): () => string {
   let token = "";
   let readAtMs = Number.NEGATIVE_INFINITY;
   return () => {
-    if (clock.monotonicMs() - readAtMs < tokenAgeMsMax) return token;
-    const found = readWords(path);
+    if (clock.monotonicMs() - readAtMs < tokenCacheMs) return token;
+    const found = readTrimmed(path);
     if (found === undefined) throw new KronError("KRON_TOKEN_INVALID", `Token file ${path} is empty or missing`);
     token = found;
     readAtMs = clock.monotonicMs();
@@ -149,7 +149,7 @@ function tokenIn(path: string, clock: Clock): () => string {
   };
 }
 
-function readWords(path: string): string | undefined {
+function readTrimmed(path: string): string | undefined {
   try {
     return readFileSync(path, "utf8").trim() || undefined;
   } catch (error) {
@@ -163,9 +163,9 @@ function flagOrVariable(
   text: string | undefined,
   flag: string,
   variable: string,
-  otherwise?: string,
+  fallback?: string,
 ): [unknown, string] {
-  return text === undefined ? [process.env[variable] || otherwise, variable] : [text, flag];
+  return text === undefined ? [process.env[variable] || fallback, variable] : [text, flag];
 }
 
 const hint = 'For example: export default { "send-mail": async ({ payload, signal }) => { … } }';
@@ -173,11 +173,11 @@ const hint = 'For example: export default { "send-mail": async ({ payload, signa
 /** Loads the module at `path` and returns its tasks. Rejects with `KRON_MODULE_UNUSABLE`. */
 export async function loadTasks(path: string): Promise<ReadonlyMap<string, Callback>> {
   try {
-    return tasksOf((await import(pathToFileURL(resolve(path)).href)) as object, path);
+    return collectTasks((await import(pathToFileURL(resolve(path)).href)) as object, path);
   } catch (cause) {
     if (cause instanceof KronError) throw cause;
-    const why = messageOf(cause);
-    throw new KronError("KRON_MODULE_UNUSABLE", `Cannot load ${path}: ${why}`, { cause, hint });
+    const reason = messageOf(cause);
+    throw new KronError("KRON_MODULE_UNUSABLE", `Cannot load ${path}: ${reason}`, { cause, hint });
   }
 }
 
@@ -185,25 +185,26 @@ export async function loadTasks(path: string): Promise<ReadonlyMap<string, Callb
  * Collects a module's tasks: the properties of its default export, plus its named function exports. Throws `KRON_MODULE_UNUSABLE` if there
  * are none, or if the default export isn't an object of functions.
  */
-export function tasksOf(exports: object, path: string): ReadonlyMap<string, Callback> {
+export function collectTasks(exports: object, path: string): ReadonlyMap<string, Callback> {
   const { default: main, ...named } = exports as Readonly<Record<string, unknown>>;
   const tasks = new Map<string, Callback>();
   // A CommonJS module's `module.exports` arrives as the default export.
   if (main !== undefined && !isPlainObject(main)) {
-    throw unusable(path, `its default export is ${describe(main)}, not an object of functions`);
+    throw unusableModuleError(path, `its default export is ${describe(main)}, not an object of functions`);
   }
   for (const [name, task] of Object.entries(main ?? {})) {
-    if (typeof task !== "function") throw unusable(path, `its task "${name}" is ${describe(task)}, not a function`);
+    if (typeof task !== "function")
+      throw unusableModuleError(path, `its task "${name}" is ${describe(task)}, not a function`);
     tasks.set(name, task as Callback);
   }
   for (const [name, task] of Object.entries(named)) {
     // Ignore named exports that aren't functions.
     if (typeof task === "function" && name !== "module.exports") tasks.set(name, task as Callback);
   }
-  if (tasks.size === 0) throw unusable(path, "it exports no functions");
+  if (tasks.size === 0) throw unusableModuleError(path, "it exports no functions");
   return tasks;
 }
 
-function unusable(path: string, why: string): KronError {
-  return new KronError("KRON_MODULE_UNUSABLE", `Cannot load tasks from ${path}: ${why}`, { hint });
+function unusableModuleError(path: string, reason: string): KronError {
+  return new KronError("KRON_MODULE_UNUSABLE", `Cannot load tasks from ${path}: ${reason}`, { hint });
 }

@@ -3,39 +3,39 @@
 import { Option } from "commander";
 import { roles } from "../../../src/server/auth/identity.ts";
 import type { KronCommand } from "../../command.ts";
-import { withConfig, withDrain } from "../process/group.ts";
+import { addConfigOptions, configureShutdown } from "../process/group.ts";
 
-const cluster = () => import("./server-cluster.ts");
-const starting = () => import("./server-start.ts");
-const tokens = () => import("./token.ts");
-const audits = () => import("./audit.ts");
+const loadCluster = () => import("./server-cluster.ts");
+const loadServerStart = () => import("./server-start.ts");
+const loadTokens = () => import("./token.ts");
+const loadAudit = () => import("./audit.ts");
 
 /** Adds the server commands to `program`. */
 export function addServerCommands(program: KronCommand): void {
   const server = program.command("server").withoutStore().description("Start or manage a server or cluster node");
-  addStarts(server);
+  addStartCommands(server);
   server
     .command("status")
     .description("Show the server's status")
     .example("kron server status --json", "Get the server's state and load as JSON")
-    .does(cluster, "serverStatus");
+    .does(loadCluster, "serverStatus");
   server
     .command("nodes")
     .description("List cluster nodes and their health")
     .example("kron server nodes", "See each node's role and replication lag")
-    .does(cluster, "serverNodes");
+    .does(loadCluster, "serverNodes");
   server
     .command("transfer [node]")
     .hiddenAlias("step-down")
     .description("Transfer leadership to another node (default: the most up-to-date one)")
     .example("kron server transfer 2", "Make node 2 the leader before doing maintenance on the current one")
-    .does(cluster, "serverTransfer");
+    .does(loadCluster, "serverTransfer");
   server
     .command("leave [node]")
     .description("Permanently remove a node from the cluster (default: this node)")
     .example("kron server leave 3", "Remove a node that isn't coming back")
-    .does(cluster, "serverLeave");
-  withDrain(server.command("shutdown"))
+    .does(loadCluster, "serverLeave");
+  configureShutdown(server.command("shutdown"))
     .description("Shut down the server gracefully (runs on workers continue)")
     .example("kron server shutdown --drain 30s", "Give active runs 30 seconds to finish");
   program
@@ -48,11 +48,14 @@ export function addServerCommands(program: KronCommand): void {
   addAuditCommands(program);
 }
 
-function addStarts(server: KronCommand): void {
-  withServerOptions(server.command("start"))
+function addStartCommands(server: KronCommand): void {
+  addServerOptions(server.command("start"))
     .description("Start a server for remote clients and workers")
     .optionsGroup("Options:")
-    .repeated("--join <address>", "Join a cluster, like `kron server join`; useful in service files (repeatable)")
+    .repeatableOption(
+      "--join <address>",
+      "Join a cluster, like `kron server join`; useful in service files (repeatable)",
+    )
     .note(
       "The server prints its address on startup. Until you create your own tokens, it also prints the path to the admin token. On SIGTERM or SIGINT, it finishes open requests and its own active runs (see --drain), then exits. A second signal exits immediately.",
     )
@@ -67,9 +70,9 @@ function addStarts(server: KronCommand): void {
       "kron server start --http 10.0.0.1:7379 --raft 10.0.0.1:7380 --tls-cert node.pem --tls-key node.key.pem",
       "Start the first node of a cluster",
     )
-    .withoutService()
-    .does(starting, "serverStart");
-  withServerOptions(server.command("join <address...>"))
+    .withoutServiceDetection()
+    .does(loadServerStart, "serverStart");
+  addServerOptions(server.command("join <address...>"))
     .description("Start a node and join a cluster, given an existing node's --raft address")
     .note(
       "Accepts the same options as `kron server start`. The first time, the data directory must be empty and an existing node must be reachable. The new node becomes a voter once it has caught up. After that, the same command restarts the node, even if the others are down.",
@@ -83,12 +86,12 @@ function addStarts(server: KronCommand): void {
       "kron server join 127.0.0.1:7380 --data-dir n2 --http 127.0.0.1:7389 --raft 127.0.0.1:7390",
       "Try out a cluster on a single machine",
     )
-    .withoutService()
-    .does(starting, "serverJoin");
+    .withoutServiceDetection()
+    .does(loadServerStart, "serverJoin");
 }
 
 /** Adds the options shared by `server start` and `server join`. */
-function withServerOptions(command: KronCommand): KronCommand {
+function addServerOptions(command: KronCommand): KronCommand {
   command
     .option("--node-id <name>", "Node name (default: n1, or n<number> in a cluster)")
     .option("--http <address>", "Address to listen on for clients and workers (default: 127.0.0.1:7379)")
@@ -112,7 +115,7 @@ function withServerOptions(command: KronCommand): KronCommand {
     .option("--lease <duration>", "How long a worker keeps its runs without a heartbeat (default: 30s)")
     .option("--connections-per-address <count>", "Maximum connections from each remote address (default: 1024)")
     .option("--audit-size <size>", "Delete the oldest audit log files beyond this total size (default: 1GB)")
-    .repeated("--allow <kind>", "Target kinds that admins may run on the server itself (repeatable)", [
+    .repeatableOption("--allow <kind>", "Target kinds that admins may run on the server itself (repeatable)", [
       "http",
       "command",
       "module",
@@ -126,9 +129,9 @@ function withServerOptions(command: KronCommand): KronCommand {
     .option("--raft-key <file>", "Private key for --raft-cert")
     .option("--raft-ca <file>", "CA certificate for verifying other nodes")
     .option("--insecure", "Allow remote connections without TLS, which exposes tokens to the network")
-    .repeated("--host-name <name>", "Additional host name to accept in requests without TLS (repeatable)")
+    .repeatableOption("--host-name <name>", "Additional host name to accept in requests without TLS (repeatable)")
     .optionsGroup("Scheduler:");
-  return withConfig(command);
+  return addConfigOptions(command);
 }
 
 function addTokenCommands(program: KronCommand): void {
@@ -154,17 +157,17 @@ function addTokenCommands(program: KronCommand): void {
       "kron token create ci --role operator --keep-old 24h",
       "Rotate a token, keeping the old one valid for a day",
     )
-    .does(tokens, "tokenCreate");
+    .does(loadTokens, "tokenCreate");
   token
     .command("list")
     .description("List tokens (without their secrets)")
     .example("kron token list --json", "Get names, roles, and expiry times as JSON")
-    .does(tokens, "tokenList");
+    .does(loadTokens, "tokenList");
   token
     .command("revoke <name>")
     .description("Revoke a token, effective immediately")
     .example("kron token revoke ci", "Revoke the token named ci")
-    .does(tokens, "tokenRevoke");
+    .does(loadTokens, "tokenRevoke");
 }
 
 function addAuditCommands(program: KronCommand): void {
@@ -175,19 +178,19 @@ function addAuditCommands(program: KronCommand): void {
     .option("--known <seq:hash>", "Require this record from an earlier `verify --json` to still be in the log")
     .example("kron audit verify", "Exit with 6 if a record was modified, inserted, or removed")
     .example("kron audit verify --json", "Get the last record's sequence number and hash, to pass to --known later")
-    .does(audits, "auditVerify");
+    .does(loadAudit, "auditVerify");
   audit
     .command("tail")
-    .alsoAs("-l", "--limit")
+    .optionAlias("-l", "--limit")
     .description("Show recent audit records and follow new ones")
     .option("-n, --limit <count>", "Number of recent records to show (default: 20)")
     .option("--no-follow", "Exit instead of following new records")
     .example("kron audit tail", "Show the last 20 records, then follow")
     .example("kron audit tail --limit 100 --no-follow", "Show the last 100 records and exit")
-    .does(audits, "auditTail");
+    .does(loadAudit, "auditTail");
   audit
     .command("query")
-    .alsoAs("--from", "--since")
+    .optionAlias("--from", "--since")
     .description("Search audit records, oldest first")
     .option("--actor <name>", "Filter by token name")
     .option("--action <name>", "Filter by action, such as timer.create")
@@ -196,5 +199,5 @@ function addAuditCommands(program: KronCommand): void {
     .addOption(new Option("--to <when>", "Like --before, but inclusive, as in Kron for Python").hideHelp())
     .example("kron audit query --actor ci --since 24h", "See what a token did in the last 24 hours")
     .example("kron audit query --action timer.create --since 2026-11-01", "See who has created timers since November 1")
-    .does(audits, "auditQuery");
+    .does(loadAudit, "auditQuery");
 }

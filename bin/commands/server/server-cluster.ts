@@ -2,24 +2,24 @@
 
 import type { ClusterView, NodeView } from "../../../src/core/views/cluster-view.ts";
 import type { NodeStatus } from "../../../src/runtime/modes/server-node.ts";
-import { counted } from "../../../src/text/format.ts";
+import { pluralize } from "../../../src/text/format.ts";
 import { withConnection } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
-import { answer } from "../../format/print-result.ts";
+import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
-import { printLabelled, printTable } from "../../format/table.ts";
-import { displayZone, fullTime } from "../../format/times.ts";
+import { printLabeled, printTable } from "../../format/table.ts";
+import { displayZone, formatFullTime } from "../../format/times.ts";
 
 /** Prints the status of the server in the data directory. Exits with 4 if there is none. */
 export function serverStatus(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ client, status }) => {
     if (status.mode !== "server") {
-      const found = `No server is running here: the data directory is in use by process ${status.pid} (${status.mode})`;
-      throw new CommandError(ExitCode.UNREACHABLE, found, "Use `kron runtime status` instead");
+      const message = `No server is running here: the data directory is in use by process ${status.pid} (${status.mode})`;
+      throw new CommandError(ExitCode.UNREACHABLE, message, "Use `kron runtime status` instead");
     }
     const server = (await client.call("server.status")) as NodeStatus;
-    answer(context, { server }, () => printStatus(context, server));
+    printResult(context, { server }, () => printStatus(context, server));
   });
 }
 
@@ -32,12 +32,12 @@ function printStatus(context: CommandContext, status: NodeStatus): void {
     ["http:", printable(url)],
     ["raft:", printable(raft)],
     ["process:", `${pid}, Kron ${printable(version)}`],
-    ["started:", fullTime(startedAtMs, displayZone(context), context.nowMs())],
+    ["started:", formatFullTime(startedAtMs, displayZone(context), context.nowMs())],
     ["timers:", String(timers)],
     ["runs:", `${status.running} running, ${status.waiting} waiting`],
     ["workers:", String(workers)],
   ] as const;
-  printLabelled(output, lines, 13);
+  printLabeled(output, lines, 13);
   if (cluster === null) return;
   output.line();
   printNodes(output, cluster);
@@ -49,12 +49,12 @@ export function serverNodes(context: CommandContext): Promise<void> {
     const { output } = context;
     const cluster = await client.call("cluster.status");
     const { nodes: missing } = await client.call("cluster.missing");
-    answer(context, { cluster, missing }, () => {
+    printResult(context, { cluster, missing }, () => {
       printNodes(output, cluster);
       for (const { nodeId, count, timers } of missing) {
         if (count === 0) continue;
         output.line();
-        output.line(`Node ${nodeId} wouldn't be able to run ${counted(count, "timer")}:`);
+        output.line(`Node ${nodeId} wouldn't be able to run ${pluralize(count, "timer")}:`);
         for (const { timerId, missing } of timers) output.line(`  ${printable(timerId)}: ${printable(missing)}`);
         if (count > timers.length) output.line(`  … and ${count - timers.length} more`);
       }
@@ -86,25 +86,25 @@ function printNodes(output: CommandContext["output"], { nodeId, nodes }: Cluster
 
 /** Transfers leadership to the given node, or to the most up-to-date one. */
 export function serverTransfer(context: CommandContext, node?: string): Promise<void> {
-  const asked = node === undefined ? {} : { node: readNode(node) };
+  const request = node === undefined ? {} : { node: parseNodeId(node) };
   return withConnection(context, "runtime", async ({ client }) => {
-    const { leaderId: nodeId } = await client.call("cluster.transfer", asked);
-    answer(context, { nodeId }, () => context.output.line(`node ${nodeId} is now the leader`));
+    const { leaderId: nodeId } = await client.call("cluster.transfer", request);
+    printResult(context, { nodeId }, () => context.output.line(`node ${nodeId} is now the leader`));
   });
 }
 
 /** Permanently removes the given node, or this one, from the cluster. */
 export function serverLeave(context: CommandContext, node?: string): Promise<void> {
-  const named = node === undefined ? undefined : readNode(node);
+  const requestedNode = node === undefined ? undefined : parseNodeId(node);
   return withConnection(context, "runtime", async ({ client }) => {
-    const nodeId = named ?? (await client.call("cluster.status")).nodeId;
+    const nodeId = requestedNode ?? (await client.call("cluster.status")).nodeId;
     await client.call("cluster.remove", { node: nodeId });
     const text = `node ${nodeId} has left the cluster; it can only rejoin as a new node, with an empty data directory`;
-    answer(context, { nodeId }, () => context.output.line(text));
+    printResult(context, { nodeId }, () => context.output.line(text));
   });
 }
 
-function readNode(text: string): number {
+function parseNodeId(text: string): number {
   const node = Number(text);
   if (Number.isSafeInteger(node) && node > 0) return node;
   const message = `Expected a node number, got ${printable(text)}`;

@@ -11,30 +11,30 @@ import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { didYouMean } from "../../../src/primitives/suggest.ts";
 import type { Role } from "../../../src/server/auth/identity.ts";
 import {
-  makeSecret,
+  checkName,
+  createSecret,
+  emptyTokenFile,
   type NewToken,
-  noTokens,
   readEditable,
   type TokenEntry,
   tokenFileName,
-  whyNoName,
   withoutToken,
   withToken,
   writeTokens,
 } from "../../../src/server/auth/token-entries.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
-import { pause } from "../../../src/system/waiting.ts";
-import { counted } from "../../../src/text/format.ts";
+import { sleep } from "../../../src/system/waiting.ts";
+import { pluralize } from "../../../src/text/format.ts";
 import type { Tone } from "../../../src/text/palette.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
-import { answer, answerList } from "../../format/print-result.ts";
+import { printList, printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import type { Cell, Column } from "../../format/table.ts";
-import { type DisplayZone, displayZone, localTime } from "../../format/times.ts";
+import { type DisplayZone, displayZone, formatLocalTime } from "../../format/times.ts";
 
 const columns: readonly Column[] = [
-  { heading: "NAME", widthMin: 24, isId: true },
+  { heading: "NAME", minWidth: 24, isId: true },
   { heading: "ROLE" },
   { heading: "TENANT", priority: 2 },
   { heading: "STATE" },
@@ -47,17 +47,17 @@ const stateTones: Readonly<Record<string, Tone>> = { valid: "good", expired: "di
 /** Creates a token and prints it. Nothing else goes to standard output, so scripts can capture it. */
 export async function tokenCreate(context: CommandContext, name: string, options: TokenCreateOptions): Promise<void> {
   const { dataDir, output, nowMs } = context;
-  const token = readNewToken(name, options, nowMs());
+  const token = parseNewToken(name, options, nowMs());
   const keepOldMs = options.keepOld === undefined ? undefined : parseDuration(options.keepOld, "--keep-old");
   const path = join(dataDir, tokenFileName);
-  const secret = makeSecret(systemRandom());
+  const secret = createSecret(systemRandom());
   keepOutputPrivate();
   const isFirst = await withTokensLocked(dataDir, () => {
     const found = readEditable(nodeDisk, path);
-    writeTokens(nodeDisk, path, withToken(found ?? noTokens, token, secret, nowMs(), keepOldMs));
+    writeTokens(nodeDisk, path, withToken(found ?? emptyTokenFile, token, secret, nowMs(), keepOldMs));
     return found === undefined;
   });
-  answer(context, { name, role: token.role, tenant: token.tenant, token: secret }, () => {
+  printResult(context, { name, role: token.role, tenant: token.tenant, token: secret }, () => {
     output.line(secret);
     output.message("kron: save this token now; it won't be shown again");
     if (isFirst) {
@@ -89,13 +89,13 @@ export async function tokenList(context: CommandContext): Promise<void> {
     const [notBefore, expiresAt] = [entry.notBeforeMs, entry.expiresAtMs].map(instantJson);
     return { name, role, tenant, state: stateOf(entry, nowMs()), notBefore, expiresAt, isPlain };
   });
-  answerList(context, {}, ["tokens", tokens], "(no tokens)", () => {
+  printList(context, {}, ["tokens", tokens], "(no tokens)", () => {
     const zone = displayZone(context);
     return { columns, rows: entries.map((entry) => rowOf(entry, zone, nowMs())) };
   });
-  const plain = entries.filter(({ isPlain }) => isPlain).length;
-  const note = `note: the token file holds ${counted(plain, "token")} in plain text; new tokens are stored as hashes`;
-  if (plain > 0) output.message(note);
+  const plainTextCount = entries.filter(({ isPlain }) => isPlain).length;
+  const note = `note: the token file holds ${pluralize(plainTextCount, "token")} in plain text; new tokens are stored as hashes`;
+  if (plainTextCount > 0) output.message(note);
 }
 
 /** Revokes every token with the given name. */
@@ -103,22 +103,22 @@ export async function tokenRevoke(context: CommandContext, name: string): Promis
   const { dataDir, output } = context;
   checkDirectory(dataDir);
   const path = join(dataDir, tokenFileName);
-  const { removed, left } = await withTokensLocked(dataDir, () => {
-    const found = readEditable(nodeDisk, path) ?? noTokens;
-    const without = withoutToken(found, name);
-    if (without.removed === 0) throw unknownToken(name, found.entries);
-    writeTokens(nodeDisk, path, without.tokens);
-    return { removed: without.removed, left: without.tokens.entries.length };
+  const { removed, left: remaining } = await withTokensLocked(dataDir, () => {
+    const found = readEditable(nodeDisk, path) ?? emptyTokenFile;
+    const result = withoutToken(found, name);
+    if (result.removed === 0) throw unknownTokenError(name, found.entries);
+    writeTokens(nodeDisk, path, result.tokens);
+    return { removed: result.removed, left: result.tokens.entries.length };
   });
-  answer(context, { name, removed }, () => output.line(`revoked ${counted(removed, "token")}`));
+  printResult(context, { name, removed }, () => output.line(`revoked ${pluralize(removed, "token")}`));
   const note = `note: no tokens remain, so all requests will be rejected. Delete ${tokenFileName} to accept the cluster token again`;
-  if (left === 0) output.message(note);
+  if (remaining === 0) output.message(note);
 }
 
 function rowOf(entry: TokenEntry, zone: DisplayZone, nowMs: number): Cell[] {
   const { name, role, tenant, notBeforeMs, expiresAtMs } = entry;
   const state = stateOf(entry, nowMs);
-  const limits = [notBeforeMs, expiresAtMs].map((ms) => (Number.isFinite(ms) ? localTime(ms, zone) : "-"));
+  const limits = [notBeforeMs, expiresAtMs].map((ms) => (Number.isFinite(ms) ? formatLocalTime(ms, zone) : "-"));
   return [name, role, tenant ?? "-", [state, stateTones[state] ?? "warn"], ...limits];
 }
 
@@ -131,15 +131,15 @@ function instantJson(ms: number): string | null {
   return Number.isFinite(ms) ? formatInstant(ms) : null;
 }
 
-function unknownToken(name: string, entries: readonly TokenEntry[]): CommandError {
+function unknownTokenError(name: string, entries: readonly TokenEntry[]): CommandError {
   const names = entries.map((entry) => entry.name);
   const hint = didYouMean(name, names) ?? "Run `kron token list` to see all tokens";
   return new CommandError(ExitCode.NOT_FOUND, `Token "${printable(name)}" not found`, hint);
 }
 
 const lockName = "kron.tokens.lock";
-const waitMsMax = 5_000;
-const pauseMs = 50;
+const lockTimeoutMs = 5_000;
+const lockRetryMs = 50;
 
 /** Calls `change` while holding the token file's lock. Creates `directory` if needed. */
 async function withTokensLocked<Result>(directory: string, change: () => Result): Promise<Result> {
@@ -147,13 +147,13 @@ async function withTokensLocked<Result>(directory: string, change: () => Result)
   // The file is left in place: removing it would let two processes each hold "the" lock.
   const path = join(directory, lockName);
   const clock = systemClock();
-  const endMs = clock.monotonicMs() + waitMsMax;
+  const deadlineMs = clock.monotonicMs() + lockTimeoutMs;
   let file = openLocked(path);
   while (file === undefined) {
-    if (clock.monotonicMs() > endMs) {
+    if (clock.monotonicMs() > deadlineMs) {
       throw new CommandError(ExitCode.LOCKED, `Cannot change tokens: ${printable(path)} is locked by another process`);
     }
-    await pause(clock, pauseMs);
+    await sleep(clock, lockRetryMs);
     file = openLocked(path);
   }
   try {
@@ -171,29 +171,29 @@ export type TokenCreateOptions = Options<"tenant" | "expires" | "notBefore" | "k
 /**
  * Parses the options for a new token. Durations are relative to `nowMs`. Throws a `CommandError`, or a duration or timestamp parse error.
  */
-export function readNewToken(name: string, options: TokenCreateOptions, nowMs: number): NewToken {
+export function parseNewToken(name: string, options: TokenCreateOptions, nowMs: number): NewToken {
   const { role, tenant = null, notBefore, expires } = options;
-  for (const [what, text] of [
+  for (const [label, text] of [
     ["token name", name],
     ["--tenant", tenant],
   ] as const) {
-    const why = text === null ? undefined : whyNoName(text);
-    if (why !== undefined) throw new CommandError(ExitCode.USAGE, `Invalid ${what}: ${why}`);
+    const problem = text === null ? undefined : checkName(text);
+    if (problem !== undefined) throw new CommandError(ExitCode.USAGE, `Invalid ${label}: ${problem}`);
   }
   if (role === undefined) {
     const hint =
       "Use --role reader, worker, operator, or admin; see docs/operations/tokens.md for what each role can do";
     throw new CommandError(ExitCode.USAGE, "--role is required", hint);
   }
-  const notBeforeMs = notBefore === undefined ? undefined : readLater(notBefore, "--not-before", nowMs);
-  const expiresAtMs = expires === undefined ? undefined : readLater(expires, "--expires", nowMs);
+  const notBeforeMs = notBefore === undefined ? undefined : parseFutureTime(notBefore, "--not-before", nowMs);
+  const expiresAtMs = expires === undefined ? undefined : parseFutureTime(expires, "--expires", nowMs);
   if (expiresAtMs !== undefined && expiresAtMs <= Math.max(nowMs, notBeforeMs ?? nowMs)) {
     throw new CommandError(ExitCode.USAGE, "--expires must be in the future, and later than --not-before");
   }
   return { name, role, tenant, notBeforeMs, expiresAtMs };
 }
 
-function readLater(text: string, option: string, nowMs: number): number {
+function parseFutureTime(text: string, option: string, nowMs: number): number {
   // A bare number is ambiguous, so treat it as a timestamp rather than a duration.
   return /^\d{4}-|^\d+$/.test(text) ? parseInstant(text, option) : nowMs + parseDuration(text, option);
 }

@@ -1,7 +1,7 @@
 /** Commands that change a single timer or run, and the `--wait` support that `kron enqueue` shares. */
 
 import { isGone } from "../../../src/admin/storage.ts";
-import { ask } from "../../../src/api/contract/call-operation.ts";
+import { callOperation } from "../../../src/api/contract/call-operation.ts";
 import {
   type InputOf,
   operations,
@@ -9,23 +9,23 @@ import {
   type RuntimeClient,
   type TimerChange,
 } from "../../../src/api/contract/operations.ts";
-import { loggedPayload } from "../../../src/core/model/payload.ts";
+import { toLoggedPayload } from "../../../src/core/model/payload.ts";
 import { formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
 import type { AttemptView, HistoryEntry } from "../../../src/core/views/views.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
-import { systemClock, waitMsMax } from "../../../src/system/system.ts";
-import { pause } from "../../../src/system/waiting.ts";
-import { tookText } from "../../../src/text/format.ts";
-import { type RuntimeConnection, sourceOf, waitForRuntime, withConnection } from "../../connect/connect.ts";
+import { maxWaitMs, systemClock } from "../../../src/system/system.ts";
+import { sleep } from "../../../src/system/waiting.ts";
+import { formatElapsed } from "../../../src/text/format.ts";
+import { describeSource, type RuntimeConnection, waitForRuntime, withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { jsonText } from "../../format/output.ts";
-import { answer } from "../../format/print-result.ts";
-import { printable, shortened } from "../../format/printable.ts";
-import { errorHead, reasonText } from "../../format/timer-text.ts";
-import { readPayloadOption } from "./payload-json.ts";
-import { findDelay } from "./task-list.ts";
+import { formatJson } from "../../format/output.ts";
+import { printResult } from "../../format/print-result.ts";
+import { printable, truncateText } from "../../format/printable.ts";
+import { errorSummary, formatReason } from "../../format/timer-text.ts";
+import { parsePayloadOption } from "./payload-json.ts";
+import { reportDelay } from "./task-list.ts";
 
 /** Applies a change from the operations table and prints whether it had any effect. Works whether or not a runtime is running. */
 export async function timerChange(
@@ -35,44 +35,47 @@ export async function timerChange(
   options: object,
 ): Promise<void> {
   const { messages } = operations[name];
-  const given = new Map<string, unknown>(Object.entries(options));
-  const own = optionsOf(name).map(([member, { type }]) => {
-    const value = given.get(member);
-    return [member, type === "integer" && /^-?\d+$/.test(String(value)) ? Number(value) : value];
+  const values = new Map<string, unknown>(Object.entries(options));
+  const fields = optionsOf(name).map(([field, { type }]) => {
+    const value = values.get(field);
+    return [field, type === "integer" && /^-?\d+$/.test(String(value)) ? Number(value) : value];
   });
-  const asked = { ...Object.fromEntries(own.filter(([, value]) => value !== undefined)), id } as InputOf<TimerChange>;
+  const request = {
+    ...Object.fromEntries(fields.filter(([, value]) => value !== undefined)),
+    id,
+  } as InputOf<TimerChange>;
   const { runtime, result } = await withConnection(context, "write", async (connection) => ({
-    result: await connection.client.call(name, asked),
-    runtime: sourceOf(connection),
+    result: await connection.client.call(name, request),
+    runtime: describeSource(connection),
   }));
-  answer(context, { runtime, ...result }, () =>
+  printResult(context, { runtime, ...result }, () =>
     context.output.line(`${printable(result.timerId)}: ${messages[result.changed ? 0 : 1]}`),
   );
 }
 
 /** Retries a failed run. */
 export function timerRetry(context: CommandContext, id: string): Promise<void> {
-  return withConnection(context, "runtime", async (live) => {
-    const result = await live.client.call("timer.retry", { id, by: userName() });
-    const how = result.isNewRun ? "new run" : "the next attempt of";
-    print(context, live, result, `${printable(id)}: ${how} ${result.runId} ${begun(result)}`);
+  return withConnection(context, "runtime", async (connection) => {
+    const result = await connection.client.call("timer.retry", { id, by: userName() });
+    const subject = result.isNewRun ? "new run" : "the next attempt of";
+    print(context, connection, result, `${printable(id)}: ${subject} ${result.runId} ${formatStartState(result)}`);
   });
 }
 
 /** Cancels a pending run, or signals a running one to stop. */
 export function runCancel(context: CommandContext, runId: string): Promise<void> {
-  return withConnection(context, "runtime", async (live) => {
-    const result = await live.client.call("run.cancel", { runId });
+  return withConnection(context, "runtime", async (connection) => {
+    const result = await connection.client.call("run.cancel", { runId });
     const what = result.state === "cancelled" ? "cancelled" : "signaled to stop";
-    print(context, live, result, `${result.runId} (${printable(result.timerId)}): ${what}`);
+    print(context, connection, result, `${result.runId} (${printable(result.timerId)}): ${what}`);
   });
 }
 
-function print(context: CommandContext, live: RuntimeConnection, result: object, text: string): void {
-  answer(context, { runtime: sourceOf(live), ...result }, () => context.output.line(text));
+function print(context: CommandContext, connection: RuntimeConnection, result: object, text: string): void {
+  printResult(context, { runtime: describeSource(connection), ...result }, () => context.output.line(text));
 }
 
-function begun({ state }: { readonly state: "running" | "waiting" }): string {
+function formatStartState({ state }: { readonly state: "running" | "waiting" }): string {
   return state === "running" ? "has started" : "is waiting to start";
 }
 
@@ -85,29 +88,30 @@ export async function timerTrigger(
   id: string,
   options: WaitOptions & Options<"payload">,
 ): Promise<ExitCodeValue> {
-  const timeoutMs = readWaitMs(options);
-  const payload = readPayloadOption(options.payload);
-  return await withConnection(context, "runtime", async (live) => {
-    const asked = { id, by: userName(), ...(payload !== undefined && { payload: loggedPayload(payload) }) };
-    const triggered = await live.client.call("timer.trigger", asked);
+  const timeoutMs = parseWaitTimeout(options);
+  const payload = parsePayloadOption(options.payload);
+  return await withConnection(context, "runtime", async (connection) => {
+    const request = { id, by: userName(), ...(payload !== undefined && { payload: toLoggedPayload(payload) }) };
+    const triggered = await connection.client.call("timer.trigger", request);
     // The run was created even if the runtime has stopped since, so ignore errors here.
     const delayedBy =
-      triggered.state === "waiting" ? await findDelay(context, live, id).catch(() => undefined) : undefined;
+      triggered.state === "waiting" ? await reportDelay(context, connection, id).catch(() => undefined) : undefined;
     const line = (what: string): string => `${printable(id)}: ${triggered.runId} ${what}`;
-    if (timeoutMs !== undefined && !context.output.options.isJson) context.output.message(line(begun(triggered)));
+    if (timeoutMs !== undefined && !context.output.options.isJson)
+      context.output.message(line(formatStartState(triggered)));
     const run = { timerId: id, runId: triggered.runId };
-    const end = timeoutMs === undefined ? undefined : await waitForEnd(context, live, run, timeoutMs);
-    const text = line(end === undefined ? begun(triggered) : endText(end));
-    print(context, live, { ...triggered, delayedBy, end }, text);
-    return exitCodeOfEnd(end);
+    const end = timeoutMs === undefined ? undefined : await waitForResult(context, connection, run, timeoutMs);
+    const text = line(end === undefined ? formatStartState(triggered) : formatRunResult(end));
+    print(context, connection, { ...triggered, delayedBy, end }, text);
+    return exitCodeForResult(end);
   });
 }
 
-const textCharactersMax = 400;
+const maxDetailLength = 400;
 /** How long to wait before reconnecting after the runtime stops. */
-const againMs = 200;
+const reconnectDelayMs = 200;
 /** How often to poll for failed attempts. */
-const lookMs = 1_000;
+const pollIntervalMs = 1_000;
 
 interface AwaitedRun {
   readonly timerId: string;
@@ -115,8 +119,8 @@ interface AwaitedRun {
 }
 
 /** Returns the wait timeout, or undefined without `--wait`. */
-export function readWaitMs({ wait = false, waitTimeout }: WaitOptions): number | undefined {
-  if (wait) return parseDuration(waitTimeout ?? "24h", "--wait-timeout", { minMs: 1, maxMs: waitMsMax });
+export function parseWaitTimeout({ wait = false, waitTimeout }: WaitOptions): number | undefined {
+  if (wait) return parseDuration(waitTimeout ?? "24h", "--wait-timeout", { minMs: 1, maxMs: maxWaitMs });
   if (waitTimeout === undefined) return undefined;
   throw new CommandError(ExitCode.USAGE, "--wait-timeout requires --wait");
 }
@@ -125,35 +129,40 @@ export function readWaitMs({ wait = false, waitTimeout }: WaitOptions): number |
  * Waits for a run to finish, printing each failed attempt along the way. Without a `runId`, waits for the timer's due or active run, or
  * else returns its latest. Keeps waiting across runtime restarts.
  */
-export async function waitForEnd(
+export async function waitForResult(
   context: CommandContext,
-  live: RuntimeConnection,
+  connection: RuntimeConnection,
   run: AwaitedRun,
   timeoutMs: number,
 ): Promise<HistoryEntry> {
   const clock = systemClock();
-  const endMs = clock.monotonicMs() + timeoutMs;
-  let client: RuntimeClient | undefined = live.client;
-  const failures = new FailureNotes(context, run);
-  while (clock.monotonicMs() < endMs) {
+  const deadlineMs = clock.monotonicMs() + timeoutMs;
+  let client: RuntimeClient | undefined = connection.client;
+  const failures = new FailureReporter(context, run);
+  while (clock.monotonicMs() < deadlineMs) {
     const waiting = new AbortController();
     try {
-      client ??= (await waitForRuntime(context, { timeoutMs: endMs - clock.monotonicMs() })).client;
-      const leftMs = Math.max(1, endMs - clock.monotonicMs());
+      client ??= (await waitForRuntime(context, { timeoutMs: deadlineMs - clock.monotonicMs() })).client;
+      const remainingMs = Math.max(1, deadlineMs - clock.monotonicMs());
       // `run.wait` fails with the same error, and we handle it there.
       failures.follow(client, waiting.signal).catch(() => undefined);
-      const end = await ask(client, "run.wait", { id: run.timerId, runId: run.runId }, { deadlineMs: leftMs });
-      failures.tell(end.failures.filter(({ attempt }) => attempt < end.attempts));
+      const end = await callOperation(
+        client,
+        "run.wait",
+        { id: run.timerId, runId: run.runId },
+        { deadlineMs: remainingMs },
+      );
+      failures.report(end.failures.filter(({ attempt }) => attempt < end.attempts));
       return end;
     } catch (error) {
       if (isKronError(error, "KRON_DEADLINE")) break;
       if (!isGone(error)) throw error;
       await client?.close();
       client = undefined;
-      await pause(clock, againMs);
+      await sleep(clock, reconnectDelayMs);
     } finally {
       waiting.abort();
-      if (client !== live.client) await client?.close();
+      if (client !== connection.client) await client?.close();
     }
   }
   throw new CommandError(
@@ -164,10 +173,10 @@ export async function waitForEnd(
 }
 
 /** Prints each of a run's failed attempts exactly once. */
-class FailureNotes {
+class FailureReporter {
   readonly #context: CommandContext;
   readonly #run: AwaitedRun;
-  #toldAttempt = 0;
+  #lastReportedAttempt = 0;
 
   constructor(context: CommandContext, run: AwaitedRun) {
     this.#context = context;
@@ -177,43 +186,43 @@ class FailureNotes {
   /** Polls the run until `signal` aborts. */
   async follow(client: RuntimeClient, signal: AbortSignal): Promise<void> {
     const { timerId, runId } = this.#run;
-    for (; !signal.aborted; await pause(systemClock(), lookMs, signal)) {
+    for (; !signal.aborted; await sleep(systemClock(), pollIntervalMs, signal)) {
       const run =
         runId === undefined
-          ? (await ask(client, "run.list", { timerId, limit: 1 }, { signal }))[0]
-          : await ask(client, "run.status", { runId }, { signal });
-      if (run && !signal.aborted) this.tell(run.failures, run.retryAtMs);
+          ? (await callOperation(client, "run.list", { timerId, limit: 1 }, { signal }))[0]
+          : await callOperation(client, "run.status", { runId }, { signal });
+      if (run && !signal.aborted) this.report(run.failures, run.retryAtMs);
     }
   }
 
   /** Prints any failures that are new. `retryAtMs` is when the next attempt is due. */
-  tell(failures: readonly AttemptView[], retryAtMs?: number): void {
+  report(failures: readonly AttemptView[], retryAtMs?: number): void {
     const { output, nowMs } = this.#context;
     for (const failure of failures) {
       const { attempt, error } = failure;
-      if (attempt <= this.#toldAttempt || output.options.isJson) continue;
-      this.#toldAttempt = attempt;
+      if (attempt <= this.#lastReportedAttempt || output.options.isJson) continue;
+      this.#lastReportedAttempt = attempt;
       const waitMs = retryAtMs === undefined || failure !== failures.at(-1) ? 0 : retryAtMs - nowMs();
       const next = waitMs > 0 ? `, retrying in ${formatDuration(Math.ceil(waitMs / 1_000) * 1_000)}` : "";
-      const why = errorHead(error, textCharactersMax);
-      output.message(`${printable(this.#run.timerId)}: attempt ${attempt} failed${next}: ${why}`);
+      const reason = errorSummary(error, maxDetailLength);
+      output.message(`${printable(this.#run.timerId)}: attempt ${attempt} failed${next}: ${reason}`);
     }
   }
 }
 
 /** Returns 0 if the run succeeded or we didn't wait for it, and 1 otherwise. */
-export function exitCodeOfEnd(end: HistoryEntry | undefined): ExitCodeValue {
+export function exitCodeForResult(end: HistoryEntry | undefined): ExitCodeValue {
   return end === undefined || end.outcome === "SUCCEEDED" ? ExitCode.OK : ExitCode.FAILURE;
 }
 
 /** Formats a run's outcome with its result or error. */
-export function endText({ outcome, attempts, durationMs, result, reason, failures }: HistoryEntry): string {
+export function formatRunResult({ outcome, attempts, durationMs, result, reason, failures }: HistoryEntry): string {
   const parts: string[] = [outcome];
-  if (durationMs !== undefined && attempts > 0) parts.push(`in ${tookText(durationMs)}`);
+  if (durationMs !== undefined && attempts > 0) parts.push(`in ${formatElapsed(durationMs)}`);
   if (attempts > 1) parts.push(`on attempt ${attempts}`);
-  if (reason !== undefined) parts.push(`(${reasonText(reason)})`);
+  if (reason !== undefined) parts.push(`(${formatReason(reason)})`);
   const error = failures.at(-1)?.error;
-  if (result !== undefined) return `${parts.join(" ")}: ${shortened(jsonText(result), textCharactersMax)}`;
+  if (result !== undefined) return `${parts.join(" ")}: ${truncateText(formatJson(result), maxDetailLength)}`;
   if (outcome === "SUCCEEDED" || error === undefined) return parts.join(" ");
-  return `${parts.join(" ")}: ${errorHead(error, textCharactersMax)}`;
+  return `${parts.join(" ")}: ${errorSummary(error, maxDetailLength)}`;
 }

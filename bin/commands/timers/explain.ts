@@ -2,9 +2,15 @@
  * `kron explain "<cron>"`: describes an expression in plain English, with its fields, its next run times and the effect of clock changes.
  */
 
-import { type ClockChange, effectOf, effectWords, zoneChanges } from "../../../src/core/time/clock-changes.ts";
+import { type ClockChange, describeEffect, effectOf, zoneChanges } from "../../../src/core/time/clock-changes.ts";
 import { compileCron, type DayMatch, type DstPolicy } from "../../../src/core/time/cron.ts";
-import { type CronFields, parseCron, refuseOpenWeek, yearMax, yearMin } from "../../../src/core/time/cron-parse.ts";
+import {
+  type CronFields,
+  maxYear,
+  minYear,
+  parseCron,
+  rejectOpenWeekdayStep,
+} from "../../../src/core/time/cron-parse.ts";
 import { formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
 import { formatInstant } from "../../../src/core/time/instant.ts";
 import type { Zone, Zones } from "../../../src/core/time/zone.ts";
@@ -12,9 +18,16 @@ import type { BitSet } from "../../../src/primitives/bit-set.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { stableHash } from "../../../src/primitives/hash.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
-import { type CommandContext, jsonVersion, type Options, readCount } from "../../context.ts";
+import { type CommandContext, jsonVersion, type Options, parseCountOption } from "../../context.ts";
 import { printable } from "../../format/printable.ts";
-import { type DisplayZone, fullTime, labelledZone, localTime, localTimeJson, noteUtc } from "../../format/times.ts";
+import {
+  type DisplayZone,
+  formatFullTime,
+  formatLocalTime,
+  formatLocalTimeWithOffset,
+  warnIfUtc,
+  withZoneLabels,
+} from "../../format/times.ts";
 
 /** `timer` is the ID that seeds `H`. */
 type ExplainOptions = Options<"limit" | "timer"> & { readonly dst?: DstPolicy; readonly dayMatch?: DayMatch };
@@ -23,18 +36,20 @@ const yearMs = 366 * 86_400_000;
 
 /** Explains `expression` in the `--tz` zone. Like `schedule()`, it defaults to UTC. */
 export async function explain(context: CommandContext, expression: string, options: ExplainOptions): Promise<void> {
-  const count = readCount(options.limit, "--limit", 10, 0, 100_000);
+  const count = parseCountOption(options.limit, "--limit", 10, 0, 100_000);
   const zones = systemZones();
   const zone = zones.get(context.zoneName ?? "UTC");
-  const asked = {
+  const settings = {
     dst: options.dst ?? ("vixie" as const),
     dayMatch: options.dayMatch ?? ("or" as const),
     hashSeed: options.timer === undefined ? 0 : stableHash(options.timer),
   };
-  const explained = explainWithPlace(context, expression, () => work(expression, zone, zones, asked, count, context));
-  if (context.output.options.isJson) printJson(context, explained);
-  else print(context, explained);
-  noteUtc(context, expression);
+  const explanation = withErrorPosition(context, expression, () =>
+    analyze(expression, zone, zones, settings, count, context),
+  );
+  if (context.output.options.isJson) printJson(context, explanation);
+  else print(context, explanation);
+  warnIfUtc(context, expression);
 }
 
 interface CronSettings {
@@ -43,7 +58,7 @@ interface CronSettings {
   readonly hashSeed: number;
 }
 
-interface Explained extends CronSettings {
+interface Explanation extends CronSettings {
   readonly expression: string;
   readonly zone: Zone;
   readonly description: string;
@@ -54,42 +69,42 @@ interface Explained extends CronSettings {
   readonly changes: readonly ClockChange[];
 }
 
-function work(
+function analyze(
   expression: string,
   zone: Zone,
   zones: Zones,
-  asked: CronSettings,
+  settings: CronSettings,
   count: number,
   { nowMs: now }: CommandContext,
-): Explained {
-  if (interval.test(expression)) {
-    const description = intervalWords(parseDuration(expression, "every"));
-    return { ...asked, expression, zone, description, fields: undefined, next: [], nowMs: now(), changes: [] };
+): Explanation {
+  if (intervalPattern.test(expression)) {
+    const description = describeInterval(parseDuration(expression, "every"));
+    return { ...settings, expression, zone, description, fields: undefined, next: [], nowMs: now(), changes: [] };
   }
-  refuseOpenWeek(expression);
-  const cron = compileCron(expression, { zone, ...asked });
+  rejectOpenWeekdayStep(expression);
+  const cron = compileCron(expression, { zone, ...settings });
   const next: number[] = [];
   const nowMs = now();
   for (let atMs = cron.next(nowMs); atMs !== undefined && next.length < count; atMs = cron.next(atMs)) next.push(atMs);
-  const parsed = parseCron(expression, asked.hashSeed);
-  const base = { ...asked, expression, zone, description: cron.describe(), next, nowMs };
+  const parsed = parseCron(expression, settings.hashSeed);
+  const base = { ...settings, expression, zone, description: cron.describe(), next, nowMs };
   if (parsed.kind === "reboot") return { ...base, fields: undefined, changes: [] };
   const changes = zoneChanges(zone, nowMs, nowMs + yearMs).flatMap(
-    (change) => effectOf(change, expression, { ...asked, zone: zones.get("UTC") }) ?? [],
+    (change) => effectOf(change, expression, { ...settings, zone: zones.get("UTC") }) ?? [],
   );
-  return { ...base, fields: cronFieldTexts(parsed.fields), changes };
+  return { ...base, fields: formatCronFields(parsed.fields), changes };
 }
 
 /** Matches an interval in the format that `every` accepts. */
-const interval = /^(?:\d+(?:\.\d+)?(?:ms|[wdhms]))+$/;
+const intervalPattern = /^(?:\d+(?:\.\d+)?(?:ms|[wdhms]))+$/;
 
-function intervalWords(everyMs: number): string {
+function describeInterval(everyMs: number): string {
   const every = formatDuration(everyMs);
   return `Every ${every}, measured from the end of each run (or from its due time, with overlap "skip").`;
 }
 
 /** Runs `body`. On a syntax error, underlines the offending part of the expression on standard error before rethrowing. */
-function explainWithPlace(context: CommandContext, expression: string, body: () => Explained): Explained {
+function withErrorPosition(context: CommandContext, expression: string, body: () => Explanation): Explanation {
   try {
     return body();
   } catch (error) {
@@ -105,10 +120,10 @@ function explainWithPlace(context: CommandContext, expression: string, body: () 
   }
 }
 
-function print({ output }: CommandContext, explained: Explained): void {
-  const { zone, description, fields, next, changes } = explained;
-  const shown = labelledZone(zone);
-  output.line(output.toned("strong", description));
+function print({ output }: CommandContext, explanation: Explanation): void {
+  const { zone, description, fields, next, changes } = explanation;
+  const labeledZone = withZoneLabels(zone);
+  output.line(output.colored("strong", description));
   if (fields !== undefined) {
     output.line();
     for (const [name, text] of Object.entries(fields)) output.line(`${`${name}:`.padEnd(14)}${text}`);
@@ -116,22 +131,22 @@ function print({ output }: CommandContext, explained: Explained): void {
   if (next.length > 0) {
     output.line();
     output.line(`next ${next.length === 1 ? "run" : `${next.length} runs`} in ${zone.name}:`);
-    for (const atMs of next) output.line(`  ${fullTime(atMs, shown, explained.nowMs)}`);
+    for (const atMs of next) output.line(`  ${formatFullTime(atMs, labeledZone, explanation.nowMs)}`);
   }
   if (changes.length > 0) {
     output.line();
     output.line("clock changes that affect it in the next year:");
-    for (const change of changes) output.line(`  ${changeText(change, shown)}`);
+    for (const change of changes) output.line(`  ${formatClockChange(change, labeledZone)}`);
   }
 }
 
-function changeText(change: ClockChange, zone: DisplayZone): string {
+function formatClockChange(change: ClockChange, zone: DisplayZone): string {
   const { atMs } = change;
-  return `${localTime(atMs, zone).slice(0, 10)}  ${zone.label(atMs - 1)} to ${zone.label(atMs)}: ${effectWords(change)}`;
+  return `${formatLocalTime(atMs, zone).slice(0, 10)}  ${zone.label(atMs - 1)} to ${zone.label(atMs)}: ${describeEffect(change)}`;
 }
 
-function printJson({ output }: CommandContext, explained: Explained): void {
-  const { expression, zone, dst, dayMatch, description, fields, next, changes } = explained;
+function printJson({ output }: CommandContext, explanation: Explanation): void {
+  const { expression, zone, dst, dayMatch, description, fields, next, changes } = explanation;
   output.json({
     version: jsonVersion,
     command: "explain",
@@ -141,10 +156,10 @@ function printJson({ output }: CommandContext, explained: Explained): void {
     dayMatch,
     description,
     fields,
-    next: next.map((atMs) => ({ atMs, local: localTimeJson(atMs, zone), inMs: atMs - explained.nowMs })),
+    next: next.map((atMs) => ({ atMs, local: formatLocalTimeWithOffset(atMs, zone), inMs: atMs - explanation.nowMs })),
     clockChanges: changes.map(({ firstLocalMs, ...change }) => ({
       ...change,
-      local: localTimeJson(change.atMs, zone),
+      local: formatLocalTimeWithOffset(change.atMs, zone),
       firstLocal: formatInstant(firstLocalMs).slice(0, 19),
     })),
   });
@@ -153,41 +168,41 @@ function printJson({ output }: CommandContext, explained: Explained): void {
 const weekdays = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
 
 /** Formats each field's values, in the order of a seven-field expression. */
-function cronFieldTexts(fields: CronFields): Readonly<Record<string, string>> {
+function formatCronFields(fields: CronFields): Readonly<Record<string, string>> {
   const { monthDays, weekDays } = fields;
   const days = [
-    rangesText(monthDays.days, 31, 1),
+    formatRanges(monthDays.days, 31, 1),
     ...monthDays.fromLast.values().map((back) => (back === 0 ? "L" : `L-${back}`)),
     ...monthDays.nearWeekdays.values().map((day) => `${day}W`),
     ...(monthDays.lastWeekday ? ["LW"] : []),
   ];
   const name = (day: number): string => weekdays[day] ?? String(day);
   const week = [
-    rangesText(weekDays.days, 7, 0, name),
+    formatRanges(weekDays.days, 7, 0, name),
     ...weekDays.nth.values().map((value) => `${name(value % 7)}#${Math.floor(value / 7)}`),
     ...weekDays.last.values().map((day) => `${name(day)}L`),
   ];
   const years = fields.years.map(({ from, to, step }) => {
-    if (from === yearMin && to === yearMax && step === 1) return "every";
+    if (from === minYear && to === maxYear && step === 1) return "every";
     return from === to ? `${from}` : `${from}-${to}${step === 1 ? "" : `/${step}`}`;
   });
   return {
-    second: rangesText(fields.seconds, 60, 0),
-    minute: rangesText(fields.minutes, 60, 0),
-    hour: rangesText(fields.hours, 24, 0),
-    "day of month": joined(days),
-    month: rangesText(fields.months, 12, 1),
-    "day of week": joined(week),
-    year: joined(years),
+    second: formatRanges(fields.seconds, 60, 0),
+    minute: formatRanges(fields.minutes, 60, 0),
+    hour: formatRanges(fields.hours, 24, 0),
+    "day of month": joinNonEmpty(days),
+    month: formatRanges(fields.months, 12, 1),
+    "day of week": joinNonEmpty(week),
+    year: joinNonEmpty(years),
   };
 }
 
-function joined(parts: readonly string[]): string {
+function joinNonEmpty(parts: readonly string[]): string {
   return parts.filter((part) => part !== "").join(",");
 }
 
 /** Formats a set as `every`, or as values and ranges such as `0,15,30,45` or `9-17`. */
-function rangesText(set: BitSet, size: number, min: number, name: (value: number) => string = String): string {
+function formatRanges(set: BitSet, size: number, min: number, name: (value: number) => string = String): string {
   if (set.size === size) return "every";
   const parts: string[] = [];
   for (let first = set.next(min); first >= 0; ) {

@@ -9,9 +9,9 @@ import type { KronCommand } from "../../command.ts";
 import { capitalize } from "../../format/printable.ts";
 import { addOptionFlags } from "./option-flags.ts";
 
-const timers = () => import("./timers.ts");
-const adding = () => import("./timer-add.ts");
-const changes = () => import("./changes.ts");
+const loadTimers = () => import("./timers.ts");
+const loadTimerAdd = () => import("./timer-add.ts");
+const loadChanges = () => import("./changes.ts");
 
 const policyNames = policies.filter(({ flag }) => flag !== false).map(({ name }) => name);
 
@@ -19,25 +19,25 @@ const policyNames = policies.filter(({ flag }) => flag !== false).map(({ name })
 export function addTimerCommands(program: KronCommand): void {
   // The `job` alias comes from Kron for Python.
   const timer = program.command("timer").alias("job").description("List, add, update, trigger, and cancel timers");
-  addReads(timer);
-  addChanges(timer);
-  addSchedule(timer);
+  addQueryCommands(timer);
+  addChangeCommands(timer);
+  addScheduleCommands(timer);
   // `kron run logs` takes a timer, so people also look for it here.
-  addLogs(timer.command("logs <timer>", { hidden: true }));
+  configureLogs(timer.command("logs <timer>", { hidden: true }));
   addSearch(program);
-  addRuns(program);
-  addPauses(program);
+  addRunCommands(program);
+  addPauseCommands(program);
   addOptionFlags(program.command("explain <cron>"), cronOnlyNames)
     .description("Explain a cron expression and preview its schedule")
     .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
     .option("--timer <id>", "Timer ID to derive the value of H from")
     .example('kron explain "0 2 * * *" --tz Europe/Riga', "Check an expression, including daylight saving time changes")
     .example('kron explain "H/15 * * * *" --timer ping --limit 3', "See what H resolves to for a specific timer")
-    .withoutService()
+    .withoutServiceDetection()
     .does(() => import("./explain.ts"), "explain");
 }
 
-function withHistory(command: KronCommand): KronCommand {
+function configureHistory(command: KronCommand): KronCommand {
   return command
     .description("Show run history, newest first")
     .option("-n, --limit <count>", "Maximum number of runs to show (default: 100)")
@@ -46,7 +46,7 @@ function withHistory(command: KronCommand): KronCommand {
       "Show runs that finished since a timestamp, a date, or a duration ago, such as 2026-11-24 or 24h",
     )
     .option("--before <when>", "Show runs that finished before a timestamp, a date, or a duration ago")
-    .does(timers, "timerHistory");
+    .does(loadTimers, "timerHistory");
 }
 
 function addSearch(program: KronCommand): void {
@@ -67,18 +67,18 @@ function addSearch(program: KronCommand): void {
     .example('kron search "dead mail since:yesterday"', "Find dead runs since yesterday that mention mail")
     .example("kron search tag:customer:4711 --long", "Show full details for the jobs with a tag")
     .does(() => import("./search.ts"), "search");
-  withHistory(program.command("history [timer]"))
+  configureHistory(program.command("history [timer]"))
     .example("kron history --since 12h", "See what ran overnight")
     .example("kron history nightly-report", "Show one timer's runs (same as kron timer history)");
 }
 
-function addReads(timer: KronCommand): void {
+function addQueryCommands(timer: KronCommand): void {
   timer
     .command("list")
     .description("List timers, sorted by ID")
     .choices("--state <states>", "Filter by state (comma-separated)", timerStates)
     .option("--task <name>", "Filter by task")
-    .repeated("--tag <tag>", "Filter by tag (repeatable)")
+    .repeatableOption("--tag <tag>", "Filter by tag (repeatable)")
     .option("--prefix <text>", "Filter by ID prefix")
     .option(
       "--since <when>",
@@ -92,13 +92,13 @@ function addReads(timer: KronCommand): void {
       "kron timer list --data-dir /var/lib/app/.kron --tz Europe/Riga",
       "List the timers in another data directory",
     )
-    .does(timers, "timerList");
+    .does(loadTimers, "timerList");
   timer
     .command("status <timer>")
     .description("Show a timer's details and unfinished runs")
     .example("kron timer status nightly-report", "Show a timer's schedule, policies, and run counts")
-    .does(timers, "timerStatus");
-  withHistory(timer.command("history [timer]"))
+    .does(loadTimers, "timerStatus");
+  configureHistory(timer.command("history [timer]"))
     .example("kron timer history nightly-report --limit 5", "Show the last five runs")
     .example("kron timer history nightly-report --since 24h --json", "Get the past day's runs as JSON");
   timer
@@ -106,15 +106,15 @@ function addReads(timer: KronCommand): void {
     .description("Show a timer's upcoming run times")
     .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
     .example("kron timer next nightly-report -n 3 --tz Europe/Riga", "Show the next three runs in Riga time")
-    .does(timers, "timerNext");
+    .does(loadTimers, "timerNext");
 }
 
-function addChanges(timer: KronCommand): void {
+function addChangeCommands(timer: KronCommand): void {
   for (const { name, verb, summary, options, example } of timerChanges) {
     const action = selectionActions.find((one) => one === verb);
     const command = action
-      ? addAction(timer, action)
-      : timer.command(`${verb} <timer>`).does(changes, "timerChange", name);
+      ? addBulkCommand(timer, action)
+      : timer.command(`${verb} <timer>`).does(loadChanges, "timerChange", name);
     command.description(summary).example(["kron timer", verb, "nightly-report", ...example].join(" "), summary);
     for (const [flags, description] of options) command.option(flags, capitalize(description));
     if (verb === "cancel")
@@ -127,14 +127,14 @@ function addChanges(timer: KronCommand): void {
         "Preview the change for every timer with a prefix",
       );
   }
-  addAction(timer, "retry")
+  addBulkCommand(timer, "retry")
     .description("Retry a failed run now, or start a new run if the last one is dead")
     .example("kron timer retry nightly-report", "Retry a failed run now")
     .example(
       "kron timer retry --task mail --state dead --error ECONNREFUSED",
       "Retry all mail jobs that died with the same error",
     );
-  withWait(addAction(timer, "trigger"), "run")
+  addWaitOptions(addBulkCommand(timer, "trigger"), "run")
     .description("Run a timer now, in addition to its schedule")
     .option("--payload <json>", "Override the timer's payload for this run")
     .example("kron timer trigger nightly-report", "Run a timer now")
@@ -145,13 +145,13 @@ function addChanges(timer: KronCommand): void {
 }
 
 /** Adds a command that acts on timers by ID or by filter. */
-function addAction(timer: KronCommand, action: (typeof selectionActions)[number]): KronCommand {
+function addBulkCommand(timer: KronCommand, action: (typeof selectionActions)[number]): KronCommand {
   return timer
     .command(`${action} [timer...]`)
     .optionsGroup("Select timers (all filters apply):")
     .option("--all", "Select every timer")
     .option("--prefix <text>", "Filter by ID prefix")
-    .repeated("--tag <tag>", "Filter by tag (repeatable)")
+    .repeatableOption("--tag <tag>", "Filter by tag (repeatable)")
     .option("--task <name>", "Filter by task")
     .choices("--state <states>", "Filter by state (comma-separated; default: unfinished states)", timerStates)
     .option("--error <text>", "Filter by text in the last error")
@@ -162,13 +162,13 @@ function addAction(timer: KronCommand, action: (typeof selectionActions)[number]
     .does(() => import("./selection.ts"), "changeTimers", action);
 }
 
-function withWait(command: KronCommand, what: string): KronCommand {
+function addWaitOptions(command: KronCommand, noun: string): KronCommand {
   return command
-    .option("--wait", `Wait for the ${what} to finish, and exit with 1 unless it succeeds`)
+    .option("--wait", `Wait for the ${noun} to finish, and exit with 1 unless it succeeds`)
     .option("--wait-timeout <duration>", "Maximum time to wait (default: 24h)");
 }
 
-function addLogs(command: KronCommand): void {
+function configureLogs(command: KronCommand): void {
   command
     .description("Show a run's output, given a run ID or a timer (for its latest run)")
     .option("--run <id>", "Show this run instead of the latest")
@@ -179,7 +179,7 @@ function addLogs(command: KronCommand): void {
     .does(() => import("./run-logs.ts"), "runLogs");
 }
 
-function addRuns(program: KronCommand): void {
+function addRunCommands(program: KronCommand): void {
   const run = program.command("run").description("List or cancel unfinished runs, or show run output");
   run
     .command("list")
@@ -188,13 +188,13 @@ function addRuns(program: KronCommand): void {
     .option("--timer <id>", "Filter by timer")
     .example("kron run list --state running,retrying", "List runs that are active or waiting to retry")
     .example("kron run list --timer backup --json", "Get a timer's unfinished runs as JSON")
-    .does(timers, "runList");
-  addLogs(run.command("logs <timer>"));
+    .does(loadTimers, "runList");
+  configureLogs(run.command("logs <timer>"));
   run
     .command("cancel <run>")
     .description("Cancel a pending run, or signal an active one to stop")
     .example("kron run cancel run_00000000a1", "Cancel a run")
-    .does(changes, "runCancel");
+    .does(loadChanges, "runCancel");
   program
     .command("task")
     .description("List tasks and their job counts")
@@ -206,7 +206,7 @@ function addRuns(program: KronCommand): void {
 }
 
 function addEnqueue(program: KronCommand): void {
-  const enqueue = withWait(program.command("enqueue <task> [payload]"), "job")
+  const enqueue = addWaitOptions(program.command("enqueue <task> [payload]"), "job")
     .description("Enqueue a job, with an optional JSON payload")
     .option("--id <id>", "Job ID; enqueuing an existing ID does nothing (default: generated)")
     .note("The job waits until a process registers a handler for the task.")
@@ -221,8 +221,8 @@ function addEnqueue(program: KronCommand): void {
   addOptionFlags(enqueue.optionsGroup("Job options:"), names);
 }
 
-function addPauses(program: KronCommand): void {
-  const pauses = () => import("./pause-all.ts");
+function addPauseCommands(program: KronCommand): void {
+  const loadPauseAll = () => import("./pause-all.ts");
   const add = (verb: string): KronCommand =>
     program
       .command(`${verb} [timers...]`)
@@ -240,17 +240,17 @@ function addPauses(program: KronCommand): void {
     )
     .example('kron pause --all --for 2h --reason "move"', "Pause for two hours")
     .example("kron pause --all --for 2h --dry-run", "Preview how many runs would be delayed or missed")
-    .does(pauses, "pauseAll");
+    .does(loadPauseAll, "pauseAll");
   add("resume")
     .description("Undo `kron pause --all`")
     .note("Timers paused individually with `kron timer pause` stay paused.")
     .example("kron resume --all", "Resume, and see which runs came due during the pause")
-    .does(pauses, "resumeAll");
+    .does(loadPauseAll, "resumeAll");
 }
 
 /** Adds `kron timer add` and `kron timer update`. */
-function addSchedule(timer: KronCommand): void {
-  withTimerOptions(timer.command("add <timer> [command...]"))
+function addScheduleCommands(timer: KronCommand): void {
+  addTimerOptions(timer.command("add <timer> [command...]"))
     .description("Create a timer, or replace an existing one's options")
     .note(
       "If the timer already exists, any options you omit are reset to their defaults. To keep them, use `kron timer update`.",
@@ -270,8 +270,8 @@ function addSchedule(timer: KronCommand): void {
       "kron timer add deploy --after 10m --max-attempts 5 --retry-backoff exponential -- ./deploy.sh",
       "Run a command once, with retries",
     )
-    .does(adding, "timerAdd");
-  withTimerOptions(timer.command("update <timer> [command...]"))
+    .does(loadTimerAdd, "timerAdd");
+  addTimerOptions(timer.command("update <timer> [command...]"))
     .description("Change some of a timer's options and keep the rest")
     .optionsGroup("Options:")
     .choices("--unset <options>", "Reset these options to their defaults (comma-separated)", policyNames)
@@ -283,11 +283,11 @@ function addSchedule(timer: KronCommand): void {
       'kron timer update backup --cron "0 3 * * *" --unset jitter',
       "Change the schedule, keep the time zone, and remove the jitter",
     )
-    .does(adding, "timerUpdate");
+    .does(loadTimerAdd, "timerUpdate");
 }
 
 /** Adds a flag for each option of `schedule()`. */
-function withTimerOptions(command: KronCommand): KronCommand {
+function addTimerOptions(command: KronCommand): KronCommand {
   addOptionFlags(command.optionsGroup("Schedule (choose one):"), scheduleChoices);
   addOptionFlags(command.optionsGroup("Cron options (see also --tz):"), cronOnlyNames);
   addOptionFlags(command.optionsGroup("Policies:"), policyNames);

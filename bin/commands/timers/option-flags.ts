@@ -8,7 +8,7 @@ import { unreachable } from "../../../src/primitives/assert.ts";
 import type { KronCommand } from "../../command.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { capitalize } from "../../format/printable.ts";
-import { readPayloadOption } from "./payload-json.ts";
+import { parsePayloadOption } from "./payload-json.ts";
 
 /** The values of a command's flags, as commander returns them. */
 export type FlagValues = Readonly<Record<string, unknown>>;
@@ -46,7 +46,7 @@ export function optionsFromFlags(values: FlagValues): RawOptions {
 }
 
 /** Names an option in error messages: `retry.base` is `--retry-base`. */
-export function flagOf(path: string): string {
+export function flagForOption(path: string): string {
   return path === "command" ? "a command" : (flagsByPath.get(path) ?? defaultFlag(path));
 }
 
@@ -70,7 +70,7 @@ function defaultFlag(path: string): string {
 function addFlag(command: KronCommand, { long, type, spec: { help, requires } }: Flag): KronCommand {
   // Cron options have their own heading, and `kron explain` takes them without a --cron flag.
   const description =
-    requires === undefined || requires === "cron" ? capitalize(help) : `With ${flagOf(requires)}: ${help}`;
+    requires === undefined || requires === "cron" ? capitalize(help) : `With ${flagForOption(requires)}: ${help}`;
   switch (type.kind) {
     case "boolean":
       return command.option(long, description);
@@ -86,7 +86,7 @@ function addFlag(command: KronCommand, { long, type, spec: { help, requires } }:
       return command.choice(`${long} <${type.label}>`, description, type.choices);
     case "list":
     case "map":
-      return command.repeated(`${long} <${type.label}>`, `${description} (repeatable)`);
+      return command.repeatableOption(`${long} <${type.label}>`, `${description} (repeatable)`);
     default:
       return unreachable(type);
   }
@@ -95,7 +95,7 @@ function addFlag(command: KronCommand, { long, type, spec: { help, requires } }:
 function parseFlag({ long, type }: Flag, value: unknown): unknown {
   // Anything that isn't an integer stays a string, so that the option's parser reports it.
   if (type.kind === "integer") return /^-?\d{1,16}$/.test(value as string) ? Number(value) : value;
-  if (type.kind === "json") return readPayloadOption(value as string, long);
+  if (type.kind === "json") return parsePayloadOption(value as string, long);
   if (type.kind !== "map") return value;
   return Object.fromEntries((value as readonly string[]).map((pair) => parsePair(pair, type.separator, long)));
 }

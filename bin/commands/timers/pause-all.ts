@@ -3,17 +3,17 @@
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import type { PauseResult } from "../../../src/api/contract/results.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
-import { pauseText } from "../../../src/core/state/pauses.ts";
+import { formatPause } from "../../../src/core/state/pauses.ts";
 import { parseDuration } from "../../../src/core/time/duration.ts";
 import { parseInstant } from "../../../src/core/time/instant.ts";
-import { counted } from "../../../src/text/format.ts";
+import { pluralize } from "../../../src/text/format.ts";
 import { withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
-import { answer } from "../../format/print-result.ts";
+import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
-import { type Column, type LabelledText, printLabelled, printTable } from "../../format/table.ts";
-import { displayZone, timeInText } from "../../format/times.ts";
+import { type Column, type LabeledValue, printLabeled, printTable } from "../../format/table.ts";
+import { displayZone, formatTimeInline } from "../../format/times.ts";
 
 type ResumeOptions = Options<"tenant", "all" | "dryRun">;
 
@@ -25,19 +25,20 @@ export async function pauseAll(
 ): Promise<void> {
   requireAll("pause", timers, options);
   const { tenant, reason, dryRun = false } = options;
-  const length = options.for === undefined ? undefined : parseDuration(options.for, "--for", { minMs: 1 });
+  const durationMs = options.for === undefined ? undefined : parseDuration(options.for, "--for", { minMs: 1 });
   const until = options.until === undefined ? undefined : parseInstant(options.until, "--until");
-  const result = await changePause(context, "all.pause", { tenant, reason, dryRun, for: length, until });
-  answer(context, { isDryRun: dryRun, ...result }, () => {
+  const result = await changePause(context, "all.pause", { tenant, reason, dryRun, for: durationMs, until });
+  printResult(context, { isDryRun: dryRun, ...result }, () => {
     const { pause, timerCount, runningCount } = result;
-    const text = pause === undefined ? "" : printable(pauseText(pause, timeOf(context), dryRun ? "would be" : "is"));
+    const text =
+      pause === undefined ? "" : printable(formatPause(pause, timeFormatter(context), dryRun ? "would be" : "is"));
     context.output.line(dryRun ? `${text} (dry run)` : text);
     printEffect(context, result, [
-      ["paused:", `${counted(timerCount, "timer")}, plus any new jobs`],
-      ["running:", `${counted(runningCount, "run")} will continue`],
+      ["paused:", `${pluralize(timerCount, "timer")}, plus any new jobs`],
+      ["running:", `${pluralize(runningCount, "run")} will continue`],
       [
         "coming due:",
-        dueText(result, pause?.untilMs === undefined ? "in the next hour" : "during the pause", "afterward"),
+        formatDueCounts(result, pause?.untilMs === undefined ? "in the next hour" : "during the pause", "afterward"),
       ],
     ]);
   });
@@ -52,18 +53,19 @@ export async function resumeAll(
   requireAll("resume", timers, options);
   const { tenant, dryRun = false } = options;
   const result = await changePause(context, "all.resume", { tenant, dryRun });
-  answer(context, { isDryRun: dryRun, ...result }, () => {
+  printResult(context, { isDryRun: dryRun, ...result }, () => {
     const { output } = context;
     const { changed, pause, waitingCount, pausedCount } = result;
-    const what = tenant === undefined ? "all timers and jobs" : `all timers and jobs for tenant "${printable(tenant)}"`;
-    if (!changed) output.line(`nothing to resume: no pause covers ${what}`);
-    else output.line(dryRun ? `would resume ${what} (dry run)` : `resumed ${what}`);
-    if (pause !== undefined) output.message(`note: ${printable(pauseText(pause, timeOf(context)))}`);
+    const scope =
+      tenant === undefined ? "all timers and jobs" : `all timers and jobs for tenant "${printable(tenant)}"`;
+    if (!changed) output.line(`nothing to resume: no pause covers ${scope}`);
+    else output.line(dryRun ? `would resume ${scope} (dry run)` : `resumed ${scope}`);
+    if (pause !== undefined) output.message(`note: ${printable(formatPause(pause, timeFormatter(context)))}`);
     if (!changed || pause !== undefined) return;
     printEffect(context, result, [
-      ["came due:", dueText(result, "during the pause", "now")],
-      ["waiting:", `${counted(waitingCount, "run")} can start now`],
-      ["paused:", `${counted(pausedCount, "timer")} still paused by \`kron timer pause\``],
+      ["came due:", formatDueCounts(result, "during the pause", "now")],
+      ["waiting:", `${pluralize(waitingCount, "run")} can start now`],
+      ["paused:", `${pluralize(pausedCount, "timer")} still paused by \`kron timer pause\``],
     ]);
   });
 }
@@ -87,22 +89,22 @@ async function changePause(
   return withConnection(context, input.dryRun === true ? "read" : "write", ({ client }) => client.call(name, input));
 }
 
-function timeOf(context: CommandContext): (ms: number) => string {
-  return (ms) => timeInText(ms, displayZone(context), context.nowMs());
+function timeFormatter(context: CommandContext): (ms: number) => string {
+  return (ms) => formatTimeInline(ms, displayZone(context), context.nowMs());
 }
 
-function dueText({ passedCount, runCount, missedCount }: PauseResult, which: string, when: string): string {
-  return `${passedCount} ${which}: ${runCount} to run ${when}, ${missedCount} missed`;
+function formatDueCounts({ passedCount, runCount, missedCount }: PauseResult, period: string, when: string): string {
+  return `${passedCount} ${period}: ${runCount} to run ${when}, ${missedCount} missed`;
 }
 
 const columns: readonly Column[] = [
-  { heading: "TIMER", widthMin: 24, isId: true },
+  { heading: "TIMER", minWidth: 24, isId: true },
   { heading: "TO RUN", align: "right" },
   { heading: "MISSED", align: "right" },
 ];
 
-function printEffect({ output }: CommandContext, result: PauseResult, lines: readonly LabelledText[]): void {
-  printLabelled(output, lines, 13);
+function printEffect({ output }: CommandContext, result: PauseResult, lines: readonly LabeledValue[]): void {
+  printLabeled(output, lines, 13);
   if (result.timers.length === 0) return;
   const rows = result.timers.map(({ tenant, timerId, runCount, missedCount }) => [
     lookupId(tenant, timerId) ?? "",
@@ -111,6 +113,6 @@ function printEffect({ output }: CommandContext, result: PauseResult, lines: rea
   ]);
   output.line();
   printTable(output, { columns, rows });
-  const namedCount = result.timers.reduce((sum, { runCount, missedCount }) => sum + runCount + missedCount, 0);
-  if (namedCount < result.passedCount) output.line(`… and ${result.passedCount - namedCount} more from other timers`);
+  const listedCount = result.timers.reduce((sum, { runCount, missedCount }) => sum + runCount + missedCount, 0);
+  if (listedCount < result.passedCount) output.line(`… and ${result.passedCount - listedCount} more from other timers`);
 }

@@ -8,11 +8,11 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { ask, askTimer } from "../../../src/api/contract/call-operation.ts";
+import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
 import { fillPage } from "../../../src/api/contract/search-query.ts";
 import type { TargetSpec } from "../../../src/core/model/definition.ts";
 import { parseRunId } from "../../../src/core/model/run.ts";
-import { firstLinesKept } from "../../../src/core/model/run-details.ts";
+import { retainedFirstLines } from "../../../src/core/model/run-details.ts";
 import type { SearchItem } from "../../../src/core/views/views.ts";
 import { voteName } from "../../../src/journal/fs/files.ts";
 import { RunLogSplitter } from "../../../src/logs/run-log-format.ts";
@@ -21,50 +21,54 @@ import { followLog, listRunLogs, readRunLog } from "../../../src/logs/run-log-re
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { didYouMeanRun } from "../../../src/primitives/suggest.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { pause, within } from "../../../src/system/waiting.ts";
-import { counted } from "../../../src/text/format.ts";
+import { resolvesWithin, sleep } from "../../../src/system/waiting.ts";
+import { pluralize } from "../../../src/text/format.ts";
 import { findRuntime, query, requireStorage, tryRuntime } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { printable } from "../../format/printable.ts";
-import { logLineText, scopedIdOf } from "../../format/timer-text.ts";
-import { displayZone, localTime } from "../../format/times.ts";
-import { logRenderer } from "../process/app-logs.ts";
+import { formatLogLine, scopedIdOf } from "../../format/timer-text.ts";
+import { displayZone, formatLocalTime } from "../../format/times.ts";
+import { createLogRenderer } from "../process/app-logs.ts";
 
 const runPattern = /^run_[0-9a-z]{1,20}$/;
-const quietMs = 1_000;
+const minPollIntervalMs = 1_000;
 /** After each poll, wait this multiple of its duration. */
-const pauseShare = 20;
+const pollBackoffFactor = 20;
 const waitMs = 300;
 /** How many of a timer's most recent runs to search for log lines. */
-const runsLookedAt = 100;
+const maxRunsSearched = 100;
 
 /** Prints the output of the requested run, or of the latest run that has any. */
 export async function runLogs(
   context: CommandContext,
-  given: string,
+  timerOrRunId: string,
   { follow = false, ...options }: Options<"run", "follow">,
 ): Promise<void> {
   const { output } = context;
   await requireStorage(context);
-  const ofRun = options.run === undefined && runPattern.test(given) ? await timerOfRun(context, given) : undefined;
-  const [id, run] = ofRun === undefined ? [given, options.run] : [ofRun, given];
-  const runId = run === undefined ? await newestRun(context, id, follow) : await parseRunOption(context, id, run);
+  const runTimerId =
+    options.run === undefined && runPattern.test(timerOrRunId)
+      ? await findTimerForRun(context, timerOrRunId)
+      : undefined;
+  const [id, run] = runTimerId === undefined ? [timerOrRunId, options.run] : [runTimerId, timerOrRunId];
+  const runId = run === undefined ? await findLatestRun(context, id, follow) : await parseRunOption(context, id, run);
   if (runId === undefined) {
-    const { kind } = await targetOf(context, id);
-    const unlogged =
+    const { kind } = await getTarget(context, id);
+    const noLogLinesMessage =
       "(no runs have written to context.log; for console.log output, check your app's logs or `kron logs`)";
-    if (!output.options.isJson) output.line(kind === "callback" || kind === "task" ? unlogged : noOutputText(context));
+    if (!output.options.isJson)
+      output.line(kind === "callback" || kind === "task" ? noLogLinesMessage : noOutputMessage(context));
     return;
   }
-  const shown = await print(context, id, runId, follow);
-  if (shown > 0 || run === undefined) return;
-  await targetOf(context, id);
+  const printedCount = await printRunLog(context, id, runId, follow);
+  if (printedCount > 0 || run === undefined) return;
+  await getTarget(context, id);
   const hint = didYouMeanRun(runId, await runsWithOutput(context, id));
   throw new CommandError(ExitCode.NOT_FOUND, `No output found for ${runId} of timer "${printable(id)}"`, hint);
 }
 
-function noOutputText({ dataDir, store }: CommandContext): string {
+function noOutputMessage({ dataDir, store }: CommandContext): string {
   if (store !== undefined)
     return "(no output: with --store, a run's output stays on the leader that ran it, and only until that process exits)";
   if (existsSync(join(dataDir, voteName))) return "(no output on this node: check the nodes that have been leader)";
@@ -77,14 +81,14 @@ async function findRuns(
   filter: { readonly id?: string; readonly runId?: string },
 ): Promise<readonly SearchItem[]> {
   if (filter.runId !== undefined && parseRunId(filter.runId) === undefined) return [];
-  const input = { ...filter, limit: filter.runId === undefined ? runsLookedAt : 1 };
-  return (await query(context, (asked) => fillPage((part) => ask(asked, "search", part), input))).items;
+  const input = { ...filter, limit: filter.runId === undefined ? maxRunsSearched : 1 };
+  return (await query(context, (client) => fillPage((part) => callOperation(client, "search", part), input))).items;
 }
 
 /** Returns the ID of the run's timer, or undefined if `runId` is itself a timer ID. */
-async function timerOfRun(context: CommandContext, runId: string): Promise<string | undefined> {
-  const { timer } = await query(context, async (asked) => ({
-    timer: await ask(asked, "timer.get", { id: runId, orNull: true }),
+async function findTimerForRun(context: CommandContext, runId: string): Promise<string | undefined> {
+  const { timer } = await query(context, async (client) => ({
+    timer: await callOperation(client, "timer.get", { id: runId, orNull: true }),
   }));
   if (timer !== null) return undefined;
   const [run] = await findRuns(context, { runId });
@@ -94,78 +98,86 @@ async function timerOfRun(context: CommandContext, runId: string): Promise<strin
 }
 
 /** Prints a run's log. Returns 0 if it was empty. */
-async function print(context: CommandContext, timerId: string, runId: string, isFollowing: boolean): Promise<number> {
+async function printRunLog(
+  context: CommandContext,
+  timerId: string,
+  runId: string,
+  isFollowing: boolean,
+): Promise<number> {
   const { output } = context;
   const clock = systemClock();
-  let askAtMs = clock.monotonicMs();
+  let nextPollAtMs = clock.monotonicMs();
   const isOver = async (): Promise<boolean> => {
     const startMs = clock.monotonicMs();
-    if (startMs < askAtMs) return false;
-    const live = await liveRuns(context, timerId, true);
+    if (startMs < nextPollAtMs) return false;
+    const unfinished = await unfinishedRunIds(context, timerId, true);
     await printLines();
     const endMs = clock.monotonicMs();
-    askAtMs = endMs + Math.max(quietMs, (endMs - startMs) * pauseShare);
-    return !live.includes(runId);
+    nextPollAtMs = endMs + Math.max(minPollIntervalMs, (endMs - startMs) * pollBackoffFactor);
+    return !unfinished.includes(runId);
   };
   const zone = displayZone(context);
-  const renderer = logRenderer(output, { timerId, runId }, (ms) => localTime(ms, zone));
+  const renderer = createLogRenderer(output, { timerId, runId }, (ms) => formatLocalTime(ms, zone));
   const splitter = new RunLogSplitter();
-  let shown = 0;
+  let printedCount = 0;
   let lineCount = 0;
   let attempt = 0;
   const printLines = async (): Promise<void> => {
     const [found] = await findRuns(context, { id: timerId, runId });
     const { log = [], droppedLineCount = 0 } = found?.entry ?? found?.run ?? {};
     for (const [at, line] of log.entries()) {
-      const number = at < firstLinesKept ? at : at + droppedLineCount;
+      const number = at < retainedFirstLines ? at : at + droppedLineCount;
       if (number < lineCount) continue;
       if (number > lineCount && !output.options.isJson)
-        output.message(`--- ${counted(number - lineCount, "line")} dropped`);
+        output.message(`--- ${pluralize(number - lineCount, "line")} dropped`);
       if (line.attempt !== attempt)
-        renderer.show({ kind: "mark", mark: { kind: "attempt", attempt: line.attempt, atMs: line.atMs } });
-      renderer.show({ kind: "output", bytes: Buffer.from(`${logLineText(line, (ms) => localTime(ms, zone))}\n`) });
+        renderer.render({ kind: "mark", mark: { kind: "attempt", attempt: line.attempt, atMs: line.atMs } });
+      renderer.render({
+        kind: "output",
+        bytes: Buffer.from(`${formatLogLine(line, (ms) => formatLocalTime(ms, zone))}\n`),
+      });
       [lineCount, attempt] = [number + 1, line.attempt];
     }
     output.flush();
   };
   for await (const bytes of readOutput(context, { timerId, runId }, isFollowing ? isOver : undefined)) {
-    for (const piece of splitter.push(bytes)) renderer.show(piece);
+    for (const piece of splitter.push(bytes)) renderer.render(piece);
     output.flush();
-    shown += bytes.length;
-    askAtMs = Math.max(askAtMs, clock.monotonicMs() + quietMs);
+    printedCount += bytes.length;
+    nextPollAtMs = Math.max(nextPollAtMs, clock.monotonicMs() + minPollIntervalMs);
   }
-  for (const piece of splitter.end()) renderer.show(piece);
+  for (const piece of splitter.end()) renderer.render(piece);
   await printLines();
   renderer.end();
-  return shown + lineCount;
+  return printedCount + lineCount;
 }
 
 /** Returns the latest run with output. With `-f`, it also considers unfinished runs, and waits for a run if there is none. */
-async function newestRun(context: CommandContext, id: string, isFollowing: boolean): Promise<string | undefined> {
+async function findLatestRun(context: CommandContext, id: string, isFollowing: boolean): Promise<string | undefined> {
   const logged = (await findRuns(context, { id })).flatMap(({ runId = [], entry, run }) =>
     (entry ?? run)?.log ? runId : [],
   );
   const printed = [...(await runsWithOutput(context, id)), ...logged].sort().at(-1);
   if (!isFollowing) return printed;
-  for (let isTold = false; ; isTold = true) {
-    const live = await liveRuns(context, id, printed !== undefined);
-    const newest = [...(await runsWithOutput(context, id)), ...logged, ...live].sort().at(-1);
+  for (let hasNotified = false; ; hasNotified = true) {
+    const unfinished = await unfinishedRunIds(context, id, printed !== undefined);
+    const newest = [...(await runsWithOutput(context, id)), ...logged, ...unfinished].sort().at(-1);
     if (newest !== undefined) return newest;
-    if (!isTold) context.output.message("kron: waiting for a run");
-    await pause(systemClock(), waitMs);
+    if (!hasNotified) context.output.message("kron: waiting for a run");
+    await sleep(systemClock(), waitMs);
   }
 }
 
 /**
  * Returns the IDs of a timer's unfinished runs, or none if no runtime is running. Rejects if the timer doesn't exist, unless `mayBeGone`.
  */
-async function liveRuns(context: CommandContext, id: string, mayBeGone: boolean): Promise<string[]> {
+async function unfinishedRunIds(context: CommandContext, id: string, mayBeGone: boolean): Promise<string[]> {
   try {
-    const { seen, runs } = await query(context, async (asked) => ({
-      runs: await ask(asked, "run.list", { timerId: id }),
+    const { provenance, runs } = await query(context, async (client) => ({
+      runs: await callOperation(client, "run.list", { timerId: id }),
     }));
-    const isAtWork = seen.runtime.state === "running" || seen.runtime.state === "draining";
-    return isAtWork ? runs.map(({ runId }) => runId) : [];
+    const isRunning = provenance.runtime.state === "running" || provenance.runtime.state === "draining";
+    return isRunning ? runs.map(({ runId }) => runId) : [];
   } catch (error) {
     if (mayBeGone && isKronError(error, "KRON_TIMER_NOT_FOUND")) return [];
     throw error;
@@ -176,22 +188,24 @@ async function liveRuns(context: CommandContext, id: string, mayBeGone: boolean)
 async function* readOutput(
   context: CommandContext,
   run: { readonly timerId: string; readonly runId: string },
-  isOver: (() => Promise<boolean>) | undefined,
+  isComplete: (() => Promise<boolean>) | undefined,
 ): AsyncGenerator<Uint8Array> {
   const clock = systemClock();
   if (context.store === undefined) {
     const path = runLogPath(context.dataDir, run.timerId, run.runId);
-    return yield* isOver === undefined ? readRunLog(path) : followLog(path, { clock, isOver });
+    return yield* isComplete === undefined ? readRunLog(path) : followLog(path, { clock, isComplete });
   }
   const leader = await findRuntime(context);
   if (leader === undefined) return;
   try {
-    const chunks = leader.client.stream("run.output", { ...run, follow: isOver !== undefined })[Symbol.asyncIterator]();
+    const chunks = leader.client
+      .stream("run.output", { ...run, follow: isComplete !== undefined })
+      [Symbol.asyncIterator]();
     for (;;) {
       const next = chunks.next();
       const settled = Promise.allSettled([next]);
       // The leader ends the stream with the run. `isOver` is still polled, because it also prints new `context.log` lines.
-      while (isOver !== undefined && !(await within(clock, settled, waitMs))) await isOver();
+      while (isComplete !== undefined && !(await resolvesWithin(clock, settled, waitMs))) await isComplete();
       const { done, value } = await next;
       if (done === true) return;
       yield value;
@@ -213,6 +227,6 @@ async function parseRunOption(context: CommandContext, id: string, text: string)
 }
 
 /** Rejects if the timer doesn't exist. Output can outlive its timer, so only call this when no output was found. */
-async function targetOf(context: CommandContext, id: string): Promise<TargetSpec> {
-  return (await query(context, (asked) => askTimer(asked, id))).definition.target;
+async function getTarget(context: CommandContext, id: string): Promise<TargetSpec> {
+  return (await query(context, (client) => fetchTimer(client, id))).definition.target;
 }

@@ -2,15 +2,15 @@
 
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import type { SelectionAction, SelectionResult } from "../../../src/api/contract/params.ts";
-import { changedText, selectionText } from "../../../src/api/contract/selection-text.ts";
-import { numberIn } from "../../../src/core/options/option-parser.ts";
+import { formatAction, formatSelectionResult } from "../../../src/api/contract/selection-text.ts";
+import { toNumberIfNumeric } from "../../../src/core/options/option-parser.ts";
 import type { TimerState } from "../../../src/core/views/views.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { answer } from "../../format/print-result.ts";
-import { printable, shellWord } from "../../format/printable.ts";
+import { printResult } from "../../format/print-result.ts";
+import { printable, shellQuote } from "../../format/printable.ts";
 import { timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
 
 type SelectionFlags = Options<
@@ -42,17 +42,19 @@ export async function changeTimers(
   if ((options.payload ?? options.wait ?? options.waitTimeout) !== undefined) {
     throw new CommandError(ExitCode.USAGE, "--payload and --wait only work with a single timer");
   }
-  const limit = numberIn(options.limit) as number | undefined;
+  const limit = toNumberIfNumeric(options.limit) as number | undefined;
   const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, cursor, dryRun, abort, catchUp };
-  const result = await changeIn(context, input);
-  answer(context, result, () => {
+  const result = await changeSelection(context, input);
+  printResult(context, result, () => {
     for (const { timerId, changed, runId, reason } of result.timers) {
-      const what = changed ? [changedText(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
-      context.output.line(printable(`${timerId}: ${what}`));
+      const outcome = changed ? [formatAction(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
+      context.output.line(printable(`${timerId}: ${outcome}`));
     }
-    context.output.line(selectionText(result));
+    context.output.line(formatSelectionResult(result));
     if (result.next !== undefined)
-      context.output.message(printable(`note: more timers match; to continue, add --cursor ${shellWord(result.next)}`));
+      context.output.message(
+        printable(`note: more timers match; to continue, add --cursor ${shellQuote(result.next)}`),
+      );
   });
   return id !== undefined && result.timers.some(({ code }) => code !== undefined) ? ExitCode.FAILURE : ExitCode.OK;
 }
@@ -64,7 +66,7 @@ async function changeOne(context: CommandContext, action: SelectionAction, id: s
 }
 
 /** Only starting runs needs a runtime. Dry runs and the other actions also work on the stored data. */
-async function changeIn(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
+async function changeSelection(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
   const startsRuns = input.action === "trigger" || input.action === "retry";
   const access = input.dryRun === true ? "read" : startsRuns ? "runtime" : "write";
   return withConnection(context, access, ({ client }) =>

@@ -1,17 +1,17 @@
 /** `kron task list`: shows the processes that handle each task, and its job counts by state. */
 
-import { askTimer } from "../../../src/api/contract/call-operation.ts";
+import { fetchTimer } from "../../../src/api/contract/call-operation.ts";
 import type { TaskView } from "../../../src/api/contract/results.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { didYouMean } from "../../../src/primitives/suggest.ts";
-import { type RuntimeConnection, sourceOf, withConnection } from "../../connect/connect.ts";
+import { describeSource, type RuntimeConnection, withConnection } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
-import { answerList } from "../../format/print-result.ts";
+import { printList } from "../../format/print-result.ts";
 import type { Cell, Column } from "../../format/table.ts";
 
 const columns: readonly Column[] = [
-  { heading: "TASK", widthMin: 16, isId: true },
-  { heading: "PROCESSES", widthMin: 12 },
+  { heading: "TASK", minWidth: 16, isId: true },
+  { heading: "PROCESSES", minWidth: 12 },
   { heading: "WAITING", align: "right" },
   { heading: "RUNNING", align: "right" },
   { heading: "RETRYING", align: "right", priority: 1 },
@@ -20,12 +20,12 @@ const columns: readonly Column[] = [
 
 /** Prints the tasks sorted by name, with counts across all tenants. Exits with 4 if no runtime is running. */
 export function taskList(context: CommandContext): Promise<void> {
-  return withConnection(context, "runtime", async (live) => {
-    const tasks = await live.client.call("task.list");
+  return withConnection(context, "runtime", async (connection) => {
+    const tasks = await connection.client.call("task.list");
     const isDelayed = tasks.some(({ delayedBy }) => delayedBy !== null);
     const delay: readonly Column[] = isDelayed ? [{ heading: "DELAYED BY" }] : [];
     const rows = tasks.map((task) => [...rowOf(task), ...delay.map(() => task.delayedBy ?? "-")]);
-    answerList(context, { runtime: sourceOf(live) }, ["tasks", tasks], "(no tasks)", () => ({
+    printList(context, { runtime: describeSource(connection) }, ["tasks", tasks], "(no tasks)", () => ({
       columns: [...columns, ...delay],
       rows,
     }));
@@ -33,21 +33,21 @@ export function taskList(context: CommandContext): Promise<void> {
 }
 
 /** Returns the reason that a timer's new run can't start, if any. Also prints it as a note, unless the output is JSON. */
-export async function findDelay(
+export async function reportDelay(
   { output }: CommandContext,
   { client }: RuntimeConnection,
   id: string,
 ): Promise<string | undefined> {
-  const { nextRunAtMs, waitingCount, options, delayedBy } = (await askTimer(client, id)).timer;
+  const { nextRunAtMs, waitingCount, options, delayedBy } = (await fetchTimer(client, id)).timer;
   // The run has already started or finished.
   if (nextRunAtMs === undefined && waitingCount === 0) return undefined;
   const { task } = options;
   // In a cluster, any node can serve `timer.get`, but only the leader knows which processes handle a task.
   const tasks = task === undefined ? [] : await client.call("task.list");
-  const reason = (task && delayOf(task, tasks)) ?? delayedBy;
+  const reason = (task && taskDelayReason(task, tasks)) ?? delayedBy;
   if (reason === undefined || output.options.isJson) return reason;
-  const known = tasks.filter(hasProcess).map((view) => view.task);
-  const hint = task === undefined || known.includes(task) ? undefined : didYouMean(task, known, quote);
+  const registered = tasks.filter(hasProcess).map((view) => view.task);
+  const hint = task === undefined || registered.includes(task) ? undefined : didYouMean(task, registered, quote);
   output.message(`note: the run can't start yet: ${reason}${hint === undefined ? "" : `. ${hint}`}`);
   return reason;
 }
@@ -56,7 +56,7 @@ export async function findDelay(
  * Explains why a task's runs are waiting: no process handles it, or a limit has been reached. Uses the same wording as
  * `TimerView.delayedBy`.
  */
-export function delayOf(task: string, tasks: readonly TaskView[]): string | undefined {
+export function taskDelayReason(task: string, tasks: readonly TaskView[]): string | undefined {
   const view = tasks.find((one) => one.task === task);
   if (view === undefined || !hasProcess(view)) return `no process handles task ${quote(task)}`;
   return view.delayedBy ?? undefined;

@@ -11,14 +11,14 @@ import { oldestToRunMs } from "../../../src/core/plan/misfire.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import { parseExactJson } from "../../../src/primitives/exact-json.ts";
 import { withConnection } from "../../connect/connect.ts";
-import { sayNoRuntime } from "../../connect/notes.ts";
-import { makeRecurrences } from "../../connect/recurrences.ts";
-import type { CommandContext, Options, SharedOptions } from "../../context.ts";
+import { warnNotRunning } from "../../connect/notes.ts";
+import { createRecurrences } from "../../connect/recurrences.ts";
+import type { CommandContext, GlobalOptions, Options } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
-import { answer } from "../../format/print-result.ts";
+import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
-import { displayZone, noteUtc, timeInText } from "../../format/times.ts";
-import { type FlagValues, flagOf, optionsFromFlags } from "./option-flags.ts";
+import { displayZone, formatTimeInline, warnIfUtc } from "../../format/times.ts";
+import { type FlagValues, flagForOption, optionsFromFlags } from "./option-flags.ts";
 
 const clusterNote =
   "note: the command will run in the leader's working directory; use --cwd to choose a directory that exists on every node";
@@ -27,29 +27,34 @@ const clusterNote =
 export async function timerAdd(
   context: CommandContext,
   id: string,
-  words: readonly string[],
+  commandWords: readonly string[],
   options: AddOptions,
 ): Promise<void> {
-  const given = addedOptions(options, words, context.zoneName);
+  const scheduleOptions = parseAddOptions(options, commandWords, context.zoneName);
   const { output } = context;
   // Validate locally first, so that errors are the same whether or not a runtime is running.
-  const compile = (cron: CronSpec) => makeRecurrences().compile(id, cron);
-  const { atMs = Number.POSITIVE_INFINITY, definition } = parseScheduleOptions(id, given, compile, flagOf);
-  const isOver = (nextRunAtMs: number | undefined): boolean =>
-    (nextRunAtMs === undefined && given.cron !== undefined && given.cron !== "@reboot") ||
+  const compile = (cron: CronSpec) => createRecurrences().compile(id, cron);
+  const { atMs = Number.POSITIVE_INFINITY, definition } = parseScheduleOptions(
+    id,
+    scheduleOptions,
+    compile,
+    flagForOption,
+  );
+  const isInPast = (nextRunAtMs: number | undefined): boolean =>
+    (nextRunAtMs === undefined && scheduleOptions.cron !== undefined && scheduleOptions.cron !== "@reboot") ||
     atMs < oldestToRunMs(definition, context.nowMs());
-  await send(
+  await applyAndPrint(
     context,
     id,
     options,
-    given,
-    (client, asked) => client.call("timer.schedule", { id, options: asked }),
-    isOver,
+    scheduleOptions,
+    (client, request) => client.call("timer.schedule", { id, options: request }),
+    isInPast,
   );
   if (output.options.isJson) return;
-  if (options.cron !== undefined) noteUtc(context, options.cron);
-  const { missingHere } = await import("../../../src/runners/preflight.ts");
-  const missing = missingHere(definition.target, { baseDir: ".", searchPath: process.env.PATH });
+  if (options.cron !== undefined) warnIfUtc(context, options.cron);
+  const { findMissingDependency } = await import("../../../src/runners/preflight.ts");
+  const missing = findMissingDependency(definition.target, { baseDir: ".", searchPath: process.env.PATH });
   if (missing !== undefined) output.message(`note: ${printable(missing)}; the timer will fail until that's fixed`);
 }
 
@@ -57,57 +62,58 @@ export async function timerAdd(
 export async function timerUpdate(
   context: CommandContext,
   id: string,
-  words: readonly string[],
-  options: AddOptions & SharedOptions & { readonly unset?: readonly string[] },
+  commandWords: readonly string[],
+  options: AddOptions & GlobalOptions & { readonly unset?: readonly string[] },
 ): Promise<void> {
   // Only an explicit flag overrides the timer's zone, not `KRON_TZ`.
   const zoneName = options.tz !== undefined || options.utc === true ? context.zoneName : undefined;
   const unset = Object.fromEntries((options.unset ?? []).map((name) => [name, null]));
-  const given = { ...unset, ...givenOptions(options, words, zoneName) };
-  if (Object.keys(given).length === 0) {
+  const scheduleOptions = { ...unset, ...parseTimerFlags(options, commandWords, zoneName) };
+  if (Object.keys(scheduleOptions).length === 0) {
     const hint = "Pass an option such as --timeout 5m. To change the time zone, pass both --cron and --tz";
     throw new CommandError(ExitCode.USAGE, "No options to change", hint);
   }
   const timezone = context.zoneName;
-  const update = (client: Caller, asked: RawOptions) => client.call("timer.update", { id, options: asked, timezone });
-  await send(context, id, options, given, update).catch((error: unknown) => {
+  const update = (client: Caller, request: RawOptions) =>
+    client.call("timer.update", { id, options: request, timezone });
+  await applyAndPrint(context, id, options, scheduleOptions, update).catch((error: unknown) => {
     // The runtime validates the merged options, so its errors use `schedule()` option names rather than flags.
     const option = isKronError(error) ? error.details?.option : undefined;
     if (!isKronError(error) || typeof option !== "string") throw error;
-    const hint = [error.hint, `The flag for ${option} is ${flagOf(option)}`].filter(Boolean).join(". ");
+    const hint = [error.hint, `The flag for ${option} is ${flagForOption(option)}`].filter(Boolean).join(". ");
     throw new KronError(error.code, error.message, { hint, details: error.details });
   });
 }
 
-/** Applies the change with `call` and prints the timer's next due time. `isOver` checks whether its schedule is entirely in the past. */
-async function send(
+/** Applies the change with `call` and prints the timer's next due time. `isInPast` checks whether its schedule is entirely in the past. */
+async function applyAndPrint(
   context: CommandContext,
   id: string,
   options: AddOptions,
-  given: RawOptions,
-  call: (client: Caller, asked: RawOptions) => Promise<{ readonly action: string }>,
-  isOver: (nextRunAtMs: number | undefined) => boolean = () => false,
+  scheduleOptions: RawOptions,
+  call: (client: Caller, request: RawOptions) => Promise<{ readonly action: string }>,
+  isInPast: (nextRunAtMs: number | undefined) => boolean = () => false,
 ): Promise<void> {
   const { output } = context;
-  const schedule = async (client: Caller, asked: RawOptions) => {
-    const { action } = await call(client, asked);
+  const schedule = async (client: Caller, request: RawOptions) => {
+    const { action } = await call(client, request);
     const [nextRunAtMs] = await client.call("timer.next", { id, count: 1 });
     return { action, nextRunAtMs };
   };
   const { action, nextRunAtMs, via } = await withConnection(context, "write", async ({ client, via }) => {
-    const isFromHere = given.command !== undefined && options.cwd === undefined;
-    const isClustered = isFromHere && via === "socket" && (await hasOtherNodes(client));
+    const usesImplicitCwd = scheduleOptions.command !== undefined && options.cwd === undefined;
+    const isClustered = usesImplicitCwd && via === "socket" && (await hasOtherNodes(client));
     if (isClustered) output.message(clusterNote);
-    const { cwd: _, ...anywhere } = given;
-    return { ...(await schedule(client, isClustered ? anywhere : given)), via };
+    const { cwd: _, ...withoutCwd } = scheduleOptions;
+    return { ...(await schedule(client, isClustered ? withoutCwd : scheduleOptions)), via };
   });
-  answer(context, { timerId: id, action, via, nextRunAtMs }, () => {
+  printResult(context, { timerId: id, action, via, nextRunAtMs }, () => {
     const due =
-      nextRunAtMs === undefined ? "" : `, due ${timeInText(nextRunAtMs, displayZone(context), context.nowMs())}`;
+      nextRunAtMs === undefined ? "" : `, due ${formatTimeInline(nextRunAtMs, displayZone(context), context.nowMs())}`;
     output.line(
-      `${printable(id)}: ${action}${isOver(nextRunAtMs) ? ", but its schedule is entirely in the past" : due}`,
+      `${printable(id)}: ${action}${isInPast(nextRunAtMs) ? ", but its schedule is entirely in the past" : due}`,
     );
-    if (via === "files" && !isOver(nextRunAtMs)) sayNoRuntime(context, "the timer won't run until it starts");
+    if (via === "files" && !isInPast(nextRunAtMs)) warnNotRunning(context, "the timer won't run until it starts");
   });
 }
 
@@ -128,48 +134,53 @@ export type AddOptions = FlagValues & Options<"cron" | "cwd" | "module" | "http"
  * Converts the flags and command to `schedule()` options. `zoneName` comes from `--tz`. Throws a `CommandError` if they're malformed or
  * incomplete.
  */
-export function addedOptions(options: AddOptions, words: readonly string[], zoneName?: string): RawOptions {
-  const given = givenOptions(options, words, zoneName);
-  if (scheduleChoices.filter((name) => given[name] !== undefined).length !== 1) {
+export function parseAddOptions(options: AddOptions, commandWords: readonly string[], zoneName?: string): RawOptions {
+  const scheduleOptions = parseTimerFlags(options, commandWords, zoneName);
+  if (scheduleChoices.filter((name) => scheduleOptions[name] !== undefined).length !== 1) {
     const hint = 'For example: --every 1h, or --cron "0 9 * * 1-5" --tz Europe/Riga';
     throw new CommandError(ExitCode.USAGE, "Pass exactly one schedule: --cron, --every, --after, or --at", hint);
   }
-  if (targetChoices.filter((name) => given[name] !== undefined).length !== 1) {
+  if (targetChoices.filter((name) => scheduleOptions[name] !== undefined).length !== 1) {
     throw new CommandError(
       ExitCode.USAGE,
       "Pass exactly one target: --module, --http, --task, or a command",
       "Put the command last, after --: kron timer add backup --every 1h -- ./backup.sh",
     );
   }
-  return given;
+  return scheduleOptions;
 }
 
-function givenOptions(options: AddOptions, words: readonly string[], zoneName: string | undefined): RawOptions {
-  const given = { ...optionsFromFlags(options) };
+function parseTimerFlags(
+  options: AddOptions,
+  commandWords: readonly string[],
+  zoneName: string | undefined,
+): RawOptions {
+  const scheduleOptions = { ...optionsFromFlags(options) };
   const { cron, module: path, shell, cwd } = options;
-  if (cron !== undefined && zoneName !== undefined) given.timezone = zoneName;
+  if (cron !== undefined && zoneName !== undefined) scheduleOptions.timezone = zoneName;
   // Paths are relative to this process's working directory, which the runtime doesn't know.
-  if (path !== undefined && !path.startsWith("file:")) given.module = pathToFileURL(resolve(path)).href;
-  if (words.length > 0 || shell === true) {
-    given.command = shell === true ? words.join(" ") : words;
-    given.cwd = resolve(cwd ?? ".");
+  if (path !== undefined && !path.startsWith("file:")) scheduleOptions.module = pathToFileURL(resolve(path)).href;
+  if (commandWords.length > 0 || shell === true) {
+    scheduleOptions.command = shell === true ? commandWords.join(" ") : commandWords;
+    scheduleOptions.cwd = resolve(cwd ?? ".");
   }
-  if (given.http !== undefined) given.http = { ...given.http, ...requestOf(options) };
-  return given;
+  if (scheduleOptions.http !== undefined)
+    scheduleOptions.http = { ...scheduleOptions.http, ...parseHttpFlags(options) };
+  return scheduleOptions;
 }
 
 /** Parses the HTTP flags that have their own syntax. */
-function requestOf({ http: url, body, success }: AddOptions): RawOptions {
+function parseHttpFlags({ http: url, body, success }: AddOptions): RawOptions {
   if (url === undefined)
     throw new CommandError(ExitCode.USAGE, "--method, --header, --body, and --success require --http");
   return {
-    ...(body !== undefined && { body: bodyOf(body) }),
+    ...(body !== undefined && { body: parseBody(body) }),
     ...(success !== undefined && { success: success.split(",").map((code) => code.trim()) }),
   };
 }
 
 /** A JSON object or array is sent as JSON. Anything else is sent verbatim. */
-function bodyOf(text: string): unknown {
+function parseBody(text: string): unknown {
   try {
     const value = parseExactJson(text);
     return typeof value === "object" && value !== null ? value : text;

@@ -1,53 +1,53 @@
 /** The read-only timer commands: `kron timer list`, `status`, `history` and `next`, and `kron run list`. */
 
-import { ask, askTimer } from "../../../src/api/contract/call-operation.ts";
+import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
 import type { HistoryGaps } from "../../../src/core/model/history.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerState } from "../../../src/core/views/views.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { counted, tookText } from "../../../src/text/format.ts";
+import { formatElapsed, pluralize } from "../../../src/text/format.ts";
 import { toneOf } from "../../../src/text/palette.ts";
 import { type Provenance, type QueryResult, query } from "../../connect/connect.ts";
-import { sayNoRuntime } from "../../connect/notes.ts";
-import { type CommandContext, type Options, readCount } from "../../context.ts";
+import { warnNotRunning } from "../../connect/notes.ts";
+import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
-import { jsonText } from "../../format/output.ts";
-import { answer, answerList, jsonHeader } from "../../format/print-result.ts";
-import { printable, shortened } from "../../format/printable.ts";
+import { formatJson } from "../../format/output.ts";
+import { jsonHeader, printList, printResult } from "../../format/print-result.ts";
+import { printable, truncateText } from "../../format/printable.ts";
 import {
   type Cell,
   type Column,
-  type LabelledText,
-  printLabelled,
+  type LabeledValue,
+  printLabeled,
   type Table,
   withoutEmptyColumns,
 } from "../../format/table.ts";
 import {
-  commandText,
   entryDetail,
-  errorHead,
-  payloadHead,
-  policyText,
-  scheduleText,
-  targetText,
+  errorSummary,
+  formatCommand,
+  formatPolicies,
+  formatSchedule,
+  formatTarget,
+  payloadPreview,
 } from "../../format/timer-text.ts";
 import {
   type DisplayZone,
   displayZone,
-  fullTime,
+  formatFullTime,
+  formatLocalTime,
+  formatLocalTimeWithOffset,
+  formatRelativeTime,
   historyGapsJson,
-  localTime,
-  localTimeJson,
-  noteHistoryGaps,
-  notePauses,
-  readMoment,
-  relativeTime,
+  parseTimeOption,
+  reportHistoryGaps,
+  reportPauses,
 } from "../../format/times.ts";
 
-const shownCharactersMax = 200;
+const maxValueLength = 200;
 /** Limits the runs in `kron timer status`. `kron run list` shows them all. */
-const runsShownMax = 100;
+const maxStatusRuns = 100;
 /** The labels that Kron for Python prints for `kron job status`. */
 const pythonLabels: Readonly<Record<string, string>> = { "state:": "status:", "last_outcome:": "last_status:" };
 
@@ -60,19 +60,19 @@ export async function timerList(
   },
 ): Promise<ExitCodeValue> {
   const { state, task, prefix, tag: tags } = options;
-  const since = options.since === undefined ? undefined : readMoment(options.since, "--since", context);
-  const limit = options.limit === undefined ? undefined : readCount(options.limit, "--limit", 1, 1, 100_000_000);
+  const since = options.since === undefined ? undefined : parseTimeOption(options.since, "--since", context);
+  const limit = options.limit === undefined ? undefined : parseCountOption(options.limit, "--limit", 1, 1, 100_000_000);
   // Fetch one extra row to find out whether there are more.
   const filter = { state, task, prefix, tags, since, limit: limit && limit + 1 };
-  const { seen, items: all } = await query(context, async (asked) => ({
-    items: await ask(asked, "timer.list", filter),
+  const { provenance, items: all } = await query(context, async (client) => ({
+    items: await callOperation(client, "timer.list", filter),
   }));
   const rows = all.slice(0, limit);
   const timers = rows.map(({ timer }) => timer);
-  let none = state === undefined ? "(no timers registered)" : "(no timers in that state)";
+  let emptyMessage = state === undefined ? "(no timers registered)" : "(no timers in that state)";
   if ([task, prefix, tags, since].some((given) => given !== undefined))
-    none = "(no matching timers; use `kron search` to find older jobs)";
-  answerList(context, { runtime: seen.runtime }, ["timers", timers], none, () =>
+    emptyMessage = "(no matching timers; use `kron search` to find older jobs)";
+  printList(context, { runtime: provenance.runtime }, ["timers", timers], emptyMessage, () =>
     timersTable(rows, displayZone(context), context.nowMs()),
   );
   if (rows.length < all.length && !context.output.options.isJson) {
@@ -80,29 +80,33 @@ export async function timerList(
       "note: more timers match than are shown; raise --limit, or use `kron search` to see the newest first",
     );
   }
-  const cut = seen.runtime.state === "ended" ? timers.filter((timer) => timer.runningCount > 0).length : 0;
-  const what = cut === 0 ? undefined : `${counted(cut, "timer")} ${cut === 1 ? "was" : "were"} running when it exited`;
-  notePauses(context, seen);
-  if (rows.length > 0) noteNoRuntime(context, seen, what);
-  return seen.report();
+  const interruptedCount =
+    provenance.runtime.state === "ended" ? timers.filter((timer) => timer.runningCount > 0).length : 0;
+  const interruptedNote =
+    interruptedCount === 0
+      ? undefined
+      : `${pluralize(interruptedCount, "timer")} ${interruptedCount === 1 ? "was" : "were"} running when it exited`;
+  reportPauses(context, provenance);
+  if (rows.length > 0) warnIfNotRunning(context, provenance, interruptedNote);
+  return provenance.report();
 }
 
 const timerColumns: readonly Column[] = [
-  { heading: "TIMER", widthMin: 24, isId: true },
+  { heading: "TIMER", minWidth: 24, isId: true },
   { heading: "STATE" },
   { heading: "NEXT RUN", priority: 4 },
   { heading: "IN" },
   { heading: "LAST RUN", priority: 3 },
   { heading: "OUTCOME", priority: 1 },
-  { heading: "SCHEDULE", widthMin: 12, priority: 2 },
+  { heading: "SCHEDULE", minWidth: 12, priority: 2 },
 ];
 /** These appear only if some timer has a value. The command helps users recognize timers whose IDs were generated by an import. */
 const optionalColumns: readonly Column[] = [
-  { heading: "COMMAND", widthMin: 12, priority: 5 },
-  { heading: "TASK", widthMin: 8, priority: 1 },
-  { heading: "TAGS", widthMin: 12, priority: 5 },
-  { heading: "PAYLOAD", widthMin: 16, priority: 2 },
-  { heading: "ERROR", widthMin: 16, priority: 2 },
+  { heading: "COMMAND", minWidth: 12, priority: 5 },
+  { heading: "TASK", minWidth: 8, priority: 1 },
+  { heading: "TAGS", minWidth: 12, priority: 5 },
+  { heading: "PAYLOAD", minWidth: 16, priority: 2 },
+  { heading: "ERROR", minWidth: 16, priority: 2 },
 ];
 
 /** Builds a table with one row per timer. Relative times are measured from `nowMs`. */
@@ -114,8 +118,8 @@ export function timersTable(rows: readonly TimerRow[], zone: DisplayZone, nowMs:
 function optionalCells({ definition, timer: { options, tags, payload, lastError, state } }: TimerRow): Cell[] {
   const isJob = options.task !== undefined;
   const isFailedJob = isJob && (state === "dead" || state === "retrying");
-  const error = isFailedJob && lastError !== undefined ? errorHead(lastError) : undefined;
-  return [commandText(definition.target), options.task, tags.join(","), isJob && payloadHead(payload), error].map(
+  const error = isFailedJob && lastError !== undefined ? errorSummary(lastError) : undefined;
+  return [formatCommand(definition.target), options.task, tags.join(","), isJob && payloadPreview(payload), error].map(
     (text) => text || "-",
   );
 }
@@ -126,91 +130,91 @@ function timerCells({ id, definition, anchorMs, timer }: TimerRow, zone: Display
   return [
     id,
     [timer.state, toneOf(timer.state)],
-    nextMs === undefined ? "-" : localTime(nextMs, zone),
+    nextMs === undefined ? "-" : formatLocalTime(nextMs, zone),
     // The column heading already says "IN".
-    nextMs === undefined ? "-" : relativeTime(nextMs, nowMs, { ahead: "", past: " overdue" }),
-    timer.lastFinishedAtMs === undefined ? "-" : relativeTime(timer.lastFinishedAtMs, nowMs),
+    nextMs === undefined ? "-" : formatRelativeTime(nextMs, nowMs, { ahead: "", past: " overdue" }),
+    timer.lastFinishedAtMs === undefined ? "-" : formatRelativeTime(timer.lastFinishedAtMs, nowMs),
     [outcome, toneOf(outcome)],
-    scheduleText(definition, anchorMs, zone),
+    formatSchedule(definition, anchorMs, zone),
   ];
 }
 
 /** Prints everything about a timer except its history. */
 export async function timerStatus(context: CommandContext, id: string): Promise<ExitCodeValue> {
-  const found = await query(context, async (asked) => {
-    const row = await askTimer(asked, id);
-    return { row, runs: await ask(asked, "run.list", { timerId: id, limit: runsShownMax }) };
+  const found = await query(context, async (client) => {
+    const row = await fetchTimer(client, id);
+    return { row, runs: await callOperation(client, "run.list", { timerId: id, limit: maxStatusRuns }) };
   });
-  const { seen, row, runs } = found;
-  const words = context.output.options.isJson ? undefined : await scheduleWords(row);
-  answer(context, { runtime: seen.runtime, timer: row.timer, runs }, () => {
-    const lines = statusLines(found, words, displayZone(context), context.nowMs());
-    if (context.isPython)
-      printLabelled(
+  const { provenance, row, runs } = found;
+  const scheduleDescription = context.output.options.isJson ? undefined : await describeSchedule(row);
+  printResult(context, { runtime: provenance.runtime, timer: row.timer, runs }, () => {
+    const lines = statusLines(found, scheduleDescription, displayZone(context), context.nowMs());
+    if (context.isPythonCompatible)
+      printLabeled(
         context.output,
         lines.map(([label, text]) => [pythonLabels[label] ?? label, text]),
         13,
       );
-    else printLabelled(context.output, lines, 14);
+    else printLabeled(context.output, lines, 14);
   });
-  if (row.timer.nextRunAtMs !== undefined || runs.length > 0) noteNoRuntime(context, seen);
-  return seen.report();
+  if (row.timer.nextRunAtMs !== undefined || runs.length > 0) warnIfNotRunning(context, provenance);
+  return provenance.report();
 }
 
 type TimerStatus = { readonly row: TimerRow; readonly runs: readonly RunView[] };
 
 function statusLines(
-  { row, runs, seen }: QueryResult<TimerStatus>,
-  words: string | undefined,
+  { row, runs, provenance }: QueryResult<TimerStatus>,
+  scheduleDescription: string | undefined,
   zone: DisplayZone,
   nowMs: number,
-): LabelledText[] {
+): LabeledValue[] {
   const { id, definition, anchorMs, timer } = row;
   const { lastError, payload, delayedBy } = timer;
-  const time = (ms: number): string => fullTime(ms, zone, nowMs);
+  const time = (ms: number): string => formatFullTime(ms, zone, nowMs);
   let note = delayedBy === undefined ? "" : ` (delayed: ${delayedBy})`;
-  if (timer.runningCount > 0 && seen.runtime.state === "ended") {
+  if (timer.runningCount > 0 && provenance.runtime.state === "ended") {
     note = ` (${timer.state === "running" ? "" : "running "}when the process exited)`;
   }
   if (timer.state === "orphaned") note = ` (no running process has registered its ${definition.target.kind})`;
-  const target = targetText(definition.target);
+  const target = formatTarget(definition.target);
   const isDue = timer.nextRunAtMs !== undefined && timer.state !== "paused";
   const errorNote = timer.lastOutcome === "SUCCEEDED" ? " (from an earlier attempt)" : "";
   const { succeededCount, deadCount, missedCount, skippedCount } = timer;
   const lines: readonly (readonly [label: string, text: string | undefined])[] = [
     ["timer:", printable(id)],
     ["state:", timer.state + note],
-    ["schedule:", scheduleText(definition, anchorMs, zone)],
-    ["", words],
-    ["target:", target && shortened(target, shownCharactersMax)],
+    ["schedule:", formatSchedule(definition, anchorMs, zone)],
+    ["", scheduleDescription],
+    ["target:", target && truncateText(target, maxValueLength)],
     ["tags:", timer.tags.length === 0 ? undefined : printable(timer.tags.join(", "))],
-    ["policies:", policyText(definition)],
+    ["policies:", formatPolicies(definition)],
     ["created:", time(timer.createdAtMs)],
     ["last_run:", timer.lastFinishedAtMs === undefined ? undefined : time(timer.lastFinishedAtMs)],
-    ["duration:", timer.lastDurationMs === undefined ? undefined : tookText(timer.lastDurationMs)],
+    ["duration:", timer.lastDurationMs === undefined ? undefined : formatElapsed(timer.lastDurationMs)],
     ["last_outcome:", timer.lastOutcome],
-    ["last_error:", lastError && errorHead(lastError, shownCharactersMax) + errorNote],
+    ["last_error:", lastError && errorSummary(lastError, maxValueLength) + errorNote],
     ["next_run:", isDue ? time(timer.nextRunAtMs) : "-"],
-    ...runs.map((run) => ["run:", runText(run, time)] as const),
+    ...runs.map((run) => ["run:", formatRun(run, time)] as const),
     ["counts:", `${succeededCount} succeeded, ${deadCount} dead, ${missedCount} missed, ${skippedCount} skipped`],
     ["retries_7d:", String(timer.retriesIn7Days)],
-    ["payload:", payload === undefined ? undefined : shortened(jsonText(payload), shownCharactersMax)],
+    ["payload:", payload === undefined ? undefined : truncateText(formatJson(payload), maxValueLength)],
   ];
   return lines.flatMap(([label, text]) => (text === undefined ? [] : [[label, text] as const]));
 }
 
 /** Describes a cron schedule in English. Resolves to undefined for other schedules, or if this machine doesn't know the time zone. */
-async function scheduleWords({ id, definition, anchorMs }: TimerRow): Promise<string | undefined> {
-  const { makeRecurrences } = await import("../../connect/recurrences.ts");
+async function describeSchedule({ id, definition, anchorMs }: TimerRow): Promise<string | undefined> {
+  const { createRecurrences } = await import("../../connect/recurrences.ts");
   try {
-    return makeRecurrences().make(id, definition, anchorMs).cron?.describe();
+    return createRecurrences().create(id, definition, anchorMs).cron?.describe();
   } catch (error) {
     if (isKronError(error, "KRON_ZONE_INVALID")) return undefined;
     throw error;
   }
 }
 
-function runText(run: RunView, time: (ms: number) => string): string {
+function formatRun(run: RunView, time: (ms: number) => string): string {
   const name = `${run.runId} ${run.isManual ? "triggered" : "due"} ${time(run.dueAtMs)}`;
   if (run.state === "retrying") return `${name}, attempt ${run.attempt + 1} at ${time(run.retryAtMs ?? 0)}`;
   return run.state === "running" ? `${name}, attempt ${run.attempt} running` : `${name}, waiting`;
@@ -223,26 +227,26 @@ export async function timerHistory(
   { limit, since, before }: Options<"limit" | "since" | "before">,
 ): Promise<ExitCodeValue> {
   const range = {
-    limit: readCount(limit, "--limit", 100, 1, 100_000),
-    ...(since !== undefined && { since: readMoment(since, "--since", context) }),
-    ...(before !== undefined && { before: readMoment(before, "--before", context) }),
+    limit: parseCountOption(limit, "--limit", 100, 1, 100_000),
+    ...(since !== undefined && { since: parseTimeOption(since, "--since", context) }),
+    ...(before !== undefined && { before: parseTimeOption(before, "--before", context) }),
   };
   if (id === undefined) {
     const { before: until, ...others } = range;
     return (await import("./search.ts")).historyOfAll(context, { ...others, until });
   }
-  const { seen, entries, gaps } = await query(context, async (asked) => {
+  const { provenance, entries, gaps } = await query(context, async (client) => {
     const gaps: HistoryGaps = {};
     const onGaps = (found: HistoryGaps) => Object.assign(gaps, found);
-    return { entries: await ask(asked, "timer.history", { ...range, id }, { onGaps }), gaps };
+    return { entries: await callOperation(client, "timer.history", { ...range, id }, { onGaps }), gaps };
   });
-  const facts = { runtime: seen.runtime, timerId: id, ...historyGapsJson(gaps) };
-  answerList(context, facts, ["entries", entries], "(no run history)", () =>
+  const fields = { runtime: provenance.runtime, timerId: id, ...historyGapsJson(gaps) };
+  printList(context, fields, ["entries", entries], "(no run history)", () =>
     historyTable(entries, displayZone(context), context.nowMs()),
   );
-  notePauses(context, seen);
-  noteHistoryGaps(context, seen, gaps);
-  return seen.report();
+  reportPauses(context, provenance);
+  reportHistoryGaps(context, provenance, gaps);
+  return provenance.report();
 }
 
 const historyColumns: readonly Column[] = [
@@ -253,18 +257,18 @@ const historyColumns: readonly Column[] = [
   { heading: "ATTEMPTS", align: "right", priority: 4 },
   { heading: "DURATION", align: "right", priority: 1 },
   { heading: "RUN", isId: true },
-  { heading: "DETAIL", widthMin: 24, priority: 2 },
+  { heading: "DETAIL", minWidth: 24, priority: 2 },
 ];
 
 /** Builds a table with one row per history entry. Relative times are measured from `nowMs`. */
 export function historyTable(entries: readonly HistoryEntry[], zone: DisplayZone, nowMs: number): Table {
   const rows = entries.map((entry): Cell[] => [
-    localTime(entry.finishedAtMs, zone),
-    relativeTime(entry.finishedAtMs, nowMs),
+    formatLocalTime(entry.finishedAtMs, zone),
+    formatRelativeTime(entry.finishedAtMs, nowMs),
     [entry.outcome, toneOf(entry.outcome)],
-    localTime(entry.scheduledAtMs, zone),
+    formatLocalTime(entry.scheduledAtMs, zone),
     entry.attempts === 0 ? "-" : String(entry.attempts),
-    entry.durationMs === undefined ? "-" : tookText(entry.durationMs),
+    entry.durationMs === undefined ? "-" : formatElapsed(entry.durationMs),
     entry.runId ?? "-",
     entryDetail(entry),
   ]);
@@ -277,30 +281,30 @@ export async function timerNext(
   id: string,
   { limit }: Options<"limit">,
 ): Promise<ExitCodeValue> {
-  const count = readCount(limit, "--limit", 10, 1, 10_000);
-  const { seen, runs, row } = await query(context, async (asked) => ({
-    runs: await asked.call("timer.next", { id, count }),
-    row: await askTimer(asked, id),
+  const count = parseCountOption(limit, "--limit", 10, 1, 10_000);
+  const { provenance, runs, row } = await query(context, async (client) => ({
+    runs: await client.call("timer.next", { id, count }),
+    row: await fetchTimer(client, id),
   }));
   const zone = displayZone(context);
   const { output, nowMs } = context;
   if (output.options.isJson) {
-    const head = { ...jsonHeader(context), runtime: seen.runtime, timerId: id, timezone: zone.name };
-    const next = runs.map((atMs) => ({ atMs, local: localTimeJson(atMs, zone, true) }));
+    const head = { ...jsonHeader(context), runtime: provenance.runtime, timerId: id, timezone: zone.name };
+    const next = runs.map((atMs) => ({ atMs, local: formatLocalTimeWithOffset(atMs, zone, true) }));
     output.jsonList(head, "next", next);
   } else if (runs.length === 0) {
     output.line("(none)");
   } else {
-    for (const atMs of runs) output.line(fullTime(atMs, zone, nowMs(), true));
+    for (const atMs of runs) output.line(formatFullTime(atMs, zone, nowMs(), true));
     if (isFixedDelay(row.definition) && count > 1) {
       output.message(
         "note: only the next run time is known, because each one depends on when the previous run finishes",
       );
     }
   }
-  notePauses(context, seen);
-  if (runs.length > 0) noteNoRuntime(context, seen);
-  return seen.report();
+  reportPauses(context, provenance);
+  if (runs.length > 0) warnIfNotRunning(context, provenance);
+  return provenance.report();
 }
 
 /** Lists unfinished runs in creation order. */
@@ -308,20 +312,20 @@ export async function runList(
   context: CommandContext,
   { state, timer }: Options<"timer"> & { readonly state?: readonly RunView["state"][] },
 ): Promise<ExitCodeValue> {
-  const { seen, items: runs } = await query(context, async (asked) => ({
-    items: await ask(asked, "run.list", { timerId: timer, state }),
+  const { provenance, items: runs } = await query(context, async (client) => ({
+    items: await callOperation(client, "run.list", { timerId: timer, state }),
   }));
-  answerList(context, { runtime: seen.runtime }, ["runs", runs], "(no unfinished runs)", () =>
+  printList(context, { runtime: provenance.runtime }, ["runs", runs], "(no unfinished runs)", () =>
     runsTable(runs, displayZone(context), context.nowMs()),
   );
-  notePauses(context, seen);
-  if (runs.length > 0) noteNoRuntime(context, seen);
-  return seen.report();
+  reportPauses(context, provenance);
+  if (runs.length > 0) warnIfNotRunning(context, provenance);
+  return provenance.report();
 }
 
 const runColumns: readonly Column[] = [
   { heading: "RUN", isId: true },
-  { heading: "TIMER", widthMin: 24, isId: true },
+  { heading: "TIMER", minWidth: 24, isId: true },
   { heading: "STATE" },
   { heading: "ATTEMPT", align: "right", priority: 2 },
   { heading: "DUE", priority: 5 },
@@ -340,21 +344,21 @@ export function runsTable(runs: readonly RunView[], zone: DisplayZone, nowMs: nu
       lookupId(run.tenant, run.timerId) ?? "",
       [run.state, toneOf(run.state)],
       `${run.attempt}/${run.maxAttempts}`,
-      run.isManual ? "manual" : localTime(run.scheduledAtMs, zone),
-      sinceMs === undefined ? "-" : relativeTime(sinceMs, nowMs),
-      retryAtMs === undefined ? "-" : localTime(retryAtMs, zone),
-      retryAtMs === undefined ? "-" : relativeTime(retryAtMs, nowMs).replace(/^in /, ""),
+      run.isManual ? "manual" : formatLocalTime(run.scheduledAtMs, zone),
+      sinceMs === undefined ? "-" : formatRelativeTime(sinceMs, nowMs),
+      retryAtMs === undefined ? "-" : formatLocalTime(retryAtMs, zone),
+      retryAtMs === undefined ? "-" : formatRelativeTime(retryAtMs, nowMs).replace(/^in /, ""),
     ];
   });
   return { columns: runColumns, rows };
 }
 
 /** Warns that the due times shown won't fire because no runtime is running. `more` completes the sentence. */
-function noteNoRuntime(
+function warnIfNotRunning(
   context: CommandContext,
   { runtime }: Provenance,
-  more = "timers won't run until it starts",
+  detail = "timers won't run until it starts",
 ): void {
   if (context.output.options.isJson || runtime.via === "socket" || runtime.state === "running") return;
-  sayNoRuntime(context, more);
+  warnNotRunning(context, detail);
 }

@@ -7,121 +7,121 @@ import { lstatSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { checkState } from "../../core/checks/invariants.ts";
-import { LogAudit } from "../../core/checks/verify.ts";
-import { type Finding, findingsKept } from "../../core/checks/verify-timers.ts";
-import { everyRow } from "../../core/model/history.ts";
-import { refuseLater } from "../../core/model/record-shape.ts";
+import { LogVerifier } from "../../core/checks/verify.ts";
+import { type Finding, maxFindings } from "../../core/checks/verify-timers.ts";
+import { unlimitedRetention } from "../../core/model/history.ts";
+import { rejectNewerVersion } from "../../core/model/record-shape.ts";
 import { findPending, type Pending } from "../../core/plan/pending.ts";
-import { distrustedUntilMs, distrustHint, distrustText } from "../../core/state/clock-history.ts";
+import { distrustedUntilMs, distrustHint, formatDistrustWarning } from "../../core/state/clock-history.ts";
 import { digest } from "../../core/state/digest.ts";
 import { State } from "../../core/state/state.ts";
 import { Recurrences } from "../../engine/scheduling/recurrences.ts";
-import { type ExaminedHistory, examineHistory } from "../../history/archive.ts";
+import { type HistoryInspection, inspectHistory } from "../../history/archive.ts";
 import { listHistory } from "../../history/history-files.ts";
 import { SegmentFiles } from "../../history/segment-files.ts";
-import { type Base, emptyBase, type FoundJournal, type Skipped } from "../../journal/format/base.ts";
+import { type Base, emptyBase, type JournalInfo, type SkippedDamage } from "../../journal/format/base.ts";
 import { profileLimits } from "../../journal/format/limits.ts";
-import { readSidecar } from "../../journal/format/sync-marker.ts";
-import { activeName, nextName, sidecarName } from "../../journal/fs/files.ts";
+import { readSyncMarker } from "../../journal/format/sync-marker.ts";
+import { activeName, nextName, syncMarkerName } from "../../journal/fs/files.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
-import { exposure, keepsModes, userOfProcess } from "../../journal/fs/ownership.ts";
-import { findJournal } from "../../journal/inspect.ts";
-import { beginJournal, countedDisk, type JournalReading, readJournal } from "../../journal/reader.ts";
+import { checkPrivate, currentUid, supportsModes } from "../../journal/fs/ownership.ts";
+import { readJournalInfo } from "../../journal/inspect.ts";
+import { beginJournalProgress, type JournalReadResult, readJournal, withReadProgress } from "../../journal/reader.ts";
 import type { Disk } from "../../ports.ts";
 import { isKronError, messageOf } from "../../primitives/errors.ts";
-import { missingOfSlots } from "../../runners/preflight.ts";
+import { createPreflightCheck } from "../../runners/preflight.ts";
 import { historyOfFiles, readDirectory } from "../../runtime/storage/read-directory.ts";
-import { besideWriter, verifyAudit } from "../../server/audit/read-audit.ts";
+import { retryOnRotation, verifyAudit } from "../../server/audit/read-audit.ts";
 import { probeLmdb } from "../../snapshot/backends/lmdb-write.ts";
-import { plainBytesMax } from "../../snapshot/backends/open-backend.ts";
-import { connects } from "../../snapshot/choose-snapshot.ts";
+import { maxPlainBytes } from "../../snapshot/backends/open-backend.ts";
+import { isContinuedBy } from "../../snapshot/choose-snapshot.ts";
 import type { SnapshotMeta } from "../../snapshot/codec/meta.ts";
 import {
-  type ExaminedSnapshot,
-  examineSnapshots,
-  loadExamined,
+  type InspectedSnapshot,
+  inspectSnapshots,
+  loadInspected,
   newestOf,
   olderOf,
 } from "../../snapshot/inspect-snapshots.ts";
-import type { ReadingContext } from "../../snapshot/read-snapshot.ts";
+import type { ReadSnapshotOptions } from "../../snapshot/read-snapshot.ts";
 import { type DiskSpace, diskSpace } from "../../system/disk-space.ts";
 import { systemClock } from "../../system/system.ts";
 import { systemZones } from "../../system/zone-source.ts";
-import { bytesText, counted } from "../../text/format.ts";
-import { type DirectoryOptions, retriedBesideWriter } from "../offline.ts";
-import { checkDirectory, checkThere, findRuntime, type RuntimePresence } from "../presence.ts";
-import { isStale, judgeStart, type Start, skippedText, verdictText } from "./next-start.ts";
+import { formatBytes, pluralize } from "../../text/format.ts";
+import { type DirectoryOptions, retryOnConcurrentWrite } from "../offline.ts";
+import { checkDirectory, checkHasJournal, findRuntime, type RuntimePresence } from "../presence.ts";
+import { formatSkipped, formatVerdict, isStale, predictStartup, type StartupPrediction } from "./next-start.ts";
 
 /** How many pending occurrences to list. The rest are only counted. */
-export const pendingListedMax = 100;
+export const maxPendingListed = 100;
 
 /** Everything that `kron doctor` found. */
 export interface Examined {
   readonly state: State;
   readonly runtime: RuntimePresence;
-  readonly reading: JournalReading;
-  readonly audit: LogAudit;
+  readonly reading: JournalReadResult;
+  readonly audit: LogVerifier;
   /** The index of the snapshot that the replay started from, or 0 if it started from an empty state. */
   readonly baseIndex: number;
-  readonly snapshots: readonly ExaminedSnapshot[];
+  readonly snapshots: readonly InspectedSnapshot[];
   /** Whether the newest snapshot matches the replayed state. Undefined if they couldn't be compared. */
-  readonly isSnapshotRight: boolean | undefined;
-  readonly start: Start;
+  readonly snapshotMatches: boolean | undefined;
+  readonly start: StartupPrediction;
   readonly report: Report;
   readonly files: readonly FileInfo[];
   /** Undefined for PostgreSQL, or if the free space is unknown. */
   readonly disk: DirectorySpace | undefined;
   readonly pending: Pending;
   /** The history as of the snapshot that startup would use. Later rows are in the journal. */
-  readonly history: ExaminedHistory;
+  readonly history: HistoryInspection;
 }
 
 /** Examines a data directory. Rejects with `KRON_PATH_NOT_FOUND` if it doesn't exist or has no data. */
 export async function examine(context: DirectoryOptions): Promise<Examined> {
   checkDirectory(context.dataDir);
-  return await retriedBesideWriter(() => examineOnce(context), isStale);
+  return await retryOnConcurrentWrite(() => examineOnce(context), isStale);
 }
 
 async function examineOnce(context: DirectoryOptions): Promise<Examined> {
   const { dataDir: directory, nowMs, progress } = context;
-  const disk = countedDisk(nodeDisk, progress);
+  const disk = withReadProgress(nodeDisk, progress);
   const recurrences = new Recurrences(systemZones());
-  const recurrenceOf: Recurrences["make"] = (...args) => recurrences.make(...args);
-  const found = findJournal(directory, disk);
+  const recurrenceOf: Recurrences["create"] = (...args) => recurrences.create(...args);
+  const found = readJournalInfo(directory, disk);
   progress.begin("verifying snapshots", "bytes");
   const readingContext = { directory, disk, clock: systemClock() };
-  const snapshots = await examineSnapshots(readingContext, found);
+  const snapshots = await inspectSnapshots(readingContext, found);
   const newest = newestOf(snapshots);
-  const auditFrom = async (source: ExaminedSnapshot | undefined) => {
-    const begin = await beginningOf(readingContext, found, source);
-    const parts = { begin, audit: new LogAudit(begin.state, recurrenceOf), report: new Report() };
-    beginJournal(progress, directory, disk, begin.base);
+  const verifyFrom = async (source: InspectedSnapshot | undefined) => {
+    const begin = await loadReplayStart(readingContext, found, source);
+    const parts = { begin, audit: new LogVerifier(begin.state, recurrenceOf), report: new Report() };
+    beginJournalProgress(progress, directory, disk, begin.base);
     return { ...parts, ...replay(readingContext, parts.audit, { base: begin.base, newest }, parts.report) };
   };
-  const [oldest, ...later] = sourcesOf(found, snapshots);
-  let audited = await auditFrom(oldest);
-  let skipped: Skipped | undefined;
-  let isSpareLost = false;
+  const [oldest, ...later] = replaySources(found, snapshots);
+  let verified = await verifyFrom(oldest);
+  let skipped: SkippedDamage | undefined;
+  let isRedundancyLost = false;
   // If a later snapshot covers the damaged entries, restart the replay from there.
   for (const source of later) {
-    const { verdict } = audited.reading;
+    const { verdict } = verified.reading;
     if (verdict.kind !== "corrupt" || verdict.firstIndex > (source?.meta?.appliedIndex ?? 0)) continue;
     skipped ??= verdict;
-    isSpareLost = source === newest;
-    audited = await auditFrom(source);
+    isRedundancyLost = source === newest;
+    verified = await verifyFrom(source);
   }
-  const { begin, audit, report, reading, failedAt, isSnapshotRight } = audited;
-  if (snapshots.length === 0) checkThere(directory, reading);
+  const { begin, audit, report, reading, failedAt, snapshotMatches } = verified;
+  if (snapshots.length === 0) checkHasJournal(directory, reading);
   const { state } = audit;
   const runtime = findRuntime(directory, state);
   const baseIndex = begin.meta?.appliedIndex ?? 0;
   reportJournal(reading, runtime, baseIndex, report);
-  const start = await judgeStart(readingContext, found, { reading, baseIndex, failedAt });
-  if (start.isPossible) reportSkipped(skipped ?? reading.skipped, isSpareLost, report);
+  const start = await predictStartup(readingContext, found, { reading, baseIndex, failedAt });
+  if (start.isPossible) reportSkipped(skipped ?? reading.skipped, isRedundancyLost, report);
   await reportSnapshots({ found, snapshots, reading, start }, report);
   progress.begin("verifying history", "bytes");
   const count = (newest?.digest === undefined ? begin : newest).meta?.historyCount ?? 0;
-  let history = await examineHistory(new SegmentFiles({ directory, disk, count }), count);
+  let history = await inspectHistory(new SegmentFiles({ directory, disk, count }), count);
   // Rows pruned since the snapshot could mask missing ones, and only a replay gives the exact count.
   if (start.isPossible && history.ranges.some(({ lastN }) => lastN > count)) {
     history = { ...history, missingRows: Math.max(history.missingRows, await countMissingByReplay(directory, disk)) };
@@ -129,9 +129,9 @@ async function examineOnce(context: DirectoryOptions): Promise<Examined> {
   reportHistory(history, report);
   const files = checkFiles(directory, reading, runtime, report);
   const space = checkSpace(directory, files, report);
-  checkAudit(directory, disk, report);
+  checkAuditLog(directory, disk, report);
   reportState(audit, distrustedUntilMs(state, nowMs()), report);
-  const pending = findPending(state, nowMs(), recurrenceOf, pendingListedMax);
+  const pending = findPending(state, nowMs(), recurrenceOf, maxPendingListed);
   return {
     state,
     runtime,
@@ -139,7 +139,7 @@ async function examineOnce(context: DirectoryOptions): Promise<Examined> {
     audit,
     baseIndex,
     snapshots,
-    isSnapshotRight,
+    snapshotMatches,
     start,
     report,
     files,
@@ -150,14 +150,14 @@ async function examineOnce(context: DirectoryOptions): Promise<Examined> {
 }
 
 /** Reports the replay's findings, timers that can't run on this machine, and a clock that's untrusted until `untilMs`. */
-export function reportState({ state, findings }: LogAudit, untilMs: number | undefined, report: Report): void {
+export function reportState({ state, findings }: LogVerifier, untilMs: number | undefined, report: Report): void {
   checkCommands(state, report);
-  if (untilMs !== undefined) report.note("clock-behind", `${distrustText(untilMs)}. ${distrustHint}`);
+  if (untilMs !== undefined) report.note("clock-behind", `${formatDistrustWarning(untilMs)}. ${distrustHint}`);
   report.addFindings("problems", findings.problems, findings.problemCount);
   report.addFindings("notes", findings.notes, findings.noteCount);
 }
 
-interface Beginning {
+interface ReplayStart {
   readonly state: State;
   readonly meta: SnapshotMeta | undefined;
   readonly base: Base | undefined;
@@ -167,18 +167,18 @@ interface Beginning {
  * Returns the possible starting points for a replay, oldest first: entry 1 (as undefined) if the journal still has it, the older snapshot
  * if the journal connects to it, and the newest snapshot.
  */
-function sourcesOf(found: FoundJournal, snapshots: readonly ExaminedSnapshot[]): (ExaminedSnapshot | undefined)[] {
+function replaySources(found: JournalInfo, snapshots: readonly InspectedSnapshot[]): (InspectedSnapshot | undefined)[] {
   const usable = [olderOf(snapshots, found), newestOf(snapshots)].filter((one) => one?.digest !== undefined);
   return found.firstIndex > 1 || !found.hasSegments ? usable : [undefined, ...usable];
 }
 
-async function beginningOf(
-  context: ReadingContext,
-  found: FoundJournal,
-  begin: ExaminedSnapshot | undefined,
-): Promise<Beginning> {
+async function loadReplayStart(
+  context: ReadSnapshotOptions,
+  found: JournalInfo,
+  begin: InspectedSnapshot | undefined,
+): Promise<ReplayStart> {
   if (begin === undefined) return { state: new State(), meta: undefined, base: emptyBase(found) };
-  const { state, meta } = await loadExamined(begin, context, found);
+  const { state, meta } = await loadInspected(begin, context, found);
   const base = meta === undefined ? undefined : { index: meta.appliedIndex, term: meta.appliedTerm, uuid: meta.uuid };
   return { state, meta, base };
 }
@@ -188,27 +188,27 @@ async function beginningOf(
  * the replay but not the checksum scan, and is returned as `failedAt` (0 if none).
  */
 function replay(
-  { directory, disk }: Pick<ReadingContext, "directory" | "disk">,
-  audit: LogAudit,
-  { base, newest }: { readonly base: Base | undefined; readonly newest: ExaminedSnapshot | undefined },
+  { directory, disk }: Pick<ReadSnapshotOptions, "directory" | "disk">,
+  audit: LogVerifier,
+  { base, newest }: { readonly base: Base | undefined; readonly newest: InspectedSnapshot | undefined },
   report: Report,
 ) {
   let failedAt = 0;
-  let isSnapshotRight: boolean | undefined;
+  let snapshotMatches: boolean | undefined;
   const compare = (index: number): void => {
     if (newest?.digest === undefined || newest.meta?.appliedIndex !== index) return;
     const replayed = digest(audit.state);
-    isSnapshotRight = replayed === newest.digest;
-    if (isSnapshotRight) return;
+    snapshotMatches = replayed === newest.digest;
+    if (snapshotMatches) return;
     const message = `The newest snapshot (entry ${index}) doesn't match the replayed journal: its digest is ${newest.digest}, expected ${replayed}. Keep a copy of the directory, then restore a backup or move the snapshot away`;
     report.problem("snapshot-differs", message);
   };
   compare(base?.index ?? 0);
-  const take: Parameters<typeof readJournal>[2] = (index, term, entry) => {
-    refuseLater(index, term, entry);
+  const onEntry: Parameters<typeof readJournal>[2] = (index, term, entry) => {
+    rejectNewerVersion(index, term, entry);
     if (failedAt > 0) return;
     try {
-      audit.take(index, term, entry);
+      audit.verify(index, term, entry);
     } catch (error) {
       failedAt = index;
       report.problem("replay-failed", `Cannot replay entry ${index}: ${messageOf(error)}`);
@@ -216,27 +216,27 @@ function replay(
     }
     compare(index);
   };
-  const reading = readJournal(directory, disk, take, base === undefined ? {} : { base });
+  const reading = readJournal(directory, disk, onEntry, base === undefined ? {} : { base });
   if (failedAt === 0) {
     audit.finish();
     for (const problem of checkState(audit.state)) report.problem("state-invariant", problem);
   }
-  return { reading, failedAt, isSnapshotRight };
+  return { reading, failedAt, snapshotMatches };
 }
 
 /** Reports journal damage, gaps, and unclean shutdowns. */
 export function reportJournal(
-  reading: JournalReading,
+  reading: JournalReadResult,
   runtime: RuntimePresence,
   baseIndex: number,
   report: Report,
 ): void {
   const { verdict, firstIndex } = reading;
-  if (verdict.kind === "corrupt") report.problem("journal-damaged", verdictText(reading));
+  if (verdict.kind === "corrupt") report.problem("journal-damaged", formatVerdict(reading));
   if (verdict.kind === "torn" && runtime.state !== "running") {
     report.note(
       "torn-tail",
-      `The journal ends with a torn write of ${bytesText(verdict.bytes)}; the next start will move it to a separate file`,
+      `The journal ends with a torn write of ${formatBytes(verdict.bytes)}; the next start will move it to a separate file`,
     );
   }
   const missing = Math.max(firstIndex, verdict.kind === "dropped" ? verdict.firstIndex : 0) - 1;
@@ -252,10 +252,10 @@ export function reportJournal(
 }
 
 /** Reports damage that caused no data loss. It counts as a problem only if the newest snapshot is now the sole copy of those entries. */
-function reportSkipped(skipped: Skipped | undefined, isSpareLost: boolean, report: Report): void {
+function reportSkipped(skipped: SkippedDamage | undefined, isRedundancyLost: boolean, report: Report): void {
   if (skipped === undefined) return;
-  const message = `Check the disk: ${skippedText(skipped)}`;
-  if (!isSpareLost) report.note("damage-skipped", message);
+  const message = `Check the disk: ${formatSkipped(skipped)}`;
+  if (!isRedundancyLost) report.note("damage-skipped", message);
   else
     report.problem(
       "spare-damaged",
@@ -267,34 +267,34 @@ async function countMissingByReplay(directory: string, disk: Disk): Promise<numb
   const clock = systemClock();
   const { state, snapshot } = await readDirectory(directory, disk, clock, { withHistory: true });
   await snapshot.file?.store.close();
-  const history = historyOfFiles(directory, disk, { state, retention: everyRow, clock });
+  const history = historyOfFiles(directory, disk, { state, retention: unlimitedRetention, clock });
   await history.verify();
   return history.missingRows;
 }
 
 /** Reports damaged and missing history. */
-export function reportHistory({ damaged, missingRows }: ExaminedHistory, report: Report): void {
+export function reportHistory({ damaged, missingRows }: HistoryInspection, report: Report): void {
   const [first] = damaged;
-  const wayOut = "stop Kron and run `kron journal compact`, which rebuilds what it can from the journal";
+  const remedy = "stop Kron and run `kron journal compact`, which rebuilds what it can from the journal";
   if (first !== undefined) {
-    const where = `Cannot read ${counted(damaged.length, "block")} of history (first: series "${first.series}", row ${first.firstN})`;
+    const where = `Cannot read ${pluralize(damaged.length, "block")} of history (first: series "${first.series}", row ${first.firstN})`;
     report.problem(
       "history-damaged",
-      `${where}; ${counted(missingRows, "row")} missing. No timers are lost. Check the disk, then ${wayOut}`,
+      `${where}; ${pluralize(missingRows, "row")} missing. No timers are lost. Check the disk, then ${remedy}`,
     );
   } else if (missingRows > 0) {
-    const what = `${counted(missingRows, "row")} of history ${missingRows === 1 ? "is" : "are"} missing`;
+    const what = `${pluralize(missingRows, "row")} of history ${missingRows === 1 ? "is" : "are"} missing`;
     report.problem(
       "history-missing",
-      `${what}: files were truncated or deleted. No timers are lost. To fix this, ${wayOut} and writes off the rest`,
+      `${what}: files were truncated or deleted. No timers are lost. To fix this, ${remedy} and writes off the rest`,
     );
   }
 }
 
 /** Reports an audit log that fails verification. */
-function checkAudit(directory: string, disk: Disk, report: Report): void {
+function checkAuditLog(directory: string, disk: Disk, report: Report): void {
   try {
-    besideWriter(() => verifyAudit(disk, directory));
+    retryOnRotation(() => verifyAudit(disk, directory));
   } catch (error) {
     if (!isKronError(error, "KRON_AUDIT_TAMPERED")) throw error;
     report.problem("audit-tampered", `The audit log has been modified: ${error.message}`);
@@ -305,18 +305,18 @@ function checkAudit(directory: string, disk: Disk, report: Report): void {
 function checkCommands(state: State, report: Report): void {
   const { timers } = state;
   // Skip `PATH` lookups, since the scheduler's `PATH` may differ from this command's.
-  const missingOf = missingOfSlots(state, { baseDir: process.cwd(), searchPath: undefined });
-  for (let slot = 0; slot < timers.slotCount; slot += 1) {
-    const missing = missingOf(slot);
+  const missingOf = createPreflightCheck(state, { baseDir: process.cwd(), searchPath: undefined });
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex += 1) {
+    const missing = missingOf(timerIndex);
     if (missing === undefined) continue;
-    report.note("missing", `Timer "${timers.idOf(slot)}" cannot run on this machine: ${missing}`);
+    report.note("missing", `Timer "${timers.idOf(timerIndex)}" cannot run on this machine: ${missing}`);
   }
 }
 
-const unfinishedWrite = /^kron\.(aof|audit)\.torn-/;
-const setAsideSnapshot = /^kron\.snapshot(\.pages)?\.damaged-/;
+const tornWritePattern = /^kron\.(aof|audit)\.torn-/;
+const damagedSnapshotPattern = /^kron\.snapshot(\.pages)?\.damaged-/;
 /** Temporary files from a snapshot write, including LMDB's lock file. */
-const leftover = /^kron\.snapshot.*(\.next|-lock)$/;
+const leftoverPattern = /^kron\.snapshot.*(\.next|-lock)$/;
 
 interface FileInfo {
   readonly name: string;
@@ -326,8 +326,13 @@ interface FileInfo {
 }
 
 /** Lists Kron's files in `directory` and reports any problems with them. */
-function checkFiles(directory: string, reading: JournalReading, runtime: RuntimePresence, report: Report): FileInfo[] {
-  const keeps = exposure(lstatSync(directory), userOfProcess()) === undefined || keepsModes(directory);
+function checkFiles(
+  directory: string,
+  reading: JournalReadResult,
+  runtime: RuntimePresence,
+  report: Report,
+): FileInfo[] {
+  const keeps = checkPrivate(lstatSync(directory), currentUid()) === undefined || supportsModes(directory);
   if (!keeps)
     report.note(
       "modes-not-kept",
@@ -340,14 +345,14 @@ function checkFiles(directory: string, reading: JournalReading, runtime: Runtime
     const found = checkMode(directory, name, keeps, report);
     if (found === undefined) continue;
     files.push({ name, bytes: found.bytes, mode: octal(found.mode) });
-    if (unfinishedWrite.test(name)) {
+    if (tornWritePattern.test(name)) {
       report.note("set-aside", `${name} contains data that was removed during recovery or repair; Kron never reads it`);
     }
-    if (setAsideSnapshot.test(name)) {
+    if (damagedSnapshotPattern.test(name)) {
       report.note("set-aside", `${name} is a snapshot that failed to load at startup; Kron no longer reads it`);
     }
     // A running scheduler may still be writing these.
-    if (leftover.test(name) && runtime.state !== "running") {
+    if (leftoverPattern.test(name) && runtime.state !== "running") {
       report.note("leftover", `${name} is an incomplete snapshot; Kron will delete it`);
     }
   }
@@ -356,11 +361,11 @@ function checkFiles(directory: string, reading: JournalReading, runtime: Runtime
     if (found !== undefined) files.push({ name, bytes: found.bytes, mode: octal(found.mode) });
   }
   const names = new Set(files.map(({ name }) => name));
-  if (names.has(sidecarName)) checkSidecar(directory, report);
+  if (names.has(syncMarkerName)) checkSyncMarker(directory, report);
   else if (reading.segments > 0) {
     report.note(
       "sidecar-missing",
-      `${sidecarName} is missing. The next start will create it; until then, corruption near the end of the journal can be mistaken for a torn write`,
+      `${syncMarkerName} is missing. The next start will create it; until then, corruption near the end of the journal can be mistaken for a torn write`,
     );
   }
   return files.filter(({ name }) => name !== nextName);
@@ -368,36 +373,36 @@ function checkFiles(directory: string, reading: JournalReading, runtime: Runtime
 
 function checkMode(directory: string, name: string, keeps: boolean, report: Report) {
   const found = nodeDisk.stat(name === "" ? directory : join(directory, name));
-  const shown = name === "" ? "The directory" : name;
+  const label = name === "" ? "The directory" : name;
   if (found === undefined) return undefined;
   if (name !== "" && found.kind !== "file" && name !== "kron.sock") {
-    report.problem("not-a-file", `${shown} is not a regular file`);
+    report.problem("not-a-file", `${label} is not a regular file`);
   }
-  const uid = userOfProcess();
+  const uid = currentUid();
   if (uid === undefined || !keeps) return found;
   if ((found.mode & 0o077) !== 0) {
     const wanted = name === "" ? "0700" : "0600";
     report.problem(
       "mode-too-open",
-      `${shown} has mode ${octal(found.mode)}, expected ${wanted}: other users can access it`,
+      `${label} has mode ${octal(found.mode)}, expected ${wanted}: other users can access it`,
     );
   }
   if (found.uid !== uid)
-    report.note("other-owner", `${shown} is owned by UID ${found.uid}, but you're running as UID ${uid}`);
+    report.note("other-owner", `${label} is owned by UID ${found.uid}, but you're running as UID ${uid}`);
   return found;
 }
 
-function checkSidecar(directory: string, report: Report): void {
-  const path = join(directory, sidecarName);
+function checkSyncMarker(directory: string, report: Report): void {
+  const path = join(directory, syncMarkerName);
   const file = nodeDisk.openRead(path);
   try {
-    const sidecar = readSidecar(nodeDisk, file, path);
-    if (sidecar === undefined) {
-      report.note("sidecar-unreadable", `${sidecarName} is damaged; the next start will recreate it`);
-    } else if (sidecar.syncFailed) {
+    const marker = readSyncMarker(nodeDisk, file, path);
+    if (marker === undefined) {
+      report.note("sidecar-unreadable", `${syncMarkerName} is damaged; the next start will recreate it`);
+    } else if (marker.syncFailed) {
       report.problem(
         "sync-failed",
-        `An fsync failed after entry ${sidecar.durable}, so later entries may not be on disk`,
+        `An fsync failed after entry ${marker.durable}, so later entries may not be on disk`,
       );
     }
   } finally {
@@ -416,7 +421,7 @@ export interface DirectorySpace extends DiskSpace {
 }
 
 /** With less free space than this, Kron rejects writes or soon will. */
-const fullBytes = 1024 * 1024;
+const minFreeBytes = 1024 * 1024;
 
 /** Measures disk usage and reports low free space. Returns undefined if the free space is unknown. */
 function checkSpace(
@@ -429,22 +434,22 @@ function checkSpace(
   const usedBytes = files.reduce((sum, { bytes }) => sum + bytes, 0);
   const segmentBytes = files.find(({ name }) => name === activeName)?.bytes ?? 0;
   // Each journal segment can be up to twice the size of the previous one.
-  const nextBytes = Math.min(2 * segmentBytes, profileLimits.standard.segmentBytesMax);
-  if (space.freeBytes < fullBytes) {
+  const nextBytes = Math.min(2 * segmentBytes, profileLimits.standard.maxSegmentBytes);
+  if (space.freeBytes < minFreeBytes) {
     report.problem("disk-full", "The disk is full: Kron can't start runs or save changes until you free up space");
   } else if (space.freeBytes < usedBytes + nextBytes) {
     // A checkpoint writes a new snapshot and a copy of the previous one before it deletes anything.
-    const message = `The disk has only ${bytesText(space.freeBytes)} left, which may not be enough for the next checkpoint`;
+    const message = `The disk has only ${formatBytes(space.freeBytes)} left, which may not be enough for the next checkpoint`;
     report.note("disk-nearly-full", message);
   }
   return { usedBytes, ...space };
 }
 
 interface SnapshotFindings {
-  readonly found: FoundJournal;
-  readonly snapshots: readonly ExaminedSnapshot[];
-  readonly reading: JournalReading;
-  readonly start: Start;
+  readonly found: JournalInfo;
+  readonly snapshots: readonly InspectedSnapshot[];
+  readonly reading: JournalReadResult;
+  readonly start: StartupPrediction;
 }
 
 /** Reports unusable, missing, and leftover snapshots. */
@@ -453,8 +458,9 @@ async function reportSnapshots(findings: SnapshotFindings, report: Report): Prom
   for (const snapshot of snapshots) {
     const name = basename(snapshot.path);
     if (snapshot.error !== undefined) reportUnusable(snapshot, start, report);
-    const isApart = snapshot.generation === "older" && snapshot.meta !== undefined && !connects(snapshot.meta, found);
-    if (isApart && snapshot.error === undefined) {
+    const isDisconnected =
+      snapshot.generation === "older" && snapshot.meta !== undefined && !isContinuedBy(snapshot.meta, found);
+    if (isDisconnected && snapshot.error === undefined) {
       const message = `${name} ends at entry ${snapshot.meta?.appliedIndex}, but the journal starts at ${found.firstIndex}; run \`kron journal compact\` to recreate it`;
       report.note("older-snapshot-apart", message);
     }
@@ -462,27 +468,31 @@ async function reportSnapshots(findings: SnapshotFindings, report: Report): Prom
   const newest = newestOf(snapshots);
   if (newest === undefined) reportMissing(findings, report);
   else reportNewest(newest, findings, report);
-  if (newest?.kind === "file" && newest.error === undefined && newest.fileBytes >= plainBytesMax) {
-    const trouble = await lmdbTrouble();
-    if (trouble !== undefined) {
+  if (newest?.kind === "file" && newest.error === undefined && newest.fileBytes >= maxPlainBytes) {
+    const reason = await checkLmdb();
+    if (reason !== undefined) {
       report.note(
         "snapshot-in-plain-file",
-        `The snapshot is stored in a plain file, ${basename(newest.path)}, because ${trouble}`,
+        `The snapshot is stored in a plain file, ${basename(newest.path)}, because ${reason}`,
       );
     }
   }
 }
 
-function reportUnusable({ path, generation, error }: ExaminedSnapshot, start: Start, report: Report): void {
+function reportUnusable(
+  { path, generation, error }: InspectedSnapshot,
+  start: StartupPrediction,
+  report: Report,
+): void {
   const fault = isKronError(error, "KRON_SNAPSHOT_FOREIGN") ? "foreign" : "damaged";
   const what = `Cannot use ${basename(path)}: ${messageOf(error)}`;
   const isOlder = generation === "older";
-  const wayOut = isOlder ? "run `kron journal compact` to recreate it" : startText(start);
-  report.problem(`${isOlder ? "older-snapshot" : "snapshot"}-${fault}`, `${what}; ${wayOut}`);
+  const remedy = isOlder ? "run `kron journal compact` to recreate it" : describeNextStart(start);
+  report.problem(`${isOlder ? "older-snapshot" : "snapshot"}-${fault}`, `${what}; ${remedy}`);
 }
 
 /** Describes what the next startup will do without the newest snapshot. */
-function startText(start: Start): string {
+function describeNextStart(start: StartupPrediction): string {
   if (!start.isPossible) return "Kron can't start without it. Put it back, or restore a backup with `kron restore`";
   const source = start.from === "older-snapshot" ? "the older snapshot and the journal" : "the journal";
   return `nothing is lost: the next start will use ${source} and rename the damaged file`;
@@ -490,11 +500,12 @@ function startText(start: Start): string {
 
 function reportMissing({ found, snapshots, start }: SnapshotFindings, report: Report): void {
   if (snapshots.length === 0) return;
-  if (found.firstIndex > 1) report.problem("snapshot-missing", `The newest snapshot is missing; ${startText(start)}`);
+  if (found.firstIndex > 1)
+    report.problem("snapshot-missing", `The newest snapshot is missing; ${describeNextStart(start)}`);
   else report.note("snapshot-missing", "The newest snapshot is missing, but the journal has all the data");
 }
 
-function reportNewest(newest: ExaminedSnapshot, { snapshots, reading }: SnapshotFindings, report: Report): void {
+function reportNewest(newest: InspectedSnapshot, { snapshots, reading }: SnapshotFindings, report: Report): void {
   for (const other of snapshots) {
     if (other.generation !== "newest" || other === newest || other.error !== undefined) continue;
     report.note(
@@ -515,22 +526,22 @@ function reportNewest(newest: ExaminedSnapshot, { snapshots, reading }: Snapshot
  * Returns why LMDB can't be used on this machine, if it can't. Probes in a temporary directory, since `doctor` never writes to the data
  * directory.
  */
-async function lmdbTrouble(): Promise<string | undefined> {
+async function checkLmdb(): Promise<string | undefined> {
   try {
-    const trouble = await tryLmdbElsewhere();
-    return trouble === undefined ? undefined : `LMDB doesn't work on this machine (${trouble})`;
+    const reason = await probeLmdbInTempDir();
+    return reason === undefined ? undefined : `LMDB doesn't work on this machine (${reason})`;
   } catch (error) {
     // A failed probe says nothing about the data directory, so don't let it fail the whole check.
     return `LMDB couldn't be tested on this machine (${messageOf(error)})`;
   }
 }
 
-async function tryLmdbElsewhere(): Promise<string | undefined> {
-  const elsewhere = mkdtempSync(join(tmpdir(), "kron-probe-"));
+async function probeLmdbInTempDir(): Promise<string | undefined> {
+  const tempDir = mkdtempSync(join(tmpdir(), "kron-probe-"));
   try {
-    return await probeLmdb(elsewhere, nodeDisk);
+    return await probeLmdb(tempDir, nodeDisk);
   } finally {
-    rmSync(elsewhere, { recursive: true, force: true });
+    rmSync(tempDir, { recursive: true, force: true });
   }
 }
 
@@ -543,7 +554,7 @@ export interface ReportLine {
 }
 
 /**
- * Collects findings. Problems cause exit code 6, and notes don't. All are counted, but only the first `findingsKept` of each kind are
+ * Collects findings. Problems cause exit code 6, and notes don't. All are counted, but only the first `maxFindings` of each kind are
  * retained.
  */
 export class Report {
@@ -572,6 +583,6 @@ export class Report {
   }
 
   #add(kind: "problems" | "notes", line: ReportLine): void {
-    if (this[kind].length < findingsKept) this[kind].push(line);
+    if (this[kind].length < maxFindings) this[kind].push(line);
   }
 }

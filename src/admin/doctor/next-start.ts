@@ -1,15 +1,15 @@
 /** Predicts whether the next startup will succeed and which files it will use. Also formats journal and snapshot details for the CLI. */
 
 import { basename } from "node:path";
-import { refuseLater } from "../../core/model/record-shape.ts";
-import { type FoundJournal, hex, type Skipped } from "../../journal/format/base.ts";
-import { type JournalReading, readJournal } from "../../journal/reader.ts";
+import { rejectNewerVersion } from "../../core/model/record-shape.ts";
+import { hex, type JournalInfo, type SkippedDamage } from "../../journal/format/base.ts";
+import { type JournalReadResult, readJournal } from "../../journal/reader.ts";
 import { isKronError } from "../../primitives/errors.ts";
-import type { ExaminedSnapshot } from "../../snapshot/inspect-snapshots.ts";
-import { baseOf, type ReadingContext, readSnapshot } from "../../snapshot/read-snapshot.ts";
+import type { InspectedSnapshot } from "../../snapshot/inspect-snapshots.ts";
+import { baseOf, type ReadSnapshotOptions, readSnapshot } from "../../snapshot/read-snapshot.ts";
 
 /** The predicted outcome of the next startup. */
-export type Start =
+export type StartupPrediction =
   | { readonly isPossible: true; readonly from: "snapshot" | "older-snapshot" | "journal"; readonly baseIndex: number }
   | {
       readonly isPossible: false;
@@ -19,24 +19,30 @@ export type Start =
     };
 
 /** Whether a concurrent writer made the results inconsistent. */
-export function isStale({ reading, start }: { readonly reading: JournalReading; readonly start: Start }): boolean {
+export function isStale({
+  reading,
+  start,
+}: {
+  readonly reading: JournalReadResult;
+  readonly start: StartupPrediction;
+}): boolean {
   return reading.verdict.kind === "dropped" || (!start.isPossible && start.isStale);
 }
 
 /** The result of replaying the journal. */
-export interface AuditedJournal {
-  readonly reading: JournalReading;
+export interface ReplayedJournal {
+  readonly reading: JournalReadResult;
   readonly baseIndex: number;
   /** The index of the entry that failed to replay, or 0 if none did. */
   readonly failedAt: number;
 }
 
 /** Applies the same rules as a real startup. Rejects with `KRON_DATA_VERSION` or an I/O error. */
-export async function judgeStart(
-  context: ReadingContext,
-  found: FoundJournal,
-  audited: AuditedJournal,
-): Promise<Start> {
+export async function predictStartup(
+  context: ReadSnapshotOptions,
+  found: JournalInfo,
+  replayed: ReplayedJournal,
+): Promise<StartupPrediction> {
   const { directory, disk } = context;
   try {
     const snapshot = await readSnapshot(context, found);
@@ -44,15 +50,15 @@ export async function judgeStart(
     const base = baseOf(snapshot);
     const baseIndex = base?.index ?? 0;
     const reading =
-      audited.baseIndex === baseIndex
-        ? audited.reading
-        : readJournal(directory, disk, refuseLater, base === undefined ? {} : { base });
+      replayed.baseIndex === baseIndex
+        ? replayed.reading
+        : readJournal(directory, disk, rejectNewerVersion, base === undefined ? {} : { base });
     const { kind } = reading.verdict;
     // The snapshot was chosen to match the journal at the time. If the journal now starts later, it was pruned in between.
     const isStale = kind === "dropped" || reading.firstIndex > baseIndex + 1;
-    if (isStale || kind === "corrupt") return { isPossible: false, why: verdictText(reading), isStale };
-    if (audited.failedAt > baseIndex) {
-      return { isPossible: false, why: `entry ${audited.failedAt} cannot be replayed`, isStale };
+    if (isStale || kind === "corrupt") return { isPossible: false, why: formatVerdict(reading), isStale };
+    if (replayed.failedAt > baseIndex) {
+      return { isPossible: false, why: `entry ${replayed.failedAt} cannot be replayed`, isStale };
     }
     const generation = snapshot.file?.generation;
     const from = generation === undefined ? "journal" : generation === "newest" ? "snapshot" : "older-snapshot";
@@ -64,7 +70,7 @@ export async function judgeStart(
 }
 
 /** Summarizes the journal's condition in one line. */
-export function verdictText({ verdict, skipped }: JournalReading): string {
+export function formatVerdict({ verdict, skipped }: JournalReadResult): string {
   switch (verdict.kind) {
     case "clean":
       return skipped === undefined ? "clean, all checksums match" : "all required entries are intact";
@@ -82,17 +88,17 @@ export function verdictText({ verdict, skipped }: JournalReading): string {
 }
 
 /** Describes harmless damage that startup skips. */
-export function skippedText({ segment, offset, fault }: Skipped): string {
+export function formatSkipped({ segment, offset, fault }: SkippedDamage): string {
   return `the journal is damaged at ${segment}:${offset} (${fault}), but that part is no longer needed, so nothing is lost`;
 }
 
 /** Converts a journal scan's result for `--json` output, with the journal ID in hex. */
-export function readingJson({ uuid, skipped, ...reading }: JournalReading): object {
+export function readingJson({ uuid, skipped, ...reading }: JournalReadResult): object {
   return { ...reading, skipped: skipped ?? null, uuid: uuid === undefined ? null : hex(uuid) };
 }
 
 /** Converts snapshot details for `--json` output. */
-export function snapshotsJson(snapshots: readonly ExaminedSnapshot[]): object[] {
+export function snapshotsJson(snapshots: readonly InspectedSnapshot[]): object[] {
   return snapshots.map(({ path, kind, generation, fileBytes, error, meta, digest, verified }) => ({
     name: basename(path),
     kind,

@@ -6,35 +6,35 @@ import type { CallOptions, IpcClient } from "../../ipc/client.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
 import {
-  type AnswerOf,
   type Caller,
   type InputOf,
   isList,
   type ListName,
   type MethodName,
   type OutputOf,
+  type ResponseOf,
 } from "./operations.ts";
 import type { Page } from "./results.ts";
 
 const pageTimeoutMs = 30_000;
 const prefetchedPages = 8;
 
-/** Returns an operation's result, or all items of a list. Rejects with the operation's error, or as `askList` does. */
-export async function ask<Name extends MethodName<"read" | "change"> | ListName>(
+/** Returns an operation's result, or all items of a list. Rejects with the operation's error, or as `fetchList` does. */
+export async function callOperation<Name extends MethodName<"read" | "change"> | ListName>(
   caller: Caller,
   name: Name,
   input: InputOf<Name>,
   { onGaps, ...options }: CallOptions & { readonly onGaps?: (gaps: HistoryGaps) => void } = {},
-): Promise<AnswerOf<Name>> {
+): Promise<ResponseOf<Name>> {
   // The compiler can't resolve an operation's types while its name is generic.
-  if (!isList(name)) return (caller as Pick<IpcClient, "call">).call(name, input, options) as Promise<AnswerOf<Name>>;
-  const { items, gaps } = await askList<ListName>(caller, name, input as InputOf<ListName>, options);
+  if (!isList(name)) return (caller as Pick<IpcClient, "call">).call(name, input, options) as Promise<ResponseOf<Name>>;
+  const { items, gaps } = await fetchList<ListName>(caller, name, input as InputOf<ListName>, options);
   if (gaps !== undefined) onGaps?.(gaps);
-  return items as AnswerOf<Name>;
+  return items as ResponseOf<Name>;
 }
 
 /** Merges all pages of a list into one. `next` is set if the list stopped at its `limit`. Rejects with `KRON_DEADLINE` if a page is overdue. */
-export async function askList<Name extends ListName>(
+export async function fetchList<Name extends ListName>(
   caller: Caller,
   name: Name,
   input: InputOf<Name>,
@@ -42,17 +42,17 @@ export async function askList<Name extends ListName>(
 ): Promise<Page<OutputOf<Name>>> {
   const timeout = new AbortController();
   const signal = options.signal === undefined ? timeout.signal : AbortSignal.any([options.signal, timeout.signal]);
-  const giveUp = (): void =>
+  const onTimeout = (): void =>
     timeout.abort(new KronError("KRON_DEADLINE", `Kron sent no response for ${pageTimeoutMs} ms`));
   const clock = systemClock();
   const pages = (caller as Pick<IpcClient, "stream">).stream(name, input, { window: prefetchedPages, signal });
   const items: OutputOf<Name>[] = [];
   let last: Page<unknown> | undefined;
-  let cancel = clock.wakeAfter(pageTimeoutMs, giveUp);
+  let cancel = clock.wakeAfter(pageTimeoutMs, onTimeout);
   try {
     for await (const page of pages as AsyncIterable<Page<OutputOf<Name>>>) {
       cancel();
-      cancel = clock.wakeAfter(pageTimeoutMs, giveUp);
+      cancel = clock.wakeAfter(pageTimeoutMs, onTimeout);
       items.push(...page.items);
       last = page;
     }
@@ -63,6 +63,6 @@ export async function askList<Name extends ListName>(
 }
 
 /** Returns a timer, or rejects with `KRON_TIMER_NOT_FOUND`. */
-export async function askTimer(caller: Caller, id: string, options?: CallOptions): Promise<TimerRow> {
+export async function fetchTimer(caller: Caller, id: string, options?: CallOptions): Promise<TimerRow> {
   return (await caller.call("timer.get", { id }, options)) as TimerRow;
 }

@@ -1,7 +1,7 @@
 /** The options and result of `finished()`, shared by `Kron` and `Client`. */
 
 import type { RunOutcome } from "../../core/model/outcome.ts";
-import { optionError, readOptions, readText } from "../../core/options/option-parser.ts";
+import { optionError, parseNonEmptyString, validateOptions } from "../../core/options/option-parser.ts";
 import type { ErrorInfo, HistoryEntry } from "../../core/views/views.ts";
 import type { ScheduleResult, TriggerResult } from "../../engine/commands/commands.ts";
 import { describe } from "../../primitives/describe.ts";
@@ -39,43 +39,43 @@ export interface TriggeredRun<Result = unknown> extends TriggerResult {
 }
 
 const optionNames: ReadonlySet<string> = new Set(["runId", "signal"]);
-const runIdCharsMax = 100;
+const maxRunIdChars = 100;
 
 /** Checks that `id` is a plausible run ID. Throws `KRON_OPTION_INVALID` otherwise. */
-export function readRunId(id: unknown): string {
-  return readText(id, "runId", runIdCharsMax);
+export function validateRunId(id: unknown): string {
+  return parseNonEmptyString(id, "runId", maxRunIdChars);
 }
 
 /** Validates the options of `finished()`. Throws `KRON_OPTION_INVALID`. */
-export function readFinished(options: unknown): FinishedOptions {
-  const { runId, signal } = readOptions(options, "the options of finished()", "", optionNames);
+export function parseFinishedOptions(options: unknown): FinishedOptions {
+  const { runId, signal } = validateOptions(options, "the options of finished()", "", optionNames);
   if (signal !== undefined && !(signal instanceof AbortSignal)) {
     const hint = "Write { signal: AbortSignal.timeout(5_000) }";
     throw optionError("signal", `Expected signal to be an AbortSignal, got ${describe(signal)}`, hint);
   }
   return {
-    runId: runId === undefined ? undefined : readRunId(runId),
+    runId: runId === undefined ? undefined : validateRunId(runId),
     // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
     signal: signal === undefined ? undefined : AbortSignal.any([signal]),
   };
 }
 
-type Finish = (id: string, options: FinishedOptions) => Promise<RunResult>;
+type WaitForResult = (id: string, options: FinishedOptions) => Promise<RunResult>;
 
 /** Converts a history entry to a `RunResult`. */
-export function resultOf({ outcome, result, resultNote, failures }: Omit<HistoryEntry, "timerId">): RunResult {
+export function toRunResult({ outcome, result, resultNote, failures }: Omit<HistoryEntry, "timerId">): RunResult {
   const error = outcome === "DEAD" ? failures.at(-1)?.error : undefined;
   return { outcome, result, ...(resultNote !== undefined && { resultNote }), error };
 }
 
 /** Adds `finished()` to each result of `enqueue`. */
-export function enqueued(jobs: readonly ScheduleResult[], finish: Finish): readonly EnqueuedJob[] {
-  return jobs.map((job) => withFinished(job, (options = {}) => finish(job.timerId, { signal: options.signal })));
+export function toEnqueuedJobs(jobs: readonly ScheduleResult[], waitForResult: WaitForResult): readonly EnqueuedJob[] {
+  return jobs.map((job) => withFinished(job, (options = {}) => waitForResult(job.timerId, { signal: options.signal })));
 }
 
 /** Adds `finished()` to the result of `trigger`. */
-export function triggered(run: TriggerResult, finish: Finish): TriggeredRun {
-  return withFinished(run, (options = {}) => finish(run.timerId, { runId: run.runId, signal: options.signal }));
+export function toTriggeredRun(run: TriggerResult, waitForResult: WaitForResult): TriggeredRun {
+  return withFinished(run, (options = {}) => waitForResult(run.timerId, { runId: run.runId, signal: options.signal }));
 }
 
 /** Returns a copy of `result` with a `finished` method that doesn't show up when it's logged or serialized. */

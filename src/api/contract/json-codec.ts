@@ -21,26 +21,26 @@ export function fromJson<Value>({ json }: Schema<Value>, value: unknown): Value 
 
 /** Returns the schema that describes a value after `toJson`. */
 export function jsonSchemaOf(schema: JsonSchema): JsonSchema {
-  const { items, anyOf, properties, required } = schema as Parts;
+  const { items, anyOf, properties, required } = schema as SchemaKeywords;
   if (items !== undefined) return { ...schema, items: jsonSchemaOf(items) };
   if (anyOf !== undefined) return { ...schema, anyOf: anyOf.map(jsonSchemaOf) };
   if (properties === undefined) return schema;
-  const members = Object.entries(properties).map(([name, member]) => [jsonName(name, member), jsonSchemaOf(member)]);
-  const needed = required?.map((name) => jsonName(name, properties[name]));
-  return { ...schema, properties: Object.fromEntries(members), required: needed };
+  const fields = Object.entries(properties).map(([name, field]) => [jsonName(name, field), jsonSchemaOf(field)]);
+  const requiredNames = required?.map((name) => jsonName(name, properties[name]));
+  return { ...schema, properties: Object.fromEntries(fields), required: requiredNames };
 }
 
 /** Converts `maxAttempts` to `max_attempts`, and `p50Ms` to `p50_ms`. */
-export function snakeName(name: string): string {
+export function toSnakeCase(name: string): string {
   return name.replace(/[A-Z]|(?<=\D\D)\d+/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
 /** Converts `max_attempts` to `maxAttempts`. */
-export function camelName(name: string): string {
+export function toCamelCase(name: string): string {
   return name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
 }
 
-interface Parts {
+interface SchemaKeywords {
   readonly type?: string | readonly string[];
   readonly format?: string;
   readonly items?: JsonSchema;
@@ -51,55 +51,55 @@ interface Parts {
 
 interface Codec {
   write(value: unknown): unknown;
-  read(json: unknown, what: string): unknown;
+  read(json: unknown, label: string): unknown;
 }
 
 const codecs = new WeakMap<JsonSchema, Codec>();
 
 /** Properties that hold Kron options. They have no schema, because the option parser gives better error messages. */
-const optionMembers: ReadonlySet<string> = new Set(["options", "retry", "jitter"]);
+const optionProperties: ReadonlySet<string> = new Set(["options", "retry", "jitter"]);
 const optionCodec: Codec = {
-  write: (value) => renamed(value, snakeName),
-  read: (json) => renamed(json ?? undefined, camelName),
+  write: (value) => renameKeys(value, toSnakeCase),
+  read: (json) => renameKeys(json ?? undefined, toCamelCase),
 };
 
-function renamed(value: unknown, rename: (name: string) => string): unknown {
+function renameKeys(value: unknown, rename: (name: string) => string): unknown {
   if (typeof value !== "object" || value === null) return value;
-  const members = Object.entries(value).map(([name, member]) => [
+  const fields = Object.entries(value).map(([name, field]) => [
     rename(name),
-    optionMembers.has(camelName(name)) ? renamed(member, rename) : member,
+    optionProperties.has(toCamelCase(name)) ? renameKeys(field, rename) : field,
   ]);
-  return Object.fromEntries(members);
+  return Object.fromEntries(fields);
 }
 
 function codecOf(schema: JsonSchema): Codec {
   let codec = codecs.get(schema);
   if (codec === undefined) {
-    codec = makeCodec(schema);
+    codec = createCodec(schema);
     codecs.set(schema, codec);
   }
   return codec;
 }
 
-function makeCodec(schema: JsonSchema): Codec {
-  const { type, anyOf } = schema as Parts;
+function createCodec(schema: JsonSchema): Codec {
+  const { type, anyOf } = schema as SchemaKeywords;
   const types = [type ?? []].flat();
-  const { write, read } = partsCodec(schema);
+  const { write, read } = structureCodec(schema);
   return {
     write,
-    read(json, what) {
+    read(json, label) {
       if (json === null && (anyOf !== undefined || types.includes("null"))) return undefined;
-      if (types.length === 0 || types.some((one) => isOfType(json, one))) return read(json, what);
-      throw new KronError("KRON_HTTP_FAILED", `Expected ${what} to be of type ${types[0]}, got ${describe(json)}`, {
+      if (types.length === 0 || types.some((element) => isOfType(json, element))) return read(json, label);
+      throw new KronError("KRON_HTTP_FAILED", `Expected ${label} to be of type ${types[0]}, got ${describe(json)}`, {
         hint: "Use the same Kron version on the client and the server",
       });
     },
   };
 }
 
-function partsCodec({ format, items, properties, required = [] }: Parts): Codec {
+function structureCodec({ format, items, properties, required = [] }: SchemaKeywords): Codec {
   if (format === "date-time") return instantCodec;
-  if (items !== undefined) return listCodec(codecOf(items));
+  if (items !== undefined) return arrayCodec(codecOf(items));
   return properties === undefined ? plainCodec : objectCodec(properties, required);
 }
 
@@ -107,45 +107,45 @@ const plainCodec: Codec = { write: (value) => value, read: (json) => json };
 
 const instantCodec: Codec = {
   write: (value) => (typeof value === "number" ? formatInstant(value) : value),
-  read: (json, what) => parseInstant(json as string, what),
+  read: (json, label) => parseInstant(json as string, label),
 };
 
-function listCodec(item: Codec): Codec {
+function arrayCodec(item: Codec): Codec {
   return {
     // Anything else is sent as is, so that the server rejects it with a proper error.
-    write: (value) => (Array.isArray(value) ? value.map((one) => item.write(one)) : value),
-    read: (json, what) => (json as readonly unknown[]).map((one) => item.read(one, what)),
+    write: (value) => (Array.isArray(value) ? value.map((element) => item.write(element)) : value),
+    read: (json, label) => (json as readonly unknown[]).map((element) => item.read(element, label)),
   };
 }
 
 function objectCodec(properties: Readonly<Record<string, JsonSchema>>, required: readonly string[]): Codec {
-  const members = Object.entries(properties).map(([name, schema]) => ({
+  const fields = Object.entries(properties).map(([name, schema]) => ({
     name,
     own: jsonName(name, schema),
-    codec: optionMembers.has(name) ? optionCodec : codecOf(schema),
+    codec: optionProperties.has(name) ? optionCodec : codecOf(schema),
     isRequired: required.includes(name),
   }));
   return {
     write(value) {
       const json: Record<string, unknown> = {};
-      for (const { name, own, codec, isRequired } of members) {
-        const member = (value as Readonly<Record<string, unknown>>)[name];
-        if (member === undefined || member === null) {
-          if (isRequired || member === null) json[own] = null;
+      for (const { name, own: wireName, codec, isRequired } of fields) {
+        const field = (value as Readonly<Record<string, unknown>>)[name];
+        if (field === undefined || field === null) {
+          if (isRequired || field === null) json[wireName] = null;
         }
         // Worker IDs are prefixed with their tenant internally.
-        else json[own] = name === "workerId" ? splitScopedId(String(member)).name : codec.write(member);
+        else json[wireName] = name === "workerId" ? splitScopedId(String(field)).name : codec.write(field);
       }
       return json;
     },
     read(json) {
       const value: Record<string, unknown> = {};
-      for (const { name, own, codec, isRequired } of members) {
-        const member = (json as Readonly<Record<string, unknown>>)[own];
+      for (const { name, own: wireName, codec, isRequired } of fields) {
+        const field = (json as Readonly<Record<string, unknown>>)[wireName];
         // Other Kron versions may not send this property.
-        if (member === undefined) continue;
+        if (field === undefined) continue;
         // Views use null, not undefined, for "no tenant".
-        const read = name === "tenant" ? member : codec.read(member, own);
+        const read = name === "tenant" ? field : codec.read(field, wireName);
         if (read !== undefined || isRequired) value[name] = read;
       }
       return value;
@@ -155,7 +155,7 @@ function objectCodec(properties: Readonly<Record<string, JsonSchema>>, required:
 
 function jsonName(name: string, schema: JsonSchema | undefined): string {
   if (name === "tenant") return "tenant_id";
-  return snakeName(schema?.format === "date-time" ? name.replace(/Ms$/, "") : name);
+  return toSnakeCase(schema?.format === "date-time" ? name.replace(/Ms$/, "") : name);
 }
 
 function isOfType(json: unknown, type: string): boolean {

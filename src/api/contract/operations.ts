@@ -6,22 +6,22 @@
  */
 
 import { runOutcomes } from "../../core/model/outcome.ts";
-import { tagCharsMax, tagsMax } from "../../core/model/tags.ts";
-import { jobsMax } from "../../core/options/job-options.ts";
+import { maxTagChars, maxTags } from "../../core/model/tags.ts";
+import { maxJobsPerEnqueue } from "../../core/options/job-options.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerRow } from "../../core/views/views.ts";
 import { runStates, searchStates, timerStates } from "../../core/views/views.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { type EventType, eventTypeNames } from "../../engine/events/event-types.ts";
-import type { CutRun } from "../../engine/execution/attempt.ts";
+import type { InterruptedRun } from "../../engine/execution/attempt.ts";
 import type { CallOptions, IpcClient, StreamOptions } from "../../ipc/client.ts";
 import type {
   FailureList,
   Overview,
   ProcessList,
   Pulse,
-  RunExplained,
+  RunExplanation,
   TimelineView,
   TimerTable,
 } from "../dashboard/responses.ts";
@@ -38,22 +38,22 @@ import type {
 } from "./results.ts";
 import {
   anything,
-  choice,
-  count,
+  array,
+  boolean,
   duration,
   either,
-  flag,
-  gives,
   instant,
+  integer,
   type JsonSchema,
-  list,
   nullable,
   type ObjectSchema,
   object,
+  oneOf,
   openObject,
   optional,
   type Schema,
-  text,
+  string,
+  typed,
   type ValueOf,
 } from "./schema.ts";
 
@@ -73,11 +73,11 @@ export interface Operation {
    */
   readonly scope: "tenant" | "server" | "any";
   /** Whether it must run on the cluster leader. */
-  readonly byLeader: boolean;
+  readonly requiresLeader: boolean;
   /** Whether HTTP reads are linearizable: the response reflects every change that any node has already acknowledged. */
-  readonly isFresh: boolean;
+  readonly isLinearizable: boolean;
   /** Whether it can be served offline, from stored data. */
-  readonly readsFiles: boolean;
+  readonly worksOffline: boolean;
   /** What the audit log records: every request, changes (before responding), polls that returned work, or only rejections. */
   readonly audit: "all" | "change" | "work" | "refusals";
   /** The input schema on the socket. Operations without one are HTTP-only. */
@@ -101,9 +101,9 @@ const read = {
   role: "reader",
   scope: "tenant",
   audit: "all",
-  byLeader: false,
-  isFresh: true,
-  readsFiles: true,
+  requiresLeader: false,
+  isLinearizable: true,
+  worksOffline: true,
 } as const;
 const stream = { ...read, kind: "stream" } as const;
 const change = {
@@ -111,87 +111,90 @@ const change = {
   role: "operator",
   scope: "tenant",
   audit: "change",
-  byLeader: true,
-  isFresh: false,
-  readsFiles: false,
+  requiresLeader: true,
+  isLinearizable: false,
+  worksOffline: false,
 } as const;
 /** For operations that report on the responding process itself. */
-const here = { isFresh: false, readsFiles: false } as const;
+const here = { isLinearizable: false, worksOffline: false } as const;
 const work = { ...change, role: "worker", audit: "all" } as const;
 
-const id = text();
-const timerId = text();
-const runId = text();
+const id = string();
+const timerId = string();
+const runId = string();
 const requestId = optional(
-  text("Deduplicates requests: repeating a request with the same ID has no further effect", { min: 1, max: 200 }),
+  string("Deduplicates requests: repeating a request with the same ID has no further effect", { min: 1, max: 200 }),
 );
-const by = optional(text("Who made the request. Recorded as the new run's `startedBy`", { min: 1, max: 100 }));
-const tenant = optional(text("Filter by tenant. An empty string matches only items without a tenant"));
-const oneTenant = optional(text("The tenant to query. Defaults to timers without a tenant"));
+const by = optional(string("Who made the request. Recorded as the new run's `startedBy`", { min: 1, max: 100 }));
+const tenant = optional(string("Filter by tenant. An empty string matches only items without a tenant"));
+const singleTenant = optional(string("The tenant to query. Defaults to timers without a tenant"));
 const wait = optional(
   duration("How long to read the history before returning a partial result. Default 2 s, maximum 4 s"),
 );
-const targets = optional(list(text(), "The target kinds that the caller may use. Defaults to all", 10));
-const limit = optional(count("The maximum number of items. Defaults to all", 1));
-const moment = (description: string) => optional(either(text(), count("", Number.MIN_SAFE_INTEGER), description));
-const cursor = optional(text("The previous page's `next` value"));
+const targets = optional(array(string(), "The target kinds that the caller may use. Defaults to all", 10));
+const limit = optional(integer("The maximum number of items. Defaults to all", 1));
+const timeParam = (description: string) =>
+  optional(either(string(), integer("", Number.MIN_SAFE_INTEGER), description));
+const cursor = optional(string("The previous page's `next` value"));
 const tags = optional(
-  list(text("", { min: 1, max: tagCharsMax }), "Match only items that have all of these tags", tagsMax),
+  array(string("", { min: 1, max: maxTagChars }), "Match only items that have all of these tags", maxTags),
 );
 /** The cardinality limit for `runtime.metrics`. */
 export const maxTimers = optional(
-  count("The maximum number of timers that get their own series. Default 1,000", 0, 100_000),
+  integer("The maximum number of timers that get their own series. Default 1,000", 0, 100_000),
 );
 /** Accepted by operations that create work. */
 export const traceparent = optional(
-  text("The caller's span, in W3C Trace Context format. Ignored if invalid", { max: 200 }),
+  string("The caller's span, in W3C Trace Context format. Ignored if invalid", { max: 200 }),
 );
-const partOfId = text("Match IDs that contain this substring", { min: 1, max: 200 });
-const searchText = text("", { min: 1, max: 1_000 });
+const idSubstring = string("Match IDs that contain this substring", { min: 1, max: 200 });
+const searchText = string("", { min: 1, max: 1_000 });
 const timerSorts = ["id", "next", "last", "duration", "state", "failed", "attention"] as const;
-const runBegun = choice(["running", "waiting"]);
+const startedRunState = oneOf(["running", "waiting"]);
 
-const changed = object({ timerId, changed: flag("False if the request was a no-op") });
-const retried = object({ timerId, runId, state: runBegun, isNewRun: flag() });
+const changed = object({ timerId, changed: boolean("False if the request was a no-op") });
+const retried = object({ timerId, runId, state: startedRunState, isNewRun: boolean() });
 
-const pausedTenant = optional(text("Apply only to this tenant's timers. Defaults to all timers", { min: 1, max: 200 }));
-const pauseDryRun = optional(flag("Report the effect without changing anything"));
+const pausedTenant = optional(
+  string("Apply only to this tenant's timers. Defaults to all timers", { min: 1, max: 200 }),
+);
+const pauseDryRun = optional(boolean("Report the effect without changing anything"));
 const pause = object({
-  tenant: nullable(text("Null if all tenants are paused")),
+  tenant: nullable(string("Null if all tenants are paused")),
   sinceMs: instant(),
   untilMs: optional(instant("When the pause expires")),
-  reason: optional(text()),
+  reason: optional(string()),
 });
-const passed = {
-  runCount: count("Occurrences that will run when the pause ends"),
-  missedCount: count("Occurrences that will be missed"),
+const occurrenceCounts = {
+  runCount: integer("Occurrences that will run when the pause ends"),
+  missedCount: integer("Occurrences that will be missed"),
 };
 const pauseResult = object({
-  changed: flag("False if the request was a no-op"),
+  changed: boolean("False if the request was a no-op"),
   pause: optional(pause),
   asOfMs: instant("When the pause ends, or an hour from now if it's indefinite"),
-  timerCount: count("Timers and jobs covered by the pause"),
-  pausedCount: count("Timers that are paused individually and will stay paused"),
-  runningCount: count("Attempts in progress, which keep running"),
-  waitingCount: count("Runs that will start an attempt when the pause ends"),
-  passedCount: count("Occurrences that fall within the pause"),
-  ...passed,
-  timers: list(
-    object({ timerId, tenant: nullable(text()), ...passed }),
+  timerCount: integer("Timers and jobs covered by the pause"),
+  pausedCount: integer("Timers that are paused individually and will stay paused"),
+  runningCount: integer("Attempts in progress, which keep running"),
+  waitingCount: integer("Runs that will start an attempt when the pause ends"),
+  passedCount: integer("Occurrences that fall within the pause"),
+  ...occurrenceCounts,
+  timers: array(
+    object({ timerId, tenant: nullable(string()), ...occurrenceCounts }),
     "The 20 timers that miss the most occurrences",
   ),
 }) as Schema<PauseResult>;
 /** The maximum number of timers in one bulk change, which has to fit in a single log entry. */
-export const selectionMax = 10_000;
+export const maxSelectionSize = 10_000;
 
 /** The default number of timers that get their own metric series. */
-export const metricsTimersDefault = 1_000;
+export const defaultMaxMetricTimers = 1_000;
 
 /** The actions that can be applied to a selection of timers. */
 export const selectionActions = ["pause", "resume", "cancel", "trigger", "retry"] as const;
 
 /** The maximum number of items in one `search` response. */
-export const searchItemsMax = 1_000;
+export const maxSearchItems = 1_000;
 
 /** Every operation, by name. */
 export const operations = {
@@ -204,20 +207,20 @@ export const operations = {
         'The same options as `schedule()`: a schedule (`cron`, `every`, `after` or `at`), a target (`task`, `command`, `http` or `module`), and any others. For example: `{ "cron": "0 2 * * *", "timezone": "Europe/Rome", "task": "report", "payload": 1 }`',
       ),
       isDeclared: optional(
-        flag("Treat the call as a declaration, as before `start()`, leaving an identical one-time timer unchanged"),
+        boolean("Treat the call as a declaration, as before `start()`, leaving an identical one-time timer unchanged"),
       ),
-      ifAbsent: optional(flag("Fail if the timer already exists")),
+      ifAbsent: optional(boolean("Fail if the timer already exists")),
       requestId,
       targets,
       traceparent,
       imported: optional(
         object({
-          fromMs: optional(count("The instant that the schedule is anchored to. Defaults to now")),
-          isPaused: flag("Create the timer in the paused state"),
+          fromMs: optional(integer("The instant that the schedule is anchored to. Defaults to now")),
+          isPaused: boolean("Create the timer in the paused state"),
         }),
       ),
     }),
-    output: gives<ScheduleResult>(
+    output: typed<ScheduleResult>(
       "`{ timerId, action }`. A timer without a target is rejected unless it's being imported",
     ),
   },
@@ -237,17 +240,17 @@ export const operations = {
     input: object({
       id,
       options: openObject("The same options as `schedule()`. Null removes an option"),
-      timezone: optional(text("The time zone for a new `cron` that doesn't specify one")),
+      timezone: optional(string("The time zone for a new `cron` that doesn't specify one")),
       requestId,
       targets,
     }),
-    output: gives<ScheduleResult>("`{ timerId, action }`"),
+    output: typed<ScheduleResult>("`{ timerId, action }`"),
     http: "PATCH /v1/timers/:id",
   },
   "timer.cancel": {
     ...change,
     summary: "Cancel a timer permanently; its history is kept",
-    input: object({ id, abort: optional(flag("Also abort its active run")) }),
+    input: object({ id, abort: optional(boolean("Also abort its active run")) }),
     output: changed,
     messages: ["cancelled", "was already cancelled"],
     http: "DELETE /v1/timers/:id",
@@ -265,7 +268,7 @@ export const operations = {
     summary: "Resume a paused timer",
     input: object({
       id,
-      catchUp: optional(flag("Apply the misfire policy to occurrences that passed while it was paused")),
+      catchUp: optional(boolean("Apply the misfire policy to occurrences that passed while it was paused")),
     }),
     output: changed,
     messages: ["resumed", "was not paused"],
@@ -282,7 +285,7 @@ export const operations = {
       targets,
       traceparent,
     }),
-    output: object({ timerId, runId, state: runBegun }),
+    output: object({ timerId, runId, state: startedRunState }),
     http: "POST /v1/timers/:id/trigger",
   },
   "timer.retry": {
@@ -296,39 +299,39 @@ export const operations = {
     ...change,
     summary: "Pause, resume, cancel, trigger or retry all matching timers atomically",
     input: object({
-      action: choice(selectionActions),
-      ids: optional(list(text(), "Select these timers, all of which must exist", selectionMax)),
-      all: optional(flag("Select all timers. Required if there is no other filter")),
-      prefix: optional(text("Match IDs that start with this prefix", { min: 1, max: 200 })),
+      action: oneOf(selectionActions),
+      ids: optional(array(string(), "Select these timers, all of which must exist", maxSelectionSize)),
+      all: optional(boolean("Select all timers. Required if there is no other filter")),
+      prefix: optional(string("Match IDs that start with this prefix", { min: 1, max: 200 })),
       tags,
-      task: optional(text("Filter by task", { min: 1, max: 200 })),
-      state: optional(list(choice(timerStates), "Defaults to unfinished timers, plus dead ones for `retry`", 100)),
+      task: optional(string("Filter by task", { min: 1, max: 200 })),
+      state: optional(array(oneOf(timerStates), "Defaults to unfinished timers, plus dead ones for `retry`", 100)),
       error: optional(
-        text("Match timers whose last error contains this text (case-insensitive)", { min: 1, max: 200 }),
+        string("Match timers whose last error contains this text (case-insensitive)", { min: 1, max: 200 }),
       ),
       tenant,
-      limit: optional(count("The maximum number of timers to change, in ID order", 1, selectionMax)),
-      cursor: optional(text("The `next` value from an earlier request that reached its `limit`")),
-      dryRun: optional(flag("Report what would change without changing anything")),
-      abort: optional(flag("For `cancel`: also abort active runs")),
-      catchUp: optional(flag("For `resume`: apply the misfire policy to occurrences that passed while paused")),
+      limit: optional(integer("The maximum number of timers to change, in ID order", 1, maxSelectionSize)),
+      cursor: optional(string("The `next` value from an earlier request that reached its `limit`")),
+      dryRun: optional(boolean("Report what would change without changing anything")),
+      abort: optional(boolean("For `cancel`: also abort active runs")),
+      catchUp: optional(boolean("For `resume`: apply the misfire policy to occurrences that passed while paused")),
       by,
       requestId,
     }),
     output: object({
-      action: choice(selectionActions),
-      isDryRun: flag(),
-      matchedCount: count("Timers that matched"),
-      changedCount: count("Timers that were changed, or would be in a dry run"),
-      leftCount: count("Timers left unchanged because of `limit`"),
-      next: optional(text("The `cursor` for the remaining timers, if any")),
-      timers: list(
+      action: oneOf(selectionActions),
+      isDryRun: boolean(),
+      matchedCount: integer("Timers that matched"),
+      changedCount: integer("Timers that were changed, or would be in a dry run"),
+      leftCount: integer("Timers left unchanged because of `limit`"),
+      next: optional(string("The `cursor` for the remaining timers, if any")),
+      timers: array(
         object({
           timerId,
-          changed: flag(),
+          changed: boolean(),
           runId: optional(runId),
-          reason: optional(text("Why the timer wasn't changed")),
-          code: optional(text("The error code that changing this timer individually would return")),
+          reason: optional(string("Why the timer wasn't changed")),
+          code: optional(string("The error code that changing this timer individually would return")),
         }),
         "Every timer that was changed or listed in `ids`, plus the first 100 others",
       ),
@@ -338,8 +341,8 @@ export const operations = {
   "timer.get": {
     ...read,
     summary: "Get a timer",
-    input: object({ id, orNull: optional(flag("Return null instead of an error if the timer doesn't exist")) }),
-    output: gives<TimerRow | null>(
+    input: object({ id, orNull: optional(boolean("Return null instead of an error if the timer doesn't exist")) }),
+    output: typed<TimerRow | null>(
       "`{ id, definition, anchorMs, timer }`, see [Views](docs/internals/ipc-methods.md#views)",
     ),
     http: "GET /v1/timers/:id",
@@ -347,8 +350,8 @@ export const operations = {
   "timer.next": {
     ...read,
     summary: "List a timer's upcoming due times",
-    input: object({ id, count: optional(count("Default 10", 0, 10_000)) }),
-    output: list(instant(), "due times") as Schema<number[]>,
+    input: object({ id, count: optional(integer("Default 10", 0, 10_000)) }),
+    output: array(instant(), "due times") as Schema<number[]>,
     http: "GET /v1/timers/:id/next",
   },
   "timer.list": {
@@ -356,15 +359,15 @@ export const operations = {
     summary: "List timers, sorted by ID",
     input: object({
       tenant,
-      state: optional(list(choice(timerStates), "", 100)),
-      prefix: optional(text("Match IDs that start with this prefix", { max: 200 })),
-      task: optional(text("", { max: 200 })),
+      state: optional(array(oneOf(timerStates), "", 100)),
+      prefix: optional(string("Match IDs that start with this prefix", { max: 200 })),
+      task: optional(string("", { max: 200 })),
       tags,
-      since: moment("Only timers created at or after this time. Same format as in `search`"),
+      since: timeParam("Only timers created at or after this time. Same format as in `search`"),
       limit,
       cursor,
     }),
-    output: gives<TimerRow>("pages `{ items, next }`: timers as in `timer.get`, sorted by ID"),
+    output: typed<TimerRow>("pages `{ items, next }`: timers as in `timer.get`, sorted by ID"),
     isList: true,
     http: "GET /v1/timers",
   },
@@ -373,12 +376,12 @@ export const operations = {
     summary: "List a timer's run history, newest first",
     input: object({
       id,
-      since: moment("Only runs that finished at or after this time. Same format as in `search`"),
-      before: moment("Only runs that finished before this time"),
+      since: timeParam("Only runs that finished at or after this time. Same format as in `search`"),
+      before: timeParam("Only runs that finished before this time"),
       limit,
       cursor,
     }),
-    output: gives<HistoryEntry>("pages `{ items, next, gaps }`: history entries, newest first"),
+    output: typed<HistoryEntry>("pages `{ items, next, gaps }`: history entries, newest first"),
     isList: true,
     http: "GET /v1/timers/:id/occurrences",
   },
@@ -390,25 +393,25 @@ export const operations = {
   overview: {
     ...read,
     summary: "Get the issues that need attention, the active runs, and start delays over the last hour",
-    input: object({ tenant: oneTenant, wait }),
-    output: gives<Overview>("`{ needs, running, processes, lastHour, … }`"),
+    input: object({ tenant: singleTenant, wait }),
+    output: typed<Overview>("`{ needs, running, processes, lastHour, … }`"),
   },
   timeline: {
     ...read,
     summary: "Get counts of past and upcoming runs, by row and time bucket",
     input: object({
       tenant: optional(
-        text("Empty for the timers without a tenant. If omitted, returns only a forecast for all tenants"),
+        string("Empty for the timers without a tenant. If omitted, returns only a forecast for all tenants"),
       ),
-      since: moment(
+      since: timeParam(
         "The start of the window, in the same format as in `search`. By default, the window is centered on now",
       ),
       span: optional(duration("The length of the window, from 10 s to 62 days. Default 48 hours")),
-      steps: optional(count("Default 200", 1, 500)),
-      match: optional(partOfId),
+      steps: optional(integer("Default 200", 1, 500)),
+      match: optional(idSubstring),
       wait,
     }),
-    output: gives<TimelineView>("`{ fromMs, stepMs, all, rows, starts, off, peaks, … }`"),
+    output: typed<TimelineView>("`{ fromMs, stepMs, all, rows, starts, off, peaks, … }`"),
   },
   "timer.table": {
     ...read,
@@ -416,79 +419,83 @@ export const operations = {
     input: object({
       tenant,
       sort: optional(
-        choice(
+        oneOf(
           timerSorts,
           "Default `id`. `failed` lists only timers with an error; `attention` is dead, running, then by due time",
         ),
       ),
-      descending: optional(flag()),
-      ids: optional(list(text(), "Only these timers, which skips the scan", 500)),
-      match: optional(partOfId),
-      task: optional(text("Filter by task", { max: 200 })),
-      state: optional(list(choice(timerStates), "", 100)),
+      descending: optional(boolean()),
+      ids: optional(array(string(), "Only these timers, which skips the scan", 500)),
+      match: optional(idSubstring),
+      task: optional(string("Filter by task", { max: 200 })),
+      state: optional(array(oneOf(timerStates), "", 100)),
       show: optional(
-        choice(["dead", "running", "paused"], "Show only these timers. `dead` means that the last run is dead"),
+        oneOf(["dead", "running", "paused"], "Show only these timers. `dead` means that the last run is dead"),
       ),
-      cursor: optional(text("Where the page starts: `next`, a row's `cursor`, `end`, or `0,<id>` when sorted by ID")),
-      before: optional(count("Start up to this many rows before the cursor", 0, 500)),
-      limit: optional(count("Default 50", 1, 500)),
-      lastRuns: optional(flag("Include each timer's last 20 runs")),
+      cursor: optional(string("Where the page starts: `next`, a row's `cursor`, `end`, or `0,<id>` when sorted by ID")),
+      before: optional(integer("Start up to this many rows before the cursor", 0, 500)),
+      limit: optional(integer("Default 50", 1, 500)),
+      lastRuns: optional(boolean("Include each timer's last 20 runs")),
       summary: optional(
-        flag("Add totals, group a tenant's timers by prefix and task, and omit finished timers unless they're dead"),
+        boolean("Add totals, group a tenant's timers by prefix and task, and omit finished timers unless they're dead"),
       ),
       wait,
     }),
-    output: gives<TimerTable>("`{ rows, offset, total, next, summary, scanMs, … }`"),
+    output: typed<TimerTable>("`{ rows, offset, total, next, summary, scanMs, … }`"),
   },
   "failure.list": {
     ...read,
     summary: "List dead runs, grouped by error, with any known cause",
     input: object({
-      tenant: oneTenant,
+      tenant: singleTenant,
       span: optional(duration("How far back to look, from 1 minute to 31 days. Default 24 hours")),
       wait,
     }),
-    output: gives<FailureList>("`{ count, groups, … }`"),
+    output: typed<FailureList>("`{ count, groups, … }`"),
   },
   "run.explain": {
     ...read,
     summary: "Get a run with its payload and output, other runs with the same error, and the runs around it",
-    input: object({ id, runId: optional(text("Defaults to the oldest unfinished run, or else the latest run")), wait }),
-    output: gives<RunExplained>("`{ entry, run, payload, output, group, … }`"),
+    input: object({
+      id,
+      runId: optional(string("Defaults to the oldest unfinished run, or else the latest run")),
+      wait,
+    }),
+    output: typed<RunExplanation>("`{ entry, run, payload, output, group, … }`"),
   },
   "process.list": {
     ...read,
     summary: "List the processes that execute runs, the cluster nodes, and recent process starts",
-    input: object({ tenant: oneTenant }),
-    output: gives<ProcessList>("`{ processes, cluster, starts, … }`"),
+    input: object({ tenant: singleTenant }),
+    output: typed<ProcessList>("`{ processes, cluster, starts, … }`"),
   },
   "tenant.list": {
     ...read,
     scope: "server",
     summary: "List the first 1,000 tenants that have timers",
     input: object({}),
-    output: gives<readonly string[]>("tenant names, sorted"),
+    output: typed<readonly string[]>("tenant names, sorted"),
   },
   pulse: {
     ...read,
     audit: "refusals",
     summary: "Get the current time and a revision number that changes with every write",
-    input: object({ tenant: oneTenant }),
-    output: gives<Pulse>("`{ nowMs, revision, isLive, lastAtMs, lacksLeader, pause }`"),
+    input: object({ tenant: singleTenant }),
+    output: typed<Pulse>("`{ nowMs, revision, isLive, lastAtMs, lacksLeader, pause }`"),
   },
   "job.enqueue": {
     ...change,
     summary: "Enqueue jobs to run as soon as possible, skipping any whose ID already exists",
     input: object({
-      jobs: list(
+      jobs: array(
         openObject(),
         "Each job has a `task`, and optionally a `payload`, an `id` and the options of `enqueue()`",
-        jobsMax,
+        maxJobsPerEnqueue,
       ),
       tenant,
       traceparent,
     }),
-    output: gives<readonly ScheduleResult[]>(
+    output: typed<readonly ScheduleResult[]>(
       "`[{ timerId, action }]`, where `action` is `created`, or `unchanged` if the ID already existed",
     ),
     http: "POST /v1/jobs",
@@ -498,8 +505,8 @@ export const operations = {
     summary: "Pause all timers and jobs. Running attempts continue, and new jobs wait",
     input: object({
       for: optional(duration("How long to pause, such as `2h`. Defaults to pausing until resumed")),
-      until: moment("When to resume automatically. An alternative to `for`"),
-      reason: optional(text("A note to display with the pause", { max: 200 })),
+      until: timeParam("When to resume automatically. An alternative to `for`"),
+      reason: optional(string("A note to display with the pause", { max: 200 })),
       dryRun: pauseDryRun,
       tenant: pausedTenant,
     }),
@@ -516,16 +523,16 @@ export const operations = {
   "pause.list": {
     ...read,
     summary: "List active global and per-tenant pauses",
-    input: object({ tenant: optional(text("Only pauses that affect this tenant")) }),
-    output: list(pause, "pauses") as Schema<readonly Pause[]>,
+    input: object({ tenant: optional(string("Only pauses that affect this tenant")) }),
+    output: array(pause, "pauses") as Schema<readonly Pause[]>,
     http: "GET /v1/pauses",
   },
   "task.list": {
     ...read,
-    byLeader: true,
+    requiresLeader: true,
     summary: "List tasks, with the processes that handle them and their run counts",
     input: object({}),
-    output: gives<readonly TaskView[]>(
+    output: typed<readonly TaskView[]>(
       "`[{ task, pids, workers, waitingCount, … }]`, see docs/guide/json-output.md#timers-and-runs",
     ),
   },
@@ -534,35 +541,35 @@ export const operations = {
     summary: "Search runs and jobs across all timers. Unfinished ones come first, then finished ones, newest first",
     input: object({
       words: optional(
-        text(
+        string(
           "A query such as `dead mail since:yesterday`. Also supports `task:`, `tag:`, `id:`, `error:`, `until:` and `late`",
           {
             max: 1_000,
           },
         ),
       ),
-      id: optional(text("A timer or job ID", { min: 1, max: 200 })),
-      prefix: optional(text("Match IDs that start with this prefix", { max: 200 })),
-      runId: optional(text("A run ID", { max: 200 })),
-      task: optional(text("", { max: 200 })),
+      id: optional(string("A timer or job ID", { min: 1, max: 200 })),
+      prefix: optional(string("Match IDs that start with this prefix", { max: 200 })),
+      runId: optional(string("A run ID", { max: 200 })),
+      task: optional(string("", { max: 200 })),
       tags,
-      outcome: optional(list(choice(runOutcomes), "Match runs that finished with any of these outcomes", 10)),
+      outcome: optional(array(oneOf(runOutcomes), "Match runs that finished with any of these outcomes", 10)),
       state: optional(
-        list(choice(searchStates), "Match items in any of these states. Combined with `outcome` using OR", 10),
+        array(oneOf(searchStates), "Match items in any of these states. Combined with `outcome` using OR", 10),
       ),
       text: optional(
-        list(searchText, "Substrings that must each appear in an ID, tag, error, payload or log line", 20),
+        array(searchText, "Substrings that must each appear in an ID, tag, error, payload or log line", 20),
       ),
-      error: optional(text("Match errors that contain this text", { min: 1, max: 1_000 })),
-      since: moment("An instant, a date, `today`, `yesterday`, or an age such as `24h`"),
-      until: moment("The upper bound, in the same format as `since`"),
+      error: optional(string("Match errors that contain this text", { min: 1, max: 1_000 })),
+      since: timeParam("An instant, a date, `today`, `yesterday`, or an age such as `24h`"),
+      until: timeParam("The upper bound, in the same format as `since`"),
       late: optional(duration("Match runs that started at least this late: a duration such as `5m`, or milliseconds")),
-      timezone: optional(text("The time zone for dates, `today` and `yesterday`. Default UTC", { max: 100 })),
+      timezone: optional(string("The time zone for dates, `today` and `yesterday`. Default UTC", { max: 100 })),
       tenant,
-      limit: optional(count("Default 100", 1, searchItemsMax)),
+      limit: optional(integer("Default 100", 1, maxSearchItems)),
       cursor,
     }),
-    output: gives<SearchPage>(
+    output: typed<SearchPage>(
       "`{ items, next, searchedToMs, prunedUntilMs, isDamaged }`. If `next` is set there may be more results, even after a short page",
     ),
     http: "GET /v1/search",
@@ -572,12 +579,12 @@ export const operations = {
     summary: "List unfinished runs, oldest first",
     input: object({
       tenant,
-      state: optional(list(choice(runStates), "", 100)),
+      state: optional(array(oneOf(runStates), "", 100)),
       timerId: optional(timerId),
       limit,
       cursor,
     }),
-    output: gives<RunView>("pages `{ items, next }`: runs, oldest first"),
+    output: typed<RunView>("pages `{ items, next }`: runs, oldest first"),
     isList: true,
     http: "GET /v1/runs",
   },
@@ -585,14 +592,14 @@ export const operations = {
     ...read,
     summary: "Get an unfinished run, or null if there is none",
     input: object({ runId, tenant }),
-    output: gives<RunView | null>("the run, or null"),
+    output: typed<RunView | null>("the run, or null"),
     http: "GET /v1/runs/:run_id",
   },
   "run.cancel": {
     ...change,
     summary: "Cancel a run, signaling its active attempt to stop",
     input: object({ runId, tenant }),
-    output: object({ timerId, runId, state: choice(["cancelled", "stopping"]) }),
+    output: object({ timerId, runId, state: oneOf(["cancelled", "stopping"]) }),
     http: "POST /v1/runs/:run_id/cancel",
   },
   "run.retry": {
@@ -604,11 +611,11 @@ export const operations = {
   },
   "run.wait": {
     ...read,
-    readsFiles: false,
+    worksOffline: false,
     audit: "work",
     summary: "Wait for a run's result, by run ID or timer ID. Returns null if it doesn't finish within `wait_ms`",
-    input: object({ id: text("A timer ID or a run ID"), runId: optional(runId) }),
-    output: gives<HistoryEntry>(
+    input: object({ id: string("A timer ID or a run ID"), runId: optional(runId) }),
+    output: typed<HistoryEntry>(
       "its history entry, once it has finished; `runId` defaults to the run that is due, or else the latest",
     ),
     http: "GET /v1/finished/:id",
@@ -617,8 +624,8 @@ export const operations = {
     ...stream,
     ...here,
     summary: "Stream a run's output",
-    input: object({ timerId, runId, follow: optional(flag("Keep streaming until the run finishes")) }),
-    output: gives<Uint8Array>(
+    input: object({ timerId, runId, follow: optional(boolean("Keep streaming until the run finishes")) }),
+    output: typed<Uint8Array>(
       "the run's output, in chunks of up to 64 KiB; with `follow: true`, until the run finishes",
     ),
   },
@@ -627,7 +634,7 @@ export const operations = {
     ...here,
     summary: "List a timer's runs whose output is available from this process",
     input: object({ timerId }),
-    output: gives<readonly string[]>("run IDs, newest first"),
+    output: typed<readonly string[]>("run IDs, newest first"),
   },
   "worker.register": { ...work, summary: "Register a worker", http: "POST /v1/workers/register" },
   "worker.heartbeat": {
@@ -662,23 +669,23 @@ export const operations = {
   },
   events: {
     ...stream,
-    isFresh: false,
+    isLinearizable: false,
     summary: "Stream server-sent events. Use `Last-Event-ID` to resume after a disconnect",
     input: object({
-      types: optional(list(choice(eventTypeNames as readonly EventType[]), "", 100)),
+      types: optional(array(oneOf(eventTypeNames as readonly EventType[]), "", 100)),
       timerId: optional(timerId),
-      keep: optional(count("", 1, 4_096)),
-      begin: optional(flag()),
-      streamId: optional(text("A unique ID. A later stream with the same ID replaces this one")),
+      keep: optional(integer("", 1, 4_096)),
+      begin: optional(boolean()),
+      streamId: optional(string("A unique ID. A later stream with the same ID replaces this one")),
     }),
-    output: gives<FeedItem>('`{ kind: "event", name, type, event, index }`, or `{ kind: "dropped", count, position }`'),
+    output: typed<FeedItem>('`{ kind: "event", name, type, event, index }`, or `{ kind: "dropped", count, position }`'),
     http: "GET /v1/events",
   },
   stats: {
     ...stream,
     summary: "Stream stats once a second",
     input: object({}),
-    output: gives<RuntimeStats>(
+    output: typed<RuntimeStats>(
       "stats, once a second: `{ atMs, monotonicMs, status, states, totals, lateness, clock, sizes, … }`",
     ),
   },
@@ -686,7 +693,7 @@ export const operations = {
     ...read,
     summary: "Get the scheduler's status",
     input: object({}),
-    output: gives<RuntimeStatus>(
+    output: typed<RuntimeStatus>(
       "`{ state, mode, dataDir, uuid, pid, version, startedAtMs, … }`, see docs/guide/json-output.md#runtimes",
     ),
   },
@@ -696,19 +703,19 @@ export const operations = {
     audit: "refusals",
     summary: "Get metrics for the scheduler, its recurring timers and its tasks",
     input: object({ tenant, maxTimers }),
-    output: gives<readonly Metric[]>("`[{ kind, name, help, samples }]`, see docs/operations/metrics.md"),
+    output: typed<readonly Metric[]>("`[{ kind, name, help, samples }]`, see docs/operations/metrics.md"),
   },
   "runtime.shutdown": {
     ...change,
     role: "admin",
     scope: "server",
-    byLeader: false,
+    requiresLeader: false,
     summary: "Shut down the server. Not available to tenant-scoped tokens",
-    input: object({ drainMs: optional(count("Defaults to the configured drain timeout", 0, 2 ** 31 - 1)) }),
-    output: gives<{
+    input: object({ drainMs: optional(integer("Defaults to the configured drain timeout", 0, 2 ** 31 - 1)) }),
+    output: typed<{
       readonly pid: number;
       readonly running: number;
-      readonly cutRuns: readonly CutRun[];
+      readonly cutRuns: readonly InterruptedRun[];
     }>("`{ pid, running, cutRuns }` once all runs have finished or been stopped; the connection then closes"),
     http: "POST /v1/runtime/shutdown",
   },
@@ -718,7 +725,7 @@ export const operations = {
     scope: "server",
     summary: "Send a test alert to each notification rule's channel",
     input: object({}),
-    output: gives<readonly TestNotification[]>(
+    output: typed<readonly TestNotification[]>(
       "`[{ rule, channel, timerId, error? }]`; use `run.wait` to get each job's result",
     ),
   },
@@ -728,14 +735,14 @@ export const operations = {
     scope: "server",
     summary: "Trust a clock that is behind the journal, and move timers back to match it",
     input: object({}),
-    output: gives<{ readonly changed: boolean }>("`{ changed }`, which is false if the clock was already trusted"),
+    output: typed<{ readonly changed: boolean }>("`{ changed }`, which is false if the clock was already trusted"),
   },
   "journal.compact": {
     ...change,
-    byLeader: false,
+    requiresLeader: false,
     summary: "Write a snapshot and delete the journal segments that are no longer needed",
     input: object({}),
-    output: gives<{ readonly asOfEntry: number; readonly before: DirectorySizes; readonly after: DirectorySizes }>(
+    output: typed<{ readonly asOfEntry: number; readonly before: DirectorySizes; readonly after: DirectorySizes }>(
       "`{ asOfEntry, before, after }`",
     ),
   },
@@ -744,7 +751,7 @@ export const operations = {
     ...here,
     summary: "Get the status of this node and its cluster",
     input: object({}),
-    output: gives<ClusterView>(
+    output: typed<ClusterView>(
       "`{ nodeId, leaderId, term, commitIndex, appliedIndex, nodes }`, see docs/operations/cluster.md#status",
     ),
     http: "GET /v1/cluster/status",
@@ -753,24 +760,24 @@ export const operations = {
     ...read,
     ...here,
     summary: "List timers that can't run on some cluster nodes because a prerequisite is missing",
-    input: object({ here: optional(flag("Check only the node that receives the request")) }),
-    output: gives<MissingOnNodes>(
+    input: object({ here: optional(boolean("Check only the node that receives the request")) }),
+    output: typed<MissingOnNodes>(
       "`{ nodes: [{ nodeId, count, timers: [{ timerId, missing }] }] }`, with up to 10 timers per node",
     ),
   },
   "cluster.transfer": {
     ...change,
-    byLeader: false,
+    requiresLeader: false,
     summary: "Transfer leadership to another node",
-    input: object({ node: optional(count("Defaults to the most up-to-date node", 1)) }),
-    output: gives<{ readonly leaderId: number }>("`{ leaderId }` once that node is the leader"),
+    input: object({ node: optional(integer("Defaults to the most up-to-date node", 1)) }),
+    output: typed<{ readonly leaderId: number }>("`{ leaderId }` once that node is the leader"),
   },
   "cluster.remove": {
     ...change,
-    byLeader: false,
+    requiresLeader: false,
     summary: "Remove a node from the cluster permanently",
-    input: object({ node: count("", 1) }),
-    output: gives<{ readonly nodeId: number }>("`{ nodeId }` once the node has been removed"),
+    input: object({ node: integer("", 1) }),
+    output: typed<{ readonly nodeId: number }>("`{ nodeId }` once the node has been removed"),
   },
   "cluster.join": {
     ...change,
@@ -856,7 +863,7 @@ export function isList(name: MethodName): name is ListName {
 }
 
 /** An operation's complete response: its output, or every item of a list. */
-export type AnswerOf<Name extends MethodName> = Name extends ListName ? OutputOf<Name>[] : OutputOf<Name>;
+export type ResponseOf<Name extends MethodName> = Name extends ListName ? OutputOf<Name>[] : OutputOf<Name>;
 
 /**
  * Executes operations, either over a connection to a runtime or offline against stored data. `null` stands for an empty input. For lists,
@@ -865,7 +872,7 @@ export type AnswerOf<Name extends MethodName> = Name extends ListName ? OutputOf
 export interface Caller {
   call<Name extends MethodName<"read" | "change">>(
     name: Name,
-    ...asked: Asking<Name, CallOptions>
+    ...args: CallArgs<Name, CallOptions>
   ): Promise<OutputOf<Name>>;
   /** Only servers and supervisors support these methods. */
   call(
@@ -875,14 +882,14 @@ export interface Caller {
   ): Promise<unknown>;
   stream<Name extends Exclude<MethodName<"stream">, ListName>>(
     name: Name,
-    ...asked: Asking<Name, StreamOptions>
+    ...args: CallArgs<Name, StreamOptions>
   ): AsyncIterableIterator<OutputOf<Name>>;
 }
 
 /** A connection to a runtime. */
 export type RuntimeClient = Caller & Omit<IpcClient, keyof Caller>;
 
-type Asking<Name extends MethodName, Options> =
+type CallArgs<Name extends MethodName, Options> =
   object extends InputOf<Name>
     ? [input?: InputOf<Name> | null, options?: Options]
     : [input: InputOf<Name>, options?: Options];
@@ -907,22 +914,22 @@ export const timerChanges = (Object.keys(operations) as OperationName[])
   .map((name) => {
     const { summary, input } = operations[name];
     const { example }: Operation = operations[name];
-    const options = optionsOf(name).map(([member, { type, description }]) => {
-      const flag = `--${member.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
-      return [type === "boolean" ? flag : `${flag} <${member}>`, lowered(String(description))] as const;
+    const options = optionsOf(name).map(([property, { type, description }]) => {
+      const flag = `--${property.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
+      return [type === "boolean" ? flag : `${flag} <${property}>`, lowerFirst(String(description))] as const;
     });
     const needsMore = input.json.required.length > 1;
     const verb = name.slice("timer.".length) as VerbOf<TimerChange>;
-    return { name, verb, summary, does: lowered(summary), options, needsMore, example: example?.split(" ") ?? [] };
+    return { name, verb, summary, does: lowerFirst(summary), options, needsMore, example: example?.split(" ") ?? [] };
   });
 
 /** Returns the input properties that users pass as options, with their schemas. */
-export function optionsOf(name: TimerChange): (readonly [member: string, schema: JsonSchema])[] {
+export function optionsOf(name: TimerChange): (readonly [property: string, schema: JsonSchema])[] {
   return Object.entries(operations[name].input.json.properties).filter(
-    ([member]) => member !== "id" && member !== "requestId",
+    ([property]) => property !== "id" && property !== "requestId",
   );
 }
 
-function lowered(sentence: string): string {
+function lowerFirst(sentence: string): string {
   return sentence.charAt(0).toLowerCase() + sentence.slice(1);
 }

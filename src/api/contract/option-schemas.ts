@@ -4,29 +4,29 @@ import type { JobOptions } from "../../core/options/job-options.ts";
 import { jobPolicies, timerOptions } from "../../core/options/option-table.ts";
 import type { OptionSpec, OptionType } from "../../core/options/option-types.ts";
 import type { TimerOptions } from "../../core/options/options.ts";
-import { ownTargets } from "../../core/options/target-options.ts";
+import { builtInTargets } from "../../core/options/target-options.ts";
 import { unreachable } from "../../primitives/assert.ts";
-import { snakeName } from "./json-codec.ts";
+import { toSnakeCase } from "./json-codec.ts";
 import {
   anything,
-  choice,
-  count,
+  array,
+  boolean,
   duration,
   either,
-  flag,
-  list,
+  integer,
   nullable,
   type Optional,
+  oneOf,
   openObject,
   optional,
   type Schema,
-  text,
+  string,
 } from "./schema.ts";
 
 type Schemas<Name extends string> = Readonly<Record<Name, Optional<unknown>>>;
 
 /** These run with the server's privileges, or make it send requests. */
-const privilegedNames: readonly string[] = [...ownTargets, "heartbeat"];
+const privilegedNames: readonly string[] = [...builtInTargets, "heartbeat"];
 
 /** The option schemas for a timer's request body. */
 export const timerSchemas = Object.fromEntries(
@@ -51,26 +51,26 @@ function optionSchema(name: string, { type, help, requires }: OptionSpec): Optio
 function typeSchema(type: OptionType, description = ""): Schema<unknown> {
   switch (type.kind) {
     case "boolean":
-      return flag(description);
+      return boolean(description);
     case "duration":
       return duration(description);
     case "size":
-      return either(text("Such as `512MB`", { max: 100 }), count("Bytes"), description);
+      return either(string("Such as `512MB`", { max: 100 }), integer("Bytes"), description);
     case "json":
       return anything(description);
     case "integer":
-      return count(description, type.min, type.max);
+      return integer(description, type.min, type.max);
     case "string":
-      return text(description, { max: type.maxLength });
+      return string(description, { max: type.maxLength });
     case "choice":
-      return choice(type.choices, description);
+      return oneOf(type.choices, description);
     case "list":
-      return list(text("", { max: type.maxLength }), description, type.maxItems);
+      return array(string("", { max: type.maxLength }), description, type.maxItems);
     case "map":
       return openObject(description);
     case "object": {
       // Left open, because the parser reports unknown and invalid properties better than a schema can.
-      const names = Object.keys(type.properties).map((name) => `\`${snakeName(name)}\``);
+      const names = Object.keys(type.properties).map((name) => `\`${toSnakeCase(name)}\``);
       return openObject([description, `Properties: ${names.join(", ")}`].filter(Boolean).join(". "));
     }
     case "either":

@@ -7,51 +7,51 @@ import { checkPayload, copyPayload } from "../../core/model/payload.ts";
 import {
   isPlainObject,
   optionError,
+  parseBoolean,
+  parseChoice,
+  parseInteger,
   type RawOptions,
-  readChoice,
-  readCount,
-  readFlag,
-  readOptions,
+  validateOptions,
 } from "../../core/options/option-parser.ts";
 import type { InstantInput, TimerOptions } from "../../core/options/options.ts";
-import { refuseRetryWhen } from "../../core/options/policy-options.ts";
+import { rejectRetryWhen } from "../../core/options/policy-options.ts";
 import { type DurationInput, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../../core/time/instant.ts";
 import type { RunView, TimerState } from "../../core/views/views.ts";
 import { describe } from "../../primitives/describe.ts";
 import { type InputOf, type MethodName, operations, optionsOf, type TimerChange } from "./operations.ts";
 
-const textLengthMax = 1_000;
+const maxStringLength = 1_000;
 
 /** Rejects properties that aren't in `names`. Null counts as an empty object. */
-function readParams(params: unknown, ...names: readonly string[]): RawOptions {
-  return readOptions(withoutNull(params ?? {}), "the parameters", "", new Set(names));
+function parseParams(params: unknown, ...names: readonly string[]): RawOptions {
+  return validateOptions(withoutNull(params ?? {}), "the parameters", "", new Set(names));
 }
 
 /** Validates an operation's input against its schema. Throws `KRON_OPTION_INVALID`. */
-export function readInput<Name extends MethodName>(name: Name, params: unknown): InputOf<Name> {
+export function parseInput<Name extends MethodName>(name: Name, params: unknown): InputOf<Name> {
   const { properties, required } = operations[name].input.json;
-  const input = readParams(params, ...Object.keys(properties));
-  for (const [member, schema] of Object.entries(properties)) {
-    if (input[member] !== undefined || required.includes(member))
-      checkMember(input[member], member, schema as MemberSchema);
+  const input = parseParams(params, ...Object.keys(properties));
+  for (const [property, schema] of Object.entries(properties)) {
+    if (input[property] !== undefined || required.includes(property))
+      validateProperty(input[property], property, schema as PropertySchema);
   }
   return input as InputOf<Name>;
 }
 
 /** Builds the input for a single-timer change from `Kron` or `Client` method arguments. Throws `KRON_OPTION_INVALID`. */
-export function readCall(name: TimerChange, id: string, options: object): InputOf<TimerChange> {
-  const members = optionsOf(name).map(([member]) => member);
-  readOptions(options, `the options of ${name.slice("timer.".length)}()`, "", new Set(members));
-  return readInput(name, { ...options, id });
+export function parseTimerChange(name: TimerChange, id: string, options: object): InputOf<TimerChange> {
+  const propertyNames = optionsOf(name).map(([property]) => property);
+  validateOptions(options, `the options of ${name.slice("timer.".length)}()`, "", new Set(propertyNames));
+  return parseInput(name, { ...options, id });
 }
 
 /**
  * Formats a time for a request. Strings pass through unparsed, because they may be relative to the runtime's clock. Throws
  * `KRON_OPTION_INVALID`.
  */
-export function timeText(time: InstantInput | undefined, what: string): string | undefined {
-  return time === undefined || typeof time === "string" ? time : formatInstant(parseInstant(time, what));
+export function formatTimeParam(time: InstantInput | undefined, label: string): string | undefined {
+  return time === undefined || typeof time === "string" ? time : formatInstant(parseInstant(time, label));
 }
 
 /** The filter for `list()`. */
@@ -131,14 +131,14 @@ const selectionNames: ReadonlySet<string> = new Set(["ids", "all", "prefix", "ta
 const selectionOptionNames: ReadonlySet<string> = new Set(["dryRun", "limit", "cursor", "abort", "catchUp"]);
 
 /** Builds the `selection.change` input from the arguments of `changeSelection()`. Throws `KRON_OPTION_INVALID`. */
-export function readSelection(action: unknown, selection: unknown, options: unknown): InputOf<"selection.change"> {
-  const { state, ...others } = readOptions(selection, "the selection", "", selectionNames);
-  const given = readOptions(options, "the options of changeSelection()", "", selectionOptionNames);
+export function parseSelection(action: unknown, selection: unknown, options: unknown): InputOf<"selection.change"> {
+  const { state, ...rest } = validateOptions(selection, "the selection", "", selectionNames);
+  const given = validateOptions(options, "the options of changeSelection()", "", selectionOptionNames);
   // Treating null as an omitted filter would silently widen the selection.
-  const [name] = Object.entries({ ...others, state }).find(([, value]) => value === null) ?? [];
+  const [name] = Object.entries({ ...rest, state }).find(([, value]) => value === null) ?? [];
   if (name !== undefined) throw optionError(name, `Expected ${name} to have a value, got null`);
-  return readInput("selection.change", {
-    ...others,
+  return parseInput("selection.change", {
+    ...rest,
     ...given,
     action,
     state: typeof state === "string" ? [state] : state,
@@ -184,11 +184,11 @@ export interface PauseAllOptions {
 }
 
 /** Builds the input for `all.pause` or `all.resume` from the method's options. Throws `KRON_OPTION_INVALID`. */
-export function readPauseCall(name: "all.pause" | "all.resume", options: PauseAllOptions): InputOf<"all.pause"> {
-  const members = Object.keys(operations[name].input.json.properties).filter((member) => member !== "tenant");
-  readOptions(options, `the options of ${name.slice("all.".length)}All()`, "", new Set(members));
+export function parsePauseOptions(name: "all.pause" | "all.resume", options: PauseAllOptions): InputOf<"all.pause"> {
+  const propertyNames = Object.keys(operations[name].input.json.properties).filter((property) => property !== "tenant");
+  validateOptions(options, `the options of ${name.slice("all.".length)}All()`, "", new Set(propertyNames));
   const { for: length, until } = options;
-  return readInput(name, {
+  return parseInput(name, {
     ...options,
     ...(length !== undefined && { for: parseDuration(length, "for", { minMs: 1 }) }),
     ...(until !== undefined && { until: parseInstant(until, "until") }),
@@ -206,47 +206,47 @@ const filters = {
 };
 
 /**
- * Builds a list operation's input from a method's filter. `more` names extra properties that the caller handles. Throws
+ * Builds a list operation's input from a method's filter. `extraNames` names extra properties that the caller handles. Throws
  * `KRON_OPTION_INVALID`.
  */
-export function readFilter<Name extends keyof typeof filters>(
+export function parseFilter<Name extends keyof typeof filters>(
   name: Name,
   filter: unknown,
-  ...more: readonly string[]
+  ...extraNames: readonly string[]
 ): InputOf<Name> {
-  const { what, names } = filters[name];
+  const { what: label, names } = filters[name];
   if (typeof filter === "string") {
     const hint = `Write { ${names[0]}: ${describe(filter)} }`;
-    throw optionError("filter", `Expected ${what} to be an object, got ${describe(filter)}`, hint);
+    throw optionError("filter", `Expected ${label} to be an object, got ${describe(filter)}`, hint);
   }
-  const given = readOptions(filter, what, "", new Set([...names, ...more]));
-  const { state, ...others } = Object.fromEntries(names.map((member) => [member, given[member]]));
-  return readInput(name, { ...others, state: state === undefined ? undefined : [state] });
+  const given = validateOptions(filter, label, "", new Set([...names, ...extraNames]));
+  const { state, ...rest } = Object.fromEntries(names.map((property) => [property, given[property]]));
+  return parseInput(name, { ...rest, state: state === undefined ? undefined : [state] });
 }
 
 const historyNames: ReadonlySet<string> = new Set(["limit", "since", "before"]);
 
 /** Builds the `timer.history` input from the arguments of `history()`. Throws `KRON_OPTION_INVALID`. */
-export function readHistoryQuery(id: string, query: HistoryQuery) {
-  const { limit = 100, since, before } = readOptions(query, "the query", "", historyNames) as HistoryQuery;
+export function parseHistoryQuery(id: string, query: HistoryQuery) {
+  const { limit = 100, since, before } = validateOptions(query, "the query", "", historyNames) as HistoryQuery;
   return {
     id,
-    limit: readCount(limit, "limit", 1, 100_000),
-    since: timeText(since, "since"),
-    before: timeText(before, "before"),
+    limit: parseInteger(limit, "limit", 1, 100_000),
+    since: formatTimeParam(since, "since"),
+    before: formatTimeParam(before, "before"),
   };
 }
 
 /** Converts timer options to plain data that can be sent to another process. Throws `KRON_OPTION_INVALID` or `KRON_PAYLOAD_INVALID`. */
-export function plainOptions(options: TimerChanges): RawOptions {
+export function toPlainOptions(options: TimerChanges): RawOptions {
   if (!isPlainObject(options as unknown)) {
     throw optionError("options", `Expected the options to be an object, got ${describe(options)}`);
   }
-  const { payload, ...others } = options;
-  const { at, module, retry } = others;
-  refuseRetryWhen(retry);
+  const { payload, ...rest } = options;
+  const { at, module, retry } = rest;
+  rejectRetryWhen(retry);
   const plain = {
-    ...others,
+    ...rest,
     at: at === undefined || at === null ? at : formatInstant(parseInstant(at, "at")),
     module: typeof module === "object" && module !== null ? module.href : module,
   };
@@ -255,10 +255,10 @@ export function plainOptions(options: TimerChanges): RawOptions {
   return copyPayload({ ...plain, payload }) as RawOptions;
 }
 
-interface MemberSchema {
+interface PropertySchema {
   readonly type?: unknown;
   readonly enum?: readonly string[];
-  readonly items?: MemberSchema;
+  readonly items?: PropertySchema;
   readonly maxItems?: number;
   readonly minLength?: number;
   readonly maxLength?: number;
@@ -266,34 +266,34 @@ interface MemberSchema {
   readonly maximum?: number;
 }
 
-function checkMember(value: unknown, what: string, schema: MemberSchema): void {
+function validateProperty(value: unknown, label: string, schema: PropertySchema): void {
   const { type, minimum = 0, maximum = Number.MAX_SAFE_INTEGER } = schema;
-  if (schema.enum !== undefined) readChoice(value, what, schema.enum);
-  else if (type === "string") readName(value, what, schema);
-  else if (type === "boolean") readFlag(value, what);
-  else if (type === "integer") readCount(value, what, minimum, maximum);
-  else if (type === "array") checkList(value, what, schema);
+  if (schema.enum !== undefined) parseChoice(value, label, schema.enum);
+  else if (type === "string") validateString(value, label, schema);
+  else if (type === "boolean") parseBoolean(value, label);
+  else if (type === "integer") parseInteger(value, label, minimum, maximum);
+  else if (type === "array") validateArray(value, label, schema);
 }
 
-function checkList(
+function validateArray(
   value: unknown,
-  what: string,
-  { items = {}, maxItems = Number.POSITIVE_INFINITY }: MemberSchema,
+  label: string,
+  { items = {}, maxItems = Number.POSITIVE_INFINITY }: PropertySchema,
 ): void {
   if (!Array.isArray(value) || value.length > maxItems) {
-    throw optionError(what, `Expected ${what} to be an array of at most ${maxItems} items, got ${describe(value)}`);
+    throw optionError(label, `Expected ${label} to be an array of at most ${maxItems} items, got ${describe(value)}`);
   }
-  for (const item of value) checkMember(item, what, items);
+  for (const item of value) validateProperty(item, label, items);
 }
 
-function readName(
+function validateString(
   value: unknown,
-  what: string,
-  { minLength = 0, maxLength = textLengthMax }: MemberSchema = {},
+  label: string,
+  { minLength = 0, maxLength = maxStringLength }: PropertySchema = {},
 ): string {
   if (typeof value === "string" && value.length >= minLength && value.length <= maxLength) return value;
   const limits = typeof value === "string" ? ` of ${minLength} to ${maxLength} characters` : "";
-  throw optionError(what, `Expected ${what} to be a string${limits}, got ${describe(value)}`);
+  throw optionError(label, `Expected ${label} to be a string${limits}, got ${describe(value)}`);
 }
 
 /** Some clients send null for omitted properties. */

@@ -183,7 +183,7 @@ export interface RuntimeStats {
   readonly monotonicMs: number;
   readonly status: RuntimeStatus;
   readonly states: Readonly<Record<TimerState, number>>;
-  readonly isWhole: boolean;
+  readonly isComplete: boolean;
   readonly totals: RunTotals;
   readonly lateness: Lateness;
   readonly clock: ClockSteps;
@@ -303,7 +303,7 @@ export interface EventsQuery {
 }
 
 /** The batch of events returned by one `take()`. */
-export interface TakenEvents {
+export interface EventBatch {
   readonly events: readonly ApiEvent[];
   /** Events that the subscriber missed by reading too slowly or reconnecting too late. */
   readonly lostCount: number;
@@ -314,7 +314,7 @@ export interface TakenEvents {
 /** One subscriber's events, in batches of up to 1,000. */
 export interface EventFeed {
   /** Returns the events since the last call, oldest first. */
-  take(): TakenEvents;
+  take(): EventBatch;
   /** Returns a value for `since` if the subscriber has caught up, otherwise undefined. */
   position(): string | undefined;
   close(): void;

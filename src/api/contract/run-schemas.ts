@@ -1,23 +1,23 @@
 /** HTTP request and response schemas for runs and workers. Field names match Kron for Python wherever it has an equivalent. */
 
 import { runOutcomes } from "../../core/model/outcome.ts";
-import { taskLimitMax } from "../../core/policy/task-limit.ts";
+import { maxTaskLimit } from "../../core/policy/task-limit.ts";
 import { runStates, searchStates } from "../../core/views/views.ts";
 import { operations } from "./operations.ts";
 import {
   anything,
-  choice,
-  count,
+  array,
+  boolean,
   either,
-  flag,
   instant,
-  list,
+  integer,
   nullable,
   number,
   object,
+  oneOf,
   openObject,
   optional,
-  text,
+  string,
 } from "./schema.ts";
 import {
   allTenants,
@@ -31,43 +31,43 @@ import {
   runFacts,
 } from "./timer-schemas.ts";
 
-const workerId = text("Unique within its tenant; 1 to 200 bytes", { min: 1, max: 200 });
-const tasks = list(text("", { max: 200 }), "The tasks that the worker handles", 1_000);
-const fencingToken = count("The fencing token from the claim");
+const workerId = string("Unique within its tenant; 1 to 200 bytes", { min: 1, max: 200 });
+const tasks = array(string("", { max: 200 }), "The tasks that the worker handles", 1_000);
+const fencingToken = integer("The fencing token from the claim");
 const requestId = optional(
-  text("Deduplicates requests: repeating a request with the same ID has no effect and returns the same response", {
+  string("Deduplicates requests: repeating a request with the same ID has no effect and returns the same response", {
     min: 1,
     max: 200,
   }),
 );
-const tenantId = optional(nullable(text("Ignored. The tenant comes from the token")));
+const tenantId = optional(nullable(string("Ignored. The tenant comes from the token")));
 const progress = anything("At most 4 KiB");
 /** Progress and log lines produced since the attempt's previous report. */
 const output = {
   progress: optional(progress),
-  log: optional(list(logLine, "New log lines", 100)),
-  droppedLineCount: optional(count("The number of new lines omitted from `log`")),
+  log: optional(array(logLine, "New log lines", 100)),
+  droppedLineCount: optional(integer("The number of new lines omitted from `log`")),
 };
-const done = object({ ok: flag("Always true") });
+const okResponse = object({ ok: boolean("Always true") });
 
 /** An unfinished run. */
 const run = object({
-  runId: text(),
-  timerId: text(),
-  tenant: nullable(text()),
-  state: choice(runStates),
-  isManual: flag(),
-  attempt: count("The current or most recent attempt number, or 0 before the first attempt"),
-  maxAttempts: count("", 1),
+  runId: string(),
+  timerId: string(),
+  tenant: nullable(string()),
+  state: oneOf(runStates),
+  isManual: boolean(),
+  attempt: integer("The current or most recent attempt number, or 0 before the first attempt"),
+  maxAttempts: integer("", 1),
   scheduledAtMs: instant(),
   dueAtMs: instant(),
   startedAtMs: nullable(instant()),
   retryAtMs: nullable(instant()),
-  missedCount: count(),
-  target: choice(["callback", "module", "command", "http", "task"]),
-  task: nullable(text()),
-  workerId: nullable(text()),
-  fencingToken: count(),
+  missedCount: integer(),
+  target: oneOf(["callback", "module", "command", "http", "task"]),
+  task: nullable(string()),
+  workerId: nullable(string()),
+  fencingToken: integer(),
   leaseEndsAtMs: nullable(instant()),
   progress: optional(anything("The most recently reported progress")),
   failures,
@@ -75,69 +75,69 @@ const run = object({
 });
 
 /** A search result. */
-const found = object({
-  timerId: text(),
-  tenant: nullable(text()),
-  state: choice(searchStates),
+const searchItem = object({
+  timerId: string(),
+  tenant: nullable(string()),
+  state: oneOf(searchStates),
   atMs: instant("When it finished, or its due time if it hasn't finished"),
-  tags: list(text()),
-  runId: optional(text()),
-  outcome: optional(choice(runOutcomes)),
-  task: optional(text()),
+  tags: array(string()),
+  runId: optional(string()),
+  outcome: optional(oneOf(runOutcomes)),
+  task: optional(string()),
   payload: optional(anything()),
   error: optional(errorInfo),
-  delayedBy: optional(text()),
+  delayedBy: optional(string()),
   entry: optional(occurrence),
   run: optional(run),
 });
 
 /** Over HTTP, the tenant comes from the token or from `tenantId`. */
-const { tenant: _, ...searchMembers } = operations.search.input.members;
+const { tenant: _, ...searchFields } = operations.search.input.fields;
 
 /** An attempt claimed by a worker. */
 export const claim = object({
-  timerId: text(),
-  tenantId: nullable(text()),
-  runId: text(),
-  task: text(),
+  timerId: string(),
+  tenantId: nullable(string()),
+  runId: string(),
+  task: string(),
   payload: optional(anything("Omitted if there is no payload, or null if the request had no `max`")),
-  attempt: count("", 1),
-  maxAttempts: count("", 1),
-  fencingToken: count("Greater than every earlier token. Send it with every report"),
-  idempotencyKey: text("Unique to the occurrence, and the same for all of its attempts"),
-  traceparent: optional(text("The span that enqueued the work, in W3C Trace Context format")),
-  isManual: flag(),
+  attempt: integer("", 1),
+  maxAttempts: integer("", 1),
+  fencingToken: integer("Greater than every earlier token. Send it with every report"),
+  idempotencyKey: string("Unique to the occurrence, and the same for all of its attempts"),
+  traceparent: optional(string("The span that enqueued the work, in W3C Trace Context format")),
+  isManual: boolean(),
   scheduledAtMs: instant(),
   dueAtMs: instant(),
-  missedCount: count(),
-  leaseMs: count("The attempt is lost if the worker sends no heartbeat for this long"),
-  timeoutMs: count("After this long, the server tells the worker to stop. 0 means no timeout"),
+  missedCount: integer(),
+  leaseMs: integer("The attempt is lost if the worker sends no heartbeat for this long"),
+  timeoutMs: integer("After this long, the server tells the worker to stop. 0 means no timeout"),
 });
 
 /** The response to a poll without `max`. */
-const oneClaim = object({ ...claim.members, timer: text("Kron for Python compatibility: an alias of `timer_id`") });
+const singleClaim = object({ ...claim.fields, timer: string("Kron for Python compatibility: an alias of `timer_id`") });
 
 /** The response to a poll with `max`. */
-export const claims = object({ runs: list(claim) });
+export const claims = object({ runs: array(claim) });
 
 const taskLimit = object({
-  task: text(),
+  task: string(),
   concurrency: optional(
-    count("The maximum number of this task's runs that the worker executes concurrently", 1, taskLimitMax),
+    integer("The maximum number of this task's runs that the worker executes concurrently", 1, maxTaskLimit),
   ),
-  rate: optional(text("The task's rate limit across all workers, such as `10/1m`")),
+  rate: optional(string("The task's rate limit across all workers, such as `10/1m`")),
 });
 
-const taskTags = object({ task: text(), tags: list(text()) });
+const taskTags = object({ task: string(), tags: array(string()) });
 
-const heartbeatAnswer = object({
-  ok: flag("Always true"),
-  known: flag("If false, the worker should register again"),
-  stop: list(
+const heartbeatResponse = object({
+  ok: boolean("Always true"),
+  known: boolean("If false, the worker should register again"),
+  stop: array(
     object({
-      runId: text(),
-      fencingToken: count(),
-      reason: choice(
+      runId: string(),
+      fencingToken: integer(),
+      reason: oneOf(
         ["timeout", "replaced", "requested", "timer-cancelled", "lost"],
         "`lost` means that the worker no longer holds the attempt, so its report would be rejected",
       ),
@@ -148,80 +148,80 @@ const heartbeatAnswer = object({
 
 /** An attempt's result. */
 const report = object({
-  runId: text(),
+  runId: string(),
   fencingToken,
-  outcome: choice(["succeeded", "failed", "released"], "`released` means that the worker never started the attempt"),
+  outcome: oneOf(["succeeded", "failed", "released"], "`released` means that the worker never started the attempt"),
   result: optional(anything()),
   error: optional(
     object({
-      name: optional(text()),
-      message: text(),
-      stack: optional(text()),
-      code: optional(text()),
+      name: optional(string()),
+      message: string(),
+      stack: optional(string()),
+      code: optional(string()),
       details: optional(openObject()),
     }),
   ),
-  noRetry: optional(flag()),
+  noRetry: optional(boolean()),
   ...output,
 });
 
 /** The run and worker entries of `forms` in `routes.ts`. */
-export const runForms = {
+export const runRouteSchemas = {
   "run.list": {
     id: "listRuns",
     query: object({
       limit: pageLimit("Default 100"),
       cursor,
       allTenants,
-      timerId: optional(text("Filter by timer", { max: 200 })),
-      state: optional(choice(runStates)),
+      timerId: optional(string("Filter by timer", { max: 200 })),
+      state: optional(oneOf(runStates)),
     }),
-    answer: list(run),
+    response: array(run),
   },
   search: {
     id: "search",
-    query: object({ ...searchMembers, allTenants }),
-    answer: object({
-      items: list(found),
+    query: object({ ...searchFields, allTenants }),
+    response: object({
+      items: array(searchItem),
       next: optional(
-        text("The `cursor` for the next page. If set, there may be more results, even after a short page"),
+        string("The `cursor` for the next page. If set, there may be more results, even after a short page"),
       ),
       searchedToMs: optional(instant("Roughly how far back the search reached")),
       prunedUntilMs: optional(instant("Runs that finished up to this time may have been pruned")),
-      isDamaged: optional(flag("Some history is damaged or missing")),
+      isDamaged: optional(boolean("Some history is damaged or missing")),
     }),
   },
-  "run.status": { id: "runStatus", answer: nullable(run) },
+  "run.status": { id: "runStatus", response: nullable(run) },
   "run.wait": {
     id: "finished",
     query: object({
-      runId: optional(text("Wait for this run instead of the timer's latest", { max: 200 })),
-      waitMs: optional(count("How long to wait for the run to finish before returning null. Default 0", 0, 60_000)),
+      runId: optional(string("Wait for this run instead of the timer's latest", { max: 200 })),
+      waitMs: optional(integer("How long to wait for the run to finish before returning null. Default 0", 0, 60_000)),
     }),
-    answer: nullable(occurrence),
+    response: nullable(occurrence),
   },
   "worker.register": {
     id: "registerWorker",
     body: object({
       workerId,
       tasks,
-      leaseMs: optional(count("From 1 second to 1 day. Default 30,000")),
+      leaseMs: optional(integer("From 1 second to 1 day. Default 30,000")),
       leaseSeconds: optional(nullable(number("Kron for Python compatibility: an alternative to `lease_ms`"))),
-      limits: optional(list(taskLimit, "Per-task limits", 1_000)),
-      tags: optional(list(taskTags, "Per-task tags, which apply to each task's timers and jobs", 1_000)),
+      limits: optional(array(taskLimit, "Per-task limits", 1_000)),
+      tags: optional(array(taskTags, "Per-task tags, which apply to each task's timers and jobs", 1_000)),
       process: optional(processName),
       tenantId,
     }),
-    answer: object({ registered: flag("Always true") }),
+    response: object({ registered: boolean("Always true") }),
   },
   "worker.heartbeat": {
     id: "heartbeat",
     body: object({
       workerId,
-      holds: optional(list(text(), "Every run that the worker holds. Leases on other runs aren't renewed", 10_000)),
-      progress: optional(list(object({ runId: text(), fencingToken, ...output }), "", 1_000)),
+      holds: optional(array(string(), "Every run that the worker holds. Leases on other runs aren't renewed", 10_000)),
+      progress: optional(array(object({ runId: string(), fencingToken, ...output }), "", 1_000)),
     }),
-    answer: heartbeatAnswer,
+    response: heartbeatResponse,
   },
   "worker.poll": {
     id: "poll",
@@ -229,57 +229,61 @@ export const runForms = {
       workerId,
       tasks,
       max: optional(
-        count("The maximum number of runs to claim. If omitted, the response is a single run or null", 1, 1_000),
+        integer("The maximum number of runs to claim. If omitted, the response is a single run or null", 1, 1_000),
       ),
-      waitMs: optional(count("How long to wait for the first run. Default 15,000", 0, 60_000)),
+      waitMs: optional(integer("How long to wait for the first run. Default 15,000", 0, 60_000)),
       requestId,
       tenantId,
     }),
-    answer: either(
-      nullable(oneClaim),
+    response: either(
+      nullable(singleClaim),
       claims,
       "An object with `runs` if `max` was set, otherwise a single run or null",
     ),
   },
   "worker.list": {
     id: "listWorkers",
-    answer: list(
+    response: array(
       object({
-        id: text(),
-        tenant: nullable(text()),
-        state: choice(["alive", "lost"]),
-        tasks: list(text()),
-        leaseMs: count(),
+        id: string(),
+        tenant: nullable(string()),
+        state: oneOf(["alive", "lost"]),
+        tasks: array(string()),
+        leaseMs: integer(),
         registeredAtMs: instant(),
         lastSeenAtMs: instant(),
-        runningCount: count("The number of runs that the worker holds"),
-        isWaiting: flag("Whether the worker is polling for work"),
+        runningCount: integer("The number of runs that the worker holds"),
+        isWaiting: boolean("Whether the worker is polling for work"),
       }),
     ),
   },
   "run.complete": {
     id: "completeRuns",
-    body: object({ workerId, requestId, runs: list(report, "", 1_000) }),
-    answer: object({
-      runs: list(
-        object({ ok: flag(), reason: optional(choice(["not-active", "not-owner", "stale-token", "other-tenant"])) }),
+    body: object({ workerId, requestId, runs: array(report, "", 1_000) }),
+    response: object({
+      runs: array(
+        object({ ok: boolean(), reason: optional(oneOf(["not-active", "not-owner", "stale-token", "other-tenant"])) }),
       ),
     }),
   },
   "run.succeed": {
     id: "succeedRun",
     body: object({ workerId, fencingToken, result: optional(anything("Stored in the history, up to 64 KiB")) }),
-    answer: done,
+    response: okResponse,
   },
   "run.fail": {
     id: "failRun",
     body: object({
       workerId,
       fencingToken,
-      error: text("The error message"),
-      noRetry: optional(flag("Mark the run dead instead of retrying it")),
+      error: string("The error message"),
+      noRetry: optional(boolean("Mark the run dead instead of retrying it")),
     }),
-    answer: done,
+    response: okResponse,
   },
-  "run.progress": { id: "runProgress", body: object({ workerId, fencingToken, progress }), answer: heartbeatAnswer },
+  "run.progress": {
+    id: "runProgress",
+    body: object({ workerId, fencingToken, progress }),
+    response: heartbeatResponse,
+  },
 } as const;

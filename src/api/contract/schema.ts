@@ -34,28 +34,28 @@ export interface Optional<Value> extends Schema<Value> {
 /** The TypeScript type that a schema describes. */
 export type ValueOf<S> = S extends Schema<infer Value> ? Value : never;
 
-type Members = Readonly<Record<string, Schema<unknown>>>;
-type OptionalNames<M extends Members> = {
+type Fields = Readonly<Record<string, Schema<unknown>>>;
+type OptionalNames<M extends Fields> = {
   [Name in keyof M]: M[Name] extends Optional<unknown> ? Name : never;
 }[keyof M];
 
 /** The object type described by the property schemas `M`. */
-export type ObjectOf<M extends Members> = {
+export type ObjectOf<M extends Fields> = {
   readonly [Name in Exclude<keyof M, OptionalNames<M>>]: ValueOf<M[Name]>;
 } & { readonly [Name in OptionalNames<M>]?: ValueOf<M[Name]> | undefined };
 
 /** String length limits. */
-export interface TextLimits {
+export interface LengthLimits {
   readonly min?: number;
   readonly max?: number | undefined;
 }
 
 /** A string. Lengths are in code points. */
-export function text(description = "", { min, max }: TextLimits = {}): Schema<string> {
+export function string(description = "", { min, max }: LengthLimits = {}): Schema<string> {
   return {
     json: {
       type: "string",
-      ...described(description),
+      ...descriptionKeyword(description),
       ...(min !== undefined && { minLength: min }),
       ...(max !== undefined && { maxLength: max }),
     },
@@ -64,60 +64,65 @@ export function text(description = "", { min, max }: TextLimits = {}): Schema<st
 
 /** An instant: epoch milliseconds in JavaScript, and an RFC 3339 string in JSON. */
 export function instant(description = ""): Schema<number> {
-  return { json: { type: "string", ...described(description), format: "date-time" } };
+  return { json: { type: "string", ...descriptionKeyword(description), format: "date-time" } };
 }
 
 /** An integer from `min` to `max`, inclusive. */
-export function count(description = "", min = 0, max = Number.MAX_SAFE_INTEGER): Schema<number> {
-  return { json: { type: "integer", ...described(description), minimum: min, maximum: max } };
+export function integer(description = "", min = 0, max = Number.MAX_SAFE_INTEGER): Schema<number> {
+  return { json: { type: "integer", ...descriptionKeyword(description), minimum: min, maximum: max } };
 }
 
 /** A number that is at least `min`. */
 export function number(description = "", min = 0): Schema<number> {
-  return { json: { type: "number", ...described(description), minimum: min } };
+  return { json: { type: "number", ...descriptionKeyword(description), minimum: min } };
 }
 
 /** A duration in any format that `parseDuration` accepts. */
 export function duration(description = "A duration string, or milliseconds"): Schema<string | number> {
-  return either(text("Such as `30s`, `1h30m` or `PT1H30M`", { max: 100 }), count("Milliseconds"), description);
+  return either(string("Such as `30s`, `1h30m` or `PT1H30M`", { max: 100 }), integer("Milliseconds"), description);
 }
 
 /** A boolean. */
-export function flag(description = ""): Schema<boolean> {
-  return { json: { type: "boolean", ...described(description) } };
+export function boolean(description = ""): Schema<boolean> {
+  return { json: { type: "boolean", ...descriptionKeyword(description) } };
 }
 
 /** One of several strings. */
-export function choice<const Choice extends string>(choices: readonly Choice[], description = ""): Schema<Choice> {
-  return { json: { type: "string", ...described(description), enum: [...choices] } };
+export function oneOf<const Choice extends string>(choices: readonly Choice[], description = ""): Schema<Choice> {
+  return { json: { type: "string", ...descriptionKeyword(description), enum: [...choices] } };
 }
 
 /** Any JSON value. */
 export function anything(description = ""): Schema<unknown> {
-  return { json: described(description) };
+  return { json: descriptionKeyword(description) };
 }
 
 /** An unvalidated value that Kron produces itself. The schema only carries its TypeScript type. */
-export function gives<Value>(description = ""): Schema<Value> {
-  return { json: described(description) };
+export function typed<Value>(description = ""): Schema<Value> {
+  return { json: descriptionKeyword(description) };
 }
 
 /** An array. */
-export function list<Item>(items: Schema<Item>, description = "", max?: number): Schema<readonly Item[]> {
+export function array<Item>(items: Schema<Item>, description = "", max?: number): Schema<readonly Item[]> {
   return {
-    json: { type: "array", ...described(description), items: items.json, ...(max !== undefined && { maxItems: max }) },
+    json: {
+      type: "array",
+      ...descriptionKeyword(description),
+      items: items.json,
+      ...(max !== undefined && { maxItems: max }),
+    },
   };
 }
 
 /** An object with these properties and no others. */
-export function object<M extends Members>(members: M): ObjectSchema<ObjectOf<M>> & { readonly members: M } {
-  const entries = Object.entries(members);
+export function object<M extends Fields>(fields: M): ObjectSchema<ObjectOf<M>> & { readonly fields: M } {
+  const entries = Object.entries(fields);
   return {
-    members,
+    fields,
     json: {
       type: "object",
-      properties: Object.fromEntries(entries.map(([name, member]) => [name, member.json])),
-      required: entries.filter(([, member]) => member.isOptional !== true).map(([name]) => name),
+      properties: Object.fromEntries(entries.map(([name, field]) => [name, field.json])),
+      required: entries.filter(([, field]) => field.isOptional !== true).map(([name]) => name),
       additionalProperties: false,
     },
   };
@@ -126,24 +131,24 @@ export function object<M extends Members>(members: M): ObjectSchema<ObjectOf<M>>
 /** Omits properties from an object schema. */
 export function without<Value, Name extends string>(
   { json }: ObjectSchema<Value>,
-  ...left: readonly Name[]
+  ...omitted: readonly Name[]
 ): ObjectSchema<Omit<Value, Name>> {
   const properties = Object.fromEntries(
-    Object.entries(json.properties).filter(([name]) => !left.includes(name as Name)),
+    Object.entries(json.properties).filter(([name]) => !omitted.includes(name as Name)),
   );
   return { json: { ...json, properties, required: json.required.filter((name) => name in properties) } };
 }
 
 /** An object with arbitrary properties, for values whose parser gives better error messages than a schema would. */
 export function openObject(description = ""): Schema<Readonly<Record<string, unknown>>> {
-  return { json: { type: "object", ...described(description) } };
+  return { json: { type: "object", ...descriptionKeyword(description) } };
 }
 
 /** Also allows null, which may be undefined in JavaScript. */
 export function nullable<Value>(schema: Schema<Value>): Schema<Value | null | undefined> {
   const { json } = schema;
   // A schema without a type already accepts null.
-  if (typeof json.type !== "string") return json.anyOf === undefined ? schema : either(schema, nothing);
+  if (typeof json.type !== "string") return json.anyOf === undefined ? schema : either(schema, nullSchema);
   const choices = json.enum as readonly unknown[] | undefined;
   return { json: { ...json, type: [json.type, "null"], ...(choices !== undefined && { enum: [...choices, null] }) } };
 }
@@ -155,11 +160,11 @@ export function optional<Value>(schema: Schema<Value>): Optional<Value> {
 
 /** A value that matches either schema. */
 export function either<A, B>(one: Schema<A>, other: Schema<B>, description = ""): Schema<A | B> {
-  return { json: { ...described(description), anyOf: [one.json, other.json] } };
+  return { json: { ...descriptionKeyword(description), anyOf: [one.json, other.json] } };
 }
 
-const nothing: Schema<null> = { json: { type: "null" } };
+const nullSchema: Schema<null> = { json: { type: "null" } };
 
-function described(description: string): JsonSchema {
+function descriptionKeyword(description: string): JsonSchema {
   return description === "" ? {} : { description };
 }

@@ -1,13 +1,13 @@
 /** The client side of search, shared by `Kron`, `Client` and the CLI: argument parsing, and fetching a full page. */
 
 import type { RunOutcome } from "../../core/model/outcome.ts";
-import { optionError, readOptions } from "../../core/options/option-parser.ts";
+import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import type { InstantInput } from "../../core/options/options.ts";
 import { type DurationInput, parseDuration } from "../../core/time/duration.ts";
-import { lateMsMin, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
+import { minLateMs, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
 import { describe } from "../../primitives/describe.ts";
-import { type InputOf, searchItemsMax } from "./operations.ts";
-import { readInput, timeText } from "./params.ts";
+import { type InputOf, maxSearchItems } from "./operations.ts";
+import { formatTimeParam, parseInput } from "./params.ts";
 
 /** A search query. Every property you set must match, except that `outcome` and `state` are combined with OR. */
 export interface SearchQuery {
@@ -52,24 +52,25 @@ const names: ReadonlySet<string> = new Set([
 ]);
 
 /** Builds the `search` input from the method's argument. `timezone` is the fallback time zone. Throws `KRON_OPTION_INVALID`. */
-export function readSearchQuery(query: string | SearchQuery, timezone?: string): InputOf<"search"> {
-  const given: SearchQuery = typeof query === "string" ? { words: query } : readOptions(query, "the query", "", names);
-  const { outcome, state, text, since, until, late = false, ...others } = given;
+export function parseSearchQuery(query: string | SearchQuery, timezone?: string): InputOf<"search"> {
+  const given: SearchQuery =
+    typeof query === "string" ? { words: query } : validateOptions(query, "the query", "", names);
+  const { outcome, state, text, since, until, late = false, ...rest } = given;
   if (typeof text === "number")
     throw optionError("text", `Expected text to be a string, got ${describe(text)}`, `Write "${text}"`);
-  return readInput("search", {
-    ...others,
+  return parseInput("search", {
+    ...rest,
     timezone: given.timezone ?? timezone,
-    outcome: listOf(outcome),
-    state: listOf(state),
-    text: listOf(text),
-    since: timeText(since, "since"),
-    until: timeText(until, "until"),
-    late: late === false ? undefined : parseDuration(late === true ? lateMsMin : late, "late", { minMs: 1 }),
+    outcome: toArray(outcome),
+    state: toArray(state),
+    text: toArray(text),
+    since: formatTimeParam(since, "since"),
+    until: formatTimeParam(until, "until"),
+    late: late === false ? undefined : parseDuration(late === true ? minLateMs : late, "late", { minMs: 1 }),
   });
 }
 
-function listOf(value: unknown): unknown {
+function toArray(value: unknown): unknown {
   return value === undefined ? undefined : [value].flat();
 }
 
@@ -77,13 +78,13 @@ function listOf(value: unknown): unknown {
  * Fetches until it has `limit` items or the results run out. A single response may be short, because the runtime caps its time and size.
  */
 export async function fillPage(
-  ask: (input: InputOf<"search">) => Promise<SearchPage>,
+  fetchPage: (input: InputOf<"search">) => Promise<SearchPage>,
   { limit = 100, ...input }: InputOf<"search">,
 ): Promise<SearchPage> {
   const items: SearchItem[] = [];
   let reached: Pick<SearchPage, "searchedToMs"> = {};
   for (let { cursor } = input; ; ) {
-    const page = await ask({ ...input, limit: Math.min(searchItemsMax, limit - items.length), cursor });
+    const page = await fetchPage({ ...input, limit: Math.min(maxSearchItems, limit - items.length), cursor });
     items.push(...page.items);
     if (page.searchedToMs !== undefined) reached = { searchedToMs: page.searchedToMs };
     if (page.next === undefined || items.length >= limit) return { ...reached, ...page, items };

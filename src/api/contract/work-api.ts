@@ -25,7 +25,7 @@ export interface WorkerRegistration {
   readonly limits?: readonly TaskLimit[] | undefined;
   /** Omits tasks that have no tags. */
   readonly tags?: readonly TaskTags[] | undefined;
-  /** See `processText`. */
+  /** See `formatProcess`. */
   readonly process?: string | undefined;
 }
 
@@ -33,10 +33,10 @@ export interface WorkerRegistration {
 export type ProgressReport = NonNullable<RouteInput<"worker.heartbeat">["progress"]>[number];
 
 /** The response to a heartbeat. */
-export type HeartbeatAnswer = Omit<RouteOutput<"worker.heartbeat">, "ok">;
+export type HeartbeatResponse = Omit<RouteOutput<"worker.heartbeat">, "ok">;
 
 /** Tells a worker to stop an attempt, and why. The worker still reports the result. */
-export type StopOrder = HeartbeatAnswer["stop"][number];
+export type StopRequest = HeartbeatResponse["stop"][number];
 
 /** A request for work. */
 export interface ClaimRequest {

@@ -12,7 +12,7 @@ import type { State } from "../../core/state/state.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { nextDueMs } from "../../engine/views.ts";
 import type { TimeSlice } from "../../system/time-slice.ts";
-import { entryOf, roundedDown } from "./aggregates.ts";
+import { floorToMultiple, getOrCreate } from "./aggregates.ts";
 import type { Peak } from "./responses.ts";
 
 /** A forecast's time buckets. Nothing before `nowMs` is counted. */
@@ -24,14 +24,14 @@ export interface ForecastSteps {
 }
 
 /** Cron timers that share their due times. */
-interface SameCron {
+interface CronGroup {
   readonly recurrence: Recurrence;
   readonly dueMs: number;
   readonly jitter: number;
   count: number;
 }
 
-const sharedMax = 10_000;
+const maxCronGroups = 10_000;
 const maxPeaks = 20;
 const maxPeakIds = 3;
 
@@ -51,8 +51,8 @@ export class PeakFinder {
   add(timerIndex: number): void {
     const dueMs = jitteredDueMs(this.#state, timerIndex);
     if (dueMs === undefined || dueMs < this.#fromMs || dueMs >= this.#untilMs) return;
-    const atMs = roundedDown(dueMs, 1_000);
-    const second = entryOf(this.#bySecond, atMs, () => ({ atMs, count: 0, ids: [] }));
+    const atMs = floorToMultiple(dueMs, 1_000);
+    const second = getOrCreate(this.#bySecond, atMs, () => ({ atMs, count: 0, ids: [] }));
     if (second.count++ < maxPeakIds) second.ids.push(this.#state.timers.idOf(timerIndex) ?? "");
   }
 
@@ -84,7 +84,7 @@ export class DueCounts {
   readonly #sums: Float64Array;
   /** Runs per bucket that start at each index and continue through all later buckets. */
   readonly #rates: Float64Array;
-  readonly #crons = new Map<number, SameCron>();
+  readonly #crons = new Map<number, CronGroup>();
 
   constructor(engine: Engine, steps: ForecastSteps) {
     this.#engine = engine;
@@ -100,32 +100,32 @@ export class DueCounts {
     return Number.isFinite(this.#nextAtMs) ? this.#nextAtMs : undefined;
   }
 
-  add(slot: number): void {
+  add(timerIndex: number): void {
     const { data, recurrences } = this.#engine;
-    const dueMs = expectedDueMs(data, slot);
+    const dueMs = expectedDueMs(data, timerIndex);
     if (dueMs === undefined) return;
-    const jitter = jitterOf(data, slot, dueMs);
+    const jitter = jitterOf(data, timerIndex, dueMs);
     this.#nextAtMs = Math.min(this.#nextAtMs, dueMs + jitter);
     if (Math.max(this.#firstMs, dueMs + jitter) >= this.#untilMs) return;
-    const { schedule } = data.definitionOf(slot);
-    if (schedule.kind === "every") this.#addInterval(dueMs + jitter, periodOf(data, slot, schedule.everyMs));
-    else if (schedule.kind !== "cron") this.#note(dueMs + jitter, dueMs + jitter >= this.#firstMs ? 1 : 0);
+    const { schedule } = data.definitionOf(timerIndex);
+    if (schedule.kind === "every") this.#addInterval(dueMs + jitter, periodOf(data, timerIndex, schedule.everyMs));
+    else if (schedule.kind !== "cron") this.#addAt(dueMs + jitter, dueMs + jitter >= this.#firstMs ? 1 : 0);
     else {
       const key =
-        data.timers.definition.get(slot) * (this.#steps.steps + 1) + Math.max(-1, this.#stepOf(dueMs + jitter));
-      const same = this.#crons.get(key) ?? { recurrence: recurrences.of(data, slot), dueMs, jitter, count: 0 };
-      same.count += 1;
-      if (same.count > 1) return;
-      if (this.#crons.size < sharedMax) this.#crons.set(key, same);
-      else this.#addCron(same);
+        data.timers.definition.get(timerIndex) * (this.#steps.steps + 1) + Math.max(-1, this.#stepOf(dueMs + jitter));
+      const group = this.#crons.get(key) ?? { recurrence: recurrences.of(data, timerIndex), dueMs, jitter, count: 0 };
+      group.count += 1;
+      if (group.count > 1) return;
+      if (this.#crons.size < maxCronGroups) this.#crons.set(key, group);
+      else this.#addCron(group);
     }
   }
 
   /** Computes `counts`. */
-  async finish(slices: TimeSlice): Promise<void> {
-    for (const same of this.#crons.values()) {
-      this.#addCron(same);
-      if (slices.isOver) await slices.next();
+  async finish(timeSlice: TimeSlice): Promise<void> {
+    for (const group of this.#crons.values()) {
+      this.#addCron(group);
+      if (timeSlice.isOver) await timeSlice.next();
     }
     this.#crons.clear();
     let rate = 0;
@@ -137,30 +137,30 @@ export class DueCounts {
 
   #addInterval(dueMs: number, periodMs: number): void {
     const { fromMs, stepMs } = this.#steps;
-    const firstMs = firstFrom(dueMs, periodMs, this.#firstMs);
+    const firstMs = firstAtOrAfter(dueMs, periodMs, this.#firstMs);
     if (periodMs >= stepMs) {
       const [sums, lengthMs] = [this.#sums, this.#untilMs - fromMs];
       for (let ms = firstMs - fromMs; ms < lengthMs; ms += periodMs) (sums[Math.floor(ms / stepMs)] as number) += 1;
     } else if (firstMs < this.#untilMs) {
       const next = this.#stepOf(firstMs) + 1;
-      this.#note(firstMs, Math.ceil((fromMs + next * stepMs - firstMs) / periodMs));
+      this.#addAt(firstMs, Math.ceil((fromMs + next * stepMs - firstMs) / periodMs));
       this.#rates[next] = (this.#rates[next] as number) + stepMs / periodMs;
     }
   }
 
-  #addCron({ recurrence, dueMs, jitter, count }: SameCron): void {
+  #addCron({ recurrence, dueMs, jitter, count }: CronGroup): void {
     const { fromMs, stepMs } = this.#steps;
     let atMs = dueMs + jitter >= this.#firstMs ? dueMs : nextOccurrence(recurrence, this.#firstMs - jitter - 1);
     while (atMs !== undefined && atMs + jitter < this.#untilMs) {
       const lastMs = fromMs + (this.#stepOf(atMs + jitter) + 1) * stepMs - jitter - 1;
       const nextMs = nextOccurrence(recurrence, atMs);
-      const isAlone = nextMs === undefined || nextMs > lastMs;
-      this.#note(atMs + jitter, count * (isAlone ? 1 : 1 + (recurrence.cron?.count(atMs, lastMs) ?? 0)));
-      atMs = isAlone ? nextMs : nextOccurrence(recurrence, lastMs);
+      const isOnlyInStep = nextMs === undefined || nextMs > lastMs;
+      this.#addAt(atMs + jitter, count * (isOnlyInStep ? 1 : 1 + (recurrence.cron?.count(atMs, lastMs) ?? 0)));
+      atMs = isOnlyInStep ? nextMs : nextOccurrence(recurrence, lastMs);
     }
   }
 
-  #note(atMs: number, count: number): void {
+  #addAt(atMs: number, count: number): void {
     const step = this.#stepOf(atMs);
     if (count > 0) this.#sums[step] = (this.#sums[step] as number) + count;
   }
@@ -173,20 +173,20 @@ export class DueCounts {
 /** Returns a timer's due times in `[fromMs, untilMs)`, including jitter, or undefined if there are more than `max`. */
 export function dueTimes(
   { data, recurrences }: Engine,
-  slot: number,
+  timerIndex: number,
   fromMs: number,
   untilMs: number,
   max: number,
 ): number[] | undefined {
-  const recurrence = recurrences.of(data, slot);
+  const recurrence = recurrences.of(data, timerIndex);
   const { definition } = recurrence;
   const { schedule } = definition;
-  const id = data.timers.idOf(slot) ?? "";
-  const periodMs = schedule.kind === "every" ? periodOf(data, slot, schedule.everyMs) : undefined;
+  const id = data.timers.idOf(timerIndex) ?? "";
+  const periodMs = schedule.kind === "every" ? periodOf(data, timerIndex, schedule.everyMs) : undefined;
   const after = (atMs: number, lastMs: number): number | undefined =>
-    periodMs === undefined ? nextOccurrence(recurrence, lastMs) : firstFrom(atMs, periodMs, lastMs + 1);
+    periodMs === undefined ? nextOccurrence(recurrence, lastMs) : firstAtOrAfter(atMs, periodMs, lastMs + 1);
   const times: number[] = [];
-  let atMs = expectedDueMs(data, slot);
+  let atMs = expectedDueMs(data, timerIndex);
   if (atMs !== undefined && atMs + jitterMs(definition, id, atMs) < fromMs) atMs = after(atMs, fromMs - 1);
   for (; atMs !== undefined && atMs < untilMs; atMs = after(atMs, atMs)) {
     if (times.push(atMs + jitterMs(definition, id, atMs)) > max) return undefined;
@@ -195,20 +195,23 @@ export function dueTimes(
 }
 
 /** Like `nextDueMs`, but estimates the next due time of a fixed-delay timer, which has none while it's running. */
-function expectedDueMs(state: State, slot: number): number | undefined {
-  const dueMs = nextDueMs(state, slot);
-  if (dueMs !== undefined || state.timers.status.get(slot) !== Status.ACTIVE) return dueMs;
-  const definition = state.definitionOf(slot);
+function expectedDueMs(state: State, timerIndex: number): number | undefined {
+  const dueMs = nextDueMs(state, timerIndex);
+  if (dueMs !== undefined || state.timers.status.get(timerIndex) !== Status.ACTIVE) return dueMs;
+  const definition = state.definitionOf(timerIndex);
   const { schedule } = definition;
   if (schedule.kind !== "every" || !isFixedDelay(definition)) return undefined;
-  return state.timers.lastDueAtMs.get(slot) + periodOf(state, slot, schedule.everyMs);
+  return state.timers.lastDueAtMs.get(timerIndex) + periodOf(state, timerIndex, schedule.everyMs);
 }
 
-function periodOf(state: State, slot: number, everyMs: number): number {
-  return everyMs + (isFixedDelay(state.definitionOf(slot)) ? Math.round(state.timers.lastTookUs.get(slot) / 1_000) : 0);
+function periodOf(state: State, timerIndex: number, everyMs: number): number {
+  return (
+    everyMs +
+    (isFixedDelay(state.definitionOf(timerIndex)) ? Math.round(state.timers.lastTookUs.get(timerIndex) / 1_000) : 0)
+  );
 }
 
 /** Returns the first of `atMs`, `atMs + periodMs`, and so on that is at or after `fromMs`. */
-function firstFrom(atMs: number, periodMs: number, fromMs: number): number {
+function firstAtOrAfter(atMs: number, periodMs: number, fromMs: number): number {
   return atMs + Math.max(0, Math.ceil((fromMs - atMs) / periodMs)) * periodMs;
 }

@@ -1,7 +1,7 @@
 /** Implements `run.explain`: a run plus the context needed to diagnose it. */
 
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
-import { givenPayload } from "../../core/model/payload.ts";
+import { fromLoggedPayload } from "../../core/model/payload.ts";
 import { formatRunId, parseRunId } from "../../core/model/run.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
 import { viewRow, viewRun } from "../../engine/views.ts";
@@ -11,39 +11,43 @@ import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { getTimer } from "../handlers/reads.ts";
-import { roundedDown, type WaitLimit } from "./aggregates.ts";
-import { errorOf, failureList, lastPeriod } from "./failures.ts";
-import type { Subjects } from "./groups.ts";
-import { lastRunsOf, usualOf } from "./last-runs.ts";
-import { offTimes, type Watched } from "./processes.ts";
-import type { FailureList, RunExplained } from "./responses.ts";
+import { type Deadline, floorToMultiple } from "./aggregates.ts";
+import { errorOf, lastPeriod, listFailures } from "./failures.ts";
+import type { TimerGrouping } from "./groups.ts";
+import { lastRunsOf, typicalDurationMs } from "./last-runs.ts";
+import { type DashboardContext, downtimes } from "./processes.ts";
+import type { FailureList, RunExplanation } from "./responses.ts";
 
-const successesMax = 100;
-const outputLinesMax = 200;
+const maxSuccessStreak = 100;
+const maxOutputLines = 200;
 
 /** `runId` defaults to the timer's oldest unfinished run, or else its latest. Rejects with `KRON_RUN_NOT_FOUND`. */
 export async function explainRun(
-  watched: Watched,
-  subjects: Subjects,
+  context: DashboardContext,
+  grouping: TimerGrouping,
   { id, runId }: InputOf<"run.explain">,
-  time: WaitLimit,
-): Promise<RunExplained> {
-  const { engine, history } = watched;
+  deadline: Deadline,
+): Promise<RunExplanation> {
+  const { engine, history } = context;
   const { data } = engine;
-  const timerId = subjects.nameOf(id);
-  const wanted = runId === undefined ? undefined : (parseRunId(runId) ?? -1);
-  const slot = data.timers.slotOf(id);
-  const live = slot === undefined ? undefined : data.runs.ofSlot(slot).find((run) => (wanted ?? run.id) === run.id);
+  const timerId = grouping.nameOf(id);
+  const wantedRunId = runId === undefined ? undefined : (parseRunId(runId) ?? -1);
+  const timerIndex = data.timers.indexOf(id);
+  const live =
+    timerIndex === undefined
+      ? undefined
+      : data.runs.ofTimer(timerIndex).find((run) => (wantedRunId ?? run.id) === run.id);
   // Capture the live run first, because the state can change while we read the history.
-  const now = live && {
+  const liveDetails = live && {
     run: viewRun(engine, live),
-    subject: subjects.ofSlot(live.slot),
-    payload: givenPayload(live.payload ?? data.timers.payload(live.slot)),
+    subject: grouping.ofTimerIndex(live.timerIndex),
+    payload: fromLoggedPayload(live.payload ?? data.timers.payload(live.timerIndex)),
   };
-  const row = now === undefined ? await newestRun(history, { timerId: id, run: wanted }) : undefined;
-  const own =
-    now ?? (row && { entry: viewRow(id, row), subject: subjects.ofRow(row), payload: givenPayload(row.payload) });
-  if (own === undefined) {
+  const row = liveDetails === undefined ? await newestRun(history, { timerId: id, run: wantedRunId }) : undefined;
+  const details =
+    liveDetails ??
+    (row && { entry: viewRow(id, row), subject: grouping.ofRow(row), payload: fromLoggedPayload(row.payload) });
+  if (details === undefined) {
     const message = `${runId === undefined ? "No runs" : `Run ${quote(runId)} not`} found for ${quote(timerId)}`;
     throw new KronError("KRON_RUN_NOT_FOUND", message, {
       hint: "The timer hasn't run yet, or its history has been pruned",
@@ -52,38 +56,47 @@ export async function explainRun(
   const run = live?.id ?? row?.run ?? 0;
   const scheduledAtMs = live?.scheduledAtMs ?? row?.scheduledAtMs ?? 0;
   const latest = row && (await newestRun(history, { timerId: id, above: row.n }));
-  const failures = row?.outcome === "DEAD" ? await failuresLike(watched, subjects, row, time) : undefined;
-  const isWhole = failures?.isWhole ?? true;
+  const failures = row?.outcome === "DEAD" ? await similarFailures(context, grouping, row, deadline) : undefined;
+  const isComplete = failures?.isComplete ?? true;
   return {
-    ...own,
-    isWhole,
+    ...details,
+    isComplete,
     timerId,
-    timer: (await getTimer(watched, { id, orNull: true }))?.timer,
-    usualMs: usualOf(await lastRunsOf(watched, id)),
+    timer: (await getTimer(context, { id, orNull: true }))?.timer,
+    typicalMs: typicalDurationMs(await lastRunsOf(context, id)),
     output:
-      run === 0 || watched.dataDir === undefined
+      run === 0 || context.dataDir === undefined
         ? []
-        : lastLinesOf(runLogPath(watched.dataDir, id, formatRunId(run)), outputLinesMax),
-    group: isWhole ? failures?.groups[0] : undefined,
-    succeededBefore: own.subject.kind === "task" ? 0 : await successesBefore(watched, id, row?.n),
+        : lastLinesOf(runLogPath(context.dataDir, id, formatRunId(run)), maxOutputLines),
+    group: isComplete ? failures?.groups[0] : undefined,
+    succeededBefore: details.subject.kind === "task" ? 0 : await countSuccessesBefore(context, id, row?.n),
     latest: latest && viewRow(id, latest),
-    off: offTimes(watched).find(({ fromMs, toMs }) => fromMs <= scheduledAtMs && scheduledAtMs < toMs),
+    off: downtimes(context).find(({ fromMs, toMs }) => fromMs <= scheduledAtMs && scheduledAtMs < toMs),
   };
 }
 
-function failuresLike(watched: Watched, subjects: Subjects, row: FinishedRun, time: WaitLimit): Promise<FailureList> {
-  const lastDay = lastPeriod(watched, dayMs);
-  const fromMs = roundedDown(row.finishedAtMs - dayMs / 2, minuteMs);
+function similarFailures(
+  context: DashboardContext,
+  grouping: TimerGrouping,
+  row: FinishedRun,
+  deadline: Deadline,
+): Promise<FailureList> {
+  const lastDay = lastPeriod(context, dayMs);
+  const fromMs = floorToMultiple(row.finishedAtMs - dayMs / 2, minuteMs);
   const period = row.finishedAtMs >= lastDay.fromMs ? lastDay : { fromMs, toMs: fromMs + dayMs };
-  return failureList(watched, subjects, period, time, errorOf(row).key);
+  return listFailures(context, grouping, period, deadline, errorOf(row).key);
 }
 
-async function successesBefore({ history }: Watched, timerId: string, below: number | undefined): Promise<number> {
+async function countSuccessesBefore(
+  { history }: DashboardContext,
+  timerId: string,
+  below: number | undefined,
+): Promise<number> {
   let count = 0;
   for await (const { rows } of history.read({ timerId, below })) {
     for (const { outcome } of rows) {
       if (outcome === "SKIPPED_OVERLAP") continue;
-      if (outcome !== "SUCCEEDED" || count === successesMax) return count;
+      if (outcome !== "SUCCEEDED" || count === maxSuccessStreak) return count;
       count += 1;
     }
   }

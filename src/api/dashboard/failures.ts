@@ -3,60 +3,68 @@
  * none until the aggregate has caught up.
  */
 
-import { cutText, errorPattern } from "../../core/apply/error-pattern.ts";
+import { errorPattern, truncateWithEllipsis } from "../../core/apply/error-pattern.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { lookupId } from "../../core/model/ids.ts";
 import { formatRunId } from "../../core/model/run.ts";
-import { stateOfEnded } from "../../core/state/tombstones.ts";
+import { stateOfTombstone } from "../../core/state/tombstones.ts";
 import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
 import { stableHash } from "../../primitives/hash.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import type { Asked } from "../handlers/reads.ts";
-import { countIn, entryOf, FollowedSum, kept, roundedDown, type Sum, type WaitLimit } from "./aggregates.ts";
-import { isDead, keyOf, others, type Subjects } from "./groups.ts";
+import type { QueryContext } from "../handlers/reads.ts";
+import {
+  type Aggregate,
+  type Deadline,
+  floorToMultiple,
+  getOrCreate,
+  IncrementalAggregate,
+  increment,
+  kept,
+} from "./aggregates.ts";
+import { formatGroupKey, isDead, overflowGroup, type TimerGrouping } from "./groups.ts";
 import { median } from "./median.ts";
 import { startsOf } from "./processes.ts";
-import type { DeadRun, DeadSubject, FailureGroup, FailureList, Start, Subject } from "./responses.ts";
+import type { DeadRun, FailedTimerGroup, FailureGroup, FailureList, GroupKey, ProcessStart } from "./responses.ts";
 
-const comparedDays = 7;
-const usualDaysMin = 5;
-const comparedMessagesMax = 8;
-const chartParts = 28;
-const groupsMax = 1_000;
-const subjectsMax = 200;
+const baselineDays = 7;
+const minBaselineDays = 5;
+const maxComparedMessages = 8;
+const chartBuckets = 28;
+const maxErrorGroups = 1_000;
+const maxTimerGroups = 200;
 /** The maximum number of timers and jobs tracked as still failing. */
-const openMax = 50_000;
-const shown = { groups: 100, subjects: 10, ids: 1_000, messageChars: 300 };
+const maxUnresolvedFailures = 50_000;
+const displayLimits = { groups: 100, subjects: 10, ids: 1_000, messageChars: 300 };
 
 /** One timer group's failures with one error. */
-interface Tally {
-  readonly subject: Subject;
+interface GroupFailures {
+  readonly subject: GroupKey;
   readonly byMinute: Map<number, { count: number; firstAtMs: number }>;
   last: DeadRun;
-  /** The cached result of `recoveryOf`, valid while the timer's dead count is unchanged. */
+  /** The cached result of `findRecovery`, valid while the timer's dead count is unchanged. */
   recovery?: { readonly deadCount: number; readonly sinceMs: number | undefined };
 }
 
 /** All failures with the same error. */
-interface Group {
+interface ErrorGroup {
   readonly key: string;
   readonly errorName: string;
   /** Hourly counts, which are all we store for the earlier days that form the baseline. */
   readonly byHour: Map<number, number>;
-  readonly tallies: Map<string, Tally>;
+  readonly byTimerGroup: Map<string, GroupFailures>;
   firstAtMs: number;
   /** Sample messages, used to find the parts that vary. */
   readonly messages: Set<string>;
-  /** The cached result of the history lookup in `startBefore`. */
+  /** The cached result of the history lookup in `findPrecedingStart`. */
   before?: { readonly startMs: number; readonly hadSucceeded: boolean };
 }
 
 /** A timer's or job's most recent failure. */
-interface Open {
+interface UnresolvedFailure {
   readonly n: number;
-  readonly group: Group;
-  readonly tally: Tally;
+  readonly group: ErrorGroup;
+  readonly failures: GroupFailures;
   readonly run: DeadRun;
 }
 
@@ -67,58 +75,70 @@ export function errorOf(row: FinishedRun): { readonly key: string; readonly name
   return { key: [0, 1].map((seed) => stableHash(text, seed).toString(36)).join(""), name, message };
 }
 
-class FailureSum implements Sum {
-  readonly groups = new Map<string, Group>();
-  readonly open = new Map<string, Open>();
-  readonly #subjects: Subjects;
+class FailureAggregate implements Aggregate {
+  readonly groups = new Map<string, ErrorGroup>();
+  readonly open = new Map<string, UnresolvedFailure>();
+  readonly #grouping: TimerGrouping;
   readonly #detailsFromMs: number;
 
-  constructor(subjects: Subjects, detailsFromMs: number) {
-    this.#subjects = subjects;
+  constructor(subjects: TimerGrouping, detailsFromMs: number) {
+    this.#grouping = subjects;
     this.#detailsFromMs = detailsFromMs;
   }
 
   add(row: FinishedRun): void {
-    const { n, timerId, finishedAtMs: atMs, attempts } = row;
+    const { n: seq, timerId, finishedAtMs: atMs, attempts } = row;
     const error = errorOf(row);
-    const hasRoom = this.groups.size < groupsMax || this.groups.has(error.key);
+    const hasRoom = this.groups.size < maxErrorGroups || this.groups.has(error.key);
     const {
       key,
       name: errorName,
       message,
     } = hasRoom ? error : { key: "others", name: "Error", message: "Other errors" };
-    const group = entryOf(this.groups, key, () => {
+    const group = getOrCreate(this.groups, key, () => {
       return {
         key,
         errorName,
         byHour: new Map(),
-        tallies: new Map(),
+        byTimerGroup: new Map(),
         firstAtMs: atMs,
         messages: new Set<string>(),
       };
     });
-    countIn(group.byHour, roundedDown(atMs, hourMs));
+    increment(group.byHour, floorToMultiple(atMs, hourMs));
     group.firstAtMs = Math.min(group.firstAtMs, atMs);
     const isRecent = atMs >= this.#detailsFromMs;
     // Keep old failures of recurring timers, since a weekly timer is still failing days later.
     if (!isRecent && row.isOneShot) return;
-    if (group.messages.size < comparedMessagesMax) group.messages.add(cutText(message, shown.messageChars));
-    const name = this.#subjects.nameOf(timerId);
+    if (group.messages.size < maxComparedMessages)
+      group.messages.add(truncateWithEllipsis(message, displayLimits.messageChars));
+    const name = this.#grouping.nameOf(timerId);
     const run = {
       timerId: name,
       runId: formatRunId(row.run),
       atMs,
       attempts,
-      message: cutText(message, shown.messageChars),
+      message: truncateWithEllipsis(message, displayLimits.messageChars),
     };
-    const own = this.#subjects.ofRow(row);
-    const subject = group.tallies.size < subjectsMax || group.tallies.has(keyOf(own)) ? own : others;
-    const tally = entryOf(group.tallies, keyOf(subject), () => ({ subject, byMinute: new Map(), last: run }));
-    if (atMs > tally.last.atMs) Object.assign(tally, { last: run, recovery: undefined });
-    const known = this.open.get(timerId);
-    if (known === undefined ? this.open.size < openMax : known.n < n) this.open.set(timerId, { n, group, tally, run });
+    const timerGroup = this.#grouping.ofRow(row);
+    const subject =
+      group.byTimerGroup.size < maxTimerGroups || group.byTimerGroup.has(formatGroupKey(timerGroup))
+        ? timerGroup
+        : overflowGroup;
+    const failures = getOrCreate(group.byTimerGroup, formatGroupKey(subject), () => ({
+      subject,
+      byMinute: new Map(),
+      last: run,
+    }));
+    if (atMs > failures.last.atMs) Object.assign(failures, { last: run, recovery: undefined });
+    const previous = this.open.get(timerId);
+    if (previous === undefined ? this.open.size < maxUnresolvedFailures : previous.n < seq)
+      this.open.set(timerId, { n: seq, group, failures, run });
     if (!isRecent) return;
-    const minute = entryOf(tally.byMinute, roundedDown(atMs, minuteMs), () => ({ count: 0, firstAtMs: atMs }));
+    const minute = getOrCreate(failures.byMinute, floorToMultiple(atMs, minuteMs), () => ({
+      count: 0,
+      firstAtMs: atMs,
+    }));
     minute.count += 1;
     minute.firstAtMs = Math.min(minute.firstAtMs, atMs);
   }
@@ -131,93 +151,107 @@ export interface Period {
 }
 
 /** Returns the last `spanMs`, with the start rounded down to the minute. */
-export function lastPeriod({ engine }: Asked, spanMs: number): Period {
+export function lastPeriod({ engine }: QueryContext, spanMs: number): Period {
   const toMs = engine.clock.nowMs() + 1;
-  return { fromMs: roundedDown(toMs - spanMs, minuteMs), toMs };
+  return { fromMs: floorToMultiple(toMs - spanMs, minuteMs), toMs };
 }
 
 /** Lists the failures in a period, plus timers that failed earlier and haven't run since. `key` limits the result to one group. */
-export async function failureList(
-  asked: Asked,
-  subjects: Subjects,
+export async function listFailures(
+  context: QueryContext,
+  subjects: TimerGrouping,
   period: Period,
-  time: WaitLimit,
+  deadline: Deadline,
   key?: string,
 ): Promise<FailureList> {
-  const { engine } = asked;
+  const { engine } = context;
   const { tenant, prefixes } = subjects;
   const atMs = engine.clock.nowMs();
-  const detailsFromMs = roundedDown(period.fromMs, 6 * hourMs);
-  const followed = kept(engine, tenant, ["failures", prefixes, detailsFromMs], () => {
-    const sinceMs = detailsFromMs - comparedDays * dayMs;
-    return new FollowedSum(new FailureSum(subjects, detailsFromMs), { tenant, sinceMs, outcomes: ["DEAD"] });
+  const detailsFromMs = floorToMultiple(period.fromMs, 6 * hourMs);
+  const incremental = kept(engine, tenant, ["failures", prefixes, detailsFromMs], () => {
+    const sinceMs = detailsFromMs - baselineDays * dayMs;
+    return new IncrementalAggregate(new FailureAggregate(subjects, detailsFromMs), {
+      tenant,
+      sinceMs,
+      outcomes: ["DEAD"],
+    });
   });
-  const isWhole = await followed.catchUp(asked, time);
-  const slices = new TimeSlice(systemClock());
-  const open = await stillOpen(asked, followed.sum, period, slices);
-  const found: (readonly [Group, FailureGroup])[] = [];
-  for (const group of followed.sum.groups.values()) {
-    const view = key === undefined || key === group.key ? viewOf(group, open, period, isWhole) : undefined;
+  const isComplete = await incremental.catchUp(context, deadline);
+  const timeSlice = new TimeSlice(systemClock());
+  const open = await findUnresolved(context, incremental.aggregate, period, timeSlice);
+  const found: (readonly [ErrorGroup, FailureGroup])[] = [];
+  for (const group of incremental.aggregate.groups.values()) {
+    const view = key === undefined || key === group.key ? toFailureGroup(group, open, period, isComplete) : undefined;
     if (view !== undefined) found.push([group, view]);
-    if (slices.isOver) await slices.next();
+    if (timeSlice.isOver) await timeSlice.next();
   }
   found.sort(
-    ([, a], [, b]) => Number(b.needsSomebody) - Number(a.needsSomebody) || b.count - a.count || b.lastAtMs - a.lastAtMs,
+    ([, a], [, b]) =>
+      Number(b.needsAttention) - Number(a.needsAttention) || b.count - a.count || b.lastAtMs - a.lastAtMs,
   );
-  const starts = isWhole ? startsOf(engine.data, tenant) : [];
+  const starts = isComplete ? startsOf(engine.data, tenant) : [];
   const groups: FailureGroup[] = [];
-  for (const [group, view] of found.slice(0, shown.groups)) {
-    const withCauses: DeadSubject[] = [];
+  for (const [group, view] of found.slice(0, displayLimits.groups)) {
+    const withCauses: FailedTimerGroup[] = [];
     for (const subject of view.subjects) {
-      const tally = group.tallies.get(keyOf(subject)) as Tally;
-      const succeedsSinceMs = isWhole ? await recoveryOf(asked, tenant, tally) : undefined;
-      withCauses.push({ ...subject, succeedsSinceMs });
+      const failures = group.byTimerGroup.get(formatGroupKey(subject)) as GroupFailures;
+      const recoveredAtMs = isComplete ? await findRecovery(context, tenant, failures) : undefined;
+      withCauses.push({ ...subject, recoveredAtMs });
     }
-    groups.push({ ...view, subjects: withCauses, afterStart: await startBefore(asked, subjects, group, view, starts) });
+    groups.push({
+      ...view,
+      subjects: withCauses,
+      afterStart: await findPrecedingStart(context, subjects, group, view, starts),
+    });
   }
   const count = found.reduce((total, [, { counts }]) => counts.reduce((a, b) => a + b, total), 0);
-  return { atMs, isWhole, fromMs: period.fromMs, count, groupCount: found.length, groups };
+  return { atMs, isComplete, fromMs: period.fromMs, count, groupCount: found.length, groups };
 }
 
 /** Returns the unresolved failures, which are those that are still their timer's latest result. Evicts the rest from the aggregate. */
-async function stillOpen(
-  { engine }: Asked,
-  sum: FailureSum,
+async function findUnresolved(
+  { engine }: QueryContext,
+  aggregate: FailureAggregate,
   period: Period,
-  slices: TimeSlice,
-): Promise<Map<Tally, DeadRun[]>> {
+  timeSlice: TimeSlice,
+): Promise<Map<GroupFailures, DeadRun[]>> {
   const { data } = engine;
-  const open = new Map<Tally, DeadRun[]>();
-  for (const [id, { n, tally, run }] of sum.open) {
-    const slot = data.timers.slotOf(id);
-    const ended = slot === undefined ? data.endedIds.get(id) : undefined;
+  const open = new Map<GroupFailures, DeadRun[]>();
+  for (const [id, { n: seq, failures, run }] of aggregate.open) {
+    const timerIndex = data.timers.indexOf(id);
+    const tombstone = timerIndex === undefined ? data.tombstones.get(id) : undefined;
     const isOpen =
-      slot === undefined
-        ? ended?.lastRow === n && stateOfEnded(ended) === "dead"
-        : isDead(data, slot) && data.timers.lastRow.get(slot) === n;
-    const isDueAgain = slot !== undefined && data.timers.nextAtMs.get(slot) !== 0;
-    if (!isOpen) sum.open.delete(id);
+      timerIndex === undefined
+        ? tombstone?.lastRow === seq && stateOfTombstone(tombstone) === "dead"
+        : isDead(data, timerIndex) && data.timers.lastRow.get(timerIndex) === seq;
+    const isDueAgain = timerIndex !== undefined && data.timers.nextAtMs.get(timerIndex) !== 0;
+    if (!isOpen) aggregate.open.delete(id);
     else if (run.atMs < period.toMs && (run.atMs >= period.fromMs || isDueAgain)) {
-      entryOf(open, tally, () => []).push(run);
+      getOrCreate(open, failures, () => []).push(run);
     }
-    if (slices.isOver) await slices.next();
+    if (timeSlice.isOver) await timeSlice.next();
   }
   return open;
 }
 
 /** Returns undefined if the group has no failures in the period. */
-function viewOf(group: Group, open: Map<Tally, DeadRun[]>, period: Period, isWhole: boolean): FailureGroup | undefined {
+function toFailureGroup(
+  group: ErrorGroup,
+  open: Map<GroupFailures, DeadRun[]>,
+  period: Period,
+  isComplete: boolean,
+): FailureGroup | undefined {
   const { fromMs, toMs } = period;
-  const counts = Array.from({ length: chartParts }, () => 0);
+  const counts = Array.from({ length: chartBuckets }, () => 0);
   let lastDayCount = 0;
-  const subjects = [...group.tallies.values()].flatMap((tally): DeadSubject[] => {
-    const openRuns = open.get(tally) ?? [];
+  const subjects = [...group.byTimerGroup.values()].flatMap((failures): FailedTimerGroup[] => {
+    const openRuns = open.get(failures) ?? [];
     const earlier = openRuns.filter(({ atMs }) => atMs < fromMs);
     let count = earlier.length;
     let firstAtMs = earlier.reduce((first, { atMs }) => Math.min(first, atMs), toMs);
-    for (const [minute, counted] of tally.byMinute) {
+    for (const [minute, counted] of failures.byMinute) {
       if (minute < fromMs || minute >= toMs) continue;
-      const part = Math.floor(((minute - fromMs) / (toMs - fromMs)) * chartParts);
+      const part = Math.floor(((minute - fromMs) / (toMs - fromMs)) * chartBuckets);
       counts[part] = (counts[part] as number) + counted.count;
       count += counted.count;
       if (minute >= toMs - dayMs - minuteMs) lastDayCount += counted.count;
@@ -225,12 +259,14 @@ function viewOf(group: Group, open: Map<Tally, DeadRun[]>, period: Period, isWho
     }
     if (count === 0) return [];
     const lastOpen = openRuns.reduce((a, b) => (a === undefined || b.atMs > a.atMs ? b : a), openRuns[0]);
-    return [{ ...tally.subject, count, firstAtMs, last: tally.last, openCount: openRuns.length, lastOpen }];
+    return [{ ...failures.subject, count, firstAtMs, last: failures.last, openCount: openRuns.length, lastOpen }];
   });
   if (subjects.length === 0) return undefined;
   const latest = subjects.reduce((a, b) => (b.last.atMs > a.last.atMs ? b : a)).last;
-  const openIds = [...group.tallies.values()].flatMap((tally) => open.get(tally) ?? []).map(({ timerId }) => timerId);
-  const isUsual = isWhole && isAsOnOtherDays(group, lastDayCount, toMs);
+  const openIds = [...group.byTimerGroup.values()]
+    .flatMap((failures) => open.get(failures) ?? [])
+    .map(({ timerId }) => timerId);
+  const isBaseline = isComplete && matchesBaseline(group, lastDayCount, toMs);
   subjects.sort((a, b) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.last.atMs - a.last.atMs);
   return {
     key: group.key,
@@ -240,78 +276,78 @@ function viewOf(group: Group, open: Map<Tally, DeadRun[]>, period: Period, isWho
     firstAtMs: Math.min(...subjects.map(({ firstAtMs }) => firstAtMs)),
     lastAtMs: latest.atMs,
     counts,
-    subjects: subjects.slice(0, shown.subjects),
+    subjects: subjects.slice(0, displayLimits.subjects),
     subjectCount: subjects.length,
     openCount: openIds.length,
-    openIds: openIds.slice(0, shown.ids),
-    isUsual,
-    needsSomebody: subjects.some((subject) => needsSomebody(subject, isUsual)),
+    openIds: openIds.slice(0, displayLimits.ids),
+    isBaseline,
+    needsAttention: subjects.some((subject) => needsAttention(subject, isBaseline)),
   };
 }
 
 /** A steady daily failure rate is normal for a high-volume task, but a timer that fails every night still needs attention. */
-export function needsSomebody({ kind, openCount }: DeadSubject, isUsual: boolean): boolean {
-  return openCount > 0 && (!isUsual || kind === "timer");
+export function needsAttention({ kind, openCount }: FailedTimerGroup, isBaseline: boolean): boolean {
+  return openCount > 0 && (!isBaseline || kind === "timer");
 }
 
-function isAsOnOtherDays({ key, byHour }: Group, lastDayCount: number, toMs: number): boolean {
-  const days = Array.from({ length: comparedDays }, () => 0);
-  const lastDayFromMs = roundedDown(toMs - dayMs, hourMs);
+function matchesBaseline({ key, byHour }: ErrorGroup, lastDayCount: number, toMs: number): boolean {
+  const days = Array.from({ length: baselineDays }, () => 0);
+  const lastDayFromMs = floorToMultiple(toMs - dayMs, hourMs);
   for (const [hour, count] of byHour) {
     const day = Math.floor((lastDayFromMs - hourMs - hour) / dayMs);
-    if (day >= 0 && day < comparedDays) days[day] = (days[day] as number) + count;
+    if (day >= 0 && day < baselineDays) days[day] = (days[day] as number) + count;
   }
-  const isDaily = key !== "others" && days.filter((count) => count > 0).length >= usualDaysMin;
+  const isDaily = key !== "others" && days.filter((count) => count > 0).length >= minBaselineDays;
   return isDaily && lastDayCount <= 2 * (median(days) as number);
 }
 
 /** Splits a message's first line into `FailureGroup.parts`. */
 function differingParts(message: string, messages: readonly string[]): string[] {
-  const compared = messages.map(partsOf);
-  const parts = [""];
-  for (const [at, part] of partsOf(message).entries()) {
-    if (at % 2 === 1 && compared.some((other) => other[at] !== part)) parts.push(part, "");
-    else parts[parts.length - 1] += part;
+  const compared = messages.map(splitMessage);
+  const deps = [""];
+  for (const [at, part] of splitMessage(message).entries()) {
+    if (at % 2 === 1 && compared.some((other) => other[at] !== part)) deps.push(part, "");
+    else deps[deps.length - 1] += part;
   }
-  return parts;
+  return deps;
 }
 
 /** Splits a message's first line wherever its pattern has a `…`. */
-function partsOf(message: string): string[] {
+function splitMessage(message: string): string[] {
   const [line = ""] = message.split("\n");
   const [first = "", ...fixed] = errorPattern(line).split("…");
-  const parts = [first];
+  const deps = [first];
   let at = first.length;
   for (const text of fixed) {
     const next = text === "" ? line.length : line.indexOf(text, at + 1);
     if (next < 0) return [line];
-    parts.push(line.slice(at, next), text);
+    deps.push(line.slice(at, next), text);
     at = next + text.length;
   }
-  return parts;
+  return deps;
 }
 
 /** The maximum number of rows to read when looking for the first success. */
-const successesMax = 5_000;
+const maxSuccessesToScan = 5_000;
 
 /**
  * Returns when a timer first succeeded after its last failure. Returns undefined if it hasn't, if it has since failed with another error,
  * or if the search gave up.
  */
-async function recoveryOf(
-  { engine, history }: Asked,
-  tenant: Subjects["tenant"],
-  tally: Tally,
+async function findRecovery(
+  { engine, history }: QueryContext,
+  tenant: TimerGrouping["tenant"],
+  failures: GroupFailures,
 ): Promise<number | undefined> {
-  const { subject, last } = tally;
+  const { subject, last } = failures;
   const timerId = lookupId(tenant, last.timerId) as string;
-  const slot = engine.data.timers.slotOf(timerId);
-  if (subject.kind !== "timer" || slot === undefined || isDead(engine.data, slot)) return undefined;
-  const deadCount = engine.data.timers.deadCount.get(slot);
-  if (tally.recovery?.deadCount === deadCount) return tally.recovery.sinceMs;
-  const lastMs = engine.data.timers.lastFinishedAtMs.get(slot);
+  const timerIndex = engine.data.timers.indexOf(timerId);
+  if (subject.kind !== "timer" || timerIndex === undefined || isDead(engine.data, timerIndex)) return undefined;
+  const deadCount = engine.data.timers.deadCount.get(timerIndex);
+  if (failures.recovery?.deadCount === deadCount) return failures.recovery.sinceMs;
+  const lastMs = engine.data.timers.lastFinishedAtMs.get(timerIndex);
   const found = (sinceMs: number | undefined): number | undefined => {
-    tally.recovery = { deadCount, sinceMs };
+    failures.recovery = { deadCount, sinceMs };
     return sinceMs;
   };
   const sinceMs = last.atMs + 1;
@@ -322,7 +358,7 @@ async function recoveryOf(
     const successes = history.read({ timerId, sinceMs: fromMs, beforeMs: fromMs + withinMs, outcomes: ["SUCCEEDED"] });
     for await (const { rows } of successes) {
       count += rows.length;
-      if (count > successesMax) return found(undefined);
+      if (count > maxSuccessesToScan) return found(undefined);
       firstMs = rows.at(-1)?.finishedAtMs ?? firstMs;
     }
     if (count > 0) return found(firstMs);
@@ -334,29 +370,29 @@ async function recoveryOf(
  * Returns the process start after which an error first appeared. The same timer or task must have succeeded before that start, since a
  * restart can't be blamed for new work that fails.
  */
-async function startBefore(
-  { history }: Asked,
-  { tenant }: Subjects,
-  group: Group,
+async function findPrecedingStart(
+  { history }: QueryContext,
+  { tenant }: TimerGrouping,
+  group: ErrorGroup,
   view: FailureGroup,
-  starts: readonly Start[],
-): Promise<Start | undefined> {
+  starts: readonly ProcessStart[],
+): Promise<ProcessStart | undefined> {
   const { firstAtMs } = group;
   const start = starts.find(({ atMs }) => atMs <= firstAtMs);
   if (start === undefined || firstAtMs !== view.firstAtMs || start.atMs < firstAtMs - hourMs) return undefined;
   const first = view.subjects.find((subject) => subject.firstAtMs === firstAtMs);
   if (first === undefined) return undefined;
-  const whose = first.kind === "task" ? { task: first.id } : { timerId: lookupId(tenant, first.last.timerId) };
+  const filter = first.kind === "task" ? { task: first.id } : { timerId: lookupId(tenant, first.last.timerId) };
   const before = {
     tenant,
-    sinceMs: start.atMs - comparedDays * dayMs,
+    sinceMs: start.atMs - baselineDays * dayMs,
     beforeMs: start.atMs,
     outcomes: ["SUCCEEDED"],
   } as const;
   if (group.before?.startMs !== start.atMs) {
     group.before = {
       startMs: start.atMs,
-      hadSucceeded: (await newestRun(history, { ...before, ...whose })) !== undefined,
+      hadSucceeded: (await newestRun(history, { ...before, ...filter })) !== undefined,
     };
   }
   return group.before.hadSucceeded ? start : undefined;

@@ -1,6 +1,6 @@
 /** A timer's most recent runs, for sparklines and typical durations. */
 
-import type { Asked } from "../handlers/reads.ts";
+import type { QueryContext } from "../handlers/reads.ts";
 import { kept } from "./aggregates.ts";
 import { median } from "./median.ts";
 import type { LastRun } from "./responses.ts";
@@ -15,7 +15,7 @@ interface CachedRuns {
 }
 
 /** Returns a timer's last 20 runs, oldest first. They're cached, so the next call reads only new history rows. */
-export async function lastRunsOf(context: Asked, timerId: string): Promise<readonly LastRun[]> {
+export async function lastRunsOf(context: QueryContext, timerId: string): Promise<readonly LastRun[]> {
   const { rowCount, lastRow } = historyOf(context, timerId);
   if (rowCount === 0) return [];
   const cache = cacheOf(context);
@@ -37,7 +37,7 @@ export async function lastRunsOf(context: Asked, timerId: string): Promise<reado
 
 /** Returns what's known without reading the history. `runs` is undefined if the timer has runs, but none are cached. */
 export function peekLastRuns(
-  context: Asked,
+  context: QueryContext,
   timerId: string,
 ): { readonly runs: readonly LastRun[] | undefined; readonly isCurrent: boolean } {
   const { rowCount, lastRow } = historyOf(context, timerId);
@@ -47,17 +47,17 @@ export function peekLastRuns(
 }
 
 /** Returns the median duration of the runs that succeeded. */
-export function usualOf(runs: readonly LastRun[]): number | undefined {
+export function typicalDurationMs(runs: readonly LastRun[]): number | undefined {
   return median(runs.flatMap(({ outcome, durationMs }) => (outcome === "SUCCEEDED" ? (durationMs ?? []) : [])));
 }
 
-function historyOf({ engine }: Asked, timerId: string): { readonly rowCount: number; readonly lastRow: number } {
-  const { timers, endedIds } = engine.data;
-  const timerIndex = timers.slotOf(timerId);
-  if (timerIndex === undefined) return endedIds.get(timerId) ?? { rowCount: 0, lastRow: 0 };
+function historyOf({ engine }: QueryContext, timerId: string): { readonly rowCount: number; readonly lastRow: number } {
+  const { timers, tombstones } = engine.data;
+  const timerIndex = timers.indexOf(timerId);
+  if (timerIndex === undefined) return tombstones.get(timerId) ?? { rowCount: 0, lastRow: 0 };
   return { rowCount: timers.historyCount.get(timerIndex), lastRow: timers.lastRow.get(timerIndex) };
 }
 
-function cacheOf({ engine }: Asked): Map<string, CachedRuns> {
+function cacheOf({ engine }: QueryContext): Map<string, CachedRuns> {
   return kept(engine, null, ["last runs"], () => new Map());
 }

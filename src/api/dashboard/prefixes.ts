@@ -8,7 +8,7 @@
 import { lookupId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
 import type { IdTable } from "../../core/state/id-table.ts";
 import { writeUtf8 } from "../../primitives/bytes.ts";
-import type { Subject } from "./responses.ts";
+import type { GroupKey } from "./responses.ts";
 
 /** A prefix and the number of timers that have it. */
 export interface Prefix {
@@ -17,22 +17,22 @@ export interface Prefix {
   readonly text: string;
   readonly bytes: Uint8Array;
   count: number;
-  subject: Subject | undefined;
+  subject: GroupKey | undefined;
 }
 
-const prefixesMax = 10_000;
-const idBytesMax = 256;
+const maxPrefixes = 10_000;
+const maxIdBytes = 256;
 const [colon, slash, zero, nine] = Buffer.from(":/09") as unknown as [number, number, number, number];
 const joiners = [...Buffer.from("-_.#")];
 const separator = Buffer.from(tenantSeparator);
 
-/** Counts one tenant's ID prefixes. Load an ID with `read`, then call `count` or `found`. */
-export class Prefixes {
+/** Counts one tenant's ID prefixes. Load an ID with `load`, then call `count` or `lookup`. */
+export class PrefixIndex {
   /** Ordered by `number`. */
   readonly all: Prefix[] = [];
-  readonly #head: Uint8Array;
-  readonly #bytes = Buffer.alloc(idBytesMax);
-  readonly #view = new DataView(this.#bytes.buffer, this.#bytes.byteOffset, idBytesMax);
+  readonly #tenantPrefix: Uint8Array;
+  readonly #bytes = Buffer.alloc(maxIdBytes);
+  readonly #view = new DataView(this.#bytes.buffer, this.#bytes.byteOffset, maxIdBytes);
   /** On a hash collision, only the first prefix is counted. */
   readonly #byHash = new Map<number, Prefix>();
   /** The end offset (0 if none) and hash of the current ID's prefix. */
@@ -40,36 +40,36 @@ export class Prefixes {
   #hash = 0;
 
   constructor(tenant: Tenant) {
-    this.#head = Buffer.from(lookupId(tenant, "") as string);
+    this.#tenantPrefix = Buffer.from(lookupId(tenant, "") as string);
   }
 
   /** Loads a timer's ID, and returns whether it belongs to this tenant. */
-  read(ids: IdTable, slot: number): boolean {
-    return this.#scan(ids.copyInto(slot, this.#view, 0));
+  load(ids: IdTable, timerIndex: number): boolean {
+    return this.#scan(ids.copyInto(timerIndex, this.#view, 0));
   }
 
   /** Loads a tenant-scoped ID from a string. */
-  readText(id: string): void {
+  loadString(id: string): void {
     this.#scan(writeUtf8(id, this.#view, 0));
   }
 
   /** Returns the current ID's prefix, if it has been counted before. */
-  found(): Prefix | undefined {
-    const from = this.#head.length;
+  lookup(): Prefix | undefined {
+    const from = this.#tenantPrefix.length;
     const prefix = this.#end === 0 ? undefined : this.#byHash.get(this.#hash);
-    return prefix?.bytes.length === this.#end - from && this.#hasAt(from, prefix.bytes) ? prefix : undefined;
+    return prefix?.bytes.length === this.#end - from && this.#matchesAt(from, prefix.bytes) ? prefix : undefined;
   }
 
   /** Counts the current ID's prefix. Returns the prefix's number, or 0 if there is none. */
   count(): number {
-    const prefix = this.found() ?? this.#add();
+    const prefix = this.lookup() ?? this.#add();
     if (prefix !== undefined) prefix.count += 1;
     return prefix?.number ?? 0;
   }
 
   #add(): Prefix | undefined {
-    if (this.#end === 0 || this.all.length >= prefixesMax || this.#byHash.has(this.#hash)) return undefined;
-    const bytes = Buffer.from(this.#bytes.subarray(this.#head.length, this.#end));
+    if (this.#end === 0 || this.all.length >= maxPrefixes || this.#byHash.has(this.#hash)) return undefined;
+    const bytes = Buffer.from(this.#bytes.subarray(this.#tenantPrefix.length, this.#end));
     const prefix = { number: this.all.length + 1, text: bytes.toString(), bytes, count: 0, subject: undefined };
     this.#byHash.set(this.#hash, prefix);
     this.all.push(prefix);
@@ -78,9 +78,9 @@ export class Prefixes {
 
   #scan(length: number): boolean {
     const bytes = this.#bytes;
-    const from = this.#head.length;
+    const from = this.#tenantPrefix.length;
     this.#end = 0;
-    if (length <= from || !this.#hasAt(0, this.#head)) return false;
+    if (length <= from || !this.#matchesAt(0, this.#tenantPrefix)) return false;
     let markEnd = 0;
     let digitAt = 0;
     for (let at = length - 1; at >= from; at--) {
@@ -88,7 +88,8 @@ export class Prefixes {
       if (byte <= colon) {
         if (byte === colon || byte === slash) markEnd = at + 1;
         else if (byte >= zero && byte <= nine) digitAt = at;
-      } else if (byte === separator[0] && at + separator.length <= length && this.#hasAt(at, separator)) return false;
+      } else if (byte === separator[0] && at + separator.length <= length && this.#matchesAt(at, separator))
+        return false;
     }
     const isJoined = markEnd === 0 && digitAt > from + 1 && joiners.includes(bytes[digitAt - 1] as number);
     this.#end = isJoined ? digitAt : markEnd;
@@ -99,7 +100,7 @@ export class Prefixes {
     return true;
   }
 
-  #hasAt(at: number, part: Uint8Array): boolean {
+  #matchesAt(at: number, part: Uint8Array): boolean {
     for (let i = 0; i < part.length; i++) if (this.#bytes[at + i] !== part[i]) return false;
     return true;
   }

@@ -8,45 +8,45 @@ import { dayMs } from "../../core/time/units.ts";
 import type { ProcessName } from "../../core/views/views.ts";
 import { processName } from "../../system/process/process-name.ts";
 import type { ProcessView } from "../contract/results.ts";
-import type { Asked } from "../handlers/reads.ts";
+import type { QueryContext } from "../handlers/reads.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
-import type { OffTime, ProcessList, ProcessRow, Start } from "./responses.ts";
+import type { Downtime, ProcessList, ProcessRow, ProcessStart } from "./responses.ts";
 
 /** What dashboard queries read: a live runtime, or offline data, which has no processes. */
-export type Watched = Asked &
+export type DashboardContext = QueryContext &
   Partial<Pick<ServedRuntime, "dataDir" | "phase" | "startedAtMs" | "apps" | "hosts" | "taskHolders" | "cluster">>;
 
-const listedMax = 200;
+const maxListed = 200;
 /** Shorter downtime counts as an ordinary restart. */
-const offMsMin = 10_000;
+const minDowntimeMs = 10_000;
 
 /** Lists the processes that a tenant can see. */
-export async function processList(watched: Watched, tenant: Tenant): Promise<ProcessList> {
-  const all = processesOf(watched, tenant);
+export async function listProcesses(context: DashboardContext, tenant: Tenant): Promise<ProcessList> {
+  const all = processesOf(context, tenant);
   return {
-    processes: all.slice(0, listedMax),
+    processes: all.slice(0, maxListed),
     processCount: all.length,
-    cluster: (tenant === null && (await watched.cluster?.()?.wholeView())) || undefined,
-    starts: startsOf(watched.engine.data, tenant).slice(0, 20),
+    cluster: (tenant === null && (await context.cluster?.()?.leaderView())) || undefined,
+    starts: startsOf(context.engine.data, tenant).slice(0, 20),
   };
 }
 
 /** Whether the query is being served by a live runtime rather than from offline data. */
-export function isLive({ phase }: Watched): boolean {
+export function isLive({ phase }: DashboardContext): boolean {
   return phase !== undefined && !["new", "stopped"].includes(phase());
 }
 
 /** Returns all processes, unresponsive ones first, or none if Kron isn't running. A tenant sees only its own workers. */
-export function processesOf(watched: Watched, tenant: Tenant): ProcessRow[] {
-  if (!isLive(watched)) return [];
-  const all = [...(tenant === null ? localProcesses(watched) : []), ...workersOf(watched, tenant)];
+export function processesOf(context: DashboardContext, tenant: Tenant): ProcessRow[] {
+  if (!isLive(context)) return [];
+  const all = [...(tenant === null ? localProcesses(context) : []), ...workersOf(context, tenant)];
   return all.sort((a, b) => Number(b.state === "silent") - Number(a.state === "silent"));
 }
 
-function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }: Watched): ProcessRow[] {
+function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }: DashboardContext): ProcessRow[] {
   const rowOf = (kind: ProcessRow["kind"], view: ProcessView): ProcessRow => ({
     kind,
-    name: nameOf(view.process) ?? otherName(kind, view),
+    name: formatProcessName(view.process) ?? fallbackName(kind, view),
     state: view.silentSinceMs === undefined ? view.state : "silent",
     pid: view.pid ?? undefined,
     tasks: view.tasks ?? [],
@@ -71,7 +71,7 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }
 }
 
 /** Includes the hostname if the process is on another machine. */
-function nameOf(named: ProcessName | null | undefined): string | undefined {
+function formatProcessName(named: ProcessName | null | undefined): string | undefined {
   if (named === undefined || named === null) return undefined;
   return named.host === processName().host ? named.name : `${named.name} on ${named.host}`;
 }
@@ -79,7 +79,7 @@ function nameOf(named: ProcessName | null | undefined): string | undefined {
 /**
  * Names a process that hasn't reported a name: an app that's still starting, or a host. A single-module host's key ends with that module.
  */
-function otherName(kind: ProcessRow["kind"], { key = "", instance }: ProcessView): string {
+function fallbackName(kind: ProcessRow["kind"], { key = "", instance }: ProcessView): string {
   if (kind === "host") return basename(key.replace(/^\S+ ?/, "")) || "modules";
   return typeof instance === "number" ? `instance ${instance}` : "application";
 }
@@ -88,7 +88,7 @@ function otherName(kind: ProcessRow["kind"], { key = "", instance }: ProcessView
  * Workers that exit cleanly are also marked lost. We only report a lost worker as unresponsive for a day, and only if no live worker covers
  * its tasks.
  */
-function workersOf({ engine }: Watched, tenant: Tenant): ProcessRow[] {
+function workersOf({ engine }: DashboardContext, tenant: Tenant): ProcessRow[] {
   const { workers } = engine.data;
   const all = [...workers.values()].filter(({ number }) => !workers.isApp(number));
   const served = new Set(
@@ -99,16 +99,16 @@ function workersOf({ engine }: Watched, tenant: Tenant): ProcessRow[] {
     const row = { kind: "worker", name, tasks, runningCount, startedAtMs: registeredAtMs } as const;
     if (own !== tenant) return [];
     if (!isLost) return [{ ...row, state: "ready" }];
-    const silentSinceMs = engine.workforce.watch.lastSeenAtMs(number) ?? seenAtMs;
-    const isMissed = silentSinceMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
-    return isMissed ? [{ ...row, state: "silent", silentSinceMs }] : [];
+    const silentSinceMs = engine.workerRegistry.monitor.lastSeenAtMs(number) ?? seenAtMs;
+    const isNeeded = silentSinceMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
+    return isNeeded ? [{ ...row, state: "silent", silentSinceMs }] : [];
   });
 }
 
 /** Returns the recorded process starts, newest first. A log's very first start is omitted, since it isn't a restart. */
-export function startsOf({ restarts, workers }: State, tenant: Tenant): Start[] {
-  const starts = restarts.all.flatMap(([kind, , atMs, lastMs, process]): Start[] => {
-    const name = tenant === null ? nameOf(parseProcess(process)) : undefined;
+export function startsOf({ restarts, workers }: State, tenant: Tenant): ProcessStart[] {
+  const starts = restarts.all.flatMap(([kind, , atMs, lastMs, process]): ProcessStart[] => {
+    const name = tenant === null ? formatProcessName(parseProcess(process)) : undefined;
     if (kind === "application") return [{ kind, atMs, name }];
     return lastMs === 0 ? [] : [{ kind: "runtime", atMs, name }];
   });
@@ -120,10 +120,10 @@ export function startsOf({ restarts, workers }: State, tenant: Tenant): Start[] 
 }
 
 /** Returns the recorded periods of downtime, oldest first. If Kron is down now, the last period ends at the current time. */
-export function offTimes(watched: Watched): OffTime[] {
-  const { data, clock } = watched.engine;
+export function downtimes(context: DashboardContext): Downtime[] {
+  const { data, clock } = context.engine;
   const { all, stoppedAtMs } = data.restarts;
   const times = all.map(([kind, , toMs, fromMs]) => ({ fromMs, toMs, isExact: kind === "after-stop" }));
-  if (!isLive(watched)) times.push({ fromMs: stoppedAtMs, toMs: clock.nowMs(), isExact: true });
-  return times.filter(({ fromMs, toMs }) => fromMs > 0 && toMs - fromMs >= offMsMin);
+  if (!isLive(context)) times.push({ fromMs: stoppedAtMs, toMs: clock.nowMs(), isExact: true });
+  return times.filter(({ fromMs, toMs }) => fromMs > 0 && toMs - fromMs >= minDowntimeMs);
 }

@@ -5,17 +5,17 @@ import { isPlainObject } from "../../core/options/option-parser.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { dayMs } from "../../core/time/units.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
-import { WaitLimit, walked } from "./aggregates.ts";
+import { cachedScan, Deadline } from "./aggregates.ts";
 import { explainRun } from "./explain-run.ts";
-import { failureList, lastPeriod } from "./failures.ts";
-import { allTenants, type Scope, Subjects, walkAll } from "./groups.ts";
+import { lastPeriod, listFailures } from "./failures.ts";
+import { allTenants, type Scope, scanAllTimers, TimerGrouping } from "./groups.ts";
 import { overview } from "./overview.ts";
-import { isLive, processList, type Watched } from "./processes.ts";
+import { type DashboardContext, isLive, listProcesses } from "./processes.ts";
 import { timeline } from "./timeline.ts";
 import { timerTable } from "./timer-table.ts";
 
 /** The names of the dashboard operations. */
-export type InsightName =
+export type DashboardQueryName =
   | "overview"
   | "timeline"
   | "timer.table"
@@ -26,88 +26,88 @@ export type InsightName =
   | "pulse";
 
 /** Runs one of these queries. Undefined properties are dropped, because MCP would print them as null. */
-export async function answerInsight<Name extends InsightName>(
+export async function runDashboardQuery<Name extends DashboardQueryName>(
   name: Name,
-  ...asked: [Watched, InputOf<Name>, AbortSignal]
+  ...args: [DashboardContext, InputOf<Name>, AbortSignal]
 ): Promise<OutputOf<Name>> {
-  return withoutUndefined(await insights[name](...asked)) as OutputOf<Name>;
+  return withoutUndefined(await queries[name](...args)) as OutputOf<Name>;
 }
 
 function withoutUndefined(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(withoutUndefined);
   if (!isPlainObject(value)) return value;
-  const members = Object.entries(value).filter(([, member]) => member !== undefined);
-  return Object.fromEntries(members.map(([name, member]) => [name, withoutUndefined(member)]));
+  const properties = Object.entries(value).filter(([, property]) => property !== undefined);
+  return Object.fromEntries(properties.map(([name, property]) => [name, withoutUndefined(property)]));
 }
 
-const insights: {
-  readonly [Name in InsightName]: (
-    watched: Watched,
+const queries: {
+  readonly [Name in DashboardQueryName]: (
+    context: DashboardContext,
     input: InputOf<Name>,
     signal: AbortSignal,
   ) => Promise<OutputOf<Name>>;
 } = {
-  overview: counting((watched, subjects, _, time) => overview(watched, subjects, time)),
-  timeline: scoped(timeline),
-  "timer.table": scoped(timerTable),
-  "failure.list": counting((watched, subjects, { span = dayMs }, time) => {
+  overview: withGrouping((context, grouping, _, deadline) => overview(context, grouping, deadline)),
+  timeline: withScope(timeline),
+  "timer.table": withScope(timerTable),
+  "failure.list": withGrouping((context, grouping, { span = dayMs }, deadline) => {
     const spanMs = parseDuration(span, "span", { minMs: 60_000, maxMs: 31 * dayMs });
-    return failureList(watched, subjects, lastPeriod(watched, spanMs), time);
+    return listFailures(context, grouping, lastPeriod(context, spanMs), deadline);
   }),
-  "run.explain": counting(explainRun),
-  "process.list": (watched, input) => processList(watched, tenantIn(input)),
+  "run.explain": withGrouping(explainRun),
+  "process.list": (context, input) => listProcesses(context, tenantIn(input)),
   "tenant.list": listTenants,
-  async pulse(watched, input) {
-    const { data, clock } = watched.engine;
+  async pulse(context, input) {
+    const { data, clock } = context.engine;
     return {
       nowMs: clock.nowMs(),
       revision: data.appliedIndex,
-      isLive: isLive(watched),
+      isLive: isLive(context),
       lastAtMs: data.atMs,
-      lacksLeader: watched.cluster?.()?.view().leaderId === null,
+      lacksLeader: context.cluster?.()?.view().leaderId === null,
       pause: data.pauses.of(tenantIn(input)),
     };
   },
 };
 
 /** Wraps a query that needs the tenant's timer groups. The time spent finding them counts against `wait`. */
-function counting<Input extends InputOf<"overview"> & { readonly id?: string }, Output>(
-  answer: (watched: Watched, subjects: Subjects, input: Input, time: WaitLimit) => Promise<Output>,
-): (watched: Watched, input: Input) => Promise<Output> {
-  return async (watched, input) => {
-    const time = deadlineOf(input);
+function withGrouping<Input extends InputOf<"overview"> & { readonly id?: string }, Output>(
+  query: (context: DashboardContext, grouping: TimerGrouping, input: Input, deadline: Deadline) => Promise<Output>,
+): (context: DashboardContext, input: Input) => Promise<Output> {
+  return async (context, input) => {
+    const deadline = deadlineOf(input);
     const tenant = input.id === undefined ? tenantIn(input) : tenantOf(input.id);
-    return answer(watched, await Subjects.of(watched, tenant), input, time);
+    return query(context, await TimerGrouping.of(context, tenant), input, deadline);
   };
 }
 
-/** Like `counting`, but covers all tenants if `tenant` is omitted. The dashboard's handler always sets it. */
-function scoped<Input extends InputOf<"overview">, Output>(
-  query: (watched: Watched, scope: Scope, input: Input, deadline: WaitLimit) => Promise<Output>,
-): (watched: Watched, input: Input, signal: AbortSignal) => Promise<Output> {
-  return (watched, input, signal) =>
+/** Like `withGrouping`, but covers all tenants if `tenant` is omitted. The dashboard's handler always sets it. */
+function withScope<Input extends InputOf<"overview">, Output>(
+  query: (context: DashboardContext, scope: Scope, input: Input, deadline: Deadline) => Promise<Output>,
+): (context: DashboardContext, input: Input, signal: AbortSignal) => Promise<Output> {
+  return (context, input, signal) =>
     input.tenant === undefined
-      ? query(watched, allTenants(signal), input, deadlineOf(input))
-      : counting(query)(watched, input);
+      ? query(context, allTenants(signal), input, deadlineOf(input))
+      : withGrouping(query)(context, input);
 }
 
-function deadlineOf({ wait = 2_000 }: InputOf<"overview">): WaitLimit {
-  return new WaitLimit(parseDuration(wait, "wait", { minMs: 0, maxMs: 4_000 }));
+function deadlineOf({ wait = 2_000 }: InputOf<"overview">): Deadline {
+  return new Deadline(parseDuration(wait, "wait", { minMs: 0, maxMs: 4_000 }));
 }
 
 function tenantIn({ tenant }: InputOf<"overview">): Tenant {
   return tenant || null;
 }
 
-const tenantsMax = 1_000;
+const maxTenants = 1_000;
 
-function listTenants(watched: Watched): Promise<readonly string[]> {
-  const { timers } = watched.engine.data;
-  return walked(watched.engine, null, ["tenants"], async () => {
+function listTenants(context: DashboardContext): Promise<readonly string[]> {
+  const { timers } = context.engine.data;
+  return cachedScan(context.engine, null, ["tenants"], async () => {
     const tenants = new Set<string>();
-    await walkAll(watched, (slot) => {
-      const tenant = timers.tenantOf(slot);
-      if (tenant !== null && tenants.size < tenantsMax) tenants.add(tenant);
+    await scanAllTimers(context, (timerIndex) => {
+      const tenant = timers.tenantOf(timerIndex);
+      if (tenant !== null && tenants.size < maxTenants) tenants.add(tenant);
     });
     return [...tenants].sort();
   });

@@ -13,18 +13,18 @@ import type { ErrorInfo, HistoryEntry, RunView, TimerState, TimerView } from "..
 import type { Lateness } from "../contract/results.ts";
 
 /** Properties common to aggregated responses. */
-export interface Counted {
+export interface AggregatedResponse {
   /** When the data was collected. With many timers, a result is reused for a few seconds. */
   readonly atMs: number;
   /**
    * False if `wait` ran out, in which case older runs are missing, and on a first request possibly all timer counts. Poll again to
    * continue.
    */
-  readonly isWhole: boolean;
+  readonly isComplete: boolean;
 }
 
 /** A response that took a scan over all timers. */
-export interface Scanned extends Counted {
+export interface ScanResponse extends AggregatedResponse {
   /** How long the scan occupied the event loop, so that a client can pace its polling. */
   readonly scanMs: number;
 }
@@ -33,13 +33,13 @@ export interface Scanned extends Counted {
  * The group that runs are counted under: a single timer, a task's jobs, timers whose IDs start with `id` (such as `renew:`), or the
  * overflow that didn't fit in the response.
  */
-export interface Subject {
+export interface GroupKey {
   readonly kind: "timer" | "task" | "prefix" | "others";
   readonly id: string;
 }
 
 /** The start of a runtime or an attached app. In a cluster or on PostgreSQL, a failover counts as a runtime start. */
-export interface Start {
+export interface ProcessStart {
   readonly kind: "runtime" | "application";
   readonly atMs: number;
   /** The process name. */
@@ -47,7 +47,7 @@ export interface Start {
 }
 
 /** A period of downtime, when no runtime was running. */
-export interface OffTime {
+export interface Downtime {
   readonly fromMs: number;
   readonly toMs: number;
   /** False after a crash, in which case `fromMs` is the last sign of life and the runtime died some time later. */
@@ -65,7 +65,7 @@ export interface DeadRun {
 }
 
 /** One timer group's runs within a `FailureGroup`. */
-export interface DeadSubject extends Subject {
+export interface FailedTimerGroup extends GroupKey {
   readonly count: number;
   readonly firstAtMs: number;
   readonly last: DeadRun;
@@ -74,7 +74,7 @@ export interface DeadSubject extends Subject {
   /** The most recent of those unresolved failures. */
   readonly lastOpen?: DeadRun | undefined;
   /** For a single timer: when its first success after `last` finished. */
-  readonly succeedsSinceMs?: number | undefined;
+  readonly recoveredAtMs?: number | undefined;
 }
 
 /** Dead runs with the same error. */
@@ -90,7 +90,7 @@ export interface FailureGroup {
   /** Run counts in 28 equal buckets across the requested period, oldest first. */
   readonly counts: readonly number[];
   /** Up to 10. Groups with unresolved failures come first, then the most recent. */
-  readonly subjects: readonly DeadSubject[];
+  readonly subjects: readonly FailedTimerGroup[];
   readonly subjectCount: number;
   /** The unresolved failures across all timer groups, and the first 1,000 of their IDs, for retrying. */
   readonly openCount: number;
@@ -99,15 +99,15 @@ export interface FailureGroup {
    * Whether this is the baseline failure rate: the error occurred on at least 5 of the previous 7 days, and its count in the last 24 hours
    * is at most twice their median.
    */
-  readonly isUsual: boolean;
+  readonly isBaseline: boolean;
   /** Whether there are unresolved failures that the baseline doesn't excuse. It never excuses an individual timer. */
-  readonly needsSomebody: boolean;
+  readonly needsAttention: boolean;
   /** A process start within the hour before `firstAtMs`, if the error didn't occur in the previous 7 days. */
-  readonly afterStart?: Start | undefined;
+  readonly afterStart?: ProcessStart | undefined;
 }
 
 /** The `failure.list` response. */
-export interface FailureList extends Counted {
+export interface FailureList extends AggregatedResponse {
   readonly fromMs: number;
   /** The total number of dead runs, including those in omitted groups. */
   readonly count: number;
@@ -117,24 +117,24 @@ export interface FailureList extends Counted {
 }
 
 /** An issue that needs attention. */
-export type Need =
+export type Issue =
   | {
       /** A timer group with unresolved failures. `group` has the other affected timers and the causes, but no `openIds`. */
       readonly kind: "dead";
-      readonly subject: DeadSubject;
+      readonly subject: FailedTimerGroup;
       readonly group: FailureGroup;
     }
   | {
       /** These timers missed their latest occurrence, within the last 24 hours. */
       readonly kind: "missed";
-      readonly subject: Subject;
+      readonly subject: GroupKey;
       readonly count: number;
       readonly atMs: number;
     }
   | {
       /** Runs have been overdue for more than a minute. */
       readonly kind: "waiting";
-      readonly subject: Subject;
+      readonly subject: GroupKey;
       readonly count: number;
       readonly sinceMs: number;
       /** Why the oldest run is waiting, as in `TimerView.delayedBy`. `isOrphaned` means that no process has its callback. */
@@ -152,7 +152,7 @@ export type Need =
   | { readonly kind: "disk-full" };
 
 /** One timer group's running attempts. */
-export interface RunningSubject extends Subject {
+export interface RunningTimerGroup extends GroupKey {
   readonly count: number;
   /** Identifies the oldest attempt. */
   readonly timerId: string;
@@ -160,7 +160,7 @@ export interface RunningSubject extends Subject {
   readonly startedAtMs: number;
   /** The oldest attempt's progress, from 0 to 1. */
   readonly fraction?: number | undefined;
-  readonly usualMs?: number | undefined;
+  readonly typicalMs?: number | undefined;
 }
 
 /** A process that executes runs. */
@@ -184,25 +184,25 @@ export interface ProcessList {
   readonly processCount: number;
   readonly cluster?: ClusterView | undefined;
   /** The latest starts, newest first. */
-  readonly starts: readonly Start[];
+  readonly starts: readonly ProcessStart[];
 }
 
 /** The `overview` response. */
-export interface Overview extends Counted {
+export interface Overview extends AggregatedResponse {
   /** The number of unfinished timers, excluding jobs, and how many of them need attention. */
   readonly timerCount: number;
-  readonly troubledCount: number;
+  readonly unhealthyCount: number;
   /** Unfinished jobs. */
   readonly jobCount: number;
   /** True if there are no timers, no jobs and no runs in the last 24 hours. */
   readonly isEmpty: boolean;
-  /** The first 20 of `needCount` issues. */
-  readonly needs: readonly Need[];
-  readonly needCount: number;
+  /** The first 20 of `issueCount` issues. */
+  readonly issues: readonly Issue[];
+  readonly issueCount: number;
   /** The keys of the last 24 hours' failure groups that need attention. */
   readonly failureKeys: readonly string[];
   /** Up to 10, oldest first. */
-  readonly running: readonly RunningSubject[];
+  readonly running: readonly RunningTimerGroup[];
   readonly runningCount: number;
   readonly concurrency: number;
   /** Up to 10. */
@@ -211,7 +211,7 @@ export interface Overview extends Counted {
   /** The count and start delays of the runs that finished in the last hour. */
   readonly lastHour: Lateness;
   /** The minute in the next 24 hours when the most timers are next due, if there are at least 50. `prefix` is their common ID prefix. */
-  readonly crowd?: { readonly atMs: number; readonly count: number; readonly prefix?: string | undefined } | undefined;
+  readonly peak?: { readonly atMs: number; readonly count: number; readonly prefix?: string | undefined } | undefined;
   /** The time zones that cron timers use, each with sample timers, so the UI can explain upcoming daylight saving changes. */
   readonly zones: readonly { readonly timezone: string; readonly timers: readonly CronTimer[] }[];
 }
@@ -243,15 +243,15 @@ export interface Mark {
   readonly fromMs: number;
   readonly toMs: number;
   readonly count: number;
-  readonly isUsual?: boolean | undefined;
+  readonly isBaseline?: boolean | undefined;
 }
 
 /** A timeline row. */
-export interface TimelineRow extends Subject {
+export interface TimelineRow extends GroupKey {
   /** The row's active timers and jobs, and its finished runs within the window. */
   readonly timerCount: number;
   readonly runCount: number;
-  readonly needsSomebody: boolean;
+  readonly needsAttention: boolean;
   /** The first tag without a colon on one of the row's timers. */
   readonly tag?: string | undefined;
   readonly counts: StepCounts;
@@ -264,7 +264,7 @@ export interface TimelineRow extends Subject {
   readonly nextAtMs?: number | undefined;
   /** Set for a single timer. */
   readonly schedule?: TimerDefinition["schedule"] | undefined;
-  readonly usualMs?: number | undefined;
+  readonly typicalMs?: number | undefined;
   readonly pausedCount: number;
   /** Runs that are due but haven't started. */
   readonly waitingCount: number;
@@ -275,7 +275,7 @@ export interface TimelineRow extends Subject {
  * The `timeline` response. Step `i` starts at `fromMs + i * stepMs`. `fromMs` is a multiple of `stepMs`, so counts stay put as the window
  * moves.
  */
-export interface TimelineView extends Scanned {
+export interface TimelineView extends ScanResponse {
   readonly fromMs: number;
   readonly stepMs: number;
   readonly steps: number;
@@ -283,8 +283,8 @@ export interface TimelineView extends Scanned {
   readonly all: StepCounts;
   /** Up to 200. Rows that need attention come first, then timers by tag and ID, then tasks and `others`. */
   readonly rows: readonly TimelineRow[];
-  readonly starts: readonly Start[];
-  readonly off: readonly OffTime[];
+  readonly starts: readonly ProcessStart[];
+  readonly off: readonly Downtime[];
   /** Empty unless the query covers all tenants. */
   readonly peaks: readonly Peak[];
 }
@@ -328,14 +328,14 @@ export interface TableTimer
   /** At most 20, oldest first. Empty unless the query sets `lastRuns`. */
   readonly lastRuns: readonly LastRun[];
   /** The median duration of the successful `lastRuns`. */
-  readonly usualMs?: number | undefined;
+  readonly typicalMs?: number | undefined;
 }
 
 /** Timer counts. `dead` means that the latest run is dead. */
 export type TableCounts = Readonly<Record<"all" | "dead" | Extract<TimerState, "running" | "paused">, number>>;
 
 /** Timers or jobs that share a row of `timer.table`. */
-export interface TableGroup extends Subject {
+export interface TableGroup extends GroupKey {
   readonly counts: TableCounts;
   readonly nextAtMs?: number | undefined;
   /** Set if every timer in the group has the same schedule. */
@@ -353,7 +353,7 @@ export interface TableSummary {
 }
 
 /** The `timer.table` response. */
-export interface TimerTable extends Scanned {
+export interface TimerTable extends ScanResponse {
   /** Only if the query sets `summary`. */
   readonly summary?: TableSummary | undefined;
   readonly rows: readonly TableTimer[];
@@ -365,19 +365,19 @@ export interface TimerTable extends Scanned {
 }
 
 /** The `run.explain` response. It has `entry` if the run has finished, and `run` otherwise. */
-export interface RunExplained extends Pick<Counted, "isWhole"> {
+export interface RunExplanation extends Pick<AggregatedResponse, "isComplete"> {
   readonly timerId: string;
   readonly entry?: HistoryEntry | undefined;
   readonly run?: RunView | undefined;
   /** Missing if the timer no longer exists. */
   readonly timer?: TimerView | undefined;
-  readonly subject: Subject;
+  readonly subject: GroupKey;
   readonly payload?: unknown;
-  readonly usualMs?: number | undefined;
+  readonly typicalMs?: number | undefined;
   /** The last 200 lines of a command's or module's output. */
   readonly output: readonly string[];
   /**
-   * For a dead run: the runs with the same error in the last 24 hours, or in the 24 hours around it if it's older. Only set if `isWhole`.
+   * For a dead run: the runs with the same error in the last 24 hours, or in the 24 hours around it if it's older. Only set if `isComplete`.
    */
   readonly group?: FailureGroup | undefined;
   /** The timer's success streak before this run, capped at 100. */
@@ -385,7 +385,7 @@ export interface RunExplained extends Pick<Counted, "isWhole"> {
   /** The timer's latest occurrence, if it's later than this run. */
   readonly latest?: HistoryEntry | undefined;
   /** The downtime during which the run was due, if any. */
-  readonly off?: OffTime | undefined;
+  readonly off?: Downtime | undefined;
 }
 
 /** The `pulse` response. */

@@ -8,16 +8,16 @@ import { Status } from "../../core/model/outcome.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { stateOf, timerViewer } from "../../engine/views.ts";
+import { createTimerViewer, stateOf } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../contract/operations.ts";
-import type { Asked } from "../handlers/reads.ts";
-import { entryOf, type WaitLimit } from "./aggregates.ts";
+import type { QueryContext } from "../handlers/reads.ts";
+import { type Deadline, getOrCreate } from "./aggregates.ts";
 import { jitteredDueMs } from "./due-counts.ts";
 import { isAlive, isDead, type Scope } from "./groups.ts";
-import { lastRunsOf, peekLastRuns, usualOf } from "./last-runs.ts";
-import type { LastRun, Subject, TableCounts, TableSummary, TableTimer, TimerTable } from "./responses.ts";
+import { lastRunsOf, peekLastRuns, typicalDurationMs } from "./last-runs.ts";
+import type { GroupKey, LastRun, TableCounts, TableSummary, TableTimer, TimerTable } from "./responses.ts";
 import { formatCursor, PageCollector, type TablePage } from "./table-page.ts";
 
 type Query = InputOf<"timer.table">;
@@ -33,17 +33,22 @@ const noKey = Number.MAX_SAFE_INTEGER;
  *
  * @throws `KRON_OPTION_INVALID` for a malformed cursor.
  */
-export async function timerTable(context: Asked, scope: Scope, input: Query, deadline: WaitLimit): Promise<TimerTable> {
+export async function timerTable(
+  context: QueryContext,
+  scope: Scope,
+  input: Query,
+  deadline: Deadline,
+): Promise<TimerTable> {
   const { wait: _, lastRuns: hasLastRuns = false, ...query } = input;
   const { data, scheduler } = context.engine;
   const { page, ...scanned } = await scope.share(context, ["table", query], () => scan(context, scope, query));
   const history = hasLastRuns ? await readLastRuns(context, scope, page, deadline) : undefined;
-  const view = timerViewer(data);
+  const view = createTimerViewer(data);
   const rows = page.positions.flatMap((position): TableTimer | [] => {
-    const timerIndex = data.timers.slotOf(scope.idOf(position.id));
+    const timerIndex = data.timers.indexOf(scope.idOf(position.id));
     // The timer was removed after the scan.
     if (timerIndex === undefined) return [];
-    const { definition, anchorMs, timer } = view(timerIndex, scheduler.prospectOf(timerIndex));
+    const { definition, anchorMs, timer } = view(timerIndex, scheduler.blockedReasonOf(timerIndex));
     const lastRuns = history?.runs.get(position.id) ?? [];
     return {
       id: position.id,
@@ -59,15 +64,15 @@ export async function timerTable(context: Asked, scope: Scope, input: Query, dea
       runningCount: timer.runningCount,
       isDead: isDead(data, timerIndex),
       lastRuns,
-      usualMs: usualOf(lastRuns),
+      typicalMs: typicalDurationMs(lastRuns),
       ...(query.sort === "failed" && { failedAtMs: Math.abs(position.key), lastError: timer.lastError }),
     };
   });
   const { offset, total, next } = page;
-  return { ...scanned, isWhole: history?.isComplete ?? true, rows, offset, total, next };
+  return { ...scanned, isComplete: history?.isComplete ?? true, rows, offset, total, next };
 }
 
-async function scan(context: Asked, scope: Scope, query: Query) {
+async function scan(context: QueryContext, scope: Scope, query: Query) {
   const { engine } = context;
   const { sort = "id", descending = false, cursor, before = 0, limit = 50, state, show, task } = query;
   const match = query.match?.toLowerCase();
@@ -76,7 +81,7 @@ async function scan(context: Asked, scope: Scope, query: Query) {
   const summary = query.summary === true ? new SummaryCollector(engine.data, query) : undefined;
   const keyOf = sortKeys[sort];
   const nameOf = (timerIndex: number): string => scope.nameOf(engine.data.timers.idOf(timerIndex) ?? "");
-  const visit = (timerIndex: number, group?: Subject): void => {
+  const visit = (timerIndex: number, group?: GroupKey): void => {
     if (summary?.add(timerIndex, group) === false) return;
     if (show !== undefined && !conditions[show](engine.data, timerIndex)) return;
     if (task !== undefined && engine.scheduler.tasks.taskOf(timerIndex) !== task) return;
@@ -87,22 +92,22 @@ async function scan(context: Asked, scope: Scope, query: Query) {
     else if (sort !== "failed") collector.add(noKey, timerIndex, nameOf);
   };
   for (const name of new Set(query.ids)) {
-    const timerIndex = engine.data.timers.slotOf(scope.idOf(name));
+    const timerIndex = engine.data.timers.indexOf(scope.idOf(name));
     if (timerIndex !== undefined) visit(timerIndex);
   }
-  const scanMs = query.ids === undefined ? await scope.walk(context, visit) : 0;
+  const scanMs = query.ids === undefined ? await scope.forEachTimer(context, visit) : 0;
   return { atMs, scanMs, page: collector.finish(), summary: summary?.finish() };
 }
 
 /** Past the deadline, this falls back on cached runs, so that rows already on screen don't hold up the others. */
-async function readLastRuns(context: Asked, scope: Scope, { positions }: TablePage, deadline: WaitLimit) {
+async function readLastRuns(context: QueryContext, scope: Scope, { positions }: TablePage, deadline: Deadline) {
   const timeSlice = new TimeSlice(systemClock());
   const runs = new Map<string, readonly LastRun[] | undefined>();
   let isComplete = true;
   let lateReads = 0;
   for (const { id } of positions) {
     const cached = peekLastRuns(context, scope.idOf(id));
-    const canRead = !deadline.isOver || (cached.runs === undefined && lateReads++ < minHistoryReads);
+    const canRead = !deadline.isExpired || (cached.runs === undefined && lateReads++ < minHistoryReads);
     runs.set(id, canRead ? await lastRunsOf(context, scope.idOf(id)) : cached.runs);
     isComplete &&= canRead || cached.isCurrent;
     if (timeSlice.isOver) await timeSlice.next();
@@ -137,13 +142,13 @@ const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, timerIndex: 
 };
 
 function timerStateOf({ data, scheduler }: Engine, timerIndex: number): TimerState {
-  return stateOf(data, timerIndex, scheduler.prospectOf(timerIndex));
+  return stateOf(data, timerIndex, scheduler.blockedReasonOf(timerIndex));
 }
 
 /** When the timer's latest attempt failed. For a finished run, that's when the run finished. */
 function lastErrorAtMs({ timers, runs }: State, timerIndex: number): number | undefined {
   if (timers.liveRuns.get(timerIndex) > 0) {
-    const failedAtMs = Math.max(0, ...runs.ofSlot(timerIndex).map(({ failures }) => failures?.at(-1)?.endedAtMs ?? 0));
+    const failedAtMs = Math.max(0, ...runs.ofTimer(timerIndex).map(({ failures }) => failures?.at(-1)?.endedAtMs ?? 0));
     if (failedAtMs > 0) return failedAtMs;
   }
   return timers.lastErrors.has(timerIndex) ? timers.lastFinishedAtMs.get(timerIndex) : undefined;
@@ -165,7 +170,7 @@ class SummaryCollector {
   readonly #listsJobs: boolean;
   readonly #isGrouped: boolean;
   readonly #counts = zeroCounts();
-  readonly #groups = new Map<Subject, Group>();
+  readonly #groups = new Map<GroupKey, Group>();
   #jobCount = 0;
 
   constructor(state: State, query: Query) {
@@ -176,15 +181,19 @@ class SummaryCollector {
   }
 
   /** Returns whether the timer may have a row of its own. */
-  add(timerIndex: number, subject: Subject | undefined): boolean {
+  add(timerIndex: number, groupKey: GroupKey | undefined): boolean {
     const state = this.#state;
     if (!isDead(state, timerIndex) && !isAlive(state, timerIndex)) return false;
-    const isJob = subject?.kind === "task";
+    const isJob = groupKey?.kind === "task";
     if (isJob) this.#jobCount += 1;
     else this.#count(this.#counts, timerIndex);
-    if (!this.#isGrouped || subject === undefined) return !isJob || this.#listsJobs;
+    if (!this.#isGrouped || groupKey === undefined) return !isJob || this.#listsJobs;
     const { schedule } = state.definitionOf(timerIndex);
-    const group = entryOf(this.#groups, subject, (): Group => ({ counts: zeroCounts(), nextAtMs: noKey, schedule }));
+    const group = getOrCreate(
+      this.#groups,
+      groupKey,
+      (): Group => ({ counts: zeroCounts(), nextAtMs: noKey, schedule }),
+    );
     this.#count(group.counts, timerIndex);
     group.nextAtMs = Math.min(group.nextAtMs, jitteredDueMs(state, timerIndex) ?? noKey);
     if (group.schedule !== undefined && group.schedule !== schedule)
@@ -196,8 +205,8 @@ class SummaryCollector {
     const groups = (this.#isFirstPage ? [...this.#groups] : [])
       .sort(([, a], [, b]) => b.counts.all - a.counts.all)
       .slice(0, maxGroups)
-      .map(([subject, group]) => ({
-        ...subject,
+      .map(([groupKey, group]) => ({
+        ...groupKey,
         ...group,
         nextAtMs: group.nextAtMs === noKey ? undefined : group.nextAtMs,
       }));

@@ -1,21 +1,21 @@
 /** The API that a server exposes to clients and workers, backed by a runtime's engine. */
 
 import type { Tenant } from "../../core/model/ids.ts";
-import { type AnswerOf, type InputOf, type ListName, type OutputOf, operations } from "../contract/operations.ts";
+import { type InputOf, type ListName, type OutputOf, operations, type ResponseOf } from "../contract/operations.ts";
 import type { EventFeed, EventsQuery, Page } from "../contract/results.ts";
 import { EventFeeds, type Replay } from "../telemetry/event-feeds.ts";
 import {
   type ApiMetrics,
   type ApiStatus,
-  figuresOf,
-  statusOf,
-  type TenantFigures,
-  tenantFigures,
+  serverStatus,
+  statsOf,
+  type TenantStats,
+  tenantStats,
 } from "../telemetry/server-stats.ts";
 import { defaultLeaseMs, EngineWorkApi } from "../workers/engine-work-api.ts";
-import { carryOut, type ImplementedName } from "./handlers.ts";
-import { leaderAnswers } from "./leader-handlers.ts";
-import { type PageForm, pagesOf } from "./reads.ts";
+import { executeOperation, type HandlerName } from "./handlers.ts";
+import { createLeaderGuard } from "./leader-handlers.ts";
+import { type PageOptions, paginate } from "./reads.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
 /** A target kind that clients may use. Workers execute `task`. The server executes the others, with its own privileges. */
@@ -43,12 +43,12 @@ type Methods<Api> = Pick<Api, keyof Api>;
 export interface ServerApi extends Methods<EngineWorkApi> {
   readonly targets: readonly AllowedTarget[];
   /** Executes an operation on timers or runs. Doesn't check permissions. */
-  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>, signal?: AbortSignal): Promise<AnswerOf<Name>>;
+  call<Name extends HandlerName>(name: Name, input: InputOf<Name>, signal?: AbortSignal): Promise<ResponseOf<Name>>;
   /** Yields a list page by page. */
   pages<Name extends ListName, Sent>(
     name: Name,
     input: InputOf<Name>,
-    form: PageForm<OutputOf<Name>, Sent>,
+    pageOptions: PageOptions<OutputOf<Name>, Sent>,
   ): AsyncGenerator<Page<Sent>, void>;
   /** Opens a feed. `notify` is called when the first event arrives after `take` has returned all earlier ones. */
   events(query: EventsQuery, notify: () => void): EventFeed;
@@ -56,11 +56,11 @@ export interface ServerApi extends Methods<EngineWorkApi> {
    * Resolves once this node has applied every change that any node has already acknowledged. Rejects with `KRON_DEADLINE` if a majority
    * doesn't confirm that in time.
    */
-  caughtUp(): Promise<void>;
+  catchUp(): Promise<void>;
   status(): ApiStatus;
   metrics(): ApiMetrics;
   /** Returns one tenant's stats. Null selects timers and workers without a tenant. */
-  tenantFigures(tenant: Tenant): Promise<TenantFigures>;
+  tenantStats(tenant: Tenant): Promise<TenantStats>;
   /** Starts a shutdown without waiting for it. */
   shutdown(): void;
   /** Closes all feeds, and resolves pending polls with no runs. */
@@ -74,33 +74,33 @@ export function openApi(
 ): ServerApi {
   const work = new EngineWorkApi(runtime.engine, leaseMs);
   const feeds = new EventFeeds(runtime, replay);
-  const figures = figuresOf(runtime);
-  const leader = leaderAnswers(runtime);
+  const stats = statsOf(runtime);
+  const leader = createLeaderGuard(runtime);
   return {
     targets,
-    ask: (name, input, signal) => {
-      const answer = () => carryOut(runtime, name, input, signal);
-      return operations[name].byLeader ? leader.of(answer) : answer();
+    call: (name, input, signal) => {
+      const execute = () => executeOperation(runtime, name, input, signal);
+      return operations[name].requiresLeader ? leader.run(execute) : execute();
     },
-    pages: (name, input, form) => pagesOf(runtime, name, input, form),
-    registerWorker: (worker) => leader.of(() => work.registerWorker(worker)),
+    pages: (name, input, pageOptions) => paginate(runtime, name, input, pageOptions),
+    registerWorker: (worker) => leader.run(() => work.registerWorker(worker)),
     heartbeat: (workerId, tenant, progress, holds) =>
-      leader.of(
+      leader.run(
         () => work.heartbeat(workerId, tenant, progress, holds),
         ({ known, stop }) => known && stop.every(({ reason }) => reason !== "lost"),
       ),
-    claim: (request) => leader.of(() => work.claim(request)),
+    claim: (request) => leader.run(() => work.claim(request)),
     report: (workerId, tenant, reports, requestId) =>
-      leader.of(
+      leader.run(
         () => work.report(workerId, tenant, reports, requestId),
         (results) => results.every(({ ok }) => ok),
       ),
     workers: (tenant) => work.workers(tenant),
     events: (query, notify) => feeds.open(query, notify),
-    caughtUp: () => leader.caughtUp(),
-    status: () => statusOf(runtime),
-    metrics: () => figures.read(),
-    tenantFigures: async (tenant) => tenantFigures(runtime, tenant, await work.workers(tenant)),
+    catchUp: () => leader.catchUp(),
+    status: () => serverStatus(runtime),
+    metrics: () => stats.read(),
+    tenantStats: async (tenant) => tenantStats(runtime, tenant, await work.workers(tenant)),
     shutdown: () => void runtime.shutdown(runtime.drainMs()),
     close: () => {
       work.close();

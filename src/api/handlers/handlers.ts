@@ -2,16 +2,16 @@
 
 import type { TargetSpec } from "../../core/model/definition.ts";
 import { decodeDefinition, definitionKey } from "../../core/model/definition-codec.ts";
-import { ofTenant, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
+import { scopeToTenant, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
 import { Status } from "../../core/model/outcome.ts";
-import { givenPayload, loggedBytes, loggedPayload } from "../../core/model/payload.ts";
+import { fromLoggedPayload, loggedBytes, toLoggedPayload } from "../../core/model/payload.ts";
 import { Kind, type NotifyRule } from "../../core/model/record.ts";
 import { noRetry } from "../../core/model/retry.ts";
 import { parseRunId } from "../../core/model/run.ts";
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
-import { readJobs } from "../../core/options/job-options.ts";
-import { isPlainObject, optionError, type RawOptions, readCount } from "../../core/options/option-parser.ts";
+import { parseJobs } from "../../core/options/job-options.ts";
+import { isPlainObject, optionError, parseInteger, type RawOptions } from "../../core/options/option-parser.ts";
 import { cronOnlyNames } from "../../core/options/option-table.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
@@ -19,12 +19,12 @@ import { jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";
 import { checkMayDefine } from "../../core/policy/privileges.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
-import { findTimer, isForgotten } from "../../engine/commands/find-timer.ts";
-import { Jobs, readJobTimer } from "../../engine/commands/jobs.ts";
-import { readRegistration } from "../../engine/commands/registration.ts";
+import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
+import { Jobs, parseJobRegistration } from "../../engine/commands/jobs.ts";
+import { parseRegistration } from "../../engine/commands/registration.ts";
 import { RunCommands } from "../../engine/commands/run-commands.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { readTraceparent } from "../../engine/execution/tracing.ts";
+import { parseTraceparent } from "../../engine/execution/tracing.ts";
 import { nextDueMs, stateOf } from "../../engine/views.ts";
 import { utf8Length } from "../../primitives/bytes.ts";
 import { quote } from "../../primitives/describe.ts";
@@ -32,24 +32,24 @@ import { isKronError, KronError } from "../../primitives/errors.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import type { AnswerOf, InputOf, MethodName, OutputOf, TimerChange } from "../contract/operations.ts";
+import type { InputOf, MethodName, OutputOf, ResponseOf, TimerChange } from "../contract/operations.ts";
 import { isList, type ListName } from "../contract/operations.ts";
 import type { TestNotification } from "../contract/results.ts";
-import type { InsightName } from "../dashboard/queries.ts";
+import type { DashboardQueryName } from "../dashboard/queries.ts";
 import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
-import { type Asked, getRun, getTimer, wholeList } from "./reads.ts";
-import { runEnd } from "./run-result.ts";
+import { getRun, getTimer, listAll, type QueryContext } from "./reads.ts";
+import { waitForRunResult } from "./run-result.ts";
 
-type Implementations = {
+type Handlers = {
   readonly [Name in MethodName]?: (
-    asked: Asked,
+    context: QueryContext,
     input: InputOf<Name>,
     signal: AbortSignal,
   ) => OutputOf<Name> | Promise<OutputOf<Name>>;
 };
 
 /** The handler for each operation. Handlers reject with errors such as `KRON_TIMER_NOT_FOUND`. */
-export const implementations = {
+export const handlers = {
   "timer.schedule": scheduleTimer,
   "timer.update": updateTimer,
   "timer.pause": ({ commands }, { id }) => commands.pause(id),
@@ -57,142 +57,145 @@ export const implementations = {
   "timer.cancel": ({ commands }, { id, abort = false }) => commands.cancel(id, abort),
   "timer.trigger"({ commands }, { id, payload, by, requestId, targets, traceparent }) {
     const bytes = loggedBytes(payload);
-    const request = requestOn("trigger", id, requestId);
-    return commands.trigger(id, loggedPayload(payload), bytes, request, by, readTraceparent(traceparent), targets);
+    const request = timerRequestKey("trigger", id, requestId);
+    return commands.trigger(id, toLoggedPayload(payload), bytes, request, by, parseTraceparent(traceparent), targets);
   },
-  "timer.retry": (asked, { id, by, requestId }) => runCommands(asked).retry(id, requestOn("retry", id, requestId), by),
-  async "selection.change"(asked, input) {
-    const { changeSelection } = await selectionCode();
-    return changeSelection(asked, input, requestKey(`${input.action} selection`, input.tenant, input.requestId));
+  "timer.retry": (context, { id, by, requestId }) =>
+    runCommands(context).retry(id, timerRequestKey("retry", id, requestId), by),
+  async "selection.change"(context, input) {
+    const { changeSelection } = await loadSelection();
+    return changeSelection(context, input, requestKey(`${input.action} selection`, input.tenant, input.requestId));
   },
   "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) =>
-    isForgotten(engine.data, id) ? [] : nextRunsInSlices(engine, findTimer(engine.data, id), count),
+    isEvicted(engine.data, id) ? [] : nextRunsInSlices(engine, findTimer(engine.data, id), count),
   "job.enqueue": ({ engine }, input) => enqueueJobs(engine, input),
   "all.pause": pauseAll,
   "all.resume": resumeAll,
   "pause.list": listPauses,
-  search: async (asked, input, signal) => (await searchCode()).search(asked, input, signal),
+  search: async (context, input, signal) => (await loadSearch()).search(context, input, signal),
   "run.status": getRun,
-  "run.cancel": (asked, input) => onOwnRun(asked, input, (runs) => runs.cancel(input.runId)),
-  "run.retry"(asked, input) {
+  "run.cancel": (context, input) => changeTenantRun(context, input, (runs) => runs.cancel(input.runId)),
+  "run.retry"(context, input) {
     const requestId = requestKey(`retry ${input.runId}`, input.tenant, input.requestId);
-    return onOwnRun(asked, input, (runs) => runs.retryRun(input.runId, requestId));
+    return changeTenantRun(context, input, (runs) => runs.retryRun(input.runId, requestId));
   },
-  "run.wait": runEnd,
+  "run.wait": waitForRunResult,
   "notify.test": ({ engine }) => testNotifications(engine),
   async "clock.trust"({ engine }) {
     engine.requireOpen();
     return { changed: await engine.clockMonitor.trust() };
   },
-  overview: insight("overview"),
-  timeline: insight("timeline"),
-  "timer.table": insight("timer.table"),
-  "failure.list": insight("failure.list"),
-  "run.explain": insight("run.explain"),
-  "process.list": insight("process.list"),
-  "tenant.list": insight("tenant.list"),
-  pulse: insight("pulse"),
-  "runtime.metrics": async (asked, input) => (await metricsCode()).readMetrics(asked, input),
-} satisfies Implementations & Record<TimerChange, unknown>;
+  overview: dashboardQuery("overview"),
+  timeline: dashboardQuery("timeline"),
+  "timer.table": dashboardQuery("timer.table"),
+  "failure.list": dashboardQuery("failure.list"),
+  "run.explain": dashboardQuery("run.explain"),
+  "process.list": dashboardQuery("process.list"),
+  "tenant.list": dashboardQuery("tenant.list"),
+  pulse: dashboardQuery("pulse"),
+  "runtime.metrics": async (context, input) => (await loadMetricsModule()).collectMetrics(context, input),
+} satisfies Handlers & Record<TimerChange, unknown>;
 
 /** The name of an operation in this table, or of a list in `reads.ts`. */
-export type ImplementedName = keyof typeof implementations | ListName;
+export type HandlerName = keyof typeof handlers | ListName;
 
-const never = new AbortController().signal;
+const neverAborted = new AbortController().signal;
 
 /**
  * Executes an operation, returning a list in full. `signal` aborts a wait. Deliberately not `async`, because thousands of calls may be
  * pending.
  */
-export function carryOut<Name extends ImplementedName>(
-  asked: Asked,
+export function executeOperation<Name extends HandlerName>(
+  context: QueryContext,
   name: Name,
   input: InputOf<Name>,
-  signal: AbortSignal = never,
-): Promise<AnswerOf<Name>> {
+  signal: AbortSignal = neverAborted,
+): Promise<ResponseOf<Name>> {
   // The compiler can't resolve an operation's types while its name is generic.
-  if (isList(name)) return wholeList<ListName>(asked, name, input as InputOf<ListName>) as Promise<AnswerOf<Name>>;
-  const implementation = implementations[name as keyof typeof implementations] as (...given: unknown[]) => unknown;
+  if (isList(name)) return listAll<ListName>(context, name, input as InputOf<ListName>) as Promise<ResponseOf<Name>>;
+  const handler = handlers[name as keyof typeof handlers] as (...given: unknown[]) => unknown;
   try {
-    return Promise.resolve(implementation(asked, input, signal) as AnswerOf<Name>);
+    return Promise.resolve(handler(context, input, signal) as ResponseOf<Name>);
   } catch (error) {
     return Promise.reject(error);
   }
 }
 
-const selectionCode = lazily(() => import("./selection.ts"));
-const searchCode = lazily(() => import("./search.ts"));
-const metricsCode = lazily(() => import("../telemetry/metrics.ts"));
-const insightCode = lazily(() => import("../dashboard/queries.ts"));
+const loadSelection = lazily(() => import("./selection.ts"));
+const loadSearch = lazily(() => import("./search.ts"));
+const loadMetricsModule = lazily(() => import("../telemetry/metrics.ts"));
+const loadDashboardQueries = lazily(() => import("../dashboard/queries.ts"));
 
-function insight<Name extends InsightName>(name: Name) {
-  return async (asked: Asked, input: InputOf<Name>, signal: AbortSignal): Promise<OutputOf<Name>> =>
-    (await insightCode()).answerInsight(name, asked, input, signal);
+function dashboardQuery<Name extends DashboardQueryName>(name: Name) {
+  return async (context: QueryContext, input: InputOf<Name>, signal: AbortSignal): Promise<OutputOf<Name>> =>
+    (await loadDashboardQueries()).runDashboardQuery(name, context, input, signal);
 }
 
-function runCommands({ engine, commands, history }: Asked): RunCommands {
+function runCommands({ engine, commands, history }: QueryContext): RunCommands {
   return new RunCommands(engine, commands, history);
 }
 
 /** Applies a change to a run, provided it belongs to the caller's tenant. */
-async function onOwnRun<Result>(
-  asked: Asked,
+async function changeTenantRun<Result>(
+  context: QueryContext,
   { runId, tenant }: InputOf<"run.status">,
   change: (runs: RunCommands) => Promise<Result>,
 ): Promise<Result> {
-  if (tenant === undefined) return change(runCommands(asked));
+  if (tenant === undefined) return change(runCommands(context));
   // Replace the usual error, whose hint could mention other tenants' runs.
   const hint = "List the runs to see which are still unfinished";
-  const unknown = new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, { hint });
-  const isLive = asked.engine.data.runs.get(parseRunId(runId) ?? 0) !== undefined;
-  if (isLive && getRun(asked, { runId, tenant }) === null) throw unknown;
-  return change(runCommands(asked)).catch((error: unknown) => {
-    throw isKronError(error, "KRON_RUN_NOT_FOUND") ? unknown : error;
+  const notFound = new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, {
+    hint,
+  });
+  const isLive = context.engine.data.runs.get(parseRunId(runId) ?? 0) !== undefined;
+  if (isLive && getRun(context, { runId, tenant }) === null) throw notFound;
+  return change(runCommands(context)).catch((error: unknown) => {
+    throw isKronError(error, "KRON_RUN_NOT_FOUND") ? notFound : error;
   });
 }
 
 /** Enqueues a tenant's jobs atomically. Rejects if any of them is invalid. */
 async function enqueueJobs(engine: Engine, input: InputOf<"job.enqueue">): Promise<readonly ScheduleResult[]> {
   const { recurrences, clock } = engine;
-  const read = readJobs(input.jobs, systemRandom()).map(({ id, options }) =>
-    readJobTimer(id, options, recurrences, clock.nowMs()),
+  const jobs = parseJobs(input.jobs, systemRandom()).map(({ id, options }) =>
+    parseJobRegistration(id, options, recurrences, clock.nowMs()),
   );
-  const traceparent = readTraceparent(input.traceparent);
+  const traceparent = parseTraceparent(input.traceparent);
   return new Jobs(engine).enqueue(
-    read.map((job) => ofTenant(input.tenant || null, traceparent ? { ...job, traceparent } : job)),
+    jobs.map((job) => scopeToTenant(input.tenant || null, traceparent ? { ...job, traceparent } : job)),
   );
 }
 
 /** Builds the deduplication key for a request about a timer. Keys from different tenants never collide. */
-function requestOn(what: string, id: string, requestId: string | undefined): string | undefined {
+function timerRequestKey(action: string, id: string, requestId: string | undefined): string | undefined {
   const { tenant, name } = splitScopedId(id);
-  return requestKey(`${what} ${name}`, tenant, requestId);
+  return requestKey(`${action} ${name}`, tenant, requestId);
 }
 
-const nextRunsMax = 10_000;
+const maxNextRuns = 10_000;
 
 /**
  * Returns a timer's next `count` (0 to 10,000) due times, including jitter. Yields to the event loop, because a cron expression that rarely
  * matches is slow to evaluate. Rejects with `KRON_OPTION_INVALID`.
  */
-async function nextRunsInSlices(engine: Engine, slot: number, count = 10): Promise<number[]> {
-  const wanted = readCount(count, "count", 0, nextRunsMax);
+async function nextRunsInSlices(engine: Engine, timerIndex: number, count = 10): Promise<number[]> {
+  const wanted = parseInteger(count, "count", 0, maxNextRuns);
   const { data, recurrences } = engine;
-  const id = data.timers.idOf(slot) ?? "";
-  const recurrence = recurrences.of(data, slot);
-  const slices = new TimeSlice(systemClock());
+  const id = data.timers.idOf(timerIndex) ?? "";
+  const recurrence = recurrences.of(data, timerIndex);
+  const timeSlice = new TimeSlice(systemClock());
   const runs: number[] = [];
-  let atMs = nextDueMs(data, slot);
+  let atMs = nextDueMs(data, timerIndex);
   while (atMs !== undefined && runs.length < wanted) {
     runs.push(atMs + jitterMs(recurrence.definition, id, atMs));
     atMs = nextOccurrence(recurrence, atMs);
-    if (slices.isOver) await slices.next();
+    if (timeSlice.isOver) await timeSlice.next();
   }
   return runs;
 }
 
-const lengthMax = 200;
+const maxRequestIdLength = 200;
 
 /**
  * Builds a request's deduplication key, or returns undefined if it has no ID. Throws `KRON_OPTION_INVALID` unless `id` has 1 to 200
@@ -200,19 +203,19 @@ const lengthMax = 200;
  */
 export function requestKey(method: string, scope: Tenant | undefined, id: string | undefined): string | undefined {
   if (id === undefined) return undefined;
-  if (id === "" || id.length > lengthMax || utf8Length(id) < 0) {
-    throw optionError("requestId", `Expected requestId to be a string of 1 to ${lengthMax} characters`);
+  if (id === "" || id.length > maxRequestIdLength || utf8Length(id) < 0) {
+    throw optionError("requestId", `Expected requestId to be a string of 1 to ${maxRequestIdLength} characters`);
   }
   return [method, scope ?? "", id].join(tenantSeparator);
 }
 
 /** Schedules a timer. Callback timers are rejected unless imported, because only the app that has the callback can schedule one. */
-function scheduleTimer({ engine, commands }: Asked, input: InputOf<"timer.schedule">): Promise<ScheduleResult> {
+function scheduleTimer({ engine, commands }: QueryContext, input: InputOf<"timer.schedule">): Promise<ScheduleResult> {
   const { id, options, isDeclared, ifAbsent, imported, requestId } = input;
   const { tenant, name } = splitScopedId(id);
   const askedAtMs = imported?.fromMs ?? engine.clock.nowMs();
   const registration = {
-    ...ofTenant(tenant, readRegistration(name, options, engine.recurrences, askedAtMs)),
+    ...scopeToTenant(tenant, parseRegistration(name, options, engine.recurrences, askedAtMs)),
     requestId,
   };
   if (registration.definition.target.kind === "callback" && imported === undefined) {
@@ -220,42 +223,46 @@ function scheduleTimer({ engine, commands }: Asked, input: InputOf<"timer.schedu
     throw optionError("options", "The timer has no target: set task, module, command or http", hint);
   }
   checkMayDefine(registration.definition, input.targets);
-  return commands.scheduleInTurn(id, (slot) => {
-    if (ifAbsent === true && slot !== undefined && engine.data.timers.status.get(slot) !== Status.CANCELLED) {
+  return commands.scheduleWithLock(id, (timerIndex) => {
+    if (
+      ifAbsent === true &&
+      timerIndex !== undefined &&
+      engine.data.timers.status.get(timerIndex) !== Status.CANCELLED
+    ) {
       throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} already exists`);
     }
-    return { ...registration, isDeclared, imported, traceparent: readTraceparent(input.traceparent) };
+    return { ...registration, isDeclared, imported, traceparent: parseTraceparent(input.traceparent) };
   });
 }
 
-const endedStates: readonly TimerState[] = ["cancelled", "completed", "dead", "missed"];
+const finishedStates: readonly TimerState[] = ["cancelled", "completed", "dead", "missed"];
 
 /** Updates the given options of a timer, preserving the rest, including its secrets and callback. */
-function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">): Promise<ScheduleResult> {
+function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.update">): Promise<ScheduleResult> {
   const { data, clock } = engine;
   const { id, options: given, requestId } = input;
   const hasSchedule = hasOneOf(given, scheduleChoices);
-  return commands.scheduleInTurn(id, () => {
-    const slot = findTimer(data, id);
-    const state = stateOf(data, slot, undefined);
+  return commands.scheduleWithLock(id, () => {
+    const timerIndex = findTimer(data, id);
+    const state = stateOf(data, timerIndex, undefined);
     // Reviving it with the old schedule would make it due immediately.
-    if (!hasSchedule && endedStates.includes(state)) {
+    if (!hasSchedule && finishedStates.includes(state)) {
       const message = `Timer ${quote(splitScopedId(id).name)} is ${state}, so it needs a new schedule`;
       throw new KronError("KRON_TIMER_STATE", message, { hint: "Set cron, every, after or at" });
     }
-    const definition = data.definitionOf(slot);
+    const definition = data.definitionOf(timerIndex);
     if (definition.notification !== undefined) {
       const hint = "Change the notify option instead, or cancel this notification to stop it from being sent";
       throw new KronError("KRON_TIMER_STATE", `Timer ${quote(id)} is a notification and can't be updated`, {
         hint,
       });
     }
-    const payload = givenPayload(data.timers.payload(slot));
-    const tags = data.timers.ownTags(slot);
-    const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(slot)), payload, tags };
+    const payload = fromLoggedPayload(data.timers.payload(timerIndex));
+    const tags = data.timers.ownTags(timerIndex);
+    const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(timerIndex)), payload, tags };
     // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder ID.
-    const options = changedOptions(before, given, input.timezone);
-    const registration = { ...readRegistration("update", options, engine.recurrences, clock.nowMs()), id, requestId };
+    const options = mergeOptions(before, given, input.timezone);
+    const registration = { ...parseRegistration("update", options, engine.recurrences, clock.nowMs()), id, requestId };
     if (registration.definition.target.kind === "callback" && definition.target.kind !== "callback") {
       throw optionError(
         "options",
@@ -270,15 +277,15 @@ function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">
 }
 
 /** Merges `given` into `before`, removing options that are null. A new schedule or target replaces the old one entirely. */
-function changedOptions(before: RawOptions, given: RawOptions, timezone: string | undefined): RawOptions {
+function mergeOptions(before: RawOptions, given: RawOptions, timezone: string | undefined): RawOptions {
   const dropped = [
     ...(hasOneOf(given, scheduleChoices)
       ? [...scheduleChoices, ...(hasOneOf(given, ["cron"]) ? [] : cronOnlyNames)]
       : []),
     ...(hasOneOf(given, targetChoices) ? targetOptionNames : []),
   ];
-  const kept = Object.fromEntries(Object.entries(before).filter(([name]) => !dropped.includes(name)));
-  const options: Record<string, unknown> = { ...kept, ...given };
+  const retained = Object.fromEntries(Object.entries(before).filter(([name]) => !dropped.includes(name)));
+  const options: Record<string, unknown> = { ...retained, ...given };
   // The attempt limit and the backoff can be updated independently.
   if (isPlainObject(before.retry) && (given.retry === undefined || isPlainObject(given.retry))) {
     const replaced = given.maxAttempts === undefined ? {} : { maxAttempts: undefined };
@@ -291,8 +298,8 @@ function changedOptions(before: RawOptions, given: RawOptions, timezone: string 
     // One misfire mode's limits may be invalid in another.
     if (name !== "misfire" || (changes.mode ?? old.mode) === old.mode) options[name] = { ...old, ...changes };
   }
-  const left = Object.entries(options).filter(([name, value]) => value !== null || name === "payload");
-  const result = Object.fromEntries(left) as RawOptions;
+  const remaining = Object.entries(options).filter(([name, value]) => value !== null || name === "payload");
+  const result = Object.fromEntries(remaining) as RawOptions;
   return result.cron !== undefined && result.timezone === undefined ? { ...result, timezone } : result;
 }
 
@@ -304,27 +311,31 @@ function hasOneOf(options: RawOptions, names: readonly string[]): boolean {
 async function testNotifications(engine: Engine): Promise<TestNotification[]> {
   engine.requireOpen();
   // This no-op record acts as a barrier: a process that just started may have proposed rules that haven't been applied yet.
-  await engine.ledger.ask([Kind.DEADLINES_PASSED, [], []]);
-  return Promise.all(engine.data.alerts.rules.map(([, rule], at) => test(engine, rule, at + 1)));
+  await engine.logWriter.submit([Kind.DEADLINES_PASSED, [], []]);
+  return Promise.all(engine.data.alerts.rules.map(([, rule], at) => sendTestNotification(engine, rule, at + 1)));
 }
 
-async function test(engine: Engine, { 0: encoded, 5: name }: NotifyRule, rule: number): Promise<TestNotification> {
+async function sendTestNotification(
+  engine: Engine,
+  { 0: encoded, 5: name }: NotifyRule,
+  rule: number,
+): Promise<TestNotification> {
   const definition = { ...decodeDefinition(encoded), retry: noRetry };
   const { target } = definition;
   const id = `${notificationPrefix}test-${randomId(systemRandom(), 6)}`;
-  const made = { rule, channel: channelText(target), timerId: id };
+  const notification = { rule, channel: formatChannel(target), timerId: id };
   if (target.kind === "task" && !engine.scheduler.tasks.hasProcessFor(target.task, null)) {
-    return { ...made, error: "No process handles this task right now" };
+    return { ...notification, error: "No process handles this task right now" };
   }
   const atMs = engine.clock.nowMs();
   const times = { firstAtMs: atMs, lastAtMs: atMs };
   const payload: NotificationFacts = { event: "test", ...(name !== "" && { name }), count: 1, ...times, timers: [] };
   const key = definitionKey(definition);
-  await new Jobs(engine).enqueue([{ id, definition, key, atMs, payload, payloadBytes: 512, askedAtMs: atMs }]);
-  return made;
+  await new Jobs(engine).enqueue([{ id, definition, key, atMs, payload, payloadBytes: 512, requestedAtMs: atMs }]);
+  return notification;
 }
 
-function channelText(target: TargetSpec): string {
+function formatChannel(target: TargetSpec): string {
   if (target.kind === "task") return `task ${target.task}`;
   return target.kind === "command" ? `command ${target.command[0]}` : "webhook";
 }

@@ -4,13 +4,13 @@ import { isKronError, type KronError, type KronErrorCode } from "../../primitive
 import type { ServedRuntime } from "./served-runtime.ts";
 
 /** How long a read waits for a leader. Longer than an election takes. */
-const readMs = 5_000;
+const readTimeoutMs = 5_000;
 
 /** Creates the guard for `runtime`. Outside a cluster it's a no-op, since a standalone runtime's state is always current. */
-export function leaderAnswers({ engine, cluster }: ServedRuntime): LeaderAnswers {
-  return new LeaderAnswers({
-    whyNotHere: () => (cluster?.() !== undefined && engine.state === "following" ? engine.whyNoChange() : undefined),
-    caughtUp: () => cluster?.()?.catchUp(readMs) ?? Promise.resolve(),
+export function createLeaderGuard({ engine, cluster }: ServedRuntime): LeaderGuard {
+  return new LeaderGuard({
+    checkLeader: () => (cluster?.() !== undefined && engine.state === "following" ? engine.checkWritable() : undefined),
+    catchUp: () => cluster?.()?.catchUp(readTimeoutMs) ?? Promise.resolve(),
   });
 }
 
@@ -18,63 +18,66 @@ export function leaderAnswers({ engine, cluster }: ServedRuntime): LeaderAnswers
  * Guards operations that only the cluster leader may serve. A majority confirms every write, but a response that involves no write reflects
  * only this node's state. In that case the node first confirms that it's still the leader, since a partition may have produced a new one.
  */
-export class LeaderAnswers {
+export class LeaderGuard {
   readonly #leadership: Leadership;
 
   constructor(leadership: Leadership) {
     this.#leadership = leadership;
   }
 
-  /** See `Leadership.caughtUp`. */
-  caughtUp(): Promise<void> {
-    return this.#leadership.caughtUp();
+  /** See `Leadership.catchUp`. */
+  catchUp(): Promise<void> {
+    return this.#leadership.catchUp();
   }
 
   /** Runs a change on the leader. `isWritten` tells whether the result was committed to the log. Rejects with `KRON_NOT_LEADER`. */
-  async of<Result>(change: () => Promise<Result>, isWritten: (result: Result) => boolean = isChange): Promise<Result> {
-    this.#requireLead();
+  async run<Result>(
+    change: () => Promise<Result>,
+    isWritten: (result: Result) => boolean = wasWritten,
+  ): Promise<Result> {
+    this.#requireLeader();
     let result: Result;
     try {
       result = await change();
     } catch (error) {
-      if (isKronError(error) && judgedByState.includes(error.code)) await this.#confirmLead();
+      if (isKronError(error) && localStateErrors.includes(error.code)) await this.#confirmLeadership();
       throw error;
     }
-    if (!isWritten(result)) await this.#confirmLead();
+    if (!isWritten(result)) await this.#confirmLeadership();
     return result;
   }
 
-  async #confirmLead(): Promise<void> {
+  async #confirmLeadership(): Promise<void> {
     try {
-      await this.#leadership.caughtUp();
+      await this.#leadership.catchUp();
     } finally {
       // Check even if no peer was reachable: this node will have stepped down by then, and the others may have a new leader.
-      this.#requireLead();
+      this.#requireLeader();
     }
   }
 
-  #requireLead(): void {
-    const error = this.#leadership.whyNotHere();
+  #requireLeader(): void {
+    const error = this.#leadership.checkLeader();
     if (error !== undefined) throw error;
   }
 }
 
 interface Leadership {
   /** Returns the error to reject writes with if this node is a follower, or undefined if it's the leader or standalone. */
-  readonly whyNotHere: () => KronError | undefined;
+  readonly checkLeader: () => KronError | undefined;
   /** Resolves once a majority has confirmed that this node's state is current. */
-  readonly caughtUp: () => Promise<void>;
+  readonly catchUp: () => Promise<void>;
 }
 
 /** Errors decided from local state alone. Nothing was written, so the caller can safely retry on another node. */
-const judgedByState: readonly KronErrorCode[] = [
+const localStateErrors: readonly KronErrorCode[] = [
   ...(["KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE", "KRON_TIMERS_FULL", "KRON_CONFLICT"] as const),
   ...(["KRON_RUN_NOT_FOUND", "KRON_QUEUE_FULL", "KRON_WORKERS_FULL"] as const),
 ];
 
 /** Whether the result, or every result in an array, was written to the log. No-ops and dry runs aren't. */
-function isChange(result: unknown): boolean {
-  if (Array.isArray(result)) return result.every(isChange);
+function wasWritten(result: unknown): boolean {
+  if (Array.isArray(result)) return result.every(wasWritten);
   const { changed, action, changedCount, isDryRun } = (result ?? {}) as Readonly<Record<string, unknown>>;
   return changed !== false && action !== "unchanged" && changedCount !== 0 && isDryRun !== true;
 }

@@ -6,18 +6,18 @@ import type { KronError } from "../../primitives/errors.ts";
 import type { Caller } from "../contract/operations.ts";
 
 const peer: IpcPeer = { id: 0, pid: undefined, close: () => undefined };
-const never = new AbortController().signal;
+const neverAborted = new AbortController().signal;
 
 /** Creates a `Caller` that looks up methods with `find`, which should throw for any method that isn't allowed. */
-export function localCaller(find: (name: string, params: unknown) => IpcMethod): Caller {
+export function createLocalCaller(find: (name: string, params: unknown) => IpcMethod): Caller {
   const client: Pick<IpcClient, keyof Caller> = {
-    async call(name, params = null, { signal = never } = {}) {
+    async call(name, params = null, { signal = neverAborted } = {}) {
       const method = find(name, params);
       return method.kind === "unary" ? await method.call(params, { peer, signal }) : undefined;
     },
-    stream(name, params = null, { signal = never } = {}) {
+    stream(name, params = null, { signal = neverAborted } = {}) {
       const method = find(name, params);
-      const items = new Items(signal);
+      const items = new LocalStream(signal);
       if (method.kind === "stream") void items.fill(() => method.open(params, items));
       return items.read();
     },
@@ -26,15 +26,15 @@ export function localCaller(find: (name: string, params: unknown) => IpcMethod):
 }
 
 /** An in-process stream. It never applies backpressure. */
-class Items implements IpcStream {
+class LocalStream implements IpcStream {
   readonly signal: AbortSignal;
-  readonly #over = new AbortController();
+  readonly #ended = new AbortController();
   readonly #items: unknown[] = [];
   #error: KronError | undefined;
   #wake: () => void = () => undefined;
 
   constructor(signal: AbortSignal) {
-    this.signal = AbortSignal.any([signal, this.#over.signal]);
+    this.signal = AbortSignal.any([signal, this.#ended.signal]);
     this.signal.addEventListener("abort", () => this.#wake(), { once: true });
   }
 
@@ -62,7 +62,7 @@ class Items implements IpcStream {
   }
 
   end(): void {
-    this.#over.abort();
+    this.#ended.abort();
   }
 
   async *read(): AsyncGenerator<unknown> {

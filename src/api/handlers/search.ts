@@ -7,19 +7,19 @@
 
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/history.ts";
 import { hasPrefix, lookupId, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
-import { isDone, Status } from "../../core/model/outcome.ts";
-import { givenPayload, payloadOfRun } from "../../core/model/payload.ts";
+import { isFinishedStatus, Status } from "../../core/model/outcome.ts";
+import { fromLoggedPayload, payloadOfRun } from "../../core/model/payload.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import { formatRunId, parseRunId, type Run } from "../../core/model/run.ts";
 import { lateMsOf } from "../../core/model/run-details.ts";
-import { hasTags, readTags } from "../../core/model/tags.ts";
+import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { parseInstant } from "../../core/time/instant.ts";
-import { type Present, parseMoment } from "../../core/time/moment.ts";
-import { joinFilters, readSearchWords, type SearchFilter } from "../../core/views/search-syntax.ts";
-import { lateMsMin, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
+import { parseMoment, type TimeContext } from "../../core/time/moment.ts";
+import { mergeFilters, parseSearchQuery, type SearchFilter } from "../../core/views/search-syntax.ts";
+import { minLateMs, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { viewRow, viewRun } from "../../engine/views.ts";
 import { describe } from "../../primitives/describe.ts";
@@ -28,105 +28,106 @@ import { TimeSlice } from "../../system/time-slice.ts";
 import { systemZones } from "../../system/zone-source.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
-import { type Asked, delayedBy } from "./reads.ts";
+import { delayedBy, type QueryContext } from "./reads.ts";
 
 /** After this long in the history, a search returns what it has so far, with a cursor. */
 const budgetMs = 1_000;
 /** A page ends once it reaches this size. */
-const pageBytesMax = 256 * 1024;
+const maxPageBytes = 256 * 1024;
 const timersPerCheck = 16;
 
 /** Returns one page of results. Rejects with `KRON_OPTION_INVALID`, a history read error, or the reason of `signal`. */
 export async function search(
-  asked: Asked,
+  context: QueryContext,
   { tenant, limit = 100, cursor, ...query }: InputOf<"search">,
   signal: AbortSignal,
   clock = systemClock(),
 ): Promise<SearchPage> {
-  const { after, below } = readCursor(cursor);
-  const filter = readFilter(query, asked.engine.clock.nowMs());
+  const { after, below } = parseCursor(cursor);
+  const filter = parseFilter(query, context.engine.clock.nowMs());
   const matcher = new Matcher(filter, tenant === "" ? null : tenant);
-  const slices = new TimeSlice(clock);
+  const timeSlice = new TimeSlice(clock);
   const items: SearchItem[] = [];
   let bytes = 0;
-  const fills = (item: SearchItem): boolean => {
+  const addAndCheckFull = (item: SearchItem): boolean => {
     bytes += roughBytes(item);
-    return items.push(item) === limit || bytes >= pageBytesMax;
+    return items.push(item) === limit || bytes >= maxPageBytes;
   };
-  const pause = async (): Promise<void> => {
-    await slices.next();
+  const yieldToEventLoop = async (): Promise<void> => {
+    await timeSlice.next();
     signal.throwIfAborted();
   };
   if (below === undefined && matcher.wantsUnfinished) {
-    const unfinished = new Unfinished(asked.engine, matcher, limit, after);
-    for (const slot of unfinished.slots()) {
-      for (const candidate of unfinished.candidatesOf(slot)) {
+    const unfinished = new UnfinishedCollector(context.engine, matcher, limit, after);
+    for (const timerIndex of unfinished.timerIndexes()) {
+      for (const candidate of unfinished.candidatesOf(timerIndex)) {
         unfinished.consider(candidate);
-        if (slices.isOver) await pause();
+        if (timeSlice.isOver) await yieldToEventLoop();
       }
-      if (slot % timersPerCheck === 0 && slices.isOver) await pause();
+      if (timerIndex % timersPerCheck === 0 && timeSlice.isOver) await yieldToEventLoop();
     }
     for (const { item, position } of unfinished.newest())
-      if (fills(item)) return { items, next: `w${position.join("_")}` };
+      if (addAndCheckFull(item)) return { items, next: `w${position.join("_")}` };
   }
   if (!matcher.wantsFinished) return { items };
   const shown = new Set(items.map(({ runId }) => runId));
-  const endMs = clock.monotonicMs() + budgetMs;
+  const deadlineMs = clock.monotonicMs() + budgetMs;
   let reached: Pick<SearchPage, "searchedToMs"> = {};
   const historyFilter = matcher.historyFilter();
   const withGaps = async (page: SearchPage): Promise<SearchPage> => {
     const sinceMs = page.next === undefined ? filter.since : (page.searchedToMs ?? Number.POSITIVE_INFINITY);
-    return { ...page, ...(await asked.history.gaps({ outcomes: historyFilter.outcomes, sinceMs })) };
+    return { ...page, ...(await context.history.gaps({ outcomes: historyFilter.outcomes, sinceMs })) };
   };
-  for await (const part of asked.history.read({ ...historyFilter, below })) {
+  for await (const part of context.history.read({ ...historyFilter, below })) {
     for (const row of part.rows) {
       const isNew = row.run === 0 || !shown.has(formatRunId(row.run));
-      if (isNew && matcher.fitsRow(row) && fills(finishedItem(row))) {
+      if (isNew && matcher.matchesRow(row) && addAndCheckFull(finishedItem(row))) {
         return withGaps({ items, next: `f${row.n}`, searchedToMs: row.finishedAtMs });
       }
-      if (slices.isOver) await pause();
+      if (timeSlice.isOver) await yieldToEventLoop();
     }
     const reachedMs = part.reachedMs ?? part.rows.at(-1)?.finishedAtMs;
     if (reachedMs !== undefined) reached = { searchedToMs: Math.min(reachedMs, reached.searchedToMs ?? reachedMs) };
     signal.throwIfAborted();
     // Every page must make progress.
-    const hasAdvanced = part.below < (below ?? asked.history.count + 1) && part.below > 1;
-    if (hasAdvanced && clock.monotonicMs() >= endMs) return withGaps({ items, next: `f${part.below}`, ...reached });
+    const hasAdvanced = part.below < (below ?? context.history.count + 1) && part.below > 1;
+    if (hasAdvanced && clock.monotonicMs() >= deadlineMs)
+      return withGaps({ items, next: `f${part.below}`, ...reached });
   }
   return withGaps({ items, ...reached });
 }
 
 /** The sort key for unfinished items: creation time, timer index, and run ID (0 for a scheduled occurrence or a job). */
-type Position = readonly [atMs: number, slot: number, run: number];
+type Position = readonly [atMs: number, timerIndex: number, run: number];
 
-function readCursor(cursor: string | undefined): { readonly after?: Position; readonly below?: number } {
+function parseCursor(cursor: string | undefined): { readonly after?: Position; readonly below?: number } {
   if (cursor === undefined) return {};
   if (/^f\d{1,15}$/.test(cursor)) return { below: Number(cursor.slice(1)) };
-  const [, atMs, slot, run] = /^w(\d{1,16})_(\d{1,8})_(\d{1,16})$/.exec(cursor) ?? [];
-  if (run !== undefined) return { after: [Number(atMs), Number(slot), Number(run)] };
+  const [, atMs, timerIndex, run] = /^w(\d{1,16})_(\d{1,8})_(\d{1,16})$/.exec(cursor) ?? [];
+  if (run !== undefined) return { after: [Number(atMs), Number(timerIndex), Number(run)] };
   throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier search");
 }
 
-function readFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor">, nowMs: number): SearchFilter {
+function parseFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor">, nowMs: number): SearchFilter {
   const { words = "", timezone = "UTC", since, until, late, ...given } = query;
-  const present: Present = { nowMs, zone: systemZones().get(timezone) };
-  const read = (time: string | number | undefined, what: string): number | undefined => {
-    if (typeof time === "string") return parseMoment(time, what, present, what === "until");
-    return time === undefined ? undefined : parseInstant(time, what);
+  const present: TimeContext = { nowMs, zone: systemZones().get(timezone) };
+  const parseTime = (time: string | number | undefined, label: string): number | undefined => {
+    if (typeof time === "string") return parseMoment(time, label, present, label === "until");
+    return time === undefined ? undefined : parseInstant(time, label);
   };
   // URL query parameters are always strings.
   const lateMs =
-    late === undefined ? undefined : parseDuration(late === "true" ? lateMsMin : late, "late", { minMs: 1 });
-  readTags(given.tags);
-  const own = { ...given, since: read(since, "since"), until: read(until, "until"), late: lateMs };
-  // `joinFilters` drops undefined properties.
-  const filter = joinFilters(readSearchWords(words, present), own as SearchFilter);
+    late === undefined ? undefined : parseDuration(late === "true" ? minLateMs : late, "late", { minMs: 1 });
+  parseTags(given.tags);
+  const parsed = { ...given, since: parseTime(since, "since"), until: parseTime(until, "until"), late: lateMs };
+  // `mergeFilters` drops undefined properties.
+  const filter = mergeFilters(parseSearchQuery(words, present), parsed as SearchFilter);
   if (filter.runId === undefined || parseRunId(filter.runId) !== undefined) return filter;
   throw optionError("runId", `Expected a run ID such as ${formatRunId(1)}, got ${describe(filter.runId)}`);
 }
 
 /** The searchable fields of an occurrence. */
-interface Searched {
+interface SearchableFields {
   readonly timerId: string;
   readonly task: string | undefined;
   readonly tags: readonly string[];
@@ -161,12 +162,12 @@ class Matcher {
   }
 
   /** Whether the filter lists this state explicitly. */
-  names(state: SearchState): boolean {
+  listsState(state: SearchState): boolean {
     return this.filter.state?.includes(state) === true;
   }
 
   wants(state: SearchState): boolean {
-    return this.#wantsAll || this.names(state);
+    return this.#wantsAll || this.listsState(state);
   }
 
   get wantsUnfinished(): boolean {
@@ -189,53 +190,60 @@ class Matcher {
       outcomes: this.wants("finished") ? undefined : outcome,
       sinceMs: since,
       beforeMs: until,
-      mayHold: bytesTest([...this.#text, ...this.#error]),
+      mayContain: createBytePrefilter([...this.#text, ...this.#error]),
     };
   }
 
   /** Checks a history row against the conditions that weren't pushed down. */
-  fitsRow(row: FinishedRun): boolean {
+  matchesRow(row: FinishedRun): boolean {
     const { late: lateMs } = this.filter;
     // Check the timestamps first, to avoid decoding the detail of runs that can't have been late.
     const isLate =
       lateMs === undefined ||
       (row.startedAtMs - row.scheduledAtMs >= lateMs && (lateMsOf(row, row.detail) ?? 0) >= lateMs);
-    return isLate && this.fitsTexts(row);
+    return isLate && this.matchesText(row);
   }
 
   /** Checks the prefix, error and text conditions, reading only the properties it needs. */
-  fitsTexts(searched: Searched): boolean {
+  matchesText(searchable: SearchableFields): boolean {
     const { prefix } = this.filter;
-    const { tenant, name } = splitScopedId(searched.timerId);
+    const { tenant, name } = splitScopedId(searchable.timerId);
     if (prefix !== undefined && !hasPrefix({ tenant, name }, prefix)) return false;
     if (this.#text.length + this.#error.length === 0) return true;
-    const { detail } = searched;
+    const { detail } = searchable;
     const errors = detail?.failures?.map(({ error }) => errorTexts(error));
     if (!hasText(this.#error, [errors])) return false;
     const lines = detail?.log?.lines.map(({ 3: message, 4: fields }) => [message, fields?.replaceAll('"', "")]);
-    return hasText(this.#text, [name, searched.task, searched.tags, errors, lines, givenPayload(searched.payload)]);
+    return hasText(this.#text, [
+      name,
+      searchable.task,
+      searchable.tags,
+      errors,
+      lines,
+      fromLoggedPayload(searchable.payload),
+    ]);
   }
 }
 
 /** An unfinished run, or a timer's next occurrence. */
 interface Candidate {
-  readonly slot: number;
+  readonly timerIndex: number;
   readonly run: Run | undefined;
 }
 
-interface Found {
+interface Match {
   readonly item: SearchItem;
   readonly position: Position;
 }
 
 /** Collects the newest matching unfinished items, holding at most two pages' worth. */
-class Unfinished {
+class UnfinishedCollector {
   readonly #engine: Engine;
   readonly #matcher: Matcher;
   readonly #limit: number;
   readonly #after: Position | undefined;
   readonly #nowMs: number;
-  #found: Found[] = [];
+  #matches: Match[] = [];
   /** The last position of a full page. Older items can be skipped. */
   #last: Position | undefined;
 
@@ -248,42 +256,45 @@ class Unfinished {
   }
 
   /** Yields the timer indexes to examine, highest first, since those tend to be the newest timers. */
-  *slots(): Generator<number> {
+  *timerIndexes(): Generator<number> {
     const { timers, runs } = this.#engine.data;
     const { timerId, run } = this.#matcher;
-    if (timerId === undefined && run === undefined) for (let slot = timers.slotCount - 1; slot >= 0; slot--) yield slot;
-    const slot = timerId === undefined ? runs.get(run ?? 0)?.slot : timers.slotOf(timerId);
-    if (slot !== undefined) yield slot;
+    if (timerId === undefined && run === undefined)
+      for (let timerIndex = timers.indexCount - 1; timerIndex >= 0; timerIndex--) yield timerIndex;
+    const timerIndex = timerId === undefined ? runs.get(run ?? 0)?.timerIndex : timers.indexOf(timerId);
+    if (timerIndex !== undefined) yield timerIndex;
   }
 
-  candidatesOf(slot: number): readonly Candidate[] {
+  candidatesOf(timerIndex: number): readonly Candidate[] {
     const { timers, runs } = this.#engine.data;
-    const live = runs.ofSlot(slot).map((run) => ({ slot, run }));
-    const isDue = timers.nextAtMs.get(slot) !== 0 && !isDone(timers.status.get(slot));
-    return isDue ? [{ slot, run: undefined }, ...live.reverse()] : live.reverse();
+    const live = runs.ofTimer(timerIndex).map((run) => ({ timerIndex, run }));
+    const isDue = timers.nextAtMs.get(timerIndex) !== 0 && !isFinishedStatus(timers.status.get(timerIndex));
+    return isDue ? [{ timerIndex, run: undefined }, ...live.reverse()] : live.reverse();
   }
 
   /** Adds the candidate if it matches. The state may have changed since `candidatesOf`. */
   consider(candidate: Candidate): void {
-    const { slot, run } = candidate;
+    const { timerIndex, run } = candidate;
     const { data } = this.#engine;
-    if (run === undefined ? data.timers.nextAtMs.get(slot) === 0 : run.state === "finished") return;
+    if (run === undefined ? data.timers.nextAtMs.get(timerIndex) === 0 : run.state === "finished") return;
     // A job keeps its position when it becomes a run.
-    const isOfTimer = run === undefined || (!run.isManual && isOneShot(data.definitionOf(slot)));
-    const position: Position = isOfTimer ? [data.timers.createdAtMs.get(slot), slot, 0] : [run.dueAtMs, slot, run.id];
+    const isOfTimer = run === undefined || (!run.isManual && isOneShot(data.definitionOf(timerIndex)));
+    const position: Position = isOfTimer
+      ? [data.timers.createdAtMs.get(timerIndex), timerIndex, 0]
+      : [run.dueAtMs, timerIndex, run.id];
     if (this.#after !== undefined && compare(position, this.#after) <= 0) return;
     if (this.#last !== undefined && compare(position, this.#last) > 0) return;
     const item = this.#itemOf(candidate);
-    if (item === undefined || this.#found.push({ item, position }) < 2 * this.#limit) return;
-    this.#found = this.newest();
-    this.#last = this.#found.at(-1)?.position;
+    if (item === undefined || this.#matches.push({ item, position }) < 2 * this.#limit) return;
+    this.#matches = this.newest();
+    this.#last = this.#matches.at(-1)?.position;
   }
 
-  newest(): Found[] {
-    return this.#found.sort((one, other) => compare(one.position, other.position)).slice(0, this.#limit);
+  newest(): Match[] {
+    return this.#matches.sort((one, other) => compare(one.position, other.position)).slice(0, this.#limit);
   }
 
-  #itemOf({ slot, run }: Candidate): SearchItem | undefined {
+  #itemOf({ timerIndex, run }: Candidate): SearchItem | undefined {
     const { data, scheduler } = this.#engine;
     const matcher = this.#matcher;
     const {
@@ -292,11 +303,11 @@ class Unfinished {
       late: lateMs,
       ...filter
     } = matcher.filter;
-    const scheduledAtMs = run?.scheduledAtMs ?? data.timers.nextAtMs.get(slot);
-    const atMs = scheduledAtMs + (run?.isManual === true ? 0 : jitterOf(data, slot, scheduledAtMs));
-    const state = run?.state ?? this.#stateOf(slot, atMs);
-    const task = scheduler.tasks.taskOf(slot);
-    const fits =
+    const scheduledAtMs = run?.scheduledAtMs ?? data.timers.nextAtMs.get(timerIndex);
+    const atMs = scheduledAtMs + (run?.isManual === true ? 0 : jitterOf(data, timerIndex, scheduledAtMs));
+    const state = run?.state ?? this.#stateOf(timerIndex, atMs);
+    const task = scheduler.tasks.taskOf(timerIndex);
+    const isMatch =
       state !== undefined &&
       matcher.wants(state) &&
       atMs >= since &&
@@ -304,17 +315,17 @@ class Unfinished {
       (matcher.run === undefined || run?.id === matcher.run) &&
       (filter.task === undefined || task === filter.task) &&
       (lateMs === undefined || ((run && lateMsOf(run, run.notes)) ?? this.#nowMs - atMs) >= lateMs) &&
-      (matcher.tenant === undefined || data.timers.tenantOf(slot) === matcher.tenant);
-    if (!fits) return undefined;
-    const tags = data.tagsOf(slot);
+      (matcher.tenant === undefined || data.timers.tenantOf(timerIndex) === matcher.tenant);
+    if (!isMatch) return undefined;
+    const tags = data.tagsOf(timerIndex);
     if (!hasTags(tags, filter.tags)) return undefined;
-    const payload = payloadOfRun(run?.payload, data.timers.payload(slot));
+    const payload = payloadOfRun(run?.payload, data.timers.payload(timerIndex));
     const detail = run && { ...this.#engine.output.notesOf(run), failures: run.failures ?? [] };
-    const searched = { timerId: data.timers.idOf(slot) ?? "", task, tags, payload, detail };
-    if (!matcher.fitsTexts(searched)) return undefined;
+    const searchable = { timerId: data.timers.idOf(timerIndex) ?? "", task, tags, payload, detail };
+    if (!matcher.matchesText(searchable)) return undefined;
     const view = run && viewRun(this.#engine, run);
-    const delay = state === "running" ? undefined : delayedBy(this.#engine, slot);
-    return itemOf(searched, {
+    const delay = state === "running" ? undefined : delayedBy(this.#engine, timerIndex);
+    return itemOf(searchable, {
       state,
       atMs,
       runId: view?.runId,
@@ -327,11 +338,13 @@ class Unfinished {
   /**
    * Returns the state of a timer's next occurrence. A recurring timer's is only searchable if it's waiting or the filter lists its state.
    */
-  #stateOf(slot: number, atMs: number): SearchState | undefined {
+  #stateOf(timerIndex: number, atMs: number): SearchState | undefined {
     const { data } = this.#engine;
     const state =
-      data.timers.status.get(slot) === Status.PAUSED ? "paused" : atMs > this.#nowMs ? "scheduled" : "waiting";
-    return state === "waiting" || isOneShot(data.definitionOf(slot)) || this.#matcher.names(state) ? state : undefined;
+      data.timers.status.get(timerIndex) === Status.PAUSED ? "paused" : atMs > this.#nowMs ? "scheduled" : "waiting";
+    return state === "waiting" || isOneShot(data.definitionOf(timerIndex)) || this.#matcher.listsState(state)
+      ? state
+      : undefined;
   }
 }
 
@@ -348,7 +361,7 @@ function finishedItem(row: FinishedRun): SearchItem {
 }
 
 function itemOf(
-  { timerId, tags, task, payload }: Searched,
+  { timerId, tags, task, payload }: SearchableFields,
   more: { [Name in keyof SearchItem]?: SearchItem[Name] | undefined },
 ): SearchItem {
   const item = {
@@ -356,7 +369,7 @@ function itemOf(
     tenant: tenantOf(timerId),
     tags: [...tags],
     task,
-    payload: givenPayload(payload),
+    payload: fromLoggedPayload(payload),
     ...more,
   };
   return Object.fromEntries(Object.entries(item).filter(([, value]) => value !== undefined)) as unknown as SearchItem;
@@ -368,31 +381,31 @@ function itemOf(
 // doesn't find every timestamp containing those digits.
 
 /** A run's searchable text. */
-class Texts {
+class SearchableText {
   /** Strings and property names, one per line. */
   lines = "";
   /** Numbers, booleans and null, each with and without its property name. */
-  readonly wholes: string[] = [];
+  readonly exactTokens: string[] = [];
 
   add(value: unknown, name = ""): void {
     if (typeof value === "string") this.lines += `${name}${value}\n`;
     else if (typeof value !== "object" || value === null) {
-      if (value !== undefined) this.wholes.push(String(value), `${name.toLowerCase()}${value}`);
+      if (value !== undefined) this.exactTokens.push(String(value), `${name.toLowerCase()}${value}`);
       this.lines += `${name}\n`;
     } else if (Array.isArray(value)) for (const item of value) this.add(item, name);
     else if (!(value instanceof Uint8Array)) {
       this.lines += `${name}\n`;
-      for (const [key, member] of Object.entries(value)) this.add(member, `${key}:`);
+      for (const [key, property] of Object.entries(value)) this.add(property, `${key}:`);
     }
   }
 }
 
 /** Whether every one of `words` (lowercase) appears somewhere in `values` (plain data). */
 function hasText(words: readonly string[], values: readonly unknown[]): boolean {
-  const texts = new Texts();
+  const texts = new SearchableText();
   texts.add(values);
   const lines = texts.lines.toLowerCase();
-  return words.every((word) => lines.includes(word) || texts.wholes.includes(word));
+  return words.every((word) => lines.includes(word) || texts.exactTokens.includes(word));
 }
 
 /** Returns an error's searchable fields. Stacks are excluded, since most of them contain the same paths. */
@@ -404,12 +417,12 @@ function errorTexts([name, message, , code, details]: LoggedError): unknown[] {
  * Returns a fast prefilter for encoded history blocks, which is false if no run in the block can contain all `words`. It looks for a single
  * fragment of one word. Returns undefined if no fragment is long enough to be selective.
  */
-function bytesTest(words: readonly string[]): ((bytes: Uint8Array) => boolean) | undefined {
+function createBytePrefilter(words: readonly string[]): ((bytes: Uint8Array) => boolean) | undefined {
   // Names and values are encoded separately, and case-insensitive byte matching only works for ASCII.
   const parts = words.flatMap((word) => word.split(/[^ -9;-~]/).map((part) => part.trim()));
   const number = parts.find((part) => /^[1-9]\d{3,8}$/.test(part));
   const [longest] = parts.filter(isText).sort((one, other) => other.length - one.length);
-  const source = number === undefined ? longest && escaped(Buffer.from(longest)) : numberSource(Number(number));
+  const source = number === undefined ? longest && escapeBytes(Buffer.from(longest)) : numberPattern(Number(number));
   if (source === undefined) return undefined;
   const pattern = new RegExp(source, "i");
   return ({ buffer, byteOffset, byteLength }) =>
@@ -421,12 +434,12 @@ function isText(part: string): boolean {
 }
 
 /** Returns a pattern that matches the number as digits, or as a 16-, 32- or 64-bit MessagePack integer. */
-function numberSource(number: number): string {
+function numberPattern(number: number): string {
   const word = Buffer.alloc(4);
   word.writeUInt32BE(number);
-  return `${number}|${escaped(word)}|\\xcd${escaped(word.subarray(2))}`;
+  return `${number}|${escapeBytes(word)}|\\xcd${escapeBytes(word.subarray(2))}`;
 }
 
-function escaped(bytes: Buffer): string {
+function escapeBytes(bytes: Buffer): string {
   return bytes.toString("hex").replace(/../g, "\\x$&");
 }

@@ -3,38 +3,38 @@
  * records are written as a single log entry, so a crash leaves either all of them changed or none.
  */
 
-import { type Outcome, type Refusal, refused } from "../../core/apply/applied.ts";
+import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
 import { hasPrefix, lookupId } from "../../core/model/ids.ts";
 import { formatRunId } from "../../core/model/run.ts";
-import { hasTags, readTags } from "../../core/model/tags.ts";
+import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { type ChangePlan, planCancel, planPause, planResume } from "../../core/plan/schedule-plan.ts";
 import type { TimerRow, TimerState, TimerView } from "../../core/views/views.ts";
 import type { TimerPlan } from "../../engine/commands/commands.ts";
-import { findTimer, isForgotten } from "../../engine/commands/find-timer.ts";
+import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
 import { RunCommands } from "../../engine/commands/run-commands.ts";
 import { stateOf } from "../../engine/views.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import { type InputOf, type OutputOf, selectionMax } from "../contract/operations.ts";
+import { type InputOf, maxSelectionSize, type OutputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
-import { type Asked, getTimer, pagesOf } from "./reads.ts";
+import { getTimer, paginate, type QueryContext } from "./reads.ts";
 
 type Input = InputOf<"selection.change">;
-type Answer = OutputOf<"selection.change">;
-type Planner = Asked & { readonly runs: RunCommands };
-type Line = Answer["timers"][number];
+type SelectionResponse = OutputOf<"selection.change">;
+type Planner = QueryContext & { readonly runs: RunCommands };
+type ResponseItem = SelectionResponse["timers"][number];
 
 /** Unless `ids` or `state` is set, finished timers aren't selected. Otherwise, triggering a task would rerun all of its jobs. */
-const unendedStates: readonly TimerState[] = ["scheduled", "running", "retrying", "waiting", "paused", "orphaned"];
+const unfinishedStates: readonly TimerState[] = ["scheduled", "running", "retrying", "waiting", "paused", "orphaned"];
 /** The maximum number of unchanged timers listed in a response. */
-const unchangedMax = 100;
+const maxUnchanged = 100;
 /** The records must fit in a single log entry. */
-const recordBytesMax = 8 * 1024 * 1024;
+const maxRecordBytes = 8 * 1024 * 1024;
 
-const nothingToDo = {
+const noOpReasons = {
   pause: "Already paused",
   resume: "Not paused",
   cancel: "Already cancelled",
@@ -45,54 +45,67 @@ const nothingToDo = {
 /**
  * Applies the change. Rejects, having changed nothing, with `KRON_OPTION_INVALID`, or `KRON_TIMER_NOT_FOUND` if one of `ids` doesn't exist.
  */
-export function changeSelection(asked: Asked, input: Input, requestId: string | undefined): Promise<Answer> {
-  const kept = new Set<string>();
-  return asked.engine.ended.keeping(kept, () => changeKept(asked, input, requestId, kept));
-}
-
-/** Adds the finished timers that it's going to change to `kept`, which protects them from eviction in the meantime. */
-async function changeKept(
-  asked: Asked,
+export function changeSelection(
+  context: QueryContext,
   input: Input,
   requestId: string | undefined,
-  kept: Set<string>,
-): Promise<Answer> {
-  const { commands, engine } = asked;
+): Promise<SelectionResponse> {
+  const pinned = new Set<string>();
+  return context.engine.finishedTimers.withPinned(pinned, () => changeWithPins(context, input, requestId, pinned));
+}
+
+/** Adds the finished timers that it's going to change to `pinned`, which protects them from eviction in the meantime. */
+async function changeWithPins(
+  context: QueryContext,
+  input: Input,
+  requestId: string | undefined,
+  pinned: Set<string>,
+): Promise<SelectionResponse> {
+  const { commands, engine } = context;
   const { action, dryRun: isDryRun = false } = input;
-  checkInput(input);
+  validateInput(input);
   // Wait so that the selection reflects earlier calls.
   await commands.settled();
-  const repeated = (): Answer | undefined => {
+  const findEarlierResponse = (): SelectionResponse | undefined => {
     const earlier = requestId === undefined || isDryRun ? undefined : engine.data.requests.get(requestId);
     // The log only stores a request's runs, as two numbers each.
     const count = (earlier?.runs.length ?? 0) / 2;
     return earlier && { action, isDryRun, matchedCount: count, changedCount: count, leftCount: 0, timers: [] };
   };
-  const earlier = repeated();
+  const earlier = findEarlierResponse();
   if (earlier !== undefined) return earlier;
-  const { plans, lines, matchedCount, leftCount } = await findChanges(asked, input, kept);
+  const { plans, lines: responseItems, matchedCount, leftCount } = await findChanges(context, input, pinned);
   const outcomes = isDryRun || plans.size === 0 ? undefined : await commands.changeMany(plans, requestId);
   let at = 0;
-  const timers = lines.map((line) => (line.changed && outcomes ? lineOf(input, line, outcomes[at++]) : line));
+  const timers = responseItems.map((item) =>
+    item.changed && outcomes ? toResponseItem(input, item, outcomes[at++]) : item,
+  );
   for (const outcome of input.abort === true ? (outcomes ?? []) : []) {
-    if (outcome?.kind === "timer") commands.abortRuns(engine.data.timers.reference(outcome.slot));
+    if (outcome?.kind === "timer") commands.abortRuns(engine.data.timers.reference(outcome.timerIndex));
   }
   const changedCount = timers.filter(({ changed }) => changed).length;
   const left = { leftCount, ...(leftCount > 0 && { next: [...plans.keys()].at(-1) }) };
   // The original request may have committed during our scan.
   return (
-    (changedCount === 0 ? repeated() : undefined) ?? { action, isDryRun, matchedCount, changedCount, ...left, timers }
+    (changedCount === 0 ? findEarlierResponse() : undefined) ?? {
+      action,
+      isDryRun,
+      matchedCount,
+      changedCount,
+      ...left,
+      timers,
+    }
   );
 }
 
-function checkInput({ action, ids, all, prefix, tags, task, state, error, abort, catchUp }: Input): void {
+function validateInput({ action, ids, all, prefix, tags, task, state, error, abort, catchUp }: Input): void {
   // An empty filter would match every timer. The schema rejects empty strings.
   if (tags?.length === 0) throw optionError("tags", "Expected at least one tag, got an empty array");
   if (all !== true && [ids, prefix, tags, task, state, error].every((filter) => filter === undefined)) {
     const hint = "Filter by ids, prefix, tags, task, state or error, or pass all: true to select every timer";
     throw optionError("selection", "The selection has no filter", hint);
   }
-  readTags(tags);
+  parseTags(tags);
   if (abort === true && action !== "cancel") throw optionError("abort", `abort only applies to cancel, not ${action}`);
   if (catchUp === true && action !== "resume") {
     throw optionError("catchUp", `catchUp only applies to resume, not ${action}`);
@@ -100,32 +113,32 @@ function checkInput({ action, ids, all, prefix, tags, task, state, error, abort,
 }
 
 /** Returns a plan for each timer that would change now, keyed by ID, and the response items in the same order. */
-async function findChanges(asked: Asked, input: Input, kept: Set<string>) {
-  const { limit = selectionMax, tenant, ids } = input;
-  const slices = new TimeSlice(systemClock());
-  const found = { plans: new Map<string, TimerPlan>(), lines: [] as Line[], matchedCount: 0, leftCount: 0 };
-  const runs = new RunCommands(asked.engine, asked.commands, asked.history);
+async function findChanges(context: QueryContext, input: Input, pinned: Set<string>) {
+  const { limit = maxSelectionSize, tenant, ids } = input;
+  const timeSlice = new TimeSlice(systemClock());
+  const found = { plans: new Map<string, TimerPlan>(), lines: [] as ResponseItem[], matchedCount: 0, leftCount: 0 };
+  const runs = new RunCommands(context.engine, context.commands, context.history);
   let bytes = 0;
-  for await (const { id, timer } of restored(asked, input, kept)) {
-    if (slices.isOver) await slices.next();
-    if (!fits(timer, input)) continue;
+  for await (const { id, timer } of restoreCandidates(context, input, pinned)) {
+    if (timeSlice.isOver) await timeSlice.next();
+    if (!matchesSelection(timer, input)) continue;
     found.matchedCount += 1;
-    const line = { timerId: tenant === undefined ? id : timer.id, changed: true };
-    const plan = await planOf({ ...asked, runs }, id, input);
-    const records = isForgotten(asked.engine.data, id) ? planForgotten(timer, input) : asked.commands.tryPlan(plan);
+    const item = { timerId: tenant === undefined ? id : timer.id, changed: true };
+    const plan = await planOf({ ...context, runs }, id, input);
+    const records = isEvicted(context.engine.data, id) ? planEvicted(timer, input) : context.commands.tryPlan(plan);
     if ("kind" in records || records.length === 0) {
-      const isNamed = ids !== undefined || found.lines.length - found.plans.size < unchangedMax;
-      if (isNamed) found.lines.push(lineOf(input, line, "kind" in records ? records : undefined));
+      const isListed = ids !== undefined || found.lines.length - found.plans.size < maxUnchanged;
+      if (isListed) found.lines.push(toResponseItem(input, item, "kind" in records ? records : undefined));
     } else if (found.plans.size === limit) found.leftCount += 1;
     else {
       bytes += roughBytes(records);
-      if (bytes > recordBytesMax) throw tooMany(`more than ${recordBytesMax} bytes of payloads`, found.plans.size);
+      if (bytes > maxRecordBytes) throw tooMany(`more than ${maxRecordBytes} bytes of payloads`, found.plans.size);
       found.plans.set(id, plan);
-      found.lines.push(line);
+      found.lines.push(item);
     }
   }
   if (found.leftCount === 0 || input.limit !== undefined) return found;
-  throw tooMany(`${selectionMax + found.leftCount} timers (limit: ${selectionMax})`, selectionMax);
+  throw tooMany(`${maxSelectionSize + found.leftCount} timers (limit: ${maxSelectionSize})`, maxSelectionSize);
 }
 
 function tooMany(size: string, limit: number): KronError {
@@ -134,34 +147,36 @@ function tooMany(size: string, limit: number): KronError {
 }
 
 /** Yields the candidates, first restoring any evicted ones that are going to change. Each page's restores share one write. */
-async function* restored(asked: Asked, input: Input, kept: Set<string>): AsyncGenerator<TimerRow> {
-  const { limit = selectionMax, dryRun = false } = input;
-  for await (const rows of candidates(asked, input)) {
-    const ended = dryRun ? [] : rows.filter(({ timer }) => fits(timer, input) && changesEnded(timer, input));
-    const wanted = ended.slice(0, limit - kept.size);
-    for (const { id } of wanted) kept.add(id);
-    await Promise.all(wanted.map((row) => asked.engine.ended.restore(row.id, row)));
+async function* restoreCandidates(context: QueryContext, input: Input, pinned: Set<string>): AsyncGenerator<TimerRow> {
+  const { limit = maxSelectionSize, dryRun = false } = input;
+  for await (const rows of candidates(context, input)) {
+    const finished = dryRun
+      ? []
+      : rows.filter(({ timer }) => matchesSelection(timer, input) && changesFinishedTimer(timer, input));
+    const wanted = finished.slice(0, limit - pinned.size);
+    for (const { id } of wanted) pinned.add(id);
+    await Promise.all(wanted.map((row) => context.engine.finishedTimers.restore(row.id, row)));
     yield* rows;
   }
 }
 
 /** Whether the timer is finished and the action would change it. */
-function changesEnded({ state, lastOutcome }: TimerView, { action }: Input): boolean {
-  if (unendedStates.includes(state) || state === "cancelled") return false;
+function changesFinishedTimer({ state, lastOutcome }: TimerView, { action }: Input): boolean {
+  if (unfinishedStates.includes(state) || state === "cancelled") return false;
   return action === "retry" ? state === "dead" || lastOutcome === "DEAD" : action === "cancel" || action === "trigger";
 }
 
 /**
  * For a timer that's still evicted (in a dry run, or beyond the limit), returns a placeholder for its records, or why it wouldn't change.
  */
-function planForgotten(timer: TimerView, input: Input): readonly unknown[] | Refusal {
-  return changesEnded(timer, input) ? [timer.id] : refused("KRON_TIMER_STATE", `The timer is ${timer.state}`);
+function planEvicted(timer: TimerView, input: Input): readonly unknown[] | Rejection {
+  return changesFinishedTimer(timer, input) ? [timer.id] : rejected("KRON_TIMER_STATE", `The timer is ${timer.state}`);
 }
 
 const rowsPerPage = 256;
 
 /** Yields pages of timers: those in `ids`, in that order, or else the filtered list in ID order. The cursor is the ID to start after. */
-async function* candidates(asked: Asked, input: Input): AsyncGenerator<readonly TimerRow[]> {
+async function* candidates(context: QueryContext, input: Input): AsyncGenerator<readonly TimerRow[]> {
   const { action, ids, tenant, prefix, tags, task, cursor } = input;
   if (ids !== undefined) {
     const rows: TimerRow[] = [];
@@ -171,18 +186,23 @@ async function* candidates(asked: Asked, input: Input): AsyncGenerator<readonly 
       throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier change with the same ids");
     }
     for (const id of all.slice(from)) {
-      if (rows.push((await getTimer(asked, { id })) as TimerRow) === rowsPerPage) yield rows.splice(0);
+      if (rows.push((await getTimer(context, { id })) as TimerRow) === rowsPerPage) yield rows.splice(0);
     }
     yield rows;
     return;
   }
-  const { state = action === "retry" ? [...unendedStates, "dead" as const] : unendedStates } = input;
-  const form = { itemsMax: rowsPerPage, bytesMax: Number.POSITIVE_INFINITY, write: (row: TimerRow) => row };
-  for await (const { items } of pagesOf(asked, "timer.list", { tenant, prefix, tags, task, state, cursor }, form))
+  const { state = action === "retry" ? [...unfinishedStates, "dead" as const] : unfinishedStates } = input;
+  const pageOptions = { maxItems: rowsPerPage, maxBytes: Number.POSITIVE_INFINITY, serialize: (row: TimerRow) => row };
+  for await (const { items } of paginate(
+    context,
+    "timer.list",
+    { tenant, prefix, tags, task, state, cursor },
+    pageOptions,
+  ))
     yield items;
 }
 
-function fits(timer: TimerView, { prefix = "", tags, task, state, error }: Input): boolean {
+function matchesSelection(timer: TimerView, { prefix = "", tags, task, state, error }: Input): boolean {
   const { id, tenant, options, lastError } = timer;
   if (!hasPrefix({ tenant, name: id }, prefix) || !hasTags(timer.tags, tags) || state?.includes(timer.state) === false)
     return false;
@@ -194,24 +214,24 @@ function fits(timer: TimerView, { prefix = "", tags, task, state, error }: Input
 }
 
 /** Returns the plan for one timer. The plan throws if the timer can't be changed or has left the selected states. */
-async function planOf(asked: Planner, id: string, input: Input): Promise<TimerPlan> {
-  const { data, scheduler } = asked.engine;
-  const states = input.state ?? (input.ids === undefined && input.action !== "retry" ? unendedStates : undefined);
-  const plan = await changePlan(asked, id, input).catch((error: unknown) => (): never => {
+async function planOf(context: Planner, id: string, input: Input): Promise<TimerPlan> {
+  const { data, scheduler } = context.engine;
+  const states = input.state ?? (input.ids === undefined && input.action !== "retry" ? unfinishedStates : undefined);
+  const plan = await changePlan(context, id, input).catch((error: unknown) => (): never => {
     throw error;
   });
   return (planning) => {
-    const slot = findTimer(data, id);
-    const state = stateOf(data, slot, scheduler.prospectOf(slot));
-    if (states !== undefined && !states.map(settled).includes(settled(state))) {
+    const timerIndex = findTimer(data, id);
+    const state = stateOf(data, timerIndex, scheduler.blockedReasonOf(timerIndex));
+    if (states !== undefined && !states.map(normalizeState).includes(normalizeState(state))) {
       throw new KronError("KRON_TIMER_STATE", `The timer is now ${state}`);
     }
-    return plan(planning, slot);
+    return plan(planning, timerIndex);
   };
 }
 
 /** The scheduler dequeues a timer during a change, so a `waiting` timer then looks `scheduled`. */
-function settled(state: TimerState): TimerState {
+function normalizeState(state: TimerState): TimerState {
   return state === "waiting" ? "scheduled" : state;
 }
 
@@ -233,8 +253,8 @@ async function changePlan({ engine, commands, runs }: Planner, id: string, input
   }
 }
 
-function lineOf({ action }: Input, { timerId }: Line, outcome: Outcome | undefined): Line {
-  if (outcome === undefined) return { timerId, changed: false, reason: nothingToDo[action] };
+function toResponseItem({ action }: Input, { timerId }: ResponseItem, outcome: Outcome | undefined): ResponseItem {
+  if (outcome === undefined) return { timerId, changed: false, reason: noOpReasons[action] };
   if (outcome.kind === "refused") return { timerId, changed: false, reason: outcome.reason, code: outcome.code };
   return outcome.kind === "run"
     ? { timerId, changed: true, runId: formatRunId(outcome.id) }

@@ -9,8 +9,8 @@ import type { EventHub } from "../../engine/events/event-hub.ts";
 import { activeName, findSealed } from "../../journal/fs/files.ts";
 import type { Clock, Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { olderSnapshotPath, snapshotPath, storeKinds } from "../../snapshot/backends/snapshot-files.ts";
-import type { CheckpointKeeper } from "../../snapshot/checkpointer.ts";
+import { backendKinds, olderSnapshotPath, snapshotPath } from "../../snapshot/backends/snapshot-files.ts";
+import type { Checkpointer } from "../../snapshot/checkpointer.ts";
 import { packageVersion } from "../../system/version.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
 import type { DirectorySizes, ProcessView, RuntimeStatus, RuntimeView } from "../contract/results.ts";
@@ -23,7 +23,7 @@ export type RuntimePhase = RuntimeView["state"];
 export type AppListener = "isOwn" | "onReady" | "onBlocked";
 
 /** Options for running handlers in attached apps. */
-export interface Attaching extends Pick<AppServiceOptions, "output" | AppListener> {
+export interface AttachOptions extends Pick<AppServiceOptions, "output" | AppListener> {
   /** Receives the app service before any app can attach. */
   readonly begin: (apps: AppService) => void;
 }
@@ -38,7 +38,7 @@ export interface ServedRuntime {
   readonly engine: Engine;
   readonly commands: Commands;
   readonly history: HistorySource;
-  readonly snapshots: Pick<CheckpointKeeper, "snapshotIndex" | "compact" | "onWritten">;
+  readonly snapshots: Pick<Checkpointer, "snapshotIndex" | "compact" | "onWritten">;
   readonly events: EventHub;
   readonly disk: Disk;
   /** Real time, even if the engine has a virtual clock. Used for waits and time slices on behalf of clients. */
@@ -57,14 +57,14 @@ export interface ServedRuntime {
   /** Returns the cluster, if this runtime is a cluster node. */
   readonly cluster?: () => ClusterControl | undefined;
   /** Apps can only attach if this is set. */
-  readonly attaching?: Attaching;
+  readonly attaching?: AttachOptions;
 }
 
 // Handlers for operations on the runtime itself.
 
 /** Returns the parts of `RuntimeView` that come from the engine. */
-export function engineFigures(engine: Engine): Omit<RuntimeView, "state" | "dataDir"> {
-  const { data, dispatcher, scheduler, ledger, clock, concurrency } = engine;
+export function engineStats(engine: Engine): Omit<RuntimeView, "state" | "dataDir"> {
+  const { data, dispatcher, scheduler, logWriter, clock, concurrency } = engine;
   return {
     timers: data.timers.size,
     running: engine.runningCount,
@@ -72,7 +72,7 @@ export function engineFigures(engine: Engine): Omit<RuntimeView, "state" | "data
     waiting: scheduler.waitingCount,
     due: scheduler.dueCount(clock.nowMs()),
     abandoned: dispatcher.abandonedCount + engine.apps.abandonedCount,
-    isWritable: ledger.isWritable,
+    isWritable: logWriter.isWritable,
   };
 }
 
@@ -87,7 +87,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     pid: process.pid,
     version: packageVersion(),
     startedAtMs,
-    ...engineFigures(engine),
+    ...engineStats(engine),
     drainMs: runtime.drainMs(),
     rssBytes: process.memoryUsage.rss(),
     apps: runtime.apps(),
@@ -108,7 +108,7 @@ export async function shutdown(
   const { engine } = runtime;
   const running = engine.runningCount;
   await runtime.shutdown(drainMs);
-  return { pid: process.pid, running, cutRuns: engine.cutRuns };
+  return { pid: process.pid, running, cutRuns: engine.interruptedRuns };
 }
 
 /** Writes a snapshot and deletes the journal segments that are no longer needed. */
@@ -123,7 +123,7 @@ export function directorySizes(directory: string, disk: Disk): DirectorySizes {
   const names = disk.list(directory);
   const bytesOf = (path: string): number => disk.stat(path)?.bytes ?? 0;
   const segments = [...findSealed(names).map(({ name }) => name), ...names.filter((name) => name === activeName)];
-  const snapshots = storeKinds.flatMap((kind) => [snapshotPath(directory, kind), olderSnapshotPath(directory, kind)]);
+  const snapshots = backendKinds.flatMap((kind) => [snapshotPath(directory, kind), olderSnapshotPath(directory, kind)]);
   const sum = (sizes: readonly number[]): number => sizes.reduce((total, size) => total + size, 0);
   return {
     segments: segments.length,

@@ -1,10 +1,10 @@
 /** Builds a runtime's socket methods, one per operation, validating each input against the operations table. */
 
 import { splitScopedId } from "../../core/model/ids.ts";
-import { endStateOf, isDone, outcomeOf, Status } from "../../core/model/outcome.ts";
+import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../../core/model/outcome.ts";
 import { formatRunId, parseRunId } from "../../core/model/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
-import { pauseText } from "../../core/state/pauses.ts";
+import { formatPause } from "../../core/state/pauses.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
@@ -13,7 +13,7 @@ import { runLogPath } from "../../logs/run-log-paths.ts";
 import { followLog, listRunLogs, readRunLog } from "../../logs/run-log-reader.ts";
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { missingOfSlots } from "../../runners/preflight.ts";
+import { createPreflightCheck } from "../../runners/preflight.ts";
 import {
   type InputOf,
   isList,
@@ -24,17 +24,17 @@ import {
   type OutputOf,
   operations,
 } from "../contract/operations.ts";
-import { readInput } from "../contract/params.ts";
+import { parseInput } from "../contract/params.ts";
 import type { MissingOnNode, MissingOnNodes, TaskView } from "../contract/results.ts";
 import { sendEvents } from "../telemetry/send-events.ts";
 import { sendStats } from "../telemetry/stats-feed.ts";
-import { type ImplementedName, implementations } from "./handlers.ts";
-import { type LeaderAnswers, leaderAnswers } from "./leader-handlers.ts";
-import { pagesOf, walkTimers } from "./reads.ts";
+import { type HandlerName, handlers } from "./handlers.ts";
+import { createLeaderGuard, type LeaderGuard } from "./leader-handlers.ts";
+import { paginate, scanTimers } from "./reads.ts";
 import { clusterOf, compact, runtimeStatus, type ServedRuntime, shutdown } from "./served-runtime.ts";
 
 type Calls = {
-  readonly [Name in Exclude<MethodName<"read" | "change">, ImplementedName>]: (
+  readonly [Name in Exclude<MethodName<"read" | "change">, HandlerName>]: (
     runtime: ServedRuntime,
     input: InputOf<Name>,
     signal: AbortSignal,
@@ -42,7 +42,7 @@ type Calls = {
 };
 
 type Streams = {
-  readonly [Name in Exclude<MethodName<"stream">, ImplementedName>]: (
+  readonly [Name in Exclude<MethodName<"stream">, HandlerName>]: (
     runtime: ServedRuntime,
     input: InputOf<Name>,
     stream: IpcStream,
@@ -58,7 +58,7 @@ const calls: Calls = {
   "journal.compact": compact,
   "cluster.status": clusterStatus,
   "cluster.missing": missingOnNodes,
-  "cluster.transfer": transferLead,
+  "cluster.transfer": transferLeadership,
   "cluster.remove": removeNode,
 };
 
@@ -69,34 +69,35 @@ const streams: Streams = {
 };
 
 /** Returns the runtime's socket methods by name. The caller may add more to the map. */
-export function serviceMethods(runtime: ServedRuntime): Map<string, IpcMethod> {
-  const leader = leaderAnswers(runtime);
-  return new Map(methodNames.map((name) => [name, methodOf(runtime, leader, name)]));
+export function createServiceMethods(runtime: ServedRuntime): Map<string, IpcMethod> {
+  const leader = createLeaderGuard(runtime);
+  return new Map(methodNames.map((name) => [name, createMethod(runtime, leader, name)]));
 }
 
 // The compiler can't resolve an operation's types while its name is generic.
-function methodOf(runtime: ServedRuntime, leader: LeaderAnswers, name: MethodName): IpcMethod {
-  const { kind, byLeader }: Operation = operations[name];
+function createMethod(runtime: ServedRuntime, leader: LeaderGuard, name: MethodName): IpcMethod {
+  const { kind, requiresLeader }: Operation = operations[name];
   if (isList(name)) return { kind: "stream", open: (params, stream) => sendList(runtime, name, params, stream) };
   if (kind === "stream") {
     const send = streams[name as keyof Streams] as Streams["stats"];
-    return { kind, open: (params, stream) => send(runtime, readInput(name, params), stream) };
+    return { kind, open: (params, stream) => send(runtime, parseInput(name, params), stream) };
   }
-  const answer = { ...calls, ...implementations }[name as keyof Calls] as (...given: unknown[]) => unknown;
+  const answer = { ...calls, ...handlers }[name as keyof Calls] as (...given: unknown[]) => unknown;
   return {
     kind: "unary",
     async call(params, { signal }) {
-      const input = readInput(name, params);
-      const carry = async () => answer(runtime, input, signal);
-      return byLeader ? leader.of(carry) : carry();
+      const input = parseInput(name, params);
+      const execute = async () => answer(runtime, input, signal);
+      return requiresLeader ? leader.run(execute) : execute();
     },
   };
 }
 
 /** Sends a list in pages of at most 500 items or 256 KiB, as fast as the client reads them. */
 async function sendList(runtime: ServedRuntime, name: ListName, params: unknown, stream: IpcStream): Promise<void> {
-  const form = { itemsMax: 500, bytesMax: 256 * 1024, write: (item: unknown) => item };
-  if (await sendAll(pagesOf(runtime, name, readInput(name, params), form, stream.signal), stream)) stream.end();
+  const pageOptions = { maxItems: 500, maxBytes: 256 * 1024, serialize: (item: unknown) => item };
+  if (await sendAll(paginate(runtime, name, parseInput(name, params), pageOptions, stream.signal), stream))
+    stream.end();
 }
 
 /** Streams a run's output. With `follow`, keeps streaming until the run finishes. */
@@ -105,15 +106,15 @@ async function sendOutput(
   { timerId, runId, follow = false }: InputOf<"run.output">,
   stream: IpcStream,
 ): Promise<void> {
-  const run = readRunId(runId);
+  const run = requireRunId(runId);
   const path = runLogPath(runtime.dataDir, timerId, formatRunId(run));
   // An attempt's output reaches the file before its result is recorded.
-  const isOver = (): boolean => stream.signal.aborted || runtime.engine.data.runs.get(run) === undefined;
-  const pieces = follow ? followLog(path, { clock: runtime.realClock, isOver }) : readRunLog(path);
-  if (await sendAll(pieces, stream)) stream.end();
+  const isComplete = (): boolean => stream.signal.aborted || runtime.engine.data.runs.get(run) === undefined;
+  const chunks = follow ? followLog(path, { clock: runtime.realClock, isComplete }) : readRunLog(path);
+  if (await sendAll(chunks, stream)) stream.end();
 }
 
-function readRunId(name: string): number {
+function requireRunId(name: string): number {
   const run = parseRunId(name);
   if (run !== undefined) return run;
   throw new KronError("KRON_RUN_NOT_FOUND", `Expected a run ID such as ${formatRunId(1)}, got ${describe(name)}`);
@@ -128,26 +129,26 @@ async function sendAll(items: Iterable<unknown> | AsyncIterable<unknown>, stream
   return !stream.signal.aborted;
 }
 
-const listedMax = 10;
+const maxListedTimers = 10;
 
 /** Includes the stats that only the leader has. */
 function clusterStatus(runtime: ServedRuntime): Promise<ClusterView> {
-  return clusterOf(runtime).wholeView();
+  return clusterOf(runtime).leaderView();
 }
 
 /** Reports missing prerequisites on every node, or only on this one if `here` is set. */
 async function missingOnNodes(runtime: ServedRuntime, { here }: InputOf<"cluster.missing">): Promise<MissingOnNodes> {
   const cluster = runtime.cluster?.();
   if (here === true || cluster === undefined) return { nodes: [await missingOnNode(runtime)] };
-  const answers = await cluster.askNodes("cluster.missing", { here: true });
-  return { nodes: [...answers.values()].flatMap((answer) => (answer as MissingOnNodes).nodes) };
+  const responses = await cluster.broadcast("cluster.missing", { here: true });
+  return { nodes: [...responses.values()].flatMap((answer) => (answer as MissingOnNodes).nodes) };
 }
 
-async function transferLead(
+async function transferLeadership(
   runtime: ServedRuntime,
   { node }: InputOf<"cluster.transfer">,
 ): Promise<OutputOf<"cluster.transfer">> {
-  return { leaderId: await clusterOf(runtime).handOver(node) };
+  return { leaderId: await clusterOf(runtime).transferLeadership(node) };
 }
 
 /** Removes a node from the cluster permanently. */
@@ -161,14 +162,14 @@ export async function removeNode(
 
 async function missingOnNode(runtime: ServedRuntime): Promise<MissingOnNode> {
   const { data } = runtime.engine;
-  const missingOf = missingOfSlots(data, { baseDir: process.cwd(), searchPath: process.env.PATH });
+  const missingOf = createPreflightCheck(data, { baseDir: process.cwd(), searchPath: process.env.PATH });
   const timers: { timerId: string; missing: string }[] = [];
   let count = 0;
-  await walkTimers(runtime, (slot) => {
-    const missing = missingOf(slot);
+  await scanTimers(runtime, (timerIndex) => {
+    const missing = missingOf(timerIndex);
     if (missing === undefined) return;
     count += 1;
-    if (timers.length < listedMax) timers.push({ timerId: data.timers.idOf(slot) ?? "", missing });
+    if (timers.length < maxListedTimers) timers.push({ timerId: data.timers.idOf(timerIndex) ?? "", missing });
   });
   return { nodeId: runtime.cluster?.()?.view().nodeId ?? 1, count, timers };
 }
@@ -187,24 +188,25 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
   for (const { id, isLost, tasks } of workers.values()) {
     if (!isLost) for (const task of tasks) viewOf(task).workers.push(splitScopedId(id).name);
   }
-  const add = (slot: number): void => {
-    const task = scheduler.tasks.taskOf(slot);
+  const add = (timerIndex: number): void => {
+    const task = scheduler.tasks.taskOf(timerIndex);
     if (task === undefined) return;
     const view = viewOf(task);
-    const [waiting, running] = [timers.waitingRuns.get(slot), timers.runningRuns.get(slot)];
-    const isDue = timers.status.get(slot) === Status.ACTIVE && scheduler.prospectOf(slot) === "unclaimed";
-    view.waitingCount += waiting + (isDue || scheduler.tasks.waiting.hasTimer(slot) ? 1 : 0);
+    const [waiting, running] = [timers.waitingRuns.get(timerIndex), timers.runningRuns.get(timerIndex)];
+    const isDue =
+      timers.status.get(timerIndex) === Status.ACTIVE && scheduler.blockedReasonOf(timerIndex) === "unclaimed";
+    view.waitingCount += waiting + (isDue || scheduler.tasks.waiting.hasTimer(timerIndex) ? 1 : 0);
     view.runningCount += running;
-    view.retryingCount += timers.liveRuns.get(slot) - waiting - running;
-    if (isDead(data, slot)) view.deadCount += 1;
+    view.retryingCount += timers.liveRuns.get(timerIndex) - waiting - running;
+    if (isDead(data, timerIndex)) view.deadCount += 1;
   };
-  await walkTimers(runtime, add, signal);
+  await scanTimers(runtime, add, signal);
   for await (const rows of lastRowsOf(data, runtime.history, ["dead"], {})) {
     for (const [{ task }] of rows) if (task !== undefined) viewOf(task).deadCount += 1;
   }
   const pause = data.pauses.get(null);
   for (const view of found.values()) {
-    if (pause !== undefined) view.delayedBy = pauseText(pause);
+    if (pause !== undefined) view.delayedBy = formatPause(pause);
     const isDue = scheduler.tasks.waiting.has({ tasks: [view.task], scope: undefined });
     if (isDue) view.delayedBy = scheduler.tasks.limits.delayedBy(view.task, null) ?? null;
   }
@@ -212,12 +214,12 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
 }
 
 /** Whether a job is dead, or a recurring timer's last run is. Evicted jobs are counted by the same rule. */
-function isDead(state: State, slot: number): boolean {
+function isDead(state: State, timerIndex: number): boolean {
   const { timers } = state;
-  if (timers.deadCount.get(slot) === 0 || timers.liveRuns.get(slot) > 0) return false;
-  const [status, lastOutcome] = [timers.status.get(slot), timers.lastOutcome.get(slot)];
-  if (isDone(status)) return endStateOf(status, lastOutcome) === "dead";
-  return outcomeOf(lastOutcome) === "DEAD" && !isOneShot(state.definitionOf(slot));
+  if (timers.deadCount.get(timerIndex) === 0 || timers.liveRuns.get(timerIndex) > 0) return false;
+  const [status, lastOutcome] = [timers.status.get(timerIndex), timers.lastOutcome.get(timerIndex)];
+  if (isFinishedStatus(status)) return finishedStateOf(status, lastOutcome) === "dead";
+  return outcomeOf(lastOutcome) === "DEAD" && !isOneShot(state.definitionOf(timerIndex));
 }
 
 function emptyView(task: string) {

@@ -16,7 +16,7 @@ import {
 import { eventTypes } from "../../engine/events/event-types.ts";
 import type { KronEvents } from "../../engine/events/events.ts";
 import type { CancelWait } from "../../ports.ts";
-import type { ApiEvent, EventFeed, EventsQuery, TakenEvents } from "../contract/results.ts";
+import type { ApiEvent, EventBatch, EventFeed, EventsQuery } from "../contract/results.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { type EventCursor, maxRingEvents, openCursor, positionedNames, type RingEvent } from "./event-ring.ts";
 
@@ -155,7 +155,7 @@ export class EventFeeds {
     queueMicrotask(feed.notify);
   }
 
-  #take(feed: Feed): TakenEvents {
+  #take(feed: Feed): EventBatch {
     const { cursor, backfill, lostCount, isExact } = feed;
     feed.isNotified = false;
     if (backfill?.isComplete === false) return { events: [], lostCount: 0, isExact: true };
@@ -275,24 +275,24 @@ function viewEvent(id: string, event: LoggedEvent): ApiEvent {
     return { id, type, atMs, tenant: worker.tenant, workerId: worker.name };
   }
   // All other events concern timers, and have a subset of these two types' properties.
-  const of = event as KronEvents["run"][0] & Partial<Omit<KronEvents["missed"][0], "type" | "timerId">>;
-  const timer = splitScopedId(of.timerId);
-  const view: { -readonly [Member in keyof ApiEvent]: ApiEvent[Member] } = {
+  const timerEvent = event as KronEvents["run"][0] & Partial<Omit<KronEvents["missed"][0], "type" | "timerId">>;
+  const timer = splitScopedId(timerEvent.timerId);
+  const view: { -readonly [Property in keyof ApiEvent]: ApiEvent[Property] } = {
     id,
-    type: of.type,
-    atMs: of.atMs,
+    type: timerEvent.type,
+    atMs: timerEvent.atMs,
     tenant: timer.tenant,
     timerId: timer.name,
   };
-  for (const member of members) {
-    const value = of[member];
-    if (value !== undefined) Object.assign(view, { [member]: value });
+  for (const property of copiedProperties) {
+    const value = timerEvent[property];
+    if (value !== undefined) Object.assign(view, { [property]: value });
   }
-  if (of.workerId !== undefined) view.workerId = splitScopedId(of.workerId).name;
+  if (timerEvent.workerId !== undefined) view.workerId = splitScopedId(timerEvent.workerId).name;
   return view;
 }
 
-const members = [
+const copiedProperties = [
   ...(["runId", "attempt", "scheduledAtMs", "missedCount", "durationMs", "result", "error", "retryAtMs"] as const),
   ...(["reason", "ending", "fencingToken", "count", "firstAtMs", "lastAtMs"] as const),
 ];

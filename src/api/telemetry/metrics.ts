@@ -5,7 +5,7 @@
 
 import { type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
-import { isDone, outcomeOf, Status } from "../../core/model/outcome.ts";
+import { isFinishedStatus, outcomeOf, Status } from "../../core/model/outcome.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
 import { takeRoundRobin } from "../../core/policy/fair-share.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -13,29 +13,29 @@ import { nextDueMs } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { packageVersion } from "../../system/version.ts";
-import { type InputOf, metricsTimersDefault } from "../contract/operations.ts";
+import { defaultMaxMetricTimers, type InputOf } from "../contract/operations.ts";
 import type { Metric, Sample } from "../contract/results.ts";
-import { type Asked, walkTimers } from "../handlers/reads.ts";
-import { type ApiMetrics, type Figures, figuresOf, type Histogram } from "./server-stats.ts";
+import { type QueryContext, scanTimers } from "../handlers/reads.ts";
+import { type ApiMetrics, type Histogram, type Stats, statsOf } from "./server-stats.ts";
 
 /** Timers with this tag get series before any others. */
-const firstTag = "metrics";
-const tasksMax = 1_000;
+const priorityTag = "metrics";
+const maxTasks = 1_000;
 /** How long one request may spend searching the history. The next request picks up whatever is still unknown. */
-const searchMsMax = 2_000;
-const rememberedMax = 100_000;
+const maxSearchMs = 2_000;
+const maxCachedLastRuns = 100_000;
 
 /** Collects the metrics. With a `tenant`, only those for its timers and their tasks. */
-export async function readMetrics(asked: Asked, input: InputOf<"runtime.metrics">): Promise<Metric[]> {
-  const { tenant, maxTimers = metricsTimersDefault } = input;
-  const { engine } = asked;
-  const figures = figuresOf(asked);
-  const found = await survey(engine, tenant, maxTimers);
-  const lastRuns = new LastRuns(asked, figures);
+export async function collectMetrics(context: QueryContext, input: InputOf<"runtime.metrics">): Promise<Metric[]> {
+  const { tenant, maxTimers = defaultMaxMetricTimers } = input;
+  const { engine } = context;
+  const stats = statsOf(context);
+  const found = await selectSeries(engine, tenant, maxTimers);
+  const lastRuns = new LastRuns(context, stats);
   const failing = await confirmFailing(engine, found.suspects, lastRuns);
   const pause = engine.data.pauses.of(tenant || null);
   return [
-    ...(tenant === undefined ? [...engineMetrics(figures.read()), channelMetric(engine)] : []),
+    ...(tenant === undefined ? [...engineMetrics(stats.read()), channelMetric(engine)] : []),
     gauge("kron_paused", "Whether all timers and jobs are paused.", pause !== undefined),
     gauge("kron_timers_failing", "Recurring timers whose last run is dead.", failing.size),
     gauge(
@@ -43,28 +43,28 @@ export async function readMetrics(asked: Asked, input: InputOf<"runtime.metrics"
       "Recurring timers that have no series because of the cardinality limit.",
       found.omittedCount,
     ),
-    ...(await taskMetrics(found.tasks, tenant, figures, lastRuns)),
+    ...(await taskMetrics(found.tasks, tenant, stats, lastRuns)),
     ...(await timerMetrics(engine, found.timers, failing, lastRuns)),
   ];
 }
 
-function engineMetrics(figures: ApiMetrics): Metric[] {
-  const { journal } = figures;
-  const events = Object.entries(figures.events).map(([type, value]) => ({ labels: { type }, value }));
+function engineMetrics(stats: ApiMetrics): Metric[] {
+  const { journal } = stats;
+  const events = Object.entries(stats.events).map(([type, value]) => ({ labels: { type }, value }));
   const running = [
-    { labels: { where: "server" }, value: figures.runningHere },
-    { labels: { where: "workers" }, value: figures.runningWithWorkers },
+    { labels: { where: "server" }, value: stats.runningHere },
+    { labels: { where: "workers" }, value: stats.runningWithWorkers },
   ];
   return [
-    ...loadMetrics({ ...figures, running }),
+    ...loadMetrics({ ...stats, running }),
     counter("kron_events_total", "Events by type.", events),
-    counter("kron_missed_occurrences_total", "Occurrences missed or skipped.", figures.missedOccurrences),
+    counter("kron_missed_occurrences_total", "Occurrences missed or skipped.", stats.missedOccurrences),
     histogram(
       "kron_lateness_seconds",
       "Delay from the due time to the start of the first attempt.",
-      figures.latenessSeconds,
+      stats.latenessSeconds,
     ),
-    histogram("kron_attempt_seconds", "Attempt duration.", figures.attemptSeconds),
+    histogram("kron_attempt_seconds", "Attempt duration.", stats.attemptSeconds),
     counter("kron_journal_entries_total", "Entries in the journal.", journal.entries),
     gauge("kron_journal_pending_entries", "Entries waiting to be written to disk.", journal.pendingEntries),
     gauge("kron_journal_pending_bytes", "Bytes waiting to be written to disk.", journal.pendingBytes),
@@ -120,54 +120,56 @@ interface Candidates {
  * Scans all timers, and picks the tasks and timers that get series. Tenants take turns, so that one can't crowd out the others. Within a
  * tenant, tagged timers come first, then failing ones.
  */
-async function survey(engine: Engine, tenant: string | undefined, maxTimers: number) {
+async function selectSeries(engine: Engine, tenant: string | undefined, maxTimers: number) {
   const { data, scheduler, clock } = engine;
   const { timers } = data;
   const nowMs = clock.nowMs();
   const byTenant = new Map<Tenant, Candidates>();
-  const candidatesOf = (owner: Tenant): Candidates => {
-    const candidates = byTenant.get(owner) ?? { tasks: new Set(), tagged: [], failing: [], others: [] };
-    byTenant.set(owner, candidates);
+  const candidatesOf = (timerTenant: Tenant): Candidates => {
+    const candidates = byTenant.get(timerTenant) ?? { tasks: new Set(), tagged: [], failing: [], others: [] };
+    byTenant.set(timerTenant, candidates);
     return candidates;
   };
   // Created first, so that it has a turn however many tenants there are.
   const untenanted = candidatesOf(null);
   const loads = new Map<string, TaskLoad>();
-  const addTask = (owner: Tenant, task: string): void => {
-    const { tasks } = candidatesOf(owner);
-    if (tasks.size >= tasksMax) return;
+  const addTask = (timerTenant: Tenant, task: string): void => {
+    const { tasks } = candidatesOf(timerTenant);
+    if (tasks.size >= maxTasks) return;
     tasks.add(task);
     if (!loads.has(task))
       loads.set(task, { waiting: 0, running: 0, retrying: 0, waitedMs: 0, succeededAtMs: 0, diedAtMs: 0 });
   };
   if (tenant === undefined) {
-    for (const task of scheduler.tasks.knownTasks()) if (scheduler.tasks.hasFunction(task)) addTask(null, task);
+    for (const task of scheduler.tasks.knownTasks()) if (scheduler.tasks.hasHandler(task)) addTask(null, task);
     for (const { id, isLost, tasks } of data.workers.values())
       if (!isLost) for (const task of tasks) addTask(tenantOf(id), task);
   }
   const suspects: number[] = [];
   let recurringCount = 0;
-  await walkTimers({ engine, realClock: systemClock() }, (slot) => {
-    const owner = timers.tenantOf(slot);
-    if (tenant !== undefined && (owner ?? "") !== tenant) return;
-    const task = scheduler.tasks.taskOf(slot);
+  await scanTimers({ engine, realClock: systemClock() }, (timerIndex) => {
+    const timerTenant = timers.tenantOf(timerIndex);
+    if (tenant !== undefined && (timerTenant ?? "") !== tenant) return;
+    const task = scheduler.tasks.taskOf(timerIndex);
     if (task !== undefined) {
-      addTask(owner, task);
+      addTask(timerTenant, task);
       const load = loads.get(task);
-      if (load !== undefined) addLoad(load, engine, slot, nowMs);
+      if (load !== undefined) addLoad(load, engine, timerIndex, nowMs);
     }
-    if (isDone(timers.status.get(slot)) || isOneShot(data.definitionOf(slot))) return;
-    const isFailing = mayBeFailing(data, slot);
+    if (isFinishedStatus(timers.status.get(timerIndex)) || isOneShot(data.definitionOf(timerIndex))) return;
+    const isFailing = mayBeFailing(data, timerIndex);
     recurringCount += 1;
-    if (isFailing) suspects.push(timers.reference(slot));
+    if (isFailing) suspects.push(timers.reference(timerIndex));
     const rank =
-      candidatesOf(owner)[data.tagsOf(slot).includes(firstTag) ? "tagged" : isFailing ? "failing" : "others"];
-    if (rank.length < maxTimers) rank.push(timers.reference(slot));
+      candidatesOf(timerTenant)[
+        data.tagsOf(timerIndex).includes(priorityTag) ? "tagged" : isFailing ? "failing" : "others"
+      ];
+    if (rank.length < maxTimers) rank.push(timers.reference(timerIndex));
   });
   const all = [...byTenant.values()];
   const tasks = takeRoundRobin(
     all.map((one) => [...one.tasks]),
-    tasksMax,
+    maxTasks,
   );
   // The operator's own tagged timers don't wait for a turn.
   const pinned = untenanted.tagged.splice(0);
@@ -182,10 +184,11 @@ async function survey(engine: Engine, tenant: string | undefined, maxTimers: num
 }
 
 /** A missed, skipped or cancelled occurrence overwrites the last outcome, but doesn't end a failure. */
-function mayBeFailing({ timers }: Engine["data"], slot: number): boolean {
-  const outcome = outcomeOf(timers.lastOutcome.get(slot));
+function mayBeFailing({ timers }: Engine["data"], timerIndex: number): boolean {
+  const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
   return (
-    outcome === "DEAD" || (outcome !== "SUCCEEDED" && timers.deadCount.get(slot) > 0 && timers.lastErrors.has(slot))
+    outcome === "DEAD" ||
+    (outcome !== "SUCCEEDED" && timers.deadCount.get(timerIndex) > 0 && timers.lastErrors.has(timerIndex))
   );
 }
 
@@ -197,10 +200,10 @@ async function confirmFailing(
 ): Promise<Set<number>> {
   const failing = new Set(suspects);
   for (const reference of suspects) {
-    const slot = timers.resolve(reference);
-    if (slot === undefined || outcomeOf(timers.lastOutcome.get(slot)) === "DEAD") continue;
-    const timerId = timers.idOf(slot) ?? "";
-    const [succeeded, dead] = [timers.succeededCount.get(slot), timers.deadCount.get(slot)];
+    const timerIndex = timers.resolve(reference);
+    if (timerIndex === undefined || outcomeOf(timers.lastOutcome.get(timerIndex)) === "DEAD") continue;
+    const timerId = timers.idOf(timerIndex) ?? "";
+    const [succeeded, dead] = [timers.succeededCount.get(timerIndex), timers.deadCount.get(timerIndex)];
     const succeededAtMs = await lastRuns.find("SUCCEEDED", `timer ${timerId}`, { timerId }, succeeded, 0);
     const diedAtMs = await lastRuns.find("DEAD", `timer ${timerId}`, { timerId }, dead, 0);
     if (diedAtMs !== undefined && (succeededAtMs ?? 0) > diedAtMs) failing.delete(reference);
@@ -209,26 +212,29 @@ async function confirmFailing(
 }
 
 /** Reads only the replicated state, so every cluster node reports the same values. */
-function addLoad(load: TaskLoad, { data }: Engine, slot: number, nowMs: number): void {
+function addLoad(load: TaskLoad, { data }: Engine, timerIndex: number, nowMs: number): void {
   const { timers, runs } = data;
-  const waitsSince = (sinceMs: number): void => {
+  const addWaiting = (sinceMs: number): void => {
     load.waiting += 1;
     load.waitedMs = Math.max(load.waitedMs, nowMs - sinceMs);
   };
-  for (const { state, dueAtMs } of runs.ofSlot(slot)) {
-    if (state === "waiting") waitsSince(dueAtMs);
+  for (const { state, dueAtMs } of runs.ofTimer(timerIndex)) {
+    if (state === "waiting") addWaiting(dueAtMs);
     else if (state !== "finished") load[state] += 1;
   }
-  const dueMs = timers.liveRuns.get(slot) === 0 ? dueWithJitterMs(data, slot) : undefined;
-  if (dueMs !== undefined && dueMs <= nowMs) waitsSince(dueMs);
-  const [outcome, finishedAtMs] = [outcomeOf(timers.lastOutcome.get(slot)), timers.lastFinishedAtMs.get(slot)];
+  const dueMs = timers.liveRuns.get(timerIndex) === 0 ? dueWithJitterMs(data, timerIndex) : undefined;
+  if (dueMs !== undefined && dueMs <= nowMs) addWaiting(dueMs);
+  const [outcome, finishedAtMs] = [
+    outcomeOf(timers.lastOutcome.get(timerIndex)),
+    timers.lastFinishedAtMs.get(timerIndex),
+  ];
   if (outcome === "SUCCEEDED") load.succeededAtMs = Math.max(load.succeededAtMs, finishedAtMs);
   if (outcome === "DEAD") load.diedAtMs = Math.max(load.diedAtMs, finishedAtMs);
 }
 
-function dueWithJitterMs(state: Engine["data"], slot: number): number | undefined {
-  const dueMs = nextDueMs(state, slot);
-  return dueMs && dueMs + jitterOf(state, slot, dueMs);
+function dueWithJitterMs(state: Engine["data"], timerIndex: number): number | undefined {
+  const dueMs = nextDueMs(state, timerIndex);
+  return dueMs && dueMs + jitterOf(state, timerIndex, dueMs);
 }
 
 /** Returns one sample per property of `values`, using the property name as the value of `label`. */
@@ -244,7 +250,7 @@ function seconds(labels: Sample["labels"], ms: number | undefined): Sample[] {
 async function taskMetrics(
   tasks: ReadonlyMap<string, TaskLoad>,
   tenant: string | undefined,
-  figures: Figures,
+  stats: Stats,
   lastRuns: LastRuns,
 ): Promise<Metric[]> {
   const rows: (TaskLoad & {
@@ -256,18 +262,18 @@ async function taskMetrics(
   for (const [task, load] of tasks) {
     const labels = { task };
     // These counters aren't broken down by tenant.
-    const tally = tenant === undefined ? figures.ofTask(task) : undefined;
-    const knownMs = Math.max(load.succeededAtMs, tally?.succeededAtMs ?? 0);
+    const counters = tenant === undefined ? stats.ofTask(task) : undefined;
+    const knownMs = Math.max(load.succeededAtMs, counters?.succeededAtMs ?? 0);
     const filter = { task, tenant: tenant === undefined ? undefined : tenant || null };
     const lastMs = await lastRuns.find("SUCCEEDED", `task ${tenant} ${task}`, filter, 0, knownMs);
-    const knownDeadMs = Math.max(load.diedAtMs, tally?.diedAtMs ?? 0);
+    const knownDeadMs = Math.max(load.diedAtMs, counters?.diedAtMs ?? 0);
     const lastDeadMs = await lastRuns.find("DEAD", `task ${tenant} ${task}`, filter, 0, knownDeadMs);
     rows.push({
       ...load,
       labels,
       lastMs,
       lastDeadMs,
-      ended: tally === undefined ? [] : samplesBy("outcome", labels, tally.ended),
+      ended: counters === undefined ? [] : samplesBy("outcome", labels, counters.ended),
     });
   }
   const each = (samples: (row: (typeof rows)[number]) => Sample[]): Sample[] => rows.flatMap(samples);
@@ -307,21 +313,21 @@ async function timerMetrics(
   lastRuns: LastRuns,
 ): Promise<Metric[]> {
   const { timers } = data;
-  const slices = new TimeSlice(systemClock());
+  const timeSlice = new TimeSlice(systemClock());
   const rows: Record<"ended" | "failing" | "paused" | "created" | "next" | "duration" | "success", Sample[]>[] = [];
   for (const reference of references) {
-    if (slices.isOver) await slices.next();
-    const slot = timers.resolve(reference);
-    if (slot === undefined) continue;
-    const timerId = timers.idOf(slot) ?? "";
+    if (timeSlice.isOver) await timeSlice.next();
+    const timerIndex = timers.resolve(reference);
+    if (timerIndex === undefined) continue;
+    const timerId = timers.idOf(timerIndex) ?? "";
     const { name, tenant } = splitScopedId(timerId);
     const labels = { timer: name, ...(tenant !== null && { tenant }) };
-    const outcome = outcomeOf(timers.lastOutcome.get(slot));
-    const [succeeded, finishedAtMs] = [timers.succeededCount.get(slot), timers.lastFinishedAtMs.get(slot)];
+    const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
+    const [succeeded, finishedAtMs] = [timers.succeededCount.get(timerIndex), timers.lastFinishedAtMs.get(timerIndex)];
     const [dead, missed, skipped] = [
-      timers.deadCount.get(slot),
-      timers.missedCount.get(slot),
-      timers.skippedCount.get(slot),
+      timers.deadCount.get(timerIndex),
+      timers.missedCount.get(timerIndex),
+      timers.skippedCount.get(timerIndex),
     ];
     const knownMs = outcome === "SUCCEEDED" ? finishedAtMs : 0;
     rows.push({
@@ -330,19 +336,19 @@ async function timerMetrics(
       paused: [
         {
           labels,
-          value: Number(timers.status.get(slot) === Status.PAUSED || data.pauseOf(slot) !== undefined),
+          value: Number(timers.status.get(timerIndex) === Status.PAUSED || data.pauseOf(timerIndex) !== undefined),
         },
       ],
-      created: seconds(labels, timers.createdAtMs.get(slot)),
-      next: seconds(labels, dueWithJitterMs(data, slot)),
-      duration: seconds(labels, finishedAtMs === 0 ? undefined : timers.lastTookUs.get(slot) / 1_000),
+      created: seconds(labels, timers.createdAtMs.get(timerIndex)),
+      next: seconds(labels, dueWithJitterMs(data, timerIndex)),
+      duration: seconds(labels, finishedAtMs === 0 ? undefined : timers.lastTookUs.get(timerIndex) / 1_000),
       success: seconds(
         labels,
         succeeded === 0 ? 0 : await lastRuns.find("SUCCEEDED", `timer ${timerId}`, { timerId }, succeeded, knownMs),
       ),
     });
   }
-  const each = (member: keyof (typeof rows)[number]): Sample[] => rows.flatMap((row) => row[member]);
+  const each = (key: keyof (typeof rows)[number]): Sample[] => rows.flatMap((row) => row[key]);
   return [
     counter("kron_timer_ended_total", "Finished occurrences, by outcome.", each("ended")),
     gauge("kron_timer_failing", "Whether the timer's last run is dead.", each("failing")),
@@ -355,19 +361,19 @@ async function timerMetrics(
 }
 
 /** Each engine's cache for `LastRuns`, keyed by outcome and timer or task. */
-const remembered = new WeakMap<Figures, Map<string, { readonly count: number; readonly atMs: number }>>();
+const lastRunCaches = new WeakMap<Stats, Map<string, { readonly count: number; readonly atMs: number }>>();
 
 /** Finds the latest successful or dead runs for one response. The state has only a timer's last result, so earlier ones come from the history. */
 class LastRuns {
-  readonly #asked: Asked;
-  readonly #known: Map<string, { readonly count: number; readonly atMs: number }>;
-  readonly #untilMs = systemClock().monotonicMs() + searchMsMax;
+  readonly #context: QueryContext;
+  readonly #cache: Map<string, { readonly count: number; readonly atMs: number }>;
+  readonly #untilMs = systemClock().monotonicMs() + maxSearchMs;
 
-  constructor(asked: Asked, figures: Figures) {
-    this.#asked = asked;
-    this.#known = remembered.get(figures) ?? new Map();
-    if (this.#known.size > rememberedMax) this.#known.clear();
-    remembered.set(figures, this.#known);
+  constructor(context: QueryContext, stats: Stats) {
+    this.#context = context;
+    this.#cache = lastRunCaches.get(stats) ?? new Map();
+    if (this.#cache.size > maxCachedLastRuns) this.#cache.clear();
+    lastRunCaches.set(stats, this.#cache);
   }
 
   /**
@@ -382,14 +388,14 @@ class LastRuns {
     knownMs: number,
   ): Promise<number | undefined> {
     const key = `${outcome} ${subject}`;
-    const before = this.#known.get(key);
+    const before = this.#cache.get(key);
     let atMs = Math.max(knownMs, before?.atMs ?? 0);
     if (knownMs === 0 && before?.count !== count) {
       if (systemClock().monotonicMs() > this.#untilMs) return before?.atMs;
-      const run = await newestRun(this.#asked.history, { ...filter, outcomes: [outcome] });
+      const run = await newestRun(this.#context.history, { ...filter, outcomes: [outcome] });
       atMs = run?.finishedAtMs ?? atMs;
     }
-    this.#known.set(key, { count, atMs });
+    this.#cache.set(key, { count, atMs });
     return atMs;
   }
 }
@@ -444,18 +450,18 @@ export function processMetrics(startedAtMs: number): Metric[] {
 }
 
 /** Renders metrics in the Prometheus text format. */
-export function metricsText(metrics: readonly Metric[]): string {
+export function formatMetrics(metrics: readonly Metric[]): string {
   let text = "";
   for (const { name, help, kind, samples } of metrics) {
     text += `# HELP ${name} ${help}\n# TYPE ${name} ${kind}\n`;
     for (const { suffix = "", labels = {}, value } of samples) {
-      const pairs = Object.entries(labels).map(([label, text]) => `${label}="${escaped(text)}"`);
+      const pairs = Object.entries(labels).map(([label, text]) => `${label}="${escapeLabelValue(text)}"`);
       text += `${name}${suffix}${pairs.length === 0 ? "" : `{${pairs.join(",")}}`} ${value}\n`;
     }
   }
   return text;
 }
 
-function escaped(text: string): string {
+function escapeLabelValue(text: string): string {
   return text.replace(/[\\"\n]/g, (found) => (found === "\n" ? "\\n" : `\\${found}`));
 }

@@ -1,50 +1,50 @@
 /** Counts runs for stats and metrics. It consumes log records rather than events, which keeps the cost to tens of nanoseconds each. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { beginsAttempt, countOf, Kind, type LogRecord, tookUsOf } from "../../core/model/record.ts";
+import { countOf, Kind, type LogRecord, startsAttempt, tookUsOf } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClockSteps, Lateness } from "../contract/results.ts";
 
 /** Receives run timings. */
-interface RunTimes {
+interface TimingListeners {
   /** Receives a scheduled run's start delay in milliseconds, excluding jitter. */
   readonly onStart: (lateMs: number) => void;
   /** Receives an attempt's duration in microseconds. */
-  readonly onEnd?: (tookUs: number) => void;
+  readonly onFinish?: (tookUs: number) => void;
 }
 
 /** Cumulative run counts since the instance was created. */
-export class RunTally {
+export class RunCounters {
   readonly totals = { started: 0, succeeded: 0, failed: 0, dead: 0, cancelled: 0, missed: 0, skipped: 0 };
   clockSteps: ClockSteps = { count: 0, lastAtMs: null, lastDeltaMs: null };
   readonly #state: State;
-  readonly #times: RunTimes;
+  readonly #listeners: TimingListeners;
 
-  constructor(state: State, times: RunTimes) {
+  constructor(state: State, times: TimingListeners) {
     this.#state = state;
-    this.#times = times;
+    this.#listeners = times;
   }
 
   /** Counts a record that has been applied. */
-  take(atMs: number, record: LogRecord, outcome: Outcome): void {
+  add(atMs: number, record: LogRecord, outcome: Outcome): void {
     const { totals } = this;
     switch (record[0]) {
       case Kind.RUN_DUE:
-        if (outcome.kind === "run" && beginsAttempt(record)) this.#began(outcome, atMs);
+        if (outcome.kind === "run" && startsAttempt(record)) this.#countStart(outcome, atMs);
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED:
-        if (outcome.kind === "run" && outcome.attempt === 1) this.#began(outcome, atMs);
+        if (outcome.kind === "run" && outcome.attempt === 1) this.#countStart(outcome, atMs);
         break;
       case Kind.RUN_TRIGGERED:
-        if (outcome.kind === "run" && beginsAttempt(record)) totals.started += 1;
+        if (outcome.kind === "run" && startsAttempt(record)) totals.started += 1;
         break;
       case Kind.RUN_SUCCEEDED:
         if (outcome.kind !== "run") break;
         totals.succeeded += 1;
-        this.#times.onEnd?.(tookUsOf(record));
+        this.#listeners.onFinish?.(tookUsOf(record));
         break;
       case Kind.RUN_FAILED:
       case Kind.RUN_TIMED_OUT:
@@ -53,7 +53,7 @@ export class RunTally {
         if (outcome.kind !== "run") break;
         totals.failed += 1;
         if (outcome.state === "finished") totals.dead += 1;
-        this.#times.onEnd?.(tookUsOf(record));
+        this.#listeners.onFinish?.(tookUsOf(record));
         break;
       case Kind.RUN_CANCELLED:
         if (outcome.kind === "run") totals.cancelled += 1;
@@ -73,10 +73,10 @@ export class RunTally {
     }
   }
 
-  #began(run: Run, atMs: number): void {
+  #countStart(run: Run, atMs: number): void {
     this.totals.started += 1;
     if (run.isManual) return;
-    this.#times.onStart(atMs - run.scheduledAtMs - jitterOf(this.#state, run.slot, run.scheduledAtMs));
+    this.#listeners.onStart(atMs - run.scheduledAtMs - jitterOf(this.#state, run.timerIndex, run.scheduledAtMs));
   }
 }
 
@@ -85,7 +85,7 @@ const exactMs = 16;
 const bucketCount = exactMs + 4 * 28;
 
 /** A log-scale histogram of start delays. */
-export class Delays {
+export class DelayHistogram {
   readonly #counts = new Uint32Array(bucketCount);
 
   add(ms: number): void {
@@ -94,7 +94,7 @@ export class Delays {
   }
 
   /** Merges the histograms and returns their percentiles. */
-  static lateness(parts: readonly Delays[]): Lateness {
+  static lateness(parts: readonly DelayHistogram[]): Lateness {
     const sums = new Float64Array(bucketCount);
     let count = 0;
     for (const part of parts) {
@@ -120,12 +120,12 @@ function bucketEndMs(at: number): number {
   return at < exactMs ? at : Math.ceil(exactMs * 2 ** ((at - exactMs + 1) / 4)) - 1;
 }
 
-function percentile(sums: Float64Array, count: number, share: number): number | null {
+function percentile(sums: Float64Array, count: number, quantile: number): number | null {
   if (count === 0) return null;
-  let left = Math.ceil(count * share);
+  let remaining = Math.ceil(count * quantile);
   for (let at = 0; at < bucketCount; at++) {
-    left -= sums[at] ?? 0;
-    if (left <= 0) return bucketEndMs(at);
+    remaining -= sums[at] ?? 0;
+    if (remaining <= 0) return bucketEndMs(at);
   }
   return bucketEndMs(bucketCount - 1);
 }

@@ -8,9 +8,9 @@ import { TenantQuota } from "../../core/policy/fair-share.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { WorkerInfo } from "../contract/work-api.ts";
-import { walkTimers } from "../handlers/reads.ts";
+import { scanTimers } from "../handlers/reads.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
-import { RunTally } from "./run-counters.ts";
+import { RunCounters } from "./run-counters.ts";
 
 /** A server's status. */
 export interface ApiStatus {
@@ -58,7 +58,7 @@ export interface ApiMetrics {
 }
 
 /** One tenant's current stats. */
-export interface TenantFigures {
+export interface TenantStats {
   readonly timers: number;
   /** Attempts in progress. */
   readonly running: number;
@@ -79,17 +79,20 @@ export interface Histogram {
 }
 
 /** Returns a server's current status. */
-export function statusOf(runtime: ServedRuntime): ApiStatus {
-  const { data, ledger } = runtime.engine;
+export function serverStatus(runtime: ServedRuntime): ApiStatus {
+  const { data, logWriter } = runtime.engine;
   const phase = runtime.phase();
-  const isReady = phase === "running" && ledger.isWritable;
+  const isReady = phase === "running" && logWriter.isWritable;
   const cluster = runtime.cluster?.()?.view();
-  const own = cluster?.nodes.find(({ id }) => id === cluster.nodeId);
+  const self = cluster?.nodes.find(({ id }) => id === cluster.nodeId);
   const leader = cluster?.nodes.find(({ role }) => role === "leader");
   return {
     state: isReady ? "ready" : phase === "running" ? "read-only" : phaseStates[phase],
-    reason: isReady ? undefined : (ledger.whyNot()?.message ?? (ledger.isWritable ? phase : "The disk is full")),
-    role: cluster === undefined || own?.role === "leader" ? "leader" : own?.role === "learner" ? "learner" : "follower",
+    reason: isReady
+      ? undefined
+      : (logWriter.checkWritable()?.message ?? (logWriter.isWritable ? phase : "The disk is full")),
+    role:
+      cluster === undefined || self?.role === "leader" ? "leader" : self?.role === "learner" ? "learner" : "follower",
     leaderId: leader?.id ?? null,
     leaderHttp: leader?.http ?? null,
     cluster,
@@ -113,53 +116,53 @@ const latenessBounds = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5,
 const attemptBounds = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300, 900, 3_600, 14_400];
 
 /** One task's counters. */
-interface TaskTally {
+interface TaskCounters {
   readonly ended: { succeeded: number; dead: number };
   succeededAtMs: number;
   diedAtMs: number;
 }
 
-const tasksMax = 10_000;
-const allFigures = new WeakMap<Engine, Figures>();
+const maxTasks = 10_000;
+const statsByEngine = new WeakMap<Engine, Stats>();
 
 /** Returns the engine's stats. Counting starts with the first call, so it costs nothing if nobody reads them. */
-export function figuresOf(runtime: Pick<ServedRuntime, "engine" | "events">): Figures {
-  const figures = allFigures.get(runtime.engine) ?? new Figures(runtime);
-  allFigures.set(runtime.engine, figures);
-  return figures;
+export function statsOf(runtime: Pick<ServedRuntime, "engine" | "events">): Stats {
+  const stats = statsByEngine.get(runtime.engine) ?? new Stats(runtime);
+  statsByEngine.set(runtime.engine, stats);
+  return stats;
 }
 
 /** Collects stats from its creation until its engine stops. */
-export class Figures {
+export class Stats {
   readonly #runtime: Pick<ServedRuntime, "engine">;
-  readonly #tasks = new Map<string, TaskTally>();
+  readonly #tasks = new Map<string, TaskCounters>();
   /** Each entry of `#tasks` counts against the tenant that first finished a run of that task. */
-  readonly #taskQuota = new TenantQuota(tasksMax);
+  readonly #taskQuota = new TenantQuota(maxTasks);
   /** Indexed by record kind. */
   readonly #records: number[] = [];
   readonly #lateness = new Buckets(latenessBounds);
   readonly #attempts = new Buckets(attemptBounds);
-  readonly #tally: RunTally;
+  readonly #counters: RunCounters;
   readonly #stop: () => void;
 
   constructor(runtime: Pick<ServedRuntime, "engine" | "events">) {
     this.#runtime = runtime;
-    this.#tally = new RunTally(runtime.engine.data, {
+    this.#counters = new RunCounters(runtime.engine.data, {
       onStart: (lateMs) => this.#lateness.add(Math.max(0, lateMs) / 1_000),
-      onEnd: (tookUs) => this.#attempts.add(tookUs / 1_000_000),
+      onFinish: (tookUs) => this.#attempts.add(tookUs / 1_000_000),
     });
-    this.#stop = runtime.events.tapRecords((atMs, record, outcome) => this.#take(atMs, record, outcome));
+    this.#stop = runtime.events.tapRecords((atMs, record, outcome) => this.#onRecord(atMs, record, outcome));
   }
 
   /** Returns a task's counters, summed over all tenants. */
-  ofTask(task: string): TaskTally {
+  ofTask(task: string): TaskCounters {
     return this.#tasks.get(task) ?? { ended: { succeeded: 0, dead: 0 }, succeededAtMs: 0, diedAtMs: 0 };
   }
 
   /** Returns the current gauges and cumulative counters. */
   read(): ApiMetrics {
-    const { data, scheduler, workforce, ledger, clock } = this.#runtime.engine;
-    const { dead, missed, skipped } = this.#tally.totals;
+    const { data, scheduler, workerRegistry, logWriter, clock } = this.#runtime.engine;
+    const { dead, missed, skipped } = this.#counters.totals;
     const events: Record<string, number> = {};
     this.#records.forEach((count, kind) => {
       events[kindName(kind) as KindName] = count;
@@ -170,21 +173,21 @@ export class Figures {
       runningWithWorkers: data.workers.runningCount,
       waiting: scheduler.waitingCount + scheduler.dueCount(clock.nowMs()),
       workersAlive: data.workers.aliveCount,
-      workersWaiting: workforce.watch.waitingCount,
+      workersWaiting: workerRegistry.monitor.waitingCount,
       events: { ...events, RUN_DEAD: dead },
       missedOccurrences: missed + skipped,
       latenessSeconds: this.#lateness.read(),
       attemptSeconds: this.#attempts.read(),
       journal: {
         entries: data.appliedIndex,
-        pendingEntries: ledger.pending.entries,
-        pendingBytes: ledger.pending.bytes,
-        isWritable: ledger.isWritable,
+        pendingEntries: logWriter.pending.entries,
+        pendingBytes: logWriter.pending.bytes,
+        isWritable: logWriter.isWritable,
       },
     };
   }
 
-  #take(atMs: number, record: LogRecord, outcome: Outcome): void {
+  #onRecord(atMs: number, record: LogRecord, outcome: Outcome): void {
     const { state, scheduler, data } = this.#runtime.engine;
     // This process's next engine shares the event hub but has a different state, so stop listening.
     if (state === "stopped" || state === "failed") this.#stop();
@@ -195,35 +198,35 @@ export class Figures {
     if (isDue && !this.#runtime.engine.data.workers.isApp(outcome.worker)) {
       this.#records[Kind.RUN_CLAIMED] = (this.#records[Kind.RUN_CLAIMED] ?? 0) + 1;
     }
-    this.#tally.take(atMs, record, outcome);
-    const isEnd = outcome.kind === "run" && outcome.state === "finished" && record[0] !== Kind.RUN_CANCELLED;
-    if (!isEnd) return;
-    const task = scheduler.tasks.taskOf(outcome.slot);
+    this.#counters.add(atMs, record, outcome);
+    const isFinished = outcome.kind === "run" && outcome.state === "finished" && record[0] !== Kind.RUN_CANCELLED;
+    if (!isFinished) return;
+    const task = scheduler.tasks.taskOf(outcome.timerIndex);
     if (task === undefined) return;
-    const tally = this.ofTask(task);
-    if (!this.#tasks.has(task) && this.#taskQuota.tryAcquire(data.timers.tenantOf(outcome.slot)))
-      this.#tasks.set(task, tally);
-    tally.ended[record[0] === Kind.RUN_SUCCEEDED ? "succeeded" : "dead"] += 1;
-    tally[record[0] === Kind.RUN_SUCCEEDED ? "succeededAtMs" : "diedAtMs"] = atMs;
+    const counters = this.ofTask(task);
+    if (!this.#tasks.has(task) && this.#taskQuota.tryAcquire(data.timers.tenantOf(outcome.timerIndex)))
+      this.#tasks.set(task, counters);
+    counters.ended[record[0] === Kind.RUN_SUCCEEDED ? "succeeded" : "dead"] += 1;
+    counters[record[0] === Kind.RUN_SUCCEEDED ? "succeededAtMs" : "diedAtMs"] = atMs;
   }
 }
 
 /** Computes one tenant's stats in time slices. */
-export async function tenantFigures(
+export async function tenantStats(
   runtime: ServedRuntime,
   tenant: Tenant,
   workers: readonly WorkerInfo[],
-): Promise<TenantFigures> {
+): Promise<TenantStats> {
   const { data, clock } = runtime.engine;
   const { timers } = data;
   const nowMs = clock.nowMs();
   const found = { timers: 0, running: 0, waiting: 0 };
-  await walkTimers(runtime, (slot) => {
-    if (timers.tenantOf(slot) !== tenant) return;
-    const isDue = timers.status.get(slot) === Status.ACTIVE && timers.nextAtMs.get(slot) <= nowMs;
+  await scanTimers(runtime, (timerIndex) => {
+    if (timers.tenantOf(timerIndex) !== tenant) return;
+    const isDue = timers.status.get(timerIndex) === Status.ACTIVE && timers.nextAtMs.get(timerIndex) <= nowMs;
     found.timers += 1;
-    found.running += timers.runningRuns.get(slot);
-    found.waiting += timers.waitingRuns.get(slot) + (isDue && timers.liveRuns.get(slot) === 0 ? 1 : 0);
+    found.running += timers.runningRuns.get(timerIndex);
+    found.waiting += timers.waitingRuns.get(timerIndex) + (isDue && timers.liveRuns.get(timerIndex) === 0 ? 1 : 0);
   });
   return {
     ...found,

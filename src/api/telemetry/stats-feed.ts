@@ -2,11 +2,11 @@
  * Implements the `stats` stream, which sends a sample once a second. Nothing is counted while there are no clients, and all clients share
  * the same counters.
  *
- * Counts by state come from a scan of the timers, limited to `firstSweepMsMax` per second for the first scan and less afterward. With many
- * timers a scan takes several seconds, and `isWhole` is false until the first one completes.
+ * Counts by state come from a scan of the timers, limited to `maxFirstScanMs` per second for the first scan and less afterward. With many
+ * timers a scan takes several seconds, and `isComplete` is false until the first one completes.
  */
 
-import { endStates } from "../../core/model/outcome.ts";
+import { finishedStates } from "../../core/model/outcome.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import { type TimerState, timerStates } from "../../core/views/views.ts";
 import { stateOf } from "../../engine/views.ts";
@@ -16,103 +16,103 @@ import { diskSpace } from "../../system/disk-space.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { DirectorySizes, Lateness, RuntimeStats } from "../contract/results.ts";
 import { directorySizes, runtimeStatus, type ServedRuntime } from "../handlers/served-runtime.ts";
-import { Delays, RunTally } from "./run-counters.ts";
+import { DelayHistogram, RunCounters } from "./run-counters.ts";
 
-const everyMs = 1_000;
-const firstSweepMsMax = 10;
-const sweepMsMax = 4;
-const diskEveryMs = 5_000;
+const intervalMs = 1_000;
+const maxFirstScanMs = 10;
+const maxScanMs = 4;
+const diskIntervalMs = 5_000;
 /** How many timers to count between clock reads. */
 const timersPerCheck = 256;
 
-const watches = new WeakMap<ServedRuntime, StatsWatch>();
+const publishers = new WeakMap<ServedRuntime, StatsPublisher>();
 
 /** Sends stats to the stream once a second. */
 export function sendStats(runtime: ServedRuntime, _input: object, stream: IpcStream): void {
-  const watch = watches.get(runtime) ?? new StatsWatch(runtime, () => watches.delete(runtime));
-  watches.set(runtime, watch);
-  watch.add(stream);
+  const publisher = publishers.get(runtime) ?? new StatsPublisher(runtime, () => publishers.delete(runtime));
+  publishers.set(runtime, publisher);
+  publisher.add(stream);
 }
 
 /** The shared counters. They exist only while at least one stream is open. */
-class StatsWatch {
+class StatsPublisher {
   readonly #runtime: ServedRuntime;
-  readonly #onOver: () => void;
+  readonly #onIdle: () => void;
   readonly #streams = new Set<IpcStream>();
-  readonly #tally: RunTally;
+  readonly #counters: RunCounters;
   readonly #delays: RecentDelays;
   readonly #untap: () => void;
   #cancelWait: CancelWait | undefined;
   #states = emptyStates();
-  #isWhole = false;
-  #sweep = { slot: 0, states: emptyStates() };
-  #isSweeping = false;
+  #isComplete = false;
+  #scan = { timerIndex: 0, states: emptyStates() };
+  #isScanning = false;
   #sizes: DirectorySizes = { segments: 0, journalBytes: 0, snapshotBytes: 0 };
   #freeBytes: number | null = null;
   #diskDueMs = Number.NEGATIVE_INFINITY;
   /** The leader's most recent view of the cluster. */
   #cluster: ClusterView | undefined;
-  #isAskingLeader = false;
+  #isQueryingLeader = false;
 
-  constructor(runtime: ServedRuntime, onOver: () => void) {
+  constructor(runtime: ServedRuntime, onIdle: () => void) {
     this.#runtime = runtime;
-    this.#onOver = onOver;
+    this.#onIdle = onIdle;
     const delays = new RecentDelays(runtime.realClock.monotonicMs());
-    const tally = new RunTally(runtime.engine.data, { onStart: (lateMs) => delays.add(lateMs) });
+    const counters = new RunCounters(runtime.engine.data, { onStart: (lateMs) => delays.add(lateMs) });
     this.#delays = delays;
-    this.#tally = tally;
-    this.#untap = runtime.events.tapRecords((atMs, record, outcome) => tally.take(atMs, record, outcome));
-    this.#cancelWait = runtime.realClock.wakeAfter(everyMs, () => void this.#tick(), false);
+    this.#counters = counters;
+    this.#untap = runtime.events.tapRecords((atMs, record, outcome) => counters.add(atMs, record, outcome));
+    this.#cancelWait = runtime.realClock.wakeAfter(intervalMs, () => void this.#tick(), false);
   }
 
   add(stream: IpcStream): void {
     this.#streams.add(stream);
     stream.signal.addEventListener("abort", () => this.#remove(stream), { once: true });
     if (stream.signal.aborted) this.#remove(stream);
-    else void this.#begin(stream);
+    else void this.#sendInitial(stream);
   }
 
   /** Sends the first sample immediately, and another after the first round of scanning. */
-  async #begin(stream: IpcStream): Promise<void> {
+  async #sendInitial(stream: IpcStream): Promise<void> {
     const counted = this.#count();
-    stream.push(this.#figures());
-    if (this.#isWhole) return;
+    stream.push(this.#sample());
+    if (this.#isComplete) return;
     await counted;
-    if (!stream.signal.aborted) stream.push(this.#figures());
+    if (!stream.signal.aborted) stream.push(this.#sample());
   }
 
   #remove(stream: IpcStream): void {
     if (!this.#streams.delete(stream) || this.#streams.size > 0) return;
     this.#cancelWait?.();
     this.#untap();
-    this.#onOver();
+    this.#onIdle();
   }
 
   async #tick(): Promise<void> {
     await this.#count();
     if (this.#streams.size === 0) return;
-    const figures = this.#figures();
+    const sample = this.#sample();
     // A client without credit skips this sample. The counters are cumulative, so it loses nothing.
-    for (const stream of this.#streams) stream.push(figures);
-    this.#cancelWait = this.#runtime.realClock.wakeAfter(everyMs, () => void this.#tick(), false);
+    for (const stream of this.#streams) stream.push(sample);
+    this.#cancelWait = this.#runtime.realClock.wakeAfter(intervalMs, () => void this.#tick(), false);
   }
 
-  #figures(): RuntimeStats {
+  #sample(): RuntimeStats {
     const { engine, realClock } = this.#runtime;
     const monotonicMs = realClock.monotonicMs();
     if (monotonicMs >= this.#diskDueMs) this.#measureDisk(monotonicMs);
-    this.#checkCluster();
-    const own = runtimeStatus(this.#runtime);
-    const status = { ...own, cluster: own.cluster === null ? null : (this.#cluster ?? own.cluster) };
+    this.#refreshCluster();
+    const local = runtimeStatus(this.#runtime);
+    const status = { ...local, cluster: local.cluster === null ? null : (this.#cluster ?? local.cluster) };
     return {
       atMs: engine.clock.nowMs(),
       monotonicMs,
       status,
       states: this.#states,
-      isWhole: this.#isWhole,
-      totals: { ...this.#tally.totals },
+      isComplete: this.#isComplete,
+      totals: { ...this.#counters.totals },
       lateness: this.#delays.read(monotonicMs),
-      clock: this.#tally.clockSteps,
+      clock: this.#counters.clockSteps,
       liveRuns: engine.data.runs.size,
       sizes: this.#sizes,
       freeBytes: this.#freeBytes,
@@ -120,19 +120,19 @@ class StatsWatch {
   }
 
   /** Refreshes the leader's view in the background, for use in the next sample. */
-  #checkCluster(): void {
+  #refreshCluster(): void {
     const cluster = this.#runtime.cluster?.();
-    if (cluster === undefined || this.#isAskingLeader) return;
-    this.#isAskingLeader = true;
-    void cluster.wholeView().then((view) => {
+    if (cluster === undefined || this.#isQueryingLeader) return;
+    this.#isQueryingLeader = true;
+    void cluster.leaderView().then((view) => {
       this.#cluster = view;
-      this.#isAskingLeader = false;
+      this.#isQueryingLeader = false;
     });
   }
 
   #measureDisk(monotonicMs: number): void {
     const { dataDir, disk } = this.#runtime;
-    this.#diskDueMs = monotonicMs + diskEveryMs;
+    this.#diskDueMs = monotonicMs + diskIntervalMs;
     try {
       this.#sizes = directorySizes(dataDir, disk);
     } catch {
@@ -143,37 +143,37 @@ class StatsWatch {
 
   /** Continues the timer scan for this second's time budget. */
   async #count(): Promise<void> {
-    if (this.#isSweeping) return;
-    this.#isSweeping = true;
+    if (this.#isScanning) return;
+    this.#isScanning = true;
     const { realClock, engine } = this.#runtime;
-    const slices = new TimeSlice(realClock);
+    const timeSlice = new TimeSlice(realClock);
     let spentMs = 0;
     let fromMs = realClock.monotonicMs();
-    const spentMsMax = this.#isWhole ? sweepMsMax : firstSweepMsMax;
-    while (this.#streams.size > 0 && spentMs < spentMsMax) {
-      if (!this.#countSome(Math.min(engine.data.timers.slotCount, this.#sweep.slot + timersPerCheck))) break;
-      if (!slices.isOver) continue;
+    const budgetMs = this.#isComplete ? maxScanMs : maxFirstScanMs;
+    while (this.#streams.size > 0 && spentMs < budgetMs) {
+      if (!this.#countUpTo(Math.min(engine.data.timers.indexCount, this.#scan.timerIndex + timersPerCheck))) break;
+      if (!timeSlice.isOver) continue;
       spentMs += realClock.monotonicMs() - fromMs;
-      await slices.next();
+      await timeSlice.next();
       fromMs = realClock.monotonicMs();
     }
-    this.#isSweeping = false;
+    this.#isScanning = false;
   }
 
   /** Returns false once the scan is complete. */
-  #countSome(to: number): boolean {
+  #countUpTo(to: number): boolean {
     const { data, scheduler } = this.#runtime.engine;
     const { timers } = data;
-    const { states } = this.#sweep;
-    for (; this.#sweep.slot < to; this.#sweep.slot++) {
-      const { slot } = this.#sweep;
-      if (timers.has(slot)) states[stateOf(data, slot, scheduler.prospectOf(slot))] += 1;
+    const { states } = this.#scan;
+    for (; this.#scan.timerIndex < to; this.#scan.timerIndex++) {
+      const { timerIndex } = this.#scan;
+      if (timers.has(timerIndex)) states[stateOf(data, timerIndex, scheduler.blockedReasonOf(timerIndex))] += 1;
     }
-    if (to < timers.slotCount) return true;
-    for (const state of endStates) states[state] += data.endedIds.counts[state];
+    if (to < timers.indexCount) return true;
+    for (const state of finishedStates) states[state] += data.tombstones.counts[state];
     this.#states = states;
-    this.#isWhole = true;
-    this.#sweep = { slot: 0, states: emptyStates() };
+    this.#isComplete = true;
+    this.#scan = { timerIndex: 0, states: emptyStates() };
     return false;
   }
 }
@@ -183,35 +183,35 @@ function emptyStates(): Record<TimerState, number> {
 }
 
 /** The minute is divided into this many buckets. Each new bucket replaces the oldest. */
-const partCount = 12;
-const partMs = 5_000;
+const bucketCount = 12;
+const bucketMs = 5_000;
 
 /** Start delays over a sliding one-minute window. */
 class RecentDelays {
-  readonly #parts = Array.from({ length: partCount }, () => new Delays());
-  #part = 0;
-  #partEndsMs: number;
+  readonly #buckets = Array.from({ length: bucketCount }, () => new DelayHistogram());
+  #bucket = 0;
+  #bucketEndsMs: number;
 
   constructor(monotonicMs: number) {
-    this.#partEndsMs = monotonicMs + partMs;
+    this.#bucketEndsMs = monotonicMs + bucketMs;
   }
 
   add(ms: number): void {
-    this.#parts[this.#part]?.add(ms);
+    this.#buckets[this.#bucket]?.add(ms);
   }
 
   /** Returns the delays for the minute before `monotonicMs`. */
   read(monotonicMs: number): Lateness {
-    this.#turn(monotonicMs);
-    return Delays.lateness(this.#parts);
+    this.#rotate(monotonicMs);
+    return DelayHistogram.lateness(this.#buckets);
   }
 
-  #turn(monotonicMs: number): void {
-    for (let turns = 0; monotonicMs >= this.#partEndsMs && turns < partCount; turns++) {
-      this.#part = (this.#part + 1) % partCount;
-      this.#parts[this.#part] = new Delays();
-      this.#partEndsMs += partMs;
+  #rotate(monotonicMs: number): void {
+    for (let turns = 0; monotonicMs >= this.#bucketEndsMs && turns < bucketCount; turns++) {
+      this.#bucket = (this.#bucket + 1) % bucketCount;
+      this.#buckets[this.#bucket] = new DelayHistogram();
+      this.#bucketEndsMs += bucketMs;
     }
-    if (monotonicMs >= this.#partEndsMs) this.#partEndsMs = monotonicMs + partMs;
+    if (monotonicMs >= this.#bucketEndsMs) this.#bucketEndsMs = monotonicMs + bucketMs;
   }
 }

@@ -1,14 +1,14 @@
 /** Requests from attached apps. The app packs them, and the runtime parses and validates them. */
 
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
-import { isHoldableId, parseNewTimerId, parseScopedId, scopedId, splitScopedId } from "../../core/model/ids.ts";
+import { isStorableId, parseNewTimerId, parseScopedId, scopedId, splitScopedId } from "../../core/model/ids.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
 import { copyPayload, loggedBytes } from "../../core/model/payload.ts";
 import type { NotifyRule } from "../../core/model/record.ts";
 import { isNotifyRule } from "../../core/model/record-shape.ts";
-import { lineLevels, nameCharsMax } from "../../core/model/run-details.ts";
-import { readTags } from "../../core/model/tags.ts";
-import { isPlainObject, isWhole, type RawOptions } from "../../core/options/option-parser.ts";
+import { lineLevels, maxNameChars } from "../../core/model/run-details.ts";
+import { parseTags } from "../../core/model/tags.ts";
+import { isNonNegativeInteger, isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isTaskLimit, type TaskLimit } from "../../core/policy/task-limit.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
@@ -16,14 +16,14 @@ import type { Registration } from "../../engine/commands/registration.ts";
 import {
   FromApp,
   type Message,
-  readChoice,
-  readOptionalText,
-  readText,
-  readWhole,
+  parseChoiceField,
+  parseIntegerField,
+  parseOptionalStringField,
+  parseStringField,
 } from "../../engine/execution/app-protocol.ts";
-import { readTraceparent } from "../../engine/execution/tracing.ts";
+import { parseTraceparent } from "../../engine/execution/tracing.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
-import type { ContextOrder, OutputSink } from "../../runners/callback-context.ts";
+import type { ContextSpec, OutputSink } from "../../runners/callback-context.ts";
 
 /** The app that's attaching. `key` and `instance` are set if the runtime spawned its process. */
 export interface AppRequest {
@@ -35,27 +35,27 @@ export interface AppRequest {
   readonly format: number;
   readonly key: string | undefined;
   readonly instance: number | undefined;
-  /** See `processText`. */
+  /** See `formatProcess`. */
   readonly process: string | undefined;
 }
 
 /** The maximum number of IDs in one `app.register` request. */
-export const idsMax = 5_000;
+export const maxIdsPerRequest = 5_000;
 
 /**
  * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId, tags, traceparent]`. It
  * sends `ageMs`, the time since the call, because the runtime's clock may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
-  const { id, definition, atMs, payload, isRow = false, isDeclared = false, requestId = null } = registration;
-  const ageMs = Math.max(0, Math.floor(nowMs - registration.askedAtMs));
+  const { id, definition, atMs, payload, isOutboxRow = false, isDeclared = false, requestId = null } = registration;
+  const ageMs = Math.max(0, Math.floor(nowMs - registration.requestedAtMs));
   return [
     id,
     encodeDefinition(definition),
     atMs ?? null,
     payload ?? null,
     ageMs,
-    isRow,
+    isOutboxRow,
     isDeclared,
     requestId,
     registration.tags ?? null,
@@ -64,14 +64,14 @@ export function packRegistration(registration: Registration, nowMs: number): rea
 }
 
 /** The inverse of `packRegistration`. Throws `KRON_IPC_PROTOCOL`, `KRON_ID_INVALID` or `KRON_PAYLOAD_INVALID`. */
-export function readRegistration(params: unknown, nowMs: number): Registration {
-  if (!Array.isArray(params) || params.length < 5) throw refusal();
+export function unpackRegistration(params: unknown, nowMs: number): Registration {
+  if (!Array.isArray(params) || params.length < 5) throw malformedRequest();
   const [id, encoded, atMs, payload, ageMs, isRow, isDeclared, requestId = null, tags = null, traceparent] =
     params as readonly unknown[];
-  if (atMs !== null && !isInstant(atMs)) throw refusal();
-  if (!isWhole(ageMs)) throw refusal();
-  if (requestId !== null && (typeof requestId !== "string" || requestId.length > 200)) throw refusal();
-  const definition = readDefinition(encoded);
+  if (atMs !== null && !isInstant(atMs)) throw malformedRequest();
+  if (!isNonNegativeInteger(ageMs)) throw malformedRequest();
+  if (requestId !== null && (typeof requestId !== "string" || requestId.length > 200)) throw malformedRequest();
+  const definition = parseDefinition(encoded);
   const { tenant, name } = splitScopedId(parseScopedId(id));
   return {
     id: scopedId(tenant, parseNewTimerId(name)),
@@ -80,101 +80,111 @@ export function readRegistration(params: unknown, nowMs: number): Registration {
     atMs: atMs ?? undefined,
     payload: copyPayload(payload),
     payloadBytes: loggedBytes(payload),
-    tags: tags === null ? undefined : readTags(tags),
-    traceparent: readTraceparent(traceparent),
-    askedAtMs: Math.max(0, nowMs - ageMs),
-    isRow: isRow === true,
+    tags: tags === null ? undefined : parseTags(tags),
+    traceparent: parseTraceparent(traceparent),
+    requestedAtMs: Math.max(0, nowMs - ageMs),
+    isOutboxRow: isRow === true,
     isDeclared: isDeclared === true,
     requestId: requestId ?? undefined,
   };
 }
 
-/** Parses a batch of jobs, each packed as a registration. Throws the same errors as `readRegistration`. */
-export function readJobs(params: unknown, nowMs: number): readonly Registration[] {
+/** Parses a batch of jobs, each packed as a registration. Throws the same errors as `unpackRegistration`. */
+export function unpackJobs(params: unknown, nowMs: number): readonly Registration[] {
   const jobs = isPlainObject(params) ? params.jobs : undefined;
-  if (!Array.isArray(jobs)) throw refusal();
-  return jobs.map((job) => readRegistration(job, nowMs));
+  if (!Array.isArray(jobs)) throw malformedRequest();
+  return jobs.map((job) => unpackRegistration(job, nowMs));
 }
 
 /** Parses the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */
-export function readAttach(params: unknown): AppRequest {
-  if (!isPlainObject(params)) throw refusal();
+export function parseAttachRequest(params: unknown): AppRequest {
+  if (!isPlainObject(params)) throw malformedRequest();
   const { tokens, format, key, instance, process } = params;
-  const id = readId(params);
-  if (!isWhole(format) || !Array.isArray(tokens) || !tokens.every(isWhole)) throw refusal();
-  if (process !== undefined && (typeof process !== "string" || process.length > 3 * nameCharsMax)) throw refusal();
+  const id = parseAppId(params);
+  if (!isNonNegativeInteger(format) || !Array.isArray(tokens) || !tokens.every(isNonNegativeInteger))
+    throw malformedRequest();
+  if (process !== undefined && (typeof process !== "string" || process.length > 3 * maxNameChars))
+    throw malformedRequest();
   if (key === undefined && instance === undefined) return { id, tokens, format, key, instance, process };
-  if (typeof key !== "string" || key.length > 100 || typeof instance !== "number") throw refusal();
+  if (typeof key !== "string" || key.length > 100 || typeof instance !== "number") throw malformedRequest();
   return { id, tokens, format, key, instance, process };
 }
 
 /** Parses an app's ID. Throws `KRON_IPC_PROTOCOL`. */
-export function readId(params: unknown): string {
+export function parseAppId(params: unknown): string {
   const id = isPlainObject(params) ? params.id : undefined;
-  if (typeof id !== "string" || !isAppId(id) || !isHoldableId(id)) throw refusal();
+  if (typeof id !== "string" || !isAppId(id) || !isStorableId(id)) throw malformedRequest();
   return id;
 }
 
 /** Parses an app's concurrency limit. Throws `KRON_IPC_PROTOCOL`. */
-export function readConcurrency(params: unknown): number {
+export function parseAppConcurrency(params: unknown): number {
   const concurrency = isPlainObject(params) ? params.concurrency : undefined;
-  if (!isWhole(concurrency)) throw refusal();
+  if (!isNonNegativeInteger(concurrency)) throw malformedRequest();
   return concurrency;
 }
 
 /** Forwards an attempt's log line or progress message to `output`. Throws `KRON_IPC_PROTOCOL`. */
-export function passOutput(output: OutputSink, order: ContextOrder, message: Message): void {
+export function forwardOutput(output: OutputSink, spec: ContextSpec, message: Message): void {
   const [kind, , , atMs, first, text, fields] = message;
   if (kind === FromApp.PROGRESS) {
-    if (typeof first !== "number" || !(first >= 0 && first <= 1)) throw refusal();
-    output.progress(order, first, readOptionalText(text), readWhole(atMs));
+    if (typeof first !== "number" || !(first >= 0 && first <= 1)) throw malformedRequest();
+    output.progress(spec, first, parseOptionalStringField(text), parseIntegerField(atMs));
     return;
   }
-  if (fields !== null && !isPlainObject(fields)) throw refusal();
-  output.line(order, readChoice(first, lineLevels), readText(text), fields ?? undefined, readWhole(atMs));
+  if (fields !== null && !isPlainObject(fields)) throw malformedRequest();
+  output.line(
+    spec,
+    parseChoiceField(first, lineLevels),
+    parseStringField(text),
+    fields ?? undefined,
+    parseIntegerField(atMs),
+  );
 }
 
 /** Parses a list of timer IDs or task names. Throws `KRON_IPC_PROTOCOL`. */
-export function readNames(params: unknown, member: "ids" | "tasks"): readonly string[] {
-  const names = isPlainObject(params) ? params[member] : undefined;
-  if (!Array.isArray(names) || names.length > idsMax || !names.every((id) => typeof id === "string")) throw refusal();
+export function parseNames(params: unknown, property: "ids" | "tasks"): readonly string[] {
+  const names = isPlainObject(params) ? params[property] : undefined;
+  if (!Array.isArray(names) || names.length > maxIdsPerRequest || !names.every((id) => typeof id === "string"))
+    throw malformedRequest();
   return names as readonly string[];
 }
 
 /** Parses task limits. Throws `KRON_IPC_PROTOCOL`. */
-export function readLimits(params: unknown): readonly TaskLimit[] {
+export function parseTaskLimits(params: unknown): readonly TaskLimit[] {
   const limits = isPlainObject(params) ? params.limits : undefined;
-  if (!Array.isArray(limits) || !limits.every(isTaskLimit)) throw refusal();
+  if (!Array.isArray(limits) || !limits.every(isTaskLimit)) throw malformedRequest();
   return limits;
 }
 
 /** Parses the options for each of `tasks`, in order. Throws `KRON_IPC_PROTOCOL`, or any timer option error. */
-export function readOptionsOf(
+export function parseTaskOptionsList(
   tasks: readonly string[],
   params: unknown,
 ): readonly (readonly [task: string, options: RawOptions])[] {
   const options = isPlainObject(params) ? params.options : undefined;
-  if (!Array.isArray(options) || options.length !== tasks.length) throw refusal();
-  return tasks.map((task, place) => {
-    const own: unknown = options[place];
-    if (!isPlainObject(own)) throw refusal();
-    parseScheduleOptions("task", { ...own, task, after: 0 }, () => undefined);
-    return [task, own];
+  if (!Array.isArray(options) || options.length !== tasks.length) throw malformedRequest();
+  return tasks.map((task, index) => {
+    const taskOptions: unknown = options[index];
+    if (!isPlainObject(taskOptions)) throw malformedRequest();
+    parseScheduleOptions("task", { ...taskOptions, task, after: 0 }, () => undefined);
+    return [task, taskOptions];
   });
 }
 
 /** Parses notification rules. Throws `KRON_IPC_PROTOCOL`. */
-export function readRules(params: unknown): readonly [source: RuleSource, rules: readonly NotifyRule[]] {
-  if (!isPlainObject(params) || !Array.isArray(params.rules) || !params.rules.every(isNotifyRule)) throw refusal();
-  return [readChoice(params.source, ["application", "configuration"]), params.rules];
+export function parseNotifyRules(params: unknown): readonly [source: RuleSource, rules: readonly NotifyRule[]] {
+  if (!isPlainObject(params) || !Array.isArray(params.rules) || !params.rules.every(isNotifyRule))
+    throw malformedRequest();
+  return [parseChoiceField(params.source, ["application", "configuration"]), params.rules];
 }
 
-function readDefinition(encoded: unknown) {
+function parseDefinition(encoded: unknown) {
   try {
     return decodeDefinition(encoded);
   } catch (error) {
     if (!isKronError(error)) throw error;
-    throw refusal(error);
+    throw malformedRequest(error);
   }
 }
 
@@ -182,7 +192,7 @@ function isInstant(value: unknown): value is number {
   return typeof value === "number" && Number.isSafeInteger(value) && value > 0;
 }
 
-function refusal(cause?: KronError): KronError {
+function malformedRequest(cause?: KronError): KronError {
   const why = cause === undefined ? "" : ` (${cause.message})`;
   return new KronError("KRON_IPC_PROTOCOL", `Malformed request from an attached app${why}`, {
     hint: "Make sure both processes use the same Kron version",

@@ -20,7 +20,7 @@ import { parseProcess } from "../../core/model/run-details.ts";
 import type { ProcessName } from "../../core/views/views.ts";
 import type { Commands, ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
-import { GivenCallbacks } from "../../engine/commands/registration.ts";
+import { RegisteredCallbacks } from "../../engine/commands/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { App } from "../../engine/execution/apps.ts";
 import { declareRules } from "../../engine/maintenance/alert-scheduler.ts";
@@ -30,16 +30,16 @@ import { KronError } from "../../primitives/errors.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
 import {
   type AppRequest,
-  passOutput,
-  readAttach,
-  readConcurrency,
-  readId,
-  readJobs,
-  readLimits,
-  readNames,
-  readOptionsOf,
-  readRegistration,
-  readRules,
+  forwardOutput,
+  parseAppConcurrency,
+  parseAppId,
+  parseAttachRequest,
+  parseNames,
+  parseNotifyRules,
+  parseTaskLimits,
+  parseTaskOptionsList,
+  unpackJobs,
+  unpackRegistration,
 } from "./app-requests.ts";
 
 /** Options for `AppService`. */
@@ -60,8 +60,8 @@ interface Connection {
   readonly app: App;
   readonly peer: IpcPeer;
   readonly request: AppRequest;
-  readonly sinceMs: number;
-  readonly scheduled: GivenCallbacks;
+  readonly attachedAtMs: number;
+  readonly scheduled: RegisteredCallbacks;
 }
 
 /** An attached app, as plain data. */
@@ -101,48 +101,51 @@ export class AppService {
   /** Returns the `app.*` socket methods. */
   methods(): [name: string, method: IpcMethod][] {
     const unary = (name: string, call: (params: unknown, connection: Connection) => unknown): [string, IpcMethod] => {
-      return [name, { kind: "unary", call: (params, { peer }: IpcCall) => call(params, this.#of(peer)) }];
+      return [name, { kind: "unary", call: (params, { peer }: IpcCall) => call(params, this.#connectionOf(peer)) }];
     };
     return [
-      ["app.attach", { kind: "link", open: (params, link, peer) => this.#attach(readAttach(params), link, peer) }],
+      [
+        "app.attach",
+        { kind: "link", open: (params, link, peer) => this.#attach(parseAttachRequest(params), link, peer) },
+      ],
       unary("app.schedule", (params, connection) => this.#schedule(params, connection)),
-      unary("app.register", (params, connection) => this.#register(readNames(params, "ids"), connection)),
+      unary("app.register", (params, connection) => this.#register(parseNames(params, "ids"), connection)),
       unary("app.tasks", (params, connection) => {
         const { engine } = this.#options;
-        const tasks = readNames(params, "tasks");
-        for (const [task, options] of readOptionsOf(tasks, params)) engine.taskDefaults.set(task, options);
-        engine.apps.addTasks(connection.app, tasks, readLimits(params));
+        const tasks = parseNames(params, "tasks");
+        for (const [task, options] of parseTaskOptionsList(tasks, params)) engine.taskDefaults.set(task, options);
+        engine.apps.addTasks(connection.app, tasks, parseTaskLimits(params));
         return null;
       }),
       unary("app.notify", (params) => {
         const { engine } = this.#options;
         engine.requireOpen();
-        declareRules(engine.ledger, ...readRules(params));
+        declareRules(engine.logWriter, ...parseNotifyRules(params));
         return null;
       }),
-      unary("app.enqueue", (params) => this.#jobs.enqueue(readJobs(params, this.#options.engine.clock.nowMs()))),
-      unary("app.ready", (params, connection) => this.#ready(readConcurrency(params), connection)),
+      unary("app.enqueue", (params) => this.#jobs.enqueue(unpackJobs(params, this.#options.engine.clock.nowMs()))),
+      unary("app.ready", (params, connection) => this.#ready(parseAppConcurrency(params), connection)),
       unary("app.drain", (_params, { app }) => {
         // The app waits for its own attempts to finish, so we don't have to.
         void this.#options.engine.apps.drain(app);
         return null;
       }),
-      ["app.alive", { kind: "unary", call: (params) => this.#alive(readId(params)) }],
+      ["app.alive", { kind: "unary", call: (params) => this.#alive(parseAppId(params)) }],
     ];
   }
 
   /** Lists the attached apps. */
   apps(): AppView[] {
-    return [...this.#connections.values()].map(({ peer, request, app, sinceMs }) => ({
+    return [...this.#connections.values()].map(({ peer, request, app, attachedAtMs }) => ({
       pid: peer.pid ?? null,
       instance: request.instance ?? null,
       state: app.state === "absent" ? "draining" : app.state,
       callbacks: this.#options.engine.apps.callbackCountOf(app),
       running: app.runCount,
-      attachedAtMs: sinceMs,
+      attachedAtMs: attachedAtMs,
       process: parseProcess(request.process ?? "") ?? null,
       tasks: [...app.tasks.keys()],
-      ...(app.silentMs > 0 && { silentSinceMs: this.#options.engine.clock.nowMs() - app.silentMs }),
+      ...(app.unresponsiveMs > 0 && { silentSinceMs: this.#options.engine.clock.nowMs() - app.unresponsiveMs }),
     }));
   }
 
@@ -159,15 +162,16 @@ export class AppService {
   }
 
   /** Call when the process with this key has exited. Its runs are lost even if its connection is still open. */
-  gone(key: string): void {
-    for (const { app } of this.#withKey(key)) this.#options.engine.apps.lose(app, "exited before the attempt finished");
+  onProcessExit(key: string): void {
+    for (const { app } of this.#withKey(key))
+      this.#options.engine.apps.markLost(app, "exited before the attempt finished");
   }
 
   #withKey(key: string): Connection[] {
     return [...this.#connections.values()].filter(({ request }) => request.key === key);
   }
 
-  #of(peer: IpcPeer): Connection {
+  #connectionOf(peer: IpcPeer): Connection {
     const connection = this.#connections.get(peer.id);
     if (connection !== undefined) return connection;
     throw new KronError("KRON_IPC_PROTOCOL", "app.attach must be the app's first request");
@@ -184,19 +188,19 @@ export class AppService {
       pid: peer.pid,
       process: request.process,
       isOwn: key !== undefined && isOwn?.(key) === true,
-      output: (order, message) => passOutput(output, order, message),
+      output: (spec, message) => forwardOutput(output, spec, message),
       close: (error, isBlocked) => {
         this.#connections.delete(peer.id);
         peer.close(error);
-        if (isBlocked) this.#noteBlocked(request, peer);
+        if (isBlocked) this.#onBlocked(request, peer);
       },
     });
     this.#connections.set(peer.id, {
       app,
       peer,
       request,
-      sinceMs: engine.clock.nowMs(),
-      scheduled: new GivenCallbacks(),
+      attachedAtMs: engine.clock.nowMs(),
+      scheduled: new RegisteredCallbacks(),
     });
     link.onClose(() => this.#connections.delete(peer.id));
     return { isRemote: engine.apps.isRemote(app) };
@@ -205,19 +209,19 @@ export class AppService {
   async #ready(concurrency: number, { app, request: { key }, scheduled }: Connection): Promise<null> {
     const { engine, onReady } = this.#options;
     if (key !== undefined && !app.isOwn) return null;
-    scheduled.endStart(engine.clock.monotonicMs());
-    await engine.apps.makeReady(app, concurrency);
+    scheduled.onStarted(engine.clock.monotonicMs());
+    await engine.apps.markReady(app, concurrency);
     if (key !== undefined) onReady?.(key);
     return null;
   }
 
   #alive(id: string): null {
-    this.#options.engine.apps.noteComputing(id);
+    this.#options.engine.apps.onThreadHeartbeat(id);
     return null;
   }
 
   /** The app is stuck in a handler that should have stopped, so none of its runs will ever finish. */
-  #noteBlocked({ instance, key }: AppRequest, { pid }: IpcPeer): void {
+  #onBlocked({ instance, key }: AppRequest, { pid }: IpcPeer): void {
     const { logger, onBlocked } = this.#options;
     logger.error({ pid, instance }, "App is unresponsive; marking its runs as lost");
     if (key !== undefined) onBlocked?.(key);
@@ -225,12 +229,12 @@ export class AppService {
 
   #schedule(params: unknown, connection: Connection): Promise<ScheduleResult> {
     const { engine, commands } = this.#options;
-    const registration = readRegistration(params, engine.clock.nowMs());
+    const registration = unpackRegistration(params, engine.clock.nowMs());
     const { id, definition } = registration;
     // Compile first, so that an invalid definition is rejected before it reaches the log.
     if (definition.schedule.kind === "cron") engine.recurrences.compile(id, definition.schedule);
-    const attach = (slot: number): void => {
-      if (definition.target.kind === "callback") engine.apps.addCallback(connection.app, slot);
+    const attach = (timerIndex: number): void => {
+      if (definition.target.kind === "callback") engine.apps.addCallback(connection.app, timerIndex);
     };
     return commands.schedule(registration, attach, connection.scheduled);
   }
@@ -241,13 +245,13 @@ export class AppService {
     const { timers } = engine.data;
     const unknown: string[] = [];
     for (const id of ids) {
-      const slot = timers.slotOf(id);
-      if (slot === undefined || timers.status.get(slot) === Status.CANCELLED) unknown.push(id);
+      const timerIndex = timers.indexOf(id);
+      if (timerIndex === undefined || timers.status.get(timerIndex) === Status.CANCELLED) unknown.push(id);
       else {
-        engine.apps.addCallback(connection.app, slot);
+        engine.apps.addCallback(connection.app, timerIndex);
         // The app scheduled these timers before it lost its connection.
-        connection.scheduled.add(slot, timers.reference(slot));
-        if (engine.canRun(slot)) engine.noteCallback(slot);
+        connection.scheduled.add(timerIndex, timers.reference(timerIndex));
+        if (engine.canRun(timerIndex)) engine.onCallbackRegistered(timerIndex);
       }
     }
     return { unknown };

@@ -6,50 +6,50 @@ import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts
 import { checkPayload, copyPayload } from "../../core/model/payload.ts";
 import { Kind, type LoggedError, type LogRecord, tokenOf } from "../../core/model/record.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
-import { keepLine } from "../../core/model/run-details.ts";
-import { optionError, readCount } from "../../core/options/option-parser.ts";
-import { readTaskName } from "../../core/options/target-options.ts";
+import { toStoredLine } from "../../core/model/run-details.ts";
+import { optionError, parseInteger } from "../../core/options/option-parser.ts";
+import { parseTaskName } from "../../core/options/target-options.ts";
 import type { Worker } from "../../core/state/worker-table.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { abortError } from "../../engine/execution/attempt.ts";
-import type { RunEnds } from "../../engine/execution/result-recorder.ts";
+import type { ResultRecorder } from "../../engine/execution/result-recorder.ts";
 import type { WorkerLease } from "../../engine/execution/worker-registry.ts";
 import type { Settle } from "../../engine/log-writer.ts";
 import type { TenantScope } from "../../engine/scheduling/task-queues.ts";
-import { BusySet } from "../../primitives/churn-map.ts";
+import { ChurnSet } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type {
   Claim,
   ClaimRequest,
-  HeartbeatAnswer,
+  HeartbeatResponse,
   ProgressReport,
   Report,
   ReportResult,
-  StopOrder,
+  StopRequest,
   WorkerInfo,
   WorkerRegistration,
 } from "../contract/work-api.ts";
 import { requestKey } from "../handlers/handlers.ts";
 import { Pollers } from "./pollers.ts";
 
-const claimsMax = 1_000;
-const waitMsMax = 60_000;
-const progressBytesMax = 4 * 1024;
+const maxBatchSize = 1_000;
+const maxWaitMs = 60_000;
+const maxProgressBytes = 4 * 1024;
 
 /** Serves worker registrations, heartbeats, claims and reports. */
 export class EngineWorkApi {
   readonly #engine: Engine;
   readonly #workers: KnownWorkers;
   readonly #pollers: Pollers;
-  readonly #reports: Reports;
+  readonly #reports: ReportRecorder;
 
   /** `leaseMs` is the lease duration for workers that don't specify one. */
   constructor(engine: Engine, leaseMs: number) {
     this.#engine = engine;
     this.#workers = new KnownWorkers(engine, leaseMs);
-    const givingBack = new BusySet<number>();
-    this.#pollers = new Pollers(engine, givingBack);
-    this.#reports = new Reports(engine, givingBack);
+    const releasing = new ChurnSet<number>();
+    this.#pollers = new Pollers(engine, releasing);
+    this.#reports = new ReportRecorder(engine, releasing);
   }
 
   /** Resolves all pending polls with no runs. */
@@ -71,31 +71,31 @@ export class EngineWorkApi {
     tenant: Tenant,
     progress: readonly ProgressReport[] = [],
     holds?: readonly string[],
-  ): Promise<HeartbeatAnswer> {
+  ): Promise<HeartbeatResponse> {
     const worker = this.#workers.find(workerId, tenant);
-    const { workforce } = this.#engine;
+    const { workerRegistry } = this.#engine;
     const renewed = holds && new Set(holds.map((runId) => parseRunId(runId) ?? 0));
-    if (worker !== undefined) workforce.hear(worker.number, renewed);
-    const lost: StopOrder[] = [];
+    if (worker !== undefined) workerRegistry.heartbeat(worker.number, renewed);
+    const lost: StopRequest[] = [];
     for (const report of progress) {
       const { runId, fencingToken } = report;
-      const lease = workforce.leases.get(parseRunId(runId) ?? 0);
-      if (lease?.holder !== worker?.number || lease?.order.fencingToken !== fencingToken) {
+      const lease = workerRegistry.leases.get(parseRunId(runId) ?? 0);
+      if (lease?.holder !== worker?.number || lease?.spec.fencingToken !== fencingToken) {
         lost.push({ runId, fencingToken, reason: "lost" });
         continue;
       }
-      takeOutput(this.#engine, lease.order.run, report);
+      recordOutput(this.#engine, lease.spec.run, report);
     }
-    const stopping = worker === undefined ? [] : this.#tellStops(worker.number);
+    const stopping = worker === undefined ? [] : this.#deliverStops(worker.number);
     return { known: worker !== undefined, stop: [...stopping, ...lost] };
   }
 
   /** Returns the attempts that a worker must stop, and starts their grace periods. */
-  #tellStops(worker: number): StopOrder[] {
-    const stopping = this.#engine.workforce.deliverStops(worker);
+  #deliverStops(worker: number): StopRequest[] {
+    const stopping = this.#engine.workerRegistry.deliverStops(worker);
     if (stopping.length > 0) this.#engine.rearm();
-    return stopping.map(({ order, stopReason }): StopOrder => {
-      return { runId: order.runId, fencingToken: order.fencingToken, reason: stopReason ?? "lost" };
+    return stopping.map(({ spec, stopReason }): StopRequest => {
+      return { runId: spec.runId, fencingToken: spec.fencingToken, reason: stopReason ?? "lost" };
     });
   }
 
@@ -106,11 +106,11 @@ export class EngineWorkApi {
   async claim(request: ClaimRequest): Promise<readonly Claim[]> {
     const { workerId, tenant, signal } = request;
     const requestId = requestKey(`claim ${workerId}`, tenant, request.requestId);
-    const tasks = readTasks(request.tasks);
-    const max = readCount(request.max, "max", 1, claimsMax);
-    const waitMs = readCount(request.waitMs, "waitMs", 0, waitMsMax);
+    const tasks = parseTaskNames(request.tasks);
+    const max = parseInteger(request.max, "max", 1, maxBatchSize);
+    const waitMs = parseInteger(request.waitMs, "waitMs", 0, maxWaitMs);
     const { number } = await this.#workers.findOrAdd(workerId, tenant ?? null, tasks);
-    this.#engine.workforce.watch.hear(number);
+    this.#engine.workerRegistry.monitor.heartbeat(number);
     return await this.#pollers.poll({ worker: number, tasks, scope: tenant, max, waitMs, signal, requestId });
   }
 
@@ -124,10 +124,10 @@ export class EngineWorkApi {
     reports: readonly Report[],
     requestId?: string,
   ): Promise<readonly ReportResult[]> {
-    readCount(reports.length, "the number of reports", 0, claimsMax);
+    parseInteger(reports.length, "the number of reports", 0, maxBatchSize);
     const worker = this.#workers.find(workerId, tenant ?? null);
-    if (worker !== undefined) this.#engine.workforce.watch.hear(worker.number);
-    return await this.#reports.take(
+    if (worker !== undefined) this.#engine.workerRegistry.monitor.heartbeat(worker.number);
+    return await this.#reports.record(
       worker?.number ?? 0,
       tenant,
       reports,
@@ -137,13 +137,15 @@ export class EngineWorkApi {
 
   async workers(tenant?: Tenant): Promise<readonly WorkerInfo[]> {
     const { workers } = this.#engine.data;
-    const infos = [...workers.values()].filter(({ number }) => !workers.isApp(number)).map((one) => this.#view(one));
+    const infos = [...workers.values()]
+      .filter(({ number }) => !workers.isApp(number))
+      .map((worker) => this.#view(worker));
     return tenant === undefined ? infos : infos.filter((info) => info.tenant === tenant);
   }
 
   #view({ number, id, isLost, tasks, leaseMs, registeredAtMs, seenAtMs, runningCount }: Worker): WorkerInfo {
     const { name, tenant } = splitScopedId(id);
-    const { watch } = this.#engine.workforce;
+    const { monitor } = this.#engine.workerRegistry;
     return {
       id: name,
       tenant,
@@ -152,69 +154,75 @@ export class EngineWorkApi {
       leaseMs,
       registeredAtMs,
       runningCount,
-      lastSeenAtMs: watch.lastSeenAtMs(number) ?? seenAtMs,
-      isWaiting: watch.isWaiting(number),
+      lastSeenAtMs: monitor.lastSeenAtMs(number) ?? seenAtMs,
+      isWaiting: monitor.isWaiting(number),
     };
   }
 }
 
 /** Stores a report's log lines and progress. Throws `KRON_PAYLOAD_INVALID` if the progress is too large. */
-function takeOutput({ output }: Engine, run: Run, { log = [], droppedLineCount = 0, progress }: ProgressReport): void {
-  const lines = log.filter(({ level }) => level !== "debug").map((line) => keepLine({ ...line, attempt: run.attempt }));
+function recordOutput(
+  { output }: Engine,
+  run: Run,
+  { log = [], droppedLineCount = 0, progress }: ProgressReport,
+): void {
+  const lines = log
+    .filter(({ level }) => level !== "debug")
+    .map((line) => toStoredLine({ ...line, attempt: run.attempt }));
   if (lines.length > 0) output.addLines(run, { lines, droppedCount: droppedLineCount });
   if (progress === undefined) return;
-  checkPayload(progress, "progress", progressBytesMax);
+  checkPayload(progress, "progress", maxProgressBytes);
   // Copy it, because it may be a view into the whole request's buffer.
   output.setProgress(run, copyPayload(progress));
 }
 
-type Refused = NonNullable<ReportResult["reason"]>;
+type RejectionReason = NonNullable<ReportResult["reason"]>;
 
 /** The approximate size limit for the records in one log entry. */
-const entryBytesMax = 512 * 1024;
+const maxEntryBytes = 512 * 1024;
 const ok: ReportResult = { ok: true };
 
-interface Ending {
+interface PendingResult {
   readonly at: number;
   readonly record: LogRecord;
   readonly weight: number;
 }
 
 /** Records the attempt results that workers report. */
-class Reports {
+class ReportRecorder {
   readonly #engine: Engine;
-  readonly #ends: RunEnds;
-  readonly #givingBack: BusySet<number>;
+  readonly #resultRecorder: ResultRecorder;
+  readonly #releasing: ChurnSet<number>;
 
-  /** `givingBack` is shared with `Pollers`. */
-  constructor(engine: Engine, givingBack: BusySet<number>) {
+  /** `releasing` is shared with `Pollers`. */
+  constructor(engine: Engine, releasing: ChurnSet<number>) {
     this.#engine = engine;
-    this.#givingBack = givingBack;
-    this.#ends = engine.ends;
+    this.#releasing = releasing;
+    this.#resultRecorder = engine.results;
   }
 
   /** Rejects if the log doesn't accept the records, in which case the worker must report again. `worker` is 0 for an unknown worker. */
-  async take(
+  async record(
     worker: number,
     scope: TenantScope,
     reports: readonly Report[],
     requestId: string | undefined,
   ): Promise<readonly ReportResult[]> {
     const results: ReportResult[] = reports.map(() => ok);
-    const endings: Ending[] = [];
-    const earlier = requestId === undefined ? nothingYet : this.#carriedOut(requestId);
+    const pendingResults: PendingResult[] = [];
+    const earlier = requestId === undefined ? noEarlierParts : this.#findEarlierParts(requestId);
     reports.forEach((report, at) => {
-      const judged = this.#judge(worker, scope, report);
-      if (typeof judged !== "string") endings.push({ at, ...this.#recordOf(judged, report) });
-      else if (!isAbout(earlier.runs, report)) results[at] = { ok: false, reason: judged };
+      const leaseOrReason = this.#checkReport(worker, scope, report);
+      if (typeof leaseOrReason !== "string") pendingResults.push({ at, ...this.#recordOf(leaseOrReason, report) });
+      else if (!coversReport(earlier.runs, report)) results[at] = { ok: false, reason: leaseOrReason };
     });
     await Promise.all(
-      [...chunksOf(endings)].map(async (chunk, index) => {
-        const id = requestId === undefined ? undefined : partOf(requestId, earlier.parts + index);
+      [...chunksOf(pendingResults)].map(async (chunk, index) => {
+        const id = requestId === undefined ? undefined : partRequestId(requestId, earlier.parts + index);
         const outcomes = await this.#propose(chunk, id);
-        outcomes.forEach((outcome, place) => {
-          const { at } = chunk[place] as Ending;
-          const isDone = outcome.kind !== "refused" || isAbout(outcome.earlier, reports[at] as Report);
+        outcomes.forEach((outcome, position) => {
+          const { at } = chunk[position] as PendingResult;
+          const isDone = outcome.kind !== "refused" || coversReport(outcome.originalRuns, reports[at] as Report);
           // Another report for this attempt got there first, or its lease expired.
           if (!isDone) results[at] = { ok: false, reason: "not-active" };
         });
@@ -227,83 +235,94 @@ class Reports {
    * Returns what earlier requests with this ID have already done. A request can span several log entries, and only some of them may have
    * been written. Each entry is recorded as a numbered part, and a retry continues with the next number.
    */
-  #carriedOut(requestId: string): { readonly runs: readonly number[]; readonly parts: number } {
+  #findEarlierParts(requestId: string): { readonly runs: readonly number[]; readonly parts: number } {
     const { requests } = this.#engine.data;
     const runs: number[] = [];
     for (let parts = 0; ; parts++) {
-      const noted = requests.get(partOf(requestId, parts));
-      if (noted === undefined) return { runs, parts };
-      for (const number of noted.runs) runs.push(number);
+      const stored = requests.get(partRequestId(requestId, parts));
+      if (stored === undefined) return { runs, parts };
+      for (const number of stored.runs) runs.push(number);
     }
   }
 
   /** Returns the reported attempt's lease, or the reason for rejecting the report. If several reasons apply, the first check wins. */
-  #judge(worker: number, scope: TenantScope, { runId, fencingToken }: Report): WorkerLease | Refused {
-    const { workforce, data } = this.#engine;
+  #checkReport(worker: number, scope: TenantScope, { runId, fencingToken }: Report): WorkerLease | RejectionReason {
+    const { workerRegistry, data } = this.#engine;
     const runNumber = parseRunId(runId) ?? 0;
-    const verdict = workforce.leases.verify(worker, runNumber, fencingToken);
-    const run = workforce.leases.get(runNumber)?.order.run;
+    const verdict = workerRegistry.leases.verify(worker, runNumber, fencingToken);
+    const run = workerRegistry.leases.get(runNumber)?.spec.run;
     if (verdict === "not-active" || run === undefined) return "not-active";
-    return scope !== undefined && data.timers.tenantOf(run.slot) !== scope ? "other-tenant" : verdict;
+    return scope !== undefined && data.timers.tenantOf(run.timerIndex) !== scope ? "other-tenant" : verdict;
   }
 
   /** This bypasses `LeaseTable.complete`: if the log rejects the record, the lease must stay active so the worker can report again. */
-  #recordOf(lease: WorkerLease, report: Report): Omit<Ending, "at"> {
-    const { order, stopReason } = lease;
-    const { run, fencingToken: token } = order;
-    const tookUs = this.#engine.workforce.leases.elapsedUs(lease);
+  #recordOf(lease: WorkerLease, report: Report): Omit<PendingResult, "at"> {
+    const { spec, stopReason } = lease;
+    const { run, fencingToken: token } = spec;
+    const tookUs = this.#engine.workerRegistry.leases.elapsedUs(lease);
     try {
-      takeOutput(this.#engine, run, report);
+      recordOutput(this.#engine, run, report);
     } catch (error) {
       // Invalid progress is dropped. Rejecting the request would lose every result in it, and those jobs would run again.
       if (!isKronError(error, "KRON_PAYLOAD_INVALID")) throw error;
     }
     if (report.outcome === "released") return { record: [Kind.RUN_RELEASED, run.id, token], weight: 64 };
     if (report.outcome === "succeeded" && stopReason !== "timeout") {
-      return this.#ends.of(run, token, { kind: "succeeded", tookUs, result: report.result, note: undefined });
+      return this.#resultRecorder.recordFor(run, token, {
+        kind: "succeeded",
+        tookUs,
+        result: report.result,
+        note: undefined,
+      });
     }
     const error =
-      report.outcome === "failed" ? loggedErrorOf(report.error) : toLoggedError(abortError(order, "timeout"));
+      report.outcome === "failed" ? loggedErrorOf(report.error) : toLoggedError(abortError(spec, "timeout"));
     const isFinal = report.outcome === "failed" && report.noRetry === true;
-    return this.#ends.of(run, token, { kind: "failed", tookUs, error, abortReason: stopReason, isFinal });
+    return this.#resultRecorder.recordFor(run, token, {
+      kind: "failed",
+      tookUs,
+      error,
+      abortReason: stopReason,
+      isFinal,
+    });
   }
 
-  #propose(chunk: readonly Ending[], requestId: string | undefined): Promise<readonly Outcome[]> {
-    const { ledger } = this.#engine;
-    const obstacle = ledger.whyNot();
-    if (obstacle !== undefined) return Promise.reject(obstacle);
+  #propose(chunk: readonly PendingResult[], requestId: string | undefined): Promise<readonly Outcome[]> {
+    const { logWriter } = this.#engine;
+    const blocker = logWriter.checkWritable();
+    if (blocker !== undefined) return Promise.reject(blocker);
     return new Promise((resolve, reject) => {
       const outcomes: Outcome[] = [];
-      let left = chunk.length;
-      const settle = (place: number, outcome: Outcome | undefined, error: KronError | undefined): void => {
-        left -= 1;
+      let remaining = chunk.length;
+      const settle = (position: number, outcome: Outcome | undefined, error: KronError | undefined): void => {
+        remaining -= 1;
         if (outcome === undefined) reject(error);
-        else outcomes[place] = outcome;
-        if (left === 0) resolve(outcomes);
+        else outcomes[position] = outcome;
+        if (remaining === 0) resolve(outcomes);
       };
-      ledger.together(requestId, () => {
-        chunk.forEach(({ record, weight }, place) => {
+      logWriter.together(requestId, () => {
+        chunk.forEach(({ record, weight }, position) => {
           const token = record[0] === Kind.RUN_RELEASED ? tokenOf(record) : undefined;
-          if (token !== undefined) this.#givingBack.add(token);
-          const told: Settle = (outcome, error) => {
-            if (token !== undefined) this.#givingBack.delete(token);
-            settle(place, outcome, error);
+          if (token !== undefined) this.#releasing.add(token);
+          const onSettled: Settle = (outcome, error) => {
+            if (token !== undefined) this.#releasing.delete(token);
+            settle(position, outcome, error);
           };
-          ledger.propose(record, told, weight);
+          logWriter.propose(record, onSettled, weight);
         });
       });
     });
   }
 }
 
-const nothingYet = { runs: [], parts: 0 } as const;
+const noEarlierParts = { runs: [], parts: 0 } as const;
 
-function partOf(requestId: string, part: number): string {
+function partRequestId(requestId: string, part: number): string {
   return part === 0 ? requestId : `${requestId}#${part}`;
 }
 
 /** Whether an earlier request covered this report's attempt. */
-function isAbout(earlier: readonly number[] | undefined, { runId, fencingToken }: Report): boolean {
+function coversReport(earlier: readonly number[] | undefined, { runId, fencingToken }: Report): boolean {
   const run = parseRunId(runId);
   // A run that was released before its first attempt has no token.
   return (
@@ -311,17 +330,17 @@ function isAbout(earlier: readonly number[] | undefined, { runId, fencingToken }
   );
 }
 
-function* chunksOf(endings: readonly Ending[]): Generator<readonly Ending[]> {
-  let chunk: Ending[] = [];
+function* chunksOf(pendingResults: readonly PendingResult[]): Generator<readonly PendingResult[]> {
+  let chunk: PendingResult[] = [];
   let bytes = 0;
-  for (const ending of endings) {
-    if (chunk.length > 0 && bytes + ending.weight > entryBytesMax) {
+  for (const pendingResult of pendingResults) {
+    if (chunk.length > 0 && bytes + pendingResult.weight > maxEntryBytes) {
       yield chunk;
       chunk = [];
       bytes = 0;
     }
-    chunk.push(ending);
-    bytes += ending.weight;
+    chunk.push(pendingResult);
+    bytes += pendingResult.weight;
   }
   if (chunk.length > 0) yield chunk;
 }
@@ -335,9 +354,9 @@ function loggedErrorOf(error: Report["error"]): LoggedError {
 
 /** The default lease duration for workers. */
 export const defaultLeaseMs = 30_000;
-const leaseMsMin = 1_000;
-const leaseMsMax = 86_400_000;
-const tasksMax = 1_000;
+const minLeaseMs = 1_000;
+const maxLeaseMs = 86_400_000;
+const maxTasks = 1_000;
 
 /** Looks up and registers workers. */
 class KnownWorkers {
@@ -377,23 +396,23 @@ class KnownWorkers {
     const name = scopedId(tenant, id);
     // Kron for Python workers always request 30 s and never send heartbeats, so the server's lease option has to override that value.
     const isDefault = leaseMs === undefined || leaseMs === defaultLeaseMs;
-    const lease = isDefault ? this.#leaseMs : readCount(leaseMs, "leaseMs", leaseMsMin, leaseMsMax);
-    const known = readTasks(tasks);
+    const lease = isDefault ? this.#leaseMs : parseInteger(leaseMs, "leaseMs", minLeaseMs, maxLeaseMs);
+    const known = parseTaskNames(tasks);
     const existing = this.find(id, tenant);
-    const text = JSON.stringify([lease, known, limits, tags, process]);
-    const textOf = (one: Worker): string =>
-      JSON.stringify([one.leaseMs, one.tasks, one.limits ?? [], one.tags ?? [], one.process]);
-    if (existing !== undefined && textOf(existing) === text) {
-      this.#engine.workforce.hear(existing.number);
+    const fingerprint = JSON.stringify([lease, known, limits, tags, process]);
+    const fingerprintOf = (worker: Worker): string =>
+      JSON.stringify([worker.leaseMs, worker.tasks, worker.limits ?? [], worker.tags ?? [], worker.process]);
+    if (existing !== undefined && fingerprintOf(existing) === fingerprint) {
+      this.#engine.workerRegistry.heartbeat(existing.number);
       return existing;
     }
     const record = [Kind.WORKER_REGISTERED, name, known, lease] as const;
     this.#engine.requireOpen();
     const isBare = limits.length + tags.length === 0 && process === undefined;
     const described = [...record, limits, process ?? null] as const;
-    const outcome = await this.#engine.ledger.ask(
+    const outcome = await this.#engine.logWriter.submit(
       isBare ? record : tags.length === 0 ? described : [...described, tags],
-      64 + 3 * text.length,
+      64 + 3 * fingerprint.length,
     );
     if (outcome.kind === "refused")
       throw new KronError(outcome.code, `Cannot register worker "${id}": ${outcome.reason}`);
@@ -404,9 +423,9 @@ class KnownWorkers {
 }
 
 /** Validates and deduplicates task names. Throws `KRON_OPTION_INVALID`. */
-function readTasks(tasks: readonly string[]): readonly string[] {
-  if (tasks.length > tasksMax) {
-    throw optionError("tasks", `Expected at most ${tasksMax} tasks, got ${tasks.length}`);
+function parseTaskNames(tasks: readonly string[]): readonly string[] {
+  if (tasks.length > maxTasks) {
+    throw optionError("tasks", `Expected at most ${maxTasks} tasks, got ${tasks.length}`);
   }
-  return [...new Set(tasks.map((task, index) => readTaskName(task, `tasks[${index}]`)))];
+  return [...new Set(tasks.map((task, index) => parseTaskName(task, `tasks[${index}]`)))];
 }

@@ -6,19 +6,19 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { payloadToSend } from "../../core/model/notification.ts";
-import { givenPayload, loggedBytes, payloadOfRun } from "../../core/model/payload.ts";
+import { fromLoggedPayload, loggedBytes, payloadOfRun } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
 import { formatRunId, idempotencyKeyOf, lastAttemptOf, type Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { TaskFilter, TenantScope, WaitingTask } from "../../engine/scheduling/task-queues.ts";
 import type { CancelWait } from "../../ports.ts";
-import { BusyMap, BusySet } from "../../primitives/churn-map.ts";
+import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import type { Claim } from "../contract/work-api.ts";
 
 /** A response stops taking runs once its payloads reach this size. Clients accept up to 32 MiB of JSON. */
-const claimBytesMax = 4 * 1024 * 1024;
+const maxClaimBytes = 4 * 1024 * 1024;
 
 /** A worker's request for runs. */
 export interface PollRequest extends TaskFilter {
@@ -32,7 +32,7 @@ export interface PollRequest extends TaskFilter {
 
 interface Poll extends PollRequest, Waiter {
   /** The poll's deadline, on the monotonic clock. */
-  readonly endsMs: number;
+  readonly deadlineMs: number;
   readonly resolve: (claims: readonly Claim[]) => void;
   readonly reject: (error: KronError | undefined) => void;
   cancelWait: CancelWait | undefined;
@@ -43,17 +43,17 @@ export class Pollers {
   readonly #engine: Engine;
   readonly #waiters = new Waiters<Poll>();
   /** Runs that started waiting in this event loop iteration, keyed by tenant and task. */
-  #news = new Map<string, WaitingTask>();
-  readonly #givingBack: BusySet<number>;
+  #newlyWaiting = new Map<string, WaitingTask>();
+  readonly #releasing: ChurnSet<number>;
   #order = 0;
 
-  /** `givingBack` holds the fencing tokens of attempts whose release hasn't committed yet. */
-  constructor(engine: Engine, givingBack: BusySet<number>) {
+  /** `releasing` holds the fencing tokens of attempts whose release hasn't committed yet. */
+  constructor(engine: Engine, releasing: ChurnSet<number>) {
     this.#engine = engine;
-    this.#givingBack = givingBack;
-    engine.signals.waiting = (waiting) => this.#note(waiting);
-    engine.signals.yielding = () => this.#turnAway();
-    engine.signals.silent = (worker) => queueMicrotask(() => this.#dismiss(worker));
+    this.#releasing = releasing;
+    engine.signals.waiting = (waiting) => this.#onRunWaiting(waiting);
+    engine.signals.onStepDown = () => this.#rejectAll();
+    engine.signals.onUnresponsive = (worker) => queueMicrotask(() => this.#dismissWorker(worker));
   }
 
   /**
@@ -63,51 +63,51 @@ export class Pollers {
   poll(request: PollRequest): Promise<readonly Claim[]> {
     return new Promise((resolve, reject) => {
       this.#order += 1;
-      const endsMs = this.#engine.clock.monotonicMs() + request.waitMs;
-      this.#try({ ...request, order: this.#order, endsMs, resolve, reject, cancelWait: undefined });
+      const deadlineMs = this.#engine.clock.monotonicMs() + request.waitMs;
+      this.#try({ ...request, order: this.#order, deadlineMs, resolve, reject, cancelWait: undefined });
     });
   }
 
   /** Resolves all pending polls with no runs. */
   close(): void {
-    for (const poll of this.#waiters.all()) this.#answerNothing(poll);
+    for (const poll of this.#waiters.all()) this.#resolveEmpty(poll);
   }
 
   /** Ends a lost worker's polls, since they can never claim a run. */
-  #dismiss(worker: number): void {
-    for (const poll of this.#waiters.all()) if (poll.worker === worker) this.#answerNothing(poll);
+  #dismissWorker(worker: number): void {
+    for (const poll of this.#waiters.all()) if (poll.worker === worker) this.#resolveEmpty(poll);
   }
 
   /** Rejects all polls. Another engine is now the leader, so no runs will arrive here. */
-  #turnAway(): void {
+  #rejectAll(): void {
     for (const poll of this.#waiters.all()) {
       this.#endWait(poll);
-      poll.reject(this.#engine.whyNoChange());
+      poll.reject(this.#engine.checkWritable());
     }
   }
 
   #try(poll: Poll): void {
     if (poll.signal.aborted) poll.resolve([]);
-    else if (!this.#answerAgain(poll) && !this.#claim(poll, poll.max)) this.#wait(poll);
+    else if (!this.#replayResponse(poll) && !this.#claim(poll, poll.max)) this.#wait(poll);
   }
 
   #wait(poll: Poll): void {
-    const leftMs = poll.endsMs - this.#engine.clock.monotonicMs();
+    const remainingMs = poll.deadlineMs - this.#engine.clock.monotonicMs();
     const { state, isInService } = this.#engine;
     // Keep polls waiting during a drain too. Otherwise workers would poll in a tight loop.
-    if (leftMs <= 0 || (!isInService && state !== "draining")) {
+    if (remainingMs <= 0 || (!isInService && state !== "draining")) {
       poll.resolve([]);
       return;
     }
-    const giveUp = (): void => this.#answerNothing(poll);
-    const cancelTimer = this.#engine.clock.wakeAfter(Math.ceil(leftMs), giveUp, false);
-    poll.signal.addEventListener("abort", giveUp);
+    const onTimeout = (): void => this.#resolveEmpty(poll);
+    const cancelTimer = this.#engine.clock.wakeAfter(Math.ceil(remainingMs), onTimeout, false);
+    poll.signal.addEventListener("abort", onTimeout);
     poll.cancelWait = () => {
       cancelTimer();
-      poll.signal.removeEventListener("abort", giveUp);
+      poll.signal.removeEventListener("abort", onTimeout);
     };
     this.#waiters.add(poll);
-    this.#engine.workforce.watch.wait(poll.worker, 1);
+    this.#engine.workerRegistry.monitor.adjustPolls(poll.worker, 1);
   }
 
   #endWait(poll: Poll): void {
@@ -115,91 +115,91 @@ export class Pollers {
     poll.cancelWait();
     poll.cancelWait = undefined;
     this.#waiters.remove(poll);
-    this.#engine.workforce.watch.wait(poll.worker, -1);
+    this.#engine.workerRegistry.monitor.adjustPolls(poll.worker, -1);
   }
 
-  #answerNothing(poll: Poll): void {
+  #resolveEmpty(poll: Poll): void {
     this.#endWait(poll);
     poll.resolve([]);
   }
 
-  #note(waiting: WaitingTask): void {
+  #onRunWaiting(waiting: WaitingTask): void {
     if (this.#waiters.first(waiting.task, waiting.tenant) === undefined) return;
     // Defer, because the engine is in the middle of an operation.
-    if (this.#news.size === 0) queueMicrotask(() => this.#serve());
-    this.#news.set(`${waiting.tenant ?? ""}\0${waiting.task}`, waiting);
+    if (this.#newlyWaiting.size === 0) queueMicrotask(() => this.#serve());
+    this.#newlyWaiting.set(`${waiting.tenant ?? ""}\0${waiting.task}`, waiting);
   }
 
   #serve(): void {
-    const news = this.#news;
-    this.#news = new Map();
-    for (const { task, tenant } of news.values()) this.#serveTask(task, tenant);
+    const newlyWaiting = this.#newlyWaiting;
+    this.#newlyWaiting = new Map();
+    for (const { task, tenant } of newlyWaiting.values()) this.#serveTask(task, tenant);
   }
 
   /** Spreads the waiting runs across workers, so that one doesn't take them all while others sit idle. */
   #serveTask(task: string, tenant: Tenant): void {
     const { waiting, limits } = this.#engine.scheduler.tasks;
     for (;;) {
-      const poll = this.#waiters.first(task, tenant, ({ worker }) => limits.obstacleOf(task, worker) === undefined);
+      const poll = this.#waiters.first(task, tenant, ({ worker }) => limits.blockerOf(task, worker) === undefined);
       if (poll === undefined) return;
       // An earlier request with the same ID may have committed in the meantime, and a second claim would be rejected.
-      if (this.#answerAgain(poll)) continue;
+      if (this.#replayResponse(poll)) continue;
       const share = Math.ceil(waiting.count(task, tenant) / this.#waiters.count(task, tenant));
       if (share === 0 || !this.#claim(poll, Math.min(poll.max, share))) return;
     }
   }
 
   /** Replays the response to a request ID that has already been executed. Returns false if it hasn't. */
-  #answerAgain(poll: Poll): boolean {
+  #replayResponse(poll: Poll): boolean {
     const earlier = poll.requestId === undefined ? undefined : this.#engine.data.requests.get(poll.requestId);
     if (earlier === undefined) return false;
     this.#endWait(poll);
-    this.#answerWith(poll, earlier.runs);
+    this.#resolveWithEarlier(poll, earlier.runs);
     return true;
   }
 
-  #answerWith(poll: Poll, earlier: readonly number[]): void {
+  #resolveWithEarlier(poll: Poll, earlier: readonly number[]): void {
     const { data } = this.#engine;
-    const leased = stillLeased(data, poll.worker, earlier).filter(({ token }) => !this.#givingBack.has(token));
-    poll.resolve(leased.map((run) => claimOf(data, run)));
+    const leased = stillLeased(data, poll.worker, earlier).filter(({ token }) => !this.#releasing.has(token));
+    poll.resolve(leased.map((run) => createClaim(data, run)));
   }
 
   /** Starts up to `max` waiting runs for the worker. Returns false if it couldn't claim any. */
   #claim(poll: Poll, max: number): boolean {
-    const { scheduler, ledger, clock } = this.#engine;
+    const { scheduler, logWriter, clock } = this.#engine;
     if (!scheduler.tasks.hasFor(poll)) return false;
-    const claiming = new Claiming((end) => this.#claimed(poll, end));
+    const batch = new ClaimBatch((result) => this.#onClaimsSettled(poll, result));
     const { tasks, scope, worker } = poll;
-    const wish = { tasks, scope, worker, settle: claiming.settle };
+    const claimRequest = { tasks, scope, worker, settle: batch.settle };
     const nowMs = clock.nowMs();
-    ledger.together(poll.requestId, () => {
+    logWriter.together(poll.requestId, () => {
       let bytes = 0;
-      while (claiming.count < max && bytes < claimBytesMax) {
-        const begun = scheduler.claim(wish, nowMs);
-        if (begun === undefined) break;
-        claiming.count += 1;
-        bytes += this.#payloadBytes(begun);
+      while (batch.count < max && bytes < maxClaimBytes) {
+        const claimed = scheduler.claim(claimRequest, nowMs);
+        if (claimed === undefined) break;
+        batch.count += 1;
+        bytes += this.#payloadBytes(claimed);
       }
     });
     // A waiting run may be recorded as missed instead, in which case the poll keeps waiting.
-    if (claiming.count > 0) this.#endWait(poll);
-    return claiming.count > 0;
+    if (batch.count > 0) this.#endWait(poll);
+    return batch.count > 0;
   }
 
   /** Returns the size of the run's payload in the response. */
-  #payloadBytes({ slot, run }: WaitingTask): number {
-    const payload = run?.payload ?? this.#engine.data.timers.payload(slot);
-    return loggedBytes(payload, claimBytesMax);
+  #payloadBytes({ timerIndex, run }: WaitingTask): number {
+    const payload = run?.payload ?? this.#engine.data.timers.payload(timerIndex);
+    return loggedBytes(payload, maxClaimBytes);
   }
 
   /** Called once the log has committed or rejected every claim. */
-  #claimed(poll: Poll, { runs, refusal, error }: ClaimingEnd): void {
+  #onClaimsSettled(poll: Poll, { runs, rejection, error }: ClaimBatchResult): void {
     const { data } = this.#engine;
     if (runs.length > 0) {
-      if (poll.signal.aborted) this.#giveBack(runs);
-      poll.resolve(poll.signal.aborted ? [] : runs.map((run) => claimOf(data, run)));
-    } else if (refusal?.earlier !== undefined) {
-      this.#answerWith(poll, refusal.earlier);
+      if (poll.signal.aborted) this.#release(runs);
+      poll.resolve(poll.signal.aborted ? [] : runs.map((run) => createClaim(data, run)));
+    } else if (rejection?.originalRuns !== undefined) {
+      this.#resolveWithEarlier(poll, rejection.originalRuns);
     } else if (error !== undefined) {
       poll.reject(error);
     } else if (data.workers.get(poll.worker)?.isLost === false) {
@@ -211,49 +211,49 @@ export class Pollers {
   }
 
   /** Releases runs whose worker is no longer waiting for the response. */
-  #giveBack(runs: readonly Run[]): void {
+  #release(runs: readonly Run[]): void {
     for (const { id, token } of runs) {
-      this.#givingBack.add(token);
-      this.#engine.ledger.propose([Kind.RUN_RELEASED, id, token], () => this.#givingBack.delete(token));
+      this.#releasing.add(token);
+      this.#engine.logWriter.propose([Kind.RUN_RELEASED, id, token], () => this.#releasing.delete(token));
     }
   }
 }
 
-interface ClaimingEnd {
+interface ClaimBatchResult {
   readonly runs: readonly Run[];
-  readonly refusal: Extract<Outcome, { kind: "refused" }> | undefined;
+  readonly rejection: Extract<Outcome, { kind: "refused" }> | undefined;
   readonly error: KronError | undefined;
 }
 
 /** Tracks one poll's claims until the log has committed or rejected all of them. */
-class Claiming {
+class ClaimBatch {
   count = 0;
   readonly #runs: Run[] = [];
-  readonly #whenSettled: (end: ClaimingEnd) => void;
+  readonly #onSettled: (result: ClaimBatchResult) => void;
   #settled = 0;
-  #refusal: ClaimingEnd["refusal"];
+  #rejection: ClaimBatchResult["rejection"];
   #error: KronError | undefined;
 
-  constructor(whenSettled: (end: ClaimingEnd) => void) {
-    this.#whenSettled = whenSettled;
+  constructor(onSettled: (result: ClaimBatchResult) => void) {
+    this.#onSettled = onSettled;
   }
 
   readonly settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
     if (outcome?.kind === "run") this.#runs.push(outcome);
-    else if (outcome?.kind === "refused") this.#refusal = outcome;
+    else if (outcome?.kind === "refused") this.#rejection = outcome;
     else this.#error = error;
     this.#settled += 1;
     if (this.#settled < this.count) return;
-    this.#whenSettled({ runs: this.#runs, refusal: this.#refusal, error: this.#error });
+    this.#onSettled({ runs: this.#runs, rejection: this.#rejection, error: this.#error });
   };
 }
 
 /** Builds the claim for a run's current attempt. The payload is owned by the log and must not be mutated. */
-function claimOf(state: State, run: Run): Claim {
+function createClaim(state: State, run: Run): Claim {
   const { timers, workers } = state;
-  const definition = state.definitionOf(run.slot);
+  const definition = state.definitionOf(run.timerIndex);
   const { retry, target, timeoutMs } = definition;
-  const id = timers.idOf(run.slot) ?? "";
+  const id = timers.idOf(run.timerIndex) ?? "";
   const { name, tenant } = splitScopedId(id);
   const { isManual, scheduledAtMs } = run;
   const runId = formatRunId(run.id);
@@ -262,7 +262,7 @@ function claimOf(state: State, run: Run): Claim {
     tenantId: tenant,
     runId,
     task: target.kind === "task" ? target.task : "",
-    payload: givenPayload(payloadOfRun(run.payload, payloadToSend(definition, timers.payload(run.slot)))),
+    payload: fromLoggedPayload(payloadOfRun(run.payload, payloadToSend(definition, timers.payload(run.timerIndex)))),
     attempt: run.attempt,
     maxAttempts: lastAttemptOf(run, retry),
     fencingToken: run.token,
@@ -277,7 +277,7 @@ function claimOf(state: State, run: Run): Claim {
   };
 }
 
-/** Returns the runs from an earlier request (see `NotedRequest`) that `worker` still holds under the same token. */
+/** Returns the runs from an earlier request (see `AppliedRequest`) that `worker` still holds under the same token. */
 function stillLeased(state: State, worker: number, earlier: readonly number[]): Run[] {
   const runs: Run[] = [];
   for (let i = 0; i < earlier.length; i += 2) {
@@ -294,26 +294,26 @@ interface Waiter extends TaskFilter {
 }
 
 /** Indexes waiting workers by task and tenant, so the longest-waiting one can be found without a search. */
-class Waiters<One extends Waiter> {
-  readonly #byTask = new BusyMap<string, BusyMap<TenantScope, BusySet<One>>>();
+class Waiters<Item extends Waiter> {
+  readonly #byTask = new ChurnMap<string, ChurnMap<TenantScope, ChurnSet<Item>>>();
 
-  add(waiter: One): void {
+  add(waiter: Item): void {
     for (const task of waiter.tasks) {
       let scopes = this.#byTask.get(task);
       if (scopes === undefined) {
-        scopes = new BusyMap();
+        scopes = new ChurnMap();
         this.#byTask.set(task, scopes);
       }
       let waiters = scopes.get(waiter.scope);
       if (waiters === undefined) {
-        waiters = new BusySet();
+        waiters = new ChurnSet();
         scopes.set(waiter.scope, waiters);
       }
       waiters.add(waiter);
     }
   }
 
-  remove(waiter: One): void {
+  remove(waiter: Item): void {
     for (const task of waiter.tasks) {
       const scopes = this.#byTask.get(task);
       const waiters = scopes?.get(waiter.scope);
@@ -323,18 +323,18 @@ class Waiters<One extends Waiter> {
     }
   }
 
-  /** Returns the longest-waiting worker for this task and tenant that passes `may`. */
-  first(task: string, tenant: Tenant, may: (waiter: One) => boolean = () => true): One | undefined {
+  /** Returns the longest-waiting worker for this task and tenant that passes `isEligible`. */
+  first(task: string, tenant: Tenant, isEligible: (waiter: Item) => boolean = () => true): Item | undefined {
     const scopes = this.#byTask.get(task);
-    const ofAll = firstOf(scopes?.get(undefined), may);
-    const ofOne = firstOf(scopes?.get(tenant), may);
-    if (ofAll === undefined || ofOne === undefined) return ofAll ?? ofOne;
-    return ofAll.order < ofOne.order ? ofAll : ofOne;
+    const anyTenant = firstOf(scopes?.get(undefined), isEligible);
+    const sameTenant = firstOf(scopes?.get(tenant), isEligible);
+    if (anyTenant === undefined || sameTenant === undefined) return anyTenant ?? sameTenant;
+    return anyTenant.order < sameTenant.order ? anyTenant : sameTenant;
   }
 
   /** Returns every waiter, without duplicates. */
-  all(): ReadonlySet<One> {
-    const all = new Set<One>();
+  all(): ReadonlySet<Item> {
+    const all = new Set<Item>();
     for (const scopes of this.#byTask.values()) {
       for (const waiters of scopes.values()) for (const waiter of waiters) all.add(waiter);
     }
@@ -348,7 +348,7 @@ class Waiters<One extends Waiter> {
   }
 }
 
-function firstOf<One>(waiters: Iterable<One> | undefined, may: (waiter: One) => boolean): One | undefined {
-  if (waiters !== undefined) for (const waiter of waiters) if (may(waiter)) return waiter;
+function firstOf<One>(waiters: Iterable<One> | undefined, isEligible: (waiter: One) => boolean): One | undefined {
+  if (waiters !== undefined) for (const waiter of waiters) if (isEligible(waiter)) return waiter;
   return undefined;
 }

@@ -3,27 +3,27 @@ import type { NotifiedTimer } from "../model/notification.ts";
 import type { Run } from "../model/run.ts";
 
 /** The outcome of a rejected record. The state is unchanged. */
-export interface Refusal {
+export interface Rejection {
   readonly kind: "refused";
   readonly code: KronErrorCode;
   readonly reason: string;
-  /** For a duplicate request, the runs that the original affected. See `NotedRequest`. */
-  readonly earlier?: readonly number[];
+  /** For a duplicate request, the runs that the original affected. See `AppliedRequest`. */
+  readonly originalRuns?: readonly number[];
 }
 
 /** The outcome of a record that changed a timer. */
 export interface TimerChange {
   readonly kind: "timer";
-  readonly slot: number;
+  readonly timerIndex: number;
 }
 
 /** The outcome of an accepted record that doesn't involve a timer. */
-export interface Noted {
+export interface Accepted {
   readonly kind: "noted";
 }
 
 /** The outcome of applying one record. Run records return the updated run. */
-export type Outcome = Run | TimerChange | Refusal | Noted;
+export type Outcome = Run | TimerChange | Rejection | Accepted;
 
 /** The effects of an entry: each record's outcome, and the timer indexes and runs that changed. The lists may contain duplicates. */
 export interface Applied {
@@ -33,12 +33,12 @@ export interface Applied {
   /** Indexes of timers that have finished and have no live runs left. */
   readonly retired: number[];
   /** Indexes of jobs that `apply` created without a record. See `apply-alerts.ts`. */
-  made?: number[];
+  createdJobs?: number[];
   /** Timers that have become late. */
   late?: NotifiedTimer[];
 }
 
 /** Creates the outcome for a rejected record. */
-export function refused(code: KronErrorCode, reason: string): Refusal {
+export function rejected(code: KronErrorCode, reason: string): Rejection {
   return { kind: "refused", code, reason };
 }

@@ -10,7 +10,7 @@ import { type ClockDistrusted, type ClockTrusted, Kind, type LogRecord, nextAtMs
 import { clockToleranceMs, type Distrust } from "../state/clock-history.ts";
 import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
-import { instantMsMax } from "../time/instant.ts";
+import { maxInstantMs } from "../time/instant.ts";
 import type { Applied, Outcome } from "./applied.ts";
 
 /** Applies either record. Both are idempotent, because `shiftMs` is a running total. */
@@ -25,29 +25,31 @@ export function applyClock(state: State, atMs: number, record: ClockDistrusted |
     state.distrust = { timers: new Set(), runs: new Set(), ...distrust, untilMs, shiftMs };
     return;
   }
-  for (const slot of distrust?.timers ?? []) {
-    if (!awaitsTrustedClock(state, slot)) continue;
+  for (const timerIndex of distrust?.timers ?? []) {
+    if (!awaitsTrustedClock(state, timerIndex)) continue;
     // `apply` can't evaluate cron expressions, so the scheduler computes the due time. See `hasStaleDueTime`.
-    state.changes.touch(slot);
-    timers.anchorMs.set(slot, atMs);
-    applied.slots.push(slot);
+    state.changes.touch(timerIndex);
+    timers.anchorMs.set(timerIndex, atMs);
+    applied.slots.push(timerIndex);
   }
   state.distrust = undefined;
 }
 
 /** Whether this is a cron timer that was scheduled by the distrusted clock. It can't run until we know the time of day. */
-export function awaitsTrustedClock(state: State, slot: number): boolean {
-  return state.distrust?.timers.has(slot) === true && state.timers.has(slot) && isCalendar(state, slot);
+export function awaitsTrustedClock(state: State, timerIndex: number): boolean {
+  return (
+    state.distrust?.timers.has(timerIndex) === true && state.timers.has(timerIndex) && isCalendar(state, timerIndex)
+  );
 }
 
 /** Whether a cron timer's due time still dates from a distrusted clock. It's replaced, not run or counted as missed. */
-export function hasStaleDueTime(state: State, slot: number): boolean {
-  const nextAtMs = state.timers.nextAtMs.get(slot);
-  return nextAtMs !== 0 && nextAtMs < state.timers.anchorMs.get(slot) && isCalendar(state, slot);
+export function hasStaleDueTime(state: State, timerIndex: number): boolean {
+  const nextAtMs = state.timers.nextAtMs.get(timerIndex);
+  return nextAtMs !== 0 && nextAtMs < state.timers.anchorMs.get(timerIndex) && isCalendar(state, timerIndex);
 }
 
-function isCalendar(state: State, slot: number): boolean {
-  const definition = state.definitionOf(slot);
+function isCalendar(state: State, timerIndex: number): boolean {
+  const definition = state.definitionOf(timerIndex);
   return definition.schedule.kind === "cron" && !isReboot(definition);
 }
 
@@ -66,36 +68,36 @@ export function trackProvisional(
   const isScheduled =
     record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
   if (outcome.kind !== "timer" || !isScheduled) return;
-  const { slot } = outcome;
+  const { timerIndex } = outcome;
   const { anchorMs, lastScheduledAtMs } = state.timers;
   // An imported timer brings its own anchor, and a recurring timer continues after its last occurrence, so neither depends on this clock.
-  const lastMs = state.definitionOf(slot).schedule.kind === "after" ? 0 : lastScheduledAtMs.get(slot);
-  if (Math.max(anchorMs.get(slot), lastMs) <= atMs + clockToleranceMs) distrust.timers.add(slot);
-  else distrust.timers.delete(slot);
+  const lastMs = state.definitionOf(timerIndex).schedule.kind === "after" ? 0 : lastScheduledAtMs.get(timerIndex);
+  if (Math.max(anchorMs.get(timerIndex), lastMs) <= atMs + clockToleranceMs) distrust.timers.add(timerIndex);
+  else distrust.timers.delete(timerIndex);
 }
 
 function shiftProvisional(state: State, atMs: number, distrust: Distrust, byMs: number, applied: Applied): void {
   const { timers } = state;
-  const shifted = (ms: number): number => Math.min(instantMsMax, Math.max(1, ms + byMs));
-  for (const slot of distrust.timers) {
-    const kind = timers.has(slot) ? state.definitionOf(slot).schedule.kind : undefined;
-    const hasDueTime = timers.nextAtMs.get(slot) !== 0;
+  const shifted = (ms: number): number => Math.min(maxInstantMs, Math.max(1, ms + byMs));
+  for (const timerIndex of distrust.timers) {
+    const kind = timers.has(timerIndex) ? state.definitionOf(timerIndex).schedule.kind : undefined;
+    const hasDueTime = timers.nextAtMs.get(timerIndex) !== 0;
     if (kind !== "every" && !(kind === "after" && hasDueTime)) continue;
-    state.changes.touch(slot);
-    timers.anchorMs.set(slot, shifted(timers.anchorMs.get(slot)));
-    if (hasDueTime) timers.nextAtMs.set(slot, shifted(timers.nextAtMs.get(slot)));
+    state.changes.touch(timerIndex);
+    timers.anchorMs.set(timerIndex, shifted(timers.anchorMs.get(timerIndex)));
+    if (hasDueTime) timers.nextAtMs.set(timerIndex, shifted(timers.nextAtMs.get(timerIndex)));
     // The `expect` deadline starts over from the new due time.
-    timers.expectedMs.set(slot, 0);
+    timers.expectedMs.set(timerIndex, 0);
     // After a step back, past occurrences must still come before the next one.
-    const latestMs = hasDueTime ? Math.min(atMs, timers.nextAtMs.get(slot) - 1) : atMs;
+    const latestMs = hasDueTime ? Math.min(atMs, timers.nextAtMs.get(timerIndex) - 1) : atMs;
     for (const column of [timers.lastScheduledAtMs, timers.lastDueAtMs, timers.busyUntilMs]) {
-      column.set(slot, Math.min(latestMs, column.get(slot)));
+      column.set(timerIndex, Math.min(latestMs, column.get(timerIndex)));
     }
-    applied.slots.push(slot);
+    applied.slots.push(timerIndex);
   }
   for (const run of state.runs.values()) {
     if (!distrust.runs.has(run.id)) continue;
-    state.changes.touch(run.slot, run);
+    state.changes.touch(run.timerIndex, run);
     run.retryAtMs = shifted(run.retryAtMs);
     applied.runs.push(run);
   }

@@ -2,7 +2,7 @@
  * Turns the problems that `apply-alerts.ts` detects into notification jobs, and reports their recovery.
  *
  * A *subject* is what gets a line in a message: a timer, or all of a tenant's jobs for one task. A *group* is a series of notifications
- * about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's `gather`, and
+ * about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's `addToNotification`, and
  * later ones are `repeat` apart. A new subject starts another group rather than waiting for a repeat, so it's neither hidden nor delayed.
  *
  * Invariants:
@@ -22,14 +22,14 @@ import {
 import { Status } from "../model/outcome.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
-import type { ChannelRule, Gathering, Trouble } from "../state/alerts.ts";
+import type { ChannelRule, Incident, NotificationGroup } from "../state/alerts.ts";
 import type { State } from "../state/state.ts";
 import type { Applied } from "./applied.ts";
 import { applyTimer } from "./apply-timer.ts";
 import { errorPattern } from "./error-pattern.ts";
 
-/** The upper limit for a rule's `gather` and `repeat`. */
-export const quietMsMax = 86_400_000;
+/** The upper limit for a rule's `addToNotification` and `repeat`. */
+export const maxRuleIntervalMs = 86_400_000;
 /** A task has recovered once no attempt has failed for this long after a success. */
 const taskRecoveryMs = 60_000;
 /** The longest interval between checks for whether a problem has been delivered, so that its recovery can follow. */
@@ -37,21 +37,21 @@ const maxDeliveryCheckMs = 300_000;
 /** Per group, which keeps a message readable. */
 const maxSubjects = 20;
 /** Per rule, event, and cause. Further subjects share one overflow group, which may only count them. */
-const maxGatherings = 25;
+const maxGroups = 25;
 /** One-off subjects have unbounded IDs, so they can use only this many of those groups. */
-const maxOneOffGatherings = 3;
+const maxOneOffGroups = 3;
 /** Per rule. Further errors are treated as one cause. */
 const maxCauses = 10;
 
 /** The state, timestamp, and accumulated effects of the entry being applied. */
-export interface Step {
+export interface ApplyContext {
   readonly state: State;
   readonly atMs: number;
   readonly applied: Applied;
 }
 
 /** Something to report about one subject. */
-export interface News extends Pick<NotificationFacts, "error" | "reason"> {
+export interface AlertEvent extends Pick<NotificationFacts, "error" | "reason"> {
   readonly event: NotifyEvent;
   readonly timer: NotifiedTimer;
   /** Whether the subject is a single one-time timer, as opposed to a recurring timer or a task. */
@@ -60,25 +60,27 @@ export interface News extends Pick<NotificationFacts, "error" | "reason"> {
 }
 
 /** Reports a problem to the rules that subscribe to it, and tracks it for those that also subscribe to recoveries. */
-export function report(step: Step, news: News): void {
-  const { state, atMs } = step;
+export function report(context: ApplyContext, alert: AlertEvent): void {
+  const { state, atMs } = context;
   const { alerts } = state;
   // A late or slow job shares its task's line in a message, but recovers by finishing.
-  const isFailure = news.event === "dead" || news.event === "missed";
-  const subject = isFailure ? subjectOf(news.timer) : timerSubjectOf(news.timer);
-  for (const { entry, sends, tracks } of selectRules(state, news)) {
+  const isFailure = alert.event === "dead" || alert.event === "missed";
+  const subject = isFailure ? subjectOf(alert.timer) : timerSubjectOf(alert.timer);
+  for (const { entry, sends, tracks } of selectRules(state, alert)) {
     const [, rule, ruleKey] = entry;
-    const troubleKey = `${ruleKey} ${subject}`;
-    const before = alerts.troubles.get(troubleKey);
+    const incidentKey = `${ruleKey} ${subject}`;
+    const before = alerts.incidents.get(incidentKey);
     const isFresh = tracks && before === undefined;
     const hasReplaced =
-      isFresh && withdrawRecovery(step, ruleKey, subject, sends ? factsOf(step, rule, news) : undefined);
-    const isAfterRecovery = isFresh && subject === subjectOf(news.timer);
+      isFresh && withdrawRecovery(context, ruleKey, subject, sends ? factsOf(context, rule, alert) : undefined);
+    const isAfterRecovery = isFresh && subject === subjectOf(alert.timer);
     const { dueMs, isRelapse } =
-      sends && !hasReplaced ? gather(step, entry, news, isAfterRecovery) : { dueMs: 0, isRelapse: hasReplaced };
+      sends && !hasReplaced
+        ? addToNotification(context, entry, alert, isAfterRecovery)
+        : { dueMs: 0, isRelapse: hasReplaced };
     if (!tracks) continue;
     const { 3: repeatMs } = rule;
-    alerts.noteTrouble(troubleKey, {
+    alerts.recordIncident(incidentKey, {
       sinceMs: before?.sinceMs ?? atMs,
       toldAtMs: Math.max(before?.toldAtMs ?? 0, dueMs),
       afterToken: isFailure ? state.recordCount : (before?.afterToken ?? 0),
@@ -95,7 +97,7 @@ interface SelectedRule {
 }
 
 /** Skips a rule if an earlier one already sends the same events to the same channel, at least as soon. */
-function selectRules({ alerts }: State, { event, timer }: News): SelectedRule[] {
+function selectRules({ alerts }: State, { event, timer }: AlertEvent): SelectedRule[] {
   const selected: SelectedRule[] = [];
   for (const entry of alerts.rules) {
     const [channel, [, on, gatherMs, repeatMs, match]] = entry;
@@ -113,9 +115,12 @@ function selectRules({ alerts }: State, { event, timer }: News): SelectedRule[] 
 }
 
 function matches(patterns: readonly string[], { timerId, task = timerId }: NotifiedTimer): boolean {
-  const fits = (pattern: string, name: string): boolean =>
+  const matchesPattern = (pattern: string, name: string): boolean =>
     pattern.endsWith("*") ? name.startsWith(pattern.slice(0, -1)) : name === pattern;
-  return patterns.length === 0 || patterns.some((pattern) => fits(pattern, timerId) || fits(pattern, task));
+  return (
+    patterns.length === 0 ||
+    patterns.some((pattern) => matchesPattern(pattern, timerId) || matchesPattern(pattern, task))
+  );
 }
 
 function subjectOf(timer: NotifiedTimer): string {
@@ -128,64 +133,68 @@ function timerSubjectOf({ tenant, timerId }: NotifiedTimer): string {
 
 // Recovery.
 
-/** Starts the countdown to "recovered" for the subject of `news`, whose attempt with fencing token `token` has succeeded. */
-export function markRecovering(step: Step, news: Pick<News, "timer" | "isOneOff">, token: number): void {
-  const { state, atMs } = step;
-  for (const [key, trouble] of troublesOf(state, news.timer)) {
+/** Starts the countdown to "recovered" for the subject of `alert`, whose attempt with fencing token `token` has succeeded. */
+export function markRecovering(
+  context: ApplyContext,
+  alert: Pick<AlertEvent, "timer" | "isOneOff">,
+  token: number,
+): void {
+  const { state, atMs } = context;
+  for (const [key, trouble] of incidentsOf(state, alert.timer)) {
     if (trouble.well !== undefined || token <= trouble.afterToken) continue;
-    const quietMs = Math.max(trouble.holdMs, news.timer.isTask ? taskRecoveryMs : 0);
-    const wellMs = Math.max(atMs + quietMs, Math.min(trouble.toldAtMs + 1_000, atMs + quietMsMax));
-    const timer = { ...news.timer, sinceMs: trouble.sinceMs };
-    state.alerts.noteTrouble(key, { ...trouble, well: { ...news, timer, atMs: wellMs } });
+    const quietMs = Math.max(trouble.holdMs, alert.timer.isTask ? taskRecoveryMs : 0);
+    const recoveredAtMs = Math.max(atMs + quietMs, Math.min(trouble.toldAtMs + 1_000, atMs + maxRuleIntervalMs));
+    const timer = { ...alert.timer, sinceMs: trouble.sinceMs };
+    state.alerts.recordIncident(key, { ...trouble, well: { ...alert, timer, atMs: recoveredAtMs } });
   }
 }
 
 /** Stops the countdown to "recovered" after a failed attempt. */
-export function cancelRecovering({ state }: Step, timer: NotifiedTimer): void {
-  for (const [key, { well, ...trouble }] of troublesOf(state, timer)) {
-    if (well !== undefined) state.alerts.noteTrouble(key, trouble);
+export function cancelRecovering({ state }: ApplyContext, timer: NotifiedTimer): void {
+  for (const [key, { well, ...trouble }] of incidentsOf(state, timer)) {
+    if (well !== undefined) state.alerts.recordIncident(key, trouble);
   }
 }
 
-function* troublesOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: string, trouble: Trouble]> {
+function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: string, trouble: Incident]> {
   const subject = subjectOf(timer);
   for (const [, { 4: match }, ruleKey] of alerts.rules) {
     const key = `${ruleKey} ${subject}`;
-    const trouble = alerts.troubles.get(key);
+    const trouble = alerts.incidents.get(key);
     if (trouble !== undefined && matches(match, timer)) yield [key, trouble];
   }
 }
 
 /** Reports the recoveries whose countdown has expired. */
-export function reportRecoveries(step: Step): void {
-  const { state, atMs } = step;
+export function reportRecoveries(context: ApplyContext): void {
+  const { state, atMs } = context;
   const { alerts } = state;
-  const undelivered = undeliveredTroubles(state);
-  alerts.nextWellMs = Number.POSITIVE_INFINITY;
-  for (const [key, trouble] of alerts.troubles) {
+  const undelivered = undeliveredIncidents(state);
+  alerts.nextRecoveryMs = Number.POSITIVE_INFINITY;
+  for (const [key, trouble] of alerts.incidents) {
     const { well, toldAtMs } = trouble;
     if (well === undefined) continue;
-    if (well.atMs > atMs) alerts.nextWellMs = Math.min(alerts.nextWellMs, well.atMs);
+    if (well.atMs > atMs) alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, well.atMs);
     else if (undelivered.has(key)) {
       const checkAtMs = atMs + Math.min(Math.max(1_000, atMs - toldAtMs), maxDeliveryCheckMs);
-      alerts.troubles.set(key, { ...trouble, well: { ...well, atMs: checkAtMs } });
-      alerts.nextWellMs = Math.min(alerts.nextWellMs, checkAtMs);
+      alerts.incidents.set(key, { ...trouble, well: { ...well, atMs: checkAtMs } });
+      alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, checkAtMs);
     } else {
-      alerts.troubles.delete(key);
+      alerts.incidents.delete(key);
       const entry = alerts.rules.find(([, , ruleKey]) => key.startsWith(`${ruleKey} `));
-      if (entry !== undefined) gather(step, entry, { event: "recovered", ...well }, false);
+      if (entry !== undefined) addToNotification(context, entry, { event: "recovered", ...well }, false);
     }
   }
 }
 
 /** Returns the keys of incidents whose notification hasn't been delivered yet. */
-function undeliveredTroubles(state: State): Set<string> {
+function undeliveredIncidents(state: State): Set<string> {
   const keys = new Set<string>();
-  for (const gathering of state.alerts.gatherings.values()) {
-    const slot = liveSlotOf(state, gathering);
-    if (slot === undefined) continue;
-    for (const timer of [...pendingFacts(state, slot).timers, ...(gathering.unsent?.facts.timers ?? [])]) {
-      keys.add(`${gathering.ruleKey} ${subjectOf(timer)}`);
+  for (const group of state.alerts.groups.values()) {
+    const timerIndex = liveTimerIndexOf(state, group);
+    if (timerIndex === undefined) continue;
+    for (const timer of [...pendingFacts(state, timerIndex).timers, ...(group.unsent?.facts.timers ?? [])]) {
+      keys.add(`${group.ruleKey} ${subjectOf(timer)}`);
     }
   }
   return keys;
@@ -197,33 +206,33 @@ function undeliveredTroubles(state: State): Set<string> {
  * it isn't, because the receiver may already have seen the job's idempotency key.
  */
 function withdrawRecovery(
-  step: Step,
+  context: ApplyContext,
   ruleKey: string,
   subject: string,
   problem: NotificationFacts | undefined,
 ): boolean {
-  const { state } = step;
-  const { gatherings } = state.alerts;
-  for (const key of gatheringKeys(`${ruleKey} recovered `, maxGatherings + 1)) {
-    const found = gatherings.get(key);
-    const slot = found && liveSlotOf(state, found);
-    if (found === undefined || slot === undefined) continue;
-    const { unsent, ...gathering } = found;
-    const stillUnsent = unsent && without(unsent.facts, subject);
-    gatherings.set(key, { ...gathering, ...(stillUnsent && { unsent: { ...unsent, facts: stillUnsent } }) });
-    const pending = pendingFacts(state, slot);
-    const remaining = without(pending, subject);
+  const { state } = context;
+  const { groups } = state.alerts;
+  for (const key of groupKeys(`${ruleKey} recovered `, maxGroups + 1)) {
+    const found = groups.get(key);
+    const timerIndex = found && liveTimerIndexOf(state, found);
+    if (found === undefined || timerIndex === undefined) continue;
+    const { unsent, ...group } = found;
+    const stillUnsent = unsent && withoutRecovery(unsent.facts, subject);
+    groups.set(key, { ...group, ...(stillUnsent && { unsent: { ...unsent, facts: stillUnsent } }) });
+    const pending = pendingFacts(state, timerIndex);
+    const remaining = withoutRecovery(pending, subject);
     if (remaining === pending) continue;
-    setFacts(step, slot, remaining ?? problem ?? pending);
-    if (remaining !== undefined || problem === undefined || hasBeenAttempted(state, slot)) continue;
-    gatherings.delete(key);
+    setFacts(context, timerIndex, remaining ?? problem ?? pending);
+    if (remaining !== undefined || problem === undefined || hasBeenAttempted(state, timerIndex)) continue;
+    groups.delete(key);
     return true;
   }
   return false;
 }
 
 /** Returns `facts` itself if it doesn't report the subject's recovery, and undefined if it reports nothing else. */
-function without(facts: NotificationFacts, subject: string): NotificationFacts | undefined {
+function withoutRecovery(facts: NotificationFacts, subject: string): NotificationFacts | undefined {
   const removed = facts.timers.find((timer) => subjectOf(timer) === subject);
   if (facts.event !== "recovered" || removed === undefined) return facts;
   const timers = facts.timers.filter((timer) => timer !== removed);
@@ -236,106 +245,121 @@ function without(facts: NotificationFacts, subject: string): NotificationFacts |
  * Adds the event to a notification, creating one if necessary, and returns when that's due. If `isAfterRecovery`, a subject that fails
  * within `repeat` of its last report has relapsed. It's treated as new, because the channel's last word on it was "recovered".
  */
-function gather(step: Step, [, rule, ruleKey]: ChannelRule, news: News, isAfterRecovery: boolean) {
-  const { state, atMs } = step;
-  const { gatherings } = state.alerts;
+function addToNotification(
+  context: ApplyContext,
+  [, rule, ruleKey]: ChannelRule,
+  alert: AlertEvent,
+  isAfterRecovery: boolean,
+) {
+  const { state, atMs } = context;
+  const { groups } = state.alerts;
   const [definition, , gatherMs, repeatMs] = rule;
-  const cause = causeOf(step, ruleKey, news);
-  const { key, isRelapse, isOverflow } = chooseGathering(
-    step,
-    `${ruleKey} ${news.event} ${cause}`,
+  const cause = causeOf(context, ruleKey, alert);
+  const { key, isRelapse, isOverflow } = chooseGroup(
+    context,
+    `${ruleKey} ${alert.event} ${cause}`,
     rule,
-    news,
+    alert,
     isAfterRecovery,
   );
-  const last = activeGathering(step, key, rule);
+  const last = activeGroup(context, key, rule);
   const known = last?.subjects ?? [];
-  const subject = subjectOf(news.timer);
+  const subject = subjectOf(alert.timer);
   const subjects = isOverflow || known.includes(subject) ? known : [...known, subject];
   const facts: NotificationFacts = {
-    ...factsOf(step, rule, news),
-    ...(news.error && cause === "" && { hasOtherErrors: true }),
+    ...factsOf(context, rule, alert),
+    ...(alert.error && cause === "" && { hasOtherErrors: true }),
   };
   const dueMs = Math.max(atMs + gatherMs, last === undefined ? 0 : last.dueMs + last.repeatMs);
-  const slot = last && liveSlotOf(state, last);
-  if (last === undefined || slot === undefined) {
+  const timerIndex = last && liveTimerIndexOf(state, last);
+  if (last === undefined || timerIndex === undefined) {
     // A recovery has already waited for the notification of its problem.
-    const next = { ruleKey, subjects, dueMs, repeatMs: news.event === "recovered" ? 0 : repeatMs };
-    createNotification(step, key, { ...next, ...(news.error && { cause }) }, definition, facts);
+    const next = { ruleKey, subjects, dueMs, repeatMs: alert.event === "recovered" ? 0 : repeatMs };
+    createNotification(context, key, { ...next, ...(alert.error && { cause }) }, definition, facts);
     return { dueMs, isRelapse };
   }
-  if (!hasBeenAttempted(state, slot)) {
-    setFacts(step, slot, merge(pendingFacts(state, slot), facts));
-    gatherings.set(key, { ...last, subjects });
+  if (!hasBeenAttempted(state, timerIndex)) {
+    setFacts(context, timerIndex, merge(pendingFacts(state, timerIndex), facts));
+    groups.set(key, { ...last, subjects });
     return { dueMs: last.dueMs, isRelapse };
   }
   const unsent =
     last.unsent === undefined ? { dueMs, facts } : { ...last.unsent, facts: merge(last.unsent.facts, facts) };
-  gatherings.set(key, { ...last, subjects, unsent });
+  groups.set(key, { ...last, subjects, unsent });
   return { dueMs: unsent.dueMs, isRelapse };
 }
 
 /** Prefers the group that already has the subject, then one that's about to be sent, then a new one, then any with room. */
-function chooseGathering(step: Step, prefix: string, rule: NotifyRule, news: News, isAfterRecovery: boolean) {
-  const { state, atMs } = step;
+function chooseGroup(
+  context: ApplyContext,
+  prefix: string,
+  rule: NotifyRule,
+  alert: AlertEvent,
+  isAfterRecovery: boolean,
+) {
+  const { state, atMs } = context;
   const { 2: gatherMs } = rule;
-  const subject = subjectOf(news.timer);
-  const candidates: [key: string, gathering: Gathering | undefined][] = [];
+  const subject = subjectOf(alert.timer);
+  const candidates: [key: string, group: NotificationGroup | undefined][] = [];
   let isRelapse = false;
-  for (const key of gatheringKeys(prefix, news.isOneOff ? maxOneOffGatherings : maxGatherings)) {
-    let gathering = activeGathering(step, key, rule);
-    if (gathering?.subjects.includes(subject)) {
+  for (const key of groupKeys(prefix, alert.isOneOff ? maxOneOffGroups : maxGroups)) {
+    let group = activeGroup(context, key, rule);
+    if (group?.subjects.includes(subject)) {
       if (!isAfterRecovery) return { key, isRelapse, isOverflow: false };
       isRelapse = true;
-      gathering = { ...gathering, subjects: gathering.subjects.filter((other) => other !== subject) };
-      state.alerts.gatherings.set(key, gathering);
+      group = { ...group, subjects: group.subjects.filter((other) => other !== subject) };
+      state.alerts.groups.set(key, group);
     }
-    if (gathering === undefined || gathering.subjects.length < maxSubjects) candidates.push([key, gathering]);
+    if (group === undefined || group.subjects.length < maxSubjects) candidates.push([key, group]);
   }
-  const isAboutToBeSent = (gathering: Gathering): boolean => {
-    const slot = liveSlotOf(state, gathering);
-    return slot !== undefined && !hasBeenAttempted(state, slot) && gathering.dueMs <= atMs + gatherMs;
+  const isAboutToBeSent = (group: NotificationGroup): boolean => {
+    const timerIndex = liveTimerIndexOf(state, group);
+    return timerIndex !== undefined && !hasBeenAttempted(state, timerIndex) && group.dueMs <= atMs + gatherMs;
   };
   const chosen =
-    candidates.find(([, gathering]) => gathering !== undefined && isAboutToBeSent(gathering)) ??
-    candidates.find(([, gathering]) => gathering === undefined) ??
+    candidates.find(([, group]) => group !== undefined && isAboutToBeSent(group)) ??
+    candidates.find(([, group]) => group === undefined) ??
     candidates[0];
-  return { key: chosen?.[0] ?? `${prefix} ${maxGatherings}`, isRelapse, isOverflow: chosen === undefined };
+  return { key: chosen?.[0] ?? `${prefix} ${maxGroups}`, isRelapse, isOverflow: chosen === undefined };
 }
 
-/** The key numbered `maxGatherings` belongs to the overflow group. */
-function* gatheringKeys(prefix: string, count: number): Generator<string> {
+/** The key numbered `maxGroups` belongs to the overflow group. */
+function* groupKeys(prefix: string, count: number): Generator<string> {
   for (let n = 0; n < count; n++) yield `${prefix} ${n}`;
 }
 
-function activeGathering(step: Step, key: string, [, , gatherMs, repeatMs]: NotifyRule): Gathering | undefined {
-  const gathering = step.state.alerts.gatherings.get(key);
+function activeGroup(
+  context: ApplyContext,
+  key: string,
+  [, , gatherMs, repeatMs]: NotifyRule,
+): NotificationGroup | undefined {
+  const group = context.state.alerts.groups.get(key);
   // A due time beyond that must have come from a clock that was ahead.
-  const isPlausible = gathering !== undefined && gathering.dueMs <= step.atMs + Math.max(gatherMs, repeatMs);
-  return isPlausible && !isOver(step, gathering) ? gathering : undefined;
+  const isPlausible = group !== undefined && group.dueMs <= context.atMs + Math.max(gatherMs, repeatMs);
+  return isPlausible && !isExpired(context, group) ? group : undefined;
 }
 
-function isOver({ state, atMs }: Step, gathering: Gathering): boolean {
-  return gathering.dueMs + gathering.repeatMs <= atMs && liveSlotOf(state, gathering) === undefined;
+function isExpired({ state, atMs }: ApplyContext, group: NotificationGroup): boolean {
+  return group.dueMs + group.repeatMs <= atMs && liveTimerIndexOf(state, group) === undefined;
 }
 
 /** Returns "" for an error beyond the rule's limit on causes. Also evicts the expired groups it comes across. */
-function causeOf(step: Step, ruleKey: string, { error, reason }: News): string {
+function causeOf(context: ApplyContext, ruleKey: string, { error, reason }: AlertEvent): string {
   if (error === undefined) return reason ?? "";
-  const { gatherings } = step.state.alerts;
+  const { groups } = context.state.alerts;
   const cause = `${error.name} ${error.code} ${errorPattern(error.message)}`;
   const causes = new Set<string>();
-  for (const [key, gathering] of gatherings) {
-    if (isOver(step, gathering)) gatherings.delete(key);
-    else if (gathering.ruleKey !== ruleKey) continue;
-    else if (gathering.cause === cause) return cause;
-    else if (gathering.cause) causes.add(gathering.cause);
+  for (const [key, group] of groups) {
+    if (isExpired(context, group)) groups.delete(key);
+    else if (group.ruleKey !== ruleKey) continue;
+    else if (group.cause === cause) return cause;
+    else if (group.cause) causes.add(group.cause);
   }
   return causes.size < maxCauses ? cause : "";
 }
 
-function factsOf({ atMs }: Step, { 5: name }: NotifyRule, news: News): NotificationFacts {
-  const { event, timer, count = 1, error, reason } = news;
+function factsOf({ atMs }: ApplyContext, { 5: name }: NotifyRule, alert: AlertEvent): NotificationFacts {
+  const { event, timer, count = 1, error, reason } = alert;
   return {
     event,
     ...(name !== "" && { name }),
@@ -369,73 +393,77 @@ function merge(facts: NotificationFacts, added: NotificationFacts): Notification
 /**
  * Call when a delivery attempt finishes. Once the job is finished, any events that arrived in the meantime become the next notification.
  */
-export function onDeliveryAttempt(step: Step, [kind]: LogRecord, { slot, state: phase, startedAtMs }: Run): void {
-  const { state, atMs } = step;
+export function onDeliveryAttempt(
+  context: ApplyContext,
+  [kind]: LogRecord,
+  { timerIndex, state: phase, startedAtMs }: Run,
+): void {
+  const { state, atMs } = context;
   const { timers, alerts } = state;
-  if (kind === Kind.RUN_SUCCEEDED) alerts.markChannelHealthy(state.definitionOf(slot));
+  if (kind === Kind.RUN_SUCCEEDED) alerts.markChannelHealthy(state.definitionOf(timerIndex));
   if (kind === Kind.RUN_FAILED || kind === Kind.RUN_TIMED_OUT)
-    alerts.markChannelFailing(state.definitionOf(slot), atMs);
-  const id = timers.idOf(slot);
-  for (const [key, gathering] of alerts.gatherings) {
-    if (gathering.id !== id) continue;
-    const { unsent, ...last } = gathering;
+    alerts.markChannelFailing(state.definitionOf(timerIndex), atMs);
+  const id = timers.idOf(timerIndex);
+  for (const [key, group] of alerts.groups) {
+    if (group.id !== id) continue;
+    const { unsent, ...last } = group;
     const dueMs = Math.max(last.dueMs, startedAtMs);
-    if (unsent === undefined || phase !== "finished") alerts.gatherings.set(key, { ...gathering, dueMs });
+    if (unsent === undefined || phase !== "finished") alerts.groups.set(key, { ...group, dueMs });
     else if (kind === Kind.RUN_CANCELLED && !alerts.rules.some(([, , ruleKey]) => ruleKey === last.ruleKey)) {
       // This is how a copy of the data drops inherited notifications. A follow-up would go to the original's channel.
-      alerts.gatherings.delete(key);
+      alerts.groups.delete(key);
     } else {
       const next = { ...last, dueMs: Math.max(unsent.dueMs, dueMs + last.repeatMs) };
-      createNotification(step, key, next, timers.definition.get(slot), unsent.facts);
+      createNotification(context, key, next, timers.definition.get(timerIndex), unsent.facts);
     }
   }
 }
 
 function createNotification(
-  step: Step,
+  context: ApplyContext,
   key: string,
-  gathering: Omit<Gathering, "id">,
+  group: Omit<NotificationGroup, "id">,
   definition: unknown,
   facts: NotificationFacts,
 ): void {
-  const id = `${notificationPrefix}${step.state.recordCount.toString(36)}-${step.applied.made?.length ?? 0}`;
-  createJob(step, id, definition, gathering.dueMs, facts);
-  step.state.alerts.gatherings.set(key, { ...gathering, id });
+  const id = `${notificationPrefix}${context.state.recordCount.toString(36)}-${context.applied.createdJobs?.length ?? 0}`;
+  createJob(context, id, definition, group.dueMs, facts);
+  context.state.alerts.groups.set(key, { ...group, id });
 }
 
 /** Returns the timer index of the group's notification, or undefined unless it's still to be sent. */
-function liveSlotOf(state: State, { id }: Gathering): number | undefined {
-  const slot = state.timers.slotOf(id);
-  if (slot === undefined || state.timers.status.get(slot) !== Status.ACTIVE) return undefined;
+function liveTimerIndexOf(state: State, { id }: NotificationGroup): number | undefined {
+  const timerIndex = state.timers.indexOf(id);
+  if (timerIndex === undefined || state.timers.status.get(timerIndex) !== Status.ACTIVE) return undefined;
   // The API reserves the ID, but `apply` can't rely on that: a record may have given it to another timer.
-  return state.definitionOf(slot).notification === undefined ? undefined : slot;
+  return state.definitionOf(timerIndex).notification === undefined ? undefined : timerIndex;
 }
 
-function hasBeenAttempted({ runs }: State, slot: number): boolean {
-  return runs.ofSlot(slot).some(({ attempt }) => attempt > 0);
+function hasBeenAttempted({ runs }: State, timerIndex: number): boolean {
+  return runs.ofTimer(timerIndex).some(({ attempt }) => attempt > 0);
 }
 
-function pendingFacts({ timers }: State, slot: number): NotificationFacts {
-  return timers.payload(slot) as NotificationFacts;
+function pendingFacts({ timers }: State, timerIndex: number): NotificationFacts {
+  return timers.payload(timerIndex) as NotificationFacts;
 }
 
-function setFacts({ state, atMs, applied }: Step, slot: number, facts: NotificationFacts): void {
+function setFacts({ state, atMs, applied }: ApplyContext, timerIndex: number, facts: NotificationFacts): void {
   const { timers } = state;
-  const definition = timers.definition.get(slot);
-  applyTimer(state, atMs, [Kind.TIMER_UPDATED, timers.reference(slot), definition, 0, -1, facts], applied);
+  const definition = timers.definition.get(timerIndex);
+  applyTimer(state, atMs, [Kind.TIMER_UPDATED, timers.reference(timerIndex), definition, 0, -1, facts], applied);
 }
 
 /** Creates a one-time timer as if by a `TIMER_CREATED` record. Does nothing if the ID is taken or the timer table is full. */
 export function createJob(
-  { state, atMs, applied }: Step,
+  { state, atMs, applied }: ApplyContext,
   id: string,
   definition: unknown,
   dueMs: number,
   payload: object,
 ): void {
-  const made = applyTimer(state, atMs, [Kind.TIMER_CREATED, id, definition, dueMs, dueMs, payload], applied);
-  if (made.kind === "refused") return;
-  applied.slots.push(made.slot);
-  applied.made = applied.made ?? [];
-  applied.made.push(made.slot);
+  const created = applyTimer(state, atMs, [Kind.TIMER_CREATED, id, definition, dueMs, dueMs, payload], applied);
+  if (created.kind === "refused") return;
+  applied.slots.push(created.timerIndex);
+  applied.createdJobs = applied.createdJobs ?? [];
+  applied.createdJobs.push(created.timerIndex);
 }

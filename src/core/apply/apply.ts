@@ -7,7 +7,7 @@
 
 import { assert, unreachable } from "../../primitives/assert.ts";
 import { requireFormat } from "../model/format.ts";
-import { isHoldableId } from "../model/ids.ts";
+import { isStorableId } from "../model/ids.ts";
 import { Status } from "../model/outcome.ts";
 import {
   type AllPaused,
@@ -17,6 +17,7 @@ import {
   isMissedByChange,
   Kind,
   type LogRecord,
+  maxSkippedRecordNumber,
   nextAtMsOf,
   type RequestNoted,
   type RunClaimed,
@@ -24,25 +25,24 @@ import {
   type RunLogged,
   type RunReleased,
   runOf,
-  skippedNumberMax,
   type WorkerHeartbeat,
   type WorkerLost,
   type WorkerRegistered,
 } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
-import { joinLogs } from "../model/run-details.ts";
-import { countedAs } from "../policy/task-limit.ts";
+import { appendLog } from "../model/run-details.ts";
+import { rateLimitKey } from "../policy/task-limit.ts";
 import { isReboot } from "../state/definition-table.ts";
 import { pauseOf } from "../state/pauses.ts";
 import type { State } from "../state/state.ts";
 import { appLeaseMs, isAppId } from "../state/worker-table.ts";
-import { type Applied, type Noted, type Outcome, type Refusal, refused } from "./applied.ts";
-import { hasAlerts, noteRecord, passDeadlines } from "./apply-alerts.ts";
+import { type Accepted, type Applied, type Outcome, type Rejection, rejected } from "./applied.ts";
+import { applyDeadlines, hasAlerts, updateAlerts } from "./apply-alerts.ts";
 import { applyClock, trackProvisional } from "./apply-clock.ts";
-import { applyRun, beginAttempt, endAttempt, giveToWorker, unknownWorker } from "./apply-run.ts";
-import { applyTimer, checkCreations, forgetRetired } from "./apply-timer.ts";
+import { applyRun, endAttempt, leaseToWorker, startAttempt, unknownWorker } from "./apply-run.ts";
+import { applyTimer, checkCreations, evictRetired } from "./apply-timer.ts";
 
-const noted: Noted = { kind: "noted" };
+const accepted: Accepted = { kind: "noted" };
 
 /** Called after each record is applied, before the next one. */
 export type AfterRecord = (record: LogRecord, outcome: Outcome) => void;
@@ -60,7 +60,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
   assert(index === state.appliedIndex + 1, "entries are applied in order, without gaps");
   assert(term >= state.appliedTerm, "terms never decrease along the log");
   // Do everything that can throw first, so that the entry is applied atomically.
-  for (let i = 1; i < entry.length; i++) readAhead(state, entry[i] as LogRecord);
+  for (let i = 1; i < entry.length; i++) validateRecord(state, entry[i] as LogRecord);
   state.appliedIndex = index;
   state.appliedTerm = term;
   // An empty entry only marks a log position, such as the start of a leader's term. Its timestamp is meaningless.
@@ -70,7 +70,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
     state.recordCount += 1;
     if (record[0] === Kind.RUNTIME_STARTED) {
       const { 1: boot, 3: process = "" } = record;
-      state.lived.leap(beforeMs, atMs);
+      state.clockHistory.recordStep(beforeMs, atMs);
       state.restarts.recordRuntime(boot, process, atMs, beforeMs, state.isRunning);
     }
     const outcome = applyRecord(state, atMs, record, applied);
@@ -89,14 +89,14 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
   const [, id, count] = entry[at] as RequestNoted;
   const atMs = entry[0];
   const last = Math.min(at + count, entry.length - 1);
-  const refusal =
-    id === atomicBatch ? checkBatch(state, entry.slice(at + 1, last + 1) as LogRecord[]) : checkRepeat(state, id);
+  const rejection =
+    id === atomicBatch ? checkBatch(state, entry.slice(at + 1, last + 1) as LogRecord[]) : checkDuplicate(state, id);
   const runs: number[] = [];
   let hasChanged = false;
   for (let i = at + 1; i <= last; i++) {
     const record = entry[i] as LogRecord;
     state.recordCount += 1;
-    const outcome = refusal ?? applyRecord(state, atMs, record, applied);
+    const outcome = rejection ?? applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
     after?.(record, outcome);
     hasChanged ||= outcome.kind === "run" || (outcome.kind === "timer" && isScheduling(record));
@@ -107,20 +107,20 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
     // Advancing a retry doesn't start an attempt, and the run's last token may equal its ID, so use this record's number instead.
     runs.push(record[0] === Kind.RUN_HASTENED ? state.recordCount : outcome.token);
   }
-  if (hasChanged && id !== atomicBatch) state.requests.note(id, { atMs, runs });
+  if (hasChanged && id !== atomicBatch) state.requests.add(id, { atMs, runs });
   return last;
 }
 
-function checkBatch(state: State, records: readonly LogRecord[]): Refusal | undefined {
+function checkBatch(state: State, records: readonly LogRecord[]): Rejection | undefined {
   return checkCreations(
     state,
     records.filter((record) => record[0] === Kind.TIMER_CREATED),
   );
 }
 
-function checkRepeat(state: State, requestId: string): Refusal | undefined {
-  const earlier = state.requests.get(requestId)?.runs;
-  return earlier && { ...carriedOut, earlier };
+function checkDuplicate(state: State, requestId: string): Rejection | undefined {
+  const originalRuns = state.requests.get(requestId)?.runs;
+  return originalRuns && { ...duplicateRequest, originalRuns };
 }
 
 /** A claim may also update a timer with its task's options. That's a side effect, and doesn't count as scheduling. */
@@ -129,9 +129,9 @@ function isScheduling(record: LogRecord): boolean {
   return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
 }
 
-const carriedOut = refused("KRON_CONFLICT", "the request has already been applied");
+const duplicateRequest = rejected("KRON_CONFLICT", "the request has already been applied");
 
-function readAhead(state: State, record: LogRecord): void {
+function validateRecord(state: State, record: LogRecord): void {
   if (record[0] === Kind.FORMAT_RAISED) {
     const [, format] = record;
     requireFormat(format, "the log");
@@ -148,7 +148,7 @@ function readAhead(state: State, record: LogRecord): void {
 function applyRecord(state: State, atMs: number, record: LogRecord, applied: Applied): Outcome {
   const outcome = changeState(state, atMs, record, applied);
   if (state.distrust !== undefined) trackProvisional(state, state.distrust, atMs, record, outcome);
-  if (hasAlerts(state)) noteRecord({ state, atMs, applied }, record, outcome);
+  if (hasAlerts(state)) updateAlerts({ state, atMs, applied }, record, outcome);
   return outcome;
 }
 
@@ -163,13 +163,13 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.RUN_LOST:
     case Kind.RUN_LEASE_EXPIRED:
     case Kind.RUN_CANCELLED:
-      return touch(applied, applyRun(state, atMs, record, applied));
+      return trackChange(applied, applyRun(state, atMs, record, applied));
     case Kind.RUN_CLAIMED:
-      return touch(applied, claim(state, atMs, record));
+      return trackChange(applied, claim(state, atMs, record));
     case Kind.RUN_RELEASED:
-      return touch(applied, release(state, atMs, record));
+      return trackChange(applied, release(state, atMs, record));
     case Kind.RUN_HASTENED:
-      return touch(applied, hasten(state, atMs, record));
+      return trackChange(applied, advanceRetry(state, atMs, record));
     case Kind.RUN_LOGGED:
       return addLines(state, record);
     case Kind.WORKER_REGISTERED:
@@ -185,44 +185,44 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.TIMER_RESTORED:
     case Kind.RUN_MISSED:
     case Kind.RUN_SKIPPED_OVERLAP:
-      return touch(applied, applyTimer(state, atMs, record, applied));
+      return trackChange(applied, applyTimer(state, atMs, record, applied));
     case Kind.TIMERS_FORGOTTEN: {
       const [, timers] = record;
-      forgetRetired(state, timers);
-      return noted;
+      evictRetired(state, timers);
+      return accepted;
     }
     case Kind.IDS_DROPPED: {
       const [, jobsThrough, deadThrough] = record;
-      state.endedIds.drop(jobsThrough, deadThrough);
-      return noted;
+      state.tombstones.drop(jobsThrough, deadThrough);
+      return accepted;
     }
     case Kind.RUNTIME_STARTED: {
       const [, boot, skipped = 0, process = ""] = record;
-      keepAttemptsOfFormer(state, atMs);
+      transferPreviousLeaderAttempts(state, atMs);
       state.boot = boot;
       state.process = process;
-      state.recordCount += Math.min(skipped, Math.max(0, skippedNumberMax - state.recordCount));
+      state.recordCount += Math.min(skipped, Math.max(0, maxSkippedRecordNumber - state.recordCount));
       state.isRunning = true;
-      makeRebootTimersDue(state, atMs, applied);
-      return noted;
+      scheduleRebootTimers(state, atMs, applied);
+      return accepted;
     }
     case Kind.RUNTIME_STOPPED:
       state.isRunning = false;
       state.restarts.stoppedAtMs = atMs;
-      return noted;
+      return accepted;
     case Kind.CLOCK_STEPPED: {
       const [, deltaMs] = record;
-      state.lived.leap(atMs - deltaMs, atMs);
-      return noted;
+      state.clockHistory.recordStep(atMs - deltaMs, atMs);
+      return accepted;
     }
     case Kind.CLOCK_DISTRUSTED:
     case Kind.CLOCK_TRUSTED:
       applyClock(state, atMs, record, applied);
-      return noted;
+      return accepted;
     case Kind.FORMAT_RAISED: {
       const [, format] = record;
       state.format = Math.max(state.format, format);
-      return noted;
+      return accepted;
     }
     case Kind.ALL_PAUSED:
       return pauseAll(state, atMs, record);
@@ -231,41 +231,41 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.RULES_DECLARED: {
       const [, source, rules] = record;
       state.alerts.declare(source, rules);
-      return noted;
+      return accepted;
     }
     case Kind.DEADLINES_PASSED:
-      passDeadlines({ state, atMs, applied }, record);
-      return noted;
+      applyDeadlines({ state, atMs, applied }, record);
+      return accepted;
     // `applyRequest` applies the records that this one covers. A nested request covers none.
     case Kind.REQUEST_NOTED:
-      return noted;
+      return accepted;
     default:
       return unreachable(record);
   }
 }
 
-function touch(applied: Applied, outcome: Outcome): Outcome {
+function trackChange(applied: Applied, outcome: Outcome): Outcome {
   if (outcome.kind === "run") {
     applied.runs.push(outcome);
-    applied.slots.push(outcome.slot);
+    applied.slots.push(outcome.timerIndex);
   } else if (outcome.kind === "timer") {
-    applied.slots.push(outcome.slot);
+    applied.slots.push(outcome.timerIndex);
   }
   return outcome;
 }
 
-function pauseAll({ pauses }: State, atMs: number, [, tenant, untilMs, reason]: AllPaused): Noted {
+function pauseAll({ pauses }: State, atMs: number, [, tenant, untilMs, reason]: AllPaused): Accepted {
   pauses.set(pauseOf(tenant, pauses.get(tenant || null)?.sinceMs ?? atMs, untilMs, reason));
-  return noted;
+  return accepted;
 }
 
-function resumeAll({ pauses }: State, [, tenant, untilMs]: AllResumed): Noted | Refusal {
+function resumeAll({ pauses }: State, [, tenant, untilMs]: AllResumed): Accepted | Rejection {
   const pause = pauses.get(tenant || null);
   if (pause === undefined || (untilMs !== 0 && untilMs !== pause.untilMs)) {
-    return refused("KRON_CONFLICT", "the pause has already ended, or its end time has changed");
+    return rejected("KRON_CONFLICT", "the pause has already ended, or its end time has changed");
   }
   pauses.delete(pause.tenant);
-  return noted;
+  return accepted;
 }
 
 /** Whether a run keeps executing in the previous leader's process after a new runtime starts. See `RuntimeStarted`. */
@@ -274,30 +274,30 @@ export function outlivesRuntime(state: State, run: Run): boolean {
   return isOwn && state.isRunning && isAppId(state.boot);
 }
 
-function keepAttemptsOfFormer(state: State, atMs: number): void {
+function transferPreviousLeaderAttempts(state: State, atMs: number): void {
   const runs = [...state.runs.values()].filter((run) => outlivesRuntime(state, run));
   if (runs.length === 0) return;
   register(state, atMs, [Kind.WORKER_REGISTERED, state.boot, [], appLeaseMs, [], state.process]);
   const worker = state.workers.withId(state.boot);
   if (worker === undefined) return;
   for (const run of runs) {
-    state.changes.touch(run.slot, run);
-    giveToWorker(state, run, worker.number);
+    state.changes.touch(run.timerIndex, run);
+    leaseToWorker(state, run, worker.number);
   }
 }
 
 /** `@reboot` timers come due when a runtime starts, unless they already have a pending occurrence. */
-function makeRebootTimersDue(state: State, atMs: number, applied: Applied): void {
+function scheduleRebootTimers(state: State, atMs: number, applied: Applied): void {
   const { timers, definitions } = state;
   if (!definitions.hasReboot) return;
-  for (let slot = 0; slot < timers.slotCount; slot++) {
-    if (!timers.has(slot) || timers.nextAtMs.get(slot) !== 0) continue;
-    if (timers.status.get(slot) === Status.CANCELLED) continue;
-    if (!isReboot(state.definitionOf(slot))) continue;
-    state.changes.touch(slot);
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    if (!timers.has(timerIndex) || timers.nextAtMs.get(timerIndex) !== 0) continue;
+    if (timers.status.get(timerIndex) === Status.CANCELLED) continue;
+    if (!isReboot(state.definitionOf(timerIndex))) continue;
+    state.changes.touch(timerIndex);
     // Don't repeat an occurrence if the clock was set back.
-    timers.nextAtMs.set(slot, Math.max(atMs, timers.lastScheduledAtMs.get(slot) + 1));
-    applied.slots.push(slot);
+    timers.nextAtMs.set(timerIndex, Math.max(atMs, timers.lastScheduledAtMs.get(timerIndex) + 1));
+    applied.slots.push(timerIndex);
   }
 }
 
@@ -306,7 +306,7 @@ function applyWorker(
   state: State,
   atMs: number,
   record: WorkerRegistered | WorkerHeartbeat | WorkerLost,
-): Noted | Refusal {
+): Accepted | Rejection {
   if (record[0] === Kind.WORKER_REGISTERED) return register(state, atMs, record);
   const [, number] = record;
   const worker = state.workers.get(number);
@@ -314,21 +314,21 @@ function applyWorker(
   switch (record[0]) {
     case Kind.WORKER_HEARTBEAT:
       worker.seenAtMs = atMs;
-      return noted;
+      return accepted;
     case Kind.WORKER_LOST:
-      state.workers.lose(worker);
-      return noted;
+      state.workers.markLost(worker);
+      return accepted;
     /* c8 ignore next 2 */
     default:
       return unreachable(record);
   }
 }
 
-function register(state: State, atMs: number, record: WorkerRegistered): Noted | Refusal {
-  const [, id, tasks, leaseMs, given, named, tags] = record;
-  const process = named ?? undefined;
-  const limits = given?.length === 0 ? undefined : given;
-  if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an ID must be 1 to 200 bytes of well-formed Unicode");
+function register(state: State, atMs: number, record: WorkerRegistered): Accepted | Rejection {
+  const [, id, tasks, leaseMs, declaredLimits, processName, tags] = record;
+  const process = processName ?? undefined;
+  const limits = declaredLimits?.length === 0 ? undefined : declaredLimits;
+  if (!isStorableId(id)) return rejected("KRON_ID_INVALID", "an ID must be 1 to 200 bytes of well-formed Unicode");
   if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.recordApplication(id, process ?? "", atMs);
   const number = state.recordCount;
   const worker = state.workers.register({
@@ -342,37 +342,37 @@ function register(state: State, atMs: number, record: WorkerRegistered): Noted |
     registeredAtMs: atMs,
     seenAtMs: atMs,
   });
-  return worker === undefined ? refused("KRON_WORKERS_FULL", "the worker limit has been reached") : noted;
+  return worker === undefined ? rejected("KRON_WORKERS_FULL", "the worker limit has been reached") : accepted;
 }
 
 /** Starts an attempt for a worker, or for the runtime itself (worker 0). This record's number becomes the fencing token. */
-function claim(state: State, atMs: number, record: RunClaimed): Run | Refusal {
+function claim(state: State, atMs: number, record: RunClaimed): Run | Rejection {
   const [, id, attempt, number, countsMs = 0, waitedFor] = record;
   const worker = state.workers.get(number);
   if (number !== 0 && (worker === undefined || worker.isLost)) return unknownWorker();
   // ID 0 means the run created by the previous record. A run's ID is the number of the record that created it.
   const run = state.runs.get(id === 0 ? state.recordCount - 1 : id);
-  if (run === undefined) return refused("KRON_CONFLICT", "the run has already finished");
-  const { target } = state.definitionOf(run.slot);
-  const outcome = beginAttempt(state, atMs, run, { attempt, worker: number, waitedFor });
+  if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
+  const { target } = state.definitionOf(run.timerIndex);
+  const outcome = startAttempt(state, atMs, run, { attempt, worker: number, waitedFor });
   if (countsMs > 0 && outcome === run && target.kind === "task") {
-    state.taskStarts.note(countedAs(target.task, worker), atMs, countsMs);
+    state.taskStarts.add(rateLimitKey(target.task, worker), atMs, countsMs);
   }
   return outcome;
 }
 
 /** Undoes an attempt that never executed. It doesn't count toward `maxAttempts`, but its token isn't reused. */
-function release(state: State, atMs: number, record: RunReleased): Run | Refusal {
+function release(state: State, atMs: number, record: RunReleased): Run | Rejection {
   const [, id, token] = record;
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) {
-    return refused("KRON_CONFLICT", "the attempt is no longer current");
+    return rejected("KRON_CONFLICT", "the attempt is no longer current");
   }
-  state.changes.touch(run.slot, run);
+  state.changes.touch(run.timerIndex, run);
   endAttempt(state, run);
   run.attempt -= 1;
   if (run.attempt === 0) {
-    state.timers.waitingRuns.add(run.slot, 1);
+    state.timers.waitingRuns.add(run.timerIndex, 1);
     Object.assign(run, { state: "waiting", token: 0, startedAtMs: 0, worker: 0, process: "", waitedFor: 0 });
   } else {
     // At least 1, because 0 means that there's no retry.
@@ -382,24 +382,24 @@ function release(state: State, atMs: number, record: RunReleased): Run | Refusal
 }
 
 /** Stores log lines and progress on the run. This doesn't affect scheduling, so the run isn't reported to the engine as changed. */
-function addLines(state: State, record: RunLogged): Noted | Refusal {
+function addLines(state: State, record: RunLogged): Accepted | Rejection {
   const [, id, lines, droppedCount, progress = null] = record;
   const run = state.runs.get(id);
-  if (run === undefined) return refused("KRON_CONFLICT", "the run has already finished");
-  state.changes.touch(run.slot, run);
+  if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
+  state.changes.touch(run.timerIndex, run);
   run.notes = {
     ...run.notes,
-    ...(lines.length > 0 && { log: joinLogs(run.notes?.log, { lines, droppedCount }) }),
+    ...(lines.length > 0 && { log: appendLog(run.notes?.log, { lines, droppedCount }) }),
     ...(progress !== null && { progress }),
   };
-  return noted;
+  return accepted;
 }
 
 /** Advances a run's retry to now, or to the given time when correcting for a clock that was ahead. */
-function hasten(state: State, atMs: number, record: RunHastened): Run | Refusal {
+function advanceRetry(state: State, atMs: number, record: RunHastened): Run | Rejection {
   const run = state.runs.get(runOf(record));
-  if (run?.state !== "retrying") return refused("KRON_CONFLICT", "the run isn't waiting to retry");
-  state.changes.touch(run.slot, run);
+  if (run?.state !== "retrying") return rejected("KRON_CONFLICT", "the run isn't waiting to retry");
+  state.changes.touch(run.timerIndex, run);
   const { 2: retryAtMs } = record;
   run.retryAtMs = Math.max(1, Math.min(retryAtMs ?? atMs, run.retryAtMs));
   if (retryAtMs === undefined) return run;

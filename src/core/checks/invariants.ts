@@ -3,21 +3,21 @@
  * Takes time linear in the size of the state.
  */
 
-import { isDone, Status } from "../model/outcome.ts";
-import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "../model/run.ts";
+import { isFinishedStatus, Status } from "../model/outcome.ts";
+import { lastAttemptOf, maxStoredFailures, type Run, retainedFirstFailures } from "../model/run.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 
 /** Returns a description of each violated invariant, or an empty array if the state is consistent. */
 export function checkState(state: State): string[] {
   const problems: string[] = [];
-  const tallies = checkRuns(state, problems);
+  const countsByTimer = checkRuns(state, problems);
   checkWorkers(state, problems);
   checkTable(state, problems);
   checkDefinitions(state, problems);
-  for (let slot = 0; slot < state.timers.slotCount; slot++) {
-    if (state.timers.idOf(slot) === undefined) checkEmptySlot(state, slot, problems);
-    else checkTimer(state, slot, tallies.get(slot), problems);
+  for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) {
+    if (state.timers.idOf(timerIndex) === undefined) checkUnusedIndex(state, timerIndex, problems);
+    else checkTimer(state, timerIndex, countsByTimer.get(timerIndex), problems);
   }
   checkRetired(state, problems);
   return problems;
@@ -26,12 +26,13 @@ export function checkState(state: State): string[] {
 function checkTable(state: State, problems: string[]): void {
   const { timers } = state;
   let present = 0;
-  for (let slot = 0; slot < timers.slotCount; slot++) {
-    const id = timers.idOf(slot);
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    const id = timers.idOf(timerIndex);
     if (id === undefined) continue;
     present += 1;
-    if (timers.slotOf(id) !== slot) problems.push(`timer "${id}" can't be found by its ID`);
-    if (timers.resolve(timers.reference(slot)) !== slot) problems.push(`timer "${id}" can't be found by its reference`);
+    if (timers.indexOf(id) !== timerIndex) problems.push(`timer "${id}" can't be found by its ID`);
+    if (timers.resolve(timers.reference(timerIndex)) !== timerIndex)
+      problems.push(`timer "${id}" can't be found by its reference`);
   }
   if (present !== timers.size) problems.push(`the timer count is ${timers.size}, but should be ${present}`);
   for (const name of ["appliedIndex", "appliedTerm", "recordCount", "atMs"] as const) {
@@ -42,9 +43,9 @@ function checkTable(state: State, problems: string[]): void {
 function checkDefinitions(state: State, problems: string[]): void {
   const { timers, definitions } = state;
   const users = new Map<number, number>();
-  for (let slot = 0; slot < timers.slotCount; slot++) {
-    if (timers.idOf(slot) === undefined) continue;
-    const number = timers.definition.get(slot);
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    if (timers.idOf(timerIndex) === undefined) continue;
+    const number = timers.definition.get(timerIndex);
     users.set(number, (users.get(number) ?? 0) + 1);
   }
   for (const [number, count] of users) {
@@ -57,69 +58,72 @@ function checkDefinitions(state: State, problems: string[]): void {
   }
 }
 
-function checkEmptySlot(state: State, slot: number, problems: string[]): void {
-  const [, ...numbers] = state.timers.numbers(slot);
-  if (numbers.some((number) => number !== 0)) problems.push(`unused timer index ${slot} has leftover column values`);
-  if (state.timers.payloads.has(slot)) problems.push(`unused timer index ${slot} has a leftover payload`);
+function checkUnusedIndex(state: State, timerIndex: number, problems: string[]): void {
+  const [, ...numbers] = state.timers.numbers(timerIndex);
+  if (numbers.some((number) => number !== 0))
+    problems.push(`unused timer index ${timerIndex} has leftover column values`);
+  if (state.timers.payloads.has(timerIndex)) problems.push(`unused timer index ${timerIndex} has a leftover payload`);
 }
 
-function checkTimer(state: State, slot: number, tally: RunTally | undefined, problems: string[]): void {
+function checkTimer(state: State, timerIndex: number, runCounts: RunCounts | undefined, problems: string[]): void {
   const { timers } = state;
-  const name = `timer "${timers.idOf(slot)}"`;
-  for (const number of timers.numbers(slot))
+  const name = `timer "${timers.idOf(timerIndex)}"`;
+  for (const number of timers.numbers(timerIndex))
     if (!isCount(number)) problems.push(`${name} has the invalid column value ${number}`);
-  const { live, running, waiting } = tally ?? { live: 0, running: 0, waiting: 0 };
+  const { live, running, waiting } = runCounts ?? { live: 0, running: 0, waiting: 0 };
   for (const [kind, column, found] of [
     ["live", timers.liveRuns, live],
     ["running", timers.runningRuns, running],
     ["waiting", timers.waitingRuns, waiting],
   ] as const) {
-    if (column.get(slot) !== found)
-      problems.push(`${name} has a ${kind} run count of ${column.get(slot)}, but should have ${found}`);
+    if (column.get(timerIndex) !== found)
+      problems.push(`${name} has a ${kind} run count of ${column.get(timerIndex)}, but should have ${found}`);
   }
-  if (timers.revision.get(slot) > state.recordCount)
+  if (timers.revision.get(timerIndex) > state.recordCount)
     problems.push(`${name} was defined by a record that doesn't exist yet`);
-  if (timers.lastOutcome.get(slot) > 5) problems.push(`${name} has an unknown last outcome`);
-  checkStatus(state, slot, name, problems);
-  if (state.definitions.usersOf(timers.definition.get(slot)) === 0) problems.push(`${name} has no definition`);
-  else checkRule(state, slot, name, problems);
+  if (timers.lastOutcome.get(timerIndex) > 5) problems.push(`${name} has an unknown last outcome`);
+  checkStatus(state, timerIndex, name, problems);
+  if (state.definitions.usersOf(timers.definition.get(timerIndex)) === 0) problems.push(`${name} has no definition`);
+  else checkSchedule(state, timerIndex, name, problems);
 }
 
-function checkStatus(state: State, slot: number, name: string, problems: string[]): void {
+function checkStatus(state: State, timerIndex: number, name: string, problems: string[]): void {
   const { timers } = state;
-  const status = timers.status.get(slot);
+  const status = timers.status.get(timerIndex);
   if (status < Status.ACTIVE || status > Status.RUN_CANCELLED)
     problems.push(`${name} has the unknown status ${status}`);
-  if (isDone(status) && timers.nextAtMs.get(slot) !== 0) problems.push(`${name} is finished but has a due time`);
-  const isRetired = isDone(status) && timers.liveRuns.get(slot) === 0;
-  if (isRetired !== state.retired.has(slot)) {
+  if (isFinishedStatus(status) && timers.nextAtMs.get(timerIndex) !== 0)
+    problems.push(`${name} is finished but has a due time`);
+  const isRetired = isFinishedStatus(status) && timers.liveRuns.get(timerIndex) === 0;
+  if (isRetired !== state.retired.has(timerIndex)) {
     problems.push(isRetired ? `${name} is finished but not retired` : `${name} is retired but not finished`);
   }
 }
 
 /** The status and due time must be consistent with the schedule. */
-function checkRule(state: State, slot: number, name: string, problems: string[]): void {
+function checkSchedule(state: State, timerIndex: number, name: string, problems: string[]): void {
   const { timers } = state;
-  const definition = state.definitionOf(slot);
-  const status = timers.status.get(slot);
-  const nextAtMs = timers.nextAtMs.get(slot);
-  const isOnce = isOneShot(definition);
-  const isEnded = isDone(status) && status !== Status.CANCELLED;
-  if (isEnded && !isOnce) problems.push(`${name} is recurring but marked completed or dead`);
+  const definition = state.definitionOf(timerIndex);
+  const status = timers.status.get(timerIndex);
+  const nextAtMs = timers.nextAtMs.get(timerIndex);
+  const isOneTime = isOneShot(definition);
+  const isFinished = isFinishedStatus(status) && status !== Status.CANCELLED;
+  if (isFinished && !isOneTime) problems.push(`${name} is recurring but marked completed or dead`);
   if (nextAtMs === 0) {
-    const mayHalt = isDone(status) || timers.liveRuns.get(slot) > 0 || definition.schedule.kind === "cron";
+    const mayHalt =
+      isFinishedStatus(status) || timers.liveRuns.get(timerIndex) > 0 || definition.schedule.kind === "cron";
     if (!mayHalt) problems.push(`${name} has neither a due time nor a run that would set one`);
     return;
   }
-  const lastMs = timers.lastScheduledAtMs.get(slot);
-  const isNew = isOnce ? nextAtMs !== lastMs : nextAtMs > lastMs;
+  const lastMs = timers.lastScheduledAtMs.get(timerIndex);
+  const isNew = isOneTime ? nextAtMs !== lastMs : nextAtMs > lastMs;
   if (!isNew) problems.push(`${name} is due at ${nextAtMs}, which is not after ${lastMs}`);
 }
 
 function checkRetired(state: State, problems: string[]): void {
   const { retired, timers } = state;
-  for (const slot of retired.keys())
-    if (timers.idOf(slot) === undefined) problems.push(`unused timer index ${slot} is marked retired`);
+  for (const timerIndex of retired.keys())
+    if (timers.idOf(timerIndex) === undefined) problems.push(`unused timer index ${timerIndex} is marked retired`);
 }
 
 function isCount(value: number): boolean {
@@ -138,7 +142,7 @@ function checkWorkers(state: State, problems: string[]): void {
     // An attached app may have inherited the attempt from the leader that used to run in its process.
     if (run.token <= run.worker && !state.workers.isApp(run.worker))
       problems.push(`run ${run.id} was claimed by a worker that hadn't registered yet`);
-    const lastToken = state.timers.lastToken.get(run.slot);
+    const lastToken = state.timers.lastToken.get(run.timerIndex);
     if (run.token > lastToken)
       problems.push(`run ${run.id} has token ${run.token}, but its timer's last token is ${lastToken}`);
   }
@@ -152,22 +156,22 @@ function checkWorkers(state: State, problems: string[]): void {
   }
 }
 
-interface RunTally {
+interface RunCounts {
   live: number;
   running: number;
   waiting: number;
   /** Running attempts that started after the timer's last change, and are therefore subject to its current limits. */
-  runningByRule: number;
+  runningSinceUpdate: number;
 }
 
 /** Checks every live run. Returns the counts, keyed by timer index. */
-function checkRuns(state: State, problems: string[]): ReadonlyMap<number, RunTally> {
-  const tallies = new Map<number, RunTally>();
+function checkRuns(state: State, problems: string[]): ReadonlyMap<number, RunCounts> {
+  const countsByTimer = new Map<number, RunCounts>();
   const tokens = new Set<number>();
   let running = 0;
   for (const run of state.runs.values()) {
     if (state.runs.get(run.id) !== run) problems.push(`run ${run.id} is stored under another ID`);
-    if (state.timers.resolve(run.timer) !== run.slot) {
+    if (state.timers.resolve(run.timer) !== run.timerIndex) {
       problems.push(`run ${run.id} has no timer`);
       continue;
     }
@@ -175,13 +179,13 @@ function checkRuns(state: State, problems: string[]): ReadonlyMap<number, RunTal
     checkAttempts(state, run, problems);
     if (run.token !== 0 && tokens.has(run.token)) problems.push(`run ${run.id} shares its fencing token`);
     tokens.add(run.token);
-    count(state, tallies, run);
+    count(state, countsByTimer, run);
     if (run.state === "running") running += 1;
   }
   if (running !== state.runningCount)
     problems.push(`the running attempt count is ${state.runningCount}, but should be ${running}`);
-  for (const [slot, tally] of tallies) checkOverlap(state, slot, tally, problems);
-  return tallies;
+  for (const [timerIndex, runCounts] of countsByTimer) checkOverlap(state, timerIndex, runCounts, problems);
+  return countsByTimer;
 }
 
 function checkNumbers(state: State, run: Run, problems: string[]): void {
@@ -196,8 +200,8 @@ function checkNumbers(state: State, run: Run, problems: string[]): void {
 /** The run's state, attempt number, token, retry time, and failures must be consistent. */
 function checkAttempts(state: State, run: Run, problems: string[]): void {
   const failed = run.failures?.length ?? 0;
-  const failedInAll = Math.max(0, run.state === "running" ? run.attempt - 1 : run.attempt);
-  const isRemembered = failed === Math.min(failedInAll, failuresMax);
+  const totalFailed = Math.max(0, run.state === "running" ? run.attempt - 1 : run.attempt);
+  const hasExpectedFailures = failed === Math.min(totalFailed, maxStoredFailures);
   const hasToken = run.token !== 0 && run.startedAtMs >= 0;
   switch (run.state) {
     case "waiting":
@@ -206,12 +210,12 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
       }
       break;
     case "running":
-      if (run.attempt < 1 || !isRemembered || !hasToken || run.retryAtMs !== 0) {
+      if (run.attempt < 1 || !hasExpectedFailures || !hasToken || run.retryAtMs !== 0) {
         problems.push(`run ${run.id} is running but has no valid attempt`);
       }
       break;
     case "retrying":
-      if (run.attempt < 1 || !isRemembered || !hasToken || run.retryAtMs === 0) {
+      if (run.attempt < 1 || !hasExpectedFailures || !hasToken || run.retryAtMs === 0) {
         problems.push(`run ${run.id} is retrying but has no valid failure`);
       }
       break;
@@ -219,38 +223,40 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
       problems.push(`run ${run.id} is ${run.state} but still listed as live`);
   }
   run.failures?.forEach((failure, index) => {
-    const isEarly = failedInAll <= failuresMax || index < firstFailuresKept;
-    const expected = isEarly ? index + 1 : failedInAll - failuresMax + index + 1;
+    const isEarly = totalFailed <= maxStoredFailures || index < retainedFirstFailures;
+    const expected = isEarly ? index + 1 : totalFailed - maxStoredFailures + index + 1;
     if (failure.attempt !== expected) problems.push(`run ${run.id} has failures out of order`);
   });
   const { timers, definitions } = state;
-  const number = timers.definition.get(run.slot);
+  const number = timers.definition.get(run.timerIndex);
   // An earlier definition may have allowed more attempts.
-  if (definitions.usersOf(number) === 0 || timers.revision.get(run.slot) > run.id) return;
+  if (definitions.usersOf(number) === 0 || timers.revision.get(run.timerIndex) > run.id) return;
   const maxAttempts = lastAttemptOf(run, definitions.get(number).retry);
-  const promised = run.state === "retrying" ? run.attempt + 1 : run.attempt;
-  if (promised > maxAttempts) problems.push(`run ${run.id} has attempt ${promised} of ${maxAttempts}`);
+  const committedAttempt = run.state === "retrying" ? run.attempt + 1 : run.attempt;
+  if (committedAttempt > maxAttempts) problems.push(`run ${run.id} has attempt ${committedAttempt} of ${maxAttempts}`);
 }
 
-function count(state: State, tallies: Map<number, RunTally>, run: Run): void {
-  const tally = tallies.get(run.slot) ?? { live: 0, running: 0, waiting: 0, runningByRule: 0 };
-  tallies.set(run.slot, tally);
-  tally.live += 1;
-  if (run.state === "waiting") tally.waiting += 1;
+function count(state: State, countsByTimer: Map<number, RunCounts>, run: Run): void {
+  const runCounts = countsByTimer.get(run.timerIndex) ?? { live: 0, running: 0, waiting: 0, runningSinceUpdate: 0 };
+  countsByTimer.set(run.timerIndex, runCounts);
+  runCounts.live += 1;
+  if (run.state === "waiting") runCounts.waiting += 1;
   if (run.state !== "running") return;
-  tally.running += 1;
-  if (run.token > state.timers.revision.get(run.slot)) tally.runningByRule += 1;
+  runCounts.running += 1;
+  if (run.token > state.timers.revision.get(run.timerIndex)) runCounts.runningSinceUpdate += 1;
 }
 
 /** Attempts that started under the current limits must respect them. */
-function checkOverlap(state: State, slot: number, tally: RunTally, problems: string[]): void {
+function checkOverlap(state: State, timerIndex: number, runCounts: RunCounts, problems: string[]): void {
   const { timers, definitions } = state;
-  const number = timers.definition.get(slot);
-  if (definitions.usersOf(number) === 0 || tally.runningByRule === 0) return;
+  const number = timers.definition.get(timerIndex);
+  if (definitions.usersOf(number) === 0 || runCounts.runningSinceUpdate === 0) return;
   const { overlap, concurrency } = definitions.get(number);
   // Prefetched attempts count as running, which allows up to twice the limit.
-  const runningMax = overlap === "allow" ? 2 * concurrency : 1;
-  if (runningMax > 0 && tally.running > runningMax) {
-    problems.push(`timer "${timers.idOf(slot)}" has ${tally.running} running attempts (limit: ${runningMax})`);
+  const maxRunning = overlap === "allow" ? 2 * concurrency : 1;
+  if (maxRunning > 0 && runCounts.running > maxRunning) {
+    problems.push(
+      `timer "${timers.idOf(timerIndex)}" has ${runCounts.running} running attempts (limit: ${maxRunning})`,
+    );
   }
 }

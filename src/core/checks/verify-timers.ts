@@ -6,7 +6,7 @@
  */
 
 import { isKronError } from "../../primitives/errors.ts";
-import type { Refusal, TimerChange } from "../apply/applied.ts";
+import type { Rejection, TimerChange } from "../apply/applied.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import { Status } from "../model/outcome.ts";
 import { countOf, Kind, type LogRecord, type RecordOf, type RecordsOf } from "../model/record.ts";
@@ -22,18 +22,18 @@ import { formatInstant } from "../time/instant.ts";
 export type RecurrenceOf = (id: string, definition: TimerDefinition, anchorMs: number) => Recurrence;
 
 /** An upper bound on a time zone's offset change. */
-const zoneShiftMsMax = 3 * 3_600_000;
+const maxZoneShiftMs = 3 * 3_600_000;
 
 /** Occurrence counts by outcome. */
-export interface OccurrenceTally {
+export interface OccurrenceCounts {
   ran: number;
   missed: number;
   skipped: number;
 }
 
 /** Verifies the records that consume due times or change schedules. */
-export class TimerAudit {
-  readonly tally: OccurrenceTally = { ran: 0, missed: 0, skipped: 0 };
+export class TimerVerifier {
+  readonly tally: OccurrenceCounts = { ran: 0, missed: 0, skipped: 0 };
   readonly #state: State;
   readonly #findings: Findings;
   readonly #recurrenceOf: RecurrenceOf;
@@ -41,70 +41,70 @@ export class TimerAudit {
   readonly #expectedMs = floatColumn();
   readonly #lastMs = floatColumn();
   /** Indexes of timers whose time zone is unknown here, or has different rules than on the machine that wrote the log. */
-  readonly #offRule = new Set<number>();
+  readonly #zoneMismatches = new Set<number>();
 
   /** Starts from `state`, which is either empty or loaded from a snapshot. */
   constructor(state: State, findings: Findings, recurrenceOf: RecurrenceOf) {
     this.#state = state;
     this.#findings = findings;
     this.#recurrenceOf = recurrenceOf;
-    for (let slot = 0; slot < state.timers.slotCount; slot++) this.adopt(slot);
+    for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) this.adopt(timerIndex);
   }
 
   /** Checks an applied record and its outcome. */
-  take(index: number, atMs: number, record: LogRecord, outcome: Exclude<TimerChange | Run, Refusal>): void {
-    const { slot } = outcome;
+  onRecord(index: number, atMs: number, record: LogRecord, outcome: Exclude<TimerChange | Run, Rejection>): void {
+    const { timerIndex } = outcome;
     this.#count(record);
     switch (record[0]) {
       case Kind.TIMER_CREATED:
       case Kind.TIMER_UPDATED: {
         const [kind, , , anchorMs, nextAtMs] = record;
         if (nextAtMs === -1) break;
-        if (kind === Kind.TIMER_UPDATED) this.#checkDropped(index, atMs, slot, "update");
-        this.#begin(index, slot, anchorMs, nextAtMs);
+        if (kind === Kind.TIMER_UPDATED) this.#checkDropped(index, atMs, timerIndex, "update");
+        this.#onScheduleStarted(index, timerIndex, anchorMs, nextAtMs);
         break;
       }
       case Kind.TIMER_REWOUND: {
         const [, , , nextAtMs, aheadFromMs] = record;
-        this.#lastMs.set(slot, 0);
-        this.#expectedMs.set(slot, nextAtMs);
-        if (aheadFromMs !== 0) this.#checkNext(index, slot, nextAtMs - 1, nextAtMs);
+        this.#lastMs.set(timerIndex, 0);
+        this.#expectedMs.set(timerIndex, nextAtMs);
+        if (aheadFromMs !== 0) this.#checkNext(index, timerIndex, nextAtMs - 1, nextAtMs);
         break;
       }
       case Kind.TIMER_RESTORED:
-        this.adopt(slot);
+        this.adopt(timerIndex);
         break;
       case Kind.TIMER_CANCELLED:
-        this.#checkDropped(index, atMs, slot, "cancellation");
-        this.#expectedMs.set(slot, 0);
+        this.#checkDropped(index, atMs, timerIndex, "cancellation");
+        this.#expectedMs.set(timerIndex, 0);
         break;
       case Kind.RUN_DUE: {
         const [, , scheduledAtMs, nextMs] = record;
-        this.#consume(index, slot, { firstMs: scheduledAtMs, lastMs: scheduledAtMs, count: 1, nextMs });
+        this.#consume(index, timerIndex, { firstMs: scheduledAtMs, lastMs: scheduledAtMs, count: 1, nextMs });
         break;
       }
       case Kind.RUN_MISSED:
       case Kind.RUN_SKIPPED_OVERLAP: {
         const [, , firstMs, lastMs, count, nextMs] = record;
-        this.#consume(index, slot, { firstMs, lastMs, count, nextMs });
+        this.#consume(index, timerIndex, { firstMs, lastMs, count, nextMs });
         break;
       }
       default:
         // A new timer record needs a case above, unless it never changes a due time.
         record satisfies Exclude<LogRecord, RecordsOf<"TIMER_">> | RecordOf<"TIMER_PAUSED" | "TIMER_RESUMED">;
         // A fixed delay counts from the end of the run, so that record may already have set the next due time.
-        if (this.#expectedMs.get(slot) === 0) this.#expect(slot, 0);
+        if (this.#expectedMs.get(timerIndex) === 0) this.#expect(timerIndex, 0);
     }
   }
 
   /** Starts tracking a timer that no record created: one loaded from a snapshot, or a job created by `apply`. */
-  adopt(slot: number): void {
+  adopt(timerIndex: number): void {
     const { timers } = this.#state;
-    const nextMs = timers.nextAtMs.get(slot);
-    const lastMs = timers.lastScheduledAtMs.get(slot);
-    this.#expectedMs.set(slot, nextMs);
+    const nextMs = timers.nextAtMs.get(timerIndex);
+    const lastMs = timers.lastScheduledAtMs.get(timerIndex);
+    this.#expectedMs.set(timerIndex, nextMs);
     // An update may have moved the timer back to due times that an earlier schedule already used.
-    this.#lastMs.set(slot, nextMs === 0 || lastMs < nextMs ? lastMs : 0);
+    this.#lastMs.set(timerIndex, nextMs === 0 || lastMs < nextMs ? lastMs : 0);
   }
 
   #count(record: LogRecord): void {
@@ -114,29 +114,30 @@ export class TimerAudit {
   }
 
   /** Call when a runtime starts, which makes `@reboot` timers due. */
-  takeStart(): void {
+  onRuntimeStarted(): void {
     const { timers, definitions } = this.#state;
     if (!definitions.hasReboot) return;
-    for (let slot = 0; slot < timers.slotCount; slot++) {
-      if (timers.idOf(slot) === undefined || this.#expectedMs.get(slot) !== 0) continue;
-      if (isReboot(this.#state.definitionOf(slot))) this.#expectedMs.set(slot, timers.nextAtMs.get(slot));
+    for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+      if (timers.idOf(timerIndex) === undefined || this.#expectedMs.get(timerIndex) !== 0) continue;
+      if (isReboot(this.#state.definitionOf(timerIndex)))
+        this.#expectedMs.set(timerIndex, timers.nextAtMs.get(timerIndex));
     }
   }
 
   /** Call at the end of the log. Checks that each timer's due time matches the state, and that no timer is stuck. */
   finish(): void {
     const { timers } = this.#state;
-    for (let slot = 0; slot < timers.slotCount; slot++) {
-      const id = timers.idOf(slot);
+    for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+      const id = timers.idOf(timerIndex);
       if (id === undefined) continue;
-      const nextMs = timers.nextAtMs.get(slot);
-      const expectedMs = this.#expectedMs.get(slot);
+      const nextMs = timers.nextAtMs.get(timerIndex);
+      const expectedMs = this.#expectedMs.get(timerIndex);
       if (nextMs !== expectedMs) {
-        const message = `The next due time should be ${time(expectedMs)}, but the state has ${time(nextMs)}`;
+        const message = `The next due time should be ${formatTime(expectedMs)}, but the state has ${formatTime(nextMs)}`;
         this.#findings.problem("state-differs", 0, id, message);
       }
-      const isIdle = timers.status.get(slot) === Status.ACTIVE && timers.liveRuns.get(slot) === 0;
-      if (isIdle && nextMs === 0 && this.#isStuck(slot)) {
+      const isIdle = timers.status.get(timerIndex) === Status.ACTIVE && timers.liveRuns.get(timerIndex) === 0;
+      if (isIdle && nextMs === 0 && this.#isStuck(timerIndex)) {
         this.#findings.problem(
           "timer-stuck",
           0,
@@ -147,114 +148,114 @@ export class TimerAudit {
     }
   }
 
-  #isStuck(slot: number): boolean {
-    const definition = this.#state.definitionOf(slot);
+  #isStuck(timerIndex: number): boolean {
+    const definition = this.#state.definitionOf(timerIndex);
     if (isOneShot(definition) || isFixedDelay(definition)) return true;
-    const recurrence = this.#recurrence(0, slot);
-    const lastMs = this.#lastMs.get(slot) || this.#state.timers.anchorMs.get(slot);
+    const recurrence = this.#recurrence(0, timerIndex);
+    const lastMs = this.#lastMs.get(timerIndex) || this.#state.timers.anchorMs.get(timerIndex);
     return recurrence !== undefined && nextOccurrence(recurrence, lastMs) !== undefined;
   }
 
   /** Checks the first due time of a schedule that starts at `anchorMs`. */
-  #begin(index: number, slot: number, anchorMs: number, nextMs: number): void {
-    this.#offRule.delete(slot);
-    this.#lastMs.set(slot, 0);
-    const definition = this.#state.definitionOf(slot);
+  #onScheduleStarted(index: number, timerIndex: number, anchorMs: number, nextMs: number): void {
+    this.#zoneMismatches.delete(timerIndex);
+    this.#lastMs.set(timerIndex, 0);
+    const definition = this.#state.definitionOf(timerIndex);
     const { schedule } = definition;
-    const lastMs = this.#state.timers.lastScheduledAtMs.get(slot);
+    const lastMs = this.#state.timers.lastScheduledAtMs.get(timerIndex);
     // An instant used by the previous schedule isn't used again.
-    this.#expect(slot, isOneShot(definition) && nextMs === lastMs ? 0 : nextMs);
+    this.#expect(timerIndex, isOneShot(definition) && nextMs === lastMs ? 0 : nextMs);
     // If the clock was set back, the previous schedule has already used the occurrences up to `lastMs`.
     const doneMs = Math.max(anchorMs, lastMs);
     // A one-time timer rescheduled for its latest due time or earlier is due 1 ms after that time instead.
-    if (schedule.kind === "at") this.#checkEqual(index, slot, nextMs === lastMs + 1 ? nextMs : anchorMs, nextMs);
-    else if (schedule.kind === "after") this.#checkEqual(index, slot, anchorMs + schedule.afterMs, nextMs);
-    else if (!isFixedDelay(definition)) this.#checkNext(index, slot, doneMs, nextMs);
+    if (schedule.kind === "at") this.#checkEqual(index, timerIndex, nextMs === lastMs + 1 ? nextMs : anchorMs, nextMs);
+    else if (schedule.kind === "after") this.#checkEqual(index, timerIndex, anchorMs + schedule.afterMs, nextMs);
+    else if (!isFixedDelay(definition)) this.#checkNext(index, timerIndex, doneMs, nextMs);
     // A fixed-delay timer has no due time until its current run finishes.
-    else if (nextMs !== 0) this.#checkEqual(index, slot, doneMs + restartMs(definition, 0), nextMs);
+    else if (nextMs !== 0) this.#checkEqual(index, timerIndex, doneMs + restartMs(definition, 0), nextMs);
   }
 
   /** Only interval timers can get their next due time from a later record. */
-  #expect(slot: number, nextMs: number): void {
-    const isInterval = nextMs === 0 && this.#state.definitionOf(slot).schedule.kind === "every";
-    this.#expectedMs.set(slot, isInterval ? this.#state.timers.nextAtMs.get(slot) : nextMs);
+  #expect(timerIndex: number, nextMs: number): void {
+    const isInterval = nextMs === 0 && this.#state.definitionOf(timerIndex).schedule.kind === "every";
+    this.#expectedMs.set(timerIndex, isInterval ? this.#state.timers.nextAtMs.get(timerIndex) : nextMs);
   }
 
-  #checkDropped(index: number, atMs: number, slot: number, what: string): void {
-    const expectedMs = this.#expectedMs.get(slot);
+  #checkDropped(index: number, atMs: number, timerIndex: number, what: string): void {
+    const expectedMs = this.#expectedMs.get(timerIndex);
     if (expectedMs === 0 || expectedMs > atMs) return;
-    const message = `The occurrence at ${time(expectedMs)} has no outcome and was dropped by the ${what} at ${time(atMs)}`;
-    this.#findings.problem("occurrence-dropped", index, this.#state.timers.idOf(slot), message);
+    const message = `The occurrence at ${formatTime(expectedMs)} has no outcome and was dropped by the ${what} at ${formatTime(atMs)}`;
+    this.#findings.problem("occurrence-dropped", index, this.#state.timers.idOf(timerIndex), message);
   }
 
-  #consume(index: number, slot: number, consumed: Consumed): void {
+  #consume(index: number, timerIndex: number, consumed: Consumed): void {
     const { firstMs, lastMs, nextMs } = consumed;
-    const expectedMs = this.#expectedMs.get(slot);
-    if (firstMs !== expectedMs || firstMs <= this.#lastMs.get(slot)) {
-      const message = `The next outcome should be for the occurrence at ${time(expectedMs)}, but is for ${time(firstMs)}`;
-      this.#findings.problem("occurrence-out-of-turn", index, this.#state.timers.idOf(slot), message);
+    const expectedMs = this.#expectedMs.get(timerIndex);
+    if (firstMs !== expectedMs || firstMs <= this.#lastMs.get(timerIndex)) {
+      const message = `The next outcome should be for the occurrence at ${formatTime(expectedMs)}, but is for ${formatTime(firstMs)}`;
+      this.#findings.problem("occurrence-out-of-turn", index, this.#state.timers.idOf(timerIndex), message);
     }
-    this.#expect(slot, nextMs);
-    this.#lastMs.set(slot, lastMs);
-    const definition = this.#state.definitionOf(slot);
+    this.#expect(timerIndex, nextMs);
+    this.#lastMs.set(timerIndex, lastMs);
+    const definition = this.#state.definitionOf(timerIndex);
     // An interval timer's next due time is set by the end of its run, or by `apply`.
     if (isFixedDelay(definition) || (nextMs === 0 && definition.schedule.kind === "every")) return;
-    this.#checkCount(index, slot, consumed);
-    this.#checkNext(index, slot, lastMs, nextMs);
+    this.#checkCount(index, timerIndex, consumed);
+    this.#checkNext(index, timerIndex, lastMs, nextMs);
   }
 
-  #checkCount(index: number, slot: number, { firstMs, lastMs, count }: Consumed): void {
-    const recurrence = this.#recurrence(index, slot);
-    if (recurrence === undefined || this.#offRule.has(slot)) return;
+  #checkCount(index: number, timerIndex: number, { firstMs, lastMs, count }: Consumed): void {
+    const recurrence = this.#recurrence(index, timerIndex);
+    if (recurrence === undefined || this.#zoneMismatches.has(timerIndex)) return;
     const counted = firstMs === lastMs ? 1 : countOccurrences(recurrence, firstMs, lastMs);
     if (counted === count) return;
-    const message = `The occurrence count from ${time(firstMs)} to ${time(lastMs)} should be ${counted}, but the record has ${count}`;
-    this.#findings.problem("wrong-count", index, this.#state.timers.idOf(slot), message);
+    const message = `The occurrence count from ${formatTime(firstMs)} to ${formatTime(lastMs)} should be ${counted}, but the record has ${count}`;
+    this.#findings.problem("wrong-count", index, this.#state.timers.idOf(timerIndex), message);
   }
 
   /** Compares the recorded next occurrence after `afterMs` with the one computed from the schedule. */
-  #checkNext(index: number, slot: number, afterMs: number, recordedMs: number): void {
-    const recurrence = this.#recurrence(index, slot);
+  #checkNext(index: number, timerIndex: number, afterMs: number, recordedMs: number): void {
+    const recurrence = this.#recurrence(index, timerIndex);
     if (recurrence === undefined) return;
     let ruleMs = nextOccurrence(recurrence, afterMs) ?? 0;
     // The occurrence that the writer's time zone rules put at `afterMs` may be the one that ours put at `ruleMs`.
-    const isOffRule = this.#offRule.has(slot) && ruleMs !== 0 && ruleMs !== recordedMs;
-    if (isOffRule && ruleMs - afterMs <= zoneShiftMsMax) {
+    const isOffRule = this.#zoneMismatches.has(timerIndex) && ruleMs !== 0 && ruleMs !== recordedMs;
+    if (isOffRule && ruleMs - afterMs <= maxZoneShiftMs) {
       ruleMs = nextOccurrence(recurrence, ruleMs) ?? 0;
     }
     if (ruleMs === recordedMs) return;
-    if (isZoneShift(recurrence, ruleMs, recordedMs)) this.#noteZone(index, slot, ruleMs, recordedMs);
-    else this.#reportOffRule(index, slot, ruleMs, recordedMs);
+    if (isZoneShift(recurrence, ruleMs, recordedMs)) this.#reportZoneMismatch(index, timerIndex, ruleMs, recordedMs);
+    else this.#reportOffRule(index, timerIndex, ruleMs, recordedMs);
   }
 
-  #checkEqual(index: number, slot: number, ruleMs: number, recordedMs: number): void {
-    if (ruleMs !== recordedMs) this.#reportOffRule(index, slot, ruleMs, recordedMs);
+  #checkEqual(index: number, timerIndex: number, ruleMs: number, recordedMs: number): void {
+    if (ruleMs !== recordedMs) this.#reportOffRule(index, timerIndex, ruleMs, recordedMs);
   }
 
-  #reportOffRule(index: number, slot: number, ruleMs: number, recordedMs: number): void {
+  #reportOffRule(index: number, timerIndex: number, ruleMs: number, recordedMs: number): void {
     const isLeftOut = ruleMs !== 0 && (recordedMs === 0 || recordedMs > ruleMs);
     const code = isLeftOut ? "occurrence-left-out" : "occurrence-off-rule";
-    const message = `The schedule's next due time is ${time(ruleMs)}, but the record has ${time(recordedMs)}`;
-    this.#findings.problem(code, index, this.#state.timers.idOf(slot), message);
+    const message = `The schedule's next due time is ${formatTime(ruleMs)}, but the record has ${formatTime(recordedMs)}`;
+    this.#findings.problem(code, index, this.#state.timers.idOf(timerIndex), message);
   }
 
-  #noteZone(index: number, slot: number, ruleMs: number, recordedMs: number): void {
-    if (this.#offRule.has(slot)) return;
-    this.#offRule.add(slot);
-    const message = `Time zone rules differ from those on the machine that wrote the log: ${time(ruleMs)} here, ${time(recordedMs)} there`;
-    this.#findings.note("zone-rules-differ", index, this.#state.timers.idOf(slot), message);
+  #reportZoneMismatch(index: number, timerIndex: number, ruleMs: number, recordedMs: number): void {
+    if (this.#zoneMismatches.has(timerIndex)) return;
+    this.#zoneMismatches.add(timerIndex);
+    const message = `Time zone rules differ from those on the machine that wrote the log: ${formatTime(ruleMs)} here, ${formatTime(recordedMs)} there`;
+    this.#findings.note("zone-rules-differ", index, this.#state.timers.idOf(timerIndex), message);
   }
 
-  #recurrence(index: number, slot: number): Recurrence | undefined {
+  #recurrence(index: number, timerIndex: number): Recurrence | undefined {
     const { timers } = this.#state;
-    const id = timers.idOf(slot) as string;
+    const id = timers.idOf(timerIndex) as string;
     try {
-      const recurrence = this.#recurrenceOf(id, this.#state.definitionOf(slot), timers.anchorMs.get(slot));
-      return { ...recurrence, ahead: timers.aheadOf(slot) };
+      const recurrence = this.#recurrenceOf(id, this.#state.definitionOf(timerIndex), timers.anchorMs.get(timerIndex));
+      return { ...recurrence, ahead: timers.aheadOf(timerIndex) };
     } catch (error) {
       if (!isKronError(error)) throw error;
-      if (!this.#offRule.has(slot)) this.#findings.note("rule-unknown", index, id, error.message);
-      this.#offRule.add(slot);
+      if (!this.#zoneMismatches.has(timerIndex)) this.#findings.note("rule-unknown", index, id, error.message);
+      this.#zoneMismatches.add(timerIndex);
       return undefined;
     }
   }
@@ -269,11 +270,11 @@ interface Consumed {
 
 function isZoneShift({ cron, definition }: Recurrence, ruleMs: number, recordedMs: number): boolean {
   if (cron === undefined || definition.schedule.kind !== "cron" || definition.schedule.timezone === "UTC") return false;
-  if (ruleMs === 0 || Math.abs(ruleMs - recordedMs) > zoneShiftMsMax) return false;
+  if (ruleMs === 0 || Math.abs(ruleMs - recordedMs) > maxZoneShiftMs) return false;
   return !cron.matches(recordedMs);
 }
 
-function time(ms: number): string {
+function formatTime(ms: number): string {
   return ms === 0 ? "nothing" : formatInstant(ms);
 }
 
@@ -305,9 +306,9 @@ export interface Finding {
 }
 
 /** The most problems, and the most notes, to retain. Any beyond that are only counted. */
-export const findingsKept = 200;
+export const maxFindings = 200;
 
-/** Counts all findings and retains the first `findingsKept` of each kind. */
+/** Counts all findings and retains the first `maxFindings` of each kind. */
 export class Findings {
   readonly problems: Finding[] = [];
   readonly notes: Finding[] = [];
@@ -316,11 +317,11 @@ export class Findings {
 
   problem(code: FindingCode, index: number, timerId: string | undefined, message: string): void {
     this.problemCount += 1;
-    if (this.problems.length < findingsKept) this.problems.push({ code, index, timerId, message });
+    if (this.problems.length < maxFindings) this.problems.push({ code, index, timerId, message });
   }
 
   note(code: FindingCode, index: number, timerId: string | undefined, message: string): void {
     this.noteCount += 1;
-    if (this.notes.length < findingsKept) this.notes.push({ code, index, timerId, message });
+    if (this.notes.length < maxFindings) this.notes.push({ code, index, timerId, message });
   }
 }

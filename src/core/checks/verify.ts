@@ -5,16 +5,16 @@
 
 import type { Outcome } from "../apply/applied.ts";
 import { apply } from "../apply/apply.ts";
-import { beginsAttempt, type Entry, Kind, type KindName, kindName, type LogRecord, tokenOf } from "../model/record.ts";
+import { type Entry, Kind, type KindName, kindName, type LogRecord, startsAttempt, tokenOf } from "../model/record.ts";
 import { formatRunId, lastAttemptOf, type Run } from "../model/run.ts";
 import type { State } from "../state/state.ts";
-import { Findings, type RecurrenceOf, TimerAudit } from "./verify-timers.ts";
+import { Findings, type RecurrenceOf, TimerVerifier } from "./verify-timers.ts";
 
 /** Replays entries into a state and verifies them. */
-export class LogAudit {
+export class LogVerifier {
   readonly findings = new Findings();
-  readonly runs: RunAudit;
-  readonly timers: TimerAudit;
+  readonly runs: RunVerifier;
+  readonly timers: TimerVerifier;
   /** Record counts by kind, in total and rejected. */
   readonly records = new Map<KindName, number>();
   readonly refused = new Map<KindName, number>();
@@ -26,12 +26,12 @@ export class LogAudit {
   /** Mutates `state` as entries are replayed. */
   constructor(state: State, recurrenceOf: RecurrenceOf) {
     this.state = state;
-    this.runs = new RunAudit(state, this.findings);
-    this.timers = new TimerAudit(state, this.findings, recurrenceOf);
+    this.runs = new RunVerifier(state, this.findings);
+    this.timers = new TimerVerifier(state, this.findings, recurrenceOf);
   }
 
   /** Applies an entry and checks the effects of its records. */
-  take(index: number, term: number, entry: Entry): void {
+  verify(index: number, term: number, entry: Entry): void {
     const atMs = entry[0];
     if (atMs < this.state.atMs && entry.length > 1) {
       const message = `The wall clock went back by ${this.state.atMs - atMs} ms`;
@@ -41,15 +41,15 @@ export class LogAudit {
     if (this.state.appliedIndex === 0) this.state.appliedIndex = index - 1;
     let wasRunning = this.state.isRunning;
     const provisional = this.state.distrust?.timers ?? [];
-    const { made = [] } = apply(this.state, index, term, entry, (record, outcome) => {
+    const { createdJobs = [] } = apply(this.state, index, term, entry, (record, outcome) => {
       if (record[0] === Kind.RUNTIME_STARTED && wasRunning) this.crashCount += 1;
       wasRunning = this.state.isRunning;
       if (record[0] === Kind.CLOCK_DISTRUSTED || record[0] === Kind.CLOCK_TRUSTED) {
-        for (const slot of provisional) this.timers.adopt(slot);
+        for (const timerIndex of provisional) this.timers.adopt(timerIndex);
       }
-      this.#takeRecord(index, atMs, record, outcome);
+      this.#verifyRecord(index, atMs, record, outcome);
     });
-    for (const slot of made) this.timers.adopt(slot);
+    for (const timerIndex of createdJobs) this.timers.adopt(timerIndex);
   }
 
   /** Call this once, after the last entry. */
@@ -58,7 +58,7 @@ export class LogAudit {
     this.timers.finish();
   }
 
-  #takeRecord(index: number, atMs: number, record: LogRecord, outcome: Outcome): void {
+  #verifyRecord(index: number, atMs: number, record: LogRecord, outcome: Outcome): void {
     // Entries with unknown record kinds are rejected before they get here.
     const name = kindName(record[0]) as KindName;
     this.records.set(name, (this.records.get(name) ?? 0) + 1);
@@ -68,14 +68,14 @@ export class LogAudit {
         this.refused.set(name, (this.refused.get(name) ?? 0) + 1);
         break;
       case "run":
-        this.runs.take(index, record, outcome);
-        this.timers.take(index, atMs, record, outcome);
+        this.runs.verify(index, record, outcome);
+        this.timers.onRecord(index, atMs, record, outcome);
         break;
       case "timer":
-        this.timers.take(index, atMs, record, outcome);
+        this.timers.onRecord(index, atMs, record, outcome);
         break;
       default:
-        if (record[0] === Kind.RUNTIME_STARTED) this.timers.takeStart();
+        if (record[0] === Kind.RUNTIME_STARTED) this.timers.onRuntimeStarted();
     }
   }
 }
@@ -83,12 +83,12 @@ export class LogAudit {
 interface LiveRun {
   attempt: number;
   token: number;
-  isUnderWay: boolean;
+  isRunning: boolean;
   /** The attempt limit as of the run's creation or its last failure. */
-  attemptsMax: number;
+  maxAttempts: number;
 }
 
-interface RunTally {
+interface RunCounts {
   /** Runs created by a schedule, and runs triggered manually. */
   scheduled: number;
   manual: number;
@@ -108,8 +108,8 @@ interface RunTally {
  * Verifies, from the records alone, that a run's attempts never overlap or exceed their limit, that fencing tokens increase, and that no
  * run is lost.
  */
-export class RunAudit {
-  readonly tally: RunTally = {
+export class RunVerifier {
+  readonly tally: RunCounts = {
     scheduled: 0,
     manual: 0,
     attempts: 0,
@@ -138,15 +138,15 @@ export class RunAudit {
   }
 
   /** Checks a record that was applied to `run`. */
-  take(index: number, record: LogRecord, run: Run): void {
+  verify(index: number, record: LogRecord, run: Run): void {
     switch (record[0]) {
       case Kind.RUN_DUE:
         this.tally.scheduled += 1;
-        this.#begin(index, run, beginsAttempt(record));
+        this.#onRunCreated(index, run, startsAttempt(record));
         break;
       case Kind.RUN_TRIGGERED:
         this.tally.manual += 1;
-        this.#begin(index, run, beginsAttempt(record));
+        this.#onRunCreated(index, run, startsAttempt(record));
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED: {
@@ -168,14 +168,14 @@ export class RunAudit {
         break;
       case Kind.RUN_RELEASED:
         this.tally.released += 1;
-        this.#giveBack(index, run, tokenOf(record));
+        this.#release(index, run, tokenOf(record));
         break;
       case Kind.RUN_LOST:
       case Kind.RUN_LEASE_EXPIRED: {
         const { 8: interrupted } = record;
         this.tally.lost += 1;
         this.#failAttempt(index, run, tokenOf(record));
-        if (interrupted === 1) this.#allowAgain(run);
+        if (interrupted === 1) this.#allowRetry(run);
         break;
       }
       case Kind.RUN_CANCELLED:
@@ -208,21 +208,21 @@ export class RunAudit {
   /** Starts tracking a run from the snapshot. If it's waiting to retry, that attempt is allowed. */
   #adopt(run: Run): void {
     const { attempt, token } = run;
-    const attemptsMax = Math.max(this.#attemptsMax(run), run.state === "retrying" ? attempt + 1 : attempt);
-    this.#live.set(run.id, { attempt, token, isUnderWay: run.state === "running", attemptsMax });
+    const maxAttempts = Math.max(this.#maxAttempts(run), run.state === "retrying" ? attempt + 1 : attempt);
+    this.#live.set(run.id, { attempt, token, isRunning: run.state === "running", maxAttempts });
   }
 
-  #begin(index: number, run: Run, startsNow: boolean): void {
+  #onRunCreated(index: number, run: Run, startsNow: boolean): void {
     if (run.id <= this.#lastRun) this.#problem("token-not-growing", index, run, `follows run ${this.#lastRun}`);
     this.#lastRun = run.id;
-    const live: LiveRun = { attempt: 0, token: 0, isUnderWay: false, attemptsMax: this.#attemptsMax(run) };
+    const live: LiveRun = { attempt: 0, token: 0, isRunning: false, maxAttempts: this.#maxAttempts(run) };
     this.#live.set(run.id, live);
     if (startsNow) this.#startAttempt(index, run, live);
   }
 
   #start(index: number, run: Run, attempt: number): void {
     const live = this.#live.get(run.id);
-    if (live === undefined || live.isUnderWay || attempt !== live.attempt + 1) {
+    if (live === undefined || live.isRunning || attempt !== live.attempt + 1) {
       this.#problem("attempt-out-of-turn", index, run, `started attempt ${attempt} out of order`);
     }
     if (live !== undefined) this.#startAttempt(index, run, live);
@@ -233,13 +233,13 @@ export class RunAudit {
     if (run.token <= this.#lastToken) {
       this.#problem("token-not-growing", index, run, `got token ${run.token} after ${this.#lastToken}`);
     }
-    if (run.attempt > live.attemptsMax) {
-      this.#problem("attempts-exceeded", index, run, `started attempt ${run.attempt} (limit: ${live.attemptsMax})`);
+    if (run.attempt > live.maxAttempts) {
+      this.#problem("attempts-exceeded", index, run, `started attempt ${run.attempt} (limit: ${live.maxAttempts})`);
     }
     this.#lastToken = run.token;
     live.attempt = run.attempt;
     live.token = run.token;
-    live.isUnderWay = true;
+    live.isRunning = true;
   }
 
   #failAttempt(index: number, run: Run, token: number): void {
@@ -249,39 +249,39 @@ export class RunAudit {
 
   #endAttempt(index: number, run: Run, token: number): void {
     const live = this.#live.get(run.id);
-    if (live === undefined || !live.isUnderWay || live.token !== token) {
+    if (live === undefined || !live.isRunning || live.token !== token) {
       this.#problem("attempt-out-of-turn", index, run, "finished an attempt that wasn't running");
     }
     if (run.state === "finished") {
       this.#live.delete(run.id);
     } else if (live !== undefined) {
-      live.isUnderWay = false;
-      live.attemptsMax = this.#attemptsMax(run);
+      live.isRunning = false;
+      live.maxAttempts = this.#maxAttempts(run);
     }
   }
 
   /** An interrupted attempt is retried even if the timer's limit has since been lowered. */
-  #allowAgain(run: Run): void {
+  #allowRetry(run: Run): void {
     const live = this.#live.get(run.id);
-    if (live !== undefined) live.attemptsMax = Math.max(live.attemptsMax, run.attempt + 1);
+    if (live !== undefined) live.maxAttempts = Math.max(live.maxAttempts, run.attempt + 1);
   }
 
-  #giveBack(index: number, run: Run, token: number): void {
+  #release(index: number, run: Run, token: number): void {
     this.#endAttempt(index, run, token);
     this.tally.attempts -= 1;
     const live = this.#live.get(run.id);
     if (live !== undefined) {
       // The attempt was allowed when it started, even if the limit has since been lowered.
-      live.attemptsMax = Math.max(live.attemptsMax, live.attempt);
+      live.maxAttempts = Math.max(live.maxAttempts, live.attempt);
       live.attempt -= 1;
     }
   }
 
-  #attemptsMax(run: Run): number {
-    return lastAttemptOf(run, this.#state.definitionOf(run.slot).retry);
+  #maxAttempts(run: Run): number {
+    return lastAttemptOf(run, this.#state.definitionOf(run.timerIndex).retry);
   }
 
   #problem(code: Parameters<Findings["problem"]>[0], index: number, run: Run, what: string): void {
-    this.#findings.problem(code, index, this.#state.timers.idOf(run.slot), `Run ${formatRunId(run.id)} ${what}`);
+    this.#findings.problem(code, index, this.#state.timers.idOf(run.timerIndex), `Run ${formatRunId(run.id)} ${what}`);
   }
 }

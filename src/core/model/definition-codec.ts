@@ -4,9 +4,9 @@ import { unreachable } from "../../primitives/assert.ts";
 import { isInherited, optionalPolicies, policyOptions } from "../options/option-table.ts";
 import {
   asArray,
-  asChoice,
-  asCount,
-  asText,
+  asInteger,
+  asNonEmptyString,
+  asOneOf,
   asTuple,
   backoffs,
   corrupt,
@@ -25,7 +25,7 @@ import {
   type TimerDefinition,
   targetKey,
 } from "./definition.ts";
-import { refuseUnreleased } from "./format.ts";
+import { rejectPrerelease } from "./format.ts";
 import { defaultRetry, type RetryPolicy } from "./retry.ts";
 
 const scheduleKinds: readonly ScheduleSpec["kind"][] = ["cron", "every", "after", "at"];
@@ -38,8 +38,8 @@ const maxOptionalFields = 1 + Math.max(notificationIndex, ...optionalPolicies.ma
 /** Returns a string that's equal for two definitions if and only if they're equal. Used for interning, and never persisted. */
 export function definitionKey(definition: TimerDefinition): string {
   const { schedule, target, overlap, retry, misfire, timeoutMs, graceMs, jitterMs, concurrency } = definition;
-  const decides = definition.taskDecides === undefined ? "" : ` ${definition.taskDecides}`;
-  const timing = `${timeoutMs},${graceMs},${jitterMs} ${definition.jitterMode},${concurrency}${decides}`;
+  const inheritedKey = definition.inheritedOptions === undefined ? "" : ` ${definition.inheritedOptions}`;
+  const timing = `${timeoutMs},${graceMs},${jitterMs} ${definition.jitterMode},${concurrency}${inheritedKey}`;
   const optional = encodeOptionalFields(definition);
   // User-supplied strings come last, JSON-encoded if there are several, so that they can't be mistaken for other fields.
   return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${optional === undefined ? "" : JSON.stringify(optional)}${targetKey(target)}${scheduleKey(schedule)}`;
@@ -130,7 +130,7 @@ export function encodeDefinition(definition: TimerDefinition): unknown {
     definition.concurrency,
     history === undefined ? null : [history.count ?? null, history.ageMs ?? null],
     retry.maxInterruptions ?? null,
-    definition.taskDecides ?? null,
+    definition.inheritedOptions ?? null,
     ...(optional === undefined ? [] : [optional]),
   ];
 }
@@ -159,7 +159,7 @@ function decodeOptionalFields(value: unknown): Partial<TimerDefinition> {
     if (logIndex < values.length && values[logIndex] !== null) fields[field] = type.decode(values[logIndex], field);
   }
   const format = values[notificationIndex];
-  if (format !== null) fields.notification = asChoice(format, notificationFormats, "notification");
+  if (format !== null) fields.notification = asOneOf(format, notificationFormats, "notification");
   return fields;
 }
 
@@ -168,41 +168,41 @@ function decodeOptionalFields(value: unknown): Partial<TimerDefinition> {
  * data.
  */
 export function decodeDefinition(value: unknown): TimerDefinition {
-  refuseUnreleased(value);
+  rejectPrerelease(value);
   const fields = asTuple(
     value,
     Array.isArray(value) && value.length > fieldCount ? fieldCount + 1 : fieldCount,
     "definition",
   );
   const [schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered] = fields;
-  const [misfire, timeoutMs, graceMs, jitter, concurrency, history, maxInterruptions, decided, optional] =
+  const [misfire, timeoutMs, graceMs, jitter, concurrency, history, maxInterruptions, inherited, optional] =
     fields.slice(8);
   const [mode, withinMs, max] = asTuple(misfire, 3, "misfire");
   const [jitterMs, jitterMode] = asTuple(jitter, 2, "jitter");
   return {
     schedule: decodeSchedule(schedule),
     target: decodeTarget(target),
-    overlap: asChoice(overlap, overlapPolicies, "overlap"),
+    overlap: asOneOf(overlap, overlapPolicies, "overlap"),
     retry: {
-      maxAttempts: asCount(maxAttempts, "maxAttempts", 1),
-      backoff: asChoice(backoff, backoffs, "backoff"),
-      baseMs: asCount(baseMs, "baseMs"),
-      maxDelayMs: asCount(maxDelayMs, "maxDelayMs"),
-      jitter: asChoice(jittered, [false, true], "retry jitter"),
-      ...(maxInterruptions !== null && { maxInterruptions: asCount(maxInterruptions, "maxInterruptions") }),
+      maxAttempts: asInteger(maxAttempts, "maxAttempts", 1),
+      backoff: asOneOf(backoff, backoffs, "backoff"),
+      baseMs: asInteger(baseMs, "baseMs"),
+      maxDelayMs: asInteger(maxDelayMs, "maxDelayMs"),
+      jitter: asOneOf(jittered, [false, true], "retry jitter"),
+      ...(maxInterruptions !== null && { maxInterruptions: asInteger(maxInterruptions, "maxInterruptions") }),
     },
     misfire: {
-      mode: asChoice(mode, misfireModes, "misfire mode"),
-      withinMs: asCount(withinMs, "withinMs"),
-      max: asCount(max, "misfire max", 1),
+      mode: asOneOf(mode, misfireModes, "misfire mode"),
+      withinMs: asInteger(withinMs, "withinMs"),
+      max: asInteger(max, "misfire max", 1),
     },
-    timeoutMs: asCount(timeoutMs, "timeoutMs"),
-    graceMs: asCount(graceMs, "graceMs"),
-    jitterMs: asCount(jitterMs, "jitterMs"),
-    jitterMode: asChoice(jitterMode, jitterModes, "jitter mode"),
-    concurrency: asCount(concurrency, "concurrency"),
+    timeoutMs: asInteger(timeoutMs, "timeoutMs"),
+    graceMs: asInteger(graceMs, "graceMs"),
+    jitterMs: asInteger(jitterMs, "jitterMs"),
+    jitterMode: asOneOf(jitterMode, jitterModes, "jitter mode"),
+    concurrency: asInteger(concurrency, "concurrency"),
     ...(history !== null && { history: decodeHistory(history) }),
-    ...(decided !== null && { taskDecides: asCount(decided, "taskDecides", 1) }),
+    ...(inherited !== null && { inheritedOptions: asInteger(inherited, "inheritedOptions", 1) }),
     ...(optional !== undefined && decodeOptionalFields(optional)),
   };
 }
@@ -210,8 +210,8 @@ export function decodeDefinition(value: unknown): TimerDefinition {
 function decodeHistory(value: unknown): HistoryPolicy {
   const [count, ageMs] = asTuple(value, 2, "history");
   return {
-    ...(count !== null && { count: asCount(count, "history count", 1) }),
-    ...(ageMs !== null && { ageMs: asCount(ageMs, "history age", 1) }),
+    ...(count !== null && { count: asInteger(count, "history count", 1) }),
+    ...(ageMs !== null && { ageMs: asInteger(ageMs, "history age", 1) }),
   };
 }
 
@@ -235,21 +235,21 @@ function encodeSchedule(schedule: ScheduleSpec): unknown[] {
 
 function decodeSchedule(value: unknown): ScheduleSpec {
   const fields = asArray(value, "schedule");
-  const kind = asChoice(fields[0], scheduleKinds, "schedule");
+  const kind = asOneOf(fields[0], scheduleKinds, "schedule");
   switch (kind) {
     case "cron":
       asTuple(fields, 5, "cron schedule");
       return {
         kind,
-        expression: asText(fields[1], "expression"),
-        timezone: asText(fields[2], "timezone"),
-        dst: asChoice(fields[3], dstPolicies, "dst"),
-        dayMatch: asChoice(fields[4], dayMatches, "dayMatch"),
+        expression: asNonEmptyString(fields[1], "expression"),
+        timezone: asNonEmptyString(fields[2], "timezone"),
+        dst: asOneOf(fields[3], dstPolicies, "dst"),
+        dayMatch: asOneOf(fields[4], dayMatches, "dayMatch"),
       };
     case "every":
-      return { kind, everyMs: asCount(asTuple(fields, 2, "every schedule")[1], "everyMs", 1) };
+      return { kind, everyMs: asInteger(asTuple(fields, 2, "every schedule")[1], "everyMs", 1) };
     case "after":
-      return { kind, afterMs: asCount(asTuple(fields, 2, "after schedule")[1], "afterMs") };
+      return { kind, afterMs: asInteger(asTuple(fields, 2, "after schedule")[1], "afterMs") };
     case "at":
       asTuple(fields, 1, "at schedule");
       return { kind };

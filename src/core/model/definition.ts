@@ -9,7 +9,7 @@ import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { OptionalFields } from "../options/option-table.ts";
 import type { DayMatch, DstPolicy } from "../time/cron.ts";
-import { durationMsMax } from "../time/duration.ts";
+import { maxDurationMs } from "../time/duration.ts";
 import type { RetryPolicy } from "./retry.ts";
 
 /** A timer's own history limits. Undefined fields fall back to the scheduler's limits. */
@@ -77,7 +77,7 @@ export interface FixedFields {
   /** Undefined to use the scheduler's history limits. */
   readonly history?: HistoryPolicy;
   /** The options that are inherited from the task, as the sum of their `inheritBit`s. Undefined if there are none. */
-  readonly taskDecides?: number;
+  readonly inheritedOptions?: number;
 }
 
 /** The webhook body formats, in log encoding order. `auto` picks one based on the URL. */
@@ -90,7 +90,7 @@ export type NotificationFormat = (typeof notificationFormats)[number];
  * Whether attempts bypass the concurrency limit. Notifications must go out even when every slot is busy, and a hung webhook mustn't block
  * timers.
  */
-export function isSlotless({ notification, target }: TimerDefinition): boolean {
+export function bypassesConcurrencyLimit({ notification, target }: TimerDefinition): boolean {
   return notification !== undefined && target.kind !== "task";
 }
 
@@ -111,7 +111,7 @@ export const jitterModes: readonly JitterMode[] = ["stable", "random"];
 export const defaultMisfire: MisfirePolicy = Object.freeze({ mode: "once", withinMs: 86_400_000, max: 1_000 });
 
 /** A one-time timer has no later occurrence to fall back on, so it runs no matter how late it is. */
-export const oneShotMisfire: MisfirePolicy = Object.freeze({ ...defaultMisfire, withinMs: durationMsMax });
+export const oneShotMisfire: MisfirePolicy = Object.freeze({ ...defaultMisfire, withinMs: maxDurationMs });
 
 // Targets are what runs execute. Callbacks live in a process, which must register them each time it starts. Other targets are fully
 // described by the definition, so any runtime can execute them.
@@ -120,7 +120,7 @@ export const oneShotMisfire: MisfirePolicy = Object.freeze({ ...defaultMisfire, 
 export type TargetSpec = CallbackTarget | ModuleTarget | CommandTarget | HttpTarget | TaskTarget;
 
 /** Whether the target is a handler in application code: a callback or a task. */
-export function isFunction(target: TargetSpec): target is CallbackTarget | TaskTarget {
+export function isHandlerTarget(target: TargetSpec): target is CallbackTarget | TaskTarget {
   return target.kind === "callback" || target.kind === "task";
 }
 
@@ -229,7 +229,7 @@ export function encodeTarget(target: TargetSpec): readonly unknown[] {
 /** The inverse of `encodeTarget`. Throws `KRON_JOURNAL_CORRUPT` if the value is malformed. */
 export function decodeTarget(value: unknown): TargetSpec {
   const fields = asArray(value, "target");
-  const kind = asChoice(fields[0], targetKinds, "target");
+  const kind = asOneOf(fields[0], targetKinds, "target");
   switch (kind) {
     case "callback":
       asTuple(fields, 1, "target");
@@ -249,19 +249,21 @@ export function decodeTarget(value: unknown): TargetSpec {
 }
 
 function decodeTask([, task, ...tags]: readonly unknown[]): TaskTarget {
-  const target = { kind: "task", task: asText(task, "task") } as const;
-  return tags.length === 0 ? target : { ...target, tags: Object.freeze(tags.map((tag) => asText(tag, "tag"))) };
+  const target = { kind: "task", task: asNonEmptyString(task, "task") } as const;
+  return tags.length === 0
+    ? target
+    : { ...target, tags: Object.freeze(tags.map((tag) => asNonEmptyString(tag, "tag"))) };
 }
 
 function decodeModule(fields: readonly unknown[]): ModuleTarget {
   return {
     kind: "module",
-    path: asText(fields[1], "module path"),
-    export: asText(fields[2], "module export"),
-    isolate: asChoice(fields[3], isolations, "isolate"),
-    maxHeapMb: asCount(fields[4], "maxHeapMb"),
-    maxRunsPerThread: asCount(fields[5], "maxRunsPerThread"),
-    maxMemoryBytes: asCount(fields[6], "maxMemoryBytes"),
+    path: asNonEmptyString(fields[1], "module path"),
+    export: asNonEmptyString(fields[2], "module export"),
+    isolate: asOneOf(fields[3], isolations, "isolate"),
+    maxHeapMb: asInteger(fields[4], "maxHeapMb"),
+    maxRunsPerThread: asInteger(fields[5], "maxRunsPerThread"),
+    maxMemoryBytes: asInteger(fields[6], "maxMemoryBytes"),
   };
 }
 
@@ -271,40 +273,40 @@ function decodeCommand(fields: readonly unknown[]): CommandTarget {
   return {
     kind: "command",
     command,
-    cwd: asOptional(fields[2], (cwd) => asText(cwd, "cwd")),
+    cwd: asOptional(fields[2], (cwd) => asNonEmptyString(cwd, "cwd")),
     env: Object.fromEntries(asPairs(fields[3], "env", asString)),
-    shell: asChoice(fields[4], [false, true], "shell"),
+    shell: asOneOf(fields[4], [false, true], "shell"),
   };
 }
 
 function decodeHttp(fields: readonly unknown[]): HttpTarget {
   return {
     kind: "http",
-    method: asText(fields[1], "http method"),
-    url: asText(fields[2], "http url"),
+    method: asNonEmptyString(fields[1], "http method"),
+    url: asNonEmptyString(fields[2], "http url"),
     headers: asPairs(fields[3], "http headers", asString),
     body: asOptional(fields[4], parseBody),
-    success: asPairs(fields[5], "http success", asCount),
+    success: asPairs(fields[5], "http success", asInteger),
   };
 }
 
-function asPairs<Part>(value: unknown, what: string, read: (value: unknown, what: string) => Part): [Part, Part][] {
-  const flat = asArray(value, what);
+function asPairs<Part>(value: unknown, label: string, decode: (value: unknown, what: string) => Part): [Part, Part][] {
+  const flat = asArray(value, label);
   const pairs: [Part, Part][] = [];
   for (let index = 0; index < flat.length; index += 2) {
-    pairs.push([read(flat[index], what), read(flat[index + 1], what)]);
+    pairs.push([decode(flat[index], label), decode(flat[index + 1], label)]);
   }
   return pairs;
 }
 
-function asString(value: unknown, what: string): string {
-  if (typeof value !== "string") throw corrupt(what, "a string", value);
+function asString(value: unknown, label: string): string {
+  if (typeof value !== "string") throw corrupt(label, "a string", value);
   return value;
 }
 
 function parseBody(value: unknown): unknown {
   try {
-    return JSON.parse(asText(value, "http body"));
+    return JSON.parse(asNonEmptyString(value, "http body"));
   } catch {
     throw corrupt("http body", "JSON", value);
   }
@@ -313,48 +315,48 @@ function parseBody(value: unknown): unknown {
 // Decoding helpers. Each returns a validated value or throws `KRON_JOURNAL_CORRUPT`.
 
 /** Validates an array of any length. */
-export function asArray(value: unknown, what: string): readonly unknown[] {
-  if (!Array.isArray(value)) throw corrupt(what, "an array", value);
+export function asArray(value: unknown, label: string): readonly unknown[] {
+  if (!Array.isArray(value)) throw corrupt(label, "an array", value);
   return value;
 }
 
 /** Validates an array of exactly `length` elements. */
-export function asTuple(value: unknown, length: number, what: string): readonly unknown[] {
-  const fields = asArray(value, what);
-  if (fields.length !== length) throw corrupt(what, `${length} fields`, fields.length);
+export function asTuple(value: unknown, length: number, label: string): readonly unknown[] {
+  const fields = asArray(value, label);
+  if (fields.length !== length) throw corrupt(label, `${length} fields`, fields.length);
   return fields;
 }
 
 /** Validates a non-empty string. */
-export function asText(value: unknown, what: string): string {
-  if (typeof value !== "string" || value === "") throw corrupt(what, "a string", value);
+export function asNonEmptyString(value: unknown, label: string): string {
+  if (typeof value !== "string" || value === "") throw corrupt(label, "a string", value);
   return value;
 }
 
 /** Validates a safe integer of at least `min`. */
-export function asCount(value: unknown, what: string, min = 0): number {
+export function asInteger(value: unknown, label: string, min = 0): number {
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < min)
-    throw corrupt(what, `an integer of at least ${min}`, value);
+    throw corrupt(label, `an integer of at least ${min}`, value);
   return value;
 }
 
 /** Decodes an index into `choices`. */
-export function asChoice<Choice>(value: unknown, choices: readonly Choice[], what: string): Choice {
-  const index = asCount(value, what);
+export function asOneOf<Choice>(value: unknown, choices: readonly Choice[], label: string): Choice {
+  const index = asInteger(value, label);
   const choice = choices[index];
-  if (choice === undefined) throw corrupt(what, `a number below ${choices.length}`, index);
+  if (choice === undefined) throw corrupt(label, `a number below ${choices.length}`, index);
   return choice;
 }
 
 /** Creates the error for a malformed field. */
-export function corrupt(what: string, expected: string, got: unknown): KronError {
+export function corrupt(label: string, expected: string, got: unknown): KronError {
   return new KronError(
     "KRON_JOURNAL_CORRUPT",
-    `Expected ${what} in a timer definition to be ${expected}, got ${describe(got)}`,
+    `Expected ${label} in a timer definition to be ${expected}, got ${describe(got)}`,
     { hint: "Run `kron doctor`" },
   );
 }
 
-function asOptional<Part>(value: unknown, read: (value: unknown) => Part): Part | undefined {
-  return value === null ? undefined : read(value);
+function asOptional<Part>(value: unknown, decode: (value: unknown) => Part): Part | undefined {
+  return value === null ? undefined : decode(value);
 }

@@ -3,32 +3,32 @@
  * docs/internals/journal-format.md.
  *
  * A log starts at format 1, and a `FORMAT_RAISED` record upgrades it. A snapshot has the format of the state it contains. Kron writes only
- * what `state.format` allows, and rejects any format above `formatMax`.
+ * what `state.format` allows, and rejects any format above `maxFormat`.
  */
 
 import { KronError } from "../../primitives/errors.ts";
 
 /** The newest format this version can read. CONTRIBUTING.md explains when and how to raise it. */
-export const formatMax = 1;
+export const maxFormat = 1;
 
 /** Creates the error for data written by a newer version. `what` describes the data. */
-export function laterVersionError(what: string): KronError {
+export function newerVersionError(what: string): KronError {
   return new KronError("KRON_DATA_VERSION", `This version of Kron can't read ${what}`, {
-    hint: laterVersionHint,
+    hint: newerVersionHint,
   });
 }
 
-/** The hint for `laterVersionError`. */
-export const laterVersionHint =
+/** The hint for `newerVersionError`. */
+export const newerVersionHint =
   "The data isn't damaged, but a newer version of Kron wrote it. Upgrade to that version or later";
 
 /** Throws `KRON_DATA_VERSION` if this version can't read `format`. `where` describes the data's location. */
 export function requireFormat(format: number, where: string): void {
-  if (format > formatMax) throw laterVersionError(`format ${format} in ${where}`);
+  if (format > maxFormat) throw newerVersionError(`format ${format} in ${where}`);
 }
 
 /** Throws `KRON_DATA_VERSION` for a definition or snapshot metadata from before the first release, recognizable by a leading number. */
-export function refuseUnreleased(fields: unknown): void {
+export function rejectPrerelease(fields: unknown): void {
   if (!Array.isArray(fields) || typeof fields[0] !== "number") return;
   throw new KronError("KRON_DATA_VERSION", "This data was written by a pre-release version of Kron and can't be read", {
     hint: "Start with an empty directory. To keep your timers, run `kron export` with the old build and `kron import` with this one",

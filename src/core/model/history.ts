@@ -7,10 +7,10 @@ import type { TimerDefinition } from "./definition.ts";
 import type { Tenant } from "./ids.ts";
 import type { Ending, RunOutcome } from "./outcome.ts";
 import type { AttemptRecord } from "./run.ts";
-import type { RunNotes } from "./run-details.ts";
+import type { RunMetadata } from "./run-details.ts";
 
 /** Optional row data. It's stored as a map, so adding a field needs no other change. Omit fields rather than setting them to undefined. */
-export interface HistoryDetail extends RunNotes {
+export interface HistoryDetail extends RunMetadata {
   readonly failures?: readonly AttemptRecord[];
   readonly result?: unknown;
   /** Why the handler's result wasn't stored. */
@@ -52,7 +52,7 @@ export interface HistoryRow {
 /** Receives each new row during `apply`. It must not throw or change the state. */
 export interface HistorySink {
   /** The row's sequence number is `State.historyCount`. `ownPayload` is the run's `Run.payload`. */
-  add(slot: number, row: HistoryRow, ownPayload: unknown): void;
+  add(timerIndex: number, row: HistoryRow, ownPayload: unknown): void;
 }
 
 /**
@@ -104,11 +104,11 @@ export interface HistoryFilter {
    * A prefilter that can skip a whole block without decoding it. It's called with the block's IDs, tasks, tags, and processes in UTF-8,
    * then with its payloads and details in msgpack. The block is skipped if both calls return false.
    */
-  readonly mayHold?: ((bytes: Uint8Array) => boolean) | undefined;
+  readonly mayContain?: ((bytes: Uint8Array) => boolean) | undefined;
 }
 
 /** A batch of rows, newest first. May be empty. */
-export interface HistoryPart {
+export interface HistoryBatch {
   readonly rows: readonly FinishedRun[];
   /** Every row from this sequence number up has been scanned. Pass it as `HistoryFilter.below` to resume after this batch. */
   readonly below: number;
@@ -151,7 +151,7 @@ export interface HistorySource {
    * Yields the matching rows that exist at the time of the call, newest first, skipping damaged ones. Works in time slices so that it
    * doesn't delay runs. Rejects on a disk or database error.
    */
-  read(filter: HistoryFilter): AsyncIterable<HistoryPart>;
+  read(filter: HistoryFilter): AsyncIterable<HistoryBatch>;
 }
 
 /** Resolves to the newest matching row, if any. Rejects as `HistorySource.read` does. */
@@ -178,7 +178,7 @@ export const defaultRetention: Retention = {
 };
 
 /** No limits, apart from each timer's own. Used when the configured retention is unknown, since it isn't in the log. */
-export const everyRow: Retention = {
+export const unlimitedRetention: Retention = {
   count: Number.POSITIVE_INFINITY,
   ageMs: Number.POSITIVE_INFINITY,
   bytes: Number.POSITIVE_INFINITY,

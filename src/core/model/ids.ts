@@ -8,10 +8,10 @@ import { codePointName, describe, unsafeCharacterAt } from "../../primitives/des
 import { KronError } from "../../primitives/errors.ts";
 
 /** In UTF-8 bytes. */
-const timerIdBytesMax = 200;
+const maxTimerIdBytes = 200;
 
 /** The fast path: printable ASCII needs no further checks. */
-const usualId = new RegExp(`^[!-~]{1,${timerIdBytesMax}}$`);
+const printableAsciiId = new RegExp(`^[!-~]{1,${maxTimerIdBytes}}$`);
 
 /** Separates the tenant from the name in a scoped ID. Names can't contain it. */
 export const tenantSeparator = "\u241f";
@@ -22,12 +22,12 @@ export const tenantSeparator = "\u241f";
  */
 export function parseTimerId(id: unknown): string {
   if (typeof id !== "string") throw invalid(`got ${describe(id)}`);
-  if (usualId.test(id)) return id;
+  if (printableAsciiId.test(id)) return id;
   if (id === "") throw invalid("got an empty string");
   // Don't bother measuring a string that's obviously too long.
-  const bytes = id.length > timerIdBytesMax ? id.length : utf8Length(id);
+  const bytes = id.length > maxTimerIdBytes ? id.length : utf8Length(id);
   if (bytes < 0) throw invalid(`got ${describe(id)}, which contains a lone surrogate`);
-  if (bytes > timerIdBytesMax) throw invalid(`got ${describe(id)}, which is too long`);
+  if (bytes > maxTimerIdBytes) throw invalid(`got ${describe(id)}, which is too long`);
   const unsafeAt = unsafeCharacterAt(id);
   if (unsafeAt >= 0) throw invalid(`got ${describe(id)}, which contains ${codePointName(id.charCodeAt(unsafeAt))}`);
   if (id.includes(tenantSeparator)) throw invalid(`got ${describe(id)}, which contains the tenant separator`);
@@ -52,16 +52,16 @@ export function parseNewTimerId(id: unknown): string {
 }
 
 /** Whether the timer table can store `id`: it must be 1 to 200 bytes of well-formed UTF-8. */
-export function isHoldableId(id: string): boolean {
-  if (id === "" || id.length > timerIdBytesMax) return false;
+export function isStorableId(id: string): boolean {
+  if (id === "" || id.length > maxTimerIdBytes) return false;
   const bytes = utf8Length(id);
-  return bytes >= 0 && bytes <= timerIdBytesMax;
+  return bytes >= 0 && bytes <= maxTimerIdBytes;
 }
 
 function invalid(got: string): KronError {
   return new KronError(
     "KRON_ID_INVALID",
-    `Expected a timer ID to be a string of 1 to ${timerIdBytesMax} bytes, ${got}`,
+    `Expected a timer ID to be a string of 1 to ${maxTimerIdBytes} bytes, ${got}`,
     {
       hint: 'Use a short, readable name such as "reports:daily"',
     },
@@ -84,14 +84,14 @@ export function scopedId(tenant: Tenant, name: unknown): string {
   const own = parseTimerId(name);
   if (tenant === null) return own;
   const id = `${parseTimerId(tenant)}${tenantSeparator}${own}`;
-  if (utf8Length(id) <= timerIdBytesMax) return id;
+  if (utf8Length(id) <= maxTimerIdBytes) return id;
   throw new KronError("KRON_ID_INVALID", `This ID is too long for tenant "${tenant}" (${own.length} characters)`, {
-    hint: `The tenant and ID together can be at most ${timerIdBytesMax - utf8Length(tenantSeparator)} bytes of UTF-8`,
+    hint: `The tenant and ID together can be at most ${maxTimerIdBytes - utf8Length(tenantSeparator)} bytes of UTF-8`,
   });
 }
 
 /** Returns the timer with its ID scoped to `tenant`. Throws as `scopedId` does. */
-export function ofTenant<Timer extends { readonly id: string }>(tenant: Tenant, timer: Timer): Timer {
+export function scopeToTenant<Timer extends { readonly id: string }>(tenant: Tenant, timer: Timer): Timer {
   return tenant === null ? timer : { ...timer, id: scopedId(tenant, timer.id) };
 }
 
@@ -115,7 +115,7 @@ export function hasPrefix({ tenant, name }: TenantName, prefix: string): boolean
 }
 
 /** Strips the tenant from a result's `timerId`. Values without a scoped `timerId` are returned as is. */
-export function withName<Result>(result: Result): Result {
+export function withoutTenant<Result>(result: Result): Result {
   const { timerId = "" } = (result ?? {}) as { readonly timerId?: string };
   const { tenant, name } = splitScopedId(timerId);
   return tenant === null ? result : { ...result, timerId: name };

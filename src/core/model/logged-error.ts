@@ -5,13 +5,13 @@ import { checkPayload, copyPayload } from "./payload.ts";
 import type { LoggedDetails, LoggedError } from "./record.ts";
 
 /** The size limit for an error's details, in msgpack bytes. Properties that don't fit are dropped. */
-export const detailsBytesMax = 2_048;
+export const maxDetailsBytes = 2_048;
 
-const nameCharsMax = 200;
-const messageCharsMax = 4_096;
-const stackCharsMax = 16_384;
-const detailsMembersMax = 64;
-const innerErrorsMax = 8;
+const maxNameChars = 200;
+const maxMessageChars = 4_096;
+const maxStackChars = 16_384;
+const maxDetailsProperties = 64;
+const maxInnerErrors = 8;
 
 /** The property through which an error controls retries. Unlike `name` and `details`, a subclass can't override it by accident. */
 export const retryInstruction = Symbol.for("kron.retryInstruction");
@@ -19,14 +19,14 @@ export const retryInstruction = Symbol.for("kron.retryInstruction");
 /** Captures the name, message, stack, code, and `details` of any thrown value. Never throws. */
 export function toLoggedError(thrown: unknown): LoggedError {
   try {
-    if (!isError(thrown)) return ["Error", cut(describe(thrown), messageCharsMax), null, null];
+    if (!isError(thrown)) return ["Error", truncate(describe(thrown), maxMessageChars), null, null];
     const { code, [retryInstruction]: instruction } = thrown as { code?: unknown; [retryInstruction]?: unknown };
     const details = detailsOf(thrown);
     const base = [
-      cut(String(thrown.name), nameCharsMax),
-      cut(withCause(thrown), messageCharsMax),
-      typeof thrown.stack === "string" ? cut(thrown.stack, stackCharsMax) : null,
-      typeof code === "string" ? cut(code, nameCharsMax) : null,
+      truncate(String(thrown.name), maxNameChars),
+      truncate(withCause(thrown), maxMessageChars),
+      typeof thrown.stack === "string" ? truncate(thrown.stack, maxStackChars) : null,
+      typeof code === "string" ? truncate(code, maxNameChars) : null,
     ] as const;
     const logged: LoggedError = details === undefined ? base : [...base, details];
     return isLoggedDetails(instruction) ? withInstruction(logged, instruction) : logged;
@@ -41,7 +41,7 @@ export function withInstruction(
   [name, message, stack, code, details]: LoggedError,
   instruction: LoggedDetails,
 ): LoggedError {
-  return [name, message, stack, code, fittingMembers({ ...instruction, ...details, ...instruction })];
+  return [name, message, stack, code, trimDetails({ ...instruction, ...details, ...instruction })];
 }
 
 /** Returns `error` with the second error's details, if there are any. */
@@ -55,7 +55,7 @@ export function withDetailsOf(error: LoggedError, { 4: details }: LoggedError): 
 export function isLoggedDetails(value: unknown): value is LoggedDetails {
   try {
     if (!isRecord(value)) return false;
-    checkPayload(value, "details", detailsBytesMax);
+    checkPayload(value, "details", maxDetailsBytes);
     return true;
   } catch {
     return false;
@@ -66,7 +66,7 @@ function detailsOf(error: Error): LoggedDetails | undefined {
   try {
     const { details } = error as { details?: unknown };
     if (!isRecord(details)) return undefined;
-    const copy = isLoggedDetails(details) ? copyPayload(details) : copyPayload(fittingMembers(details));
+    const copy = isLoggedDetails(details) ? copyPayload(details) : copyPayload(trimDetails(details));
     // Check the copy too, because a getter can return a different value each time.
     return isLoggedDetails(copy) && Object.keys(copy).length > 0 ? copy : undefined;
   } catch {
@@ -76,11 +76,11 @@ function detailsOf(error: Error): LoggedDetails | undefined {
 }
 
 /** Keeps as many plain-data properties as fit, in order. */
-function fittingMembers(details: Readonly<Record<string, unknown>>): Record<string, unknown> {
+function trimDetails(details: Readonly<Record<string, unknown>>): Record<string, unknown> {
   let kept: Record<string, unknown> = {};
-  for (const [name, member] of Object.entries(details).slice(0, detailsMembersMax)) {
-    const more = { ...kept, [name]: member };
-    if (isLoggedDetails(more)) kept = more;
+  for (const [name, property] of Object.entries(details).slice(0, maxDetailsProperties)) {
+    const candidate = { ...kept, [name]: property };
+    if (isLoggedDetails(candidate)) kept = candidate;
   }
   return kept;
 }
@@ -91,11 +91,13 @@ function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
 
 /** Rebuilds an `Error` from its logged form. The inverse of `toLoggedError`. */
 export function fromLoggedError([name, message, stack, code, details]: LoggedError): Error {
-  const isOurs = code !== null && isKronErrorCode(code);
-  const error = isOurs ? new KronError(code, message, details === undefined ? {} : { details }) : new Error(message);
+  const isKronCode = code !== null && isKronErrorCode(code);
+  const error = isKronCode
+    ? new KronError(code, message, details === undefined ? {} : { details })
+    : new Error(message);
   error.name = name;
   Object.defineProperty(error, "stack", { value: stack ?? undefined, configurable: true, writable: true });
-  if (!isOurs) Object.assign(error, { ...(code !== null && { code }), ...(details !== undefined && { details }) });
+  if (!isKronCode) Object.assign(error, { ...(code !== null && { code }), ...(details !== undefined && { details }) });
   return error;
 }
 
@@ -113,8 +115,8 @@ function withCause(error: Error): string {
 function messageOf(error: Error): string {
   const { message, errors } = error as { message: unknown; errors?: unknown };
   if (!Array.isArray(errors)) return String(message);
-  const inner = errors.slice(0, innerErrorsMax).filter(isError);
-  return [message, ...inner.map((one) => one.message)].filter((text) => text !== "").join("; ");
+  const inner = errors.slice(0, maxInnerErrors).filter(isError);
+  return [message, ...inner.map((innerError) => innerError.message)].filter((text) => text !== "").join("; ");
 }
 
 function describe(thrown: unknown): string {
@@ -124,11 +126,11 @@ function describe(thrown: unknown): string {
 }
 
 /** Truncates at a code point boundary, and says how much was omitted. */
-function cut(text: string, charsMax: number): string {
-  if (text.length <= charsMax) return wellFormed(text);
+function truncate(text: string, maxChars: number): string {
+  if (text.length <= maxChars) return wellFormed(text);
   // The string is longer than the limit, so this index exists.
-  const isPairSplit = (text.codePointAt(charsMax - 1) as number) > 0xffff;
-  const length = isPairSplit ? charsMax - 1 : charsMax;
+  const isPairSplit = (text.codePointAt(maxChars - 1) as number) > 0xffff;
+  const length = isPairSplit ? maxChars - 1 : maxChars;
   return `${wellFormed(text.slice(0, length))}… (${text.length - length} more characters)`;
 }
 

@@ -5,8 +5,8 @@
  * new log format.
  */
 
-import { durationText, groupedNumber } from "../../text/format.ts";
-import { cutText } from "../apply/error-pattern.ts";
+import { formatCount, formatShortDuration } from "../../text/format.ts";
+import { truncateWithEllipsis } from "../apply/error-pattern.ts";
 import { formatInstant } from "../time/instant.ts";
 import { redactErrorText } from "../views/redact-text.ts";
 import type { ErrorInfo } from "../views/views.ts";
@@ -81,8 +81,8 @@ export type NotificationFacts = Omit<Notification, "text">;
 export function payloadToSend({ notification }: TimerDefinition, payload: unknown): unknown {
   if (notification === undefined) return payload;
   const facts = payload as NotificationFacts;
-  const shown = { ...redactError(facts), timers: facts.timers.map(redactError) };
-  return { ...shown, text: textOf(shown) };
+  const redacted = { ...redactError(facts), timers: facts.timers.map(redactError) };
+  return { ...redacted, text: formatNotification(redacted) };
 }
 
 function redactError<Holder extends { readonly error?: ErrorInfo }>(holder: Holder): Holder {
@@ -105,14 +105,14 @@ const headlines: Readonly<Record<NotifyEvent, readonly [one: string, jobs: strin
 /** Errors shown next to a timer's name are truncated to this length. */
 const maxInlineErrorChars = 160;
 
-function textOf(facts: NotificationFacts): string {
+function formatNotification(facts: NotificationFacts): string {
   const { event, name = "Kron", count, timers, error, reason } = facts;
   if (event === "test") return `${name}: this is a test. Notifications are working.`;
   const [headline, ...details] =
     timers.length > 1 ? listLines(event, count, timers) : singleLines(event, count, timers[0] as NotifiedTimer);
   const lines = [`${name}: ${headline}`];
   if (error !== undefined)
-    lines.push(`${facts.hasOtherErrors && count > 1 ? "First of several errors: " : ""}${errorText(error)}`);
+    lines.push(`${facts.hasOtherErrors && count > 1 ? "First of several errors: " : ""}${formatError(error)}`);
   lines.push(...details);
   if (facts.hasMoreTimers) lines.push("and more");
   if (reason !== undefined) lines.push(`Reason: ${missReasons[reason]}`);
@@ -126,7 +126,7 @@ function singleLines(event: NotifyEvent, count: number, timer: NotifiedTimer): s
   const [one, jobs] = headlines[event];
   const detail = detailOf(event, timer);
   if (count === 1) return [`${labelOf(event, timer)} ${one}`, detail];
-  if (!timer.isTask) return [`${labelOf(event, timer)} ${one} ${groupedNumber(count)} times`, `first: ${detail}`];
+  if (!timer.isTask) return [`${labelOf(event, timer)} ${one} ${formatCount(count)} times`, `first: ${detail}`];
   return [`${jobsLabel(timer, count)} ${jobs}`, `first: ${timer.timerId}, ${detail}`];
 }
 
@@ -135,16 +135,18 @@ function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedT
   const lineOf = (timer: NotifiedTimer): string => {
     const { count: own = 1, isTask, error } = timer;
     const ownError =
-      error === undefined ? "" : `, ${cutText(errorText(error).replace(/\s+/g, " "), maxInlineErrorChars)}`;
+      error === undefined
+        ? ""
+        : `, ${truncateWithEllipsis(formatError(error).replace(/\s+/g, " "), maxInlineErrorChars)}`;
     const detail = `${detailOf(event, timer)}${ownError}`;
     if (own === 1) return `${labelOf(event, timer)}: ${detail}`;
     if (isTask) return `${jobsLabel(timer, own)}, first: ${timer.timerId}, ${detail}`;
-    return `${labelOf(event, timer)}, ${groupedNumber(own)} times, first: ${detail}`;
+    return `${labelOf(event, timer)}, ${formatCount(own)} times, first: ${detail}`;
   };
-  return [`${groupedNumber(count)} ${many}`, ...timers.map(lineOf)];
+  return [`${formatCount(count)} ${many}`, ...timers.map(lineOf)];
 }
 
-function errorText({ name, message }: ErrorInfo): string {
+function formatError({ name, message }: ErrorInfo): string {
   return `${name}: ${message}`;
 }
 
@@ -155,7 +157,7 @@ function labelOf(event: NotifyEvent, { timerId, tenant, task, isTask }: Notified
 }
 
 function jobsLabel({ task, tenant }: NotifiedTimer, count: number): string {
-  return `${groupedNumber(count)} ${task} jobs${tenantSuffix(tenant)}`;
+  return `${formatCount(count)} ${task} jobs${tenantSuffix(tenant)}`;
 }
 
 function tenantSuffix(tenant: string | undefined): string {
@@ -164,12 +166,13 @@ function tenantSuffix(tenant: string | undefined): string {
 
 function detailOf(event: NotifyEvent, { runId, sinceMs, withinMs, longestMs = 0 }: NotifiedTimer): string {
   const since = `${formatInstant(sinceMs).slice(0, 19).replace("T", " ")} UTC`;
-  const expected = withinMs === undefined ? "did not start on time" : `no success within ${durationText(withinMs)}`;
+  const expected =
+    withinMs === undefined ? "did not start on time" : `no success within ${formatShortDuration(withinMs)}`;
   return {
     dead: `due ${since}, ${runId}`,
     missed: `due ${since}`,
     late: `due ${since}, ${expected}`,
-    slow: `started ${since}, ${runId}; the longest success took ${durationText(Math.max(1_000, longestMs))}`,
+    slow: `started ${since}, ${runId}; the longest success took ${formatShortDuration(Math.max(1_000, longestMs))}`,
     recovered: `the problem started ${since}`,
   }[event];
 }

@@ -64,18 +64,18 @@ export const Status = {
 } as const;
 
 /** Whether a timer with this status has finished, and so won't run again unless it's triggered or rescheduled. */
-export function isDone(status: number): boolean {
+export function isFinishedStatus(status: number): boolean {
   return status >= Status.COMPLETED;
 }
 
 /** The user-facing states of a finished timer. */
-export type EndState = "completed" | "dead" | "missed" | "cancelled";
+export type FinishedState = "completed" | "dead" | "missed" | "cancelled";
 
 /**
  * Derives a finished timer's state from its status and last `outcomeCode`. A later successful manual run makes it `completed`, unless the
  * timer was cancelled.
  */
-export function endStateOf(status: number, lastOutcome: number): EndState {
+export function finishedStateOf(status: number, lastOutcome: number): FinishedState {
   const outcome = outcomeOf(lastOutcome);
   if (status === Status.CANCELLED) return "cancelled";
   if (outcome === "SUCCEEDED") return "completed";
@@ -84,5 +84,5 @@ export function endStateOf(status: number, lastOutcome: number): EndState {
   return status === Status.MISSED || outcome === "MISSED" ? "missed" : "completed";
 }
 
-/** Every `EndState`. */
-export const endStates: readonly EndState[] = ["completed", "dead", "missed", "cancelled"];
+/** Every `FinishedState`. */
+export const finishedStates: readonly FinishedState[] = ["completed", "dead", "missed", "cancelled"];

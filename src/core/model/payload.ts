@@ -13,104 +13,111 @@ import { KronError } from "../../primitives/errors.ts";
 import { isPlainObject, optionError } from "../options/option-parser.ts";
 
 /** The payload size limit, in msgpack bytes. */
-export const payloadBytesMax = 256 * 1024;
+export const maxPayloadBytes = 256 * 1024;
 
 /** The size limit for a result stored in the history, in msgpack bytes. */
-const resultBytesMax = 16 * 1024;
+const maxResultBytes = 16 * 1024;
 
 /** The nesting limit for arrays and objects. A frame allows 40 levels, which leaves room for the structures around the payload. */
-export const payloadDepthMax = 28;
+export const maxPayloadDepth = 28;
 
 const plainDataHint = "Use only null, booleans, numbers, strings, Uint8Arrays, arrays, and plain objects";
-const bigintMin = -(2n ** 63n);
-const bigintMax = 2n ** 64n - 1n;
+const minBigint = -(2n ** 63n);
+const maxBigint = 2n ** 64n - 1n;
 
-interface Walk {
-  readonly what: string;
-  readonly bytesMax: number;
+interface Traversal {
+  readonly label: string;
+  readonly maxBytes: number;
   /** Bytes counted so far. */
   bytes: number;
   /** The keys and indexes from the root to the current value. */
   readonly path: (string | number)[];
   /** The containers that enclose the current value, outermost first. */
-  readonly around: object[];
+  readonly ancestors: object[];
 }
 
 /**
  * Validates that `value` is plain data, and returns its msgpack size without encoding, copying, or changing it. Undefined properties are
  * skipped, since `copyPayload` drops them.
  *
- * Throws `KRON_PAYLOAD_INVALID`, with the offending path, at the first invalid value or exceeded limit. The work is bounded by `bytesMax`.
+ * Throws `KRON_PAYLOAD_INVALID`, with the offending path, at the first invalid value or exceeded limit. The work is bounded by `maxBytes`.
  */
-export function checkPayload(value: unknown, what: string, bytesMax: number = payloadBytesMax): number {
-  const walk: Walk = { what, bytesMax, bytes: 0, path: [], around: [] };
-  visit(value, walk);
-  return walk.bytes;
+export function checkPayload(value: unknown, label: string, maxBytes: number = maxPayloadBytes): number {
+  const traversal: Traversal = { label, maxBytes, bytes: 0, path: [], ancestors: [] };
+  visit(value, traversal);
+  return traversal.bytes;
 }
 
-function visit(value: unknown, walk: Walk): void {
-  if (typeof value !== "object" || value === null || value instanceof Uint8Array) add(walk, leafBytes(value, walk));
-  else visitContainer(value, walk);
+function visit(value: unknown, traversal: Traversal): void {
+  if (typeof value !== "object" || value === null || value instanceof Uint8Array)
+    add(traversal, leafBytes(value, traversal));
+  else visitContainer(value, traversal);
 }
 
-function leafBytes(value: unknown, walk: Walk): number {
-  if (typeof value === "string") return textBytes(value, walk);
+function leafBytes(value: unknown, traversal: Traversal): number {
+  if (typeof value === "string") return stringBytes(value, traversal);
   if (typeof value === "boolean" || value === null) return 1;
   if (value instanceof Uint8Array) return headerBytes(value.length, 0) + value.length;
   if (typeof value === "number") {
     if (Number.isFinite(value)) return numberBytes(value);
-    throw refusal(walk, "a finite number", value);
+    throw typeError(traversal, "a finite number", value);
   }
-  if (typeof value !== "bigint") throw refusal(walk, "plain data", value);
-  if (value >= bigintMin && value <= bigintMax) return 9;
-  throw refusal(walk, "an integer of at most 64 bits", value);
+  if (typeof value !== "bigint") throw typeError(traversal, "plain data", value);
+  if (value >= minBigint && value <= maxBigint) return 9;
+  throw typeError(traversal, "an integer of at most 64 bits", value);
 }
 
-function textBytes(text: string, walk: Walk): number {
+function stringBytes(text: string, traversal: Traversal): number {
   // A string has at least as many bytes as code units, so there's no need to scan one that's obviously too long.
-  const bytes = text.length > walk.bytesMax ? text.length : utf8Length(text.toWellFormed());
+  const bytes = text.length > traversal.maxBytes ? text.length : utf8Length(text.toWellFormed());
   return headerBytes(bytes, 32) + bytes;
 }
 
-function visitContainer(value: object, walk: Walk): void {
-  if (walk.around.length === payloadDepthMax) throw tooDeep(value, walk);
-  walk.around.push(value);
-  if (Array.isArray(value)) visitElements(value, walk);
-  else visitMembers(value as Readonly<Record<string, unknown>>, walk);
-  walk.around.pop();
+function visitContainer(value: object, traversal: Traversal): void {
+  if (traversal.ancestors.length === maxPayloadDepth) throw tooDeep(value, traversal);
+  traversal.ancestors.push(value);
+  if (Array.isArray(value)) visitElements(value, traversal);
+  else visitProperties(value as Readonly<Record<string, unknown>>, traversal);
+  traversal.ancestors.pop();
 }
 
-function visitElements(elements: readonly unknown[], walk: Walk): void {
-  add(walk, containerBytes(elements.length));
+function visitElements(elements: readonly unknown[], traversal: Traversal): void {
+  add(traversal, containerBytes(elements.length));
   for (let index = 0; index < elements.length; index++) {
-    walk.path.push(index);
-    visit(elements[index], walk);
-    walk.path.pop();
+    traversal.path.push(index);
+    visit(elements[index], traversal);
+    traversal.path.pop();
   }
 }
 
-function visitMembers(members: Readonly<Record<string, unknown>>, walk: Walk): void {
-  if (!isPlainObject(members)) throw refusal(walk, "plain data", members);
-  if (Object.getOwnPropertySymbols(members).length > 0) throw problem(walk, "to have no symbol keys", plainDataHint);
-  const keys = Object.keys(members);
-  add(walk, containerBytes(keys.length));
+function visitProperties(properties: Readonly<Record<string, unknown>>, traversal: Traversal): void {
+  if (!isPlainObject(properties)) throw typeError(traversal, "plain data", properties);
+  if (Object.getOwnPropertySymbols(properties).length > 0)
+    throw invalidPayload(traversal, "to have no symbol keys", plainDataHint);
+  const keys = Object.keys(properties);
+  add(traversal, containerBytes(keys.length));
   for (const key of keys) {
-    if (members[key] === undefined) continue;
-    walk.path.push(key);
-    if (key === "__proto__") throw problem(walk, "to have a different name", "JavaScript treats __proto__ specially");
-    add(walk, textBytes(key, walk));
-    visit(members[key], walk);
-    walk.path.pop();
+    if (properties[key] === undefined) continue;
+    traversal.path.push(key);
+    if (key === "__proto__")
+      throw invalidPayload(traversal, "to have a different name", "JavaScript treats __proto__ specially");
+    add(traversal, stringBytes(key, traversal));
+    visit(properties[key], traversal);
+    traversal.path.pop();
   }
 }
 
-function add(walk: Walk, bytes: number): void {
-  walk.bytes += bytes;
-  if (walk.bytes <= walk.bytesMax) return;
-  throw new KronError("KRON_PAYLOAD_INVALID", `The ${walk.what} is too large (limit: ${walk.bytesMax} bytes)`, {
-    hint: "Store large data elsewhere and pass a reference to it",
-    details: { path: pathText(walk), bytesMax: walk.bytesMax },
-  });
+function add(traversal: Traversal, bytes: number): void {
+  traversal.bytes += bytes;
+  if (traversal.bytes <= traversal.maxBytes) return;
+  throw new KronError(
+    "KRON_PAYLOAD_INVALID",
+    `The ${traversal.label} is too large (limit: ${traversal.maxBytes} bytes)`,
+    {
+      hint: "Store large data elsewhere and pass a reference to it",
+      details: { path: currentPath(traversal), maxBytes: traversal.maxBytes },
+    },
+  );
 }
 
 function numberBytes(value: number): number {
@@ -119,34 +126,35 @@ function numberBytes(value: number): number {
   return value >= -0x20 ? 1 : value >= -0x80 ? 2 : value >= -0x8000 ? 3 : 5;
 }
 
-/** The size of a string or binary header. Lengths below `shortMax` fit in the type byte. */
-function headerBytes(length: number, shortMax: number): number {
-  return length < shortMax ? 1 : length < 0x100 ? 2 : length < 0x10000 ? 3 : 5;
+/** The size of a string or binary header. Lengths below `shortLimit` fit in the type byte. */
+function headerBytes(length: number, shortLimit: number): number {
+  return length < shortLimit ? 1 : length < 0x100 ? 2 : length < 0x10000 ? 3 : 5;
 }
 
 function containerBytes(count: number): number {
   return count < 16 ? 1 : count < 0x10000 ? 3 : 5;
 }
 
-function tooDeep(value: object, walk: Walk): KronError {
+function tooDeep(value: object, traversal: Traversal): KronError {
   // Circular values end up here too, since they're infinitely deep.
-  const around = [...walk.around, value];
-  const again = around.findIndex((one, index) => around.indexOf(one) < index);
-  if (again < 0) return problem(walk, `to be nested at most ${payloadDepthMax} levels deep`, "Flatten the data");
-  walk.path.length = again;
-  return problem(
-    walk,
+  const ancestors = [...traversal.ancestors, value];
+  const cycleIndex = ancestors.findIndex((ancestor, index) => ancestors.indexOf(ancestor) < index);
+  if (cycleIndex < 0)
+    return invalidPayload(traversal, `to be nested at most ${maxPayloadDepth} levels deep`, "Flatten the data");
+  traversal.path.length = cycleIndex;
+  return invalidPayload(
+    traversal,
     "not to be a circular reference",
     "Break the cycle, for example by passing IDs instead of objects",
   );
 }
 
-function refusal(walk: Walk, expected: string, got: unknown): KronError {
-  return problem(walk, `to be ${expected}, got ${describe(got)}`, hintFor(got));
+function typeError(traversal: Traversal, expected: string, got: unknown): KronError {
+  return invalidPayload(traversal, `to be ${expected}, got ${describe(got)}`, hintFor(got));
 }
 
-function problem(walk: Walk, expected: string, hint: string): KronError {
-  const path = pathText(walk);
+function invalidPayload(traversal: Traversal, expected: string, hint: string): KronError {
+  const path = currentPath(traversal);
   return new KronError("KRON_PAYLOAD_INVALID", `Expected ${path} ${expected}`, { hint, details: { path } });
 }
 
@@ -165,18 +173,18 @@ function hintFor(got: unknown): string {
   }
 }
 
-function pathText({ what, path }: Walk): string {
-  return memberPath(what, path);
+function currentPath({ label, path }: Traversal): string {
+  return formatPath(label, path);
 }
 
 /** Formats a path as it would be written in code, such as `payload.items[3].fn`. */
-function memberPath(what: string, path: readonly PropertyKey[]): string {
+function formatPath(label: string, path: readonly PropertyKey[]): string {
   // `quote` truncates long keys.
   return path.reduce<string>((text, step) => {
     if (typeof step === "number") return `${text}[${step}]`;
     const key = String(step);
     return /^[A-Za-z_$][\w$]{0,59}$/.test(key) ? `${text}.${key}` : `${text}[${quote(key)}]`;
-  }, what);
+  }, label);
 }
 
 /** Returns a frozen deep copy of data that has passed `checkPayload`. Byte arrays are copied, but can't be frozen. */
@@ -188,17 +196,17 @@ export function copyPayload(value: unknown): unknown {
   const copy: Record<string, unknown> = {};
   // `Object.entries` is several times slower.
   for (const key of Object.keys(value)) {
-    const member = (value as Readonly<Record<string, unknown>>)[key];
-    if (member !== undefined) copy[key.toWellFormed()] = copyPayload(member);
+    const property = (value as Readonly<Record<string, unknown>>)[key];
+    if (property !== undefined) copy[key.toWellFormed()] = copyPayload(property);
   }
   return Object.freeze(copy);
 }
 
 /**
  * Converts a payload or result to its logged form. In the log, null means "none", so an actual null is stored as NaN, which is never a
- * valid payload. `givenPayload` is the inverse.
+ * valid payload. `fromLoggedPayload` is the inverse.
  */
-export function loggedPayload(payload: unknown): unknown {
+export function toLoggedPayload(payload: unknown): unknown {
   return payload === null ? Number.NaN : copyPayload(payload);
 }
 
@@ -206,33 +214,33 @@ export function loggedPayload(payload: unknown): unknown {
 export const noPayload = Number.POSITIVE_INFINITY;
 
 /** Returns a run's logged payload, falling back to its timer's. Returns undefined if there's none. */
-export function payloadOfRun(own: unknown, ofTimer: unknown): unknown {
-  return own === noPayload ? undefined : (own ?? ofTimer);
+export function payloadOfRun(own: unknown, timerPayload: unknown): unknown {
+  return own === noPayload ? undefined : (own ?? timerPayload);
 }
 
 /** Converts a logged payload back to a copy of what the user passed. */
-export function givenPayload(logged: unknown): unknown {
+export function fromLoggedPayload(logged: unknown): unknown {
   return Number.isNaN(logged) ? null : copyPayload(logged);
 }
 
 /** Returns the size of a logged payload in bytes, or 0 if there's none. Throws as `checkPayload` does. */
-export function loggedBytes(logged: unknown, bytesMax?: number): number {
+export function loggedBytes(logged: unknown, maxBytes?: number): number {
   return logged === null || logged === undefined || logged === noPayload || Number.isNaN(logged)
     ? 0
-    : checkPayload(logged, "payload", bytesMax);
+    : checkPayload(logged, "payload", maxBytes);
 }
 
 /** A copy of a result with its size in bytes, or the reason it can't be stored. */
-export type KeptResult = { readonly value: unknown; readonly bytes: number } | { readonly note: string };
+export type StoredResult = { readonly value: unknown; readonly bytes: number } | { readonly note: string };
 
 /** Validates and copies a handler's return value. Returns undefined if there's no result. Never throws. */
-export function keptResult(result: unknown): KeptResult | undefined {
+export function toStoredResult(result: unknown): StoredResult | undefined {
   if (result === undefined) return undefined;
   try {
-    checkPayload(result, "result", resultBytesMax);
+    checkPayload(result, "result", maxResultBytes);
     const value = copyPayload(result);
     // Check the copy too, because a getter can return a different value each time.
-    return { value, bytes: checkPayload(value, "result", resultBytesMax) };
+    return { value, bytes: checkPayload(value, "result", maxResultBytes) };
   } catch (error) {
     return { note: error instanceof KronError ? error.message : "The result could not be read" };
   }
@@ -240,7 +248,7 @@ export function keptResult(result: unknown): KeptResult | undefined {
 
 /** Deep equality for plain data. Null equals undefined, byte arrays compare by value, and key order is ignored. */
 export function isEqualPayload(a: unknown, b: unknown): boolean {
-  // `Object.is` handles NaN, which stands for a null payload. See `loggedPayload`.
+  // `Object.is` handles NaN, which stands for a null payload. See `toLoggedPayload`.
   if (Object.is(a, b) || a === b) return true;
   if (a === null || a === undefined) return b === null || b === undefined;
   if (typeof a !== "object" || typeof b !== "object" || b === null) return false;
@@ -296,10 +304,10 @@ export type SchemaInput<Schema extends StandardSchema> = NonNullable<Schema["~st
 export type SchemaOutput<Schema extends StandardSchema> = NonNullable<Schema["~standard"]["types"]>["output"];
 
 /** The most issues to include in an error's details. */
-const issuesMax = 20;
+const maxIssues = 20;
 
 /** Validates a task's `payload` option. Throws `KRON_OPTION_INVALID`. */
-export function readSchema(schema: unknown): StandardSchema {
+export function parseSchemaOption(schema: unknown): StandardSchema {
   // Some schemas are functions.
   const isObject = (typeof schema === "object" && schema !== null) || typeof schema === "function";
   const standard = isObject ? (schema as Partial<StandardSchema>)["~standard"] : undefined;
@@ -321,9 +329,9 @@ export function parsePayload(schema: StandardSchema, payload: unknown, task: str
 
 function outputOf(result: SchemaResult<unknown>, task: string): unknown {
   if (result.issues === undefined) return result.value;
-  const issues = result.issues.slice(0, issuesMax).map(({ message, path = [] }) => {
+  const issues = result.issues.slice(0, maxIssues).map(({ message, path = [] }) => {
     const keys = path.map((step) => (typeof step === "object" ? step.key : step));
-    return { path: memberPath("payload", keys), message };
+    return { path: formatPath("payload", keys), message };
   });
   const { path, message } = issues[0] ?? { path: "payload", message: "no reason given" };
   throw new KronError("KRON_PAYLOAD_INVALID", `Expected ${path} to match the schema for task "${task}": ${message}`, {

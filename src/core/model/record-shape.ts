@@ -5,11 +5,11 @@
 
 import { describe } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
-import { isWhole } from "../options/option-parser.ts";
+import { isNonNegativeInteger } from "../options/option-parser.ts";
 import { isTaskLimit } from "../policy/task-limit.ts";
-import { instantMsMax } from "../time/instant.ts";
+import { maxInstantMs } from "../time/instant.ts";
 import { decodeDefinition } from "./definition-codec.ts";
-import { formatMax, laterVersionError, requireFormat } from "./format.ts";
+import { maxFormat, newerVersionError, requireFormat } from "./format.ts";
 import { isLoggedDetails } from "./logged-error.ts";
 import { isEnding } from "./outcome.ts";
 import {
@@ -19,48 +19,51 @@ import {
   kindName,
   type LogRecord,
   type NotifyRule,
+  previousTimer,
   type RecordOf,
-  timerBefore,
 } from "./record.ts";
-import { isKeptLine } from "./run-details.ts";
+import { isStoredLine } from "./run-details.ts";
 
 /** A field validator. `expected` describes valid values in error messages. */
 interface FieldRule {
   readonly expected: string;
-  readonly fits: (value: unknown) => boolean;
+  readonly isValid: (value: unknown) => boolean;
 }
 
-function rule(expected: string, fits: FieldRule["fits"]): FieldRule {
-  return { expected, fits };
+function rule(expected: string, isValid: FieldRule["isValid"]): FieldRule {
+  return { expected, isValid };
 }
 
 // A lone surrogate wouldn't survive encoding, so the state would differ after a replay.
-const isText = (value: unknown): boolean => typeof value === "string" && value.isWellFormed();
-const isNote = (value: unknown): boolean => value === null || isText(value);
-const listOf = (fits: FieldRule["fits"]) => (value: unknown) => Array.isArray(value) && value.every(fits);
+const isWellFormedString = (value: unknown): boolean => typeof value === "string" && value.isWellFormed();
+const isStringOrNull = (value: unknown): boolean => value === null || isWellFormedString(value);
+const listOf = (isValid: FieldRule["isValid"]) => (value: unknown) => Array.isArray(value) && value.every(isValid);
 
 const fieldTypes = {
-  count: rule("a non-negative integer", isWhole),
-  counts: rule("an array of non-negative integers", listOf(isWhole)),
+  count: rule("a non-negative integer", isNonNegativeInteger),
+  counts: rule("an array of non-negative integers", listOf(isNonNegativeInteger)),
   time: rule("a timestamp from 1970 to 9999", isTime),
   keepable: rule("a timestamp from 1970 to 9999, or -1", (value) => value === -1 || isTime(value)),
-  timer: rule("an integer of at least -1", (value) => value === timerBefore || isWhole(value)),
+  timer: rule("an integer of at least -1", (value) => value === previousTimer || isNonNegativeInteger(value)),
   delta: rule("an integer", Number.isSafeInteger),
   format: rule("a positive integer", isFormat),
-  text: rule("a well-formed string", isText),
-  texts: rule("an array of strings", listOf(isText)),
+  text: rule("a well-formed string", isWellFormedString),
+  texts: rule("an array of strings", listOf(isWellFormedString)),
   flag: rule("0 or 1", (value) => value === 0 || value === 1),
   start: rule("0, 1, or 2", (value) => value === 0 || value === 1 || value === 2),
-  definition: rule("a timer definition or definition number", (value) => isWhole(value) || isDefinition(value)),
+  definition: rule(
+    "a timer definition or definition number",
+    (value) => isNonNegativeInteger(value) || isDefinition(value),
+  ),
   value: rule("any value", () => true),
   error: rule("[name, message, stack, code] with optional details", isLoggedError),
   "maybe-error": rule("an error or null", (value) => value === null || isLoggedError(value)),
-  note: rule("a string or null", isNote),
-  ending: rule("a forced termination method", isEndingOrLater),
-  "maybe-ending": rule("a forced termination method or null", (value) => value === null || isEndingOrLater(value)),
-  lines: rule("log lines, each [atMs, attempt, level, message] with optional fields", listOf(isKeptLine)),
+  note: rule("a string or null", isStringOrNull),
+  ending: rule("a forced termination method", isKnownEnding),
+  "maybe-ending": rule("a forced termination method or null", (value) => value === null || isKnownEnding(value)),
+  lines: rule("log lines, each [atMs, attempt, level, message] with optional fields", listOf(isStoredLine)),
   limits: rule("task limits, each [task, concurrency, count, withinMs]", listOf(isTaskLimit)),
-  tags: rule("task tags, each [task, tag, …]", listOf(listOf(isText))),
+  tags: rule("task tags, each [task, tag, …]", listOf(listOf(isWellFormedString))),
   rules: rule("notification rules, each [definition, on, gatherMs, repeatMs, match, name]", listOf(isNotifyRule)),
 };
 
@@ -71,7 +74,7 @@ export type FieldType = keyof typeof fieldTypes;
 export type Field = readonly [name: string, type: FieldType, isOptional?: true];
 
 /** One "name: type" string per field after the kind, so that the compiler checks the field count. */
-type FieldTexts<Tuple> = Tuple extends readonly [unknown, ...infer Fields]
+type FieldSpecs<Tuple> = Tuple extends readonly [unknown, ...infer Fields]
   ? { readonly [At in keyof Fields]-?: `${string}: ${FieldType}` }
   : never;
 
@@ -86,7 +89,7 @@ const failure = [
   "interrupted?: flag",
 ] as const;
 
-const firstShapes = readShapes({
+const firstShapes = parseShapes({
   RUNTIME_STARTED: ["boot: text", "skipped?: count", "process?: text"],
   RUNTIME_STOPPED: [],
   CLOCK_STEPPED: ["deltaMs: delta"],
@@ -171,36 +174,36 @@ const firstShapes = readShapes({
 /** A kind's fields and their validators. The validators are resolved up front, because looking one up costs more than running it. */
 interface Shape {
   readonly fields: readonly Field[];
-  readonly tests: readonly FieldRule["fits"][];
+  readonly validators: readonly FieldRule["isValid"][];
 }
 
 /** Indexed by record kind. */
 type Shapes = readonly (Shape | undefined)[];
 
-function readShapes(table: { readonly [Name in KindName]: FieldTexts<RecordOf<Name>> }): Shapes {
-  const read = (text: string): Field => {
+function parseShapes(table: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> }): Shapes {
+  const parseField = (text: string): Field => {
     const [name = "", type] = text.split(": ") as [string, FieldType];
     return name.endsWith("?") ? [name.slice(0, -1), type, true] : [name, type];
   };
   const shapeOf = (fields: readonly Field[]): Shape => ({
     fields,
-    tests: fields.map(([, type]) => fieldTypes[type].fits),
+    validators: fields.map(([, type]) => fieldTypes[type].isValid),
   });
   const shapes: Shape[] = [];
-  for (const [name, texts] of Object.entries(table)) shapes[Kind[name as KindName]] = shapeOf(texts.map(read));
+  for (const [name, texts] of Object.entries(table)) shapes[Kind[name as KindName]] = shapeOf(texts.map(parseField));
   return shapes;
 }
 
 /** The record shapes for each format, starting at format 1. A released table never changes: a new format gets a modified copy. */
-const shapesOfFormats: readonly Shapes[] = [firstShapes];
+const shapesByFormat: readonly Shapes[] = [firstShapes];
 
 function shapesOf(format: number): Shapes {
   // Newer formats don't need a table unless they change a record.
-  return shapesOfFormats[Math.min(format, shapesOfFormats.length) - 1] as Shapes;
+  return shapesByFormat[Math.min(format, shapesByFormat.length) - 1] as Shapes;
 }
 
 /** Returns a record kind's fields in order, or undefined for an unknown kind. */
-export function recordFields(kind: number, format = formatMax): readonly Field[] | undefined {
+export function recordFields(kind: number, format = maxFormat): readonly Field[] | undefined {
   return shapesOf(format)[kind]?.fields;
 }
 
@@ -209,7 +212,7 @@ export function recordFields(kind: number, format = formatMax): readonly Field[]
  *
  * Throws `KRON_JOURNAL_CORRUPT` for an invalid field, or `KRON_DATA_VERSION` for a kind or field that `format` doesn't have.
  */
-export function checkEntry(data: unknown, where: string, format = formatMax): Entry {
+export function checkEntry(data: unknown, where: string, format = maxFormat): Entry {
   const shapes = shapesOf(format);
   if (!Array.isArray(data) || !isTime(data[0])) throw corrupt(where, "expected [atMs, record, …]");
   for (let i = 1; i < data.length; i++) checkRecord(data[i], shapes, where, i - 1);
@@ -217,7 +220,7 @@ export function checkEntry(data: unknown, where: string, format = formatMax): En
 }
 
 /** Throws `KRON_DATA_VERSION` if a newer version wrote the entry. For readers that don't apply entries. */
-export function refuseLater(index: number, _term: number, entry: Entry): void {
+export function rejectNewerVersion(index: number, _term: number, entry: Entry): void {
   try {
     checkEntry(entry, `index ${index}`);
   } catch (error) {
@@ -229,15 +232,15 @@ function checkRecord(data: unknown, shapes: Shapes, where: string, position: num
   if (!Array.isArray(data)) throw corrupt(where, `record ${position} is not a tuple`);
   const kind: unknown = data[0];
   const shape = typeof kind === "number" ? shapes[kind] : undefined;
-  if (shape === undefined) throw laterVersionError(`a record of kind ${describe(data[0])} at ${where}`);
-  const { fields, tests } = shape;
+  if (shape === undefined) throw newerVersionError(`a record of kind ${describe(data[0])} at ${where}`);
+  const { fields, validators } = shape;
   const count = data.length - 1;
-  if (count > fields.length) throw laterVersionError(`${kindName(data[0] as number)} with ${count} fields at ${where}`);
+  if (count > fields.length) throw newerVersionError(`${kindName(data[0] as number)} with ${count} fields at ${where}`);
   if (count < fields.length && fields[count]?.[2] !== true) {
     throw corrupt(where, `record ${position} has ${count} fields, expected ${fields.length}`);
   }
   for (let i = 0; i < count; i++) {
-    if ((tests[i] as FieldRule["fits"])(data[i + 1])) continue;
+    if ((validators[i] as FieldRule["isValid"])(data[i + 1])) continue;
     const [field, type] = fields[i] as Field;
     const name = `record ${position} (${kindName(data[0] as number)})`;
     throw corrupt(
@@ -253,19 +256,19 @@ export function isNotifyRule(value: unknown): value is NotifyRule {
   const hasShape =
     Array.isArray(value) &&
     value.length === types.length &&
-    types.every((type, at) => fieldTypes[type].fits(value[at]));
-  return hasShape && !isWhole(value[0]) && decodeDefinition(value[0]).notification !== undefined;
+    types.every((type, at) => fieldTypes[type].isValid(value[at]));
+  return hasShape && !isNonNegativeInteger(value[0]) && decodeDefinition(value[0]).notification !== undefined;
 }
 
 /** Throws for a newer format instead of returning false, because that isn't corruption. */
 function isFormat(value: unknown): boolean {
-  if (!isWhole(value)) return false;
+  if (!isNonNegativeInteger(value)) return false;
   requireFormat(value, "the log");
   return value > 0;
 }
 
 function isTime(value: unknown): boolean {
-  return isWhole(value) && (value as number) <= instantMsMax;
+  return isNonNegativeInteger(value) && (value as number) <= maxInstantMs;
 }
 
 /** Throws for a definition from another version instead of returning false, because that isn't corruption. */
@@ -282,14 +285,15 @@ function isDefinition(value: unknown): boolean {
 function isLoggedError(value: unknown): boolean {
   if (!Array.isArray(value) || value.length < 4 || value.length > 5) return false;
   const [name, message, stack, code, details] = value as unknown[];
-  const isError = isText(name) && isText(message) && isNote(stack) && isNote(code);
+  const isError =
+    isWellFormedString(name) && isWellFormedString(message) && isStringOrNull(stack) && isStringOrNull(code);
   return isError && (value.length === 4 || isLoggedDetails(details));
 }
 
 /** An unknown string must come from a newer version, so it throws rather than being reported as corruption. */
-function isEndingOrLater(value: unknown): boolean {
+function isKnownEnding(value: unknown): boolean {
   if (typeof value !== "string" || isEnding(value)) return typeof value === "string";
-  throw laterVersionError(`an attempt that ended as ${describe(value)}`);
+  throw newerVersionError(`an attempt that ended as ${describe(value)}`);
 }
 
 function corrupt(where: string, what: string): KronError {

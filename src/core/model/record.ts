@@ -13,7 +13,7 @@
 
 import type { TaskLimit } from "../policy/task-limit.ts";
 import type { Ending } from "./outcome.ts";
-import type { KeptLine } from "./run-details.ts";
+import type { StoredLine } from "./run-details.ts";
 import type { TaskTags } from "./tags.ts";
 
 /**
@@ -29,7 +29,7 @@ export type NotifyRule = readonly [
   name: string,
 ];
 
-/** An error's details: plain data of up to `detailsBytesMax`. */
+/** An error's details: plain data of up to `maxDetailsBytes`. */
 export type LoggedDetails = Readonly<Record<string, unknown>>;
 
 /** An error as stored in the log. The stack and code are null if absent. */
@@ -104,19 +104,19 @@ export type MissReason = keyof typeof missReasons;
 /**
  * A timer reference that means "the previous record's timer". It's needed because a new timer has no reference until its record is applied.
  */
-export const timerBefore = -1;
+export const previousTimer = -1;
 
 /** A request ID that isn't deduplicated. Instead, if any timer in the request can't be created, all of its records are rejected. */
 export const atomicBatch = "";
 
 /** An upper bound on how many record numbers a crash or repair can lose. */
-export const lostNumbersMax = 2 ** 32;
+export const maxLostRecordNumbers = 2 ** 32;
 
 /** `RUNTIME_STARTED` never skips past this record number, so that plenty of safe integers remain. */
-export const skippedNumberMax = 2 ** 52;
+export const maxSkippedRecordNumber = 2 ** 52;
 
 /**
- * A runtime became the log's leader. `boot` identifies its process, and `process` comes from `processText`.
+ * A runtime became the log's leader. `boot` identifies its process, and `process` comes from `formatProcess`.
  *
  * The next `skipped` record numbers go unused, because lost entries may already have issued them as run IDs and tokens.
  *
@@ -176,7 +176,7 @@ export type TimerUpdated = readonly [
   tags?: readonly string[],
   traceparent?: string,
 ];
-/** Stops the timer from starting runs until it's resumed. Manual triggers still work. `timer` may be `timerBefore`. */
+/** Stops the timer from starting runs until it's resumed. Manual triggers still work. `timer` may be `previousTimer`. */
 export type TimerPaused = readonly [kind: typeof Kind.TIMER_PAUSED, timer: number];
 /** Resumes the timer. Occurrences that passed during the pause either have an outcome already or fall under the misfire policy. */
 export type TimerResumed = readonly [kind: typeof Kind.TIMER_RESUMED, timer: number];
@@ -225,7 +225,7 @@ export type RunStart = 0 | 1 | 2;
 /**
  * An occurrence became a run.
  *
- * - `timer` may be `timerBefore`.
+ * - `timer` may be `previousTimer`.
  * - `nextAtMs` is 0 if the next due time depends on when the run finishes.
  * - `start` is nonzero if attempt 1 starts now: 2 for a task, and 1 for any other target.
  * - `worker` holds the attempt's lease. If it's 0 or absent, the runtime executes the attempt.
@@ -267,7 +267,7 @@ export type RunStarted = readonly [
 ];
 /**
  * An attempt succeeded after `tookUs` microseconds. `nextAtMs` is a fixed-delay timer's next due time, or 0. `result` comes from
- * `loggedPayload`.
+ * `toLoggedPayload`.
  */
 export type RunSucceeded = readonly [
   kind: typeof Kind.RUN_SUCCEEDED,
@@ -301,7 +301,7 @@ export type RunCancelled = readonly [
   nextAtMs: number,
   ending?: Ending,
 ];
-/** `count` occurrences from `firstAtMs` through `lastAtMs` were missed, and the next is at `nextAtMs`. `timer` may be `timerBefore`. */
+/** `count` occurrences from `firstAtMs` through `lastAtMs` were missed, and the next is at `nextAtMs`. `timer` may be `previousTimer`. */
 export type RunMissed = readonly [
   kind: typeof Kind.RUN_MISSED,
   timer: number,
@@ -341,7 +341,7 @@ export type RunHastened = readonly [kind: typeof Kind.RUN_HASTENED, run: number,
 export type RunLogged = readonly [
   kind: typeof Kind.RUN_LOGGED,
   run: number,
-  lines: readonly KeptLine[],
+  lines: readonly StoredLine[],
   droppedCount: number,
   progress?: unknown,
 ];
@@ -442,7 +442,7 @@ export function kindName(kind: number): KindName | undefined {
 
 // Accessors for fields that several record kinds share. Other fields are named by destructuring.
 
-/** Returns the record's timer reference, which may be `timerBefore`. */
+/** Returns the record's timer reference, which may be `previousTimer`. */
 export function timerOf(
   record:
     | Exclude<RecordsOf<"TIMER_">, TimerCreated | TimerRestored>
@@ -462,7 +462,7 @@ export function runOf(
 }
 
 /** Whether the record also starts the new run's first attempt. */
-export function beginsAttempt(record: RunDue | RunTriggered): boolean {
+export function startsAttempt(record: RunDue | RunTriggered): boolean {
   return (record[0] === Kind.RUN_DUE ? record[5] : record[2]) !== 0;
 }
 
@@ -470,7 +470,7 @@ export function beginsAttempt(record: RunDue | RunTriggered): boolean {
  * Builds a record from its fields. Use this for all-numeric records on hot paths: V8 stores such a literal as a float array and converts it
  * on first polymorphic access, which costs about 2% of a run.
  */
-export function recordOf<const Made extends LogRecord>(...fields: Made): Made {
+export function recordOf<const Fields extends LogRecord>(...fields: Fields): Fields {
   return fields;
 }
 

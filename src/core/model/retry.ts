@@ -12,7 +12,7 @@ import type { LoggedError } from "./record.ts";
 export interface RetryPolicy {
   /** Total attempts, including the first but excluding interrupted ones. At least 1. */
   readonly maxAttempts: number;
-  /** How many interruptions a run survives. See `interruptionsMaxOf` for the default. */
+  /** How many interruptions a run survives. See `maxInterruptionsOf` for the default. */
   readonly maxInterruptions?: number;
   readonly backoff: "fixed" | "linear" | "exponential";
   /** The delay before attempt 2, in milliseconds. */
@@ -32,9 +32,9 @@ export const defaultRetry: RetryPolicy = Object.freeze({
   jitter: false,
 });
 
-const defaultInterruptionsMax = 10;
+const defaultMaxInterruptions = 10;
 /** This many interruptions are retried immediately. Beyond that we back off, since the run itself may be crashing its process. */
-const interruptionsTrusted = 2;
+const immediateInterruptionRetries = 2;
 
 /** A single attempt. The delay settings are unused. */
 export const noRetry: RetryPolicy = Object.freeze({ ...defaultRetry, maxAttempts: 1 });
@@ -51,13 +51,13 @@ export function delayMs(policy: RetryPolicy, attempt: number, seed: number): num
 }
 
 /** Returns how many interruptions a run survives. By default, a run with `maxAttempts: 1` is never executed twice. */
-export function interruptionsMaxOf({ maxAttempts, maxInterruptions }: RetryPolicy): number {
-  return maxInterruptions ?? (maxAttempts > 1 ? defaultInterruptionsMax : 0);
+export function maxInterruptionsOf({ maxAttempts, maxInterruptions }: RetryPolicy): number {
+  return maxInterruptions ?? (maxAttempts > 1 ? defaultMaxInterruptions : 0);
 }
 
 /** Returns the delay after a run's `count`th interruption, in milliseconds: none at first, then exponential backoff. */
 export function interruptionDelayMs(policy: RetryPolicy, count: number, seed: number): number {
-  return delayMs({ ...policy, backoff: "exponential" }, count - interruptionsTrusted + 1, seed);
+  return delayMs({ ...policy, backoff: "exponential" }, count - immediateInterruptionRetries + 1, seed);
 }
 
 function backoffMs(policy: RetryPolicy, attempt: number): number {
@@ -94,10 +94,10 @@ function mix(value: number): number {
 
 // Errors that let a handler control retries. They're identified by their logged form, so they work across processes and workers.
 
-const finalName = "NonRetriableError";
+const nonRetriableName = "NonRetriableError";
 const secondMs = 1_000;
 /** Caps a `Retry-After` header at one day. */
-const headerMsMax = 86_400_000;
+const maxRetryAfterMs = 86_400_000;
 
 /**
  * Throw this, or a subclass, from a handler when retrying won't help. The run is marked dead immediately.
@@ -105,7 +105,7 @@ const headerMsMax = 86_400_000;
  * Construct it like any other error: `new NonRetriableError(message, { cause })`.
  */
 export class NonRetriableError extends Error {
-  override name: string = finalName;
+  override name: string = nonRetriableName;
 }
 Object.defineProperty(NonRetriableError.prototype, retryInstruction, { value: { noRetry: true } });
 
@@ -122,7 +122,7 @@ export class RetryAfterError extends Error {
 
 /** Whether this error rules out further attempts. */
 export function isNonRetriable({ 0: name, 4: details }: LoggedError): boolean {
-  return name === finalName || details?.noRetry === true;
+  return name === nonRetriableName || details?.noRetry === true;
 }
 
 /**
@@ -133,5 +133,5 @@ export function retryDelayMs({ 4: details }: LoggedError, policyMs: number): num
   const { retryAfterMs, retryAfter } = details ?? {};
   if (typeof retryAfterMs === "number" && Number.isSafeInteger(retryAfterMs) && retryAfterMs >= 0) return retryAfterMs;
   if (typeof retryAfter !== "string" || !/^\d+$/.test(retryAfter)) return policyMs;
-  return Math.max(policyMs, Math.min(headerMsMax, Number(retryAfter) * secondMs));
+  return Math.max(policyMs, Math.min(maxRetryAfterMs, Number(retryAfter) * secondMs));
 }

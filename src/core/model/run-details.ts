@@ -1,9 +1,9 @@
 /** A run's metadata beyond its times and errors: its process, what delayed it, who triggered it, its log lines, and its progress. */
 
-import { cutText } from "../../primitives/describe.ts";
-import { isWhole } from "../options/option-parser.ts";
-import { instantMsMax } from "../time/instant.ts";
-import { isSecretName, redactedInText, redactedText } from "../views/redact-text.ts";
+import { truncateText } from "../../primitives/describe.ts";
+import { isNonNegativeInteger } from "../options/option-parser.ts";
+import { maxInstantMs } from "../time/instant.ts";
+import { isSecretName, redactedPlaceholder, redactText } from "../views/redact-text.ts";
 import type { LogLine, ProcessName, WaitReason } from "../views/views.ts";
 import { wellFormed } from "./logged-error.ts";
 import { checkPayload } from "./payload.ts";
@@ -31,15 +31,15 @@ export function waitReasonOf(code: number): WaitReason | undefined {
 }
 
 /** The length limit for a process, host, or user name. */
-export const nameCharsMax = 100;
+export const maxNameChars = 100;
 
 /** Formats a process for the log as `name@host:pid`. */
-export function processText({ name, host, pid }: ProcessName): string {
-  const part = (text: string): string => wellFormed(text.slice(0, nameCharsMax));
+export function formatProcess({ name, host, pid }: ProcessName): string {
+  const part = (text: string): string => wellFormed(text.slice(0, maxNameChars));
   return `${part(name)}@${part(host).replaceAll("@", "-")}:${pid}`;
 }
 
-/** The inverse of `processText`. Returns undefined if the string isn't in that format. */
+/** The inverse of `formatProcess`. Returns undefined if the string isn't in that format. */
 export function parseProcess(text: string): ProcessName | undefined {
   const [, name = "", host = "", pid] = /^(.*)@([^@]*):(\d{1,15})$/s.exec(text) ?? [];
   return pid === undefined ? undefined : { name, host, pid: Number(pid) };
@@ -49,7 +49,7 @@ export function parseProcess(text: string): ProcessName | undefined {
 export const lineLevels: readonly LogLine["level"][] = ["debug", "info", "warn", "error"];
 
 /** A run's log line in its stored form. `fields` is a JSON-encoded object. */
-export type KeptLine = readonly [
+export type StoredLine = readonly [
   atMs: number,
   attempt: number,
   level: LogLine["level"],
@@ -58,20 +58,20 @@ export type KeptLine = readonly [
 ];
 
 /** A run's earliest and latest log lines, and how many were dropped in between. */
-export interface KeptLog {
-  readonly lines: readonly KeptLine[];
+export interface StoredLog {
+  readonly lines: readonly StoredLine[];
   readonly droppedCount: number;
 }
 
 /** Optional run metadata. Omit fields rather than setting them to undefined. */
-export interface RunNotes {
+export interface RunMetadata {
   /** Who triggered the run manually. */
   readonly startedBy?: string;
   /** The W3C Trace Context of the span that enqueued the run. */
   readonly traceparent?: string;
   /** The first attempt's start delay. Only stored if it can't be derived from the run's other times: with jitter, or after a failure. */
   readonly lateMs?: number;
-  readonly log?: KeptLog;
+  readonly log?: StoredLog;
   /** The most recently reported progress. */
   readonly progress?: unknown;
 }
@@ -79,33 +79,33 @@ export interface RunNotes {
 /** Returns how long after its due time a run's first attempt started, or undefined if it hasn't. */
 export function lateMsOf(
   { scheduledAtMs, startedAtMs }: { readonly scheduledAtMs: number; readonly startedAtMs: number },
-  notes: RunNotes | undefined,
+  notes: RunMetadata | undefined,
 ): number | undefined {
   return startedAtMs === 0 ? undefined : Math.max(0, notes?.lateMs ?? startedAtMs - scheduledAtMs);
 }
 
-const linesMax = 100;
+const maxLines = 100;
 /** This many lines at the start of a run's log are never dropped. */
-export const firstLinesKept = 10;
-const logCharsMax = 32_000;
-const lineCharsMax = 1_000;
+export const retainedFirstLines = 10;
+const maxLogChars = 32_000;
+const maxLineChars = 1_000;
 /** A line's fields are nested deep inside a response, and responses have a depth limit. */
-const fieldsDepthMax = 8;
+const maxFieldsDepth = 8;
 
 /** Appends `more` to `log`. Keeps the first 10 lines, plus as many of the latest as fit within 100 lines and 32,000 characters. */
-export function joinLogs(log: KeptLog | undefined, more: KeptLog): KeptLog {
+export function appendLog(log: StoredLog | undefined, more: StoredLog): StoredLog {
   const lines = [...(log?.lines ?? []), ...more.lines];
   let chars = charsOf(lines);
   let droppedCount = (log?.droppedCount ?? 0) + more.droppedCount;
-  while (lines.length > firstLinesKept && (lines.length > linesMax || chars > logCharsMax)) {
-    chars -= charsOf(lines.splice(firstLinesKept, 1));
+  while (lines.length > retainedFirstLines && (lines.length > maxLines || chars > maxLogChars)) {
+    chars -= charsOf(lines.splice(retainedFirstLines, 1));
     droppedCount += 1;
   }
   return { lines, droppedCount };
 }
 
 /** Returns the total length of the lines' messages and fields. */
-export function charsOf(lines: readonly KeptLine[]): number {
+export function charsOf(lines: readonly StoredLine[]): number {
   let chars = 0;
   for (const { 3: message, 4: fields = "" } of lines) chars += message.length + fields.length;
   return chars;
@@ -114,51 +114,54 @@ export function charsOf(lines: readonly KeptLine[]): number {
 /**
  * Converts a line that a handler logged to its stored form, truncated and redacted. `message` and `fields` may be anything. Never throws.
  */
-export function keepLine({
+export function toStoredLine({
   atMs,
   attempt,
   level,
   message,
   fields,
-}: Omit<LogLine, "fields"> & { readonly fields?: unknown }): KeptLine {
-  const line = [Math.min(Math.max(0, atMs), instantMsMax), attempt, level] as const;
+}: Omit<LogLine, "fields"> & { readonly fields?: unknown }): StoredLine {
+  const line = [Math.min(Math.max(0, atMs), maxInstantMs), attempt, level] as const;
   try {
-    const text = keptText(String(message));
+    const text = sanitizeText(String(message));
     return fields === undefined ? [...line, text] : [...line, text, fieldsJson(fields)];
   } catch {
     // A getter threw, or the fields are circular.
-    return [...line, typeof message === "string" ? keptText(message) : "", '{"text":"fields that cannot be read"}'];
+    return [...line, typeof message === "string" ? sanitizeText(message) : "", '{"text":"fields that cannot be read"}'];
   }
 }
 
 /** Converts the arguments of `context.progress` to their stored form. */
-export function keptProgress(fraction: number, note: unknown): { readonly fraction: number; readonly note?: string } {
-  return note === undefined ? { fraction } : { fraction, note: wellFormed(String(note).slice(0, lineCharsMax)) };
+export function toStoredProgress(
+  fraction: number,
+  note: unknown,
+): { readonly fraction: number; readonly note?: string } {
+  return note === undefined ? { fraction } : { fraction, note: wellFormed(String(note).slice(0, maxLineChars)) };
 }
 
 function fieldsJson(fields: unknown): string {
   const isObject =
     typeof fields === "object" && fields !== null && !Array.isArray(fields) && !(fields instanceof Error);
-  const json = JSON.stringify(isObject ? { ...fields } : { value: fields }, keptMember);
-  return fieldsOf(json) === undefined ? JSON.stringify({ text: keptText(json) }) : json;
+  const json = JSON.stringify(isObject ? { ...fields } : { value: fields }, redactingReplacer);
+  return parseFields(json) === undefined ? JSON.stringify({ text: sanitizeText(json) }) : json;
 }
 
-function keptMember(name: string, value: unknown): unknown {
-  if (isSecretName(name)) return redactedText;
-  if (value instanceof Error) return keptText(`${value.name}: ${value.message}`);
-  return typeof value === "string" || typeof value === "bigint" ? keptText(String(value)) : value;
+function redactingReplacer(name: string, value: unknown): unknown {
+  if (isSecretName(name)) return redactedPlaceholder;
+  if (value instanceof Error) return sanitizeText(`${value.name}: ${value.message}`);
+  return typeof value === "string" || typeof value === "bigint" ? sanitizeText(String(value)) : value;
 }
 
-function keptText(text: string): string {
-  return wellFormed(cutText(redactedInText(text.slice(0, 2 * lineCharsMax)), lineCharsMax));
+function sanitizeText(text: string): string {
+  return wellFormed(truncateText(redactText(text.slice(0, 2 * maxLineChars)), maxLineChars));
 }
 
 /** Parses a line's fields. Returns undefined unless `json` is an object within the size and depth limits. */
-function fieldsOf(json: string, charsMax = lineCharsMax): LogLine["fields"] {
+function parseFields(json: string, maxChars = maxLineChars): LogLine["fields"] {
   try {
-    const fields: unknown = json.length > charsMax ? undefined : JSON.parse(json);
+    const fields: unknown = json.length > maxChars ? undefined : JSON.parse(json);
     checkPayload(fields, "fields");
-    return json.startsWith("{") && depthOf(fields) <= fieldsDepthMax ? (fields as LogLine["fields"]) : undefined;
+    return json.startsWith("{") && depthOf(fields) <= maxFieldsDepth ? (fields as LogLine["fields"]) : undefined;
   } catch {
     // Invalid JSON, or a `__proto__` key.
     return undefined;
@@ -170,16 +173,16 @@ function depthOf(value: unknown): number {
 }
 
 /** Converts a stored line to its public form. */
-export function viewLine([atMs, attempt, level, message, json = ""]: KeptLine): LogLine {
-  const fields = json === "" ? undefined : fieldsOf(json, logCharsMax);
+export function viewLine([atMs, attempt, level, message, json = ""]: StoredLine): LogLine {
+  const fields = json === "" ? undefined : parseFields(json, maxLogChars);
   return { atMs, attempt, level, message, ...(fields !== undefined && { fields }) };
 }
 
-/** Whether a value read from the log is a valid `KeptLine`. */
-export function isKeptLine(value: unknown): value is KeptLine {
+/** Whether a value read from the log is a valid `StoredLine`. */
+export function isStoredLine(value: unknown): value is StoredLine {
   if (!Array.isArray(value) || value.length > 5) return false;
   const [atMs, attempt, level, message, fields = ""] = value as unknown[];
-  const isTimed = isWhole(atMs) && atMs <= instantMsMax && isWhole(attempt);
+  const isTimed = isNonNegativeInteger(atMs) && atMs <= maxInstantMs && isNonNegativeInteger(attempt);
   return (
     isTimed &&
     lineLevels.includes(level as LogLine["level"]) &&

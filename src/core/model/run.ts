@@ -4,7 +4,7 @@ import { formatInstant } from "../time/instant.ts";
 import type { AttemptOutcome, Ending } from "./outcome.ts";
 import type { LoggedError } from "./record.ts";
 import type { RetryPolicy } from "./retry.ts";
-import type { RunNotes } from "./run-details.ts";
+import type { RunMetadata } from "./run-details.ts";
 
 /** A run is `waiting` for its first attempt, `running` an attempt, `retrying` (waiting for its next attempt), or `finished`. */
 export type RunState = "waiting" | "running" | "retrying" | "finished";
@@ -27,9 +27,9 @@ export interface AttemptRecord {
 }
 
 /** The most failed attempts to store per run: the earliest few, and the latest. */
-export const failuresMax = 20;
+export const maxStoredFailures = 20;
 /** How many of the stored failures are the earliest ones. */
-export const firstFailuresKept = 4;
+export const retainedFirstFailures = 4;
 
 /** An unfinished run. Only `apply` modifies it. */
 export interface Run {
@@ -37,7 +37,7 @@ export interface Run {
   /** The sequence number of the record that created the run, so IDs are unique and increasing for the life of the log. */
   readonly id: number;
   /** The timer's index and reference. */
-  readonly slot: number;
+  readonly timerIndex: number;
   readonly timer: number;
   /** Whether the run was triggered manually rather than by the schedule. */
   readonly isManual: boolean;
@@ -61,12 +61,12 @@ export interface Run {
   interruptions: number;
   /** The first 4 and last 16 unsuccessful attempts, or null if there are none. */
   failures: AttemptRecord[] | null;
-  /** The process that runs or ran this attempt (see `processText`), or "" if unknown. */
+  /** The process that runs or ran this attempt (see `formatProcess`), or "" if unknown. */
   process: string;
   /** What delayed the first attempt, as a `waitCode`. 0 means nothing did. */
   waitedFor: number;
   /** Replaced rather than mutated. */
-  notes: RunNotes | undefined;
+  notes: RunMetadata | undefined;
 }
 
 /** Returns the highest attempt number the run may reach, barring further interruptions. */
@@ -112,7 +112,7 @@ export function parseRunId(text: string): number | undefined {
 }
 
 /** The fields that identify an occurrence. */
-export interface NamedOccurrence {
+export interface OccurrenceIdentity {
   readonly timerId: string;
   readonly runId: string;
   readonly isManual: boolean;
@@ -123,6 +123,6 @@ export interface NamedOccurrence {
  * Returns a key that's unique to an occurrence and the same for all of its attempts. It's based on the due time, or on the run ID for a
  * manual run.
  */
-export function idempotencyKeyOf({ timerId, runId, isManual, scheduledAtMs }: NamedOccurrence): string {
+export function idempotencyKeyOf({ timerId, runId, isManual, scheduledAtMs }: OccurrenceIdentity): string {
   return `${timerId}:${isManual ? runId : formatInstant(scheduledAtMs)}`;
 }

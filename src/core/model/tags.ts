@@ -9,10 +9,10 @@ import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { optionError } from "../options/option-parser.ts";
 
 /** The most tags per timer or task. */
-export const tagsMax = 20;
+export const maxTags = 20;
 
 /** The length limit for a tag. */
-export const tagCharsMax = 100;
+export const maxTagChars = 100;
 
 /** A shared empty tag list. */
 export const noTags: readonly string[] = Object.freeze([]);
@@ -23,23 +23,24 @@ export type TaskTags = readonly [task: string, ...tags: string[]];
 const tagPattern = /^[^\s,"\p{Cs}]+$/u;
 const hint = 'For example, tags: ["mail", "customer:4711"]';
 
-/** Validates a list of tags and removes duplicates. `what` is the option's name in errors. Throws `KRON_OPTION_INVALID`. */
-export function readTags(value: unknown, what = "tags"): readonly string[] {
+/** Validates a list of tags and removes duplicates. `label` is the option's name in errors. Throws `KRON_OPTION_INVALID`. */
+export function parseTags(value: unknown, label = "tags"): readonly string[] {
   if (value === undefined) return noTags;
-  if (!Array.isArray(value)) throw optionError("tags", `Expected ${what} to be an array, got ${describe(value)}`, hint);
-  if (value.length > tagsMax) throw optionError("tags", `Expected at most ${tagsMax} tags, got ${value.length}`);
+  if (!Array.isArray(value))
+    throw optionError("tags", `Expected ${label} to be an array, got ${describe(value)}`, hint);
+  if (value.length > maxTags) throw optionError("tags", `Expected at most ${maxTags} tags, got ${value.length}`);
   for (const tag of value) {
-    if (typeof tag === "string" && tag.length <= tagCharsMax && tagPattern.test(tag) && unsafeCharacterAt(tag) < 0)
+    if (typeof tag === "string" && tag.length <= maxTagChars && tagPattern.test(tag) && unsafeCharacterAt(tag) < 0)
       continue;
-    const expected = `a string of 1 to ${tagCharsMax} characters with no spaces, commas, or quotes`;
-    throw optionError("tags", `Expected each item in ${what} to be ${expected}, got ${describe(tag)}`, hint);
+    const expected = `a string of 1 to ${maxTagChars} characters with no spaces, commas, or quotes`;
+    throw optionError("tags", `Expected each item in ${label} to be ${expected}, got ${describe(tag)}`, hint);
   }
   return [...new Set<string>(value)];
 }
 
-/** Whether `tags` includes all of `wanted`. */
-export function hasTags(tags: readonly string[], wanted: readonly string[] = noTags): boolean {
-  return wanted.every((tag) => tags.includes(tag));
+/** Whether `tags` includes all of `required`. */
+export function hasTags(tags: readonly string[], required: readonly string[] = noTags): boolean {
+  return required.every((tag) => tags.includes(tag));
 }
 
 /** Whether two tag lists are equal, ignoring order. */

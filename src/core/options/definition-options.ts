@@ -5,7 +5,7 @@ import type { TargetSpec, TimerDefinition } from "../model/definition.ts";
 import { copyPayload } from "../model/payload.ts";
 import { formatDuration } from "../time/duration.ts";
 import { formatInstant } from "../time/instant.ts";
-import { mebi } from "./option-parser.ts";
+import { bytesPerMiB } from "./option-parser.ts";
 import { isInherited, type Policy, policies } from "./option-table.ts";
 import type { ScheduleOptions } from "./options.ts";
 import type { TargetOptions } from "./target-options.ts";
@@ -15,7 +15,10 @@ import type { TargetOptions } from "./target-options.ts";
  * strings. `anchorMs` supplies the value of `at`.
  */
 export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number): ScheduleOptions {
-  const options: Record<string, unknown> = { ...ruleOf(definition, anchorMs), ...targetOptionsOf(definition.target) };
+  const options: Record<string, unknown> = {
+    ...scheduleOf(definition, anchorMs),
+    ...targetOptionsOf(definition.target),
+  };
   for (const policy of policies) {
     const value = isInherited(definition, policy) ? undefined : formatPolicy(definition, policy);
     if (value !== undefined) options[policy.name] = value;
@@ -40,13 +43,17 @@ interface OwnOptions {
  * Returns a function that builds a timer's frozen options, including its payload and tags. Create one per response: it caches by
  * definition, so that timers with the same definition share objects.
  */
-export function sharedOptions(): (definition: TimerDefinition, anchorMs: number, own: OwnOptions) => ScheduleOptions {
-  const known = new Map<TimerDefinition, ScheduleOptions>();
+export function createOptionsFormatter(): (
+  definition: TimerDefinition,
+  anchorMs: number,
+  own: OwnOptions,
+) => ScheduleOptions {
+  const cache = new Map<TimerDefinition, ScheduleOptions>();
   return (definition, anchorMs, { payload, tags }) => {
-    let options = known.get(definition);
+    let options = cache.get(definition);
     if (options === undefined) {
       options = copyPayload(scheduleOptionsOf(definition, anchorMs)) as ScheduleOptions;
-      known.set(definition, options);
+      cache.set(definition, options);
     }
     if (options.at === undefined && payload === undefined && tags.length === 0) return options;
     const at = options.at !== undefined && { at: formatInstant(anchorMs) };
@@ -57,7 +64,7 @@ export function sharedOptions(): (definition: TimerDefinition, anchorMs: number,
   };
 }
 
-function ruleOf({ schedule }: TimerDefinition, anchorMs: number): ScheduleOptions {
+function scheduleOf({ schedule }: TimerDefinition, anchorMs: number): ScheduleOptions {
   switch (schedule.kind) {
     case "cron": {
       const { expression, timezone, dst, dayMatch } = schedule;
@@ -85,7 +92,7 @@ function targetOptionsOf(target: TargetSpec): TargetOptions {
         module: path,
         export: target.export,
         isolate,
-        ...(maxHeapMb > 0 && { maxHeap: maxHeapMb * mebi }),
+        ...(maxHeapMb > 0 && { maxHeap: maxHeapMb * bytesPerMiB }),
         ...(maxRunsPerThread > 0 && { maxRunsPerThread }),
         ...(maxMemoryBytes > 0 && { maxMemory: maxMemoryBytes }),
       };

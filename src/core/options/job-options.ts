@@ -2,12 +2,12 @@
 
 import { describe } from "../../primitives/describe.ts";
 import { reservedPrefix, tenantSeparator } from "../model/ids.ts";
-import { readSchema, type StandardSchema } from "../model/payload.ts";
-import { readTaskLimit, type TaskLimit } from "../policy/task-limit.ts";
-import { isPlainObject, optionError, type RawOptions, readOptions } from "./option-parser.ts";
+import { parseSchemaOption, type StandardSchema } from "../model/payload.ts";
+import { parseTaskLimit, type TaskLimit } from "../policy/task-limit.ts";
+import { isPlainObject, optionError, type RawOptions, validateOptions } from "./option-parser.ts";
 import { inheritedPolicies, jobPolicies } from "./option-table.ts";
 import type { AttemptOptions, PlainData, RetryOptions } from "./options.ts";
-import { readTaskName } from "./target-options.ts";
+import { parseTaskName } from "./target-options.ts";
 
 /** A task's options. They apply to all of its runs, unless a timer or job overrides them. */
 export interface TaskOptions extends AttemptOptions {
@@ -64,13 +64,13 @@ const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...inherited
 const jobNames: ReadonlySet<string> = new Set(["task", "id", ...jobPolicies.map(({ name }) => name)]);
 /** For a single job, the task and payload are separate arguments. */
 const optionNames: ReadonlySet<string> = new Set([...jobNames].filter((name) => name !== "task" && name !== "payload"));
-const later = new Set(["after", "at", "cron", "every", "delay", "startafter", "runat", "run_at"]);
-const laterHint =
+const delayOptionNames = new Set(["after", "at", "cron", "every", "delay", "startafter", "runat", "run_at"]);
+const delayHint =
   'enqueue() runs a job as soon as possible. To delay it, use schedule(id, { task: "remind", after: "2d", payload })';
 /** The most jobs per `enqueue` call. */
-export const jobsMax = 1_000;
+export const maxJobsPerEnqueue = 1_000;
 /** A generated ID starts with the task's name, unless that's longer than this. */
-const nameCharsMax = 40;
+const maxNameChars = 40;
 const randomCount = 12;
 const colon = 0x3a;
 const idCharacters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -82,32 +82,36 @@ export interface TaskSettings {
   readonly attempts: RawOptions;
 }
 
-/** Parses a task's options, or a `Worker` task's if `isOfWorker`. Throws `KRON_OPTION_INVALID`. */
-export function readTaskOptions(task: string, options: unknown, isOfWorker = false): TaskSettings {
-  const names = isOfWorker ? workerTaskNames : taskNames;
-  const raw = readOptions(options, "the task options", "", names);
+/** Parses a task's options, or a `Worker` task's if `isForWorker`. Throws `KRON_OPTION_INVALID`. */
+export function parseTaskOptions(task: string, options: unknown, isForWorker = false): TaskSettings {
+  const names = isForWorker ? workerTaskNames : taskNames;
+  const raw = validateOptions(options, "the task options", "", names);
   const { payload, concurrency, rate, ...attempts } = raw;
-  return { schema: payload === undefined ? undefined : readSchema(payload), limit: readTaskLimit(task, raw), attempts };
+  return {
+    schema: payload === undefined ? undefined : parseSchemaOption(payload),
+    limit: parseTaskLimit(task, raw),
+    attempts,
+  };
 }
 
 /** Parses one job, using `random` to generate an ID if needed. Throws `KRON_OPTION_INVALID`. */
-export function readJob(task: unknown, payload: unknown, options: unknown, random: RandomBytes): JobRequest {
+export function parseJob(task: unknown, payload: unknown, options: unknown, random: RandomBytes): JobRequest {
   // Fast path: most jobs have no options.
   if (options === undefined) {
-    const name = readTaskName(task, "the task name");
-    return { id: newId(name, random), options: { task: name, payload } };
+    const name = parseTaskName(task, "the task name");
+    return { id: generateId(name, random), options: { task: name, payload } };
   }
-  return requestOf({ ...readNow(options, "the job options", optionNames), task, payload }, random);
+  return toJobRequest({ ...parseImmediateOptions(options, "the job options", optionNames), task, payload }, random);
 }
 
 /** Parses the arguments of `task`: a name that isn't already in `known`, optional options, and a handler. Throws `KRON_OPTION_INVALID`. */
-export function readTaskArguments(
+export function parseTaskArguments(
   name: unknown,
-  given: readonly unknown[],
+  args: readonly unknown[],
   known: ReadonlyMap<string, unknown>,
 ): { readonly task: string; readonly options: unknown; readonly callback: unknown } {
-  const [options, callback] = given.length > 1 ? given : [{}, given[0]];
-  const task = readTaskName(name, "the task name");
+  const [options, callback] = args.length > 1 ? args : [{}, args[0]];
+  const task = parseTaskName(name, "the task name");
   if (typeof callback !== "function") {
     throw optionError("task", `Expected the handler for task "${task}" to be a function, got ${describe(callback)}`);
   }
@@ -116,48 +120,49 @@ export function readTaskArguments(
 }
 
 /** Parses the arguments of `enqueue`: either an array of jobs, or a task, payload, and options. */
-export function readEnqueue(
+export function parseEnqueueArguments(
   { 0: first, 1: payload, 2: options }: readonly unknown[],
   random: RandomBytes,
 ): JobRequest[] {
-  return Array.isArray(first) ? readJobs(first, random) : [readJob(first, payload, options, random)];
+  return Array.isArray(first) ? parseJobs(first, random) : [parseJob(first, payload, options, random)];
 }
 
-/** Whether every job's ID is generated, and therefore new. The arguments must already have passed `readEnqueue`. */
+/** Whether every job's ID is generated, and therefore new. The arguments must already have passed `parseEnqueueArguments`. */
 export function hasNoIds(first: string | readonly Job[], options: unknown): boolean {
   if (typeof first === "string") return (options as JobOptions | undefined)?.id === undefined;
   return first.every(({ id }) => id === undefined);
 }
 
-/** Parses an array of jobs, like `readJob`. */
-export function readJobs(jobs: unknown, random: RandomBytes): JobRequest[] {
+/** Parses an array of jobs, like `parseJob`. */
+export function parseJobs(jobs: unknown, random: RandomBytes): JobRequest[] {
   if (!Array.isArray(jobs)) throw optionError("jobs", `Expected an array of jobs, got ${describe(jobs)}`);
-  if (jobs.length <= jobsMax) return Array.from(jobs, (job) => requestOf(readNow(job, "a job", jobNames), random));
+  if (jobs.length <= maxJobsPerEnqueue)
+    return Array.from(jobs, (job) => toJobRequest(parseImmediateOptions(job, "a job", jobNames), random));
   const hint = "Split the jobs across several calls. Each call is atomic";
-  throw optionError("jobs", `Expected at most ${jobsMax} jobs in one call, got ${jobs.length}`, hint);
+  throw optionError("jobs", `Expected at most ${maxJobsPerEnqueue} jobs in one call, got ${jobs.length}`, hint);
 }
 
-function readNow(options: unknown, what: string, names: ReadonlySet<string>): RawOptions {
+function parseImmediateOptions(options: unknown, label: string, names: ReadonlySet<string>): RawOptions {
   if (isPlainObject(options)) {
-    const name = Object.keys(options).find((key) => later.has(key.toLowerCase()));
-    if (name !== undefined) throw optionError(name, `enqueue() doesn't support the ${name} option`, laterHint);
+    const name = Object.keys(options).find((key) => delayOptionNames.has(key.toLowerCase()));
+    if (name !== undefined) throw optionError(name, `enqueue() doesn't support the ${name} option`, delayHint);
   }
-  return readOptions(options, what, "", names);
+  return validateOptions(options, label, "", names);
 }
 
-function requestOf({ id, ...options }: RawOptions, random: RandomBytes): JobRequest {
-  const task = readTaskName(options.task, "the task name");
-  return { id: id ?? newId(task, random), options: { ...options, task } };
+function toJobRequest({ id, ...options }: RawOptions, random: RandomBytes): JobRequest {
+  const task = parseTaskName(options.task, "the task name");
+  return { id: id ?? generateId(task, random), options: { ...options, task } };
 }
 
 /** The part of a generated job ID before the colon: the task's name, or `job` if that would make the ID invalid or unwieldy. */
 export function jobIdPrefix(task: string): string {
   const isUsable =
-    task.length <= nameCharsMax && !task.includes(tenantSeparator) && !`${task}:`.startsWith(reservedPrefix);
+    task.length <= maxNameChars && !task.includes(tenantSeparator) && !`${task}:`.startsWith(reservedPrefix);
   return isUsable ? task : "job";
 }
 
-function newId(task: string, random: RandomBytes): string {
+function generateId(task: string, random: RandomBytes): string {
   const head = jobIdPrefix(task);
   const bytes = random.bytes(randomCount);
   const units = new Array<number>(head.length + 1 + randomCount);

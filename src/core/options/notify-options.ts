@@ -1,15 +1,15 @@
 /** Parses the `notify` option. Errors avoid echoing its strings, since any of them could be a secret webhook URL. */
 
 import { describe } from "../../primitives/describe.ts";
-import { quietMsMax } from "../apply/apply-notifications.ts";
+import { maxRuleIntervalMs } from "../apply/apply-notifications.ts";
 import { oneShotMisfire, type TargetSpec } from "../model/definition.ts";
 import { encodeDefinition } from "../model/definition-codec.ts";
 import { type NotifyEvent, notifyEvents } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";
 import type { RetryPolicy } from "../model/retry.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
-import { isPlainObject, optionError, type RawOptions, readChoice, readOptions } from "./option-parser.ts";
-import { readHeaders, readHookUrl, readTarget, readTaskName } from "./target-options.ts";
+import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";
+import { parseHeaders, parseTarget, parseTaskName, parseWebhookUrl } from "./target-options.ts";
 
 /** One `notify` rule: the events to report, and exactly one of `http`, `command`, or `task` to deliver them to. */
 export interface NotifyOptions {
@@ -46,8 +46,8 @@ const names: ReadonlySet<string> = new Set([
   "gather",
   "repeat",
 ]);
-const rulesMax = 20;
-const patternsMax = 100;
+const maxRules = 20;
+const maxPatterns = 100;
 const example = 'For example, notify: [{ on: ["dead", "late"], http: process.env.SLACK_URL }]';
 
 /** Keeps retrying for about three days. */
@@ -61,16 +61,16 @@ const retry: RetryPolicy = {
 };
 
 /** Parses the rules into their logged form. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
-export function readNotify(value: unknown): NotifyRule[] {
-  return readList(value, "notify", 0, rulesMax).map((rule, at) => readRule(rule, `notify[${at}]`));
+export function parseNotify(value: unknown): NotifyRule[] {
+  return parseArray(value, "notify", 0, maxRules).map((rule, at) => parseRule(rule, `notify[${at}]`));
 }
 
-function readRule(value: unknown, what: string): NotifyRule {
+function parseRule(value: unknown, label: string): NotifyRule {
   if (!isPlainObject(value))
-    throw optionError(what, `Expected ${what} to be a plain object, got ${kindOf(value)}`, example);
-  const raw = readOptions(value, what, `${what}.`, names);
+    throw optionError(label, `Expected ${label} to be a plain object, got ${describeSafely(value)}`, example);
+  const raw = validateOptions(value, label, `${label}.`, names);
   const { on = notifyEvents, gather = 10_000, repeat = 900_000, match, name, format } = raw;
-  const target = readChannel(raw, what);
+  const target = parseChannel(raw, label);
   const definition = encodeDefinition({
     schedule: { kind: "at" },
     target,
@@ -85,47 +85,55 @@ function readRule(value: unknown, what: string): NotifyRule {
     notification:
       format === undefined
         ? "auto"
-        : readChoice(format, `${what}.format`, ["json", "slack", "teams", "discord", "google-chat"]),
+        : parseChoice(format, `${label}.format`, ["json", "slack", "teams", "discord", "google-chat"]),
   });
-  const patterns = match === undefined ? [] : readList(match, `${what}.match`, 1, patternsMax);
+  const patterns = match === undefined ? [] : parseArray(match, `${label}.match`, 1, maxPatterns);
   return [
     definition,
-    [...new Set(readList(on, `${what}.on`, 1, patternsMax).map((one) => readChoice(one, `${what}.on`, notifyEvents)))],
-    parseDuration(gather, `${what}.gather`, { maxMs: quietMsMax }),
-    parseDuration(repeat, `${what}.repeat`, { maxMs: quietMsMax }),
-    patterns.map((pattern) => readTaskName(pattern, `${what}.match`)),
-    name === undefined ? "" : readTaskName(name, `${what}.name`),
+    [
+      ...new Set(
+        parseArray(on, `${label}.on`, 1, maxPatterns).map((event) => parseChoice(event, `${label}.on`, notifyEvents)),
+      ),
+    ],
+    parseDuration(gather, `${label}.gather`, { maxMs: maxRuleIntervalMs }),
+    parseDuration(repeat, `${label}.repeat`, { maxMs: maxRuleIntervalMs }),
+    patterns.map((pattern) => parseTaskName(pattern, `${label}.match`)),
+    name === undefined ? "" : parseTaskName(name, `${label}.name`),
   ];
 }
 
-function readChannel(raw: RawOptions, what: string): TargetSpec {
+function parseChannel(raw: RawOptions, label: string): TargetSpec {
   const given = channels.filter((name) => raw[name] !== undefined);
   if (given.length !== 1) {
-    const message = `Expected exactly one of http, command, or task in ${what}, got ${given.join(" and ") || "none"}`;
+    const message = `Expected exactly one of http, command, or task in ${label}, got ${given.join(" and ") || "none"}`;
     const isUnset = given.length === 0 && "http" in raw;
-    throw optionError(what, message, isUnset ? `${what}.http is undefined. Is its environment variable set?` : example);
+    throw optionError(
+      label,
+      message,
+      isUnset ? `${label}.http is undefined. Is its environment variable set?` : example,
+    );
   }
   const { http, headers = {}, command, task } = raw;
   if (http !== undefined) {
-    const url = readHookUrl(http, `${what}.http`);
-    const own = readHeaders(headers, `${what}.headers`);
-    return { kind: "http", method: "POST", url, headers: own, body: undefined, success: [[200, 299]] };
+    const url = parseWebhookUrl(http, `${label}.http`);
+    const parsedHeaders = parseHeaders(headers, `${label}.headers`);
+    return { kind: "http", method: "POST", url, headers: parsedHeaders, body: undefined, success: [[200, 299]] };
   }
   const misplaced = ["format", "headers"].find((name) => raw[name] !== undefined);
   if (misplaced !== undefined) {
-    throw optionError(what, `${what}.${misplaced} requires http, and can't be used with ${given[0]}`);
+    throw optionError(label, `${label}.${misplaced} requires http, and can't be used with ${given[0]}`);
   }
   if (command !== undefined)
-    readList(command, `${what}.command`, 1, patternsMax, 'For example, command: ["sh", "-c", "…"]');
-  return readTarget({ command, task }, (option) => `${what}.${option}`);
+    parseArray(command, `${label}.command`, 1, maxPatterns, 'For example, command: ["sh", "-c", "…"]');
+  return parseTarget({ command, task }, (option) => `${label}.${option}`);
 }
 
-function readList(value: unknown, what: string, min: number, max: number, hint = example): unknown[] {
+function parseArray(value: unknown, label: string, min: number, max: number, hint = example): unknown[] {
   if (Array.isArray(value) && value.length >= min && value.length <= max) return Array.from(value);
-  const got = Array.isArray(value) ? `${value.length}` : kindOf(value);
-  throw optionError(what, `Expected ${what} to be an array of ${min} to ${max} items, got ${got}`, hint);
+  const got = Array.isArray(value) ? `${value.length}` : describeSafely(value);
+  throw optionError(label, `Expected ${label} to be an array of ${min} to ${max} items, got ${got}`, hint);
 }
 
-function kindOf(value: unknown): string {
+function describeSafely(value: unknown): string {
   return typeof value === "string" ? "a string" : describe(value);
 }

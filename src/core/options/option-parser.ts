@@ -2,7 +2,7 @@
  * Parsers for user-supplied options. Each returns a validated value, or throws an error that names the option.
  *
  * Options follow the same conventions in the API, in config files, and on the command line (`test/option-names.test.ts`). Durations go
- * through `parseDuration` and sizes through `readSize`, so names don't carry units. Limits start with `max`.
+ * through `parseDuration` and sizes through `parseSize`, so names don't carry units. Limits start with `max`.
  */
 
 import { describe, quote } from "../../primitives/describe.ts";
@@ -17,19 +17,19 @@ export type RawOptions = Readonly<Record<string, unknown>>;
 export type SizeInput = string | number;
 
 /** Maps an option to the name that the user knows it by, for error messages. For example, `retry.base` may be `--retry-base`. */
-export type Named = (option: string) => string;
+export type OptionNamer = (option: string) => string;
 
 /** Uses option names as they appear in code and config files. */
-export const asInCode: Named = (option) => option;
+export const codeName: OptionNamer = (option) => option;
 
 /** The number of bytes in a MiB. */
-export const mebi = 1024 * 1024;
+export const bytesPerMiB = 1024 * 1024;
 
 /** The default drain timeout. Together with the default `grace`, it fits within Kubernetes's 30-second termination grace period. */
 export const defaultDrainMs = 10_000;
 
 /** Maps our option names to the names people try instead, mostly from other schedulers. All lowercase. */
-const otherNames: Readonly<Record<string, readonly string[]>> = {
+const commonMistakes: Readonly<Record<string, readonly string[]>> = {
   after: ["delay", "in"],
   at: ["date", "when"],
   base: ["delay"],
@@ -58,11 +58,11 @@ const otherNames: Readonly<Record<string, readonly string[]>> = {
 /**
  * Validates that `value` is a plain object with no keys besides `names`.
  *
- * Errors refer to the object as `what`, and to its properties as `prefix` plus their name. Throws `KRON_OPTION_INVALID`, with a suggestion
+ * Errors refer to the object as `label`, and to its properties as `prefix` plus their name. Throws `KRON_OPTION_INVALID`, with a suggestion
  * for an unknown key.
  */
-export function readOptions(value: unknown, what: string, prefix: string, names: ReadonlySet<string>): RawOptions {
-  if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
+export function validateOptions(value: unknown, label: string, prefix: string, names: ReadonlySet<string>): RawOptions {
+  if (!isPlainObject(value)) throw optionError(label, `Expected ${label} to be a plain object, got ${describe(value)}`);
   for (const name of Object.keys(value)) {
     if (names.has(name)) continue;
     throw optionError(prefix + name, `Unknown option: ${quote(prefix + name)}`, optionHint(name, names));
@@ -76,8 +76,10 @@ export function optionHint(name: string, names: ReadonlySet<string>): string {
   const plain = (text: string): string => text.replaceAll("_", "").toLowerCase();
   const word = plain(name.replace(/(Ms|Seconds|Mb|_ms|_seconds)$/, "")).replace(/bytes$/, "size");
   const all = [...names];
-  const meant = all.find((one) => otherNames[plain(one)]?.includes(word)) ?? all.find((one) => plain(one) === word);
-  if (meant !== undefined) return `Did you mean ${meant}?`;
+  const intended =
+    all.find((candidate) => commonMistakes[plain(candidate)]?.includes(word)) ??
+    all.find((candidate) => plain(candidate) === word);
+  if (intended !== undefined) return `Did you mean ${intended}?`;
   return (
     didYouMean(name, names) ?? (all.length === 0 ? "No options are supported here" : `Valid options: ${all.join(", ")}`)
   );
@@ -91,41 +93,41 @@ export function isPlainObject(value: unknown): value is RawOptions {
 }
 
 /** Validates that `value` is one of `choices`. */
-export function readChoice<Choice extends string>(value: unknown, what: string, choices: readonly Choice[]): Choice {
-  const choice = choices.find((one) => one === value);
+export function parseChoice<Choice extends string>(value: unknown, label: string, choices: readonly Choice[]): Choice {
+  const choice = choices.find((candidate) => candidate === value);
   if (choice !== undefined) return choice;
-  const list = choices.map((one) => `"${one}"`).join(", ");
+  const list = choices.map((candidate) => `"${candidate}"`).join(", ");
   throw optionError(
-    what,
-    `Expected ${what} to be one of ${list}, got ${describe(value)}`,
+    label,
+    `Expected ${label} to be one of ${list}, got ${describe(value)}`,
     typeof value === "string" ? didYouMean(value, choices, quote) : undefined,
   );
 }
 
 /** Validates an integer from `min` to `max`, inclusive. */
-export function readCount(value: unknown, what: string, min: number, max = Number.MAX_SAFE_INTEGER): number {
+export function parseInteger(value: unknown, label: string, min: number, max = Number.MAX_SAFE_INTEGER): number {
   if (typeof value === "number" && Number.isInteger(value) && value >= min && value <= max) return value;
   const range = max === Number.MAX_SAFE_INTEGER ? ` of at least ${min}` : ` from ${min} to ${max}`;
-  throw optionError(what, `Expected ${what} to be an integer${range}, got ${describe(value)}`);
+  throw optionError(label, `Expected ${label} to be an integer${range}, got ${describe(value)}`);
 }
 
-/** Converts a flag or environment variable to a number for `readCount`. Non-numeric strings pass through, to be rejected there. */
-export function numberIn(text: string | undefined): unknown {
+/** Converts a flag or environment variable to a number for `parseInteger`. Non-numeric strings pass through, to be rejected there. */
+export function toNumberIfNumeric(text: string | undefined): unknown {
   return text !== undefined && /^\d{1,16}$/.test(text) ? Number(text) : text;
 }
 
-/** Parses a `SizeInput` into bytes, from `bytesMin` to `bytesMax` inclusive. */
-export function readSize(value: unknown, what: string, bytesMin = 1, bytesMax = Number.MAX_SAFE_INTEGER): number {
+/** Parses a `SizeInput` into bytes, from `minBytes` to `maxBytes` inclusive. */
+export function parseSize(value: unknown, label: string, minBytes = 1, maxBytes = Number.MAX_SAFE_INTEGER): number {
   const bytes = typeof value === "string" ? bytesOf(value) : value;
-  const refuse = (expected: string): KronError =>
+  const invalidSize = (expected: string): KronError =>
     optionError(
-      what,
-      `Expected ${what} to be ${expected}, got ${describe(value)}`,
+      label,
+      `Expected ${label} to be ${expected}, got ${describe(value)}`,
       'Use a number of bytes, or a unit (KB, MB, GB, TB) as in "512MB"',
     );
-  if (typeof bytes !== "number" || !Number.isSafeInteger(bytes)) throw refuse('a size such as "512MB"');
-  if (bytes < bytesMin) throw refuse(`at least ${sizeText(bytesMin)}`);
-  if (bytes > bytesMax) throw refuse(`at most ${sizeText(bytesMax)}`);
+  if (typeof bytes !== "number" || !Number.isSafeInteger(bytes)) throw invalidSize('a size such as "512MB"');
+  if (bytes < minBytes) throw invalidSize(`at least ${formatSizeLimit(minBytes)}`);
+  if (bytes > maxBytes) throw invalidSize(`at most ${formatSizeLimit(maxBytes)}`);
   return bytes;
 }
 
@@ -139,46 +141,46 @@ function bytesOf(text: string): number | undefined {
 }
 
 /** Formats a limit in the largest unit that divides it evenly, such as `64KB`. */
-function sizeText(bytes: number): string {
+function formatSizeLimit(bytes: number): string {
   const power = sizeUnits.findLastIndex((_, at) => bytes % 2 ** (10 * at) === 0);
   return `${bytes / 2 ** (10 * power)}${sizeUnits[power]}B`;
 }
 
 /** Parses a drain timeout into milliseconds. The maximum of 24 days is about the longest timeout Node supports. */
-export function readDrain(value: unknown, what: string): number {
-  return value === undefined ? defaultDrainMs : parseDuration(value, what, { maxMs: 24 * 86_400_000 });
+export function parseDrain(value: unknown, label: string): number {
+  return value === undefined ? defaultDrainMs : parseDuration(value, label, { maxMs: 24 * 86_400_000 });
 }
 
 /** Parses how long a worker keeps its runs without a heartbeat, from 1 second to a day. Defaults to 30 seconds. */
-export function readWorkerLease(value: unknown, what: string): number {
-  return parseDuration(value ?? 30_000, what, { minMs: 1_000, maxMs: 86_400_000 });
+export function parseWorkerLease(value: unknown, label: string): number {
+  return parseDuration(value ?? 30_000, label, { minMs: 1_000, maxMs: 86_400_000 });
 }
 
 /** Validates a boolean. */
-export function readFlag(value: unknown, what: string): boolean {
+export function parseBoolean(value: unknown, label: string): boolean {
   if (typeof value === "boolean") return value;
-  throw optionError(what, `Expected ${what} to be true or false, got ${describe(value)}`);
+  throw optionError(label, `Expected ${label} to be true or false, got ${describe(value)}`);
 }
 
 /** Validates a string, which may be empty. */
-export function readString(value: unknown, what: string): string {
+export function parseString(value: unknown, label: string): string {
   if (typeof value === "string") return value;
-  throw optionError(what, `Expected ${what} to be a string, got ${describe(value)}`);
+  throw optionError(label, `Expected ${label} to be a string, got ${describe(value)}`);
 }
 
-/** Validates a non-blank string of up to `lengthMax` UTF-16 code units, and returns it trimmed. */
-export function readText(value: unknown, what: string, lengthMax = 4_096): string {
-  const given = readString(value, what);
-  if (given.length > lengthMax)
-    throw optionError(what, `Expected ${what} to have at most ${lengthMax} characters, got ${given.length}`);
+/** Validates a non-blank string of up to `maxLength` UTF-16 code units, and returns it trimmed. */
+export function parseNonEmptyString(value: unknown, label: string, maxLength = 4_096): string {
+  const given = parseString(value, label);
+  if (given.length > maxLength)
+    throw optionError(label, `Expected ${label} to have at most ${maxLength} characters, got ${given.length}`);
   const text = given.trim();
-  if (text === "") throw optionError(what, `Expected ${what} to be a string, got an empty string`);
+  if (text === "") throw optionError(label, `Expected ${label} to be a string, got an empty string`);
   return text;
 }
 
-/** Creates a `KRON_OPTION_INVALID` error for the option `what`. */
-export function optionError(what: string, message: string, hint?: string): KronError {
-  const details = { option: what };
+/** Creates a `KRON_OPTION_INVALID` error for the option `label`. */
+export function optionError(label: string, message: string, hint?: string): KronError {
+  const details = { option: label };
   return new KronError("KRON_OPTION_INVALID", message, hint === undefined ? { details } : { details, hint });
 }
 
@@ -188,9 +190,9 @@ const triggerNames: ReadonlySet<string> = new Set(["payload", "by"]);
  * Parses the options of `trigger`, without validating the payload. An undefined payload means the timer's own. Throws
  * `KRON_OPTION_INVALID`.
  */
-export function readTriggerOptions(options: unknown): { readonly payload: unknown; readonly by: string | undefined } {
-  const { payload, by } = readOptions(options, "the trigger() options", "", triggerNames);
-  return { payload, by: by === undefined ? undefined : readText(by, "by", 100) };
+export function parseTriggerOptions(options: unknown): { readonly payload: unknown; readonly by: string | undefined } {
+  const { payload, by } = validateOptions(options, "the trigger() options", "", triggerNames);
+  return { payload, by: by === undefined ? undefined : parseNonEmptyString(by, "by", 100) };
 }
 
 /** A host and port. When listening, port 0 means any free port. */
@@ -200,11 +202,11 @@ export interface NetworkAddress {
 }
 
 /** Formats an address as `host:port`, with brackets around an IPv6 host. */
-export function addressText({ host, port }: NetworkAddress): string {
+export function formatAddress({ host, port }: NetworkAddress): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** The inverse of `addressText`. Throws `KRON_OPTION_INVALID`. */
+/** The inverse of `formatAddress`. Throws `KRON_OPTION_INVALID`. */
 export function parseAddress(
   text: string,
   option: string,
@@ -218,6 +220,6 @@ export function parseAddress(
 }
 
 /** Whether `value` is an integer from 0 to 2^53 - 1. */
-export function isWhole(value: unknown): value is number {
+export function isNonNegativeInteger(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }

@@ -7,7 +7,7 @@
  */
 
 import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../model/definition.ts";
-import { tagCharsMax, tagsMax } from "../model/tags.ts";
+import { maxTagChars, maxTags } from "../model/tags.ts";
 import {
   duration,
   integer,
@@ -20,7 +20,7 @@ import {
 } from "./option-types.ts";
 import type { AttemptOptions, TimerOptions } from "./options.ts";
 import { concurrency, deadline, history, jitter, maxAttemptsLimit, misfire, retry } from "./policy-options.ts";
-import { readHookUrl, type TargetOptions, targetOptions, taskName } from "./target-options.ts";
+import { parseWebhookUrl, type TargetOptions, targetOptions, taskName } from "./target-options.ts";
 
 /** When a timer is due. These options are parsed together, in `options.ts`. */
 export const scheduleOptions = {
@@ -74,7 +74,7 @@ export const policyOptions = {
   history: { ...history, help: "how much history to keep" },
   expect: { type: deadline, help: "when the timer counts as late", field: "expectMs", logIndex: 0, inheritBit: 8 },
   heartbeat: {
-    type: string("url", undefined, readHookUrl),
+    type: string("url", undefined, parseWebhookUrl),
     help: "a URL to ping when a run starts and finishes (healthchecks.io, Sentry Crons)",
     field: "heartbeat",
     logIndex: 1,
@@ -89,7 +89,7 @@ export const policyOptions = {
   // logIndex 3 is taken by `notification`, which isn't an option.
   payload: { type: json, help: "JSON to pass to each run, up to 256 KiB", isJobOption: true },
   tags: {
-    type: { kind: "list", label: "tag", maxLength: tagCharsMax, maxItems: tagsMax },
+    type: { kind: "list", label: "tag", maxLength: maxTagChars, maxItems: maxTags },
     help: "labels to search by, such as customer:4711",
     flag: "--tag",
     isJobOption: true,
@@ -134,8 +134,8 @@ export const optionalPolicies = policies
   .map((policy) => ({ ...policy, field: policy.field as keyof OptionalFields }));
 
 /** Whether `definition` takes this option from its task. */
-export function isInherited({ taskDecides = 0 }: FixedFields, { inheritBit = 0 }: PolicySpec): boolean {
-  return (taskDecides & inheritBit) !== 0;
+export function isInherited({ inheritedOptions = 0 }: FixedFields, { inheritBit = 0 }: PolicySpec): boolean {
+  return (inheritedOptions & inheritBit) !== 0;
 }
 
 /** The fields that rows with a `logIndex` add to `TimerDefinition`. */

@@ -1,8 +1,8 @@
 /** The building blocks of the options table: what a row looks like, and the value types it can use. */
 
-import { asCount, asText, corrupt, type FixedFields, type ScheduleSpec } from "../model/definition.ts";
+import { asInteger, asNonEmptyString, corrupt, type FixedFields, type ScheduleSpec } from "../model/definition.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
-import { type Named, type RawOptions, readChoice, readCount, readText } from "./option-parser.ts";
+import { type OptionNamer, parseChoice, parseInteger, parseNonEmptyString, type RawOptions } from "./option-parser.ts";
 
 /** Describes an option, or a property of one, to the command line and the HTTP API. */
 export interface OptionSpec {
@@ -22,7 +22,7 @@ export type OptionSpecs = Readonly<Record<string, OptionSpec>>;
 export type PolicySpec = OptionSpec & {
   /**
    * Set if tasks and jobs accept the option too, and a timer without it inherits its task's value. This is the option's bit in
-   * `TimerDefinition.taskDecides`: a power of two that can never change.
+   * `TimerDefinition.inheritedOptions`: a power of two that can never change.
    */
   readonly inheritBit?: number;
   /** Set if jobs accept the option even though it isn't inherited. */
@@ -69,7 +69,7 @@ export interface ParseContext {
   readonly schedule: ScheduleSpec;
   /** The time between occurrences, or Infinity if it's too long to affect the default retry delay. */
   readonly intervalMs: number;
-  readonly named: Named;
+  readonly named: OptionNamer;
 }
 
 /** The shape of a value. Its JSON schema and flag syntax are derived from this. `label` names the value in `--help`. */
@@ -90,7 +90,7 @@ export type OptionType =
 /** Converts between the value that a user passes and the one that's stored. */
 export interface Codec<Stored> {
   /** Validates user input. `name` is the option's name in the API. */
-  parse(value: unknown, name: string, named: Named): Stored;
+  parse(value: unknown, name: string, named: OptionNamer): Stored;
   /** The inverse of `parse`, for views and exports. */
   format(stored: Stored): unknown;
   /** Checks a value from the log. It's more lenient than `parse`, so that tightening a limit doesn't make old logs unreadable. */
@@ -104,7 +104,7 @@ export const duration: OptionType & Codec<number> = {
   kind: "duration",
   parse: (value, name, named) => parseDuration(value, named(name)),
   format: formatDuration,
-  decode: asCount,
+  decode: asInteger,
 };
 
 /** True or false. Its flag takes no value. */
@@ -122,9 +122,9 @@ export function integer(min: number, max = Number.MAX_SAFE_INTEGER): OptionType 
     kind: "integer",
     min,
     max,
-    parse: (value, name, named) => readCount(value, named(name), min, max),
+    parse: (value, name, named) => parseInteger(value, named(name), min, max),
     format: identity,
-    decode: (value, field) => asCount(value, field, Number.MIN_SAFE_INTEGER),
+    decode: (value, field) => asInteger(value, field, Number.MIN_SAFE_INTEGER),
   };
 }
 
@@ -132,7 +132,7 @@ export function integer(min: number, max = Number.MAX_SAFE_INTEGER): OptionType 
 export function string(
   label: string,
   maxLength?: number,
-  validate: (value: unknown, name: string, maxLength?: number) => string = readText,
+  validate: (value: unknown, name: string, maxLength?: number) => string = parseNonEmptyString,
 ): OptionType & Codec<string> {
   return {
     kind: "string",
@@ -140,7 +140,7 @@ export function string(
     maxLength,
     parse: (value, name, named) => validate(value, named(name), maxLength),
     format: identity,
-    decode: asText,
+    decode: asNonEmptyString,
   };
 }
 
@@ -150,10 +150,10 @@ export function oneOf<Choice extends string>(label: string, choices: readonly Ch
     kind: "choice",
     label,
     choices,
-    parse: (value, name, named) => readChoice(value, named(name), choices),
+    parse: (value, name, named) => parseChoice(value, named(name), choices),
     format: identity,
     decode(value, field) {
-      const choice = choices.find((one) => one === value);
+      const choice = choices.find((candidate) => candidate === value);
       if (choice === undefined) throw corrupt(field, `one of ${choices.join(", ")}`, value);
       return choice;
     },

@@ -16,19 +16,19 @@ import { ownDefinition } from "../model/definition-codec.ts";
 import { parseNewTimerId } from "../model/ids.ts";
 import { checkPayload } from "../model/payload.ts";
 import type { RetryPolicy } from "../model/retry.ts";
-import { readTags } from "../model/tags.ts";
+import { parseTags } from "../model/tags.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
 import { formatInstant, parseInstant } from "../time/instant.ts";
 import {
-  asInCode,
+  codeName,
   isPlainObject,
-  type Named,
+  type OptionNamer,
   optionError,
+  parseChoice,
   type RawOptions,
-  readChoice,
-  readOptions,
   type SizeInput,
+  validateOptions,
 } from "./option-parser.ts";
 import {
   cronOnlyNames,
@@ -40,7 +40,7 @@ import {
   timerOptions,
 } from "./option-table.ts";
 import type { ParseContext } from "./option-types.ts";
-import { readTarget, type TargetOptions } from "./target-options.ts";
+import { parseTarget, type TargetOptions } from "./target-options.ts";
 
 /** A point in time: an RFC 3339 string with an offset, epoch milliseconds, or a `Date`. */
 export type InstantInput = string | number | { getTime(): number };
@@ -216,9 +216,9 @@ export interface TimerRequest {
   readonly tags?: readonly string[];
 }
 
-const everyMsMin = 10;
+const minEveryMs = 10;
 /** 2000-01-03T00:00Z, a Monday. */
-const measuredFromMs = 946_857_600_000;
+const intervalSampleMs = 946_857_600_000;
 
 /** For callers used to other libraries' `schedule(expression, callback)`. */
 const callHint = 'For example, schedule("report", { cron: "0 9 * * *" }, callback)';
@@ -238,7 +238,7 @@ export function parseScheduleOptions(
   id: unknown,
   options: unknown,
   compile: (schedule: CronSpec) => Cron | undefined,
-  named = asInCode,
+  named = codeName,
 ): TimerRequest {
   const timerId = parseNewTimerId(id);
   if (typeof options === "string" || typeof options === "function")
@@ -249,21 +249,21 @@ export function parseScheduleOptions(
     );
   if (isPlainObject(options) && isPlainObject(options.schedule))
     throw optionError("schedule", "Expected options, got a timer definition", "Pass its `options` property instead");
-  const raw = readOptions(options, "the options", "", optionNames);
-  const atMs = raw.at === undefined ? undefined : readInstant(raw.at, named("at"));
-  const schedule = readSchedule(raw, named);
+  const raw = validateOptions(options, "the options", "", optionNames);
+  const atMs = raw.at === undefined ? undefined : parseAt(raw.at, named("at"));
+  const schedule = parseSchedule(raw, named);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
   const context = { schedule, intervalMs: intervalMs(schedule, cron), named };
-  const fields: Record<string, unknown> = { schedule, target: readTarget(raw, named) };
+  const fields: Record<string, unknown> = { schedule, target: parseTarget(raw, named) };
   for (const policy of policies) parsePolicy(policy, raw, context, fields);
-  const taskDecides = raw.task === undefined ? 0 : inheritedBits(raw);
-  if (taskDecides !== 0) fields.taskDecides = taskDecides;
+  const inheritedOptions = raw.task === undefined ? 0 : inheritedBits(raw);
+  if (inheritedOptions !== 0) fields.inheritedOptions = inheritedOptions;
   // Every required field has a row with a default or a parser.
   const definition = fields as unknown as TimerDefinition;
   const payload = raw.payload;
   const payloadBytes = payload === undefined ? 0 : checkPayload(payload, named("payload"));
   const request = { id: timerId, definition, atMs, payload, payloadBytes };
-  return raw.tags === undefined ? request : { ...request, tags: readTags(raw.tags, named("tags")) };
+  return raw.tags === undefined ? request : { ...request, tags: parseTags(raw.tags, named("tags")) };
 }
 
 /** Parses one option into `fields`, a definition under construction. */
@@ -297,9 +297,9 @@ export function withTaskOptions(
   compile: (schedule: CronSpec) => Cron | undefined,
 ): TimerDefinition {
   const { schedule, target } = definition;
-  const tags = readTags(options.tags);
+  const tags = parseTags(options.tags);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
-  const context = { schedule, intervalMs: intervalMs(schedule, cron), named: asInCode };
+  const context = { schedule, intervalMs: intervalMs(schedule, cron), named: codeName };
   const filled = {
     ...ownDefinition(definition),
     ...(target.kind === "task" && {
@@ -312,7 +312,7 @@ export function withTaskOptions(
   return filled;
 }
 
-function readSchedule(raw: RawOptions, named: Named): ScheduleSpec {
+function parseSchedule(raw: RawOptions, named: OptionNamer): ScheduleSpec {
   const given = scheduleChoices.filter((name) => raw[name] !== undefined);
   const [kind] = given;
   if (kind === undefined || given.length > 1) {
@@ -323,7 +323,7 @@ function readSchedule(raw: RawOptions, named: Named): ScheduleSpec {
       'For example, every: "10m"',
     );
   }
-  if (kind === "cron") return readCron(raw, named);
+  if (kind === "cron") return parseCronSchedule(raw, named);
   const misplaced = cronOnlyNames.find((name) => raw[name] !== undefined);
   if (misplaced !== undefined)
     throw optionError(
@@ -332,7 +332,7 @@ function readSchedule(raw: RawOptions, named: Named): ScheduleSpec {
     );
   switch (kind) {
     case "every":
-      return { kind, everyMs: parseDuration(raw.every, named(kind), { minMs: everyMsMin }) };
+      return { kind, everyMs: parseDuration(raw.every, named(kind), { minMs: minEveryMs }) };
     case "after":
       return { kind, afterMs: parseDuration(raw.after, named(kind)) };
     case "at":
@@ -343,15 +343,15 @@ function readSchedule(raw: RawOptions, named: Named): ScheduleSpec {
   }
 }
 
-function readCron(raw: RawOptions, named: Named): ScheduleSpec {
+function parseCronSchedule(raw: RawOptions, named: OptionNamer): ScheduleSpec {
   const { cron, timezone = "UTC", dst = "vixie", dayMatch = "or" } = raw;
   return {
     kind: "cron",
     // Normalize whitespace, so that equal schedules are compiled and stored only once.
     expression: scheduleOptions.cron.type.parse(cron, "cron", named).replace(/\s+/g, " "),
     timezone: scheduleOptions.timezone.type.parse(timezone, "timezone", named),
-    dst: readChoice(dst, "dst", dstPolicies),
-    dayMatch: readChoice(dayMatch, "dayMatch", dayMatches),
+    dst: parseChoice(dst, "dst", dstPolicies),
+    dayMatch: parseChoice(dayMatch, "dayMatch", dayMatches),
   };
 }
 
@@ -362,15 +362,15 @@ function readCron(raw: RawOptions, named: Named): ScheduleSpec {
 function intervalMs(schedule: ScheduleSpec, cron: Cron | undefined): number {
   if (schedule.kind === "every") return schedule.everyMs;
   if (schedule.kind !== "cron" || schedule.expression.split(" ").length < 6) return Number.POSITIVE_INFINITY;
-  const firstMs = cron?.next(measuredFromMs) ?? 0;
+  const firstMs = cron?.next(intervalSampleMs) ?? 0;
   const secondMs = cron?.next(firstMs);
   return secondMs === undefined ? Number.POSITIVE_INFINITY : secondMs - firstMs;
 }
 
 /** The cast is safe because `parseInstant` checks the type. */
-function readInstant(value: unknown, what: string): number {
-  const atMs = parseInstant(value as string, what);
+function parseAt(value: unknown, label: string): number {
+  const atMs = parseInstant(value as string, label);
   // The log stores times as positive integers, with 0 meaning "none".
   if (atMs > 0) return atMs;
-  throw optionError(what, `Expected ${what} to be after 1970-01-01T00:00:00Z, got ${formatInstant(atMs)}`);
+  throw optionError(label, `Expected ${label} to be after 1970-01-01T00:00:00Z, got ${formatInstant(atMs)}`);
 }

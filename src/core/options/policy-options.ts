@@ -2,7 +2,7 @@
 
 import { describe } from "../../primitives/describe.ts";
 import {
-  asCount,
+  asInteger,
   backoffs,
   defaultMisfire,
   type FixedFields,
@@ -16,16 +16,16 @@ import type { Retention } from "../model/history.ts";
 import { defaultRetry, noRetry, type RetryPolicy } from "../model/retry.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
 import {
-  asInCode,
+  codeName,
   isPlainObject,
-  type Named,
+  type OptionNamer,
   optionError,
+  parseBoolean,
+  parseChoice,
+  parseInteger,
+  parseSize,
   type RawOptions,
-  readChoice,
-  readCount,
-  readFlag,
-  readOptions,
-  readSize,
+  validateOptions,
 } from "./option-parser.ts";
 import {
   boolean,
@@ -86,14 +86,14 @@ function parseRetry({ retry, maxAttempts }: RawOptions, { intervalMs, named }: P
     const got = retry === false ? "retry: false" : "retry.maxAttempts";
     throw optionError("maxAttempts", `Pass either maxAttempts or ${got}, not both`);
   }
-  return { ...policy, maxAttempts: readCount(maxAttempts, named("maxAttempts"), 1, maxAttemptsLimit) };
+  return { ...policy, maxAttempts: parseInteger(maxAttempts, named("maxAttempts"), 1, maxAttemptsLimit) };
 }
 
 /**
  * Throws `KRON_OPTION_INVALID` if `retry.when` is set. Call it where there's no handler to attach it to, since the log can't store
  * functions.
  */
-export function refuseRetryWhen(retry: unknown): void {
+export function rejectRetryWhen(retry: unknown): void {
   if (!isPlainObject(retry) || retry.when === undefined) return;
   throw optionError(
     "retry.when",
@@ -103,7 +103,7 @@ export function refuseRetryWhen(retry: unknown): void {
 }
 
 /** The default first retry delay is capped at the timer's interval. */
-function parseRetryPolicy(value: unknown, intervalMs: number, named: Named): RetryPolicy {
+function parseRetryPolicy(value: unknown, intervalMs: number, named: OptionNamer): RetryPolicy {
   const defaultBaseMs = Math.min(defaultRetry.baseMs, intervalMs);
   if (value === undefined)
     return defaultBaseMs === defaultRetry.baseMs ? defaultRetry : { ...defaultRetry, baseMs: defaultBaseMs };
@@ -114,8 +114,8 @@ function parseRetryPolicy(value: unknown, intervalMs: number, named: Named): Ret
       `Expected retry to be false or an object, got ${describe(value)}`,
       "Use retry: { maxAttempts: 5 }, or omit it for the default",
     );
-  refuseRetryWhen(value);
-  const given = readOptions(value, "retry", "retry.", retryNames);
+  rejectRetryWhen(value);
+  const given = validateOptions(value, "retry", "retry.", retryNames);
   const { maxAttempts = defaultRetry.maxAttempts, maxInterruptions, base, maxDelay } = given;
   const { backoff = defaultRetry.backoff, jitter = defaultRetry.jitter } = given;
   const baseMs = durationOr(base, named("retry.base"), defaultBaseMs);
@@ -126,14 +126,14 @@ function parseRetryPolicy(value: unknown, intervalMs: number, named: Named): Ret
       `Expected ${named("retry.maxDelay")} to be at least ${named("retry.base")} (${formatDuration(baseMs)}), got ${formatDuration(maxDelayMs)}`,
     );
   return {
-    maxAttempts: readCount(maxAttempts, named("retry.maxAttempts"), 1, maxAttemptsLimit),
+    maxAttempts: parseInteger(maxAttempts, named("retry.maxAttempts"), 1, maxAttemptsLimit),
     ...(maxInterruptions !== undefined && {
-      maxInterruptions: readCount(maxInterruptions, named("retry.maxInterruptions"), 0, maxAttemptsLimit),
+      maxInterruptions: parseInteger(maxInterruptions, named("retry.maxInterruptions"), 0, maxAttemptsLimit),
     }),
-    backoff: readChoice(backoff, "retry.backoff", backoffs),
+    backoff: parseChoice(backoff, "retry.backoff", backoffs),
     baseMs: Math.min(baseMs, maxDelayMs),
     maxDelayMs,
-    jitter: readFlag(jitter, "retry.jitter"),
+    jitter: parseBoolean(jitter, "retry.jitter"),
   };
 }
 
@@ -162,12 +162,12 @@ export const misfire: CustomOption = {
   }),
 };
 
-function parseMisfire(value: unknown, defaults: MisfirePolicy, named: Named): MisfirePolicy {
+function parseMisfire(value: unknown, defaults: MisfirePolicy, named: OptionNamer): MisfirePolicy {
   if (value === undefined) return defaults;
-  const given = isPlainObject(value) ? readOptions(value, "misfire", "misfire.", misfireNames) : undefined;
-  if (given === undefined) return { ...defaults, mode: readChoice(value, "misfire", misfireModes) };
+  const given = isPlainObject(value) ? validateOptions(value, "misfire", "misfire.", misfireNames) : undefined;
+  if (given === undefined) return { ...defaults, mode: parseChoice(value, "misfire", misfireModes) };
   const { mode = defaults.mode, within, max = defaults.max } = given;
-  const policy = readChoice(mode, "misfire.mode", misfireModes);
+  const policy = parseChoice(mode, "misfire.mode", misfireModes);
   if (within !== undefined && policy === "skip")
     throw optionError(
       "misfire.within",
@@ -178,7 +178,7 @@ function parseMisfire(value: unknown, defaults: MisfirePolicy, named: Named): Mi
   return {
     mode: policy,
     withinMs: durationOr(within, named("misfire.within"), defaults.withinMs),
-    max: readCount(max, named("misfire.max"), 1, defaults.max),
+    max: parseInteger(max, named("misfire.max"), 1, defaults.max),
   };
 }
 
@@ -200,17 +200,17 @@ export const jitter: CustomOption = {
 };
 
 function parseJitter(value: unknown, { schedule, named }: ParseContext): Pick<FixedFields, "jitterMs" | "jitterMode"> {
-  const given = isPlainObject(value) ? readOptions(value, "jitter", "jitter.", jitterNames) : undefined;
+  const given = isPlainObject(value) ? validateOptions(value, "jitter", "jitter.", jitterNames) : undefined;
   if (given !== undefined && given.maxDelay === undefined)
     throw optionError("jitter.maxDelay", `Expected ${named("jitter.maxDelay")} to be a duration, got undefined`);
-  const what = named(given === undefined ? "jitter" : "jitter.maxDelay");
-  const ms = durationOr(given === undefined ? value : given.maxDelay, what, 0);
+  const label = named(given === undefined ? "jitter" : "jitter.maxDelay");
+  const ms = durationOr(given === undefined ? value : given.maxDelay, label, 0);
   const { mode: givenMode = "stable" } = given ?? {};
-  const mode = readChoice(givenMode, "jitter.mode", jitterModes);
+  const mode = parseChoice(givenMode, "jitter.mode", jitterModes);
   if (schedule.kind === "every" && ms > schedule.everyMs)
     throw optionError(
-      what,
-      `Expected ${what} to be at most ${named("every")} (${formatDuration(schedule.everyMs)}), got ${formatDuration(ms)}`,
+      label,
+      `Expected ${label} to be at most ${named("every")} (${formatDuration(schedule.everyMs)}), got ${formatDuration(ms)}`,
       "Jitter longer than the interval would make occurrences run out of order",
     );
   // The mode has no effect without a delay. Normalize it, so that such timers share a definition.
@@ -224,9 +224,9 @@ export const concurrency: CustomOption = {
   format: (definition) => (definition.concurrency > 0 ? definition.concurrency : undefined),
 };
 
-function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions, named: Named): number {
+function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions, named: OptionNamer): number {
   if (value === undefined) return 0;
-  const limit = readCount(value, named("concurrency"), 1, maxConcurrency);
+  const limit = parseInteger(value, named("concurrency"), 1, maxConcurrency);
   if (limit > 1 && overlap !== "allow")
     throw optionError(
       "concurrency",
@@ -253,24 +253,24 @@ export const history: CustomOption = {
     },
 };
 
-function parseHistory(value: unknown, named = asInCode): HistoryPolicy {
-  const { count, age, size } = readOptions(value, "history", "history.", historyNames);
+function parseHistory(value: unknown, named = codeName): HistoryPolicy {
+  const { count, age, size } = validateOptions(value, "history", "history.", historyNames);
   if (size !== undefined) {
     const hint = "All timers share the space, so use new Kron({ history: { size } })";
     throw optionError("history.size", "history.size can't be set on a timer", hint);
   }
   return {
-    ...(count !== undefined && { count: readCount(count, named("history.count"), 1, maxHistoryCount) }),
+    ...(count !== undefined && { count: parseInteger(count, named("history.count"), 1, maxHistoryCount) }),
     ...(age !== undefined && { ageMs: parseDuration(age, named("history.age"), { minMs: 1 }) }),
   };
 }
 
 /** Parses the `history` option of a runtime, which also accepts `size`. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
-export function readRetention(value: unknown): Partial<Retention> {
-  const { size, ...policy } = readOptions(value, "history", "history.", historyNames);
+export function parseRetention(value: unknown): Partial<Retention> {
+  const { size, ...policy } = validateOptions(value, "history", "history.", historyNames);
   return {
     ...parseHistory(policy),
-    ...(size !== undefined && { bytes: readSize(size, "history.size", minHistoryBytes) }),
+    ...(size !== undefined && { bytes: parseSize(size, "history.size", minHistoryBytes) }),
   };
 }
 
@@ -289,13 +289,13 @@ export const deadline: OptionType & Codec<number> = {
         `Expected ${name} to be an object, got ${describe(value)}`,
         `For example, ${name}: { within: "2h" }`,
       );
-    const { within } = readOptions(value, name, `${name}.`, deadlineNames);
+    const { within } = validateOptions(value, name, `${name}.`, deadlineNames);
     return parseDuration(within, named(`${name}.within`), { minMs: 1_000 });
   },
   format: (withinMs) => ({ within: formatDuration(withinMs) }),
-  decode: (value, field) => asCount(value, field, 1),
+  decode: (value, field) => asInteger(value, field, 1),
 };
 
-function durationOr(value: unknown, what: string, defaultMs: number): number {
-  return value === undefined ? defaultMs : parseDuration(value, what);
+function durationOr(value: unknown, label: string, defaultMs: number): number {
+  return value === undefined ? defaultMs : parseDuration(value, label);
 }

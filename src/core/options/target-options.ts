@@ -14,20 +14,20 @@ import {
 import { checkPayload, copyPayload } from "../model/payload.ts";
 import { isReference } from "../views/redact.ts";
 import {
-  asInCode,
+  bytesPerMiB,
+  codeName,
   isPlainObject,
-  mebi,
-  type Named,
+  type OptionNamer,
   optionError,
+  parseBoolean,
+  parseChoice,
+  parseInteger,
+  parseNonEmptyString,
+  parseSize,
+  parseString,
   type RawOptions,
-  readChoice,
-  readCount,
-  readFlag,
-  readOptions,
-  readSize,
-  readString,
-  readText,
   type SizeInput,
+  validateOptions,
 } from "./option-parser.ts";
 import {
   boolean,
@@ -90,14 +90,14 @@ export interface HttpOptions {
 }
 
 /** The targets that the runtime executes without an app's handler. */
-export const ownTargets = ["module", "command", "http"] as const;
+export const builtInTargets = ["module", "command", "http"] as const;
 /** The options that select a target. */
-export const targetChoices = [...ownTargets, "task"] as const;
+export const targetChoices = [...builtInTargets, "task"] as const;
 
-const taskLengthMax = 200;
+const maxTaskNameLength = 200;
 
 /** The type of an option that names a task. */
-export const taskName = (label: string) => string(label, taskLengthMax, readTaskName);
+export const taskName = (label: string) => string(label, maxTaskNameLength, parseTaskName);
 
 const httpProperties = {
   url: { type: string("url"), help: "send an HTTP request", flag: "--http" },
@@ -127,7 +127,7 @@ const httpProperties = {
   },
 } satisfies OptionSpecs;
 
-/** The target section of the options table. `readTarget` parses these options together. */
+/** The target section of the options table. `parseTarget` parses these options together. */
 export const targetOptions: Readonly<Record<keyof TargetOptions, OptionSpec>> = {
   module: { type: string("path"), help: "call a function that a module exports" },
   export: { type: string("name"), help: "the export to call (default: default)", requires: "module" },
@@ -157,58 +157,58 @@ export const targetOptions: Readonly<Record<keyof TargetOptions, OptionSpec>> = 
 
 /** The names of all target options. */
 export const targetOptionNames: readonly string[] = Object.keys(targetOptions);
-const companions = Object.entries(targetOptions).flatMap(([name, { requires }]) =>
+const dependentOptions = Object.entries(targetOptions).flatMap(([name, { requires }]) =>
   requires === undefined ? [] : [[name, requires] as const],
 );
 
 /** The size limit for an encoded target, in bytes. It covers the arguments, environment variables, headers, and body. */
-export const targetBytesMax = 128 * 1024;
+export const maxTargetBytes = 128 * 1024;
 
-const textLengthMax = 4_096;
-const argumentsMax = 1_000;
-const variablesMax = 1_000;
+const maxHeaderLength = 4_096;
+const maxArguments = 1_000;
+const maxEnvVariables = 1_000;
 /** Node 22 and later abort the whole process if a thread's heap is too small for it to start. */
-const heapBytesMin = 16 * 1024 * 1024;
-const heapBytesMax = mebi * mebi;
-const runsMax = 1_000_000_000;
+const minHeapBytes = 16 * 1024 * 1024;
+const maxHeapBytes = bytesPerMiB * bytesPerMiB;
+const maxRunsPerThreadLimit = 1_000_000_000;
 const callbackTarget: TargetSpec = Object.freeze({ kind: "callback" });
 const httpNames: ReadonlySet<string> = new Set(Object.keys(httpProperties));
 const methodsWithoutBody: ReadonlySet<string> = new Set(["GET", "HEAD"]);
-const headersMax = 100;
-const rangesMax = 100;
+const maxHeaders = 100;
+const maxStatusRanges = 100;
 /** Headers that the HTTP client sets itself, or that identify the run. */
-const ownHeaders =
+const reservedHeaders =
   /^(connection|content-length|expect|keep-alive|proxy-connection|te|trailer|transfer-encoding|upgrade|x-kron-.*)$/;
 
 /** Parses the target options into a copy. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body. */
-export function readTarget(raw: RawOptions, named = asInCode): TargetSpec {
+export function parseTarget(raw: RawOptions, named = codeName): TargetSpec {
   const given = targetChoices.filter((name) => raw[name] !== undefined);
   if (given.length > 1) {
     throw optionError("module", `Expected at most one of module, command, http, or task, got ${given.join(" and ")}`);
   }
   const [kind] = given;
-  for (const [name, owner] of companions) {
-    if (raw[name] !== undefined && owner !== kind) {
+  for (const [name, required] of dependentOptions) {
+    if (raw[name] !== undefined && required !== kind) {
       const got = kind === undefined ? "" : `, and can't be used with ${named(kind)}`;
-      throw optionError(name, `${named(name)} requires ${named(owner)}${got}`);
+      throw optionError(name, `${named(name)} requires ${named(required)}${got}`);
     }
   }
   if (kind === undefined) return callbackTarget;
-  const target = readers[kind](raw, named);
+  const target = parsers[kind](raw, named);
   checkSize(target, named(kind));
   return target;
 }
 
-const readers: Readonly<Record<(typeof targetChoices)[number], (raw: RawOptions, named: Named) => TargetSpec>> = {
-  module: readModule,
-  command: readCommand,
-  http: ({ http }, named) => readHttp(http, named),
-  task: ({ task }, named) => ({ kind: "task", task: readTaskName(task, named("task")) }),
+const parsers: Readonly<Record<(typeof targetChoices)[number], (raw: RawOptions, named: OptionNamer) => TargetSpec>> = {
+  module: parseModule,
+  command: parseCommand,
+  http: ({ http }, named) => parseHttp(http, named),
+  task: ({ task }, named) => ({ kind: "task", task: parseTaskName(task, named("task")) }),
 };
 
 /** Validates a task name: 1 to 200 characters, none of them invisible. Throws `KRON_OPTION_INVALID`. */
-export function readTaskName(value: unknown, what: string): string {
-  const name = readArgument(readText(value, what, taskLengthMax), what);
+export function parseTaskName(value: unknown, what: string): string {
+  const name = parseArgument(parseNonEmptyString(value, what, maxTaskNameLength), what);
   if (unsafeCharacterAt(name) < 0) return name;
   throw optionError(what, `Expected ${what} to have no control characters, got ${describe(name)}`);
 }
@@ -216,128 +216,133 @@ export function readTaskName(value: unknown, what: string): string {
 /** Each string has been checked individually, but together they must also fit in a log entry. */
 function checkSize(target: TargetSpec, kind: string): void {
   try {
-    checkPayload(encodeTarget(target), kind, targetBytesMax);
+    checkPayload(encodeTarget(target), kind, maxTargetBytes);
   } catch {
     // At this point, only the size check can fail.
     throw optionError(
       kind,
-      `${kind} and its options are too large (limit: ${targetBytesMax} bytes)`,
+      `${kind} and its options are too large (limit: ${maxTargetBytes} bytes)`,
       "Put large data in a file, or pass it as the payload",
     );
   }
 }
 
-function readModule(raw: RawOptions, named: Named): TargetSpec {
+function parseModule(raw: RawOptions, named: OptionNamer): TargetSpec {
   const { export: exported = "default", isolate = "thread", maxHeap, maxRunsPerThread, maxMemory } = raw;
   return {
     kind: "module",
-    path: readModulePath(raw.module, named("module")),
-    export: readName(exported, named("export")),
-    isolate: readChoice(isolate, named("isolate"), isolations),
+    path: parseModulePath(raw.module, named("module")),
+    export: parseName(exported, named("export")),
+    isolate: parseChoice(isolate, named("isolate"), isolations),
     maxHeapMb:
-      maxHeap === undefined ? 0 : Math.ceil(readSize(maxHeap, named("maxHeap"), heapBytesMin, heapBytesMax) / mebi),
+      maxHeap === undefined
+        ? 0
+        : Math.ceil(parseSize(maxHeap, named("maxHeap"), minHeapBytes, maxHeapBytes) / bytesPerMiB),
     maxRunsPerThread:
-      maxRunsPerThread === undefined ? 0 : readCount(maxRunsPerThread, named("maxRunsPerThread"), 1, runsMax),
-    maxMemoryBytes: maxMemory === undefined ? 0 : readSize(maxMemory, named("maxMemory")),
+      maxRunsPerThread === undefined
+        ? 0
+        : parseInteger(maxRunsPerThread, named("maxRunsPerThread"), 1, maxRunsPerThreadLimit),
+    maxMemoryBytes: maxMemory === undefined ? 0 : parseSize(maxMemory, named("maxMemory")),
   };
 }
 
 /** Accepts a `URL`, or any object with an `href`. */
-function readModulePath(value: unknown, what: string): string {
+function parseModulePath(value: unknown, what: string): string {
   const href = typeof value === "object" && value !== null ? (value as { readonly href?: unknown }).href : undefined;
-  const path = readName(href ?? value, what);
+  const path = parseName(href ?? value, what);
   const scheme = /^([a-z][a-z0-9+.-]+):/i.exec(path)?.[1]?.toLowerCase();
   if (scheme === undefined || scheme === "file") return path;
   throw optionError(what, `Expected ${what} to be a path or a file: URL, got a ${describe(`${scheme}:`)} URL`);
 }
 
-function readCommand({ command, cwd, env = {}, shell = false }: RawOptions, named: Named): TargetSpec {
-  const isShell = readFlag(shell, "shell");
+function parseCommand({ command, cwd, env = {}, shell = false }: RawOptions, named: OptionNamer): TargetSpec {
+  const isShell = parseBoolean(shell, "shell");
   return {
     kind: "command",
-    command: isShell ? [readShellText(command)] : readArguments(command),
-    cwd: cwd === undefined ? undefined : readName(cwd, named("cwd")),
-    env: readEnv(env, named("env")),
+    command: isShell ? [parseShellCommand(command)] : parseArguments(command),
+    cwd: cwd === undefined ? undefined : parseName(cwd, named("cwd")),
+    env: parseEnv(env, named("env")),
     shell: isShell,
   };
 }
 
-function readShellText(value: unknown): string {
+function parseShellCommand(value: unknown): string {
   if (typeof value !== "string" || value.trim() === "")
     throw optionError("command", `Expected command to be a string for the shell, got ${describe(value)}`);
-  return readArgument(value, "command");
+  return parseArgument(value, "command");
 }
 
-function readArguments(value: unknown): string[] {
-  if (!Array.isArray(value) || value.length === 0 || value.length > argumentsMax) {
+function parseArguments(value: unknown): string[] {
+  if (!Array.isArray(value) || value.length === 0 || value.length > maxArguments) {
     const got = Array.isArray(value) ? `an array of length ${value.length}` : describe(value);
     throw optionError(
       "command",
-      `Expected command to be an array of 1 to ${argumentsMax} strings, got ${got}`,
+      `Expected command to be an array of 1 to ${maxArguments} strings, got ${got}`,
       'Use command: ["pg_dump", "--file", "x.sql"], or add shell: true to pass a string',
     );
   }
   // Not `map`, which skips holes.
-  const argv = Array.from(value as readonly unknown[], (part, index) => readArgument(part, `command[${index}]`));
+  const argv = Array.from(value as readonly unknown[], (part, index) => parseArgument(part, `command[${index}]`));
   if (argv[0]?.trim() === "")
     throw optionError("command[0]", "Expected command[0] to name a program, got an empty string");
   return argv;
 }
 
 /** Validates a string that can be passed to a program and stored in the log. Errors don't echo it, since it may be a secret. */
-function readArgument(value: unknown, what: string): string {
-  const text = readString(value, what);
-  if (text.length > targetBytesMax) {
-    throw optionError(what, `Expected ${what} to have at most ${targetBytesMax} characters, got ${text.length}`);
+function parseArgument(value: unknown, what: string): string {
+  const text = parseString(value, what);
+  if (text.length > maxTargetBytes) {
+    throw optionError(what, `Expected ${what} to have at most ${maxTargetBytes} characters, got ${text.length}`);
   }
   if (!text.includes("\0") && utf8Length(text) >= 0) return text;
   throw optionError(what, `${what} can't contain NUL characters or lone surrogates`);
 }
 
-function readName(value: unknown, what: string): string {
-  return readArgument(readText(value, what), what);
+function parseName(value: unknown, what: string): string {
+  return parseArgument(parseNonEmptyString(value, what), what);
 }
 
 /** Sorted by name, so that the same variables always produce the same definition. */
-function readEnv(value: unknown, what: string): Record<string, string> {
+function parseEnv(value: unknown, what: string): Record<string, string> {
   if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
   const names = Object.keys(value).sort();
-  if (names.length > variablesMax)
-    throw optionError(what, `Expected at most ${variablesMax} variables in ${what}, got ${names.length}`);
+  if (names.length > maxEnvVariables)
+    throw optionError(what, `Expected at most ${maxEnvVariables} variables in ${what}, got ${names.length}`);
   const variables = names.map((name): [string, string] => {
     if (!/^[A-Za-z_][A-Za-z0-9_]{0,255}$/.test(name) || name === "__proto__")
       throw optionError(what, `Invalid environment variable name in ${what}: ${describe(name)}`);
-    return [name, readArgument(value[name], `${what}.${name}`)];
+    return [name, parseArgument(value[name], `${what}.${name}`)];
   });
   return Object.fromEntries(variables);
 }
 
 /** Parses the `http` option. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body. */
-export function readHttp(value: unknown, named = asInCode): HttpTarget {
-  const raw: RawOptions = typeof value === "string" ? { url: value } : readOptions(value, "http", "http.", httpNames);
+export function parseHttp(value: unknown, named = codeName): HttpTarget {
+  const raw: RawOptions =
+    typeof value === "string" ? { url: value } : validateOptions(value, "http", "http.", httpNames);
   const { headers = {}, success = "2xx" } = raw;
-  const body = raw.body === undefined ? undefined : readBody(raw.body, named("http.body"));
+  const body = raw.body === undefined ? undefined : parseBody(raw.body, named("http.body"));
   return {
     kind: "http",
-    method: readMethod(raw.method, body, named),
-    url: readUrl(raw.url, named("http.url")),
-    headers: readHeaders(headers, named("http.headers")),
+    method: parseMethod(raw.method, body, named),
+    url: parseUrl(raw.url, named("http.url")),
+    headers: parseHeaders(headers, named("http.headers")),
     body,
-    success: readSuccess(success, named("http.success")),
+    success: parseSuccess(success, named("http.success")),
   };
 }
 
-function readMethod(value: unknown, body: unknown, named: Named): string {
+function parseMethod(value: unknown, body: unknown, named: OptionNamer): string {
   if (value === undefined) return body === undefined ? "GET" : "POST";
-  const method = readChoice(value, named("http.method"), httpMethods);
+  const method = parseChoice(value, named("http.method"), httpMethods);
   if (body === undefined || !methodsWithoutBody.has(method)) return method;
   const what = named("http.body");
   throw optionError(what, `${what} can't be used with ${method}`);
 }
 
 /** Accepts only URLs that every client parses the same way. Errors don't echo the URL, since it may contain a secret. */
-function readUrl(value: unknown, what: string): string {
-  const text = readText(value, what);
+function parseUrl(value: unknown, what: string): string {
+  const text = parseNonEmptyString(value, what);
   const [, authority] = /^https?:\/\/([^/?#]*)/i.exec(text) ?? [];
   if (authority === undefined || /[\s\\\p{Cc}]/u.test(text) || utf8Length(text) < 0)
     throw optionError(what, `Expected ${what} to start with http:// or https:// and contain no whitespace`);
@@ -354,37 +359,38 @@ function readUrl(value: unknown, what: string): string {
 }
 
 /** Validates a webhook URL, or a reference to an environment variable that holds one. Throws `KRON_OPTION_INVALID`. */
-export function readHookUrl(value: unknown, what: string): string {
-  return typeof value === "string" && isReference(value) ? value : readUrl(value, what);
+export function parseWebhookUrl(value: unknown, what: string): string {
+  return typeof value === "string" && isReference(value) ? value : parseUrl(value, what);
 }
 
 /** Validates headers and returns them with lowercase names. Throws `KRON_OPTION_INVALID`. */
-export function readHeaders(value: unknown, what: string): [string, string][] {
+export function parseHeaders(value: unknown, what: string): [string, string][] {
   if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
   const given = Object.entries(value);
-  if (given.length > headersMax)
-    throw optionError(what, `Expected at most ${headersMax} headers in ${what}, got ${given.length}`);
+  if (given.length > maxHeaders)
+    throw optionError(what, `Expected at most ${maxHeaders} headers in ${what}, got ${given.length}`);
   const headers = new Map<string, string>();
   for (const [name, text] of given) {
     const key = name.toLowerCase();
     if (!/^[!#$%&'*+.^_`|~0-9a-z-]{1,200}$/.test(key) || key === "__proto__")
       throw optionError(what, `Invalid header name in ${what}: ${describe(name)}`);
-    if (ownHeaders.test(key)) throw optionError(what, `${what} can't include ${key}, because Kron manages that header`);
+    if (reservedHeaders.test(key))
+      throw optionError(what, `${what} can't include ${key}, because Kron manages that header`);
     if (headers.has(key)) throw optionError(what, `Duplicate header: ${key}`);
-    headers.set(key, readHeaderText(text, `${what}.${key}`));
+    headers.set(key, parseHeaderValue(text, `${what}.${key}`));
   }
   return [...headers];
 }
 
 /** Errors don't echo the value, since it may be a secret. */
-function readHeaderText(value: unknown, what: string): string {
-  const text = readString(value, what);
-  if (text.length <= textLengthMax && !/[^\t\x20-\x7e\x80-\xff]/.test(text)) return text;
-  throw optionError(what, `Expected ${what} to be a single line of at most ${textLengthMax} Latin-1 characters`);
+function parseHeaderValue(value: unknown, what: string): string {
+  const text = parseString(value, what);
+  if (text.length <= maxHeaderLength && !/[^\t\x20-\x7e\x80-\xff]/.test(text)) return text;
+  throw optionError(what, `Expected ${what} to be a single line of at most ${maxHeaderLength} Latin-1 characters`);
 }
 
 /** Returns a copy, since the caller may mutate the original. */
-function readBody(value: unknown, what: string): unknown {
+function parseBody(value: unknown, what: string): unknown {
   checkPayload(value, what);
   return jsonCopy(copyPayload(value), what);
 }
@@ -396,8 +402,8 @@ function jsonCopy(value: unknown, path: string): unknown {
   if (typeof value === "number") return value + 0;
   if (typeof value !== "object" || value instanceof Uint8Array) throw notJson(value, path);
   if (Array.isArray(value)) return value.map((element, index) => jsonCopy(element, `${path}[${index}]`));
-  const members = Object.entries(value).filter(([, member]) => member !== undefined);
-  return Object.fromEntries(members.map(([key, member]) => [key, jsonCopy(member, `${path}.${key}`)]));
+  const entries = Object.entries(value).filter(([, property]) => property !== undefined);
+  return Object.fromEntries(entries.map(([key, property]) => [key, jsonCopy(property, `${path}.${key}`)]));
 }
 
 function notJson(value: unknown, path: string): KronError {
@@ -407,15 +413,15 @@ function notJson(value: unknown, path: string): KronError {
   });
 }
 
-function readSuccess(value: unknown, what: string): [number, number][] {
+function parseSuccess(value: unknown, what: string): [number, number][] {
   const list: readonly unknown[] = Array.isArray(value) ? value : [value];
-  if (list.length === 0 || list.length > rangesMax)
-    throw optionError(what, `Expected 1 to ${rangesMax} codes in ${what}, got ${list.length}`);
+  if (list.length === 0 || list.length > maxStatusRanges)
+    throw optionError(what, `Expected 1 to ${maxStatusRanges} codes in ${what}, got ${list.length}`);
   // Not `map`, which skips holes.
-  return Array.from(list, (one) => readRange(one, what));
+  return Array.from(list, (item) => parseStatusRange(item, what));
 }
 
-function readRange(value: unknown, what: string): [number, number] {
+function parseStatusRange(value: unknown, what: string): [number, number] {
   const text = typeof value === "number" || typeof value === "string" ? String(value) : "";
   const [, family] = /^([1-5])xx$/.exec(text) ?? [];
   if (family !== undefined) return [Number(family) * 100, Number(family) * 100 + 99];

@@ -17,10 +17,10 @@ import { wordColumn } from "../state/column.ts";
 
 const root = 3;
 /** Larger arrays are freed once the queue is empty. A million items may be due at startup, but rarely after that. */
-const keptLengthMax = 2 ** 16;
+const maxRetainedLength = 2 ** 16;
 
 /** The exclusive upper bound on items, which limits how much memory one bad index can make the queue allocate. */
-export const dueQueueItemMax = 2 ** 28;
+export const dueQueueItemLimit = 2 ** 28;
 
 /** A priority queue of integer items, ordered by due time. */
 export class DueQueue {
@@ -34,7 +34,7 @@ export class DueQueue {
 
   /** `capacity` is how many items fit before the queue first grows. */
   constructor(capacity = 16) {
-    assert(Number.isInteger(capacity) && capacity >= 1 && capacity <= dueQueueItemMax, "capacity is in range");
+    assert(Number.isInteger(capacity) && capacity >= 1 && capacity <= dueQueueItemLimit, "capacity is in range");
     this.#dueMs = new Float64Array(root + capacity);
     this.#words = new Uint32Array(2 * (root + capacity));
     this.#positions = new Uint32Array(capacity);
@@ -55,9 +55,9 @@ export class DueQueue {
     if (position === 0) {
       if (this.#end === this.#dueMs.length) this.#growHeap();
       this.#end += 1;
-      this.#rise(this.#end - 1, item, dueMs, rank);
+      this.#siftUp(this.#end - 1, item, dueMs, rank);
     } else {
-      this.#settle(position, item, dueMs, rank);
+      this.#sift(position, item, dueMs, rank);
     }
   }
 
@@ -70,9 +70,9 @@ export class DueQueue {
     const end = this.#end;
     // The last item fills the hole, and may need to move either up or down.
     if (position < end) {
-      this.#settle(position, this.#itemAt(end), msAt(this.#dueMs, end), this.#rankAt(end));
-    } else if (end === root && this.#dueMs.length > keptLengthMax) {
-      this.#giveBack();
+      this.#sift(position, this.#itemAt(end), msAt(this.#dueMs, end), this.#rankAt(end));
+    } else if (end === root && this.#dueMs.length > maxRetainedLength) {
+      this.#shrink();
     }
     return true;
   }
@@ -116,14 +116,14 @@ export class DueQueue {
     return item;
   }
 
-  #settle(position: number, item: number, dueMs: number, rank: number): void {
+  #sift(position: number, item: number, dueMs: number, rank: number): void {
     const isEarlier = position > root && this.#isBefore(dueMs, rank, item, parentOf(position));
-    if (isEarlier) this.#rise(position, item, dueMs, rank);
-    else this.#sink(position, item, dueMs, rank);
+    if (isEarlier) this.#siftUp(position, item, dueMs, rank);
+    else this.#siftDown(position, item, dueMs, rank);
   }
 
   /** Sifts the item up from heap index `from`. */
-  #rise(from: number, item: number, dueMs: number, rank: number): void {
+  #siftUp(from: number, item: number, dueMs: number, rank: number): void {
     let position = from;
     for (let parent = parentOf(position); position > root; parent = parentOf(position)) {
       if (!this.#isBefore(dueMs, rank, item, parent)) break;
@@ -137,7 +137,7 @@ export class DueQueue {
    * Sifts the item down, bottom-up. Most items belong near the leaves, so we move the hole all the way down without comparing against the
    * item, then sift it back up.
    */
-  #sink(from: number, item: number, dueMs: number, rank: number): void {
+  #siftDown(from: number, item: number, dueMs: number, rank: number): void {
     const times = this.#dueMs;
     const words = this.#words;
     const end = this.#end;
@@ -146,16 +146,16 @@ export class DueQueue {
       const afterLast = Math.min(first + 4, end);
       let child = first;
       for (let other = first + 1; other < afterLast; other++) {
-        const lead =
+        const order =
           msAt(times, other) - msAt(times, child) ||
           (wordAt(words, 2 * other) - wordAt(words, 2 * child)) | 0 ||
           wordAt(words, 2 * other + 1) - wordAt(words, 2 * child + 1);
-        if (lead < 0) child = other;
+        if (order < 0) child = other;
       }
       this.#write(position, wordAt(words, 2 * child + 1), msAt(times, child), wordAt(words, 2 * child));
       position = child;
     }
-    this.#rise(position, item, dueMs, rank);
+    this.#siftUp(position, item, dueMs, rank);
   }
 
   /** Whether an item comes before the one at `index` in the heap. */
@@ -178,7 +178,7 @@ export class DueQueue {
     return wordAt(this.#words, 2 * index + 1);
   }
 
-  #giveBack(): void {
+  #shrink(): void {
     this.#dueMs = new Float64Array(root + 16);
     this.#words = new Uint32Array(2 * (root + 16));
     this.#positions = new Uint32Array(16);
@@ -202,7 +202,7 @@ export class DueQueue {
 }
 
 function checkItem(item: number, dueMs: number): void {
-  assert(item >= 0 && item < dueQueueItemMax && Number.isInteger(item), "the item is a valid index");
+  assert(item >= 0 && item < dueQueueItemLimit && Number.isInteger(item), "the item is a valid index");
   assert(Number.isFinite(dueMs), "a due time is finite");
 }
 
@@ -216,8 +216,8 @@ function isBefore(
 ): boolean {
   if (dueMs !== otherMs) return dueMs < otherMs;
   // Taking the difference as a signed 32-bit integer keeps it correct when a rank's low bits wrap around.
-  const lead = (rank - otherRank) | 0;
-  return lead === 0 ? item < other : lead < 0;
+  const order = (rank - otherRank) | 0;
+  return order === 0 ? item < other : order < 0;
 }
 
 function parentOf(index: number): number {
@@ -233,20 +233,20 @@ function wordAt(words: Uint32Array, index: number): number {
   return words[index] as number;
 }
 
-/** Marks the position of an item that was removed from a `DueLine`. */
+/** Marks the position of an item that was removed from a `BacklogQueue`. */
 const gap = -1;
-const placesMin = 4;
+const minPositions = 4;
 
 /**
  * A `DueQueue` optimized for backlogs, where items mostly arrive in due order. Those go in a sorted array, where every operation takes
  * constant time. Only out-of-order items go in a heap.
  */
-export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
-  readonly #others = new DueQueue(1);
+export class BacklogQueue implements Omit<DueQueue, "wouldBeFirst"> {
+  readonly #outOfOrder = new DueQueue(1);
   /** Indexed by position, from `#first` up to but excluding `#end`. Position 0 is unused, and neither end is ever a gap. */
-  #dueMs = new Float64Array(placesMin);
-  #ranks = new Uint32Array(placesMin);
-  #items = new Int32Array(placesMin);
+  #dueMs = new Float64Array(minPositions);
+  #ranks = new Uint32Array(minPositions);
+  #items = new Int32Array(minPositions);
   /** Each item's position, or 0 if it isn't in the array. */
   #places = wordColumn();
   #first = 1;
@@ -254,7 +254,7 @@ export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
   #count = 0;
 
   get size(): number {
-    return this.#count + this.#others.size;
+    return this.#count + this.#outOfOrder.size;
   }
 
   set(item: number, dueMs: number, rank = 0): void {
@@ -265,17 +265,17 @@ export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
       this.#count > 0 &&
       isBefore(dueMs, rank, item, msAt(this.#dueMs, last), wordAt(this.#ranks, last), this.#itemAt(last))
     ) {
-      this.#others.set(item, dueMs, rank);
+      this.#outOfOrder.set(item, dueMs, rank);
       return;
     }
-    if (this.#end === this.#items.length) this.#fit();
+    if (this.#end === this.#items.length) this.#compact();
     this.#append(item, dueMs, rank);
     this.#count += 1;
   }
 
   remove(item: number): boolean {
     const place = this.#places.get(item);
-    if (place === 0) return this.#others.size > 0 && this.#others.remove(item);
+    if (place === 0) return this.#outOfOrder.size > 0 && this.#outOfOrder.remove(item);
     this.#places.set(item, 0);
     this.#items[place] = gap;
     this.#count -= 1;
@@ -286,30 +286,30 @@ export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
     }
     this.#first = 1;
     this.#end = 1;
-    if (this.#items.length > keptLengthMax) this.#giveBack();
+    if (this.#items.length > maxRetainedLength) this.#shrink();
     return true;
   }
 
   has(item: number): boolean {
-    return this.#places.get(item) !== 0 || this.#others.has(item);
+    return this.#places.get(item) !== 0 || this.#outOfOrder.has(item);
   }
 
   peek(): number {
-    if (this.#count === 0) return this.#others.peek();
+    if (this.#count === 0) return this.#outOfOrder.peek();
     const first = this.#first;
     const item = this.#itemAt(first);
-    return this.#others.wouldBeFirst(item, msAt(this.#dueMs, first), wordAt(this.#ranks, first))
+    return this.#outOfOrder.wouldBeFirst(item, msAt(this.#dueMs, first), wordAt(this.#ranks, first))
       ? item
-      : this.#others.peek();
+      : this.#outOfOrder.peek();
   }
 
   peekDueMs(): number {
-    const othersMs = this.#others.peekDueMs();
-    return this.#count === 0 ? othersMs : Math.min(othersMs, msAt(this.#dueMs, this.#first));
+    const outOfOrderMs = this.#outOfOrder.peekDueMs();
+    return this.#count === 0 ? outOfOrderMs : Math.min(outOfOrderMs, msAt(this.#dueMs, this.#first));
   }
 
   countUntil(dueMs: number): number {
-    let count = this.#others.countUntil(dueMs);
+    let count = this.#outOfOrder.countUntil(dueMs);
     for (let at = this.#first; at < this.#end && msAt(this.#dueMs, at) <= dueMs; at++) {
       if (this.#itemAt(at) !== gap) count += 1;
     }
@@ -331,9 +331,9 @@ export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
   }
 
   /** Compacts the items to the front, growing the arrays if necessary so that at least half of the positions are free. */
-  #fit(): void {
+  #compact(): void {
     const [dueMs, ranks, items, first, end] = [this.#dueMs, this.#ranks, this.#items, this.#first, this.#end];
-    const length = placesMin + 2 * this.#count;
+    const length = minPositions + 2 * this.#count;
     if (length > items.length) this.#allocate(length);
     this.#first = 1;
     this.#end = 1;
@@ -342,8 +342,8 @@ export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
     }
   }
 
-  #giveBack(): void {
-    this.#allocate(placesMin);
+  #shrink(): void {
+    this.#allocate(minPositions);
     this.#places = wordColumn();
   }
 
@@ -360,7 +360,7 @@ export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
 
 /** A set of objects ordered by due time. `add` returns a handle for `remove`. */
 export class TimedSet<T> {
-  readonly #queue = new DueLine();
+  readonly #queue = new BacklogQueue();
   readonly #items: (T | undefined)[] = [];
   readonly #free: number[] = [];
 

@@ -13,7 +13,7 @@ import { countOccurrences, isFixedDelay, nextOccurrence, previousOccurrence, typ
 export const lateGraceMs = 60_000;
 
 /** A range of occurrences that passed without running. */
-export interface Passed {
+export interface OccurrenceRange {
   readonly firstAtMs: number;
   readonly lastAtMs: number;
   readonly count: number;
@@ -21,7 +21,7 @@ export interface Passed {
 
 /** What to do about a timer's due occurrences: record `missed` first, then run `runAtMs` if it's set. */
 export interface MisfirePlan {
-  readonly missed: Passed | undefined;
+  readonly missed: OccurrenceRange | undefined;
   readonly runAtMs: number | undefined;
   /** The next occurrence after these, or 0 if there's none. Under `all`, it may be in the past. */
   readonly nextAtMs: number;
@@ -38,9 +38,9 @@ export function planMisfires(recurrence: Recurrence, firstMs: number, nowMs: num
   const lastMs = previousOccurrence(recurrence, nowMs + 1, firstMs);
   const runAtMs = firstToRunMs(recurrence, firstMs, nowMs, lastMs);
   if (runAtMs === undefined) {
-    return { missed: passed(recurrence, firstMs, lastMs), runAtMs, nextAtMs: after(recurrence, lastMs) };
+    return { missed: occurrenceRange(recurrence, firstMs, lastMs), runAtMs, nextAtMs: after(recurrence, lastMs) };
   }
-  const missed = runAtMs > firstMs ? passedBefore(recurrence, firstMs, runAtMs) : undefined;
+  const missed = runAtMs > firstMs ? occurrencesBefore(recurrence, firstMs, runAtMs) : undefined;
   return { missed, runAtMs, nextAtMs: after(recurrence, runAtMs) };
 }
 
@@ -63,8 +63,8 @@ export function oldestToRunMs({ misfire }: TimerDefinition, nowMs: number): numb
 }
 
 /** Returns the occurrences from `firstMs` through `untilMs`, such as those that passed during a run or a pause. */
-export function passedUntil(recurrence: Recurrence, firstMs: number, untilMs: number): Passed {
-  return passed(recurrence, firstMs, previousOccurrence(recurrence, untilMs + 1, firstMs));
+export function occurrencesUntil(recurrence: Recurrence, firstMs: number, untilMs: number): OccurrenceRange {
+  return occurrenceRange(recurrence, firstMs, previousOccurrence(recurrence, untilMs + 1, firstMs));
 }
 
 /** The occurrences from `firstMs`, the timer's next due time, through `untilMs`. */
@@ -75,13 +75,13 @@ export interface DueSpan {
 }
 
 /** Builds the record for a span in which nothing ran. It's skipped if the reason is `overlap`, and missed otherwise. */
-export function passedRecord(
+export function missedOrSkippedRecord(
   timer: number,
   recurrence: Recurrence,
   { firstMs, untilMs, nowMs }: DueSpan,
   reason: MissReason | "overlap",
 ): RunMissed | RunSkippedOverlap {
-  const { firstAtMs, lastAtMs, count } = passedUntil(recurrence, firstMs, untilMs);
+  const { firstAtMs, lastAtMs, count } = occurrencesUntil(recurrence, firstMs, untilMs);
   const nextAtMs = nextOccurrence(recurrence, lastAtMs) ?? restartMs(recurrence.definition, nowMs);
   if (reason === "overlap") return [Kind.RUN_SKIPPED_OVERLAP, timer, firstAtMs, lastAtMs, count, nextAtMs];
   return [Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, nextAtMs, reason];
@@ -112,11 +112,11 @@ function firstOfAll(
   return atMs;
 }
 
-function passedBefore(recurrence: Recurrence, firstMs: number, beforeMs: number): Passed {
-  return passed(recurrence, firstMs, previousOccurrence(recurrence, beforeMs, firstMs));
+function occurrencesBefore(recurrence: Recurrence, firstMs: number, beforeMs: number): OccurrenceRange {
+  return occurrenceRange(recurrence, firstMs, previousOccurrence(recurrence, beforeMs, firstMs));
 }
 
-function passed(recurrence: Recurrence, firstAtMs: number, lastAtMs: number): Passed {
+function occurrenceRange(recurrence: Recurrence, firstAtMs: number, lastAtMs: number): OccurrenceRange {
   return { firstAtMs, lastAtMs, count: countOccurrences(recurrence, firstAtMs, lastAtMs) };
 }
 

@@ -4,12 +4,12 @@ import type { RecurrenceOf } from "../checks/verify-timers.ts";
 import { Status } from "../model/outcome.ts";
 import type { Run } from "../model/run.ts";
 import type { State } from "../state/state.ts";
-import { passedUntil } from "./misfire.ts";
+import { occurrencesUntil } from "./misfire.ts";
 import { isFixedDelay, jitterOf } from "./recurrence.ts";
 
 /** One timer's due occurrences that haven't become runs. */
 export interface DueOccurrences {
-  readonly slot: number;
+  readonly timerIndex: number;
   readonly timerId: string;
   /** The scheduled times of the first and last occurrences, and their count. */
   readonly firstAtMs: number;
@@ -32,11 +32,11 @@ export interface Pending {
 export function findPending(state: State, nowMs: number, recurrenceOf: RecurrenceOf, limit: number): Pending {
   const due: DueOccurrences[] = [];
   let dueTimerCount = 0;
-  for (let slot = 0; slot < state.timers.slotCount; slot++) {
-    const timerId = state.timers.idOf(slot);
-    if (timerId === undefined || !isDue(state, slot, nowMs)) continue;
+  for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) {
+    const timerId = state.timers.idOf(timerIndex);
+    if (timerId === undefined || !isDue(state, timerIndex, nowMs)) continue;
     dueTimerCount += 1;
-    if (due.length < limit) due.push(describeDue(state, slot, timerId, nowMs, recurrenceOf));
+    if (due.length < limit) due.push(describeDue(state, timerIndex, timerId, nowMs, recurrenceOf));
   }
   const runs: Run[] = [];
   for (const run of state.runs.values()) {
@@ -46,31 +46,31 @@ export function findPending(state: State, nowMs: number, recurrenceOf: Recurrenc
   return { due, runs, dueTimerCount, runCount: state.runs.size };
 }
 
-function isDue(state: State, slot: number, nowMs: number): boolean {
-  const nextMs = state.timers.nextAtMs.get(slot);
-  return nextMs !== 0 && nextMs + jitterOf(state, slot, nextMs) <= nowMs;
+function isDue(state: State, timerIndex: number, nowMs: number): boolean {
+  const nextMs = state.timers.nextAtMs.get(timerIndex);
+  return nextMs !== 0 && nextMs + jitterOf(state, timerIndex, nextMs) <= nowMs;
 }
 
 function describeDue(
   state: State,
-  slot: number,
+  timerIndex: number,
   timerId: string,
   nowMs: number,
   recurrenceOf: RecurrenceOf,
 ): DueOccurrences {
   const { timers } = state;
-  const definition = state.definitionOf(slot);
-  const firstAtMs = timers.nextAtMs.get(slot);
-  const untilMs = nowMs - jitterOf(state, slot, firstAtMs);
-  const isPaused = timers.status.get(slot) === Status.PAUSED;
-  const hasLiveRun = timers.liveRuns.get(slot) > 0;
-  const one = { firstAtMs, lastAtMs: firstAtMs, count: 1 };
-  const passed = isFixedDelay(definition) ? one : (passedOrOne() ?? one);
-  return { slot, timerId, ...passed, isPaused, hasLiveRun };
+  const definition = state.definitionOf(timerIndex);
+  const firstAtMs = timers.nextAtMs.get(timerIndex);
+  const untilMs = nowMs - jitterOf(state, timerIndex, firstAtMs);
+  const isPaused = timers.status.get(timerIndex) === Status.PAUSED;
+  const hasLiveRun = timers.liveRuns.get(timerIndex) > 0;
+  const single = { firstAtMs, lastAtMs: firstAtMs, count: 1 };
+  const passed = isFixedDelay(definition) ? single : (tryCountOccurrences() ?? single);
+  return { timerIndex, timerId, ...passed, isPaused, hasLiveRun };
 
-  function passedOrOne() {
+  function tryCountOccurrences() {
     try {
-      return passedUntil(recurrenceOf(timerId, definition, timers.anchorMs.get(slot)), firstAtMs, untilMs);
+      return occurrencesUntil(recurrenceOf(timerId, definition, timers.anchorMs.get(timerIndex)), firstAtMs, untilMs);
     } catch {
       // This machine doesn't know the time zone, so we can't count the occurrences.
       return undefined;

@@ -26,20 +26,20 @@ export function isFixedDelay(definition: TimerDefinition): boolean {
 }
 
 /** Whether two definitions produce the same due times from the same anchor. */
-export function isSameRule(one: TimerDefinition, other: TimerDefinition): boolean {
-  const isSameSchedule = JSON.stringify(one.schedule) === JSON.stringify(other.schedule);
-  return isSameSchedule && isFixedDelay(one) === isFixedDelay(other);
+export function isSameRecurrence(a: TimerDefinition, b: TimerDefinition): boolean {
+  const isSameSchedule = JSON.stringify(a.schedule) === JSON.stringify(b.schedule);
+  return isSameSchedule && isFixedDelay(a) === isFixedDelay(b);
 }
 
 /** Returns the first occurrence strictly after `afterMs`, or undefined if there's none or it can't be computed. */
 export function nextOccurrence(recurrence: Recurrence, afterMs: number): number | undefined {
   const { ahead } = recurrence;
-  const atMs = nextByRule(recurrence, afterMs);
+  const atMs = nextBySchedule(recurrence, afterMs);
   if (ahead === undefined || atMs === undefined || atMs < ahead.fromMs || atMs > ahead.toMs) return atMs;
-  return nextByRule(recurrence, ahead.toMs);
+  return nextBySchedule(recurrence, ahead.toMs);
 }
 
-function nextByRule(recurrence: Recurrence, afterMs: number): number | undefined {
+function nextBySchedule(recurrence: Recurrence, afterMs: number): number | undefined {
   const { schedule } = recurrence.definition;
   if (recurrence.cron !== undefined) return recurrence.cron.next(afterMs);
   if (schedule.kind !== "every" || isFixedDelay(recurrence.definition)) return undefined;
@@ -50,12 +50,12 @@ function nextByRule(recurrence: Recurrence, afterMs: number): number | undefined
 /** Returns the last occurrence strictly before `beforeMs`. There must be one at or after `firstMs`. */
 export function previousOccurrence(recurrence: Recurrence, beforeMs: number, firstMs: number): number {
   const { ahead } = recurrence;
-  const atMs = previousByRule(recurrence, beforeMs, firstMs);
+  const atMs = previousBySchedule(recurrence, beforeMs, firstMs);
   if (ahead === undefined || atMs < ahead.fromMs || atMs > ahead.toMs) return atMs;
-  return previousByRule(recurrence, ahead.fromMs, firstMs);
+  return previousBySchedule(recurrence, ahead.fromMs, firstMs);
 }
 
-function previousByRule(recurrence: Recurrence, beforeMs: number, firstMs: number): number {
+function previousBySchedule(recurrence: Recurrence, beforeMs: number, firstMs: number): number {
   const { schedule } = recurrence.definition;
   if (recurrence.cron !== undefined) return Math.max(firstMs, recurrence.cron.prev(beforeMs) ?? firstMs);
   if (schedule.kind !== "every" || isFixedDelay(recurrence.definition)) return firstMs;
@@ -69,14 +69,14 @@ function previousByRule(recurrence: Recurrence, beforeMs: number, firstMs: numbe
  */
 export function countOccurrences(recurrence: Recurrence, firstMs: number, lastMs: number): number {
   const { ahead } = recurrence;
-  const count = countByRule(recurrence, firstMs, lastMs);
+  const count = countBySchedule(recurrence, firstMs, lastMs);
   if (ahead === undefined || lastMs <= ahead.toMs) return count;
-  const passedMs = nextByRule(recurrence, Math.max(firstMs, ahead.fromMs - 1)) ?? lastMs;
+  const passedMs = nextBySchedule(recurrence, Math.max(firstMs, ahead.fromMs - 1)) ?? lastMs;
   if (passedMs > ahead.toMs) return count;
-  return count - countByRule(recurrence, passedMs, previousByRule(recurrence, ahead.toMs + 1, passedMs));
+  return count - countBySchedule(recurrence, passedMs, previousBySchedule(recurrence, ahead.toMs + 1, passedMs));
 }
 
-function countByRule(recurrence: Recurrence, firstMs: number, lastMs: number): number {
+function countBySchedule(recurrence: Recurrence, firstMs: number, lastMs: number): number {
   const { schedule } = recurrence.definition;
   if (recurrence.cron !== undefined) return recurrence.cron.count(firstMs, lastMs) + 1;
   if (schedule.kind !== "every" || isFixedDelay(recurrence.definition)) return 1;
@@ -100,9 +100,9 @@ function periodsUntil(anchorMs: number, everyMs: number, atMs: number): number {
 }
 
 /** Returns the jitter for one of a timer's occurrences. Most timers have none, in which case this avoids allocating the ID string. */
-export function jitterOf(state: State, slot: number, scheduledAtMs: number): number {
-  const definition = state.definitionOf(slot);
-  return definition.jitterMs === 0 ? 0 : jitterMs(definition, state.timers.idOf(slot) as string, scheduledAtMs);
+export function jitterOf(state: State, timerIndex: number, scheduledAtMs: number): number {
+  const definition = state.definitionOf(timerIndex);
+  return definition.jitterMs === 0 ? 0 : jitterMs(definition, state.timers.idOf(timerIndex) as string, scheduledAtMs);
 }
 
 /** Whether the timer has exactly one occurrence. */

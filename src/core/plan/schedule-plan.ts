@@ -12,23 +12,23 @@ import { KronError } from "../../primitives/errors.ts";
 import type { RecurrenceOf } from "../checks/verify-timers.ts";
 import { defaultMisfire, oneShotMisfire, type TimerDefinition } from "../model/definition.ts";
 import { definitionKey, ownDefinition } from "../model/definition-codec.ts";
-import { isDone, Status } from "../model/outcome.ts";
+import { isFinishedStatus, Status } from "../model/outcome.ts";
 import { isEqualPayload } from "../model/payload.ts";
 import {
   Kind,
   type LogRecord,
   type MissReason,
   nextAtMsOf,
+  previousTimer,
   type RunMissed,
   type RunSkippedOverlap,
   type TimerCreated,
   type TimerUpdated,
-  timerBefore,
 } from "../model/record.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
 import type { State } from "../state/state.ts";
-import { oldestToRunMs, passedRecord, restartMs } from "./misfire.ts";
-import { isFixedDelay, isOneShot, isSameRule, jitterMs, nextOccurrence, type Recurrence } from "./recurrence.ts";
+import { missedOrSkippedRecord, oldestToRunMs, restartMs } from "./misfire.ts";
+import { isFixedDelay, isOneShot, isSameRecurrence, jitterMs, nextOccurrence, type Recurrence } from "./recurrence.ts";
 
 /** A timer as the caller requested it. */
 export interface TimerRequest {
@@ -43,7 +43,7 @@ export interface TimerRequest {
   /** The caller's trace context. A one-time timer's run is linked to it. */
   readonly traceparent?: string | undefined;
   /** When the call was made. `after` counts from this time. */
-  readonly askedAtMs: number;
+  readonly requestedAtMs: number;
   /** Whether the call is a declaration rather than a request. Defaults to false. */
   readonly isDeclared?: boolean | undefined;
   /** Set for an imported timer. Its schedule counts from `fromMs`, and a one-time timer runs no matter how old it is. */
@@ -51,9 +51,9 @@ export interface TimerRequest {
 }
 
 /** The state to plan against, and the time of the change. */
-export interface Planning {
+export interface PlanContext {
   readonly state: State;
-  readonly recurrences: { readonly make: RecurrenceOf; of(state: State, slot: number): Recurrence };
+  readonly recurrences: { readonly create: RecurrenceOf; of(state: State, timerIndex: number): Recurrence };
   readonly nowMs: number;
 }
 
@@ -71,7 +71,7 @@ export interface SchedulePlan {
  * record form. Due times are kept if the schedule is unchanged, unless the call requests another run of a one-time timer.
  */
 export function planSchedule(
-  planning: Planning,
+  planning: PlanContext,
   request: TimerRequest,
   definitionField: unknown,
 ): SchedulePlan | undefined {
@@ -84,51 +84,51 @@ export function planSchedule(
   return { ...plan, change: [...before, tags, traceparent] as unknown as SchedulePlan["change"] };
 }
 
-function planChange(planning: Planning, request: TimerRequest, definitionField: unknown): SchedulePlan | undefined {
+function planChange(planning: PlanContext, request: TimerRequest, definitionField: unknown): SchedulePlan | undefined {
   const { state } = planning;
   const { timers } = state;
   const { id, definition, key, atMs, tags = noTags, isDeclared = false } = request;
   const payload = request.payload ?? null;
-  const slot = timers.slotOf(id);
-  if (slot === undefined || timers.status.get(slot) === Status.CANCELLED) {
-    const [anchorMs, nextAtMs] = firstTimes(planning, request, latestBefore(planning, slot));
+  const timerIndex = timers.indexOf(id);
+  if (timerIndex === undefined || timers.status.get(timerIndex) === Status.CANCELLED) {
+    const [anchorMs, nextAtMs] = firstTimes(planning, request, previousDueMs(planning, timerIndex));
     const created = [Kind.TIMER_CREATED, id, definitionField, anchorMs, nextAtMs, payload] as const;
     const change: TimerCreated = tags.length === 0 ? created : [...created, tags];
     return withLateness(planning, request, { change, missed: undefined });
   }
-  const timer = timers.reference(slot);
-  const isSamePayload = isEqualPayload(timers.payload(slot), payload);
-  const newTags = isSameTags(timers.ownTags(slot), tags) ? ([] as const) : ([tags] as const);
+  const timer = timers.reference(timerIndex);
+  const isSamePayload = isEqualPayload(timers.payload(timerIndex), payload);
+  const newTags = isSameTags(timers.ownTags(timerIndex), tags) ? ([] as const) : ([tags] as const);
   const isSameDefinition =
-    state.definitions.keyOf(timers.definition.get(slot)) === key ||
-    isSameApartFromTask(state.definitionOf(slot), definition);
+    state.definitions.keyOf(timers.definition.get(timerIndex)) === key ||
+    isSameExceptInherited(state.definitionOf(timerIndex), definition);
   const { schedule } = definition;
   const fixedMs = schedule.kind === "after" ? request.imported?.fromMs : atMs;
   const isSameSchedule =
-    (isSameDefinition || isSameRule(state.definitionOf(slot), definition)) &&
-    (fixedMs === undefined || fixedMs === timers.anchorMs.get(slot));
+    (isSameDefinition || isSameRecurrence(state.definitionOf(timerIndex), definition)) &&
+    (fixedMs === undefined || fixedMs === timers.anchorMs.get(timerIndex));
   const dueMs = fixedMs === undefined ? undefined : fixedMs + (schedule.kind === "after" ? schedule.afterMs : 0);
   // An import never repeats a one-time timer that has already run here.
-  if (request.imported !== undefined && dueMs === timers.lastScheduledAtMs.get(slot)) return undefined;
+  if (request.imported !== undefined && dueMs === timers.lastScheduledAtMs.get(timerIndex)) return undefined;
   // A one-time timer's run keeps its payload, so a new payload needs a new run.
-  const isOtherWork = isOneShot(definition) && !isSamePayload;
-  if (isSameSchedule && !(isOtherWork && timers.nextAtMs.get(slot) === 0) && !asksForRun(request)) {
+  const isNewWork = isOneShot(definition) && !isSamePayload;
+  if (isSameSchedule && !(isNewWork && timers.nextAtMs.get(timerIndex) === 0) && !requestsNewRun(request)) {
     if (isSameDefinition && isSamePayload && newTags.length === 0) return undefined;
     return {
-      change: [Kind.TIMER_UPDATED, timer, definitionField, 0, -1, payload, isOtherWork ? 1 : 0, ...newTags],
+      change: [Kind.TIMER_UPDATED, timer, definitionField, 0, -1, payload, isNewWork ? 1 : 0, ...newTags],
       missed: undefined,
     };
   }
-  const missed = missedBefore(planning, slot, "updated");
-  const lastMs = Math.max(timers.lastScheduledAtMs.get(slot), missed?.[3] ?? 0);
+  const missed = missedBefore(planning, timerIndex, "updated");
+  const lastMs = Math.max(timers.lastScheduledAtMs.get(timerIndex), missed?.[3] ?? 0);
   // This instant was already used under an earlier schedule. Only a request for a one-time timer that has since been moved needs another
   // run.
-  const another = isOneShot(state.definitionOf(slot)) ? 1 : 0;
-  if (atMs === lastMs && isSamePayload && missed === undefined && (isDeclared || another === 0)) {
+  const isNewWorkFlag = isOneShot(state.definitionOf(timerIndex)) ? 1 : 0;
+  if (atMs === lastMs && isSamePayload && missed === undefined && (isDeclared || isNewWorkFlag === 0)) {
     return { change: [Kind.TIMER_UPDATED, timer, definitionField, atMs, atMs, payload, 0, ...newTags], missed };
   }
-  const [anchorMs, nextAtMs] = firstTimes(planning, request, lastMs, timers.aheadOf(slot));
-  const waitsForFinish = isFixedDelay(definition) && state.runs.ofSlot(slot).some((run) => !run.isManual);
+  const [anchorMs, nextAtMs] = firstTimes(planning, request, lastMs, timers.aheadOf(timerIndex));
+  const waitsForFinish = isFixedDelay(definition) && state.runs.ofTimer(timerIndex).some((run) => !run.isManual);
   const nextMs = waitsForFinish ? 0 : nextAtMs;
   const change: TimerUpdated = [
     Kind.TIMER_UPDATED,
@@ -137,7 +137,7 @@ function planChange(planning: Planning, request: TimerRequest, definitionField: 
     anchorMs,
     nextMs,
     payload,
-    another,
+    isNewWorkFlag,
     ...newTags,
   ];
   return withLateness(planning, request, { change, missed });
@@ -156,67 +156,69 @@ function planChange(planning: Planning, request: TimerRequest, definitionField: 
  *   need the record from `missedBefore` first. It also replaces the definition and payload. To keep them, pass
  *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payload(timerIndex) ?? null`.
  */
-export type ChangePlan = (planning: Planning, slot: number) => readonly LogRecord[];
+export type ChangePlan = (planning: PlanContext, timerIndex: number) => readonly LogRecord[];
 
 /** A plan must fit into one log entry. Once the timer is cancelled, the scheduler cancels any runs beyond this limit. */
 const maxRecordsPerCancel = 10_000;
 
 /** Cancels a timer, along with its due occurrences and its waiting or retrying runs. */
-export const planCancel: ChangePlan = (planning, slot) => {
+export const planCancel: ChangePlan = (planning, timerIndex) => {
   const { timers, runs } = planning.state;
-  if (timers.status.get(slot) === Status.CANCELLED) return [];
-  const missed = missedBefore(planning, slot, "cancelled");
+  if (timers.status.get(timerIndex) === Status.CANCELLED) return [];
+  const missed = missedBefore(planning, timerIndex, "cancelled");
   const records: LogRecord[] = missed === undefined ? [] : [missed];
-  for (const run of runs.ofSlot(slot)) {
+  for (const run of runs.ofTimer(timerIndex)) {
     if (records.length === maxRecordsPerCancel) break;
     if (run.state !== "running") records.push([Kind.RUN_CANCELLED, run.id, "timer-cancelled", 0]);
   }
-  records.push([Kind.TIMER_CANCELLED, timers.reference(slot)]);
+  records.push([Kind.TIMER_CANCELLED, timers.reference(timerIndex)]);
   return records;
 };
 
 /** Pauses a timer. Throws `KRON_TIMER_STATE` if it has finished. */
-export const planPause: ChangePlan = ({ state }, slot) =>
-  statusBeforeEnd(state, slot) === Status.PAUSED ? [] : [[Kind.TIMER_PAUSED, state.timers.reference(slot)]];
+export const planPause: ChangePlan = ({ state }, timerIndex) =>
+  requireUnfinished(state, timerIndex) === Status.PAUSED
+    ? []
+    : [[Kind.TIMER_PAUSED, state.timers.reference(timerIndex)]];
 
 /**
  * Resumes a timer. Occurrences that passed during the pause are recorded as missed, or left to the misfire policy if `catchUp` is set. An
  * overdue one-time timer runs no matter how late it is. Throws `KRON_TIMER_STATE` if the timer has finished.
  */
 export function planResume(catchUp: boolean): ChangePlan {
-  return (planning, slot) => {
+  return (planning, timerIndex) => {
     const { state, nowMs } = planning;
-    if (statusBeforeEnd(state, slot) === Status.ACTIVE) return [];
-    const timer = state.timers.reference(slot);
+    if (requireUnfinished(state, timerIndex) === Status.ACTIVE) return [];
+    const timer = state.timers.reference(timerIndex);
     const resumed: LogRecord = [Kind.TIMER_RESUMED, timer];
-    if (isOneShot(state.definitionOf(slot))) {
-      const atMs = state.timers.nextAtMs.get(slot);
+    if (isOneShot(state.definitionOf(timerIndex))) {
+      const atMs = state.timers.nextAtMs.get(timerIndex);
       return atMs === 0 || atMs > nowMs ? [resumed] : [resumed, [Kind.RUN_DUE, timer, atMs, 0, 0, 0]];
     }
-    const missed = catchUp ? undefined : missedBefore(planning, slot, "paused");
+    const missed = catchUp ? undefined : missedBefore(planning, timerIndex, "paused");
     return missed === undefined ? [resumed] : [missed, resumed];
   };
 }
 
-function statusBeforeEnd({ timers }: State, slot: number): number {
-  const status = timers.status.get(slot);
-  if (!isDone(status)) return status;
-  throw new KronError("KRON_TIMER_STATE", `Timer "${timers.idOf(slot)}" was not changed: the timer has finished`);
+function requireUnfinished({ timers }: State, timerIndex: number): number {
+  const status = timers.status.get(timerIndex);
+  if (!isFinishedStatus(status)) return status;
+  throw new KronError("KRON_TIMER_STATE", `Timer "${timers.idOf(timerIndex)}" was not changed: the timer has finished`);
 }
 
 /** Whether every such call requests a new run. Other calls describe a desired state, and so are idempotent. */
-export function asksForRun({ definition, isDeclared }: TimerRequest): boolean {
+export function requestsNewRun({ definition, isDeclared }: TimerRequest): boolean {
   return definition.schedule.kind === "after" && isDeclared !== true;
 }
 
 /** Returns a cancelled timer's latest due time, or 0 if there's none or the clock has since been set back. */
-function latestBefore({ state, nowMs }: Planning, slot: number | undefined): number {
-  const lastMs = slot === undefined ? 0 : state.timers.lastScheduledAtMs.get(slot);
+function previousDueMs({ state, nowMs }: PlanContext, timerIndex: number | undefined): number {
+  const lastMs = timerIndex === undefined ? 0 : state.timers.lastScheduledAtMs.get(timerIndex);
   return lastMs > nowMs ? 0 : lastMs;
 }
 
 /** Marks an `at` as missed if it's too old to run, in cases where the scheduler couldn't tell from the due time alone. */
-function withLateness({ state, nowMs }: Planning, request: TimerRequest, plan: SchedulePlan): SchedulePlan {
+function withLateness({ state, nowMs }: PlanContext, request: TimerRequest, plan: SchedulePlan): SchedulePlan {
   const { definition, atMs, isDeclared } = request;
   if (atMs === undefined) return plan;
   const dueMs = nextAtMsOf(plan.change);
@@ -226,56 +228,61 @@ function withLateness({ state, nowMs }: Planning, request: TimerRequest, plan: S
     isDeclared === true &&
     request.imported === undefined &&
     definition.misfire.withinMs === oneShotMisfire.withinMs &&
-    atMs < state.lived.settledMs(state.atMs, nowMs) - defaultMisfire.withinMs;
+    atMs < state.clockHistory.trustedNowMs(state.atMs, nowMs) - defaultMisfire.withinMs;
   return isOverLimit || isOutdated
-    ? { ...plan, late: [Kind.RUN_MISSED, timerBefore, dueMs, dueMs, 1, 0, "late"] }
+    ? { ...plan, late: [Kind.RUN_MISSED, previousTimer, dueMs, dueMs, 1, 0, "late"] }
     : plan;
 }
 
 /** Inherited options can be ignored, because they're resolved when an attempt starts. */
-function isSameApartFromTask(existing: TimerDefinition, asked: TimerDefinition): boolean {
-  if (asked.target.kind !== "task" || existing.taskDecides !== asked.taskDecides) return false;
-  return definitionKey(ownDefinition(existing)) === definitionKey(ownDefinition(asked));
+function isSameExceptInherited(existing: TimerDefinition, requested: TimerDefinition): boolean {
+  if (requested.target.kind !== "task" || existing.inheritedOptions !== requested.inheritedOptions) return false;
+  return definitionKey(ownDefinition(existing)) === definitionKey(ownDefinition(requested));
 }
 
 /** Returns the record that marks a timer's due occurrences as missed before its schedule changes, or undefined if none are due. */
 export function missedBefore(
-  { state, recurrences, nowMs }: Planning,
-  slot: number,
+  { state, recurrences, nowMs }: PlanContext,
+  timerIndex: number,
   reason: MissReason,
 ): RunMissed | RunSkippedOverlap | undefined {
   const { timers } = state;
-  const firstMs = timers.nextAtMs.get(slot);
+  const firstMs = timers.nextAtMs.get(timerIndex);
   if (firstMs === 0 || firstMs > nowMs) return undefined;
-  const id = timers.idOf(slot);
+  const id = timers.idOf(timerIndex);
   assert(id !== undefined, "the timer exists");
-  const definition = state.definitionOf(slot);
+  const definition = state.definitionOf(timerIndex);
   // Jitter may push an occurrence that fell within the pause past its end.
   const untilMs = nowMs - (reason === "paused" ? jitterMs(definition, id, firstMs) : 0);
   if (firstMs > untilMs) return undefined;
-  return passedRecord(timers.reference(slot), recurrences.of(state, slot), { firstMs, untilMs, nowMs }, reason);
+  return missedOrSkippedRecord(
+    timers.reference(timerIndex),
+    recurrences.of(state, timerIndex),
+    { firstMs, untilMs, nowMs },
+    reason,
+  );
 }
 
 /** Returns a new schedule's anchor and first due time. `lastMs` is the latest due time that has already been used. */
 function firstTimes(
-  { recurrences, nowMs }: Planning,
-  { id, definition, atMs = 0, askedAtMs, imported }: TimerRequest,
+  { recurrences, nowMs }: PlanContext,
+  { id, definition, atMs = 0, requestedAtMs, imported }: TimerRequest,
   lastMs: number,
   ahead?: Recurrence["ahead"],
 ): readonly [anchorMs: number, nextAtMs: number] {
   const { schedule } = definition;
-  if (schedule.kind === "at") return [atMs, unusedMs(atMs, lastMs, nowMs)];
+  if (schedule.kind === "at") return [atMs, unusedDueMs(atMs, lastMs, nowMs)];
   if (schedule.kind === "after") {
-    const dueMs = unusedMs(askedAtMs + schedule.afterMs, lastMs, nowMs);
+    const dueMs = unusedDueMs(requestedAtMs + schedule.afterMs, lastMs, nowMs);
     return [dueMs - schedule.afterMs, dueMs];
   }
   const fromMs = imported?.fromMs ?? nowMs;
   const doneMs = Math.max(fromMs, lastMs);
-  const recurrence = { ...recurrences.make(id, definition, fromMs), ahead };
+  const recurrence = { ...recurrences.create(id, definition, fromMs), ahead };
   return [fromMs, nextOccurrence(recurrence, doneMs) ?? restartMs(definition, doneMs)];
 }
 
 /** Returns `wantedMs`, bumped to just after `lastMs` if necessary. If the clock was set back, the timer doesn't wait for it to catch up. */
-function unusedMs(wantedMs: number, lastMs: number, nowMs: number): number {
+function unusedDueMs(wantedMs: number, lastMs: number, nowMs: number): number {
   return wantedMs === lastMs || (wantedMs < lastMs && lastMs <= nowMs) ? lastMs + 1 : wantedMs;
 }

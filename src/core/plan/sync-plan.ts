@@ -11,7 +11,7 @@ import { isEqualPayload } from "../model/payload.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
 import { scheduleOptionsOf } from "../options/definition-options.ts";
 import { isPlainObject } from "../options/option-parser.ts";
-import { redactDefinition, redactedPlaces } from "../views/redact.ts";
+import { redactDefinition, redactedOptions } from "../views/redact.ts";
 import { isOneShot } from "./recurrence.ts";
 
 /** A timer declared in a config file. */
@@ -25,7 +25,7 @@ export interface DeclaredTimer {
 }
 
 /** A stored timer that isn't cancelled. */
-export interface RecordedTimer {
+export interface StoredTimer {
   readonly id: string;
   readonly definition: TimerDefinition;
   readonly anchorMs: number;
@@ -90,7 +90,7 @@ export type SyncStep =
 export interface SyncInput {
   readonly declared: readonly DeclaredTimer[];
   /** Stored timers that aren't cancelled, by ID. Only the declared and marked ones are needed. */
-  readonly recorded: ReadonlyMap<string, RecordedTimer>;
+  readonly recorded: ReadonlyMap<string, StoredTimer>;
   /** The timers that this config declared earlier. */
   readonly marks: ReadonlyMap<string, Mark>;
   /** Maps the IDs of timers declared by other configs to those configs' names. */
@@ -103,17 +103,17 @@ export interface SyncInput {
 /** Returns one step for each declared or marked timer, sorted by ID. */
 export function planSync(input: SyncInput): SyncStep[] {
   const declared = new Map(input.declared.map((timer) => [timer.id, timer]));
-  const gone = [...input.marks.keys()].filter((id) => !declared.has(id));
+  const undeclared = [...input.marks.keys()].filter((id) => !declared.has(id));
   const steps = [
     ...[...declared.values()].map((timer) => stepFor(timer, input)),
-    ...gone.map((id) => stepForGone(id, input)),
+    ...undeclared.map((id) => stepForUndeclared(id, input)),
   ];
   return steps.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
 /** Hashes a definition, minus its secrets, together with the value of `at`. It's stable across Kron versions, but isn't cryptographic. */
 export function fingerprint(definition: TimerDefinition, anchorMs: number | undefined): string {
-  const { taskDecides: _, ...own } = ownDefinition(definition);
+  const { inheritedOptions: _, ...own } = ownDefinition(definition);
   const text = JSON.stringify([
     encodeDefinition(redactDefinition(own)),
     definition.schedule.kind === "at" ? anchorMs : 0,
@@ -125,22 +125,24 @@ function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }
   const { id } = declared;
   const source = otherMarks.get(id);
   if (source !== undefined && !adopt) return { kind: "refuse", id, why: "other-source", source };
-  const there = recorded.get(id);
+  const stored = recorded.get(id);
   const mark = marks.get(id);
-  if (there === undefined) return { kind: hasFinished(declared, mark) ? "finished" : "create", id, declared };
-  if (there.definition.target.kind === "callback") return { kind: "refuse", id, why: "callback", source: "" };
-  const adopts = !isMarked(mark, there);
-  const hides = there.hidesSecrets === true;
-  const shown = hides ? { ...declared, definition: redactDefinition(declared.definition) } : declared;
-  if (!isSame(shown, there)) return { kind: "update", id, declared, changes: optionChanges(there, shown), adopts };
-  const isUnsure = hides && redactedPlaces(shown.definition.target, shown.definition.heartbeat).length > 0;
+  if (stored === undefined) return { kind: hasFinished(declared, mark) ? "finished" : "create", id, declared };
+  if (stored.definition.target.kind === "callback") return { kind: "refuse", id, why: "callback", source: "" };
+  const adopts = !isMarked(mark, stored);
+  const isRedacted = stored.hidesSecrets === true;
+  const comparable = isRedacted ? { ...declared, definition: redactDefinition(declared.definition) } : declared;
+  if (!isSame(comparable, stored))
+    return { kind: "update", id, declared, changes: optionChanges(stored, comparable), adopts };
+  const isUnsure =
+    isRedacted && redactedOptions(comparable.definition.target, comparable.definition.heartbeat).length > 0;
   return { kind: "unchanged", id, declared, adopts, isUnsure };
 }
 
-function stepForGone(id: string, { recorded, marks, prune }: SyncInput): SyncStep {
-  const there = recorded.get(id);
-  if (there === undefined) return { kind: "forget", id };
-  if (!isMarked(marks.get(id), there)) return { kind: "keep", id, why: "changed-since" };
+function stepForUndeclared(id: string, { recorded, marks, prune }: SyncInput): SyncStep {
+  const stored = recorded.get(id);
+  if (stored === undefined) return { kind: "forget", id };
+  if (!isMarked(marks.get(id), stored)) return { kind: "keep", id, why: "changed-since" };
   return prune ? { kind: "prune", id } : { kind: "keep", id, why: "not-asked" };
 }
 
@@ -149,14 +151,14 @@ function hasFinished({ definition, atMs }: DeclaredTimer, mark: Mark | undefined
   return isOneShot(definition) && mark?.settled === fingerprint(definition, atMs);
 }
 
-function isMarked(mark: Mark | undefined, { definition, anchorMs }: RecordedTimer): boolean {
+function isMarked(mark: Mark | undefined, { definition, anchorMs }: StoredTimer): boolean {
   if (mark === undefined) return false;
   const found = fingerprint(definition, anchorMs);
   return mark.settled === found || mark.pending === found;
 }
 
 /** Whether `schedule` would be a no-op. */
-function isSame(declared: DeclaredTimer, recorded: RecordedTimer): boolean {
+function isSame(declared: DeclaredTimer, recorded: StoredTimer): boolean {
   const keys = [declared, recorded].map(({ definition }) => definitionKey(ownDefinition(definition)));
   if (keys[0] !== keys[1]) return false;
   if (declared.atMs !== undefined && declared.atMs !== recorded.anchorMs) return false;
@@ -164,7 +166,7 @@ function isSame(declared: DeclaredTimer, recorded: RecordedTimer): boolean {
 }
 
 /** The options that differ between a stored timer and its declaration. Compares the real values, but reports redacted ones. */
-export function optionChanges(recorded: RecordedTimer, declared: DeclaredTimer): OptionChange[] {
+export function optionChanges(recorded: StoredTimer, declared: DeclaredTimer): OptionChange[] {
   const before = flattened(recorded, recorded.anchorMs);
   const after = flattened(declared, declared.atMs ?? 0);
   const shownBefore = flattened({ ...recorded, definition: redactDefinition(recorded.definition) }, recorded.anchorMs);
@@ -175,12 +177,12 @@ export function optionChanges(recorded: RecordedTimer, declared: DeclaredTimer):
 }
 
 function flattened(
-  { definition, payload, tags = noTags }: DeclaredTimer | RecordedTimer,
+  { definition, payload, tags = noTags }: DeclaredTimer | StoredTimer,
   anchorMs: number,
 ): ReadonlyMap<string, unknown> {
   const options = new Map<string, unknown>();
-  const add = (prefix: string, members: object): void => {
-    for (const [name, value] of Object.entries(members)) {
+  const add = (prefix: string, properties: object): void => {
+    for (const [name, value] of Object.entries(properties)) {
       // Bodies and payloads are user data, so they're shown whole.
       if (isPlainObject(value) && `${prefix}${name}` !== "http.body") add(`${prefix}${name}.`, value);
       else options.set(`${prefix}${name}`, value);

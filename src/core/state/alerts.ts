@@ -7,7 +7,7 @@ import type { NotificationFacts, NotifiedTimer } from "../model/notification.ts"
 import type { NotifyRule } from "../model/record.ts";
 
 /** A series of notifications about subjects that share a rule, an event, and a cause. See `apply-notifications.ts`. */
-export interface Gathering {
+export interface NotificationGroup {
   readonly ruleKey: string;
   /** For `dead`, the error pattern, or "" for mixed errors. */
   readonly cause?: string;
@@ -23,7 +23,7 @@ export interface Gathering {
 }
 
 /** One subject's ongoing problem, whose recovery a rule is waiting to report. The property names are stored in snapshots. */
-export interface Trouble {
+export interface Incident {
   readonly sinceMs: number;
   /** When the latest notification about the problem is due. */
   readonly toldAtMs: number;
@@ -47,17 +47,17 @@ export interface ChannelHealth {
 /** The whole alert state as plain data, for snapshots and the digest. */
 export type AlertLists = readonly [
   rules: readonly (readonly [source: string, rules: readonly NotifyRule[]])[],
-  gatherings: readonly (readonly [cause: string, gathering: Gathering])[],
-  troubles: readonly (readonly [subject: string, trouble: Trouble])[],
+  groups: readonly (readonly [cause: string, group: NotificationGroup])[],
+  incidents: readonly (readonly [subject: string, incident: Incident])[],
   longestMs: readonly (readonly [task: string, ms: number])[],
   slowRuns: readonly number[],
   failingChannels: readonly (readonly [channel: string, sinceMs: number])[],
 ];
 
 /** The limit on tracked incidents, and separately on tasks with a recorded longest run. */
-const entriesMax = 10_000;
+const maxEntries = 10_000;
 /** Evict in batches, because a `Map` skips over all of its deleted keys every time it looks for the first one. */
-const entriesKept = 9_000;
+const entriesAfterEviction = 9_000;
 
 /** The notification rules, and what has been reported so far. Values are replaced rather than mutated, so a snapshot needn't copy them. */
 export class Alerts {
@@ -66,15 +66,15 @@ export class Alerts {
   #events: ReadonlySet<string> = new Set();
   readonly #failingSinceMs = new Map<string, number>();
   /** Keyed by rule, event, cause, and group number. */
-  readonly gatherings = new Map<string, Gathering>();
+  readonly groups = new Map<string, NotificationGroup>();
   /** Keyed by rule and subject, least recently updated first. */
-  readonly troubles = new Map<string, Trouble>();
+  readonly incidents = new Map<string, Incident>();
   /** The duration of each task's longest successful job. For timers, this is a column in the timer table. */
   readonly longestMs = new Map<string, number>();
   /** Live runs that were reported as slow. */
   readonly slowRuns = new Set<number>();
   /** A lower bound on when the next recovery is due. It's only used to wake the leader, so it may differ between nodes. */
-  nextWellMs = Number.POSITIVE_INFINITY;
+  nextRecoveryMs = Number.POSITIVE_INFINITY;
 
   /** The rules from all sources. */
   get rules(): readonly ChannelRule[] {
@@ -86,7 +86,7 @@ export class Alerts {
   }
 
   /** Whether any rule subscribes to this event. */
-  wants(event: string): boolean {
+  subscribesTo(event: string): boolean {
     return this.#events.has(event);
   }
 
@@ -120,22 +120,22 @@ export class Alerts {
   }
 
   /** Stores an incident, evicting the oldest if there are too many. */
-  noteTrouble(subject: string, trouble: Trouble): void {
-    setLatest(this.troubles, subject, trouble);
-    this.nextWellMs = Math.min(this.nextWellMs, trouble.well?.atMs ?? Number.POSITIVE_INFINITY);
+  recordIncident(subject: string, incident: Incident): void {
+    setLatest(this.incidents, subject, incident);
+    this.nextRecoveryMs = Math.min(this.nextRecoveryMs, incident.well?.atMs ?? Number.POSITIVE_INFINITY);
   }
 
-  noteLongest(task: string, ms: number): void {
+  recordLongest(task: string, ms: number): void {
     setLatest(this.longestMs, task, ms);
   }
 
   /** Returns undefined if there's no alert state. */
   lists(): AlertLists | undefined {
-    const { gatherings, troubles, longestMs, slowRuns } = this;
+    const { groups, incidents, longestMs, slowRuns } = this;
     const lists: AlertLists = [
       [...this.#bySource],
-      [...gatherings],
-      [...troubles],
+      [...groups],
+      [...incidents],
       [...longestMs],
       [...slowRuns],
       [...this.#failingSinceMs],
@@ -144,11 +144,11 @@ export class Alerts {
   }
 
   /** Restores the result of `lists`. */
-  restore([rules, gatherings, troubles, longestMs, slowRuns, failingChannels]: AlertLists): void {
+  restore([rules, groups, incidents, longestMs, slowRuns, failingChannels]: AlertLists): void {
     for (const [source, own] of rules) this.declare(source, own);
-    for (const [cause, gathering] of gatherings) this.gatherings.set(cause, gathering);
-    for (const [subject, trouble] of troubles) this.noteTrouble(subject, trouble);
-    for (const [task, ms] of longestMs) this.noteLongest(task, ms);
+    for (const [cause, group] of groups) this.groups.set(cause, group);
+    for (const [subject, incident] of incidents) this.recordIncident(subject, incident);
+    for (const [task, ms] of longestMs) this.recordLongest(task, ms);
     for (const run of slowRuns) this.slowRuns.add(run);
     for (const [channel, sinceMs] of failingChannels) this.#failingSinceMs.set(channel, sinceMs);
   }
@@ -167,9 +167,9 @@ function hashOf(value: unknown): string {
 function setLatest<Value>(map: Map<string, Value>, key: string, value: Value): void {
   map.delete(key);
   map.set(key, value);
-  if (map.size <= entriesMax) return;
+  if (map.size <= maxEntries) return;
   for (const oldest of map.keys()) {
     map.delete(oldest);
-    if (map.size <= entriesKept) break;
+    if (map.size <= entriesAfterEviction) break;
   }
 }

@@ -14,8 +14,8 @@ import type { Run } from "../model/run.ts";
 import { byteColumn } from "./column.ts";
 
 /** Timers per page. At 256, changing a random 1% of the timers would rewrite nearly every page. */
-export const slotsPerPage = 32;
-const pageShift = Math.log2(slotsPerPage);
+export const timersPerPage = 32;
+const pageShift = Math.log2(timersPerPage);
 const clean = 0;
 const dirty = 1;
 const frozen = 2;
@@ -35,13 +35,13 @@ export class Changes {
   #captureRun: CaptureRun | undefined;
 
   /** Call before changing anything that belongs to the timer. Pass `run` if one of its live runs is changing. */
-  touch(slot: number, run?: Run): void {
-    this.#touchPage(slot);
+  touch(timerIndex: number, run?: Run): void {
+    this.#touchPage(timerIndex);
     if (run !== undefined) this.#captureRun?.(run);
   }
 
-  #touchPage(slot: number): void {
-    const page = slot >>> pageShift;
+  #touchPage(timerIndex: number): void {
+    const page = timerIndex >>> pageShift;
     const mark = this.#marks.get(page);
     if (mark === dirty) return;
     if (mark === frozen) this.#capture?.(page);
@@ -50,8 +50,8 @@ export class Changes {
   }
 
   /** Call after `touch` when a large payload is set or removed. */
-  touchLargePayload(slot: number): void {
-    this.#largePayloads.add(slot);
+  touchLargePayload(timerIndex: number): void {
+    this.#largePayloads.add(timerIndex);
   }
 
   /** How many pages have changed since the last `freeze`. */
@@ -65,13 +65,13 @@ export class Changes {
    */
   freeze(capture: CapturePage, captureRun?: CaptureRun): FrozenChanges {
     assert(this.#capture === undefined, "one checkpoint runs at a time");
-    const taken: FrozenChanges = { pages: this.#pages, largePayloads: this.#largePayloads };
+    const frozenChanges: FrozenChanges = { pages: this.#pages, largePayloads: this.#largePayloads };
     this.#pages = [];
     this.#largePayloads = new Set();
     this.#capture = capture;
     this.#captureRun = captureRun;
-    for (const page of taken.pages) this.#marks.set(page, frozen);
-    return taken;
+    for (const page of frozenChanges.pages) this.#marks.set(page, frozen);
+    return frozenChanges;
   }
 
   /** Whether the page is frozen and not yet written. */
@@ -85,15 +85,15 @@ export class Changes {
   }
 
   /** Ends the checkpoint. Unless `isWritten`, everything that was frozen becomes dirty again. */
-  thaw(taken: FrozenChanges, isWritten: boolean): void {
+  thaw(frozenChanges: FrozenChanges, isWritten: boolean): void {
     this.#capture = undefined;
     this.#captureRun = undefined;
     if (isWritten) return;
-    for (const page of taken.pages) {
+    for (const page of frozenChanges.pages) {
       if (this.#marks.get(page) !== dirty) this.#pages.push(page);
       this.#marks.set(page, dirty);
     }
-    for (const slot of taken.largePayloads) this.#largePayloads.add(slot);
+    for (const timerIndex of frozenChanges.largePayloads) this.#largePayloads.add(timerIndex);
   }
 }
 

@@ -16,7 +16,7 @@ export interface Span {
 }
 
 /** Treat a forward clock step as suspect until it has persisted this long. Until then, nothing irreversible may depend on it. */
-export const leapLastsMs = 60_000;
+export const stepConfirmMs = 60_000;
 
 /** A clock may be this far behind the log and still be trusted. */
 export const clockToleranceMs = 60_000;
@@ -53,21 +53,21 @@ export function distrustedUntilMs(
 }
 
 /** Formats the warning shown in the log, `kron runtime status`, and `kron doctor`. */
-export function distrustText(untilMs: number): string {
+export function formatDistrustWarning(untilMs: number): string {
   return `The clock looks wrong: it should be ${formatInstant(untilMs)} or later. Scheduled work is waiting for it`;
 }
 
-/** The hint that goes with `distrustText`. */
+/** The hint that goes with `formatDistrustWarning`. */
 export const distrustHint = "Set the clock. If it's already right, run `kron runtime trust-clock`";
 
 /** Smaller steps are trusted immediately. */
-const doubtMsMin = 86_400_000;
+const minSuspectStepMs = 86_400_000;
 /** Shorter gaps are ignored. */
-const gapMsMin = 60_000;
-const spansMax = 16;
+const minGapMs = 60_000;
+const maxSpans = 16;
 
 /** The spans of wall-clock time that the log covers. Only `apply` modifies this. */
-export class LivedTime {
+export class ClockHistory {
   /** In log order. The last span is still growing. */
   #spans: Span[] = [];
 
@@ -82,14 +82,14 @@ export class LivedTime {
   }
 
   /** Records a clock step from `beforeMs` (0 at the start of the log) to `atMs`. */
-  leap(beforeMs: number, atMs: number): void {
+  recordStep(beforeMs: number, atMs: number): void {
     // We know nothing about the time before the first span, so assume that the log covers all of it.
     const first = beforeMs === 0 ? { fromMs: atMs, toMs: atMs } : { fromMs: 0, toMs: beforeMs };
     const current = this.#spans.pop() ?? first;
     const toMs = Math.max(current.toMs, beforeMs);
-    if (atMs >= current.fromMs && atMs < toMs + gapMsMin) this.#spans.push({ fromMs: current.fromMs, toMs });
+    if (atMs >= current.fromMs && atMs < toMs + minGapMs) this.#spans.push({ fromMs: current.fromMs, toMs });
     else this.#spans.push({ fromMs: current.fromMs, toMs }, { fromMs: atMs, toMs: atMs });
-    if (this.#spans.length > spansMax) this.#joinClosest();
+    if (this.#spans.length > maxSpans) this.#mergeClosest();
   }
 
   /** Returns the latest span that reaches into the future, as seen from `nowMs`. */
@@ -116,26 +116,26 @@ export class LivedTime {
    * Returns the trusted time. That's `nowMs`, unless the clock stepped forward by a day or more within the last minute, in which case it's
    * the time before the step. `latestMs` is the latest entry's timestamp.
    */
-  settledMs(latestMs: number, nowMs: number): number {
+  trustedNowMs(latestMs: number, nowMs: number): number {
     const current = this.#spans.at(-1);
     if (current === undefined) return nowMs;
-    if (nowMs - latestMs >= doubtMsMin) return latestMs;
-    if (nowMs - current.fromMs >= leapLastsMs) return nowMs;
-    const believed = this.#spans.filter((span, at) => span.toMs < current.fromMs && !this.#wasShortMistake(at));
-    const beforeMs = Math.max(0, ...believed.map(({ toMs }) => toMs));
-    return beforeMs > 0 && current.fromMs - beforeMs >= doubtMsMin ? beforeMs : nowMs;
+    if (nowMs - latestMs >= minSuspectStepMs) return latestMs;
+    if (nowMs - current.fromMs >= stepConfirmMs) return nowMs;
+    const trusted = this.#spans.filter((span, at) => span.toMs < current.fromMs && !this.#isErroneousSpan(at));
+    const beforeMs = Math.max(0, ...trusted.map(({ toMs }) => toMs));
+    return beforeMs > 0 && current.fromMs - beforeMs >= minSuspectStepMs ? beforeMs : nowMs;
   }
 
   /** Whether span `at` was brief and the clock was later set back past it. Repeating the same error mustn't confirm it. */
-  #wasShortMistake(at: number): boolean {
+  #isErroneousSpan(at: number): boolean {
     const [{ fromMs, toMs }, ...later] = this.#spans.slice(at) as [Span, ...Span[]];
-    return toMs - fromMs < leapLastsMs && later.some((span) => span.fromMs < fromMs);
+    return toMs - fromMs < stepConfirmMs && later.some((span) => span.fromMs < fromMs);
   }
 
   /** Merges the two closest spans, leaving the last two alone. */
-  #joinClosest(): void {
+  #mergeClosest(): void {
     const latest = this.#spans.splice(-2);
-    const spans = this.#spans.sort((one, other) => one.fromMs - other.fromMs);
+    const spans = this.#spans.sort((a, b) => a.fromMs - b.fromMs);
     const gaps = spans.slice(1).map(({ fromMs }, index) => fromMs - (spans[index] as Span).toMs);
     const at = gaps.indexOf(Math.min(...gaps));
     const [one, other] = spans.slice(at, at + 2) as [Span, Span];

@@ -17,41 +17,41 @@ const firstLength = 64;
 
 /** A column of numbers with indexes from 0 to 2^32 - 1. Unset cells read as 0. */
 export class Column {
-  readonly #make: CellsConstructor;
+  readonly #arrayType: CellsConstructor;
   /** The placeholder for chunks that haven't been allocated. */
   readonly #empty: Cells;
   readonly #chunks: Cells[] = [];
 
-  constructor(make: CellsConstructor) {
-    this.#make = make;
-    this.#empty = new make(0);
+  constructor(arrayType: CellsConstructor) {
+    this.#arrayType = arrayType;
+    this.#empty = new arrayType(0);
   }
 
-  get(slot: number): number {
-    return this.#chunks[slot >>> chunkShift]?.[slot & chunkMask] ?? 0;
+  get(index: number): number {
+    return this.#chunks[index >>> chunkShift]?.[index & chunkMask] ?? 0;
   }
 
-  set(slot: number, value: number): void {
-    const chunk = this.#chunks[slot >>> chunkShift];
-    const cell = slot & chunkMask;
+  set(index: number, value: number): void {
+    const chunk = this.#chunks[index >>> chunkShift];
+    const cell = index & chunkMask;
     if (chunk !== undefined && cell < chunk.length) chunk[cell] = value;
-    else if (value !== 0) this.#extend(slot >>> chunkShift, cell)[cell] = value;
+    else if (value !== 0) this.#extend(index >>> chunkShift, cell)[cell] = value;
   }
 
-  add(slot: number, delta: number): void {
-    this.set(slot, this.get(slot) + delta);
+  add(index: number, delta: number): void {
+    this.set(index, this.get(index) + delta);
   }
 
   /** Sets these cells to 0. */
-  clear(slots: readonly number[]): void {
+  clear(indexes: readonly number[]): void {
     if (this.#chunks.length === 0) return;
-    for (let i = 0; i < slots.length; i++) this.set(slots[i] as number, 0);
+    for (let i = 0; i < indexes.length; i++) this.set(indexes[i] as number, 0);
   }
 
   /** Copies `values[from..to)` into consecutive cells. They must all be in one chunk. */
-  setAll(slot: number, values: Float64Array, from: number, to: number): void {
-    const at = slot >>> chunkShift;
-    const first = slot & chunkMask;
+  setAll(index: number, values: Float64Array, from: number, to: number): void {
+    const at = index >>> chunkShift;
+    const first = index & chunkMask;
     const last = first + to - from - 1;
     assert(last < chunkLength, "the cells are in one chunk");
     const old = this.#chunks[at] ?? this.#empty;
@@ -65,7 +65,7 @@ export class Column {
     const old = this.#chunks[at] as Cells;
     const doubled = Math.max(firstLength, old.length * 2);
     const isFirst = at === 0 && cell < chunkLength / 2;
-    const chunk = new this.#make(isFirst ? lengthFor(cell, doubled) : chunkLength);
+    const chunk = new this.#arrayType(isFirst ? lengthFor(cell, doubled) : chunkLength);
     chunk.set(old);
     this.#chunks[at] = chunk;
     return chunk;

@@ -16,9 +16,9 @@ interface Shared {
 
 /** The definitions that a checkpoint has to write. */
 export interface DefinitionChanges {
-  readonly fresh: readonly (readonly [number: number, definition: TimerDefinition])[];
+  readonly added: readonly (readonly [number: number, definition: TimerDefinition])[];
   /** The numbers of dropped definitions that an earlier checkpoint wrote. */
-  readonly gone: readonly number[];
+  readonly removed: readonly number[];
 }
 
 /** Reference-counted definitions, indexed by number and by canonical key. Numbers are never reused. */
@@ -28,8 +28,8 @@ export class DefinitionTable {
   /** Keyed by object identity, which avoids building a key for records that refer to a definition by number. */
   readonly #byDefinition = new Map<TimerDefinition, Shared>();
   /** Since the last checkpoint: the numbers assigned, and the previously written numbers that were dropped. */
-  #fresh = new Set<number>();
-  #gone: number[] = [];
+  #added = new Set<number>();
+  #removed: number[] = [];
   /** Caches the last lookup, since adjacent timers usually share a definition. */
   #latest: Shared | undefined;
   #lastNumber = 0;
@@ -69,27 +69,27 @@ export class DefinitionTable {
 
   /** Increments a definition's reference count, interning it if it's new, and returns its number. */
   addUser(definition: TimerDefinition): number {
-    const shared = this.#byDefinition.get(definition) ?? this.#share(definition);
+    const shared = this.#byDefinition.get(definition) ?? this.#intern(definition);
     shared.users += 1;
     return shared.number;
   }
 
-  #share(definition: TimerDefinition): Shared {
+  #intern(definition: TimerDefinition): Shared {
     const key = definitionKey(definition);
-    const known = this.#byKey.get(key);
-    if (known !== undefined) return known;
+    const existing = this.#byKey.get(key);
+    if (existing !== undefined) return existing;
     this.#lastNumber += 1;
-    this.#fresh.add(this.#lastNumber);
-    return this.#hold({ number: this.#lastNumber, definition, key, users: 0 });
+    this.#added.add(this.#lastNumber);
+    return this.#insert({ number: this.#lastNumber, definition, key, users: 0 });
   }
 
-  #hold(shared: Shared): Shared {
+  #insert(shared: Shared): Shared {
     this.#byNumber.set(shared.number, shared);
     this.#byKey.set(shared.key, shared);
     this.#byDefinition.set(shared.definition, shared);
     if (isReboot(shared.definition)) this.#rebootCount += 1;
     if (shared.definition.target.kind === "task") this.#taskCount += 1;
-    if (asksForAlerts(shared.definition)) this.#alertCount += 1;
+    if (usesAlerts(shared.definition)) this.#alertCount += 1;
     return shared;
   }
 
@@ -104,28 +104,28 @@ export class DefinitionTable {
     this.#byDefinition.delete(shared.definition);
     if (isReboot(shared.definition)) this.#rebootCount -= 1;
     if (shared.definition.target.kind === "task") this.#taskCount -= 1;
-    if (asksForAlerts(shared.definition)) this.#alertCount -= 1;
-    if (!this.#fresh.delete(number)) this.#gone.push(number);
+    if (usesAlerts(shared.definition)) this.#alertCount -= 1;
+    if (!this.#added.delete(number)) this.#removed.push(number);
   }
 
   /** Returns and resets the changes since the last call. */
   takeChanges(): DefinitionChanges {
-    const fresh = [...this.#fresh].map((number) => [number, this.get(number)] as const);
-    const taken: DefinitionChanges = { fresh, gone: this.#gone };
-    this.#fresh = new Set();
-    this.#gone = [];
-    return taken;
+    const added = [...this.#added].map((number) => [number, this.get(number)] as const);
+    const changes: DefinitionChanges = { added, removed: this.#removed };
+    this.#added = new Set();
+    this.#removed = [];
+    return changes;
   }
 
   /** Undoes `takeChanges` after a failed write. */
-  returnChanges({ fresh, gone }: DefinitionChanges): void {
-    for (const [number] of fresh) if (this.#byNumber.has(number)) this.#fresh.add(number);
-    for (const number of gone) this.#gone.push(number);
+  returnChanges({ added, removed }: DefinitionChanges): void {
+    for (const [number] of added) if (this.#byNumber.has(number)) this.#added.add(number);
+    for (const number of removed) this.#removed.push(number);
   }
 
   /** Restores a definition from a snapshot, with no users yet. */
   restore(number: number, definition: TimerDefinition): void {
-    this.#hold({ number, definition, key: definitionKey(definition), users: 0 });
+    this.#insert({ number, definition, key: definitionKey(definition), users: 0 });
   }
 
   /** Increments a restored definition's reference count. Returns false if it doesn't exist. */
@@ -176,7 +176,7 @@ export class DefinitionTable {
   }
 }
 
-function asksForAlerts({ expectMs, heartbeat, onDead }: TimerDefinition): boolean {
+function usesAlerts({ expectMs, heartbeat, onDead }: TimerDefinition): boolean {
   return (expectMs ?? heartbeat ?? onDead) !== undefined;
 }
 

@@ -11,87 +11,87 @@ import type { State } from "./state.ts";
 
 /** Returns the state's digest as 16 hex digits. */
 export function digest(state: State): string {
-  const lanes = new Lanes();
+  const hasher = new Hasher();
   for (const number of [state.appliedIndex, state.appliedTerm, state.recordCount, state.runningCount, state.atMs]) {
-    lanes.number(number);
+    hasher.number(number);
   }
-  lanes.number(state.historyCount);
-  lanes.text(state.boot);
-  lanes.text(state.process);
-  lanes.number(state.isRunning ? 1 : 0);
-  pourDefinitions(lanes, state);
-  pourTimers(lanes, state);
-  pourRuns(lanes, state);
-  pourWork(lanes, state);
-  lanes.value(state.alerts.lists());
+  hasher.number(state.historyCount);
+  hasher.text(state.boot);
+  hasher.text(state.process);
+  hasher.number(state.isRunning ? 1 : 0);
+  hashDefinitions(hasher, state);
+  hashTimers(hasher, state);
+  hashRuns(hasher, state);
+  hashWork(hasher, state);
+  hasher.value(state.alerts.lists());
   // This order determines which timer is evicted next and which index is reused next, so it's part of the state.
-  lanes.value([...state.retired.keys()]);
-  lanes.value(state.endedIds.head);
-  for (const part of state.endedIds.parts()) lanes.value(part);
-  lanes.number(state.format);
-  lanes.value(state.timers.freeSlots);
-  if (state.distrust !== undefined) lanes.value(distrustFields(state.distrust));
-  return lanes.end();
+  hasher.value([...state.retired.keys()]);
+  hasher.value(state.tombstones.head);
+  for (const part of state.tombstones.parts()) hasher.value(part);
+  hasher.number(state.format);
+  hasher.value(state.timers.freeIndexes);
+  if (state.distrust !== undefined) hasher.value(distrustFields(state.distrust));
+  return hasher.end();
 }
 
-function pourDefinitions(lanes: Lanes, state: State): void {
+function hashDefinitions(hasher: Hasher, state: State): void {
   const { definitions } = state;
-  lanes.number(definitions.lastNumber);
+  hasher.number(definitions.lastNumber);
   for (const number of definitions.numbers()) {
-    lanes.number(number);
-    lanes.text(definitions.keyOf(number));
-    lanes.number(definitions.usersOf(number));
+    hasher.number(number);
+    hasher.text(definitions.keyOf(number));
+    hasher.number(definitions.usersOf(number));
   }
 }
 
-function pourTimers(lanes: Lanes, state: State): void {
+function hashTimers(hasher: Hasher, state: State): void {
   const { timers } = state;
-  lanes.number(timers.slotCount);
-  for (let slot = 0; slot < timers.slotCount; slot++) {
-    const id = timers.idOf(slot);
+  hasher.number(timers.indexCount);
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    const id = timers.idOf(timerIndex);
     // An unused index still has a generation counter.
-    lanes.number(timers.reference(slot));
+    hasher.number(timers.reference(timerIndex));
     if (id === undefined) continue;
-    lanes.text(id);
-    for (const number of timers.numbers(slot)) lanes.number(number);
-    lanes.value(timers.retryNumbers(slot));
-    lanes.value(timers.payload(slot));
-    lanes.value(timers.lastErrors.get(slot));
-    if (timers.traceparents.has(slot)) lanes.value(timers.traceparents.get(slot));
-    if (timers.tags.has(slot)) lanes.value(timers.ownTags(slot));
+    hasher.text(id);
+    for (const number of timers.numbers(timerIndex)) hasher.number(number);
+    hasher.value(timers.retryNumbers(timerIndex));
+    hasher.value(timers.payload(timerIndex));
+    hasher.value(timers.lastErrors.get(timerIndex));
+    if (timers.traceparents.has(timerIndex)) hasher.value(timers.traceparents.get(timerIndex));
+    if (timers.tags.has(timerIndex)) hasher.value(timers.ownTags(timerIndex));
   }
 }
 
-function pourRuns(lanes: Lanes, state: State): void {
+function hashRuns(hasher: Hasher, state: State): void {
   const runs = [...state.runs.values()].sort((a, b) => a.id - b.id);
-  lanes.number(runs.length);
-  for (const run of runs) pourRun(lanes, run);
+  hasher.number(runs.length);
+  for (const run of runs) hashRun(hasher, run);
 }
 
-function pourWork(lanes: Lanes, { workers, requests, taskStarts, pauses }: State): void {
-  for (const pause of pauses.all) lanes.value(pause);
-  for (const { limits, process, tags, ...worker } of workers.values()) lanes.value([worker, limits, process, tags]);
-  for (const [id, request] of requests.entries()) lanes.value([id, request.atMs, request.runs]);
-  for (const [task, { withinMs, timesMs }] of taskStarts.entries()) lanes.value([task, withinMs, timesMs]);
+function hashWork(hasher: Hasher, { workers, requests, taskStarts, pauses }: State): void {
+  for (const pause of pauses.all) hasher.value(pause);
+  for (const { limits, process, tags, ...worker } of workers.values()) hasher.value([worker, limits, process, tags]);
+  for (const [id, request] of requests.entries()) hasher.value([id, request.atMs, request.runs]);
+  for (const [task, { withinMs, timesMs }] of taskStarts.entries()) hasher.value([task, withinMs, timesMs]);
 }
 
-function pourRun(lanes: Lanes, run: Run): void {
-  lanes.text(run.state);
-  for (const number of [run.id, run.slot, run.timer, run.isManual ? 1 : 0, run.scheduledAtMs, run.dueAtMs]) {
-    lanes.number(number);
+function hashRun(hasher: Hasher, run: Run): void {
+  hasher.text(run.state);
+  for (const number of [run.id, run.timerIndex, run.timer, run.isManual ? 1 : 0, run.scheduledAtMs, run.dueAtMs]) {
+    hasher.number(number);
   }
-  for (const number of [run.missedCount, run.attempt, run.token, run.startedAtMs, run.retryAtMs]) lanes.number(number);
-  lanes.number(run.worker);
-  lanes.number(run.interruptions);
-  lanes.value([run.payload, run.process, run.waitedFor, run.notes]);
-  pourFailures(lanes, run.failures);
+  for (const number of [run.missedCount, run.attempt, run.token, run.startedAtMs, run.retryAtMs]) hasher.number(number);
+  hasher.number(run.worker);
+  hasher.number(run.interruptions);
+  hasher.value([run.payload, run.process, run.waitedFor, run.notes]);
+  hashFailures(hasher, run.failures);
 }
 
-function pourFailures(lanes: Lanes, failures: readonly AttemptRecord[] | null | undefined): void {
-  lanes.number(failures?.length ?? 0);
+function hashFailures(hasher: Hasher, failures: readonly AttemptRecord[] | null | undefined): void {
+  hasher.number(failures?.length ?? 0);
   for (const { attempt, outcome, endedAtMs, tookUs, error, worker, ending, process } of failures ?? []) {
-    lanes.text(outcome);
-    lanes.value([attempt, endedAtMs, tookUs, error, ending, worker, process]);
+    hasher.text(outcome);
+    hasher.value([attempt, endedAtMs, tookUs, error, ending, worker, process]);
   }
 }
 
@@ -99,7 +99,7 @@ function pourFailures(lanes: Lanes, failures: readonly AttemptRecord[] | null | 
 const Tag = { NONE: 1, FALSE: 2, TRUE: 3, NUMBER: 4, TEXT: 5, BIGINT: 6, BYTES: 7, LIST: 8, MEMBERS: 9, TIME: 10 };
 
 /** A streaming hash over two 32-bit lanes. */
-class Lanes {
+class Hasher {
   #a = 0x243f6a88;
   #b = 0x85a308d3 | 0;
   readonly #float = new DataView(new ArrayBuffer(8));
@@ -165,13 +165,13 @@ class Lanes {
       this.#word(Tag.TIME);
       this.number(Number(value));
     } else {
-      const members = value as Readonly<Record<string, unknown>>;
-      const names = Object.keys(members).sort();
+      const properties = value as Readonly<Record<string, unknown>>;
+      const names = Object.keys(properties).sort();
       this.#word(Tag.MEMBERS);
       this.#word(names.length);
       for (const name of names) {
         this.text(name);
-        this.value(members[name]);
+        this.value(properties[name]);
       }
     }
   }

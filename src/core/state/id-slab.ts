@@ -17,14 +17,14 @@ import { copyBytes } from "../../primitives/bytes.ts";
 
 const blockBytes = 2 ** 16;
 const firstBlockBytes = 2 ** 10;
-const blocksMax = 2 ** 17;
+const maxBlocks = 2 ** 17;
 const blockShift = 15;
 const positionsPerBlock = 2 ** blockShift;
 const firstOffset = 2;
-const waitingMax = 2;
+const maxSparseBlocks = 2;
 
 /** The size limit for an entry, in bytes. */
-export const slabEntryBytesMax = 255;
+export const maxSlabEntryBytes = 255;
 
 /** Stores byte strings and addresses them by position. */
 export class IdSlab {
@@ -43,15 +43,15 @@ export class IdSlab {
   /** Stores `bytes[from..to)`, which must be 1 to 255 bytes, and returns the entry's position. */
   put(bytes: DataView, from: number, to: number): number {
     const length = to - from;
-    assert(length > 0 && length <= slabEntryBytesMax, "an entry has 1 to 255 bytes");
-    const taken = entryBytes(length);
-    if (this.#end + taken > this.#blockOf(this.#last).byteLength) this.#makeRoom();
+    assert(length > 0 && length <= maxSlabEntryBytes, "an entry has 1 to 255 bytes");
+    const size = entryBytes(length);
+    if (this.#end + size > this.#blockOf(this.#last).byteLength) this.#grow();
     const block = this.#blockOf(this.#last);
     const offset = this.#end;
     block.setUint8(offset, length);
     copyBytes(bytes, from, block, offset + 1, length);
-    this.#end += taken;
-    this.#addLive(this.#last, taken);
+    this.#end += size;
+    this.#addLive(this.#last, size);
     return this.#last * positionsPerBlock + offset / 2;
   }
 
@@ -59,13 +59,13 @@ export class IdSlab {
   drop(position: number): void {
     const block = position >>> blockShift;
     this.#addLive(block, -entryBytes(this.lengthAt(position)));
-    if (block !== this.#last) this.#noteIfSparse(block);
+    if (block !== this.#last) this.#markIfSparse(block);
   }
 
   /** Returns a block that should be compacted, or -1. Each block is returned only once. */
   takeSparse(): number {
     const sparse = this.#sparse;
-    const isDue = sparse.length > waitingMax || (sparse.length > 0 && this.#live[sparse[0] as number] === 0);
+    const isDue = sparse.length > maxSparseBlocks || (sparse.length > 0 && this.#live[sparse[0] as number] === 0);
     return isDue ? (sparse.shift() as number) : -1;
   }
 
@@ -107,7 +107,7 @@ export class IdSlab {
     return this.#blocks[block] as DataView;
   }
 
-  #makeRoom(): void {
+  #grow(): void {
     const full = this.#blockOf(this.#last);
     if (full.byteLength < blockBytes) {
       const longer = blockOf(full.byteLength * 2);
@@ -117,18 +117,18 @@ export class IdSlab {
     }
     const before = this.#last;
     this.#last = this.#released.pop() ?? this.#blocks.length;
-    assert(this.#last < blocksMax, "the slab has room for another block");
+    assert(this.#last < maxBlocks, "the slab has room for another block");
     this.#blocks[this.#last] = blockOf(blockBytes);
     this.#live[this.#last] = 0;
     this.#end = firstOffset;
-    this.#noteIfSparse(before);
+    this.#markIfSparse(before);
   }
 
   #addLive(block: number, bytes: number): void {
     this.#live[block] = (this.#live[block] as number) + bytes;
   }
 
-  #noteIfSparse(block: number): void {
+  #markIfSparse(block: number): void {
     const live = this.#live[block] as number;
     if (live >= blockBytes / 2 || this.#sparse.includes(block)) return;
     this.#sparse.push(block);

@@ -12,19 +12,19 @@
 import { assert } from "../../primitives/assert.ts";
 import { copyBytes, isAscii, readUtf8, sameBytes, writeUtf8 } from "../../primitives/bytes.ts";
 import { wordColumn } from "./column.ts";
-import { IdSlab, slabEntryBytesMax } from "./id-slab.ts";
+import { IdSlab, maxSlabEntryBytes } from "./id-slab.ts";
 
-const slotsMax = 2 ** 24;
-const slotMask = slotsMax - 1;
-const bucketsMin = 16;
+const maxIndexes = 2 ** 24;
+const indexMask = maxIndexes - 1;
+const minBuckets = 16;
 /** In UTF-16 code units, each of which takes at most three bytes. */
-const unitsMax = slabEntryBytesMax;
+const maxIdLength = maxSlabEntryBytes;
 /** How many IDs to cache as strings: a power of two, and more than the usual number of concurrent runs. */
-const latestCount = 2_048;
+const cacheSize = 2_048;
 /** Restored IDs are linked in partitions of 2^15 buckets. */
-const partShift = 15;
+const partitionShift = 15;
 /** A sink for the loop that prefetches chains into the CPU cache. Without it, V8 would eliminate the loop. */
-const fetched = new Uint32Array(1);
+const prefetchSink = new Uint32Array(1);
 
 /** Stores IDs of 1 to 255 UTF-8 bytes, each at an index below 2^24. */
 export class IdTable {
@@ -35,19 +35,19 @@ export class IdTable {
   readonly #next = wordColumn();
   /** The first link in each bucket's chain. */
   readonly #heads = wordColumn();
-  #bucketCount = bucketsMin;
+  #bucketCount = minBuckets;
   /** The bucket count rounded up to a power of two, minus one. */
-  #bucketMask = bucketsMin - 1;
+  #bucketMask = minBuckets - 1;
   #size = 0;
   /** Scratch space for encoding the caller's ID. */
-  readonly #scratch = new DataView(new ArrayBuffer(3 * unitsMax));
-  /** The last ID that `slotOf` didn't find, with its hash and its end offset in the scratch space. It's likely to be inserted next. */
+  readonly #scratch = new DataView(new ArrayBuffer(3 * maxIdLength));
+  /** The last ID that `indexOf` didn't find, with its hash and its end offset in the scratch space. It's likely to be inserted next. */
   #missing: string | undefined;
   #missingHash = 0;
   #missingEnd = 0;
   /** A direct-mapped cache of recently read IDs, and their indexes plus 1. Each run reads its timer's ID several times. */
-  readonly #latestIds: string[] = Array.from({ length: latestCount }, () => "");
-  readonly #latestSlots = new Uint32Array(latestCount);
+  readonly #cachedIds: string[] = Array.from({ length: cacheSize }, () => "");
+  readonly #cachedIndexes = new Uint32Array(cacheSize);
 
   get size(): number {
     return this.#size;
@@ -59,19 +59,19 @@ export class IdTable {
   }
 
   /** Whether an index is in use. */
-  has(slot: number): boolean {
-    return this.#positionOf(slot) !== 0;
+  has(timerIndex: number): boolean {
+    return this.#positionOf(timerIndex) !== 0;
   }
 
-  slotOf(id: string): number | undefined {
+  indexOf(id: string): number | undefined {
     // Creating a timer checks several times whether it exists.
     if (id === this.#missing) return undefined;
     this.#missing = undefined;
-    if (id.length > unitsMax) return undefined;
+    if (id.length > maxIdLength) return undefined;
     const end = writeUtf8(id, this.#scratch, 0);
     const hash = idHash(this.#scratch, 0, end);
-    const slot = this.#find(this.#scratch, 0, end, hash);
-    if (slot >= 0) return slot;
+    const timerIndex = this.#find(this.#scratch, 0, end, hash);
+    if (timerIndex >= 0) return timerIndex;
     this.#missing = id;
     this.#missingHash = hash;
     this.#missingEnd = end;
@@ -79,48 +79,48 @@ export class IdTable {
   }
 
   /** Returns the ID at an index. A cache miss allocates a string, which takes about 0.1 µs. */
-  idOf(slot: number): string | undefined {
-    const cell = slot % latestCount;
-    if (this.#latestSlots[cell] === slot + 1) return this.#latestIds[cell];
-    if (!this.has(slot)) return undefined;
-    const id = this.read(slot);
-    this.#latestSlots[cell] = slot + 1;
-    this.#latestIds[cell] = id;
+  idOf(timerIndex: number): string | undefined {
+    const cell = timerIndex % cacheSize;
+    if (this.#cachedIndexes[cell] === timerIndex + 1) return this.#cachedIds[cell];
+    if (!this.has(timerIndex)) return undefined;
+    const id = this.read(timerIndex);
+    this.#cachedIndexes[cell] = timerIndex + 1;
+    this.#cachedIds[cell] = id;
     return id;
   }
 
   /** Like `idOf`, but bypasses the cache, for one-off reads. The index must be in use. */
-  read(slot: number): string {
-    const position = this.#positionOf(slot);
+  read(timerIndex: number): string {
+    const position = this.#positionOf(timerIndex);
     const offset = this.#slab.offsetAt(position);
     return readUtf8(this.#slab.bytesAt(position), offset, offset + this.#slab.lengthAt(position));
   }
 
   /**
-   * Returns the part of an ID before the first `mark`, which must not be ASCII. Returns undefined, without allocating, if there's no
-   * `mark`.
+   * Returns the part of an ID before the first `separator`, which must not be ASCII. Returns undefined, without allocating, if there's no
+   * `separator`.
    */
-  partBefore(slot: number, mark: DataView): string | undefined {
-    const position = this.#positionOf(slot);
+  partBefore(timerIndex: number, separator: DataView): string | undefined {
+    const position = this.#positionOf(timerIndex);
     if (position === 0) return undefined;
     const bytes = this.#slab.bytesAt(position);
     const from = this.#slab.offsetAt(position);
     const to = from + this.#slab.lengthAt(position);
     if (isAscii(bytes, from, to)) return undefined;
-    const last = to - mark.byteLength;
-    for (let at = from; at <= last; at++) if (isPartAt(mark, bytes, at)) return readUtf8(bytes, from, at);
+    const last = to - separator.byteLength;
+    for (let at = from; at <= last; at++) if (isPartAt(separator, bytes, at)) return readUtf8(bytes, from, at);
     return undefined;
   }
 
   /** Returns an ID's length in UTF-8 bytes, or 0 if the index is unused. */
-  byteLengthOf(slot: number): number {
-    const position = this.#positionOf(slot);
+  byteLengthOf(timerIndex: number): number {
+    const position = this.#positionOf(timerIndex);
     return position === 0 ? 0 : this.#slab.lengthAt(position);
   }
 
   /** Copies an ID's UTF-8 into `target` at offset `at`, and returns the end offset. There must be enough room. */
-  copyInto(slot: number, target: DataView, at: number): number {
-    const position = this.#positionOf(slot);
+  copyInto(timerIndex: number, target: DataView, at: number): number {
+    const position = this.#positionOf(timerIndex);
     assert(position !== 0, "the index is in use");
     const offset = this.#slab.offsetAt(position);
     const length = this.#slab.lengthAt(position);
@@ -129,90 +129,90 @@ export class IdTable {
   }
 
   /** Inserts a new ID at an unused index. */
-  insert(slot: number, id: string): void {
-    if (id !== this.#missing) assert(this.slotOf(id) === undefined, "the ID is new");
+  insert(timerIndex: number, id: string): void {
+    if (id !== this.#missing) assert(this.indexOf(id) === undefined, "the ID is new");
     assert(this.#missing !== undefined, "an ID has at most 255 bytes");
-    this.#put(slot, this.#scratch, 0, this.#missingEnd, this.#missingHash);
+    this.#put(timerIndex, this.#scratch, 0, this.#missingEnd, this.#missingHash);
   }
 
   /** Inserts an ID from `bytes[from..to)` while restoring a snapshot. It can't be looked up until `linkRestored` is called. */
-  restore(slot: number, bytes: DataView, from: number, to: number): void {
-    this.#enter(slot, bytes, from, to);
-    this.#next.set(slot, idHash(bytes, from, to));
+  restore(timerIndex: number, bytes: DataView, from: number, to: number): void {
+    this.#store(timerIndex, bytes, from, to);
+    this.#next.set(timerIndex, idHash(bytes, from, to));
   }
 
   /**
-   * Builds the hash table once every ID has been restored, at indexes below `slotCount`. Returns false if there's a duplicate.
+   * Builds the hash table once every ID has been restored, at indexes below `indexCount`. Returns false if there's a duplicate.
    *
    * IDs are linked in approximate bucket order, so that the working set fits in the CPU cache. That halves the time for a million IDs.
    */
-  linkRestored(slotCount: number): boolean {
-    this.#bucketCount = Math.max(bucketsMin, this.#size);
+  linkRestored(indexCount: number): boolean {
+    this.#bucketCount = Math.max(minBuckets, this.#size);
     while (this.#bucketMask < this.#bucketCount - 1) this.#bucketMask = this.#bucketMask * 2 + 1;
-    const ends = new Uint32Array((this.#bucketCount >>> partShift) + 2);
-    for (let slot = 0; slot < slotCount; slot++) {
-      if (this.has(slot)) (ends[this.#partOf(this.#nextOf(slot)) + 1] as number) += 1;
+    const ends = new Uint32Array((this.#bucketCount >>> partitionShift) + 2);
+    for (let timerIndex = 0; timerIndex < indexCount; timerIndex++) {
+      if (this.has(timerIndex)) (ends[this.#partitionOf(this.#nextOf(timerIndex)) + 1] as number) += 1;
     }
     for (let part = 1; part < ends.length; part++) (ends[part] as number) += ends[part - 1] as number;
-    const slots = new Uint32Array(this.#size);
+    const timerIndexes = new Uint32Array(this.#size);
     const hashes = new Uint32Array(this.#size);
-    for (let slot = 0; slot < slotCount; slot++) {
-      if (!this.has(slot)) continue;
-      const hash = this.#nextOf(slot);
-      const part = this.#partOf(hash);
+    for (let timerIndex = 0; timerIndex < indexCount; timerIndex++) {
+      if (!this.has(timerIndex)) continue;
+      const hash = this.#nextOf(timerIndex);
+      const part = this.#partitionOf(hash);
       const at = ends[part] as number;
       ends[part] = at + 1;
-      slots[at] = slot;
+      timerIndexes[at] = timerIndex;
       hashes[at] = hash;
     }
-    for (let i = 0; i < slots.length; i++) {
-      if (!this.#linkNew(slots[i] as number, hashes[i] as number)) return false;
+    for (let i = 0; i < timerIndexes.length; i++) {
+      if (!this.#linkNew(timerIndexes[i] as number, hashes[i] as number)) return false;
     }
     return true;
   }
 
   /** Removes the IDs at these indexes. */
-  remove(slots: readonly number[]): void {
-    const buckets = slots.map((slot) => this.#bucketOf(this.#hashOf(slot)));
+  remove(timerIndexes: readonly number[]): void {
+    const buckets = timerIndexes.map((timerIndex) => this.#bucketOf(this.#hashOf(timerIndex)));
     // Cache misses dominate here. A read-only pass lets the CPU overlap them.
-    for (const bucket of buckets) fetched[0] = this.#nextOf(this.#heads.get(bucket) & slotMask);
-    for (let i = 0; i < slots.length; i++) this.#empty(slots[i] as number, buckets[i] as number);
+    for (const bucket of buckets) prefetchSink[0] = this.#nextOf(this.#heads.get(bucket) & indexMask);
+    for (let i = 0; i < timerIndexes.length; i++) this.#removeOne(timerIndexes[i] as number, buckets[i] as number);
     this.#compact();
   }
 
-  #empty(slot: number, bucket: number): void {
-    const position = this.#positionOf(slot);
+  #removeOne(timerIndex: number, bucket: number): void {
+    const position = this.#positionOf(timerIndex);
     assert(position !== 0, "the index is in use");
-    this.#unlink(slot, bucket);
-    this.#positions.set(slot, 0);
-    this.#next.set(slot, 0);
+    this.#unlink(timerIndex, bucket);
+    this.#positions.set(timerIndex, 0);
+    this.#next.set(timerIndex, 0);
     this.#slab.drop(position);
-    if (this.#latestSlots[slot % latestCount] === slot + 1) this.#latestSlots[slot % latestCount] = 0;
+    if (this.#cachedIndexes[timerIndex % cacheSize] === timerIndex + 1) this.#cachedIndexes[timerIndex % cacheSize] = 0;
     this.#size -= 1;
   }
 
-  #put(slot: number, bytes: DataView, from: number, to: number, hash: number): void {
-    this.#enter(slot, bytes, from, to);
-    this.#link(slot, hash);
+  #put(timerIndex: number, bytes: DataView, from: number, to: number, hash: number): void {
+    this.#store(timerIndex, bytes, from, to);
+    this.#link(timerIndex, hash);
     if (this.#size > this.#bucketCount) this.#splitNext();
     this.#compact();
   }
 
-  #enter(slot: number, bytes: DataView, from: number, to: number): void {
-    assert(Number.isInteger(slot) && slot >= 0 && slot < slotsMax, "the index is below 2^24");
-    assert(!this.has(slot), "the index is unused");
+  #store(timerIndex: number, bytes: DataView, from: number, to: number): void {
+    assert(Number.isInteger(timerIndex) && timerIndex >= 0 && timerIndex < maxIndexes, "the index is below 2^24");
+    assert(!this.has(timerIndex), "the index is unused");
     this.#missing = undefined;
-    this.#positions.set(slot, this.#slab.put(bytes, from, to));
+    this.#positions.set(timerIndex, this.#slab.put(bytes, from, to));
     this.#size += 1;
   }
 
   /** Links a restored ID. Returns false if it's a duplicate. */
-  #linkNew(slot: number, hash: number): boolean {
+  #linkNew(timerIndex: number, hash: number): boolean {
     const tag = tagOf(hash);
-    for (let link = this.#heads.get(this.#bucketOf(hash)); link !== 0; link = this.#nextOf(link & slotMask)) {
-      if (link >>> 24 === tag && this.#isSame(slot, link & slotMask)) return false;
+    for (let link = this.#heads.get(this.#bucketOf(hash)); link !== 0; link = this.#nextOf(link & indexMask)) {
+      if (link >>> 24 === tag && this.#isSame(timerIndex, link & indexMask)) return false;
     }
-    this.#link(slot, hash);
+    this.#link(timerIndex, hash);
     return true;
   }
 
@@ -220,22 +220,22 @@ export class IdTable {
     const tag = tagOf(hash);
     let link = this.#heads.get(this.#bucketOf(hash));
     while (link !== 0) {
-      const slot = link & slotMask;
-      if (link >>> 24 === tag && this.#isAt(slot, bytes, from, to)) return slot;
-      link = this.#nextOf(slot);
+      const timerIndex = link & indexMask;
+      if (link >>> 24 === tag && this.#isAt(timerIndex, bytes, from, to)) return timerIndex;
+      link = this.#nextOf(timerIndex);
     }
     return -1;
   }
 
   /** Whether two indexes hold the same ID. */
-  #isSame(slot: number, other: number): boolean {
+  #isSame(timerIndex: number, other: number): boolean {
     const position = this.#positionOf(other);
     const offset = this.#slab.offsetAt(position);
-    return this.#isAt(slot, this.#slab.bytesAt(position), offset, offset + this.#slab.lengthAt(position));
+    return this.#isAt(timerIndex, this.#slab.bytesAt(position), offset, offset + this.#slab.lengthAt(position));
   }
 
-  #isAt(slot: number, bytes: DataView, from: number, to: number): boolean {
-    const position = this.#positionOf(slot);
+  #isAt(timerIndex: number, bytes: DataView, from: number, to: number): boolean {
+    const position = this.#positionOf(timerIndex);
     const length = this.#slab.lengthAt(position);
     if (length !== to - from) return false;
     return sameBytes(this.#slab.bytesAt(position), this.#slab.offsetAt(position), bytes, from, length);
@@ -247,24 +247,24 @@ export class IdTable {
   }
 
   /** A partition is a run of adjacent buckets. */
-  #partOf(hash: number): number {
-    return this.#bucketOf(hash) >>> partShift;
+  #partitionOf(hash: number): number {
+    return this.#bucketOf(hash) >>> partitionShift;
   }
 
-  #link(slot: number, hash: number): void {
+  #link(timerIndex: number, hash: number): void {
     const bucket = this.#bucketOf(hash);
-    this.#next.set(slot, this.#heads.get(bucket));
-    this.#heads.set(bucket, tagOf(hash) * slotsMax + slot);
+    this.#next.set(timerIndex, this.#heads.get(bucket));
+    this.#heads.set(bucket, tagOf(hash) * maxIndexes + timerIndex);
   }
 
-  #unlink(slot: number, bucket: number): void {
-    const next = this.#nextOf(slot);
-    let before = this.#heads.get(bucket) & slotMask;
-    if (before === slot) {
+  #unlink(timerIndex: number, bucket: number): void {
+    const next = this.#nextOf(timerIndex);
+    let before = this.#heads.get(bucket) & indexMask;
+    if (before === timerIndex) {
       this.#heads.set(bucket, next);
       return;
     }
-    while ((this.#nextOf(before) & slotMask) !== slot) before = this.#nextOf(before) & slotMask;
+    while ((this.#nextOf(before) & indexMask) !== timerIndex) before = this.#nextOf(before) & indexMask;
     this.#next.set(before, next);
   }
 
@@ -276,9 +276,9 @@ export class IdTable {
     let link = this.#heads.get(from);
     this.#heads.set(from, 0);
     while (link !== 0) {
-      const slot = link & slotMask;
-      link = this.#nextOf(slot);
-      this.#link(slot, this.#hashOf(slot));
+      const timerIndex = link & indexMask;
+      link = this.#nextOf(timerIndex);
+      this.#link(timerIndex, this.#hashOf(timerIndex));
     }
   }
 
@@ -296,20 +296,20 @@ export class IdTable {
     const from = this.#slab.offsetAt(position);
     const to = from + this.#slab.lengthAt(position);
     let link = this.#heads.get(this.#bucketOf(idHash(bytes, from, to)));
-    while (link !== 0 && this.#positionOf(link & slotMask) !== position) link = this.#nextOf(link & slotMask);
-    if (link !== 0) this.#positions.set(link & slotMask, this.#slab.put(bytes, from, to));
+    while (link !== 0 && this.#positionOf(link & indexMask) !== position) link = this.#nextOf(link & indexMask);
+    if (link !== 0) this.#positions.set(link & indexMask, this.#slab.put(bytes, from, to));
   }
 
-  #positionOf(slot: number): number {
-    return this.#positions.get(slot);
+  #positionOf(timerIndex: number): number {
+    return this.#positions.get(timerIndex);
   }
 
-  #nextOf(slot: number): number {
-    return this.#next.get(slot);
+  #nextOf(timerIndex: number): number {
+    return this.#next.get(timerIndex);
   }
 
-  #hashOf(slot: number): number {
-    const position = this.#positionOf(slot);
+  #hashOf(timerIndex: number): number {
+    const position = this.#positionOf(timerIndex);
     const offset = this.#slab.offsetAt(position);
     return idHash(this.#slab.bytesAt(position), offset, offset + this.#slab.lengthAt(position));
   }

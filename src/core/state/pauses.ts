@@ -40,9 +40,9 @@ export class Pauses {
   }
 
   /** Returns the pause that applies to a timer. */
-  ofSlot(timers: TimerTable, slot: number): Pause | undefined {
+  ofTimer(timers: TimerTable, timerIndex: number): Pause | undefined {
     // Fast path: this runs for every run, and usually nothing is paused.
-    return this.#byTenant.size === 0 ? undefined : this.of(timers.tenantOf(slot));
+    return this.#byTenant.size === 0 ? undefined : this.of(timers.tenantOf(timerIndex));
   }
 
   set(pause: Pause): void {
@@ -57,7 +57,7 @@ export class Pauses {
 
   #findFirst(): void {
     const ending = this.all.filter(({ untilMs }) => untilMs !== undefined);
-    this.#firstToEnd = ending.sort((one, other) => Number(one.untilMs) - Number(other.untilMs))[0];
+    this.#firstToEnd = ending.sort((a, b) => Number(a.untilMs) - Number(b.untilMs))[0];
   }
 }
 
@@ -67,17 +67,17 @@ export function pauseOf(tenant: string, sinceMs: number, untilMs: number, reason
 }
 
 /** Formats a pause, as in `everything is paused until 2026-11-24T11:30:00.000Z: move`. `time` formats the end time. */
-export function pauseText(
+export function formatPause(
   { tenant, untilMs, reason }: Pause,
-  time: (ms: number) => string = formatInstant,
+  formatTime: (ms: number) => string = formatInstant,
   verb = "is",
 ): string {
-  const what = tenant === null ? "everything" : `everything in tenant "${tenant}"`;
-  const end = untilMs === undefined ? "resumed" : time(untilMs);
-  return `${what} ${verb} paused until ${end}${reason === undefined ? "" : `: ${reason}`}`;
+  const scope = tenant === null ? "everything" : `everything in tenant "${tenant}"`;
+  const end = untilMs === undefined ? "resumed" : formatTime(untilMs);
+  return `${scope} ${verb} paused until ${end}${reason === undefined ? "" : `: ${reason}`}`;
 }
 
 /** Whether two pauses have the same tenant, end time, and reason. */
-export function isSamePause(one: Pause | undefined, other: Pause): boolean {
-  return one?.tenant === other.tenant && one.untilMs === other.untilMs && one.reason === other.reason;
+export function isSamePause(a: Pause | undefined, b: Pause): boolean {
+  return a?.tenant === b.tenant && a.untilMs === b.untilMs && a.reason === b.reason;
 }

@@ -10,15 +10,15 @@
 import { copyBytes, readUtf8, sameBytes, writeUtf8 } from "../../primitives/bytes.ts";
 import { checkPayload } from "../model/payload.ts";
 import { wordColumn } from "./column.ts";
-import { IdSlab, slabEntryBytesMax } from "./id-slab.ts";
+import { IdSlab, maxSlabEntryBytes } from "./id-slab.ts";
 
-const slotBytes = 3;
+const indexBytes = 3;
 /** How many property names to intern. Most payloads share the same few. */
-const namesMax = 128;
-const nestingMax = 8;
+const maxInternedNames = 128;
+const maxDepth = 8;
 
 /** The most bytes that `copyInto` can write, since every other byte of an entry may expand to a long name. */
-export const copiedBytesMax = (slabEntryBytesMax * (slabEntryBytesMax + 3) + 1) >>> 1;
+export const maxCopiedBytes = (maxSlabEntryBytes * (maxSlabEntryBytes + 3) + 1) >>> 1;
 
 /** msgpack type bytes. */
 const tag = {
@@ -33,95 +33,95 @@ const tag = {
   list: 0xdc,
   members: 0xde,
 } as const;
-const fewMembers = 0x80;
-const fewItems = 0x90;
-const shortText = 0xa0;
-const negative = 0xe0;
-const fewMax = 15;
-const shortTextMax = 31;
+const fixMap = 0x80;
+const fixArray = 0x90;
+const fixStr = 0xa0;
+const negativeFixInt = 0xe0;
+const maxFixCount = 15;
+const maxFixStrBytes = 31;
 
 /** A value's size by its type byte, excluding a container's items and the contents of a `tag.text`. 0 marks unsupported types. */
-const sizes = Uint8Array.from({ length: 256 }, (_, first) => {
-  if (first >= shortText && first < tag.none) return 1 + first - shortText;
-  return first < tag.none || first >= negative ? 1 : 0;
+const sizes = Uint8Array.from({ length: 256 }, (_, typeByte) => {
+  if (typeByte >= fixStr && typeByte < tag.none) return 1 + typeByte - fixStr;
+  return typeByte < tag.none || typeByte >= negativeFixInt ? 1 : 0;
 });
-for (const first of [tag.none, tag.no, tag.yes]) sizes[first] = 1;
-for (const first of [tag.byte, tag.text]) sizes[first] = 2;
-for (const first of [tag.half, tag.list, tag.members]) sizes[first] = 3;
+for (const typeByte of [tag.none, tag.no, tag.yes]) sizes[typeByte] = 1;
+for (const typeByte of [tag.byte, tag.text]) sizes[typeByte] = 2;
+for (const typeByte of [tag.half, tag.list, tag.members]) sizes[typeByte] = 3;
 sizes[tag.word] = 5;
 sizes[tag.float] = 9;
 
 /** Scratch space for packing. It's large enough that no single string or number that starts within an entry can overflow it. */
-const packed = new DataView(new ArrayBuffer(4 * slabEntryBytesMax + 16));
+const packed = new DataView(new ArrayBuffer(4 * maxSlabEntryBytes + 16));
 /** How many items remain in each open container. See `#copy`. */
-const open = new Int32Array(nestingMax + 1);
+const open = new Int32Array(maxDepth + 1);
 
 /** Stores plain data by timer index. `null` and `undefined` both mean no payload. */
 export class PayloadTable {
   readonly #positions = wordColumn();
   readonly #slab = new IdSlab();
-  readonly #others = new Map<number, unknown>();
+  readonly #unpacked = new Map<number, unknown>();
   readonly #names: string[] = [];
   /** The interned names in msgpack, as snapshots store them. */
   readonly #nameBytes: DataView[] = [];
   readonly #numbers = new Map<string, number>();
   /** For each name, the name that followed it last time. */
-  readonly #following: number[] = Array.from({ length: namesMax }, () => 0);
+  readonly #nextName: number[] = Array.from({ length: maxInternedNames }, () => 0);
   #lastName = 0;
 
-  has(slot: number): boolean {
-    return this.#positions.get(slot) !== 0 || this.hasLarge(slot);
+  has(timerIndex: number): boolean {
+    return this.#positions.get(timerIndex) !== 0 || this.hasLarge(timerIndex);
   }
 
   /** Returns the payload, or undefined if there's none. A packed payload is decoded again on every call. */
-  get(slot: number): unknown {
-    const position = this.#positions.get(slot);
-    if (position === 0) return this.#others.size === 0 ? undefined : this.#others.get(slot);
-    const from = this.#slab.offsetAt(position) + slotBytes;
+  get(timerIndex: number): unknown {
+    const position = this.#positions.get(timerIndex);
+    if (position === 0) return this.#unpacked.size === 0 ? undefined : this.#unpacked.get(timerIndex);
+    const from = this.#slab.offsetAt(position) + indexBytes;
     return new Reader(this.#slab.bytesAt(position), from, this.#names).value();
   }
 
   /** Whether the timer has a payload that isn't packed. Snapshots store these under separate keys. */
-  hasLarge(slot: number): boolean {
-    return this.#others.size > 0 && this.#others.has(slot);
+  hasLarge(timerIndex: number): boolean {
+    return this.#unpacked.size > 0 && this.#unpacked.has(timerIndex);
   }
 
   /** Returns a payload's approximate size in bytes. */
-  bytesOf(slot: number): number {
-    const position = this.#positions.get(slot);
+  bytesOf(timerIndex: number): number {
+    const position = this.#positions.get(timerIndex);
     if (position !== 0) return this.#slab.lengthAt(position);
-    return this.#others.has(slot) ? checkPayload(this.#others.get(slot), "payload") : 0;
+    return this.#unpacked.has(timerIndex) ? checkPayload(this.#unpacked.get(timerIndex), "payload") : 0;
   }
 
   /**
-   * Writes a packed payload to `target` as standard msgpack and returns its size, or 0 if there's none. `target` must hold `copiedBytesMax`
+   * Writes a packed payload to `target` as standard msgpack and returns its size, or 0 if there's none. `target` must hold `maxCopiedBytes`
    * bytes. This is ten times faster than decoding and re-encoding.
    */
-  copyInto(slot: number, target: DataView): number {
-    const position = this.#positions.get(slot);
+  copyInto(timerIndex: number, target: DataView): number {
+    const position = this.#positions.get(timerIndex);
     if (position === 0) return 0;
     const bytes = this.#slab.bytesAt(position);
-    let at = this.#slab.offsetAt(position) + slotBytes;
+    let at = this.#slab.offsetAt(position) + indexBytes;
     let end = 0;
     let depth = 0;
     // As in `#copy`.
-    let left = -1;
-    while (left !== 0 || depth > 0) {
-      if (left === 0) {
+    let remaining = -1;
+    while (remaining !== 0 || depth > 0) {
+      if (remaining === 0) {
         depth -= 1;
-        left = open[depth] as number;
+        remaining = open[depth] as number;
         continue;
       }
-      const first = bytes.getUint8(at);
+      const typeByte = bytes.getUint8(at);
       const size = sizeAt(bytes, at, Number.POSITIVE_INFINITY);
-      const name = left > 0 && left % 2 === 0 ? this.#nameBytes[first] : undefined;
+      const name = remaining > 0 && remaining % 2 === 0 ? this.#nameBytes[typeByte] : undefined;
       const length = name === undefined ? size : sizeAt(name, 0, Number.POSITIVE_INFINITY);
       copyBytes(name ?? bytes, name === undefined ? at : 0, target, end, length);
-      left += left > 0 ? -1 : 1;
-      if (isContainer(first)) {
-        open[depth] = left;
+      remaining += remaining > 0 ? -1 : 1;
+      if (isContainer(typeByte)) {
+        open[depth] = remaining;
         depth += 1;
-        left = leftIn(bytes, at);
+        remaining = initialRemaining(bytes, at);
       }
       at += size;
       end += length;
@@ -129,34 +129,34 @@ export class PayloadTable {
     return end;
   }
 
-  set(slot: number, payload: unknown): void {
-    this.delete(slot);
+  set(timerIndex: number, payload: unknown): void {
+    this.delete(timerIndex);
     if (payload === null || payload === undefined) return;
-    if (!this.#keep(slot, this.#pack(payload, slotBytes, 0))) this.#others.set(slot, payload);
+    if (!this.#store(timerIndex, this.#pack(payload, indexBytes, 0))) this.#unpacked.set(timerIndex, payload);
   }
 
   /**
    * Sets a payload directly from a snapshot's msgpack in `bytes[from..to)`. The timer must not already have one. Returns false, changing
    * nothing, if the caller has to decode it instead. This halves startup time with a million payloads.
    */
-  restore(slot: number, bytes: DataView, from: number, to: number): boolean {
+  restore(timerIndex: number, bytes: DataView, from: number, to: number): boolean {
     if (to === from + 1 && bytes.getUint8(from) === tag.none) return true;
-    return this.#keep(slot, this.#copy(bytes, from, to));
+    return this.#store(timerIndex, this.#copy(bytes, from, to));
   }
 
   /** Stores the value in the scratch space, which ends at `end`. Returns false if it couldn't be packed or is too large. */
-  #keep(slot: number, end: number): boolean {
-    if (end < 0 || end > slabEntryBytesMax) return false;
-    for (let i = 0; i < slotBytes; i++) packed.setUint8(i, slot >>> (8 * i));
-    this.#positions.set(slot, this.#slab.put(packed, 0, end));
+  #store(timerIndex: number, end: number): boolean {
+    if (end < 0 || end > maxSlabEntryBytes) return false;
+    for (let i = 0; i < indexBytes; i++) packed.setUint8(i, timerIndex >>> (8 * i));
+    this.#positions.set(timerIndex, this.#slab.put(packed, 0, end));
     return true;
   }
 
-  delete(slot: number): void {
-    if (this.#others.size > 0) this.#others.delete(slot);
-    const position = this.#positions.get(slot);
+  delete(timerIndex: number): void {
+    if (this.#unpacked.size > 0) this.#unpacked.delete(timerIndex);
+    const position = this.#positions.get(timerIndex);
     if (position === 0) return;
-    this.#positions.set(slot, 0);
+    this.#positions.set(timerIndex, 0);
     this.#slab.drop(position);
     this.#compact();
   }
@@ -172,25 +172,25 @@ export class PayloadTable {
   #move(position: number): void {
     const bytes = this.#slab.bytesAt(position);
     const from = this.#slab.offsetAt(position);
-    let slot = 0;
-    for (let i = 0; i < slotBytes; i++) slot |= bytes.getUint8(from + i) << (8 * i);
-    if (this.#positions.get(slot) !== position) return;
-    this.#positions.set(slot, this.#slab.put(bytes, from, from + this.#slab.lengthAt(position)));
+    let timerIndex = 0;
+    for (let i = 0; i < indexBytes; i++) timerIndex |= bytes.getUint8(from + i) << (8 * i);
+    if (this.#positions.get(timerIndex) !== position) return;
+    this.#positions.set(timerIndex, this.#slab.put(bytes, from, from + this.#slab.lengthAt(position)));
   }
 
   /** Packs a value at offset `at`. Returns the end offset, or -1 if the value can't be packed. */
   #pack(value: unknown, at: number, nesting: number): number {
-    if (at < 0 || at > slabEntryBytesMax) return -1;
+    if (at < 0 || at > maxSlabEntryBytes) return -1;
     switch (typeof value) {
       case "number":
         return packNumber(value, at);
       case "string":
-        return packText(value, at);
+        return packString(value, at);
       case "boolean":
         packed.setUint8(at, value ? tag.yes : tag.no);
         return at + 1;
       case "object":
-        if (value !== null) return nesting < nestingMax ? this.#packContainer(value, at, nesting + 1) : -1;
+        if (value !== null) return nesting < maxDepth ? this.#packContainer(value, at, nesting + 1) : -1;
         packed.setUint8(at, tag.none);
         return at + 1;
       default:
@@ -200,14 +200,14 @@ export class PayloadTable {
 
   #packContainer(value: object, at: number, nesting: number): number {
     if (Array.isArray(value)) {
-      let to = packCount(value.length, fewItems, tag.list, at);
+      let to = packCount(value.length, fixArray, tag.list, at);
       for (const item of value) to = this.#pack(item, to, nesting);
       return to;
     }
     // Byte arrays aren't packed.
     if (Object.getPrototypeOf(value) !== Object.prototype) return -1;
     const names = Object.keys(value);
-    let to = packCount(names.length, fewMembers, tag.members, at);
+    let to = packCount(names.length, fixMap, tag.members, at);
     for (const name of names) {
       if (to < 0) return -1;
       to = this.#pack(this.#numberOf(name) ?? name, to, nesting);
@@ -219,10 +219,10 @@ export class PayloadTable {
   #numberOf(name: string): number | undefined {
     const known = this.#numbers.get(name);
     // The snapshot decoder renames `__proto__`, so don't intern it.
-    if (known !== undefined || this.#names.length === namesMax || name === "__proto__") return known;
-    const end = packText(name, slabEntryBytesMax);
+    if (known !== undefined || this.#names.length === maxInternedNames || name === "__proto__") return known;
+    const end = packString(name, maxSlabEntryBytes);
     if (end < 0) return undefined;
-    this.#nameBytes.push(new DataView(packed.buffer.slice(slabEntryBytesMax, end)));
+    this.#nameBytes.push(new DataView(packed.buffer.slice(maxSlabEntryBytes, end)));
     this.#numbers.set(name, this.#names.length);
     return this.#names.push(name) - 1;
   }
@@ -230,34 +230,34 @@ export class PayloadTable {
   /** Like `#pack`, but from the msgpack in `bytes[from..to)`. It's a single loop because it's hot during startup. */
   #copy(bytes: DataView, from: number, to: number): number {
     let at = from;
-    let end = slotBytes;
+    let end = indexBytes;
     let depth = 0;
     // Negative inside an array. Positive inside an object, where it counts both keys and values, so an even count means a key is next.
-    let left = -1;
-    while (left !== 0 || depth > 0) {
-      if (left === 0) {
+    let remaining = -1;
+    while (remaining !== 0 || depth > 0) {
+      if (remaining === 0) {
         depth -= 1;
-        left = open[depth] as number;
+        remaining = open[depth] as number;
         continue;
       }
-      if (left > 0 && left % 2 === 0) {
+      if (remaining > 0 && remaining % 2 === 0) {
         const name = this.#nameAt(bytes, at, to);
         if (name < 0) return -1;
         packed.setUint8(end, name);
         end += 1;
         at += (this.#nameBytes[name] as DataView).byteLength;
-        left -= 1;
+        remaining -= 1;
       }
       const size = sizeAt(bytes, at, to);
-      if (size === 0 || end + size > slabEntryBytesMax) return -1;
+      if (size === 0 || end + size > maxSlabEntryBytes) return -1;
       copyBytes(bytes, at, packed, end, size);
-      left += left > 0 ? -1 : 1;
-      const first = bytes.getUint8(at);
-      if (isContainer(first)) {
-        if (depth === nestingMax) return -1;
-        open[depth] = left;
+      remaining += remaining > 0 ? -1 : 1;
+      const typeByte = bytes.getUint8(at);
+      if (isContainer(typeByte)) {
+        if (depth === maxDepth) return -1;
+        open[depth] = remaining;
         depth += 1;
-        left = leftIn(bytes, at);
+        remaining = initialRemaining(bytes, at);
       }
       at += size;
       end += size;
@@ -270,7 +270,7 @@ export class PayloadTable {
    * time.
    */
   #nameAt(bytes: DataView, at: number, to: number): number {
-    const expected = this.#following[this.#lastName] as number;
+    const expected = this.#nextName[this.#lastName] as number;
     if (this.#isNameAt(expected, bytes, at, to)) {
       this.#lastName = expected;
       return expected;
@@ -280,7 +280,7 @@ export class PayloadTable {
     const name = size === 0 ? undefined : this.#numberOf(readUtf8(bytes, from, at + size));
     // Uninterned names and non-minimal length encodings are rare, so leave them to the slow path.
     if (name === undefined || !this.#isNameAt(name, bytes, at, to)) return -1;
-    this.#following[this.#lastName] = name;
+    this.#nextName[this.#lastName] = name;
     this.#lastName = name;
     return name;
   }
@@ -291,28 +291,28 @@ export class PayloadTable {
   }
 }
 
-function isContainer(first: number): boolean {
-  return (first >= fewMembers && first < shortText) || first === tag.list || first === tag.members;
+function isContainer(typeByte: number): boolean {
+  return (typeByte >= fixMap && typeByte < fixStr) || typeByte === tag.list || typeByte === tag.members;
 }
 
 /** Returns the initial count for the container at `at`: keys plus values for an object, or the negated length for an array. */
-function leftIn(bytes: DataView, at: number): number {
-  const first = bytes.getUint8(at);
-  const count = first < shortText ? first % 16 : bytes.getUint16(at + 1);
-  return first < fewItems || first === tag.members ? 2 * count : 0 - count;
+function initialRemaining(bytes: DataView, at: number): number {
+  const typeByte = bytes.getUint8(at);
+  const count = typeByte < fixStr ? typeByte % 16 : bytes.getUint16(at + 1);
+  return typeByte < fixArray || typeByte === tag.members ? 2 * count : 0 - count;
 }
 
 /** Returns the size of the value at `at`, or just the header for a container. Returns 0 if it's unsupported or extends past `to`. */
 function sizeAt(bytes: DataView, at: number, to: number): number {
   if (at >= to) return 0;
-  const first = bytes.getUint8(at);
-  const size = first === tag.text && at + 1 < to ? 2 + bytes.getUint8(at + 1) : (sizes[first] as number);
+  const typeByte = bytes.getUint8(at);
+  const size = typeByte === tag.text && at + 1 < to ? 2 + bytes.getUint8(at + 1) : (sizes[typeByte] as number);
   return at + size <= to ? size : 0;
 }
 
 function packNumber(value: number, at: number): number {
   if (value >>> 0 !== value) {
-    if (value < 0 && value >= negative - 0x100 && Number.isInteger(value)) {
+    if (value < 0 && value >= negativeFixInt - 0x100 && Number.isInteger(value)) {
       packed.setUint8(at, value);
       return at + 1;
     }
@@ -335,22 +335,22 @@ function packNumber(value: number, at: number): number {
   return at + (value < 0x1_0000 ? 3 : 5);
 }
 
-function packText(text: string, at: number, headBytes = text.length <= shortTextMax ? 1 : 2): number {
-  if (text.length > slabEntryBytesMax) return -1;
+function packString(text: string, at: number, headBytes = text.length <= maxFixStrBytes ? 1 : 2): number {
+  if (text.length > maxSlabEntryBytes) return -1;
   const to = writeUtf8(text, packed, at + headBytes);
   const bytes = to - at - headBytes;
   // A short string can still exceed 31 bytes, in which case its length needs a separate byte.
-  if (headBytes === 1 && bytes > shortTextMax) return packText(text, at, 2);
-  if (bytes > slabEntryBytesMax) return -1;
-  packed.setUint8(at, headBytes === 1 ? shortText + bytes : tag.text);
+  if (headBytes === 1 && bytes > maxFixStrBytes) return packString(text, at, 2);
+  if (bytes > maxSlabEntryBytes) return -1;
+  packed.setUint8(at, headBytes === 1 ? fixStr + bytes : tag.text);
   if (headBytes === 2) packed.setUint8(at + 1, bytes);
   return to;
 }
 
-function packCount(count: number, few: number, many: number, at: number): number {
-  if (count > slabEntryBytesMax) return -1;
-  packed.setUint8(at, count <= fewMax ? few + count : many);
-  if (count <= fewMax) return at + 1;
+function packCount(count: number, fixTag: number, longTag: number, at: number): number {
+  if (count > maxSlabEntryBytes) return -1;
+  packed.setUint8(at, count <= maxFixCount ? fixTag + count : longTag);
+  if (count <= maxFixCount) return at + 1;
   packed.setUint16(at + 1, count);
   return at + 3;
 }
@@ -368,13 +368,13 @@ class Reader {
   }
 
   value(): unknown {
-    const first = this.#byte();
-    if (first < fewMembers) return first;
-    if (first < fewItems) return this.#members(first - fewMembers);
-    if (first < shortText) return this.#list(first - fewItems);
-    if (first < tag.none) return this.#text(first - shortText);
-    if (first >= negative) return first - 0x100;
-    switch (first) {
+    const typeByte = this.#byte();
+    if (typeByte < fixMap) return typeByte;
+    if (typeByte < fixArray) return this.#object(typeByte - fixMap);
+    if (typeByte < fixStr) return this.#array(typeByte - fixArray);
+    if (typeByte < tag.none) return this.#string(typeByte - fixStr);
+    if (typeByte >= negativeFixInt) return typeByte - 0x100;
+    switch (typeByte) {
       case tag.no:
         return false;
       case tag.yes:
@@ -388,30 +388,30 @@ class Reader {
       case tag.float:
         return this.#bytes.getFloat64(this.#skip(8));
       case tag.text:
-        return this.#text(this.#byte());
+        return this.#string(this.#byte());
       case tag.list:
-        return this.#list(this.#bytes.getUint16(this.#skip(2)));
+        return this.#array(this.#bytes.getUint16(this.#skip(2)));
       case tag.members:
-        return this.#members(this.#bytes.getUint16(this.#skip(2)));
+        return this.#object(this.#bytes.getUint16(this.#skip(2)));
       default:
         return null;
     }
   }
 
-  #list(count: number): readonly unknown[] {
+  #array(count: number): readonly unknown[] {
     return Array.from({ length: count }, () => this.value());
   }
 
-  #members(count: number): Readonly<Record<string, unknown>> {
+  #object(count: number): Readonly<Record<string, unknown>> {
     const members: Record<string, unknown> = {};
-    for (let left = count; left > 0; left--) {
+    for (let remaining = count; remaining > 0; remaining--) {
       const name = this.value();
       members[typeof name === "number" ? (this.#names[name] as string) : (name as string)] = this.value();
     }
     return members;
   }
 
-  #text(length: number): string {
+  #string(length: number): string {
     const from = this.#skip(length);
     return readUtf8(this.#bytes, from, from + length);
   }

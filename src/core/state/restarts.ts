@@ -5,7 +5,7 @@
 
 /**
  * `id` identifies the runtime or application. `lastMs` is when the previous runtime stopped or, if it crashed, last wrote; it's 0 for an
- * application and for a log's first runtime. `process` is in the format of `processText`, or empty if unknown.
+ * application and for a log's first runtime. `process` is in the format of `formatProcess`, or empty if unknown.
  */
 export type Restart = readonly [
   kind: "after-stop" | "after-crash" | "application",
@@ -34,7 +34,7 @@ export class Restarts {
 
   /** Reattaching doesn't count as a restart. */
   recordApplication(id: string, process: string, atMs: number): void {
-    if (!this.all.some(([, known]) => known === id)) this.#add(["application", id, atMs, 0, process]);
+    if (!this.all.some(([, knownId]) => knownId === id)) this.#add(["application", id, atMs, 0, process]);
   }
 
   #add(restart: Restart): void {

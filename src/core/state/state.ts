@@ -1,31 +1,31 @@
 /** The state derived from the log. Only `apply` modifies it, so equal logs produce equal states on every node. */
 
-import { BusyMap, BusySet, NumberMap } from "../../primitives/churn-map.ts";
+import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import type { HistorySink } from "../model/history.ts";
 import type { Run } from "../model/run.ts";
-import { taskLimitMax } from "../policy/task-limit.ts";
+import { maxTaskLimit } from "../policy/task-limit.ts";
 import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
-import { type Distrust, LivedTime } from "./clock-history.ts";
+import { ClockHistory, type Distrust } from "./clock-history.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
 import { type Pause, Pauses } from "./pauses.ts";
 import { Restarts } from "./restarts.ts";
 import { TimerTable } from "./timer-table.ts";
-import { EndedIds } from "./tombstones.ts";
+import { Tombstones } from "./tombstones.ts";
 import { WorkerTable } from "./worker-table.ts";
 
 /** Limits that affect how the log is applied. Every node in a cluster must use the same values. */
 export interface StateLimits {
   /** How many finished timers the engine keeps in the state. Dead, cancelled, and other timers each get this many. */
-  readonly retiredMax: number;
+  readonly maxRetired: number;
   /** The most timers of any status. The default and maximum is 2^24. */
-  readonly timersMax?: number;
+  readonly maxTimers?: number;
 }
 
 /** Keeps 10,000 retired timers of each kind. */
-export const defaultStateLimits: StateLimits = { retiredMax: 10_000 };
+export const defaultStateLimits: StateLimits = { maxRetired: 10_000 };
 
 /** The replicated state, as of `appliedIndex`. */
 export class State {
@@ -36,14 +36,14 @@ export class State {
   readonly workers = new WorkerTable();
   readonly requests = new RequestTable();
   readonly taskStarts = new TaskStarts();
-  readonly lived = new LivedTime();
+  readonly clockHistory = new ClockHistory();
   distrust: Distrust | undefined;
   readonly restarts = new Restarts();
   readonly pauses = new Pauses();
   readonly alerts = new Alerts();
   readonly changes = new Changes();
   readonly retired = new RetiredTimers();
-  readonly endedIds = new EndedIds();
+  readonly tombstones = new Tombstones();
   /** The newest format that records and snapshots may use. See `format.ts`. */
   format = 1;
   appliedIndex = 0;
@@ -63,42 +63,42 @@ export class State {
   /** The ID of the last runtime to start, and whether it has yet to record a clean shutdown. */
   boot = "";
   isRunning = false;
-  /** That runtime's process (see `processText`), or "" if unknown. */
+  /** That runtime's process (see `formatProcess`), or "" if unknown. */
   process = "";
 
   constructor(limits: StateLimits = defaultStateLimits) {
     this.limits = limits;
-    this.timers = new TimerTable(limits.timersMax === undefined ? {} : { timersMax: limits.timersMax });
+    this.timers = new TimerTable(limits.maxTimers === undefined ? {} : { maxTimers: limits.maxTimers });
   }
 
   /** Returns the global or tenant pause that covers a timer. Notifications are never paused. */
-  pauseOf(slot: number): Pause | undefined {
-    const pause = this.pauses.ofSlot(this.timers, slot);
-    return pause !== undefined && this.definitionOf(slot).notification === undefined ? pause : undefined;
+  pauseOf(timerIndex: number): Pause | undefined {
+    const pause = this.pauses.ofTimer(this.timers, timerIndex);
+    return pause !== undefined && this.definitionOf(timerIndex).notification === undefined ? pause : undefined;
   }
 
-  definitionOf(slot: number): TimerDefinition {
-    return this.definitions.get(this.timers.definition.get(slot));
+  definitionOf(timerIndex: number): TimerDefinition {
+    return this.definitions.get(this.timers.definition.get(timerIndex));
   }
 
   /** Returns a timer's tags, including its task's. */
-  tagsOf(slot: number): readonly string[] {
-    const own = this.timers.ownTags(slot);
-    const { target } = this.definitionOf(slot);
+  tagsOf(timerIndex: number): readonly string[] {
+    const own = this.timers.ownTags(timerIndex);
+    const { target } = this.definitionOf(timerIndex);
     if (target.kind !== "task" || target.tags === undefined) return own;
     return own.length === 0 ? target.tags : [...new Set([...target.tags, ...own])];
   }
 }
 
-const none: readonly Run[] = Object.freeze([]);
+const noRuns: readonly Run[] = Object.freeze([]);
 const several = -1;
 
 /** The live runs. Only `apply` modifies this. */
 export class RunTable {
-  readonly #byId = new NumberMap<Run>();
+  readonly #byId = new SortedIntMap<Run>();
   /** Per timer index: the ID of its only run, 0 if it has none, or `several`. */
-  readonly #idOfSlot = floatColumn();
-  readonly #several = new BusyMap<number, BusySet<Run>>();
+  readonly #idByTimer = floatColumn();
+  readonly #several = new ChurnMap<number, ChurnSet<Run>>();
 
   get size(): number {
     return this.#byId.size;
@@ -118,31 +118,31 @@ export class RunTable {
   }
 
   /** Returns a copy of one timer's runs, in creation order. */
-  ofSlot(slot: number): readonly Run[] {
-    const id = this.#idOfSlot.get(slot);
-    if (id === 0) return none;
-    return id === several ? [...(this.#several.get(slot) as BusySet<Run>)] : [this.#byId.get(id) as Run];
+  ofTimer(timerIndex: number): readonly Run[] {
+    const id = this.#idByTimer.get(timerIndex);
+    if (id === 0) return noRuns;
+    return id === several ? [...(this.#several.get(timerIndex) as ChurnSet<Run>)] : [this.#byId.get(id) as Run];
   }
 
   add(run: Run): void {
-    const id = this.#idOfSlot.get(run.slot);
+    const id = this.#idByTimer.get(run.timerIndex);
     this.#byId.set(run.id, run);
-    this.#idOfSlot.set(run.slot, id === 0 ? run.id : several);
+    this.#idByTimer.set(run.timerIndex, id === 0 ? run.id : several);
     if (id === 0) return;
-    const runs = this.#several.get(run.slot) ?? new BusySet<Run>();
+    const runs = this.#several.get(run.timerIndex) ?? new ChurnSet<Run>();
     if (id !== several) runs.add(this.#byId.get(id) as Run);
     runs.add(run);
-    this.#several.set(run.slot, runs);
+    this.#several.set(run.timerIndex, runs);
   }
 
   remove(run: Run): void {
     this.#byId.delete(run.id);
-    const runs = this.#several.get(run.slot);
+    const runs = this.#several.get(run.timerIndex);
     runs?.delete(run);
-    const isLast = runs === undefined ? this.#idOfSlot.get(run.slot) === run.id : runs.size === 0;
+    const isLast = runs === undefined ? this.#idByTimer.get(run.timerIndex) === run.id : runs.size === 0;
     if (!isLast) return;
-    this.#several.delete(run.slot);
-    this.#idOfSlot.set(run.slot, 0);
+    this.#several.delete(run.timerIndex);
+    this.#idByTimer.set(run.timerIndex, 0);
   }
 }
 
@@ -156,8 +156,8 @@ export class RetiredTimers {
   /** Each timer's record number, or 0 if it isn't in the list. */
   readonly #records = floatColumn();
   /** Each timer's neighbors, as their index plus 1, or 0 for none. */
-  readonly #before = wordColumn();
-  readonly #after = wordColumn();
+  readonly #previous = wordColumn();
+  readonly #next = wordColumn();
   /** These are also indexes plus 1. */
   #first = 0;
   #last = 0;
@@ -167,36 +167,36 @@ export class RetiredTimers {
     return this.#size;
   }
 
-  has(slot: number): boolean {
-    return this.#records.get(slot) !== 0;
+  has(timerIndex: number): boolean {
+    return this.#records.get(timerIndex) !== 0;
   }
 
   /** Returns the number of the record that finished a timer, or undefined if it isn't retired. */
-  get(slot: number): number | undefined {
-    return this.#records.get(slot) || undefined;
+  get(timerIndex: number): number | undefined {
+    return this.#records.get(timerIndex) || undefined;
   }
 
   /** Appends a timer, or moves it to the end. */
-  add(slot: number, record: number): void {
-    this.delete(slot);
-    this.#records.set(slot, record);
-    this.#before.set(slot, this.#last);
-    if (this.#last === 0) this.#first = slot + 1;
-    else this.#after.set(this.#last - 1, slot + 1);
-    this.#last = slot + 1;
+  add(timerIndex: number, record: number): void {
+    this.delete(timerIndex);
+    this.#records.set(timerIndex, record);
+    this.#previous.set(timerIndex, this.#last);
+    if (this.#last === 0) this.#first = timerIndex + 1;
+    else this.#next.set(this.#last - 1, timerIndex + 1);
+    this.#last = timerIndex + 1;
     this.#size += 1;
   }
 
-  delete(slot: number): void {
-    if (!this.has(slot)) return;
-    const before = this.#before.get(slot);
-    const after = this.#after.get(slot);
+  delete(timerIndex: number): void {
+    if (!this.has(timerIndex)) return;
+    const before = this.#previous.get(timerIndex);
+    const after = this.#next.get(timerIndex);
     if (before === 0) this.#first = after;
-    else this.#after.set(before - 1, after);
+    else this.#next.set(before - 1, after);
     if (after === 0) this.#last = before;
-    else this.#before.set(after - 1, before);
-    this.#records.set(slot, 0);
-    this.#after.set(slot, 0);
+    else this.#previous.set(after - 1, before);
+    this.#records.set(timerIndex, 0);
+    this.#next.set(timerIndex, 0);
     this.#size -= 1;
   }
 
@@ -206,14 +206,14 @@ export class RetiredTimers {
   }
 
   /** Returns the index of the timer that finished before this one, or undefined for the oldest. */
-  before(slot: number): number | undefined {
-    const before = this.#before.get(slot);
+  before(timerIndex: number): number | undefined {
+    const before = this.#previous.get(timerIndex);
     return before === 0 ? undefined : before - 1;
   }
 
   /** Iterates over the indexes, oldest first. The list must not change during iteration. */
   *keys(): Generator<number, void> {
-    for (let next = this.#first; next !== 0; next = this.#after.get(next - 1)) yield next - 1;
+    for (let next = this.#first; next !== 0; next = this.#next.get(next - 1)) yield next - 1;
   }
 }
 
@@ -221,7 +221,7 @@ export class RetiredTimers {
 // requests are retained.
 
 /** A request that has been applied. */
-export interface NotedRequest {
+export interface AppliedRequest {
   readonly atMs: number;
   /** Pairs of a run ID and its fencing token at the time, or 0 if it had none. */
   readonly runs: readonly number[];
@@ -229,20 +229,20 @@ export interface NotedRequest {
 
 /** Retention limits for applied requests. */
 export interface RequestLimits {
-  readonly requestsMax: number;
+  readonly maxRequests: number;
   /** The combined length of all `runs` lists. */
-  readonly numbersMax: number;
-  readonly keptMs: number;
+  readonly maxNumbers: number;
+  readonly retentionMs: number;
 }
 
 /** The latest 16,384 requests from the past ten minutes, covering at most 131,072 runs. */
-const defaultRequestLimits: RequestLimits = { requestsMax: 16_384, numbersMax: 262_144, keptMs: 600_000 };
+const defaultRequestLimits: RequestLimits = { maxRequests: 16_384, maxNumbers: 262_144, retentionMs: 600_000 };
 
 /** Applied requests by ID. Only `apply` modifies this. */
 export class RequestTable {
   readonly #limits: RequestLimits;
   /** In log order. */
-  readonly #byId = new BusyMap<string, NotedRequest>();
+  readonly #byId = new ChurnMap<string, AppliedRequest>();
   #numberCount = 0;
 
   constructor(limits: RequestLimits = defaultRequestLimits) {
@@ -253,24 +253,24 @@ export class RequestTable {
     return this.#byId.size;
   }
 
-  get(id: string): NotedRequest | undefined {
+  get(id: string): AppliedRequest | undefined {
     return this.#byId.get(id);
   }
 
   /** Iterates over the IDs and requests, oldest first. */
-  entries(): IterableIterator<[string, NotedRequest]> {
+  entries(): IterableIterator<[string, AppliedRequest]> {
     return this.#byId[Symbol.iterator]();
   }
 
   /** Adds a new request, and evicts the oldest ones beyond the limits. */
-  note(id: string, request: NotedRequest): void {
+  add(id: string, request: AppliedRequest): void {
     this.#byId.set(id, request);
     this.#numberCount += request.runs.length;
-    const { requestsMax, numbersMax, keptMs } = this.#limits;
+    const { maxRequests, maxNumbers, retentionMs } = this.#limits;
     for (const [oldest, { atMs, runs }] of this.#byId) {
-      const isWithin = this.#byId.size <= requestsMax && this.#numberCount <= numbersMax;
+      const isWithin = this.#byId.size <= maxRequests && this.#numberCount <= maxNumbers;
       // Setting the clock back never expires a request.
-      if (isWithin && atMs >= request.atMs - keptMs) return;
+      if (isWithin && atMs >= request.atMs - retentionMs) return;
       this.#byId.delete(oldest);
       this.#numberCount -= runs.length;
     }
@@ -303,13 +303,13 @@ export class TaskStarts {
   }
 
   /** Records a start that counts for `withinMs`, and evicts the expired ones. */
-  note(task: string, atMs: number, withinMs: number): void {
+  add(task: string, atMs: number, withinMs: number): void {
     const timesMs = this.#byTask.get(task)?.timesMs ?? [];
     // Times in the future come from a clock that was ahead.
     for (let i = timesMs.length - 1; i >= 0 && (timesMs[i] as number) > atMs; i--) timesMs[i] = atMs;
     timesMs.push(atMs);
     const outdatedCount = timesMs.findIndex((timeMs) => timeMs > atMs - withinMs);
-    timesMs.splice(0, Math.max(outdatedCount, timesMs.length - taskLimitMax));
+    timesMs.splice(0, Math.max(outdatedCount, timesMs.length - maxTaskLimit));
     this.restore(task, { withinMs, timesMs });
     for (const [oldest, starts] of this.#byTask) {
       if ((starts.timesMs.at(-1) as number) > atMs - starts.withinMs) return;

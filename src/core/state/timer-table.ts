@@ -18,18 +18,18 @@ import { byteColumn, Column, floatColumn, wordColumn } from "./column.ts";
 import { IdTable } from "./id-table.ts";
 import { PayloadTable } from "./payload-table.ts";
 
-const slotsMax = 2 ** 24;
+const maxIndexes = 2 ** 24;
 /** An index is reused at most this many times, which keeps references within the safe integer range. */
-const generationMax = 2 ** 29 - 1;
+const maxGeneration = 2 ** 29 - 1;
 const separatorBytes = new DataView(new ArrayBuffer(3));
 writeUtf8(tenantSeparator, separatorBytes, 0);
 
 /** A timer table's limits. Tests use smaller ones. */
 export interface TimerTableLimits {
   /** The most timers of any status. At most 2^24. */
-  readonly timersMax?: number;
+  readonly maxTimers?: number;
   /** How many times an index is reused before it's abandoned. At most 2^29 - 1. */
-  readonly generationMax?: number;
+  readonly maxGeneration?: number;
 }
 
 /** The timers' data. Anyone may read the columns, IDs, and payloads, but only `apply` and snapshot loading may write them. */
@@ -77,7 +77,7 @@ export class TimerTable {
   readonly longestMs = floatColumn();
 
   readonly ids = new IdTable();
-  #slotCount = 0;
+  #indexCount = 0;
   readonly #generation = wordColumn();
   readonly #free: number[] = [];
   readonly #freePosition = wordColumn();
@@ -89,15 +89,15 @@ export class TimerTable {
   /** The timers' own tags. See `ownTags` and `setTags`. */
   readonly tags = new PayloadTable();
   readonly #retries = new Map<number, RetryWindow>();
-  readonly #timersMax: number;
-  readonly #generationMax: number;
+  readonly #maxTimers: number;
+  readonly #maxGeneration: number;
   /** The public columns. Snapshots store them in the order they're declared above. */
   readonly #columns: readonly Column[] = Object.values(this).filter((field) => field instanceof Column);
 
   constructor(limits: TimerTableLimits = {}) {
-    this.#timersMax = limits.timersMax ?? slotsMax;
-    this.#generationMax = limits.generationMax ?? generationMax;
-    assert(this.#timersMax <= slotsMax && this.#generationMax <= generationMax, "references fit in a safe integer");
+    this.#maxTimers = limits.maxTimers ?? maxIndexes;
+    this.#maxGeneration = limits.maxGeneration ?? maxGeneration;
+    assert(this.#maxTimers <= maxIndexes && this.#maxGeneration <= maxGeneration, "references fit in a safe integer");
   }
 
   get size(): number {
@@ -105,135 +105,135 @@ export class TimerTable {
   }
 
   /** One more than the highest index ever used. Lower indexes may be unused. */
-  get slotCount(): number {
-    return this.#slotCount;
+  get indexCount(): number {
+    return this.#indexCount;
   }
 
   /** The index that the next `insert` will use. */
-  get nextSlot(): number {
-    return this.#free.at(-1) ?? this.#slotCount;
+  get nextIndex(): number {
+    return this.#free.at(-1) ?? this.#indexCount;
   }
 
   /** How many more timers fit. */
   get room(): number {
-    return this.#free.length + Math.max(0, this.#timersMax - this.#slotCount);
+    return this.#free.length + Math.max(0, this.#maxTimers - this.#indexCount);
   }
 
   get isFull(): boolean {
     return this.room === 0;
   }
 
-  slotOf(id: string): number | undefined {
-    return this.ids.slotOf(id);
+  indexOf(id: string): number | undefined {
+    return this.ids.indexOf(id);
   }
 
-  has(slot: number): boolean {
-    return this.ids.has(slot);
+  has(timerIndex: number): boolean {
+    return this.ids.has(timerIndex);
   }
 
   /** May allocate a string. To check whether a timer exists, call `has`. */
-  idOf(slot: number): string | undefined {
-    return this.ids.idOf(slot);
+  idOf(timerIndex: number): string | undefined {
+    return this.ids.idOf(timerIndex);
   }
 
   /** Returns a timer's tenant without decoding its whole ID, since this may be called for a million timers. */
-  tenantOf(slot: number): Tenant {
-    return this.ids.partBefore(slot, separatorBytes) ?? null;
+  tenantOf(timerIndex: number): Tenant {
+    return this.ids.partBefore(timerIndex, separatorBytes) ?? null;
   }
 
   /** Returns how many times an index has been freed. */
-  generationOf(slot: number): number {
-    return this.#generation.get(slot);
+  generationOf(timerIndex: number): number {
+    return this.#generation.get(timerIndex);
   }
 
-  reference(slot: number): number {
-    return this.#generation.get(slot) * slotsMax + slot;
+  reference(timerIndex: number): number {
+    return this.#generation.get(timerIndex) * maxIndexes + timerIndex;
   }
 
   /** Returns the index for a reference, or undefined if its timer has been evicted. */
   resolve(reference: number): number | undefined {
     // `%` would produce a float, making V8 deoptimize every function that receives this index.
-    const slot = reference & (slotsMax - 1);
-    return this.ids.has(slot) && this.reference(slot) === reference ? slot : undefined;
+    const timerIndex = reference & (maxIndexes - 1);
+    return this.ids.has(timerIndex) && this.reference(timerIndex) === reference ? timerIndex : undefined;
   }
 
   /** Allocates an index for a new ID, with all columns set to 0. */
   insert(id: string): number {
     assert(!this.isFull, "there is room for a timer");
-    const slot = this.nextSlot;
-    this.ids.insert(slot, id);
-    if (slot === this.#slotCount) this.#slotCount += 1;
+    const timerIndex = this.nextIndex;
+    this.ids.insert(timerIndex, id);
+    if (timerIndex === this.#indexCount) this.#indexCount += 1;
     else this.#free.pop();
-    this.#freePosition.set(slot, 0);
-    return slot;
+    this.#freePosition.set(timerIndex, 0);
+    return timerIndex;
   }
 
   /** Removes timers, freeing their IDs, invalidating their references, and zeroing their columns. */
-  remove(slots: readonly number[]): void {
-    this.ids.remove(slots);
+  remove(timerIndexes: readonly number[]): void {
+    this.ids.remove(timerIndexes);
     // Clear column by column, for cache locality.
-    for (const column of this.#columns) column.clear(slots);
-    for (const slot of slots) this.#release(slot);
+    for (const column of this.#columns) column.clear(timerIndexes);
+    for (const timerIndex of timerIndexes) this.#release(timerIndex);
   }
 
-  #release(slot: number): void {
-    this.payloads.delete(slot);
-    this.tags.delete(slot);
-    if (this.#retries.size > 0) this.#retries.delete(slot);
-    if (this.lastErrors.size > 0) this.lastErrors.delete(slot);
-    if (this.traceparents.size > 0) this.traceparents.delete(slot);
-    if (this.#generation.get(slot) >= this.#generationMax) return;
-    this.#generation.add(slot, 1);
-    this.#free.push(slot);
-    this.#freePosition.set(slot, this.#free.length);
+  #release(timerIndex: number): void {
+    this.payloads.delete(timerIndex);
+    this.tags.delete(timerIndex);
+    if (this.#retries.size > 0) this.#retries.delete(timerIndex);
+    if (this.lastErrors.size > 0) this.lastErrors.delete(timerIndex);
+    if (this.traceparents.size > 0) this.traceparents.delete(timerIndex);
+    if (this.#generation.get(timerIndex) >= this.#maxGeneration) return;
+    this.#generation.add(timerIndex, 1);
+    this.#free.push(timerIndex);
+    this.#freePosition.set(timerIndex, this.#free.length);
   }
 
   /** Returns the span of future occurrences that already ran while the wall clock was ahead. */
-  aheadOf(slot: number): Span | undefined {
-    const toMs = this.aheadToMs.get(slot);
-    return toMs === 0 ? undefined : { fromMs: this.aheadFromMs.get(slot), toMs };
+  aheadOf(timerIndex: number): Span | undefined {
+    const toMs = this.aheadToMs.get(timerIndex);
+    return toMs === 0 ? undefined : { fromMs: this.aheadFromMs.get(timerIndex), toMs };
   }
 
   /** Returns the payload, or undefined if there's none. To check without decoding it, call `payloads.has`. */
-  payload(slot: number): unknown {
-    return this.payloads.get(slot);
+  payload(timerIndex: number): unknown {
+    return this.payloads.get(timerIndex);
   }
 
   /** Returns the timer's own tags. `State.tagsOf` also includes its task's. */
-  ownTags(slot: number): readonly string[] {
-    return (this.tags.get(slot) as readonly string[] | undefined) ?? noTags;
+  ownTags(timerIndex: number): readonly string[] {
+    return (this.tags.get(timerIndex) as readonly string[] | undefined) ?? noTags;
   }
 
-  setTags(slot: number, tags: readonly string[]): void {
-    this.tags.set(slot, tags.length === 0 ? undefined : tags);
+  setTags(timerIndex: number, tags: readonly string[]): void {
+    this.tags.set(timerIndex, tags.length === 0 ? undefined : tags);
   }
 
-  setTraceparent(slot: number, traceparent: string | undefined): void {
-    if (traceparent === undefined) this.traceparents.delete(slot);
-    else this.traceparents.set(slot, traceparent);
+  setTraceparent(timerIndex: number, traceparent: string | undefined): void {
+    if (traceparent === undefined) this.traceparents.delete(timerIndex);
+    else this.traceparents.set(timerIndex, traceparent);
   }
 
-  noteRetry(slot: number, atMs: number): void {
-    let window = this.#retries.get(slot);
+  recordRetry(timerIndex: number, atMs: number): void {
+    let window = this.#retries.get(timerIndex);
     if (window === undefined) {
       window = new RetryWindow();
-      this.#retries.set(slot, window);
+      this.#retries.set(timerIndex, window);
     }
     window.add(atMs);
   }
 
   /** Counts the retries in the seven days before `nowMs`, at one-hour resolution. */
-  retriesIn7Days(slot: number, nowMs: number): number {
-    return this.#retries.get(slot)?.total(nowMs) ?? 0;
+  retriesIn7Days(timerIndex: number, nowMs: number): number {
+    return this.#retries.get(timerIndex)?.total(nowMs) ?? 0;
   }
 
   /** Serializes a timer's retry counts for the digest. Empty if it has never retried. */
-  retryNumbers(slot: number): readonly number[] {
-    return this.#retries.get(slot)?.numbers() ?? [];
+  retryNumbers(timerIndex: number): readonly number[] {
+    return this.#retries.get(timerIndex)?.numbers() ?? [];
   }
 
   /** The unused indexes, as a stack: the last one is reused first. */
-  get freeSlots(): readonly number[] {
+  get freeIndexes(): readonly number[] {
     return this.#free;
   }
 
@@ -243,73 +243,73 @@ export class TimerTable {
   }
 
   /** Returns a timer's reference followed by every column value, for the digest. */
-  numbers(slot: number): number[] {
-    return [this.reference(slot), ...this.#columns.map((column) => column.get(slot))];
+  numbers(timerIndex: number): number[] {
+    return [this.reference(timerIndex), ...this.#columns.map((column) => column.get(timerIndex))];
   }
 
   /** Like `numbers`, but writes to the first `numberCount` cells of `into`, with the generation instead of the reference. */
-  copyNumbers(slot: number, into: Float64Array): void {
-    into[0] = this.#generation.get(slot);
-    for (let i = 0; i < this.#columns.length; i++) into[i + 1] = (this.#columns[i] as Column).get(slot);
+  copyNumbers(timerIndex: number, into: Float64Array): void {
+    into[0] = this.#generation.get(timerIndex);
+    for (let i = 0; i < this.#columns.length; i++) into[i + 1] = (this.#columns[i] as Column).get(timerIndex);
   }
 
-  /** Returns an unused index's 1-based position in `freeSlots`, or 0 if it will never be reused. */
-  freePosition(slot: number): number {
-    return this.#freePosition.get(slot);
+  /** Returns an unused index's 1-based position in `freeIndexes`, or 0 if it will never be reused. */
+  freePosition(timerIndex: number): number {
+    return this.#freePosition.get(timerIndex);
   }
 
   /**
    * Restores a timer from its UTF-8 ID, as written by `ids.copyInto`. Restore each index once, in ascending order, then restore the column
    * values, and finally call `linkRestored`.
    */
-  restore(slot: number, generation: number, bytes: DataView, from: number, to: number): void {
-    assert(slot === this.#slotCount, "timers are restored in index order");
-    this.ids.restore(slot, bytes, from, to);
-    this.#slotCount += 1;
-    this.#generation.set(slot, generation);
+  restore(timerIndex: number, generation: number, bytes: DataView, from: number, to: number): void {
+    assert(timerIndex === this.#indexCount, "timers are restored in index order");
+    this.ids.restore(timerIndex, bytes, from, to);
+    this.#indexCount += 1;
+    this.#generation.set(timerIndex, generation);
   }
 
   /** Makes the restored timers findable by ID. Returns false if there's a duplicate. */
   linkRestored(): boolean {
-    return this.ids.linkRestored(this.#slotCount);
+    return this.ids.linkRestored(this.#indexCount);
   }
 
   /** Restores one column for consecutive timers from `numbers[from..to)`. `position` identifies the column, as in `copyNumbers`. */
-  restoreNumbers(position: number, slot: number, numbers: Float64Array, from: number, to: number): void {
-    (this.#columns[position - 1] as Column).setAll(slot, numbers, from, to);
+  restoreNumbers(position: number, timerIndex: number, numbers: Float64Array, from: number, to: number): void {
+    (this.#columns[position - 1] as Column).setAll(timerIndex, numbers, from, to);
   }
 
-  restoreEmpty(slot: number, generation: number, freePosition: number): void {
-    assert(slot === this.#slotCount, "timers are restored in index order");
-    this.#slotCount += 1;
-    this.#generation.set(slot, generation);
+  restoreEmpty(timerIndex: number, generation: number, freePosition: number): void {
+    assert(timerIndex === this.#indexCount, "timers are restored in index order");
+    this.#indexCount += 1;
+    this.#generation.set(timerIndex, generation);
     if (freePosition === 0) return;
-    this.#freePosition.set(slot, freePosition);
-    this.#free[freePosition - 1] = slot;
+    this.#freePosition.set(timerIndex, freePosition);
+    this.#free[freePosition - 1] = timerIndex;
   }
 
   /** Restores the result of `retryNumbers`. */
-  restoreRetries(slot: number, numbers: readonly number[]): void {
-    this.#retries.set(slot, RetryWindow.of(numbers));
+  restoreRetries(timerIndex: number, numbers: readonly number[]): void {
+    this.#retries.set(timerIndex, RetryWindow.of(numbers));
   }
 }
 
 /** A `RetryWindow` has one bucket per hour for seven days. */
 
 const hours = 7 * 24;
-const countMax = 65_535;
+const maxBucketCount = 65_535;
 
 /** Counts one timer's retries over a sliding seven-day window. */
 export class RetryWindow {
-  readonly #cells = new Uint16Array(hours);
+  readonly #buckets = new Uint16Array(hours);
   #latestHour = 0;
 
   /** Counts a retry at `atMs`, unless that's before the start of the window. */
   add(atMs: number): void {
     const hour = Math.floor(atMs / hourMs);
-    this.#forgetUntil(hour);
+    this.#advanceTo(hour);
     if (hour <= this.#latestHour - hours) return;
-    this.#cells[hour % hours] = Math.min(countMax, this.#countOf(hour) + 1);
+    this.#buckets[hour % hours] = Math.min(maxBucketCount, this.#countOf(hour) + 1);
   }
 
   /** Counts the retries in the seven days before `nowMs`. */
@@ -324,26 +324,26 @@ export class RetryWindow {
 
   /** Serializes the window as the latest hour followed by the buckets. */
   numbers(): number[] {
-    return [this.#latestHour, ...this.#cells];
+    return [this.#latestHour, ...this.#buckets];
   }
 
   /** The inverse of `numbers`. */
   static of(numbers: readonly number[]): RetryWindow {
     const window = new RetryWindow();
-    const [latestHour, ...cells] = numbers;
+    const [latestHour, ...buckets] = numbers;
     window.#latestHour = latestHour as number;
-    window.#cells.set(cells);
+    window.#buckets.set(buckets);
     return window;
   }
 
   /** `hour` must not be negative. */
   #countOf(hour: number): number {
-    return this.#cells[hour % hours] as number;
+    return this.#buckets[hour % hours] as number;
   }
 
-  #forgetUntil(hour: number): void {
+  #advanceTo(hour: number): void {
     const steps = Math.min(hours, hour - this.#latestHour);
-    for (let i = 0; i < steps; i++) this.#cells[(hour - i) % hours] = 0;
+    for (let i = 0; i < steps; i++) this.#buckets[(hour - i) % hours] = 0;
     this.#latestHour = Math.max(this.#latestHour, hour);
   }
 }

@@ -18,10 +18,10 @@
  */
 
 import { keyedHash, stableHash } from "../../primitives/hash.ts";
-import { type EndState, endStateOf, outcomeCode } from "../model/outcome.ts";
+import { type FinishedState, finishedStateOf, outcomeCode } from "../model/outcome.ts";
 
 /** What's retained about an evicted timer. */
-export interface EndedId {
+export interface Tombstone {
   /** The sequence number of its newest history row. */
   readonly lastRow: number;
   /** Its `Status`, and the `outcomeCode` of that row. */
@@ -29,17 +29,17 @@ export interface EndedId {
   readonly lastOutcome: number;
   /** How many history rows it had, capped at 255. */
   readonly rowCount: number;
-  /** See `taskCheckOf`. */
+  /** See `taskHashOf`. */
   readonly taskCheck: number;
 }
 
 /** A tombstone together with its ID. */
-export interface NamedEnd extends EndedId {
+export interface NamedTombstone extends Tombstone {
   readonly id: string;
 }
 
 /** Everything in the table apart from its entries: the hash key, the watermarks from `drop`, and the size. */
-export type EndedIdsHead = readonly [
+export type TombstonesHead = readonly [
   key0: number,
   key1: number,
   jobsThrough: number,
@@ -51,44 +51,44 @@ export type EndedIdsHead = readonly [
 export type NumberedBytes = readonly [number: number, bytes: Uint8Array];
 
 /** The numbers of the groups that changed, and a point-in-time view of all parts. */
-export interface IdChanges {
+export interface TombstoneChanges {
   readonly groups: readonly number[];
   readonly parts: readonly (Entries | undefined)[];
 }
 
 /** The cap on a tombstone's `rowCount`. */
-export const countedRowsMax = 255;
+export const maxCountedRows = 255;
 
 const entryBytes = 16;
 const cacheLineBytes = 64;
 /** Up to this size, a loop moves entries faster than `copyWithin`. */
-const movedBytesMax = 24 * entryBytes;
+const maxMovedBytes = 24 * entryBytes;
 const checkBits = 12;
 const partCount = 1 << checkBits;
 const rowsPerGroup = 4_096;
 const checkMask = (1 << checkBits) - 1;
 const noBytes = new Uint8Array(0);
 const deadCode = outcomeCode("DEAD");
-const addedTogether = 64;
+const batchSize = 64;
 /** Scratch space for the batch being added. Nothing reads `fetched`, but without it V8 would eliminate the prefetch loop. */
 const added = {
-  numbers: new Uint32Array(addedTogether),
-  firstWords: new Uint32Array(addedTogether),
-  secondWords: new Uint32Array(addedTogether),
-  fetched: new Uint8Array(addedTogether),
+  numbers: new Uint32Array(batchSize),
+  firstWords: new Uint32Array(batchSize),
+  secondWords: new Uint32Array(batchSize),
+  fetched: new Uint8Array(batchSize),
 };
 
 /** Returns the user-facing state of an evicted timer. */
-export function stateOfEnded({ status, lastOutcome }: EndedId): EndState {
-  return endStateOf(status, lastOutcome);
+export function stateOfTombstone({ status, lastOutcome }: Tombstone): FinishedState {
+  return finishedStateOf(status, lastOutcome);
 }
 
 /** Tombstones, keyed by the hash of their ID. Only `apply` modifies this. */
-export class EndedIds {
+export class Tombstones {
   /** How many tombstones are in each state. */
-  readonly counts: Record<EndState, number> = { completed: 0, dead: 0, missed: 0, cancelled: 0 };
+  readonly counts: Record<FinishedState, number> = { completed: 0, dead: 0, missed: 0, cancelled: 0 };
   /** Indexed by part number. Empty until the first tombstone is added. */
-  #parts: (Entries | undefined)[] = [];
+  #deps: (Entries | undefined)[] = [];
   readonly #changedGroups = new Set<number>();
   /** All zeros until the first tombstone is added. */
   readonly #key = new Uint32Array(2);
@@ -101,13 +101,13 @@ export class EndedIds {
     return this.#size;
   }
 
-  get head(): EndedIdsHead {
+  get head(): TombstonesHead {
     return [this.#key[0] as number, this.#key[1] as number, this.#jobsThrough, this.#deadThrough, this.#size];
   }
 
-  get(id: string): EndedId | undefined {
+  get(id: string): Tombstone | undefined {
     if (this.#size === 0) return undefined;
-    const part = this.#parts[this.#numberOf(id)];
+    const part = this.#deps[this.#partNumberOf(id)];
     const at = part?.find(this.#hash) ?? -1;
     return at < 0 ? undefined : part?.read(at);
   }
@@ -116,48 +116,48 @@ export class EndedIds {
    * Adds or replaces tombstones, except for those whose last row has already been pruned. An empty table derives its hash key from
    * `secret`, so that a tenant can't craft IDs that collide with another's.
    */
-  add(all: readonly NamedEnd[], secret: string): void {
-    const kept: NamedEnd[] = [];
-    for (const ended of all) {
-      if (this.#isDropped(ended)) this.delete(ended.id);
-      else kept.push(ended);
+  add(all: readonly NamedTombstone[], secret: string): void {
+    const kept: NamedTombstone[] = [];
+    for (const tombstone of all) {
+      if (this.#isDropped(tombstone)) this.delete(tombstone.id);
+      else kept.push(tombstone);
     }
     if (this.#size === 0 && kept.length > 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
-    for (let from = 0; from < kept.length; from += addedTogether) this.#addSome(kept.slice(from, from + addedTogether));
+    for (let from = 0; from < kept.length; from += batchSize) this.#addBatch(kept.slice(from, from + batchSize));
   }
 
   /** Cache misses dominate here, so a read-only pass first lets the CPU overlap them. */
-  #addSome(some: readonly NamedEnd[]): void {
+  #addBatch(batch: readonly NamedTombstone[]): void {
     const hash = this.#hash;
-    for (let i = 0; i < some.length; i++) {
-      added.numbers[i] = this.#numberOf((some[i] as NamedEnd).id);
+    for (let i = 0; i < batch.length; i++) {
+      added.numbers[i] = this.#partNumberOf((batch[i] as NamedTombstone).id);
       added.firstWords[i] = hash[0] as number;
       added.secondWords[i] = hash[1] as number;
     }
-    for (let i = 0; i < some.length; i++) {
-      added.fetched[i] = this.#parts[added.numbers[i] as number]?.fetch(added.firstWords[i] as number) ?? 0;
+    for (let i = 0; i < batch.length; i++) {
+      added.fetched[i] = this.#deps[added.numbers[i] as number]?.prefetch(added.firstWords[i] as number) ?? 0;
     }
-    for (let i = 0; i < some.length; i++) {
+    for (let i = 0; i < batch.length; i++) {
       hash[0] = added.firstWords[i] as number;
       hash[1] = added.secondWords[i] as number;
-      this.#put(this.#toChange(added.numbers[i] as number), some[i] as NamedEnd);
+      this.#put(this.#writablePart(added.numbers[i] as number), batch[i] as NamedTombstone);
     }
   }
 
-  #put(part: Entries, ended: EndedId): void {
+  #put(part: Entries, tombstone: Tombstone): void {
     const at = part.find(this.#hash);
     if (at >= 0) this.#count(part.read(at), -1);
     else part.insert(~at);
-    part.write(at < 0 ? ~at : at, this.#hash, ended);
-    this.#count(ended, 1);
+    part.write(at < 0 ? ~at : at, this.#hash, tombstone);
+    this.#count(tombstone, 1);
   }
 
   delete(id: string): void {
-    const ended = this.get(id);
-    if (ended === undefined) return;
-    const part = this.#toChange(this.#numberOf(id));
+    const tombstone = this.get(id);
+    if (tombstone === undefined) return;
+    const part = this.#writablePart(this.#partNumberOf(id));
     part.remove(part.find(this.#hash));
-    this.#count(ended, -1);
+    this.#count(tombstone, -1);
   }
 
   /** Whether calling `drop` with these values would advance either watermark. */
@@ -172,12 +172,12 @@ export class EndedIds {
     const through = Math.max(this.#jobsThrough, this.#deadThrough);
     const isDropped = (part: Entries, at: number): boolean =>
       part.lastRowAt(at) <= through && this.#isDropped(part.read(at));
-    for (const [number, present] of this.#parts.entries()) {
-      if (present === undefined) continue;
+    for (const [number, existing] of this.#deps.entries()) {
+      if (existing === undefined) continue;
       let kept = 0;
-      while (kept < present.length && !isDropped(present, kept)) kept += entryBytes;
-      if (kept === present.length) continue;
-      const part = this.#toChange(number);
+      while (kept < existing.length && !isDropped(existing, kept)) kept += entryBytes;
+      if (kept === existing.length) continue;
+      const part = this.#writablePart(number);
       for (let at = kept; at < part.length; at += entryBytes) {
         if (isDropped(part, at)) this.#count(part.read(at), -1);
         else {
@@ -185,58 +185,56 @@ export class EndedIds {
           kept += entryBytes;
         }
       }
-      part.cut(kept);
+      part.truncate(kept);
     }
   }
 
   /** Returns every non-empty part, in order. */
   parts(): NumberedBytes[] {
-    return this.#parts.flatMap((part, number): NumberedBytes[] =>
-      part?.length ? [[number, part.sorted().bytes]] : [],
-    );
+    return this.#deps.flatMap((part, number): NumberedBytes[] => (part?.length ? [[number, part.sorted().bytes]] : []));
   }
 
   /** Returns and resets the changes since the last call. Later changes don't affect the result. */
-  takeChanges(): IdChanges {
-    const groups = [...this.#changedGroups].sort((one, other) => one - other);
+  takeChanges(): TombstoneChanges {
+    const groups = [...this.#changedGroups].sort((a, b) => a - b);
     this.#changedGroups.clear();
-    for (const part of this.#parts) if (part !== undefined) part.isTaken = true;
-    return { groups, parts: [...this.#parts] };
+    for (const part of this.#deps) if (part !== undefined) part.isTaken = true;
+    return { groups, parts: [...this.#deps] };
   }
 
   /** Undoes `takeChanges` after a failed write. */
-  returnChanges({ groups }: IdChanges): void {
+  returnChanges({ groups }: TombstoneChanges): void {
     for (const group of groups) this.#changedGroups.add(group);
   }
 
   /** Fills an empty table. `visitGroups` must call its argument with each group. The actual size comes from the groups, not from `head`. */
-  restore(head: EndedIdsHead, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
+  restore(head: TombstonesHead, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
     const [key0, key1, jobsThrough, deadThrough, size] = head;
     this.#key.set([key0, key1]);
     this.#jobsThrough = jobsThrough;
     this.#deadThrough = deadThrough;
-    if (size > 0) this.#parts = Array.from({ length: partCount });
+    if (size > 0) this.#deps = Array.from({ length: partCount });
     // Preallocate two standard deviations above the mean, which is enough for nearly every part.
-    const room = Math.ceil(size / partCount + 2 * Math.sqrt(size / partCount)) * entryBytes;
+    const capacity = Math.ceil(size / partCount + 2 * Math.sqrt(size / partCount)) * entryBytes;
     const ends = new Uint32Array(256);
     visitGroups((group, bytes) => {
       const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
       const highRow = Math.floor((group * rowsPerGroup) / 2 ** 32);
       for (let at = 0; at < bytes.length; at += entryBytes) {
         const number = view.getUint16(at + 12, true);
-        this.#parts[number] ??= new Entries(noBytes, room);
-        this.#parts[number].append(view, at, highRow);
+        this.#deps[number] ??= new Entries(noBytes, capacity);
+        this.#deps[number].append(view, at, highRow);
         (ends[view.getUint8(at + 14)] as number) += 1;
       }
     });
     for (const [end, count] of ends.entries()) {
-      if (count > 0) this.counts[endStateOf(end >> 4, end & 15)] += count;
+      if (count > 0) this.counts[finishedStateOf(end >> 4, end & 15)] += count;
       this.#size += count;
     }
   }
 
   /** Returns an ID's part number, and leaves the rest of its hash in `#hash`, as it would appear in an entry. */
-  #numberOf(id: string): number {
+  #partNumberOf(id: string): number {
     const hash = this.#hash;
     keyedHash(id, this.#key, hash);
     const number = (hash[1] as number) & checkMask;
@@ -245,34 +243,34 @@ export class EndedIds {
   }
 
   /** Returns a writable part. A checkpoint may still be writing the bytes it took, so the first change after that copies them. */
-  #toChange(number: number): Entries {
-    const present = this.#parts[number];
-    if (present !== undefined && !present.isTaken) return present;
-    const bytes = present?.bytes ?? noBytes;
-    const part = new Entries(bytes, roomFor(bytes.length));
-    part.isSorted = present?.isSorted ?? true;
-    if (this.#parts.length === 0) this.#parts = Array.from({ length: partCount });
-    this.#parts[number] = part;
+  #writablePart(number: number): Entries {
+    const existing = this.#deps[number];
+    if (existing !== undefined && !existing.isTaken) return existing;
+    const bytes = existing?.bytes ?? noBytes;
+    const part = new Entries(bytes, grownCapacity(bytes.length));
+    part.isSorted = existing?.isSorted ?? true;
+    if (this.#deps.length === 0) this.#deps = Array.from({ length: partCount });
+    this.#deps[number] = part;
     return part;
   }
 
-  #isDropped(ended: EndedId): boolean {
-    if (ended.lastRow > this.#jobsThrough && ended.lastRow > this.#deadThrough) return false;
-    const isDead = ended.lastOutcome === deadCode || stateOfEnded(ended) === "dead";
-    return ended.lastRow <= (isDead ? this.#deadThrough : this.#jobsThrough);
+  #isDropped(tombstone: Tombstone): boolean {
+    if (tombstone.lastRow > this.#jobsThrough && tombstone.lastRow > this.#deadThrough) return false;
+    const isDead = tombstone.lastOutcome === deadCode || stateOfTombstone(tombstone) === "dead";
+    return tombstone.lastRow <= (isDead ? this.#deadThrough : this.#jobsThrough);
   }
 
-  #count(ended: EndedId, by: 1 | -1): void {
-    this.#changedGroups.add(groupOf(ended.lastRow));
-    this.counts[stateOfEnded(ended)] += by;
+  #count(tombstone: Tombstone, by: 1 | -1): void {
+    this.#changedGroups.add(groupOf(tombstone.lastRow));
+    this.counts[stateOfTombstone(tombstone)] += by;
     this.#size += by;
   }
 }
 
 /** Builds the groups that changed, including any that are now empty. Yields the number of bytes scanned after each part. */
-export function* gatherGroups({ groups, parts }: IdChanges): Generator<number, NumberedBytes[]> {
+export function* buildGroups({ groups, parts }: TombstoneChanges): Generator<number, NumberedBytes[]> {
   const gathered = new Map(groups.map((group) => [group, new Entries(noBytes, 0)]));
-  const leastRow = groups.reduce((one, other) => Math.min(one, other), Number.POSITIVE_INFINITY) * rowsPerGroup;
+  const leastRow = groups.reduce((a, b) => Math.min(a, b), Number.POSITIVE_INFINITY) * rowsPerGroup;
   for (const [number, part] of groups.length === 0 ? [] : parts.entries()) {
     if (part === undefined) continue;
     part.sorted();
@@ -290,7 +288,7 @@ function groupOf(row: number): number {
 }
 
 /** Returns the next capacity for a part: an eighth more, but at least 24 more entries, since allocation is slow. */
-function roomFor(length: number): number {
+function grownCapacity(length: number): number {
   return length + Math.max(length >> 3, 24 * entryBytes);
 }
 
@@ -305,11 +303,11 @@ class Entries {
   #view: DataView;
 
   /** Copies `bytes`. */
-  constructor(bytes: Uint8Array, room: number) {
+  constructor(bytes: Uint8Array, capacity: number) {
     this.length = bytes.length;
-    this.#bytes = new Uint8Array(room);
+    this.#bytes = new Uint8Array(capacity);
     this.#bytes.set(bytes);
-    this.#view = new DataView(this.#bytes.buffer, 0, room);
+    this.#view = new DataView(this.#bytes.buffer, 0, capacity);
   }
 
   get bytes(): Uint8Array {
@@ -321,14 +319,14 @@ class Entries {
   }
 
   /** Estimates the index of a hash from its first word. Hashes are uniformly distributed. */
-  #placeOf(word: number): number {
+  #estimateIndex(word: number): number {
     return Math.floor((word / 2 ** 32) * (this.length / entryBytes));
   }
 
   /** Prefetches the bytes around a hash's expected position into the CPU cache. */
-  fetch(word: number): number {
+  prefetch(word: number): number {
     if (this.length === 0) return 0;
-    const at = this.#placeOf(word) * entryBytes;
+    const at = this.#estimateIndex(word) * entryBytes;
     const view = this.#view;
     const before = Math.max(0, at - cacheLineBytes);
     const after = Math.min(this.length - 1, at + cacheLineBytes);
@@ -338,7 +336,7 @@ class Entries {
   /** Returns a hash's position, or the bitwise complement of its insertion point if it's missing. */
   find(hash: Uint32Array): number {
     this.sorted();
-    let at = this.#placeOf(hash[0] as number) * entryBytes;
+    let at = this.#estimateIndex(hash[0] as number) * entryBytes;
     while (at > 0 && this.#compare(at - entryBytes, hash) >= 0) at -= entryBytes;
     while (at < this.length && this.#compare(at, hash) < 0) at += entryBytes;
     return at < this.length && this.#compare(at, hash) === 0 ? at : ~at;
@@ -354,7 +352,7 @@ class Entries {
     return this.#view.getUint32(at + 8, true) + this.#view.getUint16(at + 12, true) * 2 ** 32;
   }
 
-  read(at: number): EndedId {
+  read(at: number): Tombstone {
     const view = this.#view;
     const end = view.getUint8(at + 14);
     return {
@@ -366,21 +364,21 @@ class Entries {
     };
   }
 
-  write(at: number, hash: Uint32Array, { lastRow, status, lastOutcome, rowCount, taskCheck }: EndedId): void {
+  write(at: number, hash: Uint32Array, { lastRow, status, lastOutcome, rowCount, taskCheck }: Tombstone): void {
     const view = this.#view;
     view.setUint32(at, hash[0] as number, true);
     view.setUint32(at + 4, ((hash[1] as number) << checkBits) | taskCheck, true);
     view.setUint32(at + 8, lastRow, true);
     view.setUint16(at + 12, Math.floor(lastRow / 2 ** 32), true);
     view.setUint8(at + 14, (status << 4) | lastOutcome);
-    view.setUint8(at + 15, Math.min(rowCount, countedRowsMax));
+    view.setUint8(at + 15, Math.min(rowCount, maxCountedRows));
   }
 
   /** Makes room for an entry. */
   insert(at: number): void {
-    if (this.length + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
+    if (this.length + entryBytes > this.#bytes.length) this.#resize(grownCapacity(this.length));
     const view = this.#view;
-    if (this.length - at > movedBytesMax) this.#bytes.copyWithin(at + entryBytes, at, this.length);
+    if (this.length - at > maxMovedBytes) this.#bytes.copyWithin(at + entryBytes, at, this.length);
     else {
       for (let from = this.length - 4; from >= at; from -= 4) {
         view.setInt32(from + entryBytes, view.getInt32(from, true), true);
@@ -403,7 +401,7 @@ class Entries {
   /** Appends an entry, overwriting its bytes 12 and 13 with `value`. */
   append(source: DataView, from: number, value: number): void {
     const at = this.length;
-    if (at + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
+    if (at + entryBytes > this.#bytes.length) this.#resize(grownCapacity(this.length));
     this.copy(source, from, at);
     this.#view.setUint16(at + 12, value, true);
     this.length += entryBytes;
@@ -421,7 +419,7 @@ class Entries {
     const source = new DataView(this.bytes.slice().buffer, 0, this.length);
     const ends = new Uint32Array(this.length / entryBytes + 1);
     for (let at = 0; at < this.length; at += entryBytes) {
-      (ends[this.#placeOf(source.getUint32(at, true)) + 1] as number) += entryBytes;
+      (ends[this.#estimateIndex(source.getUint32(at, true)) + 1] as number) += entryBytes;
     }
     for (let place = 1; place < ends.length; place++) (ends[place] as number) += ends[place - 1] as number;
     // Zeroed entries sort before every hash.
@@ -430,7 +428,7 @@ class Entries {
     for (let at = 0; at < this.length; at += entryBytes) {
       hash[0] = source.getUint32(at, true);
       hash[1] = source.getUint32(at + 4, true) >>> checkBits;
-      const place = this.#placeOf(hash[0]);
+      const place = this.#estimateIndex(hash[0]);
       let to = ends[place] as number;
       ends[place] = to + entryBytes;
       for (; to > 0 && this.#compare(to - entryBytes, hash) > 0; to -= entryBytes) {
@@ -441,13 +439,13 @@ class Entries {
   }
 
   /** Truncates to `length` bytes, and shrinks the buffer if less than half of it is still in use. */
-  cut(length: number): void {
+  truncate(length: number): void {
     this.length = length;
     if (2 * length < this.#bytes.length) this.#resize(length);
   }
 
-  #resize(room: number): void {
-    const resized = new Entries(this.bytes, room);
+  #resize(capacity: number): void {
+    const resized = new Entries(this.bytes, capacity);
     this.#bytes = resized.#bytes;
     this.#view = resized.#view;
   }

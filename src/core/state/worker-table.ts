@@ -30,7 +30,7 @@ export interface Worker {
   limits?: readonly TaskLimit[] | undefined;
   /** The tags it declared for its tasks, if any. */
   tags?: readonly TaskTags[] | undefined;
-  /** In the format of `processText`, or undefined if it wasn't reported. */
+  /** In the format of `formatProcess`, or undefined if it wasn't reported. */
   process?: string | undefined;
   /** The worker is lost if it's unresponsive for longer than this. */
   leaseMs: number;
@@ -44,12 +44,12 @@ export interface Worker {
 
 /** How many live and lost workers to track. */
 export interface WorkerLimits {
-  readonly aliveMax: number;
-  readonly lostMax: number;
+  readonly maxAlive: number;
+  readonly maxLost: number;
 }
 
 /** 10,000 live workers and 1,000 lost ones. */
-export const defaultWorkerLimits: WorkerLimits = { aliveMax: 10_000, lostMax: 1_000 };
+export const defaultWorkerLimits: WorkerLimits = { maxAlive: 10_000, maxLost: 1_000 };
 
 /** Workers, indexed by number and by ID. Only `apply` modifies this. */
 export class WorkerTable {
@@ -89,7 +89,7 @@ export class WorkerTable {
   }
 
   /** Returns a worker's user-facing ID, or undefined for an app, an evicted worker, or the runtime itself (0). */
-  shownIdOf(number: number): string | undefined {
+  displayIdOf(number: number): string | undefined {
     return number === 0 || this.#apps.has(number) ? undefined : this.#byNumber.get(number)?.id;
   }
 
@@ -113,36 +113,36 @@ export class WorkerTable {
   *withTask(task: string, tenant?: Tenant): Generator<Worker> {
     for (const worker of this.#byNumber.values()) {
       if (worker.isLost || !worker.tasks.includes(task)) continue;
-      const own = tenantOf(worker.id);
-      if (tenant === undefined || own === null || own === tenant) yield worker;
+      const workerTenant = tenantOf(worker.id);
+      if (tenant === undefined || workerTenant === null || workerTenant === tenant) yield worker;
     }
   }
 
   /** Registers or re-registers a worker. Returns undefined if there are too many. */
   register(worker: Omit<Worker, "isLost" | "runningCount">): Worker | undefined {
-    const known = this.#byId.get(worker.id);
-    const isNew = known === undefined || known.isLost;
+    const existing = this.#byId.get(worker.id);
+    const isNew = existing === undefined || existing.isLost;
     if (isNew && !isAppId(worker.id) && !this.#hasRoomFor(tenantOf(worker.id))) return undefined;
-    if (known === undefined) return this.#hold({ ...worker, isLost: false, runningCount: 0 });
-    known.tasks = worker.tasks;
-    known.limits = worker.limits;
-    known.tags = worker.tags;
-    known.process = worker.process;
-    known.leaseMs = worker.leaseMs;
-    known.seenAtMs = worker.seenAtMs;
-    known.isLost = false;
-    this.#lost.delete(known);
-    return known;
+    if (existing === undefined) return this.#insert({ ...worker, isLost: false, runningCount: 0 });
+    existing.tasks = worker.tasks;
+    existing.limits = worker.limits;
+    existing.tags = worker.tags;
+    existing.process = worker.process;
+    existing.leaseMs = worker.leaseMs;
+    existing.seenAtMs = worker.seenAtMs;
+    existing.isLost = false;
+    this.#lost.delete(existing);
+    return existing;
   }
 
-  lose(worker: Worker): void {
+  markLost(worker: Worker): void {
     worker.isLost = true;
     this.#lost.add(worker);
-    if (this.#apps.has(worker.number) && worker.runningCount === 0) this.#forget(worker);
-    if (this.#lost.size <= this.#limits.lostMax) return;
+    if (this.#apps.has(worker.number) && worker.runningCount === 0) this.#evict(worker);
+    if (this.#lost.size <= this.#limits.maxLost) return;
     for (const oldest of this.#lost) {
       if (oldest.runningCount > 0) continue;
-      this.#forget(oldest);
+      this.#evict(oldest);
       return;
     }
   }
@@ -150,13 +150,13 @@ export class WorkerTable {
   /** Restores the result of `values`, in the same order. */
   restore(workers: readonly Worker[]): void {
     // Insert by number, so that a lost worker that comes back is in the right position.
-    for (const worker of [...workers].sort((a, b) => a.number - b.number)) this.#hold(worker);
+    for (const worker of [...workers].sort((a, b) => a.number - b.number)) this.#insert(worker);
     for (const worker of workers) if (worker.isLost) this.#lost.add(worker);
   }
 
   #hasRoomFor(tenant: Tenant): boolean {
     const { aliveCount } = this;
-    const free = this.#limits.aliveMax - aliveCount;
+    const free = this.#limits.maxAlive - aliveCount;
     // Skip the count if the tenant would have room even if all workers were its own.
     if (isWithinQuota(tenant, aliveCount, free)) return true;
     let held = 0;
@@ -164,14 +164,14 @@ export class WorkerTable {
     return isWithinQuota(tenant, held, free);
   }
 
-  #hold(worker: Worker): Worker {
+  #insert(worker: Worker): Worker {
     this.#byNumber.set(worker.number, worker);
     this.#byId.set(worker.id, worker);
     if (isAppId(worker.id)) this.#apps.add(worker.number);
     return worker;
   }
 
-  #forget(worker: Worker): void {
+  #evict(worker: Worker): void {
     this.#lost.delete(worker);
     this.#byNumber.delete(worker.number);
     this.#byId.delete(worker.id);

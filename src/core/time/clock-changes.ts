@@ -49,20 +49,20 @@ export function effectOf(
   const count = local.count(beforeMs, beforeMs + Math.abs(offsetAfterMs - offsetBeforeMs));
   const firstLocalMs = local.next(beforeMs);
   if (firstLocalMs === undefined || count === 0) return undefined;
-  const rule = ruleOf(expression, inUtc.dst);
+  const rule = resolveDstPolicy(expression, inUtc.dst);
   if (kind === "gap") return { ...change, count, firstLocalMs, effect: rule === "fixed" ? "made up" : "left out" };
   return { ...change, count, firstLocalMs, effect: rule === "wildcard" ? "run twice" : "run once" };
 }
 
 /** Resolves `vixie` to the concrete policy that applies to `expression`. */
-export function ruleOf(expression: string, dst: DstPolicy): Exclude<DstPolicy, "vixie"> {
+export function resolveDstPolicy(expression: string, dst: DstPolicy): Exclude<DstPolicy, "vixie"> {
   if (dst !== "vixie") return dst;
   const parsed = parseCron(expression, 0);
   return parsed.kind === "fields" && parsed.fields.wildcard ? "wildcard" : "fixed";
 }
 
 /** Describes the effect, as in `02:30:00 occurs twice; it runs the first time only`. */
-export function effectWords({ kind, atMs, offsetAfterMs, count, firstLocalMs, effect }: ClockChange): string {
+export function describeEffect({ kind, atMs, offsetAfterMs, count, firstLocalMs, effect }: ClockChange): string {
   const clock = (localMs: number): string => formatInstant(localMs).slice(11, 19);
   const [what, s, it, is] =
     count === 1

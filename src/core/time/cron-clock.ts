@@ -4,7 +4,7 @@
  */
 
 import { bitCount, lowestBit } from "../../primitives/bit-set.ts";
-import { type CronFields, type MonthDays, nextYear, prevYear, type WeekDays, yearMax, yearMin } from "./cron-parse.ts";
+import { type CronFields, type MonthDays, maxYear, minYear, nextYear, prevYear, type WeekDays } from "./cron-parse.ts";
 import { dayOfDate, daysInMonth, firstDayOfMonth, monthOfDay, secondsPerDay, weekdayOfDay } from "./instant.ts";
 
 /** One expression's due times in local time. Immutable, apart from a one-month cache. */
@@ -187,7 +187,7 @@ export class CronClock {
 const sunday = 0;
 const saturday = 6;
 /** The Gregorian calendar, including weekdays, repeats after this many years. */
-const yearsOfCalendar = 400;
+const calendarCycleYears = 400;
 
 /** Determines which days of a month match. `maskOf` doesn't allocate. */
 export class DayRule {
@@ -246,8 +246,8 @@ export function needsBothDays(fields: CronFields, dayMatch: "or" | "and"): boole
 /** Whether any date from 1970 to 9999 matches. */
 export function hasAnyDay(fields: CronFields, rule: DayRule): boolean {
   const consecutive = fields.years.length === 1 && fields.years[0]?.step === 1;
-  const yearsToTry = consecutive ? yearsOfCalendar : yearMax - yearMin + 1;
-  let year = nextYear(fields.years, yearMin);
+  const yearsToTry = consecutive ? calendarCycleYears : maxYear - minYear + 1;
+  let year = nextYear(fields.years, minYear);
   for (let tried = 0; tried < yearsToTry && Number.isFinite(year); tried += 1) {
     for (let month = fields.months.next(1); month >= 0; month = fields.months.next(month + 1)) {
       if (rule.maskOf(weekdayOfDay(dayOfDate(year, month, 1)), daysInMonth(year, month)) !== 0) return true;

@@ -7,12 +7,12 @@ import { didYouMean } from "../../primitives/suggest.ts";
 import { loadCronParser } from "./load-cron-parser.cts";
 
 /** The earliest year that a schedule can specify or reach. */
-export const yearMin = 1970;
+export const minYear = 1970;
 /** The latest year that a schedule can specify or reach. */
-export const yearMax = 9999;
+export const maxYear = 9999;
 
 /** Listing every second, minute, and hour takes about 500 characters. */
-const expressionCharactersMax = 1000;
+const maxExpressionLength = 1000;
 
 const nicknames: ReadonlyMap<string, string> = new Map([
   ["@yearly", "0 0 1 1 *"],
@@ -33,7 +33,7 @@ const nicknames: ReadonlyMap<string, string> = new Map([
 export type ParsedCron =
   | { readonly kind: "reboot" }
   /** `dates` locates the date fields, from the day of the month to the end of the expression. */
-  | { readonly kind: "fields"; readonly fields: CronFields; readonly dates: CronPlace };
+  | { readonly kind: "fields"; readonly fields: CronFields; readonly dates: CronLocation };
 
 /**
  * Parses a cron expression, using `hashSeed` to resolve `H`. Doesn't check that any date matches. Throws `KRON_CRON_INVALID` with `details:
@@ -41,9 +41,9 @@ export type ParsedCron =
  */
 export function parseCron(expression: string, hashSeed: number): ParsedCron {
   const { length } = expression;
-  if (length > expressionCharactersMax) {
-    const place = { offset: expressionCharactersMax, length: length - expressionCharactersMax };
-    throw cronError(expression, place, `Expected at most ${expressionCharactersMax} characters, got ${length}`);
+  if (length > maxExpressionLength) {
+    const location = { offset: maxExpressionLength, length: length - maxExpressionLength };
+    throw cronError(expression, location, `Expected at most ${maxExpressionLength} characters, got ${length}`);
   }
   const words = splitWords(expression);
   const nickname = words[0];
@@ -64,17 +64,17 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
  * Rejects an open-ended day-of-week step such as `1/2` in new schedules, because it's ambiguous: cron-parser includes Sunday, and Kron
  * doesn't. Throws `KRON_CRON_INVALID`.
  */
-export function refuseOpenWeek(expression: string): void {
+export function rejectOpenWeekdayStep(expression: string): void {
   const words = splitWords(expression);
   const { text, offset } = words[words.length === 5 ? 4 : 5] ?? { text: "", offset: 0 };
   const open = /(?<![\w/-])(?!0+\/|SUN\/)(\w+)\/(\d+)/i.exec(text);
   if (open === null || /^H/i.test(open[0])) return;
   const [whole, from, step] = open;
   const hint = `Use ${from}-SAT/${step}, or ${from}-7/${step} to include Sunday as cron-parser does`;
-  const place = { field: "dayOfWeek", offset: offset + open.index, length: whole.length } as const;
+  const location = { field: "dayOfWeek", offset: offset + open.index, length: whole.length } as const;
   throw cronError(
     expression,
-    place,
+    location,
     `Invalid day-of-week field: expected a range with an explicit end, got ${quoted(whole)}`,
     hint,
   );
@@ -85,7 +85,7 @@ function splitWords(expression: string): Word[] {
 }
 
 function parseFields(expression: string, words: readonly Word[], hashSeed: number): ParsedCron {
-  if (words.length < 5 || words.length > 7) throw wrongCount(expression, words);
+  if (words.length < 5 || words.length > 7) throw fieldCountError(expression, words);
   const absent: Word = { text: "0", offset: 0 };
   const [second = absent, minute = absent, hour = absent, monthDay = absent, month = absent, weekDay = absent] =
     words.length === 5 ? [absent, ...words] : words;
@@ -107,7 +107,7 @@ function parseFields(expression: string, words: readonly Word[], hashSeed: numbe
   return { kind: "fields", fields, dates: { field: "dayOfMonth", offset, length: expression.length - offset } };
 }
 
-function wrongCount(expression: string, words: readonly Word[]): Error {
+function fieldCountError(expression: string, words: readonly Word[]): Error {
   const texts = words.map(({ text }) => text);
   // cron-parser pads a short expression with leading `*` fields.
   const full = ["*", "*", "*", "*", "*"].slice(texts.length).concat(texts).join(" ");
@@ -115,8 +115,8 @@ function wrongCount(expression: string, words: readonly Word[]): Error {
     texts.length > 0 && texts.length < 5
       ? `The fields are minute, hour, day of month, month, and day of week. cron-parser reads this as ${quoted(full)}`
       : "The fields are: [second] minute hour day-of-month month day-of-week [year]";
-  const place = { offset: 0, length: Math.max(expression.length, 1) };
-  return cronError(expression, place, `Expected 5, 6, or 7 fields, got ${texts.length}`, hint);
+  const location = { offset: 0, length: Math.max(expression.length, 1) };
+  return cronError(expression, location, `Expected 5, 6, or 7 fields, got ${texts.length}`, hint);
 }
 
 // Field parsing.
@@ -125,10 +125,10 @@ function wrongCount(expression: string, words: readonly Word[]): Error {
 // and `H`, whose values must never change. Items are parsed one at a time so that errors can point at them, and cached because many
 // schedules share them.
 
-const fragmentCharactersMax = 80;
+const maxQuotedLength = 80;
 /** `L-30` is the 1st of a 31-day month, so anything larger would never match. */
-const fromLastMax = 30;
-const rememberedMax = 1000;
+const maxFromLast = 30;
+const maxCachedItems = 1000;
 
 /** A field's name in messages, and its valid range. */
 interface Grammar {
@@ -151,7 +151,7 @@ const grammars: Readonly<Record<CronFieldName, Grammar>> = {
   dayOfMonth: { title: "day-of-month", min: 1, max: 31, hint: monthDayHint },
   month: { title: "month", min: 1, max: 12, names: months },
   dayOfWeek: { title: "day-of-week", min: 0, max: 7, names: weekdays, hint: weekDayHint },
-  year: { title: "year", min: yearMin, max: yearMax, hint: "Put the earlier year first" },
+  year: { title: "year", min: minYear, max: maxYear, hint: "Put the earlier year first" },
 };
 
 /** The fields that cron-parser supports, in its order. */
@@ -167,7 +167,7 @@ export interface Word {
 }
 
 /** A location in an expression, in UTF-16 code units. */
-export interface CronPlace {
+export interface CronLocation {
   /** Absent if the location refers to the whole expression. */
   readonly field?: CronFieldName;
   readonly offset: number;
@@ -175,16 +175,16 @@ export interface CronPlace {
 }
 
 /** Creates a `KRON_CRON_INVALID` error. `place` locates the invalid part. */
-export function cronError(expression: string, place: CronPlace, message: string, hint?: string): KronError {
+export function cronError(expression: string, location: CronLocation, message: string, hint?: string): KronError {
   return new KronError("KRON_CRON_INVALID", `${message} in cron expression ${quoted(expression)}`, {
     ...(hint === undefined ? {} : { hint }),
-    details: { ...place },
+    details: { ...location },
   });
 }
 
 /** Quotes a string for a terminal, truncating it and escaping everything but printable ASCII. */
 export function quoted(text: string): string {
-  const cut = text.length > fragmentCharactersMax ? `${text.slice(0, fragmentCharactersMax)}...` : text;
+  const cut = text.length > maxQuotedLength ? `${text.slice(0, maxQuotedLength)}...` : text;
   return JSON.stringify(cut).replace(/[^ -~]/g, (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
@@ -211,7 +211,7 @@ class CronField {
 
   /** Parses a plain numeric field. */
   numbers(): BitSet {
-    return BitSet.of(this.#items.flatMap((item) => this.#read(item).values.map(Number)));
+    return BitSet.of(this.#items.flatMap((item) => this.#parseItem(item).values.map(Number)));
   }
 
   /** Parses the day-of-month field. */
@@ -223,9 +223,10 @@ class CronField {
     for (const item of this.#items) {
       const [, back = 0, near = ""] = /^L-(\d{1,4})$|^(\d{1,4})W$/i.exec(item.text) ?? [];
       if (/^LW$/i.test(item.text)) lastWeekday = true;
-      else if (Number(back) >= 1 && Number(back) <= fromLastMax) fromLast.push(Number(back));
+      else if (Number(back) >= 1 && Number(back) <= maxFromLast) fromLast.push(Number(back));
       else if (this.#valueOf(near) !== undefined) nearWeekdays.push(Number(near));
-      else for (const value of this.#read(item).values) value === "L" ? fromLast.push(0) : days.push(Number(value));
+      else
+        for (const value of this.#parseItem(item).values) value === "L" ? fromLast.push(0) : days.push(Number(value));
     }
     const sets = { days: BitSet.of(days), fromLast: BitSet.of(fromLast), nearWeekdays: BitSet.of(nearWeekdays) };
     return { ...sets, lastWeekday, star: this.isStar };
@@ -237,7 +238,7 @@ class CronField {
     const nth: number[] = [];
     const last: number[] = [];
     for (const item of this.#items) {
-      const { values, week } = this.#read({ ...item, text: item.text.replace(/#L$/i, "L") });
+      const { values, week } = this.#parseItem({ ...item, text: item.text.replace(/#L$/i, "L") });
       for (const value of values) {
         const day = Number.parseInt(String(value), 10) % 7;
         if (typeof value === "string") last.push(day);
@@ -252,49 +253,50 @@ class CronField {
   years(): YearRange[] {
     return this.#items.map((item) => {
       const [range, step] = splitStep(item.text);
-      const [from, to = step === undefined ? from : yearMax] = range === "*" ? [yearMin, yearMax] : this.#endsOf(range);
-      if (from === undefined || to === undefined || to < from || !this.#isStep(step)) throw this.#refusal(item);
+      const [from, to = step === undefined ? from : maxYear] =
+        range === "*" ? [minYear, maxYear] : this.#endpointsOf(range);
+      if (from === undefined || to === undefined || to < from || !this.#isStep(step)) throw this.#invalidItem(item);
       return { from, to, step: Number(step ?? 1) };
     });
   }
 
-  #read(item: Word): ReadItem {
-    const known = remembered.get(`${this.#name} ${item.text}`);
-    if (known !== undefined) return known;
+  #parseItem(item: Word): ParsedItem {
+    const cached = itemCache.get(`${this.#name} ${item.text}`);
+    if (cached !== undefined) return cached;
     const [range, step] = splitStep(item.text);
     const isHash = /^H/i.test(range);
-    let read: ReadItem | undefined;
-    if (!this.#isStep(step)) throw this.#refusal(item);
-    if (isHash) read = this.#hashed(range, step);
-    else read = this.#around(range, step) ?? readByParser(this.#name, item.text);
-    if (read === undefined) throw this.#refusal(item);
-    return isHash ? read : remember(`${this.#name} ${item.text}`, read);
+    let parsedItem: ParsedItem | undefined;
+    if (!this.#isStep(step)) throw this.#invalidItem(item);
+    if (isHash) parsedItem = this.#hashed(range, step);
+    else parsedItem = this.#wrapAround(range, step) ?? parseWithLibrary(this.#name, item.text);
+    if (parsedItem === undefined) throw this.#invalidItem(item);
+    return isHash ? parsedItem : cacheItem(`${this.#name} ${item.text}`, parsedItem);
   }
 
   /** Resolves `H`, `H(0-29)`, `H/15`, or `H(0-29)/10`. The seed picks the value, or the starting point of the step. */
-  #hashed(range: string, step: string | undefined): ReadItem | undefined {
+  #hashed(range: string, step: string | undefined): ParsedItem | undefined {
     const { min } = grammars[this.#name];
     // Every month has a day 28.
     const whole = [min, this.#name === "dayOfMonth" ? 28 : min + this.#size - 1] as const;
-    const [from, to] = range.length === 1 ? whole : this.#endsOf(/^H\((.+)\)$/i.exec(range)?.[1] ?? "");
+    const [from, to] = range.length === 1 ? whole : this.#endpointsOf(/^H\((.+)\)$/i.exec(range)?.[1] ?? "");
     if (from === undefined || to === undefined) return undefined;
     const until = to < from ? to + this.#size : to;
     const hash = stableHash(this.#name, this.#hashSeed);
     const first = from + (hash % Math.min(Number(step ?? Number.POSITIVE_INFINITY), until - from + 1));
-    return this.#count(first, step === undefined ? first : until, Number(step ?? 1));
+    return this.#expand(first, step === undefined ? first : until, Number(step ?? 1));
   }
 
   /** Expands a range that wraps around the end of the field, or an open-ended day-of-week step. Returns undefined for anything else. */
-  #around(range: string, step: string | undefined): ReadItem | undefined {
-    const [from, to] = this.#endsOf(range);
+  #wrapAround(range: string, step: string | undefined): ParsedItem | undefined {
+    const [from, to] = this.#endpointsOf(range);
     if (from === undefined) return undefined;
-    if (to !== undefined && to < from) return this.#count(from, to + this.#size, Number(step ?? 1));
+    if (to !== undefined && to < from) return this.#expand(from, to + this.#size, Number(step ?? 1));
     // cron-parser continues to day 7, so 1/2 would include Sunday.
     const isOpenWeek = this.#name === "dayOfWeek" && to === undefined && step !== undefined;
-    return isOpenWeek ? this.#count(from, Math.max(from, 6), Number(step)) : undefined;
+    return isOpenWeek ? this.#expand(from, Math.max(from, 6), Number(step)) : undefined;
   }
 
-  #count(from: number, until: number, step: number): ReadItem {
+  #expand(from: number, until: number, step: number): ParsedItem {
     const { min } = grammars[this.#name];
     const values: number[] = [];
     for (let value = from; value <= until; value += step) values.push(min + ((value - min) % this.#size));
@@ -302,7 +304,7 @@ class CronField {
   }
 
   /** Returns the endpoints of `a-b`, or just `a`. Returns an empty array if either is invalid. */
-  #endsOf(range: string): readonly (number | undefined)[] {
+  #endpointsOf(range: string): readonly (number | undefined)[] {
     const [, from = "", to] = /^(\w+)(?:-(\w+))?$/.exec(range) ?? [];
     const ends = (to === undefined ? [from] : [from, to]).map((text) => this.#valueOf(text));
     return ends.includes(undefined) ? [] : ends;
@@ -313,7 +315,7 @@ class CronField {
     const { min, max } = grammars[this.#name];
     const number = /^\d{1,4}$/.test(text) ? Number(text) : undefined;
     if (this.#name === "year") return number !== undefined && number >= min && number <= max ? number : undefined;
-    const value = readByParser(this.#name, text)?.values[0];
+    const value = parseWithLibrary(this.#name, text)?.values[0];
     return typeof value === "number" ? (number ?? value) : undefined;
   }
 
@@ -328,7 +330,7 @@ class CronField {
   }
 
   /** Creates the error for an invalid item. It points at the first part that's invalid on its own, or else at the whole item. */
-  #refusal({ text, offset }: Word): KronError {
+  #invalidItem({ text, offset }: Word): KronError {
     const { title, min, max, names, hint } = grammars[this.#name];
     const pieces = text.split(/([-/#])/);
     const isWrong = (part: string, index: number): boolean => {
@@ -346,10 +348,10 @@ class CronField {
     else if (sign === "#") wanted = "L or a week from 1 to 5";
     const got = start < text.length ? quoted(text.slice(start)) : "nothing";
     const word = pieces[wrong] ?? "";
-    const meant = didYouMean(word, names ?? []) ?? didYouMean(word.slice(0, 3), names ?? []);
-    const place = { field: this.#name, offset: offset + start, length: Math.max(text.length - start, 1) };
+    const suggestion = didYouMean(word, names ?? []) ?? didYouMean(word.slice(0, 3), names ?? []);
+    const location = { field: this.#name, offset: offset + start, length: Math.max(text.length - start, 1) };
     const message = `Invalid ${title} field: expected ${wanted}, got ${got}`;
-    return cronError(this.#expression, place, message, wrong < 0 ? hint : meant);
+    return cronError(this.#expression, location, message, wrong < 0 ? hint : suggestion);
   }
 }
 
@@ -360,38 +362,38 @@ function splitStep(item: string): [range: string, step: string | undefined] {
 }
 
 /** A parsed item. Its values are numbers, or strings such as `L` and `5L`, as in cron-parser. */
-interface ReadItem {
+interface ParsedItem {
   readonly values: readonly (number | string)[];
   /** The `2` in `MON#2`, or 0 if there's none. */
   readonly week: number;
 }
 
-const remembered = new Map<string, ReadItem>();
+const itemCache = new Map<string, ParsedItem>();
 
 /** Parses an item with cron-parser, or returns undefined if it's invalid. The fixed date and seed make the result deterministic. */
-function readByParser(name: CronFieldName, text: string): ReadItem | undefined {
+function parseWithLibrary(name: CronFieldName, text: string): ParsedItem | undefined {
   if (!parserItem.test(text)) return undefined;
   // cron-parser doesn't accept `05L`.
   const item = text.toUpperCase().replace(/^0+(?=\d)/, "");
   const key = `${name} ${item}`;
-  const known = remembered.get(key);
-  if (known !== undefined) return known;
+  const cached = itemCache.get(key);
+  if (cached !== undefined) return cached;
   const expression = parserFields.map((field) => (field === name ? item : "*")).join(" ");
   const { CronExpressionParser } = loadCronParser();
   try {
     const { fields } = CronExpressionParser.parse(expression, { currentDate: 0, tz: "UTC", hashSeed: "kron" });
     const { values } = fields[name as (typeof parserFields)[number]];
-    return remember(key, { values, week: name === "dayOfWeek" ? fields.dayOfWeek.nthDay : 0 });
+    return cacheItem(key, { values, week: name === "dayOfWeek" ? fields.dayOfWeek.nthDay : 0 });
   } catch {
     // The caller reports the error.
     return undefined;
   }
 }
 
-function remember(key: string, read: ReadItem): ReadItem {
-  if (remembered.size >= rememberedMax) remembered.clear();
-  remembered.set(key, read);
-  return read;
+function cacheItem(key: string, parsedItem: ParsedItem): ParsedItem {
+  if (itemCache.size >= maxCachedItems) itemCache.clear();
+  itemCache.set(key, parsedItem);
+  return parsedItem;
 }
 
 // A parsed expression consists of sets of numbers and the special day rules. Time zones aren't involved.

@@ -13,12 +13,12 @@ import {
   cronError,
   fieldsKey,
   type MonthDays,
+  maxYear,
+  minYear,
   type ParsedCron,
   parseCron,
   type WeekDays,
   type YearRange,
-  yearMax,
-  yearMin,
 } from "./cron-parse.ts";
 import { secondsPerDay } from "./instant.ts";
 import type { Zone, ZoneSpan } from "./zone.ts";
@@ -106,7 +106,7 @@ class FieldsCron implements Cron {
     const days = new DayRule(fields, dayMatch);
     if (!hasAnyDay(fields, days)) {
       const hint = "Check the day against the month, weekday, and year fields. For example, February 30 doesn't exist";
-      throw cronError(expression, dates, `No date from ${yearMin} to ${yearMax} matches the fields`, hint);
+      throw cronError(expression, dates, `No date from ${minYear} to ${maxYear} matches the fields`, hint);
     }
     this.expression = expression;
     this.#fields = fields;
@@ -146,9 +146,9 @@ function ruleFor(dst: DstPolicy, fields: CronFields): DstRule {
 }
 
 /** The most times of day to list individually. */
-const timesListedMax = 4;
+const maxListedTimes = 4;
 /** Longer runs of consecutive numbers are shown as a range. */
-const runListedMax = 3;
+const maxListedRun = 3;
 
 const weekdays = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 const months = "January February March April May June July August September October November December".split(" ");
@@ -158,12 +158,12 @@ const ordinals = ["first", "second", "third", "fourth", "fifth"];
 /** Describes a schedule in one sentence, plus a second about clock changes unless the zone is UTC. */
 function describeFields(fields: CronFields, zone: string, rule: DstRule, dayMatch: "or" | "and"): string {
   const parts = [times(fields), days(fields, dayMatch), monthsAndYears(fields)].filter((part) => part !== "");
-  const sentence = `${capital(parts.join(" "))}, in time zone ${zone}.`;
+  const sentence = `${capitalize(parts.join(" "))}, in time zone ${zone}.`;
   return zone === "UTC" ? sentence : `${sentence} ${clockChanges(rule)}`;
 }
 
 function times({ seconds, minutes, hours }: CronFields): string {
-  if (seconds.size * minutes.size * hours.size <= timesListedMax) {
+  if (seconds.size * minutes.size * hours.size <= maxListedTimes) {
     const withSeconds = seconds.size > 1 || !seconds.has(0);
     const listed = hours
       .values()
@@ -174,19 +174,19 @@ function times({ seconds, minutes, hours }: CronFields): string {
             seconds.values().map((second) => clock(withSeconds ? [hour, minute, second] : [hour, minute])),
           ),
       );
-    return `at ${inWords(listed, "and")}`;
+    return `at ${joinList(listed, "and")}`;
   }
   const units: string[] = [];
-  if (seconds.size > 1 || !seconds.has(0)) units.push(pace(seconds, 60, "second"));
-  if (units[0] !== "every second" || minutes.size < 60) units.push(pace(minutes, 60, "minute"));
-  if (hours.size < 24) units.push(pace(hours, 24, "hour"));
+  if (seconds.size > 1 || !seconds.has(0)) units.push(describeUnit(seconds, 60, "second"));
+  if (units[0] !== "every second" || minutes.size < 60) units.push(describeUnit(minutes, 60, "minute"));
+  if (hours.size < 24) units.push(describeUnit(hours, 24, "hour"));
   else if (units.at(-1)?.startsWith("every") !== true) units.push("every hour");
   const text = units.join(" of ");
   return text.startsWith("every") ? text : `at ${text}`;
 }
 
 /** Returns `every minute`, `every 5 minutes`, or a list of the values. */
-function pace(set: BitSet, size: number, unit: string): string {
+function describeUnit(set: BitSet, size: number, unit: string): string {
   if (set.size === size) return `every ${unit}`;
   const step = size / set.size;
   const isEven = set.size > 1 && set.values().every((value, index) => value === index * step);
@@ -200,44 +200,44 @@ function days(fields: CronFields, dayMatch: "or" | "and"): string {
   const both = needsBothDays(fields, dayMatch);
   if (allMonthDays && allWeekDays) return everyDay;
   if (!both && (allMonthDays || allWeekDays)) return everyDay;
-  if (allMonthDays) return `on ${weekDayWords(weekDays)}`;
-  if (allWeekDays) return `on ${monthDayWords(monthDays)}`;
+  if (allMonthDays) return `on ${describeWeekDays(weekDays)}`;
+  if (allWeekDays) return `on ${describeMonthDays(monthDays)}`;
   if (both)
-    return `on ${monthDayWords(monthDays)}, but only if that is ${weekDayWords(weekDays)} (both day fields must match)`;
-  return `on ${monthDayWords(monthDays)}, and also on ${weekDayWords(weekDays)} (either day field may match)`;
+    return `on ${describeMonthDays(monthDays)}, but only if that is ${describeWeekDays(weekDays)} (both day fields must match)`;
+  return `on ${describeMonthDays(monthDays)}, and also on ${describeWeekDays(weekDays)} (either day field may match)`;
 }
 
-function monthDayWords({ days, fromLast, nearWeekdays, lastWeekday }: MonthDays): string {
+function describeMonthDays({ days, fromLast, nearWeekdays, lastWeekday }: MonthDays): string {
   const words = days.size === 0 ? [] : [`day${days.size === 1 ? "" : "s"} ${numbers(days)} of the month`];
   for (const back of fromLast.values()) words.push(back === 0 ? "the last day of the month" : daysBefore(back));
   for (const day of nearWeekdays.values()) words.push(`the weekday nearest to day ${day} of the month`);
   if (lastWeekday) words.push("the last weekday of the month");
-  return inWords(words, "or");
+  return joinList(words, "or");
 }
 
 function daysBefore(back: number): string {
   return `${back === 1 ? "one day" : `${back} days`} before the last day of the month`;
 }
 
-function weekDayWords({ days, nth, last }: WeekDays): string {
+function describeWeekDays({ days, nth, last }: WeekDays): string {
   const words = weekdays.filter((_, day) => days.has(day));
   for (const value of nth.values()) {
     words.push(`the ${ordinals[Math.floor(value / 7) - 1]} ${weekdays[value % 7]} of the month`);
   }
   for (const day of last.values()) words.push(`the last ${weekdays[day]} of the month`);
-  return inWords(words, "or");
+  return joinList(words, "or");
 }
 
 function monthsAndYears(fields: CronFields): string {
   const words: string[] = [];
   const named = months.filter((_, index) => fields.months.has(index + 1));
-  if (named.length < 12) words.push(`in ${inWords(named, "and")}`);
-  const everyYear = fields.years.some(({ from, to, step }) => from === yearMin && to === yearMax && step === 1);
-  if (!everyYear) words.push(`in ${inWords(fields.years.map(yearWords), "and")}`);
+  if (named.length < 12) words.push(`in ${joinList(named, "and")}`);
+  const everyYear = fields.years.some(({ from, to, step }) => from === minYear && to === maxYear && step === 1);
+  if (!everyYear) words.push(`in ${joinList(fields.years.map(describeYears), "and")}`);
   return words.join(" ");
 }
 
-function yearWords({ from, to, step }: YearRange): string {
+function describeYears({ from, to, step }: YearRange): string {
   if (from === to) return `${from}`;
   return step === 1 ? `${from} to ${to}` : `every ${step} years from ${from} to ${to}`;
 }
@@ -254,23 +254,23 @@ function numbers(set: BitSet): string {
   for (let first = set.next(0); first >= 0; ) {
     let end = first;
     while (set.has(end + 1)) end += 1;
-    if (end - first >= runListedMax) words.push(`${first} to ${end}`);
+    if (end - first >= maxListedRun) words.push(`${first} to ${end}`);
     else for (let value = first; value <= end; value += 1) words.push(`${value}`);
     first = set.next(end + 1);
   }
-  return inWords(words, "and");
+  return joinList(words, "and");
 }
 
-function inWords(words: readonly string[], joint: "and" | "or"): string {
+function joinList(words: readonly string[], conjunction: "and" | "or"): string {
   if (words.length < 2) return words.join("");
-  return `${words.slice(0, -1).join(", ")} ${joint} ${words.at(-1)}`;
+  return `${words.slice(0, -1).join(", ")} ${conjunction} ${words.at(-1)}`;
 }
 
 function clock(parts: readonly number[]): string {
   return parts.map((part) => String(part).padStart(2, "0")).join(":");
 }
 
-function capital(text: string): string {
+function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
@@ -293,8 +293,8 @@ interface DstRule {
 }
 
 // Times are clamped to this range, so that we never query a zone for years it has no rules for.
-const secondMin = -62_135_596_800; // 0001-01-01T00:00Z
-const secondMax = 253_402_300_800; // 10000-01-01T00:00Z
+const minSecond = -62_135_596_800; // 0001-01-01T00:00Z
+const maxSecond = 253_402_300_800; // 10000-01-01T00:00Z
 /** Exceeds the difference between any two clocks on Earth, so jumping ahead by local time can't skip a due time. */
 const clockSpread = 2 * secondsPerDay;
 /**
@@ -305,12 +305,12 @@ const maxSpansPerSearch = 200;
 
 /** Returns the first due second at or after `from`, or undefined if there's none before the year 10000. */
 function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): number | undefined {
-  if (from > secondMax) return undefined;
-  const first = Math.max(from, secondMin);
+  if (from > maxSecond) return undefined;
+  const first = Math.max(from, minSecond);
   let span = zone.spanAt(first);
   let low = first + span.offset;
   for (let visited = 0; visited < maxSpansPerSearch; visited++) {
-    if (rule.makesUp && span.start >= first && missesDue(clock, span)) return span.start;
+    if (rule.makesUp && span.start >= first && hasDueTimeInGap(clock, span)) return span.start;
     const due = clock.next(rule.repeats ? low : Math.max(low, span.reached));
     if (due < span.end + span.offset) return due - span.offset;
     // Close to `first`, an overlap may repeat local seconds from before the search began, so visit every span. Further on, an overlap can
@@ -325,15 +325,15 @@ function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
 
 /** Returns the last due second at or before `from`, or undefined if there's none since 1970. */
 function prevDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): number | undefined {
-  if (from < secondMin) return undefined;
-  const last = Math.min(from, secondMax);
+  if (from < minSecond) return undefined;
+  const last = Math.min(from, maxSecond);
   let span = zone.spanAt(last);
   let high = last + span.offset;
   for (let visited = 0; visited < maxSpansPerSearch; visited++) {
     const due = clock.prev(high);
     const shown = span.start + span.offset;
     if (due >= (rule.repeats ? shown : Math.max(shown, span.reached))) return due - span.offset;
-    if (rule.makesUp && missesDue(clock, span)) return span.start;
+    if (rule.makesUp && hasDueTimeInGap(clock, span)) return span.start;
     const near = span.end > last - clockSpread;
     if (!near && due === Number.NEGATIVE_INFINITY) return undefined;
     span = zone.spanAt(near ? span.start - 1 : Math.min(span.start - 1, due + clockSpread));
@@ -344,16 +344,16 @@ function prevDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
 
 /** Counts the due seconds in [from, until). */
 function countDue(clock: CronClock, zone: Zone, rule: DstRule, from: number, until: number): number {
-  const last = Math.min(until, secondMax);
+  const last = Math.min(until, maxSecond);
   let count = 0;
-  let at = Math.max(from, secondMin);
+  let at = Math.max(from, minSecond);
   while (at < last) {
     const span = zone.spanAt(at);
     const end = Math.min(span.end, last);
     const low = at + span.offset;
     count += clock.count(rule.repeats ? low : Math.max(low, span.reached), end + span.offset);
     // Don't count it twice if the end of the gap is itself a due time.
-    const madeUp = rule.makesUp && span.start === at && missesDue(clock, span) && !clock.isDue(low);
+    const madeUp = rule.makesUp && span.start === at && hasDueTimeInGap(clock, span) && !clock.isDue(low);
     if (madeUp) count += 1;
     assert(end > at, "a span ends after every second it contains");
     at = end;
@@ -362,43 +362,43 @@ function countDue(clock: CronClock, zone: Zone, rule: DstRule, from: number, unt
 }
 
 /** Whether there's a gap before this span that contains a due time. */
-function missesDue(clock: CronClock, span: ZoneSpan): boolean {
+function hasDueTimeInGap(clock: CronClock, span: ZoneSpan): boolean {
   const shown = span.start + span.offset;
   return span.reached < shown && clock.next(span.reached) < shown;
 }
 
 /** The cache size. The oldest schedule is evicted first, and keeps working for timers that already hold it. */
-const sharedMax = 10_000;
+const maxCachedSchedules = 10_000;
 
 /** Caches compiled schedules, so that timers with the same expression, zone, and policies share one. */
-export class Crons {
-  readonly #shared = new Map<string, Cron>();
+export class CronCache {
+  readonly #cache = new Map<string, Cron>();
 
   /** Like `compileCron`, but cached. */
   get(expression: string, options: CronOptions): Cron {
     const { zone, dst = "vixie", dayMatch = "or", hashSeed = 0 } = options;
-    const situation = `${zone.name}\n${dst}\n${dayMatch}\n${expression}`;
+    const baseKey = `${zone.name}\n${dst}\n${dayMatch}\n${expression}`;
     // `H` resolves differently for each timer, so those schedules are also keyed by their resolved fields.
-    const key = mayHoldHash(expression) ? `${situation}\n${resolvedKey(expression, hashSeed)}` : situation;
-    const known = this.#shared.get(key);
-    if (known !== undefined) return known;
+    const key = usesHash(expression) ? `${baseKey}\n${resolvedKey(expression, hashSeed)}` : baseKey;
+    const cached = this.#cache.get(key);
+    if (cached !== undefined) return cached;
     const cron = compileCron(expression, options);
-    this.#shared.set(key, cron);
-    for (const oldest of this.#shared.keys()) {
-      if (this.#shared.size <= sharedMax) break;
-      this.#shared.delete(oldest);
+    this.#cache.set(key, cron);
+    for (const oldest of this.#cache.keys()) {
+      if (this.#cache.size <= maxCachedSchedules) break;
+      this.#cache.delete(oldest);
     }
     return cron;
   }
 
   /** How many schedules are cached. */
   get size(): number {
-    return this.#shared.size;
+    return this.#cache.size;
   }
 }
 
 /** Whether the expression contains `H`, and so depends on the timer. The H in THU doesn't count. */
-export function mayHoldHash(expression: string): boolean {
+export function usesHash(expression: string): boolean {
   return /(?:^|[ \t,+])[Hh]/.test(expression);
 }
 

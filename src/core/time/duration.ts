@@ -13,13 +13,13 @@ import { KronError } from "../../primitives/errors.ts";
 export type DurationInput = string | number;
 
 /** The default upper limit for a duration: 100 years. */
-export const durationMsMax = 36_525 * 86_400_000;
+export const maxDurationMs = 36_525 * 86_400_000;
 
 /** The inclusive range of allowed durations. */
 export interface DurationLimits {
   /** Defaults to 0. */
   readonly minMs?: number;
-  /** Defaults to `durationMsMax`. */
+  /** Defaults to `maxDurationMs`. */
   readonly maxMs?: number;
 }
 
@@ -44,19 +44,19 @@ const isoTimeUnits: Units = new Map([
   ["S", 1_000],
 ]);
 
-const textLengthMax = 100;
+const maxInputLength = 100;
 // Six digits keep `fraction * unit` exact: 999,999 weeks in milliseconds are below 2^53.
-const fractionDigitsMax = 6;
+const maxFractionDigits = 6;
 
 /**
- * Parses a duration into milliseconds. `what` is the option's name in errors. Throws `KRON_DURATION_INVALID` if the value is malformed, has
+ * Parses a duration into milliseconds. `label` is the option's name in errors. Throws `KRON_DURATION_INVALID` if the value is malformed, has
  * a fractional millisecond, or is outside `limits`.
  */
-export function parseDuration(value: unknown, what: string, limits: DurationLimits = {}): number {
-  const ms = typeof value === "number" ? checkNumber(value, what) : parseText(value, what);
-  const { minMs = 0, maxMs = durationMsMax } = limits;
-  if (ms < minMs) throw outOfRange(value, what, `at least ${formatDuration(minMs)}`);
-  if (ms > maxMs) throw outOfRange(value, what, `at most ${formatDuration(maxMs)}`);
+export function parseDuration(value: unknown, label: string, limits: DurationLimits = {}): number {
+  const ms = typeof value === "number" ? checkNumber(value, label) : parseString(value, label);
+  const { minMs = 0, maxMs = maxDurationMs } = limits;
+  if (ms < minMs) throw outOfRange(value, label, `at least ${formatDuration(minMs)}`);
+  if (ms > maxMs) throw outOfRange(value, label, `at most ${formatDuration(maxMs)}`);
   return ms;
 }
 
@@ -76,37 +76,37 @@ export function formatDuration(ms: number): string {
   return (ms < 0 ? "-" : "") + parts.join(" ");
 }
 
-function checkNumber(value: number, what: string): number {
-  if (!Number.isSafeInteger(value)) throw invalid(value, what, "milliseconds must be an integer");
-  if (value < 0) throw invalid(value, what, "it can't be negative");
+function checkNumber(value: number, label: string): number {
+  if (!Number.isSafeInteger(value)) throw invalid(value, label, "milliseconds must be an integer");
+  if (value < 0) throw invalid(value, label, "it can't be negative");
   return value;
 }
 
-function parseText(value: unknown, what: string): number {
-  if (typeof value !== "string") throw invalid(value, what, "it must be a string or a number");
-  if (value.length > textLengthMax) throw invalid(value, what, `it's longer than ${textLengthMax} characters`);
+function parseString(value: unknown, label: string): number {
+  if (typeof value !== "string") throw invalid(value, label, "it must be a string or a number");
+  if (value.length > maxInputLength) throw invalid(value, label, `it's longer than ${maxInputLength} characters`);
   const text = value.trim();
-  if (text === "") throw invalid(value, what, "it's empty");
-  if (text.startsWith("-")) throw invalid(value, what, "it can't be negative");
+  if (text === "") throw invalid(value, label, "it's empty");
+  if (text.startsWith("-")) throw invalid(value, label, "it can't be negative");
   if (/^\d+$/.test(text)) return Number(text);
-  return text.startsWith("P") ? parseIso(text, what) : sumParts(text, text, compactUnits, what).ms;
+  return text.startsWith("P") ? parseIso(text, label) : sumParts(text, text, compactUnits, label).ms;
 }
 
-function parseIso(text: string, what: string): number {
+function parseIso(text: string, label: string): number {
   const timeAt = text.indexOf("T");
   const date = text.slice(1, timeAt < 0 ? undefined : timeAt);
   const time = timeAt < 0 ? undefined : text.slice(timeAt + 1);
-  if (/\s/.test(text)) throw invalid(text, what, "ISO 8601 durations can't contain spaces");
-  if (date === "" && time === undefined) throw invalid(text, what, "nothing follows the P");
-  if (time === "") throw invalid(text, what, "nothing follows the T");
-  const days = date === "" ? { ms: 0, hasFraction: false } : sumParts(date, text, isoDateUnits, what);
+  if (/\s/.test(text)) throw invalid(text, label, "ISO 8601 durations can't contain spaces");
+  if (date === "" && time === undefined) throw invalid(text, label, "nothing follows the P");
+  if (time === "") throw invalid(text, label, "nothing follows the T");
+  const days = date === "" ? { ms: 0, hasFraction: false } : sumParts(date, text, isoDateUnits, label);
   if (time === undefined) return days.ms;
-  if (days.hasFraction) throw invalid(text, what, "only the last part may have a fraction");
-  return days.ms + sumParts(time, text, isoTimeUnits, what).ms;
+  if (days.hasFraction) throw invalid(text, label, "only the last part may have a fraction");
+  return days.ms + sumParts(time, text, isoTimeUnits, label).ms;
 }
 
 /** Sums the components of `part`, which must use `units` in descending order. */
-function sumParts(part: string, whole: string, units: Units, what: string): { ms: number; hasFraction: boolean } {
+function sumParts(part: string, input: string, units: Units, label: string): { ms: number; hasFraction: boolean } {
   const pattern = /(\d+)(?:[.,](\d+))?\s*([A-Za-z]*)\s*/y;
   let ms = 0;
   let lastUnitMs = Number.POSITIVE_INFINITY;
@@ -114,31 +114,31 @@ function sumParts(part: string, whole: string, units: Units, what: string): { ms
   while (pattern.lastIndex < part.length) {
     const at = pattern.lastIndex;
     const match = pattern.exec(part);
-    if (match === null) throw invalid(whole, what, `expected a number at ${quote(part.slice(at, at + 10))}`);
+    if (match === null) throw invalid(input, label, `expected a number at ${quote(part.slice(at, at + 10))}`);
     const [, digits = "", fraction = "", name = ""] = match;
     const unitMs = units.get(name);
-    if (unitMs === undefined) throw invalid(whole, what, whyNoUnit(name, digits, units));
-    if (unitMs >= lastUnitMs) throw invalid(whole, what, `"${name}" is out of order or repeated`);
-    if (hasFraction) throw invalid(whole, what, "only the last part may have a fraction");
+    if (unitMs === undefined) throw invalid(input, label, explainInvalidUnit(name, digits, units));
+    if (unitMs >= lastUnitMs) throw invalid(input, label, `"${name}" is out of order or repeated`);
+    if (hasFraction) throw invalid(input, label, "only the last part may have a fraction");
     lastUnitMs = unitMs;
     hasFraction = fraction !== "";
-    ms += Number(digits) * unitMs + fractionMs(fraction, unitMs, whole, what);
+    ms += Number(digits) * unitMs + fractionMs(fraction, unitMs, input, label);
   }
   // Any number too large to be exact also exceeds every limit, so the caller will reject it.
   return { ms, hasFraction };
 }
 
-function fractionMs(fraction: string, unitMs: number, whole: string, what: string): number {
+function fractionMs(fraction: string, unitMs: number, input: string, label: string): number {
   if (fraction === "") return 0;
-  if (fraction.length > fractionDigitsMax)
-    throw invalid(whole, what, `a fraction can have at most ${fractionDigitsMax} digits`);
+  if (fraction.length > maxFractionDigits)
+    throw invalid(input, label, `a fraction can have at most ${maxFractionDigits} digits`);
   const scale = Number(`1e${fraction.length}`);
   const scaled = Number(fraction) * unitMs;
-  if (scaled % scale !== 0) throw invalid(whole, what, "it has a fraction of a millisecond");
+  if (scaled % scale !== 0) throw invalid(input, label, "it has a fraction of a millisecond");
   return scaled / scale;
 }
 
-function whyNoUnit(name: string, digits: string, units: Units): string {
+function explainInvalidUnit(name: string, digits: string, units: Units): string {
   const known = [...units.keys()].join(", ");
   if (name === "") return `missing unit after ${quote(digits)}; units are ${known}`;
   if (units === isoDateUnits && "HS".includes(name)) return `"${name}" must come after a T`;
@@ -147,19 +147,19 @@ function whyNoUnit(name: string, digits: string, units: Units): string {
   return `unknown unit ${quote(name)}; units are ${known}`;
 }
 
-function invalid(value: unknown, what: string, why: string): KronError {
+function invalid(value: unknown, label: string, reason: string): KronError {
   return new KronError(
     "KRON_DURATION_INVALID",
-    `Expected ${what} to be a duration such as "30s" or "1h30m", got ${describe(value)}: ${why}`,
+    `Expected ${label} to be a duration such as "30s" or "1h30m", got ${describe(value)}: ${reason}`,
     {
       hint: 'Use units (ms, s, m, h, d, w) as in "500ms" or "1h30m", ISO 8601 as in "PT1H30M", or a number of milliseconds',
-      details: { option: what },
+      details: { option: label },
     },
   );
 }
 
-function outOfRange(value: unknown, what: string, range: string): KronError {
-  return new KronError("KRON_DURATION_INVALID", `Expected ${what} to be ${range}, got ${describe(value)}`, {
-    details: { option: what },
+function outOfRange(value: unknown, label: string, range: string): KronError {
+  return new KronError("KRON_DURATION_INVALID", `Expected ${label} to be ${range}, got ${describe(value)}`, {
+    details: { option: label },
   });
 }

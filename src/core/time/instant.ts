@@ -12,81 +12,81 @@ import { optionError } from "../options/option-parser.ts";
 import { dayMs } from "./units.ts";
 
 /** The earliest accepted instant, 0000-01-01T00:00:00.000Z. */
-export const instantMsMin = -62_167_219_200_000;
+export const minInstantMs = -62_167_219_200_000;
 /** The latest accepted instant, 9999-12-31T23:59:59.999Z. */
-export const instantMsMax = 253_402_300_799_999;
+export const maxInstantMs = 253_402_300_799_999;
 
 /** The range of `Date`, and so of `formatInstant`. */
-const formattedMsMax = 100_000_000 * dayMs;
+const maxFormattedMs = 100_000_000 * dayMs;
 
 const instantPattern =
   /^(\d{4})-(\d{2})-(\d{2})[Tt ](\d{2}):(\d{2})(?::(\d{2})(?:[.,](\d{1,9}))?)?(?:([Zz])|([+-])(\d{2})(?::?(\d{2}))?)?$/;
 
 /**
- * Converts a number, an RFC 3339 string, or a `Date` (anything with `getTime`) to epoch milliseconds. `what` is the option's name in
+ * Converts a number, an RFC 3339 string, or a `Date` (anything with `getTime`) to epoch milliseconds. `label` is the option's name in
  * errors.
  *
  * Seconds are optional, the offset can be `Z`, `+02:00`, `+0200`, or `+02`, and digits beyond milliseconds are dropped. Throws
  * `KRON_OPTION_INVALID` for anything else, including leap seconds and years outside 0 to 9999.
  */
-export function parseInstant(value: string | number | { getTime(): number }, what: string): number {
-  if (typeof value === "string") return checkRange(parseText(value, what), value, what);
-  if (typeof value === "number") return checkNumber(value, value, what);
-  return checkNumber(timeOf(value, what), value, what);
+export function parseInstant(value: string | number | { getTime(): number }, label: string): number {
+  if (typeof value === "string") return checkRange(parseString(value, label), value, label);
+  if (typeof value === "number") return checkNumber(value, value, label);
+  return checkNumber(timeOf(value, label), value, label);
 }
 
 /** Formats an instant like `Date.prototype.toISOString`: `2026-03-29T01:00:00.000Z`. `ms` must be an integer within ±8.64e15. */
 export function formatInstant(ms: number): string {
-  assert(Number.isInteger(ms) && Math.abs(ms) <= formattedMsMax, "an instant is an integer within the range of Date");
+  assert(Number.isInteger(ms) && Math.abs(ms) <= maxFormattedMs, "an instant is an integer within the range of Date");
   const days = Math.floor(ms / dayMs);
   const time = ms - days * dayMs;
   const { year, month, day } = dateOfDay(days);
-  const date = `${yearText(year)}-${padded(month, 2)}-${padded(day, 2)}`;
+  const date = `${formatYear(year)}-${padded(month, 2)}-${padded(day, 2)}`;
   const hour = Math.floor(time / 3_600_000);
   const minute = Math.floor(time / 60_000) % 60;
   const second = Math.floor(time / 1_000) % 60;
   return `${date}T${padded(hour, 2)}:${padded(minute, 2)}:${padded(second, 2)}.${padded(time % 1_000, 3)}Z`;
 }
 
-function timeOf(value: unknown, what: string): unknown {
+function timeOf(value: unknown, label: string): unknown {
   if (typeof value === "object" && value !== null && "getTime" in value && typeof value.getTime === "function")
     return value.getTime();
-  throw invalid(value, what, "it must be a string, a number, or a Date");
+  throw invalid(value, label, "it must be a string, a number, or a Date");
 }
 
-function checkNumber(ms: unknown, value: unknown, what: string): number {
-  if (typeof ms !== "number" || Number.isNaN(ms)) throw invalid(value, what, "it isn't a valid time");
+function checkNumber(ms: unknown, value: unknown, label: string): number {
+  if (typeof ms !== "number" || Number.isNaN(ms)) throw invalid(value, label, "it isn't a valid time");
   // The range check rejects infinite values.
-  if (Number.isFinite(ms) && !Number.isInteger(ms)) throw invalid(value, what, "milliseconds must be an integer");
-  return checkRange(ms, value, what);
+  if (Number.isFinite(ms) && !Number.isInteger(ms)) throw invalid(value, label, "milliseconds must be an integer");
+  return checkRange(ms, value, label);
 }
 
-function checkRange(ms: number, value: unknown, what: string): number {
-  if (ms < instantMsMin || ms > instantMsMax) throw invalid(value, what, "the year must be from 0 to 9999");
+function checkRange(ms: number, value: unknown, label: string): number {
+  if (ms < minInstantMs || ms > maxInstantMs) throw invalid(value, label, "the year must be from 0 to 9999");
   // Turns -0 into 0.
   return ms + 0;
 }
 
-function parseText(text: string, what: string): number {
+function parseString(text: string, label: string): number {
   const match = instantPattern.exec(text);
-  if (match === null) throw invalid(text, what, whyUnread(text));
+  if (match === null) throw invalid(text, label, explainParseFailure(text));
   const field = (index: number): number => Number(match[index] ?? 0);
   const year = field(1);
   const month = field(2);
   const day = field(3);
-  if (month < 1 || month > 12) throw invalid(text, what, `there is no month ${month}`);
-  if (day < 1 || day > daysInMonth(year, month)) throw invalid(text, what, `${year}-${month} has no day ${day}`);
+  if (month < 1 || month > 12) throw invalid(text, label, `there is no month ${month}`);
+  if (day < 1 || day > daysInMonth(year, month)) throw invalid(text, label, `${year}-${month} has no day ${day}`);
   const hour = field(4);
   const minute = field(5);
   const second = field(6);
-  if (hour > 23) throw invalid(text, what, "hours must be from 00 to 23");
-  if (minute > 59) throw invalid(text, what, "minutes must be from 00 to 59");
-  if (second > 59) throw invalid(text, what, "seconds must be from 00 to 59; leap seconds aren't supported");
+  if (hour > 23) throw invalid(text, label, "hours must be from 00 to 23");
+  if (minute > 59) throw invalid(text, label, "minutes must be from 00 to 59");
+  if (second > 59) throw invalid(text, label, "seconds must be from 00 to 59; leap seconds aren't supported");
   const { 7: fraction = "", 8: utc, 9: sign } = match;
-  if (utc === undefined && sign === undefined) throw invalid(text, what, "it has no offset");
+  if (utc === undefined && sign === undefined) throw invalid(text, label, "it has no offset");
   const offsetHour = field(10);
   const offsetMinute = field(11);
-  if (offsetHour > 23 || offsetMinute > 59) throw invalid(text, what, "the offset must be from -23:59 to +23:59");
+  if (offsetHour > 23 || offsetMinute > 59) throw invalid(text, label, "the offset must be from -23:59 to +23:59");
   const offsetMinutes = (sign === "-" ? -1 : 1) * (offsetHour * 60 + offsetMinute);
   const milliseconds = Number(fraction.slice(0, 3).padEnd(3, "0"));
   const minutes = hour * 60 + minute - offsetMinutes;
@@ -94,7 +94,7 @@ function parseText(text: string, what: string): number {
 }
 
 /** Returns the most likely reason why a string didn't parse. */
-function whyUnread(text: string): string {
+function explainParseFailure(text: string): string {
   if (text.endsWith("]")) return "bracketed time zones aren't supported; use only the offset";
   if (/^[+-]\d{6}-/.test(text)) return "the year must be from 0 to 9999";
   if (/^\d{4}-\d{2}-\d{2}$/.test(text)) return "it has no time of day";
@@ -102,15 +102,15 @@ function whyUnread(text: string): string {
   return "the format isn't recognized";
 }
 
-function invalid(value: unknown, what: string, why: string): KronError {
+function invalid(value: unknown, label: string, reason: string): KronError {
   return optionError(
-    what,
-    `Expected ${what} to be an instant such as "2026-03-29T09:30:00+02:00", got ${describe(value)}: ${why}`,
+    label,
+    `Expected ${label} to be an instant such as "2026-03-29T09:30:00+02:00", got ${describe(value)}: ${reason}`,
     'Include the date, time, and offset, as in "2026-03-29T07:30:00Z". In code, you can also pass a Date or epoch milliseconds',
   );
 }
 
-function yearText(year: number): string {
+function formatYear(year: number): string {
   if (year >= 0 && year <= 9999) return padded(year, 4);
   return (year < 0 ? "-" : "+") + padded(Math.abs(year), 6);
 }

@@ -8,7 +8,7 @@ import { dayMs } from "./units.ts";
 import type { Zone } from "./zone.ts";
 
 /** The reference point for relative times, and the zone in which days start. */
-export interface Present {
+export interface TimeContext {
   readonly nowMs: number;
   readonly zone: Pick<Zone, "offsetMs">;
 }
@@ -17,38 +17,38 @@ export interface Present {
  * Parses an instant, a date, or a duration ago into epoch milliseconds: `2026-11-24T07:00:00Z`, `2026-11-24`, `today`, `yesterday`, `15m`.
  * A date means its start. With `isAfter`, returns the first instant after that time or date instead. Throws `KRON_OPTION_INVALID`.
  */
-export function parseMoment(text: string, what: string, present: Present, isAfter = false): number {
+export function parseMoment(text: string, label: string, context: TimeContext, isAfter = false): number {
   try {
-    const day = dayOf(text, what, present);
-    if (day !== undefined) return startOfDay((day + (isAfter ? 1 : 0)) * dayMs, present.zone);
+    const day = dayOf(text, label, context);
+    if (day !== undefined) return startOfDay((day + (isAfter ? 1 : 0)) * dayMs, context.zone);
     // Reject a string of digits, since it could be either an instant or a duration.
-    const ms = /^\d{4}-|^\d+$/.test(text) ? parseInstant(text, what) : present.nowMs - parseDuration(text, what);
+    const ms = /^\d{4}-|^\d+$/.test(text) ? parseInstant(text, label) : context.nowMs - parseDuration(text, label);
     return isAfter ? ms + 1 : ms;
   } catch {
     // We can't tell which form the user intended, so describe them all.
     const expected = `an instant such as "2026-11-24T07:00:00Z", or a relative time such as "15m"`;
     const hint = 'You can also use a date: "2026-11-24", "today", or "yesterday"';
-    throw optionError(what, `Expected ${what} to be ${expected}, got ${describe(text)}`, hint);
+    throw optionError(label, `Expected ${label} to be ${expected}, got ${describe(text)}`, hint);
   }
 }
 
 /** Like `parseMoment`, for requests without a time zone, so days start in UTC. A number is taken as epoch milliseconds. */
-export function parseUtcMoment(time: string | number, what: string, nowMs: number): number {
-  return typeof time === "number" ? parseInstant(time, what) : parseMoment(time, what, { nowMs, zone: utc });
+export function parseUtcMoment(time: string | number, label: string, nowMs: number): number {
+  return typeof time === "number" ? parseInstant(time, label) : parseMoment(time, label, { nowMs, zone: utc });
 }
 
 const utc = { offsetMs: () => 0 };
 
 /** Returns the day number for a date, `today`, or `yesterday`, or undefined for anything else. */
-function dayOf(text: string, what: string, present: Present): number | undefined {
-  if (/^\d{4}-\d{2}-\d{2}$/.test(text)) return parseInstant(`${text}T00:00Z`, what) / dayMs;
+function dayOf(text: string, label: string, context: TimeContext): number | undefined {
+  if (/^\d{4}-\d{2}-\d{2}$/.test(text)) return parseInstant(`${text}T00:00Z`, label) / dayMs;
   const daysAgo = ["today", "yesterday"].indexOf(text.toLowerCase());
   if (daysAgo < 0) return undefined;
-  return Math.floor((present.nowMs + present.zone.offsetMs(present.nowMs)) / dayMs) - daysAgo;
+  return Math.floor((context.nowMs + context.zone.offsetMs(context.nowMs)) / dayMs) - daysAgo;
 }
 
 /** Returns the first instant of a local day. The offset may change at midnight, so we try both. */
-function startOfDay(localMs: number, zone: Present["zone"]): number {
+function startOfDay(localMs: number, zone: TimeContext["zone"]): number {
   const instants = [localMs - dayMs, localMs + dayMs].map((nearMs) => localMs - zone.offsetMs(nearMs));
   return Math.min(...instants.filter((ms) => ms + zone.offsetMs(ms) >= localMs));
 }

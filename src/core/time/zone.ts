@@ -10,7 +10,7 @@ export interface OffsetSource {
   /** Returns the UTC offset in milliseconds, positive to the east. Throws `KRON_ZONE_INVALID` for an unknown zone. */
   offsetMs(zone: string, atMs: number): number;
   /** Resolves aliases and letter case. Throws `KRON_ZONE_INVALID`, with a hint, for an unknown zone. */
-  canonicalName(zone: string, what: string): string;
+  canonicalName(zone: string, label: string): string;
 }
 
 /** A time zone. Zones with the same name are the same object. */
@@ -24,7 +24,7 @@ export interface Zone {
 }
 
 /** Only odd spellings such as `us/EASTERN` can exceed this. Beyond it, zones aren't interned. */
-const zonesMax = 2000;
+const maxZones = 2000;
 
 /** A process's time zones, interned by name. */
 export class Zones {
@@ -36,21 +36,21 @@ export class Zones {
     this.#source = source;
   }
 
-  /** Looks up a zone, ignoring case. Throws `KRON_ZONE_INVALID`, with a hint, if it's unknown. `what` is the option's name in errors. */
-  get(name: string, what = "timezone"): Zone {
-    const known = this.#zones.get(name);
-    if (known !== undefined) return known;
-    const canonical = this.#source.canonicalName(name, what);
+  /** Looks up a zone, ignoring case. Throws `KRON_ZONE_INVALID`, with a hint, if it's unknown. `label` is the option's name in errors. */
+  get(name: string, label = "timezone"): Zone {
+    const cached = this.#zones.get(name);
+    if (cached !== undefined) return cached;
+    const canonical = this.#source.canonicalName(name, label);
     // An alias keeps its name, so users who write Asia/Kolkata don't see Asia/Calcutta.
-    const shown = canonical.toLowerCase() === name.toLowerCase() ? canonical : name;
-    const zone = this.#zones.get(shown) ?? zoneOf(shown, this.#table(canonical));
-    if (this.#zones.size < zonesMax) this.#zones.set(shown, zone);
+    const displayName = canonical.toLowerCase() === name.toLowerCase() ? canonical : name;
+    const zone = this.#zones.get(displayName) ?? zoneOf(displayName, this.#table(canonical));
+    if (this.#zones.size < maxZones) this.#zones.set(displayName, zone);
     return zone;
   }
 
   #table(canonical: string): ZoneTable {
-    const known = this.#tables.get(canonical);
-    if (known !== undefined) return known;
+    const cached = this.#tables.get(canonical);
+    if (cached !== undefined) return cached;
     const table = new ZoneTable((second) => Math.round(this.#source.offsetMs(canonical, second * 1000) / 1000));
     this.#tables.set(canonical, table);
     return table;

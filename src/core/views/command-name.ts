@@ -11,7 +11,7 @@ const interpreters: ReadonlySet<string> = new Set([
   ...["sh", "bash", "dash", "zsh", "node", "perl", "php", "python", "python2", "python3", "ruby", "deno", "bun"],
 ]);
 /** Setup commands that precede the real one, before an `&&`, `||`, or `;`. */
-const preparations: ReadonlySet<string> = new Set([
+const setupCommands: ReadonlySet<string> = new Set([
   ...[
     "cd",
     "test",
@@ -32,9 +32,9 @@ const preparations: ReadonlySet<string> = new Set([
   ],
 ]);
 /** Other words to ignore: `$(…)`, `flock`'s lock file, and `sudo`'s user. */
-const asides =
+const ignoredWords =
   /\$\([^)]*\)|\S*\bflock\s+(?:[-\d][^\s|&;]*\s+)*[^\s|&;]+(?:\s+-c\b)?|(?<=\bsudo\s+(?:-\S+\s+)*)-u\s+\S+/g;
-const nameLengthMax = 40;
+const maxNameLength = 40;
 /** The value is matched as the shell would parse it, so no part of a quoted password is mistaken for the program. */
 const assignments = /(?<![^\s;&|("'])\w+=(?:"[^"]*"|'[^']*'|\\.|[^\s;&|"'\\])*(?:["'][^"']*$(?<!["']))?/g;
 
@@ -45,7 +45,7 @@ export function commandName(shellText: string, fallback = "job"): string {
   // The braces of `${HOME}` don't group commands.
   const text = shellText
     .replace(/\$\{(\w*)[^{}]*\}/g, "$$$1")
-    .replace(asides, " ")
+    .replace(ignoredWords, " ")
     .replace(assignments, " ");
   for (const part of text.split(/&&|\|\||[;|&(){}]/)) {
     const name = programOf(part.trim().split(/\s+/));
@@ -59,7 +59,7 @@ function programOf(words: readonly string[]): string {
   for (const raw of words) {
     const word = raw.replace(/["'`$\\]/g, "");
     const program = word.slice(word.lastIndexOf("/") + 1);
-    if (preparations.has(program)) return "";
+    if (setupCommands.has(program)) return "";
     if (word === "") continue;
     if (wrappers.has(program) || interpreters.has(program)) isAfterWrapper = true;
     // Skip a wrapper's options and numeric arguments.
@@ -72,6 +72,6 @@ function slug(program: string): string {
   const base = program.slice(program.lastIndexOf("/") + 1);
   return base
     .replace(/[^A-Za-z0-9._-]+/g, "-")
-    .slice(0, nameLengthMax)
+    .slice(0, maxNameLength)
     .replace(/^[-._]+|[-._]+$/g, "");
 }

@@ -6,7 +6,7 @@
  */
 
 /** The placeholder for a secret. */
-export const redactedText = "[redacted]";
+export const redactedPlaceholder = "[redacted]";
 
 const secretName =
   /secret|token|passw(?:or)?d|passphrase|pwd|(?:^|[^a-z])(?:keys?|pass|auth)(?:$|[^a-z])|(?:api|private|access|signing|encryption|master)[_-]?key|credential|authori[sz]ation|auth$|cookie|session|signature|\bdsn\b|_dsn$/i;
@@ -43,17 +43,17 @@ const namedValues: readonly (readonly [name: RegExp, value: RegExp])[] = [
 ];
 
 /** Hides URL passwords, authorization tokens, and values whose name suggests a secret. */
-export function redactedInText(text: string): string {
-  const shown = text
-    .replace(urlPassword, `$1${redactedText}@`)
-    .replace(authorization, `$1${redactedText}`)
-    .replace(wellKnownToken, redactedText);
-  return namedValues.reduce((result, [name, value]) => hideNamedValues(result, name, value), shown);
+export function redactText(text: string): string {
+  const redacted = text
+    .replace(urlPassword, `$1${redactedPlaceholder}@`)
+    .replace(authorization, `$1${redactedPlaceholder}`)
+    .replace(wellKnownToken, redactedPlaceholder);
+  return namedValues.reduce((result, [name, value]) => hideNamedValues(result, name, value), redacted);
 }
 
 /** Only a secret's value is consumed, so secrets nested in other values are still found. */
 function hideNamedValues(text: string, namePattern: RegExp, valuePattern: RegExp): string {
-  let shown = "";
+  let redacted = "";
   let copiedTo = 0;
   for (const { 0: prefix, 1: name, index } of text.matchAll(namePattern)) {
     if (index < copiedTo || !isSecretName(name as string)) continue;
@@ -61,38 +61,38 @@ function hideNamedValues(text: string, namePattern: RegExp, valuePattern: RegExp
     valuePattern.lastIndex = start;
     const [value] = valuePattern.exec(text) ?? [];
     if (value === undefined || namesVariable(value)) continue;
-    shown += text.slice(copiedTo, start) + redactedText;
+    redacted += text.slice(copiedTo, start) + redactedPlaceholder;
     copiedTo = start + value.length;
   }
-  return shown + text.slice(copiedTo);
+  return redacted + text.slice(copiedTo);
 }
 
 /** `NAME=value` in a shell command. The value runs to the first unquoted space or operator. */
 const variableAssignment = /(?<![^\s;&|("'])([A-Z_][A-Z\d_]*)=((?:"[^"]*"|'[^']*'|\\.|[^\s;&|"'\\])+)/g;
 
-/** Like `redactedInText`, but also hides the value of every environment variable that the command line sets. */
+/** Like `redactText`, but also hides the value of every environment variable that the command line sets. */
 export function redactCommandLine(text: string): string {
-  const shown = text.replace(variableAssignment, (match, name: string, value: string) =>
-    namesVariable(value) ? match : `${name}=${redactedText}`,
+  const redacted = text.replace(variableAssignment, (match, name: string, value: string) =>
+    namesVariable(value) ? match : `${name}=${redactedPlaceholder}`,
   );
-  return redactedInText(shown);
+  return redactText(redacted);
 }
 
 /**
- * Prepares an error message or stack trace for a third party, such as a chat or a tracing backend. Besides what `redactedInText` hides,
+ * Prepares an error message or stack trace for a third party, such as a chat or a tracing backend. Besides what `redactText` hides,
  * it removes URL paths, where webhooks keep their secret, and the command line that `child_process` and execa put in their errors.
  */
 export function redactErrorText(text: string): string {
-  const shown = text
-    .replace(/(Command (?:failed|timed out|was killed)[^:\n]{0,100}: ).+/g, `$1${redactedText}`)
+  const redacted = text
+    .replace(/(Command (?:failed|timed out|was killed)[^:\n]{0,100}: ).+/g, `$1${redactedPlaceholder}`)
     // A URL that was truncated before its `@` no longer looks as if it had a password.
     .replace(/:\/\/[^\s…]{0,512}…/g, "://…");
-  return redactedInText(shown)
+  return redactText(redacted)
     .replace(/(https?:\/\/)[^\s/?#"']{1,512}@/gi, "$1")
     .replace(/(https?:\/\/[^\s/?#"']{1,512})[/?#][^\s"']*[^\s"',.)]/gi, "$1/…");
 }
 
 /** Hides every HTTP URL completely. Any part of a webhook's URL may be its secret, even the host. */
 export function withoutUrls(text: string): string {
-  return text.replace(/(https?:\/\/)\S+/gi, `$1${redactedText}`);
+  return text.replace(/(https?:\/\/)\S+/gi, `$1${redactedPlaceholder}`);
 }

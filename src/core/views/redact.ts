@@ -8,7 +8,7 @@
 import type { CommandTarget, HttpTarget, TargetSpec, TimerDefinition } from "../model/definition.ts";
 import { copyPayload } from "../model/payload.ts";
 import { isPlainObject, optionError } from "../options/option-parser.ts";
-import { isSecretName, redactCommandLine, redactedInText, redactedText, withoutUrls } from "./redact-text.ts";
+import { isSecretName, redactCommandLine, redactedPlaceholder, redactText, withoutUrls } from "./redact-text.ts";
 
 /** Redacts the target, and hides webhook and heartbeat URLs. Returns `definition` itself if it can't hold a secret. */
 export function redactDefinition(definition: TimerDefinition): TimerDefinition {
@@ -33,37 +33,37 @@ export function redactTarget(target: TargetSpec): TargetSpec {
   });
 }
 
-/** Lists the options that contain `[redacted]`, such as `env.TOKEN`, `command[2]`, `http.url` or `heartbeat`. */
-export function redactedPlaces(target: TargetSpec, heartbeat = ""): string[] {
-  const places = heartbeat.includes(redactedText) ? ["heartbeat"] : [];
+/** Lists the options that contain `[redactValue]`, such as `env.TOKEN`, `command[2]`, `http.url` or `heartbeat`. */
+export function redactedOptions(target: TargetSpec, heartbeat = ""): string[] {
+  const places = heartbeat.includes(redactedPlaceholder) ? ["heartbeat"] : [];
   mapStrings(target, (text, place) => {
-    if (text.includes(redactedText)) places.push(place);
+    if (text.includes(redactedPlaceholder)) places.push(place);
     return text;
   });
   return places;
 }
 
-/** Throws `KRON_OPTION_INVALID` if a target has `[redacted]` in place of a secret. `hint` says where to get the secret. */
-export function refuseRedacted(target: TargetSpec, hint: string): void {
-  const [place] = redactedPlaces(target);
+/** Throws `KRON_OPTION_INVALID` if a target has `[redactValue]` in place of a secret. `hint` says where to get the secret. */
+export function rejectRedacted(target: TargetSpec, hint: string): void {
+  const [place] = redactedOptions(target);
   if (place === undefined) return;
-  throw optionError(place, `${place} contains ${redactedText} instead of its secret value`, hint);
+  throw optionError(place, `${place} contains ${redactedPlaceholder} instead of its secret value`, hint);
 }
 
 /** Redacts free-form data, such as a payload or a runtime option called `name`, on a best-effort basis. */
-export function redacted(value: unknown, name = ""): unknown {
-  if ((name === "notify" || name === "heartbeat") && value !== undefined) return redacted(withoutHooks(value));
+export function redactValue(value: unknown, name = ""): unknown {
+  if ((name === "notify" || name === "heartbeat") && value !== undefined) return redactValue(withoutHooks(value));
   if (isSecretName(name) && value !== undefined && value !== null) {
-    return typeof value === "string" ? hide(value) : redactedText;
+    return typeof value === "string" ? hide(value) : redactedPlaceholder;
   }
-  if (typeof value === "string") return redactedInText(value);
-  if (Array.isArray(value)) return value.map((item, index) => redacted(item, flagBefore(value, index)));
+  if (typeof value === "string") return redactText(value);
+  if (Array.isArray(value)) return value.map((item, index) => redactValue(item, flagBefore(value, index)));
   if (!isPlainObject(value)) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, member]) => [key, redacted(member, key)]));
+  return Object.fromEntries(Object.entries(value).map(([key, property]) => [key, redactValue(property, key)]));
 }
 
 function hide(value: string): string {
-  return value === "" || isReference(value.replace(/^(?:Bearer|Basic) /, "")) ? value : redactedText;
+  return value === "" || isReference(value.replace(/^(?:Bearer|Basic) /, "")) ? value : redactedPlaceholder;
 }
 
 function redactUrl(url: string): string {
@@ -72,7 +72,7 @@ function redactUrl(url: string): string {
   // A parameter without `=` is all value.
   const hideValue = (parameter: string): string => {
     const start = parameter.indexOf("=") + 1;
-    return start === parameter.length ? parameter : parameter.slice(0, start) + redactedText;
+    return start === parameter.length ? parameter : parameter.slice(0, start) + redactedPlaceholder;
   };
   return `${url.slice(0, at)}?${url
     .slice(at + 1)
@@ -88,7 +88,7 @@ function redactArguments({ command, shell }: CommandTarget): string[] {
     // Without a shell, as in `env NAME=value`, the value is the whole rest of the argument.
     const [prefix] = shell || /^-\w*c$/.test(flag) ? [] : (/^[A-Z_][A-Z\d_]*=/.exec(argument) ?? []);
     if (prefix !== undefined) return prefix + hide(argument.slice(prefix.length));
-    return redactCommandLine(argument).replace(/(:\/\/)[^\s/?#]{1,4096}@/g, `$1${redactedText}@`);
+    return redactCommandLine(argument).replace(/(:\/\/)[^\s/?#]{1,4096}@/g, `$1${redactedPlaceholder}@`);
   });
 }
 
@@ -103,11 +103,11 @@ function withoutHooks(value: unknown): unknown {
   if (typeof value === "string") return redactCommandLine(withoutUrls(value));
   if (Array.isArray(value)) return value.map(withoutHooks);
   if (!isPlainObject(value)) return value;
-  const members = Object.entries(value).map(([key, member]) => [
+  const entries = Object.entries(value).map(([key, property]) => [
     key,
-    key === "headers" ? redactedText : withoutHooks(member),
+    key === "headers" ? redactedPlaceholder : withoutHooks(property),
   ]);
-  return Object.fromEntries(members);
+  return Object.fromEntries(entries);
 }
 
 /** `place` is the option that holds `text`. `index` is set for a command's arguments. */

@@ -7,11 +7,11 @@ import { describe } from "../../primitives/describe.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 import type { RunOutcome } from "../model/outcome.ts";
 import { parseRunId } from "../model/run.ts";
-import { readTags } from "../model/tags.ts";
+import { parseTags } from "../model/tags.ts";
 import { optionError } from "../options/option-parser.ts";
 import { parseDuration } from "../time/duration.ts";
-import { type Present, parseMoment } from "../time/moment.ts";
-import { lateMsMin, type SearchState } from "./views.ts";
+import { parseMoment, type TimeContext } from "../time/moment.ts";
+import { minLateMs, type SearchState } from "./views.ts";
 
 /** A search filter. An item must match every field that's set, except that matching either `outcome` or `state` is enough. */
 export interface SearchFilter {
@@ -35,7 +35,7 @@ export interface SearchFilter {
   readonly late?: number;
 }
 
-const searchWordsMax = 20;
+const maxSearchTerms = 20;
 
 /** The terms that also work without `is:`. */
 const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
@@ -51,39 +51,39 @@ const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
   ["waiting", { state: ["waiting"] }],
   ["running", { state: ["running"] }],
   ["retrying", { state: ["retrying"] }],
-  ["late", { late: lateMsMin }],
+  ["late", { late: minLateMs }],
 ]);
 
-type Reader = (value: string, present: Present) => SearchFilter;
+type TermParser = (value: string, context: TimeContext) => SearchFilter;
 
 /** The `name:value` terms. Anything else in that form, such as `customer:4711`, is searched for as text. */
-const readers: ReadonlyMap<string, Reader> = new Map<string, Reader>([
-  ["is", readKind],
+const termParsers: ReadonlyMap<string, TermParser> = new Map<string, TermParser>([
+  ["is", parseKind],
   ["id", (value) => (value.endsWith("*") ? { prefix: value.slice(0, -1) } : { id: value })],
   ["prefix", (prefix) => ({ prefix })],
   ["run", (runId) => ({ runId })],
   ["task", (task) => ({ task })],
-  ["tag", (tag) => ({ tags: readTags([tag], "tag:") })],
+  ["tag", (tag) => ({ tags: parseTags([tag], "tag:") })],
   ["error", (error) => ({ error })],
-  ["since", (value, present) => ({ since: parseMoment(value, "since:", present) })],
-  ["until", (value, present) => ({ until: parseMoment(value, "until:", present, true) })],
+  ["since", (value, context) => ({ since: parseMoment(value, "since:", context) })],
+  ["until", (value, context) => ({ until: parseMoment(value, "until:", context, true) })],
   ["late", (value) => ({ late: parseDuration(value, "late:", { minMs: 1 }) })],
 ]);
 
 /** Matches non-whitespace and double-quoted strings. The closing quote is optional, since the user may still be typing. */
-const wordPattern = /(?:[^\s"]|"[^"]*"?)+/g;
+const termPattern = /(?:[^\s"]|"[^"]*"?)+/g;
 
 /** Parses a search query. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
-export function readSearchWords(words: string, present: Present): SearchFilter {
-  const all = words.match(wordPattern) ?? [];
-  if (all.length > searchWordsMax) {
-    throw optionError("words", `Expected at most ${searchWordsMax} search terms, got ${all.length}`);
+export function parseSearchQuery(words: string, context: TimeContext): SearchFilter {
+  const all = words.match(termPattern) ?? [];
+  if (all.length > maxSearchTerms) {
+    throw optionError("words", `Expected at most ${maxSearchTerms} search terms, got ${all.length}`);
   }
-  return all.reduce<SearchFilter>((filter, word) => joinFilters(filter, readWord(word, present)), {});
+  return all.reduce<SearchFilter>((filter, word) => mergeFilters(filter, parseTerm(word, context)), {});
 }
 
 /** Merges two filters. Throws `KRON_OPTION_INVALID` if they disagree on a field that isn't a list. */
-export function joinFilters(one: SearchFilter, other: SearchFilter): SearchFilter {
+export function mergeFilters(one: SearchFilter, other: SearchFilter): SearchFilter {
   const joined: Record<string, unknown> = { ...one };
   for (const [name, value] of Object.entries(other)) {
     if (value === undefined) continue;
@@ -95,23 +95,23 @@ export function joinFilters(one: SearchFilter, other: SearchFilter): SearchFilte
   return joined;
 }
 
-function readWord(word: string, present: Present): SearchFilter {
+function parseTerm(word: string, context: TimeContext): SearchFilter {
   const text = word.replaceAll('"', "");
   const [, name = ""] = /^([a-z]+):/i.exec(word) ?? [];
-  const read = readers.get(name.toLowerCase());
+  const parse = termParsers.get(name.toLowerCase());
   // Fall back to a text search if the value is unknown, since a payload may have such a field, as in `state:ohio`.
   const [, kind = word] = /^(?:state|outcome):(.*)/i.exec(word) ?? [];
-  if (read === undefined) {
+  if (parse === undefined) {
     if (parseRunId(word) !== undefined) return { runId: word };
     return kinds.get(kind.toLowerCase()) ?? (text === "" ? {} : { text: [text] });
   }
   const value = text.slice(name.length + 1);
-  if (value !== "") return read(value, present);
+  if (value !== "") return parse(value, context);
   const hint = `Remove the space after the colon, or use quotes to search for this text: "${word}"`;
   throw optionError("words", `Missing value after ${describe(text)}`, hint);
 }
 
-function readKind(value: string): SearchFilter {
+function parseKind(value: string): SearchFilter {
   const kind = kinds.get(value.toLowerCase());
   if (kind !== undefined) return kind;
   const message = `Expected is: to be one of ${[...kinds.keys()].join(", ")}, got ${describe(value)}`;

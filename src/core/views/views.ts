@@ -196,7 +196,7 @@ export interface RunView extends RunFacts {
 export const runStates: readonly RunView["state"][] = ["waiting", "running", "retrying"];
 
 /** A run counts as late if it starts at least this long after its due time. */
-export const lateMsMin = 1_000;
+export const minLateMs = 1_000;
 
 /** An unsuccessful attempt. */
 export interface AttemptView {

@@ -1,38 +1,38 @@
 /** Turns API calls (schedule, pause, resume, cancel, trigger) into log records. */
 
-import { type Outcome, type Refusal, refused } from "../../core/apply/applied.ts";
+import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
 import { wouldCarryPayload } from "../../core/apply/apply-timer.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { wellFormed } from "../../core/model/logged-error.ts";
-import { isDone, Status } from "../../core/model/outcome.ts";
+import { isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { loggedBytes } from "../../core/model/payload.ts";
-import { Kind, type LogRecord, nextAtMsOf, timerBefore, timerOf } from "../../core/model/record.ts";
+import { Kind, type LogRecord, nextAtMsOf, previousTimer, timerOf } from "../../core/model/record.ts";
 import { formatRunId } from "../../core/model/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import {
-  asksForRun,
   type ChangePlan,
-  type Planning,
+  type PlanContext,
   planCancel,
   planPause,
   planResume,
   planSchedule,
+  requestsNewRun,
 } from "../../core/plan/schedule-plan.ts";
 import { type AllowedTargets, checkMayPassPayload } from "../../core/policy/privileges.ts";
 import { isReboot } from "../../core/state/definition-table.ts";
-import { BusyMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
 import { findTimer } from "./find-timer.ts";
 import { KeyedMutex } from "./keyed-mutex.ts";
 import {
-  type GivenCallbacks,
+  checkIdConflict,
+  checkOutboxRowChange,
+  type RegisteredCallbacks,
   type Registration,
   taskOf,
   weightOf,
-  whyRowMayNotChange,
-  whyTaken,
   withCurrentClock,
 } from "./registration.ts";
 
@@ -59,30 +59,30 @@ export interface ChangeResult {
 }
 
 /** A `ChangePlan` that looks up its own timer. */
-export type TimerPlan = (planning: Planning) => readonly LogRecord[];
+export type TimerPlan = (planning: PlanContext) => readonly LogRecord[];
 
 /** The arguments of `schedule`. */
 interface ScheduleCall {
   readonly registration: Registration;
-  readonly attach: ((slot: number) => void) | undefined;
-  readonly caller: GivenCallbacks | undefined;
+  readonly attach: ((timerIndex: number) => void) | undefined;
+  readonly caller: RegisteredCallbacks | undefined;
 }
 
 /** A `schedule` call that's waiting for the timer's lock. A later call can replace it. */
-interface NextSchedule {
+interface PendingSchedule {
   call: ScheduleCall;
   readonly result: Promise<ScheduleResult>;
 }
 
 /** How many times to retry a change that loses a race with another. */
-const conflictsMax = 16;
+const maxConflictRetries = 16;
 
 /** Below this many waiting runs, a trigger is never rejected for lack of memory. */
-const freeRuns = 10_000;
+const minRunsForMemoryCheck = 10_000;
 const triggersPerCheck = 100;
 
 /** The callback for records that are only ever rejected along with their main change, whose caller gets the error. */
-const goesWithChange = (): void => undefined;
+const ignoreOutcome = (): void => undefined;
 
 /** Executes changes to timers. Each promise resolves once the change is durable. */
 export class Commands {
@@ -93,10 +93,10 @@ export class Commands {
   #triggerCount = 0;
   readonly #locks = new KeyedMutex();
   /** Each timer's waiting `schedule` call, as long as it's the last call in line for that timer. */
-  readonly #next = new BusyMap<string, NextSchedule>();
+  readonly #pendingSchedules = new ChurnMap<string, PendingSchedule>();
 
   /** Indexes of newly scheduled timers that are held back because another change to them is waiting. */
-  readonly #beforeChange = new Map<string, number>();
+  readonly #heldTimers = new Map<string, number>();
 
   /** `maxWaiting` limits the waiting runs per timer. `isHeapFull` reports whether memory is nearly exhausted. */
   constructor(engine: Engine, maxWaiting: number, isHeapFull = () => false) {
@@ -113,11 +113,11 @@ export class Commands {
   schedule(
     registration: Registration,
     attach?: ScheduleCall["attach"],
-    caller?: GivenCallbacks,
+    caller?: RegisteredCallbacks,
   ): Promise<ScheduleResult> {
     const { id } = registration;
     const call: ScheduleCall = { registration, attach, caller };
-    const next = this.#next.get(id);
+    const next = this.#pendingSchedules.get(id);
     if (next !== undefined && mayReplace(registration, next.call.registration)) {
       next.call = call;
       return resultOf(next, registration);
@@ -136,10 +136,10 @@ export class Commands {
    * Like `schedule`, for a registration that depends on the timer's current state. `read` is called with the timer's index once earlier
    * changes have completed, and may throw. This call is never coalesced.
    */
-  async scheduleInTurn(id: string, read: (slot: number | undefined) => Registration): Promise<ScheduleResult> {
+  async scheduleWithLock(id: string, read: (timerIndex: number | undefined) => Registration): Promise<ScheduleResult> {
     const change = (): Promise<ScheduleResult> =>
       new Promise((resolve, reject) => {
-        const registration = read(this.#timers.slotOf(id));
+        const registration = read(this.#timers.indexOf(id));
         this.#schedule({ registration, attach: undefined, caller: undefined }, resolve, reject);
       });
     return this.#withLock(id, change);
@@ -148,13 +148,13 @@ export class Commands {
   async #scheduleNext(call: ScheduleCall): Promise<ScheduleResult> {
     const { id } = call.registration;
     const result = this.#withLock(id, () => {
-      if (this.#next.get(id) === next) this.#next.delete(id);
+      if (this.#pendingSchedules.get(id) === next) this.#pendingSchedules.delete(id);
       return new Promise<ScheduleResult>((resolve, reject) => {
         this.#schedule(next.call, resolve, reject);
       });
     });
-    const next: NextSchedule = { call, result };
-    this.#next.set(id, next);
+    const next: PendingSchedule = { call, result };
+    this.#pendingSchedules.set(id, next);
     return resultOf(next, call.registration);
   }
 
@@ -165,7 +165,7 @@ export class Commands {
     reject: (error: KronError | undefined) => void,
     tries = 0,
   ): boolean {
-    const restoring = this.#engine.ended.restore(call.registration.id);
+    const restoring = this.#engine.finishedTimers.restore(call.registration.id);
     if (restoring === undefined) return this.#scheduleNow(call, resolve, reject, tries);
     const next = (isRestored: boolean): boolean =>
       isRestored ? this.#schedule(call, resolve, reject, tries) : this.#scheduleNow(call, resolve, reject, tries);
@@ -186,80 +186,82 @@ export class Commands {
     const attach = (at: number): void => {
       call.attach?.(at);
       caller?.add(at, this.#timers.reference(at));
-      if (registration.isDeclared === true) this.#engine.ended.noteDeclared(at);
+      if (registration.isDeclared === true) this.#engine.finishedTimers.markDeclared(at);
     };
     const { data, taskDefaults } = this.#engine;
-    const slot = this.#timers.slotOf(id);
-    const isNew = slot === undefined || this.#timers.status.get(slot) === Status.CANCELLED;
-    const declaresLate = registration.isDeclared !== true && this.#givesCallback(call, slot);
-    const asked = declaresLate ? { ...registration, isDeclared: true } : registration;
-    const requestId = requestOf(asked);
+    const timerIndex = this.#timers.indexOf(id);
+    const isNew = timerIndex === undefined || this.#timers.status.get(timerIndex) === Status.CANCELLED;
+    const declaresLate = registration.isDeclared !== true && this.#isRegisteringCallback(call, timerIndex);
+    const effective = declaresLate ? { ...registration, isDeclared: true } : registration;
+    const requestId = dedupeKeyOf(effective);
     const isRepeated = requestId !== undefined && data.requests.get(requestId) !== undefined;
-    const taken = isNew || isRepeated ? undefined : whyTaken(data.definitionOf(slot), asked, "schedule");
-    if (taken !== undefined) {
-      reject(taken);
+    const takenError =
+      isNew || isRepeated ? undefined : checkIdConflict(data.definitionOf(timerIndex), effective, "schedule");
+    if (takenError !== undefined) {
+      reject(takenError);
       return false;
     }
     const filled = taskDefaults.fill(registration, tenantOf(id));
     const number = data.definitions.numberOf(filled.key);
     // Refer to a shared definition by number, which is shorter.
     const definition = number === 0 ? encodeDefinition(filled.definition) : number;
-    const plan = isRepeated ? undefined : planSchedule(this.#planning(), asked, definition);
+    const plan = isRepeated ? undefined : planSchedule(this.#planning(), effective, definition);
     if (plan === undefined) {
       // For a duplicate request, the timer may have been cancelled in the meantime.
       if (!isNew) {
-        attach(slot);
-        this.#engine.noteCallback(slot);
+        attach(timerIndex);
+        this.#engine.onCallbackRegistered(timerIndex);
       }
       resolve({ timerId: id, action: "unchanged" });
       return false;
     }
-    const isChecked = !isNew && registration.isRow === true;
-    const carriesPayload = slot !== undefined && wouldCarryPayload(data, slot, registration.definition, plan.change);
-    const obstacle =
-      (isChecked ? whyRowMayNotChange(id, data.definitionOf(slot), registration.definition) : undefined) ??
-      (carriesPayload ? payloadInUse(registration) : undefined) ??
-      (tries < conflictsMax ? this.#engine.whyNoChange() : tooManyConflicts(id));
-    if (obstacle !== undefined) {
-      reject(obstacle);
+    const isChecked = !isNew && registration.isOutboxRow === true;
+    const carriesPayload =
+      timerIndex !== undefined && wouldCarryPayload(data, timerIndex, registration.definition, plan.change);
+    const blocker =
+      (isChecked ? checkOutboxRowChange(id, data.definitionOf(timerIndex), registration.definition) : undefined) ??
+      (carriesPayload ? payloadInUseError(registration) : undefined) ??
+      (tries < maxConflictRetries ? this.#engine.checkWritable() : tooManyConflictsError(id));
+    if (blocker !== undefined) {
+      reject(blocker);
       return false;
     }
     const { missed, change, late } = plan;
-    this.#warnIfOver(registration, nextAtMsOf(change));
-    if (!isNew) this.#engine.scheduler.beginChange(slot);
+    this.#warnIfExhausted(registration, nextAtMsOf(change));
+    if (!isNew) this.#engine.scheduler.beginChange(timerIndex);
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
-      if (!isNew) this.#engine.scheduler.endChange(slot);
+      if (!isNew) this.#engine.scheduler.endChange(timerIndex);
       if (outcome === undefined) {
         // The change failed, so any occurrence that was due still is.
-        if (!isNew) this.#engine.noteCallback(slot);
+        if (!isNew) this.#engine.onCallbackRegistered(timerIndex);
         reject(error);
       } else if (outcome.kind === "timer") {
-        attach(outcome.slot);
+        attach(outcome.timerIndex);
         // The timer itself is about to be rechecked anyway, but runs left over from an earlier process aren't.
-        if (this.#timers.liveRuns.get(outcome.slot) > 0) this.#engine.noteCallback(outcome.slot);
+        if (this.#timers.liveRuns.get(outcome.timerIndex) > 0) this.#engine.onCallbackRegistered(outcome.timerIndex);
         // A pause requested right after this call must take effect before the first run.
-        if (this.#locks.hasWaiters(id) && !this.#beforeChange.has(id)) {
-          this.#beforeChange.set(id, outcome.slot);
-          this.#engine.scheduler.beginChange(outcome.slot);
+        if (this.#locks.hasWaiters(id) && !this.#heldTimers.has(id)) {
+          this.#heldTimers.set(id, outcome.timerIndex);
+          this.#engine.scheduler.beginChange(outcome.timerIndex);
         }
         resolve({ timerId: id, action: isNew ? "created" : "updated" });
       } else if (outcome.kind === "refused" && outcome.code === "KRON_TIMERS_FULL") {
-        reject(refusal(id, outcome));
+        reject(rejectionError(id, outcome));
       } else {
         this.#schedule(call, resolve, reject, tries + 1);
       }
     };
-    const { ledger } = this.#engine;
+    const { logWriter } = this.#engine;
     const startsPaused = isNew && registration.imported?.isPaused === true;
     const propose = (): void => {
-      ledger.propose(change, settle, weightOf(registration));
-      if (late !== undefined) ledger.propose(late, goesWithChange);
-      if (startsPaused) ledger.propose([Kind.TIMER_PAUSED, timerBefore], goesWithChange);
+      logWriter.propose(change, settle, weightOf(registration));
+      if (late !== undefined) logWriter.propose(late, ignoreOutcome);
+      if (startsPaused) logWriter.propose([Kind.TIMER_PAUSED, previousTimer], ignoreOutcome);
     };
-    ledger.together(undefined, () => {
+    logWriter.together(undefined, () => {
       // Record occurrences that are already due before their schedule changes. If more fall due in the meantime, the change is retried.
-      if (missed !== undefined) ledger.propose(missed);
-      ledger.together(requestId, propose);
+      if (missed !== undefined) logWriter.propose(missed);
+      logWriter.together(requestId, propose);
     });
     return true;
   }
@@ -268,15 +270,22 @@ export class Commands {
    * Whether this call merely registers a one-time timer's callback: it's the process's first call for the timer, and either the process is
    * starting up or the timer is waiting for a callback.
    */
-  #givesCallback({ registration: { definition }, caller }: ScheduleCall, slot: number | undefined): boolean {
+  #isRegisteringCallback(
+    { registration: { definition }, caller }: ScheduleCall,
+    timerIndex: number | undefined,
+  ): boolean {
     if (caller === undefined || definition.target.kind !== "callback" || !isOneShot(definition)) return false;
-    if (slot !== undefined && caller.has(slot, this.#timers.reference(slot))) return false;
+    if (timerIndex !== undefined && caller.has(timerIndex, this.#timers.reference(timerIndex))) return false;
     if (caller.isStarting(this.#engine.clock.monotonicMs())) return true;
-    return slot !== undefined && !isDone(this.#timers.status.get(slot)) && !this.#engine.canRun(slot);
+    return (
+      timerIndex !== undefined &&
+      !isFinishedStatus(this.#timers.status.get(timerIndex)) &&
+      !this.#engine.canRun(timerIndex)
+    );
   }
 
   /** Warns about a timer that will never run. `nextAtMs` is 0 if it has no further occurrences. */
-  #warnIfOver({ id, definition }: Registration, nextAtMs: number): void {
+  #warnIfExhausted({ id, definition }: Registration, nextAtMs: number): void {
     const { schedule } = definition;
     if (nextAtMs !== 0 || schedule.kind !== "cron" || isReboot(definition)) return;
     this.#engine.logger.warn(
@@ -319,28 +328,28 @@ export class Commands {
     const { data } = this.#engine;
     for (let tries = 0; ; tries++) {
       if (requestId !== undefined && data.requests.get(requestId) !== undefined) return { timerId: id, changed: true };
-      const slot = findTimer(data, id);
-      const records = plan(this.#planning(), slot);
+      const timerIndex = findTimer(data, id);
+      const records = plan(this.#planning(), timerIndex);
       if (records.length === 0) return { timerId: id, changed: false };
       this.#engine.requireOpen();
       const settled = this.#propose(records, requestId);
       // Without this, a timer with a backlog would always start its next occurrence first.
-      this.#engine.scheduler.beginChange(slot);
+      this.#engine.scheduler.beginChange(timerIndex);
       const outcome = await settled.finally(() => {
-        this.#engine.scheduler.endChange(slot);
+        this.#engine.scheduler.endChange(timerIndex);
         this.#engine.rearm();
       });
       if (outcome.kind === "timer") return { timerId: id, changed: true };
       // We lost a race with an occurrence or another call.
-      if (tries === conflictsMax) throw refusal(id, outcome);
+      if (tries === maxConflictRetries) throw rejectionError(id, outcome);
     }
   }
 
   /** Aborts a cancelled timer's running attempts. `timer` is its reference. */
   abortRuns(timer: number): void {
-    const slot = this.#timers.resolve(timer);
-    if (slot === undefined) return;
-    for (const run of this.#engine.data.runs.ofSlot(slot)) this.#engine.abort(run, "timer-cancelled");
+    const timerIndex = this.#timers.resolve(timer);
+    if (timerIndex === undefined) return;
+    for (const run of this.#engine.data.runs.ofTimer(timerIndex)) this.#engine.abort(run, "timer-cancelled");
   }
 
   /**
@@ -356,11 +365,11 @@ export class Commands {
     allowed?: AllowedTargets,
   ): Promise<TriggerResult> {
     const earlier = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
-    if (earlier !== undefined) return this.#triggered(id, earlier);
+    if (earlier !== undefined) return this.#duplicateTriggerResult(id, earlier);
     // Yielding when there's nothing to wait for would let later calls overtake this one.
     const unlocked = this.#locks.whenUnlocked(id);
     if (unlocked !== undefined) await unlocked;
-    const restored = this.#engine.ended.restore(id);
+    const restored = this.#engine.finishedTimers.restore(id);
     if (restored !== undefined) await restored;
     return this.#trigger(id, payload, payloadBytes, requestId, by, traceparent, allowed);
   }
@@ -391,47 +400,48 @@ export class Commands {
     allowed?: AllowedTargets,
   ): Promise<TriggerResult> {
     for (let tries = 0; ; tries++) {
-      const slot = findTimer(this.#engine.data, id);
+      const timerIndex = findTimer(this.#engine.data, id);
       this.#engine.requireOpen();
-      if (payload !== undefined) checkMayPassPayload(this.#engine.data.definitionOf(slot), allowed);
-      this.#refuseTrigger(id, slot);
-      const worker = this.#engine.scheduler.takerOfNewRun(slot)?.worker;
+      if (payload !== undefined) checkMayPassPayload(this.#engine.data.definitionOf(timerIndex), allowed);
+      this.#checkCanTrigger(id, timerIndex);
+      const worker = this.#engine.scheduler.pickExecutorForNewRun(timerIndex)?.worker;
       const startsNow = worker !== undefined;
-      const timer = this.#timers.reference(slot);
+      const timer = this.#timers.reference(timerIndex);
       const record = triggerRecord(timer, payload, worker, by, traceparent);
-      if (startsNow) this.#engine.scheduler.noteStartProposed(worker);
-      else if (this.#engine.data.definitionOf(slot).overlap === "replace") this.#engine.scheduler.makeRoom(slot);
-      const outcome = await this.#engine.ledger.ask(record, 64 + payloadBytes, requestId);
-      if (outcome.kind === "refused" && outcome.earlier?.[0] !== undefined) {
-        return this.#triggered(id, outcome.earlier[0]);
+      if (startsNow) this.#engine.scheduler.reserveSlot(worker);
+      else if (this.#engine.data.definitionOf(timerIndex).overlap === "replace")
+        this.#engine.scheduler.replaceRuns(timerIndex);
+      const outcome = await this.#engine.logWriter.submit(record, 64 + payloadBytes, requestId);
+      if (outcome.kind === "refused" && outcome.originalRuns?.[0] !== undefined) {
+        return this.#duplicateTriggerResult(id, outcome.originalRuns[0]);
       }
       if (outcome.kind === "run") {
         return { timerId: id, runId: formatRunId(outcome.id), state: startsNow ? "running" : "waiting" };
       }
       // Another run started in the meantime, but this one can still be queued.
-      const mayWait = outcome.kind === "refused" && outcome.code === "KRON_CONFLICT" && tries < conflictsMax;
-      if (!mayWait) throw refusal(id, outcome);
+      const mayWait = outcome.kind === "refused" && outcome.code === "KRON_CONFLICT" && tries < maxConflictRetries;
+      if (!mayWait) throw rejectionError(id, outcome);
     }
   }
 
   /** Builds the response to a duplicate request. */
-  #triggered(timerId: string, run: number): TriggerResult {
+  #duplicateTriggerResult(timerId: string, run: number): TriggerResult {
     const state = this.#engine.data.runs.get(run)?.state === "waiting" ? "waiting" : "running";
     return { timerId, runId: formatRunId(run), state };
   }
 
-  #refuseTrigger(id: string, slot: number): void {
+  #checkCanTrigger(id: string, timerIndex: number): void {
     const { data } = this.#engine;
-    if (data.definitionOf(slot).overlap === "skip" && this.#timers.liveRuns.get(slot) > 0) {
+    if (data.definitionOf(timerIndex).overlap === "skip" && this.#timers.liveRuns.get(timerIndex) > 0) {
       throw new KronError("KRON_TIMER_STATE", `Timer "${id}" has an unfinished run, and its overlap policy is skip`);
     }
-    if (this.#timers.liveRuns.get(slot) - this.#timers.runningRuns.get(slot) >= this.#maxWaiting) {
+    if (this.#timers.liveRuns.get(timerIndex) - this.#timers.runningRuns.get(timerIndex) >= this.#maxWaiting) {
       throw new KronError("KRON_QUEUE_FULL", `Timer "${id}" has too many waiting runs (limit: ${this.#maxWaiting})`, {
         hint: "Raise maxWaiting or concurrency, or trigger fewer runs",
       });
     }
     const waitingCount = data.runs.size - data.runningCount;
-    if (waitingCount >= freeRuns && this.#hasNoMemory()) {
+    if (waitingCount >= minRunsForMemoryCheck && this.#isLowOnMemory()) {
       throw new KronError(
         "KRON_QUEUE_FULL",
         `${waitingCount} runs are waiting, and the process is almost out of memory`,
@@ -443,32 +453,33 @@ export class Commands {
   }
 
   /** While memory is plentiful, this only checks the heap every `triggersPerCheck` calls. */
-  #hasNoMemory(): boolean {
+  #isLowOnMemory(): boolean {
     this.#triggerCount += 1;
     if (this.#isFull || this.#triggerCount % triggersPerCheck === 0) this.#isFull = this.#isHeapFull();
     return this.#isFull;
   }
 
   async #changeStatus(id: string, plan: ChangePlan): Promise<ChangeResult> {
-    const slot = findTimer(this.#engine.data, id);
-    const records = plan(this.#planning(), slot);
+    const timerIndex = findTimer(this.#engine.data, id);
+    const records = plan(this.#planning(), timerIndex);
     if (records.length === 0) return { timerId: id, changed: false };
     this.#engine.requireOpen();
     const outcome = await this.#propose(records);
     if (outcome.kind === "timer") return { timerId: id, changed: true };
     // A concurrent call made the same change, which isn't an error.
-    if (this.#timers.has(slot) && plan(this.#planning(), slot).length === 0) return { timerId: id, changed: false };
-    throw refusal(id, outcome);
+    if (this.#timers.has(timerIndex) && plan(this.#planning(), timerIndex).length === 0)
+      return { timerId: id, changed: false };
+    throw rejectionError(id, outcome);
   }
 
   /** Proposes a `ChangePlan`'s records, and resolves to the outcome of its main change. */
   #propose(records: readonly LogRecord[], requestId?: string): Promise<Outcome> {
-    const { ledger } = this.#engine;
+    const { logWriter } = this.#engine;
     const at = records.findLastIndex(([kind]) => kind !== Kind.RUN_DUE);
-    return ledger.together(undefined, () => {
-      for (const record of records.slice(0, at)) ledger.propose(record, goesWithChange);
-      const settled = ledger.ask(records[at] as LogRecord, undefined, requestId);
-      for (const record of records.slice(at + 1)) ledger.propose(record, goesWithChange);
+    return logWriter.together(undefined, () => {
+      for (const record of records.slice(0, at)) logWriter.propose(record, ignoreOutcome);
+      const settled = logWriter.submit(records[at] as LogRecord, undefined, requestId);
+      for (const record of records.slice(at + 1)) logWriter.propose(record, ignoreOutcome);
       return settled;
     });
   }
@@ -483,28 +494,28 @@ export class Commands {
       this.#changeMany(plans, requestId),
     );
     for (const id of ids) {
-      this.#next.delete(id);
+      this.#pendingSchedules.delete(id);
       this.#locks.hold(id, result);
     }
     return result;
   }
 
   async #changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
-    const { ledger, scheduler } = this.#engine;
+    const { logWriter, scheduler } = this.#engine;
     this.#engine.requireOpen();
-    const slots = [...plans.keys()].flatMap((id) => this.#timers.slotOf(id) ?? []);
-    for (const slot of slots) scheduler.beginChange(slot);
+    const timerIndexes = [...plans.keys()].flatMap((id) => this.#timers.indexOf(id) ?? []);
+    for (const timerIndex of timerIndexes) scheduler.beginChange(timerIndex);
     try {
       // No new occurrence can start now. Wait for the ones in flight, which would otherwise invalidate the plans.
-      await ledger.caughtUp();
+      await logWriter.caughtUp();
       this.#engine.requireOpen();
       const outcomes: (Promise<Outcome> | Outcome | undefined)[] = [];
-      ledger.atOnce(requestId, (nowMs) => {
+      logWriter.writeSeparately(requestId, (nowMs) => {
         for (const plan of plans.values()) outcomes.push(this.#proposePlan(plan, nowMs));
       });
       return await Promise.all(outcomes);
     } finally {
-      for (const slot of slots) scheduler.endChange(slot);
+      for (const timerIndex of timerIndexes) scheduler.endChange(timerIndex);
       this.#engine.rearm();
     }
   }
@@ -514,34 +525,35 @@ export class Commands {
     const records = this.tryPlan(plan, nowMs);
     if ("kind" in records) return records;
     const [first] = records;
-    const slot = first?.[0] === Kind.RUN_TRIGGERED ? this.#timers.resolve(timerOf(first)) : undefined;
-    if (slot !== undefined && data.definitionOf(slot).overlap === "replace") scheduler.makeRoom(slot);
+    const timerIndex = first?.[0] === Kind.RUN_TRIGGERED ? this.#timers.resolve(timerOf(first)) : undefined;
+    if (timerIndex !== undefined && data.definitionOf(timerIndex).overlap === "replace")
+      scheduler.replaceRuns(timerIndex);
     return first === undefined ? undefined : this.#propose(records);
   }
 
   /** A dry run: returns the records that `plan` would write now, or the reason it would be rejected. */
-  tryPlan(plan: TimerPlan, nowMs = this.#engine.clock.nowMs()): readonly LogRecord[] | Refusal {
+  tryPlan(plan: TimerPlan, nowMs = this.#engine.clock.nowMs()): readonly LogRecord[] | Rejection {
     try {
       return plan({ ...this.#planning(), nowMs });
     } catch (error) {
       if (!isKronError(error)) throw error;
-      return refused(error.code, error.message);
+      return rejected(error.code, error.message);
     }
   }
 
   /** Returns a plan that triggers a run without starting it in the same entry. The plan throws the same errors as `trigger`. */
   planTrigger(payload: unknown, by?: string): ChangePlan {
-    return ({ state }, slot) => {
-      const id = this.#timers.idOf(slot) ?? "";
-      const { overlap } = state.definitionOf(slot);
-      this.#refuseTrigger(id, slot);
-      if (this.#timers.status.get(slot) === Status.CANCELLED) {
+    return ({ state }, timerIndex) => {
+      const id = this.#timers.idOf(timerIndex) ?? "";
+      const { overlap } = state.definitionOf(timerIndex);
+      this.#checkCanTrigger(id, timerIndex);
+      if (this.#timers.status.get(timerIndex) === Status.CANCELLED) {
         throw new KronError("KRON_TIMER_STATE", `Timer "${id}" is cancelled`);
       }
-      if (overlap !== "allow" && overlap !== "replace" && this.#timers.waitingRuns.get(slot) > 0) {
+      if (overlap !== "allow" && overlap !== "replace" && this.#timers.waitingRuns.get(timerIndex) > 0) {
         throw new KronError("KRON_QUEUE_FULL", `Timer "${id}" already has a waiting run`);
       }
-      return [triggerRecord(this.#timers.reference(slot), payload, undefined, by)];
+      return [triggerRecord(this.#timers.reference(timerIndex), payload, undefined, by)];
     };
   }
 
@@ -553,18 +565,18 @@ export class Commands {
   /** Calls `change` once the timer's earlier changes have settled, or synchronously if there are none. */
   #withLock<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
     // A later `schedule` must not overtake this change by replacing an earlier one.
-    this.#next.delete(id);
+    this.#pendingSchedules.delete(id);
     return this.#locks.run(id, () => {
-      const slot = this.#beforeChange.get(id);
-      if (slot !== undefined) {
-        this.#beforeChange.delete(id);
-        this.#engine.scheduler.endChange(slot);
+      const timerIndex = this.#heldTimers.get(id);
+      if (timerIndex !== undefined) {
+        this.#heldTimers.delete(id);
+        this.#engine.scheduler.endChange(timerIndex);
       }
-      return this.#engine.ended.restore(id)?.then(change) ?? change();
+      return this.#engine.finishedTimers.restore(id)?.then(change) ?? change();
     });
   }
 
-  #planning(): Planning {
+  #planning(): PlanContext {
     const { data, clock, recurrences } = this.#engine;
     return { state: data, recurrences, nowMs: clock.nowMs() };
   }
@@ -589,9 +601,9 @@ function triggerRecord(
 }
 
 /** Returns the request's deduplication key, or undefined if repeating it is harmless. The key includes the timer ID, and so the tenant. */
-function requestOf(registration: Registration): string | undefined {
+function dedupeKeyOf(registration: Registration): string | undefined {
   const { id, requestId } = registration;
-  return requestId !== undefined && asksForRun(registration) ? `schedule ${id}\n${requestId}` : undefined;
+  return requestId !== undefined && requestsNewRun(registration) ? `schedule ${id}\n${requestId}` : undefined;
 }
 
 /**
@@ -599,28 +611,28 @@ function requestOf(registration: Registration): string | undefined {
  * might be rejected, so it can't replace anything.
  */
 function mayReplace(later: Registration, earlier: Registration): boolean {
-  if (later.isRow === true || later.isDeclared === true || earlier.isDeclared === true) return false;
+  if (later.isOutboxRow === true || later.isDeclared === true || earlier.isDeclared === true) return false;
   return earlier.requestId === undefined && taskOf(later.definition) === taskOf(earlier.definition);
 }
 
 /** Returns the result for the call that passed `registration`. */
-async function resultOf(next: NextSchedule, registration: Registration): Promise<ScheduleResult> {
+async function resultOf(next: PendingSchedule, registration: Registration): Promise<ScheduleResult> {
   const result = await next.result;
   return next.call.registration === registration ? result : { timerId: registration.id, action: "replaced" };
 }
 
-function payloadInUse({ id, definition: { target } }: Registration): KronError {
+function payloadInUseError({ id, definition: { target } }: Registration): KronError {
   const message = `Timer "${id}" can't change its target to ${target.kind} while an unfinished run has a payload for the current target`;
   return new KronError("KRON_TIMER_STATE", message, {
     hint: "Wait for its runs to finish or cancel them, then try again",
   });
 }
 
-function tooManyConflicts(id: string): KronError {
+function tooManyConflictsError(id: string): KronError {
   return new KronError("KRON_CONFLICT", `Cannot schedule timer "${id}": too many concurrent changes`);
 }
 
-function refusal(id: string, outcome: Outcome): KronError {
+function rejectionError(id: string, outcome: Outcome): KronError {
   if (outcome.kind !== "refused") return new KronError("KRON_CONFLICT", `Timer "${id}" was not changed`);
   return new KronError(outcome.code, `Timer "${id}" was not changed: ${outcome.reason}`);
 }

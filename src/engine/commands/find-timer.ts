@@ -5,13 +5,13 @@ import { KronError } from "../../primitives/errors.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 
 /** With more timers than this, we skip the "did you mean" search, which would block the scheduler. */
-const comparedMax = 1_000;
+const maxTimersForSuggestions = 1_000;
 
 /** Returns the timer's index. Throws `KRON_TIMER_NOT_FOUND`, with a suggestion if there's a similar ID. */
 export function findTimer(state: State, id: string): number {
-  const slot = state.timers.slotOf(id);
-  if (slot !== undefined) return slot;
-  if (state.endedIds.get(id) !== undefined) {
+  const timerIndex = state.timers.indexOf(id);
+  if (timerIndex !== undefined) return timerIndex;
+  if (state.tombstones.get(id) !== undefined) {
     throw new KronError(
       "KRON_TIMER_NOT_FOUND",
       `Timer ${quote(id)} has finished, and its history is no longer available`,
@@ -20,7 +20,7 @@ export function findTimer(state: State, id: string): number {
       },
     );
   }
-  const ids = state.timers.size <= comparedMax ? [...idsOf(state, tenantOf(id))] : [];
+  const ids = state.timers.size <= maxTimersForSuggestions ? [...idsOf(state, tenantOf(id))] : [];
   // Crontab timers have IDs like `cron:backup.sh`, but people type `backup.sh`.
   const prefixed = ids.find((known) => known.endsWith(`:${id}`));
   throw new KronError("KRON_TIMER_NOT_FOUND", `Timer ${quote(id)} not found`, {
@@ -29,13 +29,13 @@ export function findTimer(state: State, id: string): number {
 }
 
 /** Whether `id` belongs to a finished one-time timer that was evicted from the state and now exists only in the history. */
-export function isForgotten({ timers, endedIds }: State, id: string): boolean {
-  return timers.slotOf(id) === undefined && endedIds.get(id) !== undefined;
+export function isEvicted({ timers, tombstones }: State, id: string): boolean {
+  return timers.indexOf(id) === undefined && tombstones.get(id) !== undefined;
 }
 
 function* idsOf({ timers }: State, tenant: Tenant): Generator<string> {
-  for (let slot = 0; slot < timers.slotCount; slot++) {
-    const id = timers.idOf(slot);
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    const id = timers.idOf(timerIndex);
     if (id !== undefined && tenantOf(id) === tenant) yield id;
   }
 }

@@ -4,9 +4,9 @@ import type { TimerDefinition } from "../../core/model/definition.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
 import { parseNewTimerId, tenantOf } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
-import { checkPayload, loggedPayload } from "../../core/model/payload.ts";
+import { checkPayload, toLoggedPayload } from "../../core/model/payload.ts";
 import { atomicBatch, Kind, type TimerCreated } from "../../core/model/record.ts";
-import { readTags } from "../../core/model/tags.ts";
+import { parseTags } from "../../core/model/tags.ts";
 import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { planSchedule } from "../../core/plan/schedule-plan.ts";
 import { assert } from "../../primitives/assert.ts";
@@ -15,25 +15,36 @@ import type { Engine } from "../engine.ts";
 import type { Settle } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 import type { ScheduleResult } from "./commands.ts";
-import { type Registration, readRegistration, refuseTakenIds, weightOf, whyEndedIdTaken } from "./registration.ts";
+import {
+  checkTombstoneConflict,
+  parseRegistration,
+  type Registration,
+  rejectTakenIds,
+  weightOf,
+} from "./registration.ts";
 
 /** The limit on total payload size per call, since the whole batch must fit in one log entry. */
-const payloadBytesMax = 8 * 1024 * 1024;
+const maxPayloadBytes = 8 * 1024 * 1024;
 
-/** Parses a job into a timer registration. Throws the same errors as `readRegistration`. */
-export function readJobTimer(id: unknown, options: object, recurrences: Recurrences, nowMs: number): Registration {
+/** Parses a job into a timer registration. Throws the same errors as `parseRegistration`. */
+export function parseJobRegistration(
+  id: unknown,
+  options: object,
+  recurrences: Recurrences,
+  nowMs: number,
+): Registration {
   const { task, payload, tags } = options as RawOptions;
-  const others = textOf(options);
-  const text = others === undefined ? undefined : `${task}${others}`;
-  const known = text === undefined ? undefined : definitions.get(text);
-  if (known === undefined) {
-    const registration = readRegistration(id, { ...options, after: 0 }, recurrences, nowMs);
-    if (definitions.size >= definitionsMax) definitions.clear();
+  const otherOptionsKey = optionsKey(options);
+  const text = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
+  const cached = text === undefined ? undefined : definitionCache.get(text);
+  if (cached === undefined) {
+    const registration = parseRegistration(id, { ...options, after: 0 }, recurrences, nowMs);
+    if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
     const { definition, key } = registration;
-    if (text !== undefined) definitions.set(text, { definition, key });
+    if (text !== undefined) definitionCache.set(text, { definition, key });
     return registration;
   }
-  const { definition, key } = known;
+  const { definition, key } = cached;
   const timerId = parseNewTimerId(id);
   const payloadBytes = payload === undefined ? 0 : checkPayload(payload, "payload");
   return {
@@ -41,31 +52,31 @@ export function readJobTimer(id: unknown, options: object, recurrences: Recurren
     definition,
     key,
     atMs: undefined,
-    payload: loggedPayload(payload),
+    payload: toLoggedPayload(payload),
     payloadBytes,
-    tags: tags === undefined ? undefined : readTags(tags),
-    askedAtMs: nowMs,
-    askedMonotonicMs: undefined,
+    tags: tags === undefined ? undefined : parseTags(tags),
+    requestedAtMs: nowMs,
+    requestedMonotonicMs: undefined,
     isDeclared: false,
   };
 }
 
-const definitionsMax = 1_000;
+const maxCachedDefinitions = 1_000;
 const simpleTypes: ReadonlySet<string> = new Set(["number", "string", "boolean", "undefined"]);
 /** Caches parsed definitions by their options. Parsing is slow, and most jobs differ only in ID and payload. */
-const definitions = new Map<string, Pick<Registration, "definition" | "key">>();
+const definitionCache = new Map<string, Pick<Registration, "definition" | "key">>();
 
 /** Builds a cache key from every option except task, payload, and tags. Returns undefined unless they're all primitives or flat objects. */
-function textOf(options: object, isInner = false): string | undefined {
+function optionsKey(options: object, isNested = false): string | undefined {
   let text = "";
   for (const name of Object.keys(options)) {
-    if (!isInner && (name === "task" || name === "payload" || name === "tags")) continue;
+    if (!isNested && (name === "task" || name === "payload" || name === "tags")) continue;
     const value = (options as RawOptions)[name];
-    const members = isInner || !isPlainObject(value) ? undefined : textOf(value, true);
-    if (members === undefined && !simpleTypes.has(typeof value)) return undefined;
+    const nested = isNested || !isPlainObject(value) ? undefined : optionsKey(value, true);
+    if (nested === undefined && !simpleTypes.has(typeof value)) return undefined;
     // Unlike JSON, this distinguishes NaN from Infinity.
     const simple = typeof value === "string" ? JSON.stringify(value) : String(value);
-    text += `\n${JSON.stringify(name)}: ${members === undefined ? simple : `{${members}}`}`;
+    text += `\n${JSON.stringify(name)}: ${nested === undefined ? simple : `{${nested}}`}`;
   }
   return text;
 }
@@ -101,19 +112,19 @@ export class Jobs {
     reject: (error: unknown) => void,
   ): void {
     const bytes = jobs.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0);
-    if (bytes > payloadBytesMax) {
+    if (bytes > maxPayloadBytes) {
       throw new KronError(
         "KRON_PAYLOAD_INVALID",
-        `Expected at most ${payloadBytesMax} bytes of payloads in one call, got ${bytes}`,
+        `Expected at most ${maxPayloadBytes} bytes of payloads in one call, got ${bytes}`,
         { hint: "Split the batch across several calls. Each call is atomic on its own" },
       );
     }
     this.#engine.requireOpen();
-    refuseTakenIds(jobs, (id) => this.#definitionOf(id));
+    rejectTakenIds(jobs, (id) => this.#definitionOf(id));
     const planned = new Map<string, PlannedJob>();
     const results = jobs.map((job): ScheduleResult => {
       const { id } = job;
-      const exists = planned.has(id) || this.#definitionOf(id) !== undefined || (!areIdsNew && this.#hasEnded(job));
+      const exists = planned.has(id) || this.#definitionOf(id) !== undefined || (!areIdsNew && this.#hasTombstone(job));
       if (!exists) planned.set(id, this.#plan(job));
       return { timerId: id, action: exists ? "unchanged" : "created" };
     });
@@ -149,31 +160,32 @@ export class Jobs {
 
   /** The batch is created or rejected as a whole, so `settle` is only attached to the first job. */
   #propose(jobs: readonly PlannedJob[], settle: Settle): void {
-    const { ledger, scheduler } = this.#engine;
-    ledger.together(jobs.length > 1 ? atomicBatch : undefined, () => {
+    const { logWriter, scheduler } = this.#engine;
+    logWriter.together(jobs.length > 1 ? atomicBatch : undefined, () => {
       for (const [at, { record, definition, nowMs, weight }] of jobs.entries()) {
-        ledger.propose(record, at === 0 ? settle : undefined, weight);
-        scheduler.noteNewJob(definition, record, nowMs);
+        logWriter.propose(record, at === 0 ? settle : undefined, weight);
+        scheduler.onJobCreated(definition, record, nowMs);
       }
     });
   }
 
   /** Whether this job already ran and has since been evicted. Throws `KRON_ID_TAKEN` if the tombstone belongs to another task. */
-  #hasEnded(job: Registration): boolean {
-    const { endedIds, timers } = this.#engine.data;
-    const ended = endedIds.get(job.id);
-    if (ended === undefined || ended.status === Status.CANCELLED || timers.slotOf(job.id) !== undefined) return false;
-    const taken = whyEndedIdTaken(ended, job);
-    if (taken !== undefined) throw taken;
+  #hasTombstone(job: Registration): boolean {
+    const { tombstones, timers } = this.#engine.data;
+    const tombstone = tombstones.get(job.id);
+    if (tombstone === undefined || tombstone.status === Status.CANCELLED || timers.indexOf(job.id) !== undefined)
+      return false;
+    const takenError = checkTombstoneConflict(tombstone, job);
+    if (takenError !== undefined) throw takenError;
     return true;
   }
 
   /** Returns the definition of the timer with this ID, or undefined if the ID is free. */
   #definitionOf(id: string): TimerDefinition | undefined {
     const { data } = this.#engine;
-    const slot = data.timers.slotOf(id);
-    return slot === undefined || data.timers.status.get(slot) === Status.CANCELLED
+    const timerIndex = data.timers.indexOf(id);
+    return timerIndex === undefined || data.timers.status.get(timerIndex) === Status.CANCELLED
       ? undefined
-      : data.definitionOf(slot);
+      : data.definitionOf(timerIndex);
   }
 }

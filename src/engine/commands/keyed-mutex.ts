@@ -1,4 +1,4 @@
-import { BusyMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 import { KronError } from "../../primitives/errors.ts";
 
 /** Across all timers. */
@@ -7,9 +7,9 @@ const maxWaiters = 100_000;
 /** Serializes changes per timer ID, in call order, because each change is planned against the state that the previous one left. */
 export class KeyedMutex {
   /** The last unsettled change for each ID. These promises never reject. */
-  readonly #tails = new BusyMap<string, Promise<unknown>>();
+  readonly #tails = new ChurnMap<string, Promise<unknown>>();
   /** IDs without waiters have no entry. */
-  readonly #waiters = new BusyMap<string, number>();
+  readonly #waiters = new ChurnMap<string, number>();
   #totalWaiters = 0;
 
   /** Resolves when every change queued for `id` so far has settled. Returns undefined if `id` isn't locked. */

@@ -3,19 +3,19 @@
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { definitionKey } from "../../core/model/definition-codec.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { loggedPayload } from "../../core/model/payload.ts";
+import { toLoggedPayload } from "../../core/model/payload.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { TimerRequest } from "../../core/plan/schedule-plan.ts";
 import { clockToleranceMs } from "../../core/state/clock-history.ts";
 import { floatColumn } from "../../core/state/column.ts";
-import type { EndedId } from "../../core/state/tombstones.ts";
+import type { Tombstone } from "../../core/state/tombstones.ts";
 import { formatInstant } from "../../core/time/instant.ts";
-import { refuseRedacted } from "../../core/views/redact.ts";
+import { rejectRedacted } from "../../core/views/redact.ts";
 import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { taskCheckOf } from "../../primitives/hash.ts";
+import { taskHashOf } from "../../primitives/hash.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 
 /** A parsed and validated `schedule` call. */
@@ -24,31 +24,34 @@ export interface Registration extends TimerRequest {
   readonly payloadBytes: number;
   /** Deduplicates a call that may be resent because its response was lost. */
   readonly requestId?: string | undefined;
-  /** Whether this came from an outbox row, which may only change jobs. See `whyRowMayNotChange`. */
-  readonly isRow?: boolean | undefined;
-  /** `askedAtMs` on this machine's monotonic clock. Set for calls that may be queued. */
-  readonly askedMonotonicMs?: number | undefined;
+  /** Whether this came from an outbox row, which may only change jobs. See `checkOutboxRowChange`. */
+  readonly isOutboxRow?: boolean | undefined;
+  /** `requestedAtMs` on this machine's monotonic clock. Set for calls that may be queued. */
+  readonly requestedMonotonicMs?: number | undefined;
 }
 
-/** Corrects `askedAtMs` if the clock has stepped since the call, such as when NTP syncs between `schedule()` and `start()`. */
+/** Corrects `requestedAtMs` if the clock has stepped since the call, such as when NTP syncs between `schedule()` and `start()`. */
 export function withCurrentClock(registration: Registration, clock: Clock): Registration {
-  const { askedAtMs, askedMonotonicMs, definition } = registration;
-  if (askedMonotonicMs === undefined || definition.schedule.kind !== "after") return registration;
-  const currentMs = Math.max(0, Math.round(clock.nowMs() - (clock.monotonicMs() - askedMonotonicMs)));
-  return Math.abs(currentMs - askedAtMs) > clockToleranceMs ? { ...registration, askedAtMs: currentMs } : registration;
+  const { requestedAtMs, requestedMonotonicMs, definition } = registration;
+  if (requestedMonotonicMs === undefined || definition.schedule.kind !== "after") return registration;
+  const currentMs = Math.max(0, Math.round(clock.nowMs() - (clock.monotonicMs() - requestedMonotonicMs)));
+  return Math.abs(currentMs - requestedAtMs) > clockToleranceMs
+    ? { ...registration, requestedAtMs: currentMs }
+    : registration;
 }
 
 /**
- * Returns `KRON_FORBIDDEN` if an outbox row isn't allowed to replace the `existing` definition with `asked`. A row may only change a
+ * Returns `KRON_FORBIDDEN` if an outbox row isn't allowed to replace the `existing` definition with `requested`. A row may only change a
  * one-time timer for the same task, because programs other than the application can insert rows.
  */
-export function whyRowMayNotChange(
+export function checkOutboxRowChange(
   id: string,
   existing: TimerDefinition,
-  asked: TimerDefinition,
+  requested: TimerDefinition,
 ): KronError | undefined {
   const { target } = existing;
-  const isSameTask = target.kind === "task" && asked.target.kind === "task" && target.task === asked.target.task;
+  const isSameTask =
+    target.kind === "task" && requested.target.kind === "task" && target.task === requested.target.task;
   if (isSameTask && isOneShot(existing)) return undefined;
   const message = `Timer "${splitScopedId(id).name}" already exists and isn't a one-time job for this task, so a transaction can't change it`;
   return new KronError("KRON_FORBIDDEN", message, {
@@ -57,71 +60,71 @@ export function whyRowMayNotChange(
 }
 
 /** How long after `start()` a process still counts as starting up. It may be waiting for a database before it registers its callbacks. */
-const startingMs = 60_000;
+const startupWindowMs = 60_000;
 
 /**
  * Tracks the timers that one process has registered callbacks for. Every process has to register its callbacks again, and may do so after
  * `start()`. Such a call counts as a declaration.
  */
-export class GivenCallbacks {
+export class RegisteredCallbacks {
   /** For each timer index, the timer's reference at registration time, plus 1. A mismatch means that the index has been reused. */
   readonly #references = floatColumn();
-  #startEndsMonotonicMs = Number.POSITIVE_INFINITY;
+  #startupEndsMonotonicMs = Number.POSITIVE_INFINITY;
 
   /** Call when `start()` has completed. */
-  endStart(monotonicMs: number): void {
-    this.#startEndsMonotonicMs = monotonicMs + startingMs;
+  onStarted(monotonicMs: number): void {
+    this.#startupEndsMonotonicMs = monotonicMs + startupWindowMs;
   }
 
   isStarting(monotonicMs: number): boolean {
-    return monotonicMs < this.#startEndsMonotonicMs;
+    return monotonicMs < this.#startupEndsMonotonicMs;
   }
 
-  has(slot: number, reference: number): boolean {
-    return this.#references.get(slot) === reference + 1;
+  has(timerIndex: number, reference: number): boolean {
+    return this.#references.get(timerIndex) === reference + 1;
   }
 
-  add(slot: number, reference: number): void {
-    this.#references.set(slot, reference + 1);
+  add(timerIndex: number, reference: number): void {
+    this.#references.set(timerIndex, reference + 1);
   }
 }
 
 /** Parses `id` and `options`, without copying the payload. Throws the same errors as `parseScheduleOptions`. */
-export function readRegistration(
+export function parseRegistration(
   id: unknown,
   options: unknown,
   recurrences: Recurrences,
-  askedAtMs: number,
+  requestedAtMs: number,
   isDeclared = false,
-  askedMonotonicMs?: number,
+  requestedMonotonicMs?: number,
 ): Registration {
   const request = parseScheduleOptions(id, options, (schedule) =>
     // The ID has been validated by now.
     recurrences.compile(id as string, schedule),
   );
   const { definition, atMs, payload, payloadBytes, tags } = request;
-  refuseRedacted(
+  rejectRedacted(
     definition.target,
     "Timers are displayed with their secrets redacted. Pass the target with the real values",
   );
-  if (atMs !== undefined) refuseSeconds(atMs, askedAtMs);
+  if (atMs !== undefined) rejectUnixSeconds(atMs, requestedAtMs);
   // A single literal, because spreading would double the time it takes to schedule 100,000 timers.
   return {
     id: request.id,
     definition,
     key: definitionKey(definition),
     atMs,
-    payload: loggedPayload(payload),
+    payload: toLoggedPayload(payload),
     payloadBytes,
     tags,
-    askedAtMs,
-    askedMonotonicMs,
+    requestedAtMs,
+    requestedMonotonicMs,
     isDeclared,
   };
 }
 
 /** Catches Unix seconds passed as milliseconds. That's a time before 1974, so the timer would run immediately instead of when intended. */
-function refuseSeconds(atMs: number, nowMs: number): void {
+function rejectUnixSeconds(atMs: number, nowMs: number): void {
   if (atMs < 1e9 || atMs >= 1e11 || nowMs < 1e12) return;
   const hint = `If ${atMs} is a Unix time in seconds, multiply it by 1000`;
   throw optionError("at", `Expected at to be a recent or future time, got ${formatInstant(atMs)}`, hint);
@@ -145,7 +148,7 @@ export function taskOf({ target }: TimerDefinition): string | undefined {
  * `enqueue` never changes a timer, so the existing one must be a job for the same task. `schedule` may also switch a recurring timer's
  * task, apply a declaration, or assign a task to a timer that had none.
  */
-export function whyTaken(
+export function checkIdConflict(
   existing: TimerDefinition,
   { id, definition, isDeclared }: Registration,
   call: "enqueue" | "schedule",
@@ -157,18 +160,18 @@ export function whyTaken(
     isDeclared === true || existingTask === undefined || !(isOneShot(existing) || isOneShot(definition));
   if (call === "schedule" && mayChange) return undefined;
   const kind = isOneShot(existing) ? "a one-time timer" : "a recurring timer";
-  const whose = existingTask === undefined ? "without a task" : `for task "${existingTask}"`;
-  return idTaken(id, `${kind} ${whose}`, task);
+  const taskPhrase = existingTask === undefined ? "without a task" : `for task "${existingTask}"`;
+  return idTakenError(id, `${kind} ${taskPhrase}`, task);
 }
 
-/** Like `whyTaken`, for an evicted timer. It compares the tombstone's `taskCheckOf` hash, so it doesn't need to read the history. */
-export function whyEndedIdTaken(ended: EndedId, { id, definition }: Registration): KronError | undefined {
+/** Like `checkIdConflict`, for an evicted timer. It compares the tombstone's `taskHashOf` hash, so it doesn't need to read the history. */
+export function checkTombstoneConflict(tombstone: Tombstone, { id, definition }: Registration): KronError | undefined {
   const task = taskOf(definition);
-  if (ended.taskCheck === taskCheckOf(task)) return undefined;
-  return idTaken(id, "a finished one-time timer for another task", task);
+  if (tombstone.taskCheck === taskHashOf(task)) return undefined;
+  return idTakenError(id, "a finished one-time timer for another task", task);
 }
 
-function idTaken(id: string, owner: string, task: string | undefined): KronError {
+function idTakenError(id: string, owner: string, task: string | undefined): KronError {
   const { name } = splitScopedId(id);
   return new KronError("KRON_ID_TAKEN", `The ID "${name}" belongs to ${owner}, so task "${task}" can't use it`, {
     hint: `Use a different ID, such as "${task}:${name}", or cancel the existing timer first`,
@@ -178,15 +181,15 @@ function idTaken(id: string, owner: string, task: string | undefined): KronError
 /**
  * Throws `KRON_ID_TAKEN` if a job's ID conflicts with an existing timer, as found by `definitionOf`, or with an earlier job in the batch.
  */
-export function refuseTakenIds(
+export function rejectTakenIds(
   jobs: readonly Registration[],
   definitionOf: (id: string) => TimerDefinition | undefined,
 ): void {
   const earlier = new Map<string, TimerDefinition>();
   for (const job of jobs) {
     const existing = earlier.get(job.id) ?? definitionOf(job.id);
-    const taken = existing === undefined ? undefined : whyTaken(existing, job, "enqueue");
-    if (taken !== undefined) throw taken;
+    const takenError = existing === undefined ? undefined : checkIdConflict(existing, job, "enqueue");
+    if (takenError !== undefined) throw takenError;
     earlier.set(job.id, job.definition);
   }
 }

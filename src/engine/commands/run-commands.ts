@@ -12,13 +12,13 @@ import { isPrivilegeChange } from "../../core/policy/privileges.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { didYouMeanRun } from "../../primitives/suggest.ts";
 import type { Engine } from "../engine.ts";
-import { mayBegin } from "../scheduling/occurrences.ts";
+import { overlapAllowsStart } from "../scheduling/occurrences.ts";
 import { hasDied } from "../views.ts";
 import type { Commands } from "./commands.ts";
 import { findTimer } from "./find-timer.ts";
 
 /** The "did you mean" search looks at no more than this many runs. */
-const comparedMax = 1_000;
+const maxRunsForSuggestions = 1_000;
 
 /** The result of `cancelRun`. `stopping` means that the attempt's signal was aborted, and its result will be recorded once it stops. */
 export interface RunCancelResult {
@@ -74,7 +74,7 @@ export class RunCommands {
   *#liveIds(): Generator<string> {
     let count = 0;
     for (const { id } of this.#engine.data.runs.values()) {
-      if (count >= comparedMax) return;
+      if (count >= maxRunsForSuggestions) return;
       count += 1;
       yield formatRunId(id);
     }
@@ -83,7 +83,7 @@ export class RunCommands {
   /** Cancels a waiting or retrying run, or aborts a running attempt. */
   async cancel(runId: string): Promise<RunCancelResult> {
     const run = this.find(runId);
-    const timerId = this.#engine.data.timers.idOf(run.slot) ?? "";
+    const timerId = this.#engine.data.timers.idOf(run.timerIndex) ?? "";
     if (run.state !== "running") {
       const outcome = await this.#propose([Kind.RUN_CANCELLED, run.id, "requested", 0]);
       if (outcome.kind === "refused")
@@ -99,9 +99,9 @@ export class RunCommands {
    * there's nothing to retry. Idempotent for a given `requestId`.
    */
   retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
-    const { ended } = this.#engine;
-    return ended.keeping(new Set([timerId]), async () => {
-      const restoring = ended.restore(timerId);
+    const { finishedTimers } = this.#engine;
+    return finishedTimers.withPinned(new Set([timerId]), async () => {
+      const restoring = finishedTimers.restore(timerId);
       if (restoring !== undefined) await restoring;
       return this.#retry(timerId, requestId, by);
     });
@@ -109,18 +109,18 @@ export class RunCommands {
 
   async #retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
     const { data } = this.#engine;
-    const slot = findTimer(data, timerId);
-    const earlier = this.#retried(timerId, requestId);
+    const timerIndex = findTimer(data, timerId);
+    const earlier = this.#duplicateRetryResult(timerId, requestId);
     if (earlier !== undefined) return earlier;
-    const run = data.runs.ofSlot(slot).find(({ state }) => state === "retrying");
-    if (run !== undefined) return this.#hasten(timerId, run, requestId);
-    this.#requireDead(timerId, slot);
-    const lastRow = data.timers.lastRow.get(slot);
-    const dead = await this.#payloadThatDied(timerId);
+    const run = data.runs.ofTimer(timerIndex).find(({ state }) => state === "retrying");
+    if (run !== undefined) return this.#advanceRetry(timerId, run, requestId);
+    this.#requireDead(timerId, timerIndex);
+    const lastRow = data.timers.lastRow.get(timerIndex);
+    const dead = await this.#readDeadPayload(timerId);
     const isStillDead = (): boolean => {
       // A concurrent retry may have won the race.
-      if (data.timers.lastRow.get(slot) !== lastRow || data.timers.liveRuns.get(slot) > 0) return false;
-      this.#checkTarget(timerId, slot, dead);
+      if (data.timers.lastRow.get(timerIndex) !== lastRow || data.timers.liveRuns.get(timerIndex) > 0) return false;
+      this.#checkTarget(timerId, timerIndex, dead);
       return true;
     };
     const triggered = await this.#commands.triggerIf(timerId, isStillDead, dead?.payload, requestId, by);
@@ -131,14 +131,14 @@ export class RunCommands {
    * Returns a plan equivalent to `retry`. The history is read up front so that the plan itself is fast. Both steps can throw `retry`'s
    * errors.
    */
-  async planRetry(timerId: string, slot: number, by?: string): Promise<ChangePlan> {
+  async planRetry(timerId: string, timerIndex: number, by?: string): Promise<ChangePlan> {
     const { runs } = this.#engine.data;
-    if (runs.ofSlot(slot).some(({ state }) => state === "retrying")) {
+    if (runs.ofTimer(timerIndex).some(({ state }) => state === "retrying")) {
       return (_, at) =>
-        runs.ofSlot(at).flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
+        runs.ofTimer(at).flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
     }
-    this.#requireDead(timerId, slot);
-    const dead = (await this.#mayHaveOwnPayload(slot)) ? await this.#payloadThatDied(timerId) : undefined;
+    this.#requireDead(timerId, timerIndex);
+    const dead = (await this.#mayHaveOwnPayload(timerIndex)) ? await this.#readDeadPayload(timerId) : undefined;
     const trigger = this.#commands.planTrigger(dead?.payload, by);
     return (planning, at) => {
       this.#requireDead(timerId, at);
@@ -151,40 +151,41 @@ export class RunCommands {
    * Returns false if the timer's last run died with the timer's own payload, as nearly all jobs do. Dead runs are scanned once for all
    * timers, which is much faster than a search per timer.
    */
-  async #mayHaveOwnPayload(slot: number): Promise<boolean> {
+  async #mayHaveOwnPayload(timerIndex: number): Promise<boolean> {
     const { timers } = this.#engine.data;
     const { count } = this.#history;
-    const n = timers.lastRow.get(slot);
+    const seq = timers.lastRow.get(timerIndex);
     this.#deadRuns ??= { first: count + 1, last: count, withOwnPayload: new Set() };
     const read = this.#deadRuns;
-    if (n > read.last || outcomeOf(timers.lastOutcome.get(slot)) !== "DEAD" || this.#isDueAgain(slot)) return true;
-    if (n < read.first) {
-      for await (const { rows } of this.#history.read({ outcomes: ["DEAD"], below: read.first, above: n - 1 })) {
+    if (seq > read.last || outcomeOf(timers.lastOutcome.get(timerIndex)) !== "DEAD" || this.#isDueAgain(timerIndex))
+      return true;
+    if (seq < read.first) {
+      for await (const { rows } of this.#history.read({ outcomes: ["DEAD"], below: read.first, above: seq - 1 })) {
         for (const row of rows) if (row.hasOwnPayload) read.withOwnPayload.add(row.n);
       }
-      read.first = n;
+      read.first = seq;
     }
-    return read.withOwnPayload.has(n) || (await this.#history.gaps()).isDamaged === true;
+    return read.withOwnPayload.has(seq) || (await this.#history.gaps()).isDamaged === true;
   }
 
   /** Whether a one-time timer has been rescheduled. If so, its payload belongs to the upcoming run, and a retry must not use it. */
-  #isDueAgain(slot: number): boolean {
+  #isDueAgain(timerIndex: number): boolean {
     const { data } = this.#engine;
-    return data.timers.nextAtMs.get(slot) !== 0 && isOneShot(data.definitionOf(slot));
+    return data.timers.nextAtMs.get(timerIndex) !== 0 && isOneShot(data.definitionOf(timerIndex));
   }
 
   /** Throws `KRON_TIMER_STATE` if a retry would pass a task's payload to a command, module or request. */
-  #checkTarget(timerId: string, slot: number, dead: DeadPayload | undefined): void {
-    const { kind } = this.#engine.data.definitionOf(slot).target;
+  #checkTarget(timerId: string, timerIndex: number, dead: DeadPayload | undefined): void {
+    const { kind } = this.#engine.data.definitionOf(timerIndex).target;
     if (dead?.task === undefined || dead.payload === noPayload || !isPrivilegeChange("task", kind)) return;
     const message = `The dead run of timer "${timerId}" has a payload for task "${dead.task}", but the target is now ${kind}`;
     throw new KronError("KRON_TIMER_STATE", message, { hint: "Use `kron timer trigger` to start a new run" });
   }
 
-  #requireDead(timerId: string, slot: number): void {
+  #requireDead(timerId: string, timerIndex: number): void {
     const { timers } = this.#engine.data;
-    const isDead = hasDied(timers, slot) || outcomeOf(timers.lastOutcome.get(slot)) === "DEAD";
-    if (isDead && timers.liveRuns.get(slot) === 0) return;
+    const isDead = hasDied(timers, timerIndex) || outcomeOf(timers.lastOutcome.get(timerIndex)) === "DEAD";
+    if (isDead && timers.liveRuns.get(timerIndex) === 0) return;
     throw new KronError("KRON_TIMER_STATE", `Timer "${timerId}" has no dead or retrying run`, {
       hint: "Use `kron timer trigger` to run it outside its schedule",
     });
@@ -194,11 +195,11 @@ export class RunCommands {
    * Returns the payload of the last dead run, or undefined if it used the timer's payload or has been pruned. Throws
    * `KRON_SNAPSHOT_CORRUPT` if the history is damaged, because running with the wrong payload is worse than not running.
    */
-  async #payloadThatDied(timerId: string): Promise<DeadPayload | undefined> {
+  async #readDeadPayload(timerId: string): Promise<DeadPayload | undefined> {
     const history = this.#history;
     const { timers } = this.#engine.data;
-    const slot = findTimer(this.#engine.data, timerId);
-    const finishedAtMs = timers.lastFinishedAtMs.get(slot);
+    const timerIndex = findTimer(this.#engine.data, timerId);
+    const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
     const row = await newestRun(history, { timerId, outcomes: ["DEAD"] });
     if (row?.finishedAtMs !== finishedAtMs && (await history.gaps()).isDamaged) {
       throw new KronError(
@@ -209,41 +210,42 @@ export class RunCommands {
         },
       );
     }
-    if (row === undefined || !(row.hasOwnPayload || this.#isDueAgain(slot))) return undefined;
+    if (row === undefined || !(row.hasOwnPayload || this.#isDueAgain(timerIndex))) return undefined;
     return { payload: row.payload ?? noPayload, task: row.task };
   }
 
   /** Starts a run's next attempt now. Throws `KRON_TIMER_STATE` unless the run is retrying. */
   async retryRun(runId: string, requestId?: string): Promise<RetryResult> {
-    const earlier = this.#retried("", requestId);
+    const earlier = this.#duplicateRetryResult("", requestId);
     if (earlier !== undefined) return earlier;
     const run = this.find(runId);
-    if (run.state === "retrying") return this.#hasten(this.#engine.data.timers.idOf(run.slot) ?? "", run, requestId);
+    if (run.state === "retrying")
+      return this.#advanceRetry(this.#engine.data.timers.idOf(run.timerIndex) ?? "", run, requestId);
     throw new KronError("KRON_TIMER_STATE", `Run "${runId}" isn't waiting for a retry`);
   }
 
   /** Returns the result for a duplicate request, or undefined if the request is new. */
-  #retried(timerId: string, requestId: string | undefined): RetryResult | undefined {
+  #duplicateRetryResult(timerId: string, requestId: string | undefined): RetryResult | undefined {
     const { runs, timers, requests } = this.#engine.data;
     const earlier = requestId === undefined ? undefined : requests.get(requestId);
     if (earlier === undefined) return undefined;
     const [id = 0, token = 0] = earlier.runs;
     const run = runs.get(id);
-    const now = run?.state;
-    const state = now === "waiting" || now === "retrying" ? "waiting" : "running";
+    const runState = run?.state;
+    const state = runState === "waiting" || runState === "retrying" ? "waiting" : "running";
     // If a run was created and started by the same record, its first attempt's token equals the run's number.
-    const ownId = (run && timers.idOf(run.slot)) ?? timerId;
-    return { timerId: ownId, runId: formatRunId(id), state, isNewRun: token === 0 || token === id };
+    const resolvedTimerId = (run && timers.idOf(run.timerIndex)) ?? timerId;
+    return { timerId: resolvedTimerId, runId: formatRunId(id), state, isNewRun: token === 0 || token === id };
   }
 
   /** Skips a run's backoff. For a task, or during a shutdown or pause, the run becomes due and waits until a process can start it. */
-  async #hasten(timerId: string, run: Run, requestId?: string): Promise<RetryResult> {
-    const { scheduler, isEnding } = this.#engine;
-    if (!isEnding && !scheduler.isInPause(run.slot) && scheduler.tasks.taskOf(run.slot) === undefined)
+  async #advanceRetry(timerId: string, run: Run, requestId?: string): Promise<RetryResult> {
+    const { scheduler, isWindingDown } = this.#engine;
+    if (!isWindingDown && !scheduler.isInPause(run.timerIndex) && scheduler.tasks.taskOf(run.timerIndex) === undefined)
       return await this.#startNow(timerId, run, requestId);
     const runId = formatRunId(run.id);
     const outcome = await this.#propose([Kind.RUN_HASTENED, run.id], requestId);
-    if (outcome.kind === "refused" && outcome.earlier === undefined) {
+    if (outcome.kind === "refused" && outcome.originalRuns === undefined) {
       throw new KronError("KRON_TIMER_STATE", `Run "${runId}" was not retried: ${outcome.reason}`);
     }
     return { timerId, runId, state: "waiting", isNewRun: false };
@@ -254,11 +256,11 @@ export class RunCommands {
     const runId = formatRunId(run.id);
     // Check before reserving a slot, which would otherwise leak.
     this.#engine.requireOpen();
-    if (!this.#engine.canRun(run.slot)) {
+    if (!this.#engine.canRun(run.timerIndex)) {
       throw new KronError("KRON_TIMER_STATE", `No running process can execute timer "${timerId}"`);
     }
-    const worker = scheduler.takerOf(run.slot)?.worker;
-    if (worker === undefined || !mayBegin(data, run, 0)) {
+    const worker = scheduler.pickExecutor(run.timerIndex)?.worker;
+    if (worker === undefined || !overlapAllowsStart(data, run, 0)) {
       throw new KronError("KRON_TIMER_STATE", `Run "${runId}" can't start now because all slots are busy`, {
         hint: "It will start once it's due and a slot is free",
       });
@@ -266,15 +268,15 @@ export class RunCommands {
     const attempt = run.attempt + 1;
     const record: LogRecord =
       worker === 0 ? [Kind.RUN_STARTED, run.id, attempt] : [Kind.RUN_CLAIMED, run.id, attempt, worker];
-    scheduler.noteStartProposed(worker);
+    scheduler.reserveSlot(worker);
     const outcome = await this.#propose(record, requestId);
-    if (outcome.kind === "refused" && outcome.earlier === undefined)
+    if (outcome.kind === "refused" && outcome.originalRuns === undefined)
       throw new KronError(outcome.code, `Run "${runId}" was not started: ${outcome.reason}`);
     return { timerId, runId, state: "running", isNewRun: false };
   }
 
   async #propose(record: LogRecord, requestId?: string): Promise<Outcome> {
     this.#engine.requireOpen();
-    return this.#engine.ledger.ask(record, undefined, requestId);
+    return this.#engine.logWriter.submit(record, undefined, requestId);
   }
 }

@@ -23,10 +23,10 @@ export interface KeyedDefinition {
 interface Defaults {
   readonly options: RawOptions;
   /** Definitions with the options applied, keyed by the original definition's key. */
-  readonly made: Map<string, KeyedDefinition>;
+  readonly cache: Map<string, KeyedDefinition>;
 }
 
-const madeMax = 1_000;
+const maxCacheEntries = 1_000;
 
 /** Each task's default options. */
 export class TaskDefaults {
@@ -45,43 +45,45 @@ export class TaskDefaults {
 
   /** Sets a task's validated options. If several processes define the task, the last one wins. */
   set(task: string, options: RawOptions): void {
-    this.#byTask.set(task, { options, made: new Map() });
+    this.#byTask.set(task, { options, cache: new Map() });
     this.#latest = undefined;
   }
 
   /** Call when a worker registers or is lost. */
-  noteWorker(): void {
+  onWorkersChanged(): void {
     this.#tagged.clear();
   }
 
   /** Returns a timer's definition with its task's current options applied. */
-  of(slot: number): KeyedDefinition {
+  of(timerIndex: number): KeyedDefinition {
     const { timers, definitions, workers } = this.#state;
-    const number = timers.definition.get(slot);
+    const number = timers.definition.get(timerIndex);
     if (workers.size === 0 && this.#latest?.number === number) return this.#latest.filled;
-    const asked = { definition: definitions.get(number), key: definitions.keyOf(number) };
-    const filled = this.fill(asked, timers.tenantOf(slot));
-    if (workers.size === 0) this.#latest = { number, filled: filled.key === asked.key ? asked : filled };
+    const original = { definition: definitions.get(number), key: definitions.keyOf(number) };
+    const filled = this.fill(original, timers.tenantOf(timerIndex));
+    if (workers.size === 0) this.#latest = { number, filled: filled.key === original.key ? original : filled };
     return filled;
   }
 
-  /** Applies the task's options to a definition. Returns `asked` itself if there are none to apply. */
-  fill(asked: KeyedDefinition, tenant: Tenant): KeyedDefinition {
-    const { target, notification } = asked.definition;
+  /** Applies the task's options to a definition. Returns `original` itself if there are none to apply. */
+  fill(original: KeyedDefinition, tenant: Tenant): KeyedDefinition {
+    const { target, notification } = original.definition;
     // A notification accumulates items in its payload, which an update record would roll back.
-    if (target.kind !== "task" || notification !== undefined) return asked;
+    if (target.kind !== "task" || notification !== undefined) return original;
     const defaults = this.#byTask.get(target.task);
-    const filled = defaults === undefined ? asked : this.#withOptions(asked, target.task, defaults);
+    const filled = defaults === undefined ? original : this.#withOptions(original, target.task, defaults);
     if (this.#state.workers.size === 0 || defaults?.options.tags !== undefined) return filled;
     const key = tenant === null ? filled.key : `${tenant} ${filled.key}`;
-    return this.#tagged.get(key) ?? remember(this.#tagged, key, this.#withTags(filled.definition, target.task, tenant));
+    return (
+      this.#tagged.get(key) ?? addToCache(this.#tagged, key, this.#withTags(filled.definition, target.task, tenant))
+    );
   }
 
-  #withOptions({ definition, key }: KeyedDefinition, task: string, { options, made }: Defaults): KeyedDefinition {
-    const cached = made.get(key);
+  #withOptions({ definition, key }: KeyedDefinition, task: string, { options, cache }: Defaults): KeyedDefinition {
+    const cached = cache.get(key);
     if (cached !== undefined) return cached;
     const compile = (schedule: CronSpec) => this.#recurrences.compile(task, schedule);
-    return remember(made, key, withTaskOptions(definition, options, compile));
+    return addToCache(cache, key, withTaskOptions(definition, options, compile));
   }
 
   /**
@@ -91,8 +93,8 @@ export class TaskDefaults {
   #withTags(definition: TimerDefinition, task: string, tenant: Tenant): TimerDefinition {
     let newest: Worker | undefined;
     for (const worker of this.#state.workers.values()) {
-      const isFor = worker.tasks.includes(task) && (tenantOf(worker.id) ?? tenant) === tenant;
-      if (isFor && (!worker.isLost || newest?.isLost !== false)) newest = worker;
+      const isEligible = worker.tasks.includes(task) && (tenantOf(worker.id) ?? tenant) === tenant;
+      if (isEligible && (!worker.isLost || newest?.isLost !== false)) newest = worker;
     }
     if (newest === undefined) return definition;
     const [, ...tags] = newest.tags?.find(([name]) => name === task) ?? [task];
@@ -100,9 +102,9 @@ export class TaskDefaults {
   }
 }
 
-function remember(made: Map<string, KeyedDefinition>, key: string, definition: TimerDefinition): KeyedDefinition {
+function addToCache(cache: Map<string, KeyedDefinition>, key: string, definition: TimerDefinition): KeyedDefinition {
   const keyed = { definition, key: definitionKey(definition) };
-  if (made.size >= madeMax) made.clear();
-  made.set(key, keyed);
+  if (cache.size >= maxCacheEntries) cache.clear();
+  cache.set(key, keyed);
   return keyed;
 }

@@ -27,8 +27,8 @@ export class EventHub implements EventSink {
     this.owner = owner;
   }
 
-  has(name: EventName, isUsual?: boolean): boolean {
-    if (this.owner.has(name, isUsual)) return true;
+  has(name: EventName, isRoutine?: boolean): boolean {
+    if (this.owner.has(name, isRoutine)) return true;
     if (this.#subscriptions.size === 0) return false;
     for (const { names } of this.#subscriptions) if (names.has(name)) return true;
     return false;
@@ -53,20 +53,20 @@ export class EventHub implements EventSink {
   /** Calls `tap` with every record applied from now on, before its events are emitted. Returns a function that unsubscribes. */
   tapRecords(tap: RecordTap): () => void {
     this.#taps.add(tap);
-    this.#connect();
+    this.#rebuildTap();
     return () => {
       this.#taps.delete(tap);
-      this.#connect();
+      this.#rebuildTap();
     };
   }
 
   /** There's usually just one tap, so call it directly in that case. */
-  #connect(): void {
+  #rebuildTap(): void {
     const taps = [...this.#taps];
-    const tellAll: RecordTap = (...applied) => {
+    const notifyAll: RecordTap = (...applied) => {
       for (const tap of taps) tap(...applied);
     };
-    this.tap = taps.length < 2 ? taps[0] : tellAll;
+    this.tap = taps.length < 2 ? taps[0] : notifyAll;
   }
 }
 

@@ -51,12 +51,12 @@ export const eventTypeNames = Object.keys(eventTypes) as EventType[];
 
 const names: readonly string[] = [...new Set(Object.values(eventTypes))];
 /** Events that every Node emitter has. */
-const ownNames: ReadonlySet<string> = new Set(["newListener", "removeListener"]);
+const builtinNames: ReadonlySet<string> = new Set(["newListener", "removeListener"]);
 
 /** Throws `KRON_OPTION_INVALID` for an unknown event name, with a suggestion. */
-export function checkEventName(name: string | symbol): void {
+export function validateEventName(name: string | symbol): void {
   // Symbols are private to the code that emits them.
-  if (typeof name === "symbol" || names.includes(name) || ownNames.has(name)) return;
+  if (typeof name === "symbol" || names.includes(name) || builtinNames.has(name)) return;
   const group = Object.entries(eventTypes).find(([type]) => type === name.toUpperCase())?.[1];
   throw new KronError("KRON_OPTION_INVALID", `Expected one of the events ${names.join(", ")}, got ${describe(name)}`, {
     hint:

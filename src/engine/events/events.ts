@@ -2,9 +2,8 @@
 
 import type { Applied, Outcome } from "../../core/apply/applied.ts";
 import type { Ending } from "../../core/model/outcome.ts";
-import { copyPayload, givenPayload } from "../../core/model/payload.ts";
+import { copyPayload, fromLoggedPayload } from "../../core/model/payload.ts";
 import {
-  beginsAttempt,
   type Entry,
   Kind,
   kindName,
@@ -13,6 +12,7 @@ import {
   type LogRecord,
   type RecordOf,
   type RecordsOf,
+  startsAttempt,
   tookUsOf,
 } from "../../core/model/record.ts";
 import { formatRunId, type Run } from "../../core/model/run.ts";
@@ -197,13 +197,13 @@ export type RecordTap = (atMs: number, record: LogRecord, outcome: Outcome) => v
 export interface EventSink {
   /** Receives the raw records, without the cost of building events. */
   readonly tap?: RecordTap | undefined;
-  /** `isUsual` is true for routine run events, of which there may be thousands per second. */
-  has(name: keyof KronEvents, isUsual?: boolean): boolean;
+  /** `isRoutine` is true for routine run events, of which there may be thousands per second. */
+  has(name: keyof KronEvents, isRoutine?: boolean): boolean;
   emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void;
 }
 
 /** The records of a run that has no problems. */
-const usualKinds: ReadonlySet<number> = new Set([
+const routineKinds: ReadonlySet<number> = new Set([
   Kind.RUN_DUE,
   Kind.RUN_TRIGGERED,
   Kind.RUN_STARTED,
@@ -222,7 +222,7 @@ export function emitRecord(sink: EventSink, state: State, atMs: number, record: 
   sink.tap?.(atMs, record, outcome);
   if (outcome.kind === "refused") return;
   if (outcome.kind !== "run") emitOther(sink, state, atMs, record, outcome);
-  else if (sink.has("run", usualKinds.has(record[0]))) emitRun(sink, state, atMs, record, outcome);
+  else if (sink.has("run", routineKinds.has(record[0]))) emitRun(sink, state, atMs, record, outcome);
 }
 
 function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
@@ -262,8 +262,11 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
     case Kind.ALL_PAUSED:
     case Kind.ALL_RESUMED: {
       const [kind, tenant, untilMs, reason] = record;
-      const terms = kind === Kind.ALL_PAUSED && { ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }) };
-      sink.emit("pause", { type: kindName(kind), ...(tenant !== "" && { tenant }), atMs, ...terms });
+      const pauseFields = kind === Kind.ALL_PAUSED && {
+        ...(untilMs !== 0 && { untilMs }),
+        ...(reason !== "" && { reason }),
+      };
+      sink.emit("pause", { type: kindName(kind), ...(tenant !== "" && { tenant }), atMs, ...pauseFields });
       break;
     }
     case Kind.CLOCK_STEPPED: {
@@ -277,7 +280,7 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
 }
 
 function timerIdOf({ timers }: State, outcome: Outcome): string {
-  return (outcome.kind === "timer" && timers.idOf(outcome.slot)) || "";
+  return (outcome.kind === "timer" && timers.idOf(outcome.timerIndex)) || "";
 }
 
 /** Records that emit no event. Clock corrections, which rewind timers, are reported separately. */
@@ -300,20 +303,20 @@ type Writable<Item> = { -readonly [Name in keyof Item]: Item[Name] };
 
 /** Builds the fields common to all run events. It's a single literal because every run emits three events, and merging objects is slow. */
 function runEvent(state: State, atMs: number, run: Run, type: RunEventType, attempt: number): Writable<RunEvent> {
-  const timerId = state.timers.idOf(run.slot) ?? "";
+  const timerId = state.timers.idOf(run.timerIndex) ?? "";
   const { scheduledAtMs, missedCount } = run;
   const event = { type, timerId, runId: formatRunId(run.id), attempt, atMs, scheduledAtMs, missedCount };
-  const workerId = state.workers.shownIdOf(run.worker);
+  const workerId = state.workers.displayIdOf(run.worker);
   return workerId === undefined ? event : Object.assign(event, { workerId, fencingToken: run.token });
 }
 
 function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord, run: Run): void {
-  const started = state.workers.shownIdOf(run.worker) === undefined ? "RUN_STARTED" : "RUN_CLAIMED";
+  const started = state.workers.displayIdOf(run.worker) === undefined ? "RUN_STARTED" : "RUN_CLAIMED";
   switch (record[0]) {
     case Kind.RUN_DUE:
     case Kind.RUN_TRIGGERED:
       sink.emit("run", runEvent(state, atMs, run, "RUN_DUE", 0));
-      if (beginsAttempt(record)) sink.emit("run", runEvent(state, atMs, run, started, run.attempt));
+      if (startsAttempt(record)) sink.emit("run", runEvent(state, atMs, run, started, run.attempt));
       break;
     case Kind.RUN_STARTED:
     case Kind.RUN_RELEASED:
@@ -326,24 +329,24 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
       const event = runEvent(state, atMs, run, "RUN_SUCCEEDED", run.attempt);
       event.durationMs = tookUsOf(record) / 1_000;
       const { 5: result } = record;
-      if (result !== null) event.result = givenPayload(result);
+      if (result !== null) event.result = fromLoggedPayload(result);
       sink.emit("run", event);
       break;
     }
     default:
-      emitTrouble(sink, state, atMs, record, run);
+      emitNonRoutine(sink, state, atMs, record, run);
   }
 }
 
-/** The records that `emitRun` delegates to `emitTrouble`. */
-type Unusual = Exclude<
+/** The records that `emitRun` delegates to `emitNonRoutine`. */
+type NonRoutineRecord = Exclude<
   LogRecord,
   RecordOf<"RUN_DUE" | "RUN_TRIGGERED" | "RUN_STARTED" | "RUN_RELEASED" | "RUN_CLAIMED" | "RUN_SUCCEEDED">
 >;
 
-function emitTrouble(sink: EventSink, state: State, atMs: number, record: Unusual, run: Run): void {
-  const emit = (type: RunEventType, attempt: number, more: Partial<RunEvent>): void => {
-    sink.emit("run", Object.assign(runEvent(state, atMs, run, type, attempt), more));
+function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: NonRoutineRecord, run: Run): void {
+  const emit = (type: RunEventType, attempt: number, extra: Partial<RunEvent>): void => {
+    sink.emit("run", Object.assign(runEvent(state, atMs, run, type, attempt), extra));
   };
   switch (record[0]) {
     case Kind.RUN_HASTENED:
@@ -355,7 +358,7 @@ function emitTrouble(sink: EventSink, state: State, atMs: number, record: Unusua
     case Kind.RUN_LEASE_EXPIRED: {
       const { 6: logged, 7: ending } = record;
       const error = errorInfo(logged);
-      const { maxAttempts } = state.definitionOf(run.slot).retry;
+      const { maxAttempts } = state.definitionOf(run.timerIndex).retry;
       emit(kindName(record[0]), run.attempt, {
         durationMs: tookUsOf(record) / 1_000,
         error,

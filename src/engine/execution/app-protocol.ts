@@ -28,15 +28,15 @@
 import type { TargetSpec } from "../../core/model/definition.ts";
 import { isLoggedDetails } from "../../core/model/logged-error.ts";
 import { isEnding } from "../../core/model/outcome.ts";
-import { keptResult } from "../../core/model/payload.ts";
+import { toStoredResult } from "../../core/model/payload.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import { formatRunId, idempotencyKeyOf } from "../../core/model/run.ts";
-import { isWhole } from "../../core/options/option-parser.ts";
+import { isNonNegativeInteger } from "../../core/options/option-parser.ts";
 import type { AttemptSpan, CancelWait, Clock, Link } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import type { StoppableOrder } from "./attempt.ts";
-import type { AbortReason, EndReport } from "./result-recorder.ts";
-import { readTraceparent } from "./tracing.ts";
+import type { StoppableSpec } from "./attempt.ts";
+import type { AbortReason, ResultReport } from "./result-recorder.ts";
+import { parseTraceparent } from "./tracing.ts";
 
 /** The kinds of messages that the engine sends. */
 export const ToApp = { START: 1, STOP: 2, OVER: 3, FREE: 4, PING: 5, CONFIRMED: 6 } as const;
@@ -68,33 +68,33 @@ const abortReasons: readonly AbortReason[] = [
 const callback: TargetSpec = { kind: "callback" };
 
 /** Encodes the message that starts an attempt. */
-export function startMessage(order: StoppableOrder): Message {
-  const { target } = order;
+export function startMessage(spec: StoppableSpec): Message {
+  const { target } = spec;
   return [
     ToApp.START,
-    order.runNumber,
-    order.fencingToken,
-    order.timerId,
+    spec.runNumber,
+    spec.fencingToken,
+    spec.timerId,
     target.kind === "task" ? target.task : null,
-    order.attempt,
-    order.maxAttempts,
-    order.isManual,
-    order.scheduledAtMs,
-    order.dueAtMs,
-    order.startedAtMs,
-    order.missedCount,
-    order.timeoutMs,
-    order.graceMs,
-    order.wouldOverlap,
-    order.payload ?? null,
-    order.traceparent ?? null,
+    spec.attempt,
+    spec.maxAttempts,
+    spec.isManual,
+    spec.scheduledAtMs,
+    spec.dueAtMs,
+    spec.startedAtMs,
+    spec.missedCount,
+    spec.timeoutMs,
+    spec.graceMs,
+    spec.wouldOverlap,
+    spec.payload ?? null,
+    spec.traceparent ?? null,
   ];
 }
 
 /** An attempt spec that an app has decoded from a `startMessage`. */
-export class ReceivedOrder implements StoppableOrder {
+export class ReceivedAttemptSpec implements StoppableSpec {
   /** Unused, because apps look up callbacks by timer ID. */
-  readonly slot = -1;
+  readonly timerIndex = -1;
   readonly runNumber: number;
   readonly fencingToken: number;
   readonly timerId: string;
@@ -115,22 +115,22 @@ export class ReceivedOrder implements StoppableOrder {
 
   /** Throws `KRON_IPC_PROTOCOL`. */
   constructor(message: Message) {
-    this.runNumber = readWhole(message[1]);
-    this.fencingToken = readWhole(message[2]);
-    this.timerId = readText(message[3]);
-    this.target = message[4] === null ? callback : { kind: "task", task: readText(message[4]) };
-    this.attempt = readWhole(message[5]);
-    this.maxAttempts = readWhole(message[6]);
+    this.runNumber = parseIntegerField(message[1]);
+    this.fencingToken = parseIntegerField(message[2]);
+    this.timerId = parseStringField(message[3]);
+    this.target = message[4] === null ? callback : { kind: "task", task: parseStringField(message[4]) };
+    this.attempt = parseIntegerField(message[5]);
+    this.maxAttempts = parseIntegerField(message[6]);
     this.isManual = message[7] === true;
-    this.scheduledAtMs = readWhole(message[8]);
-    this.dueAtMs = readWhole(message[9]);
-    this.startedAtMs = readWhole(message[10]);
-    this.missedCount = readWhole(message[11]);
-    this.timeoutMs = readWhole(message[12]);
-    this.graceMs = readWhole(message[13]);
+    this.scheduledAtMs = parseIntegerField(message[8]);
+    this.dueAtMs = parseIntegerField(message[9]);
+    this.startedAtMs = parseIntegerField(message[10]);
+    this.missedCount = parseIntegerField(message[11]);
+    this.timeoutMs = parseIntegerField(message[12]);
+    this.graceMs = parseIntegerField(message[13]);
     this.wouldOverlap = message[14] === true;
     this.payload = message[15] ?? undefined;
-    this.traceparent = readTraceparent(message[16]);
+    this.traceparent = parseTraceparent(message[16]);
   }
 
   get runId(): string {
@@ -143,86 +143,86 @@ export class ReceivedOrder implements StoppableOrder {
 }
 
 /** Encodes an attempt's result. The handler's return value is copied. */
-export function endMessage({ runNumber, fencingToken }: StoppableOrder, report: EndReport): Message {
+export function resultMessage({ runNumber, fencingToken }: StoppableSpec, report: ResultReport): Message {
   const { tookUs } = report;
   if (report.kind !== "succeeded") {
     const { error, abortReason = null, kind, ending = null } = report;
     return [FromApp.FAILED, runNumber, fencingToken, tookUs, error, abortReason, kind === "lost", ending];
   }
-  const kept = keptResult(report.result);
-  if (kept === undefined) return [FromApp.SUCCEEDED, runNumber, fencingToken, tookUs];
-  const fields = "note" in kept ? [null, kept.note] : [kept.value];
+  const stored = toStoredResult(report.result);
+  if (stored === undefined) return [FromApp.SUCCEEDED, runNumber, fencingToken, tookUs];
+  const fields = "note" in stored ? [null, stored.note] : [stored.value];
   return [FromApp.SUCCEEDED, runNumber, fencingToken, tookUs, ...fields];
 }
 
-/** The inverse of `endMessage`. Throws `KRON_IPC_PROTOCOL`. */
-export function readEnd(message: Message): EndReport {
+/** The inverse of `resultMessage`. Throws `KRON_IPC_PROTOCOL`. */
+export function parseResultMessage(message: Message): ResultReport {
   const { 0: kind, 3: took } = message;
-  const tookUs = readWhole(took);
+  const tookUs = parseIntegerField(took);
   if (kind === FromApp.SUCCEEDED) {
     const { 4: result, 5: note } = message;
-    return { kind: "succeeded", tookUs, result, note: readOptionalText(note) };
+    return { kind: "succeeded", tookUs, result, note: parseOptionalStringField(note) };
   }
   const { 4: thrown, 5: abortedFor, 6: isLost, 7: endedBy = null } = message;
-  const error = readError(thrown);
-  const abortReason = abortedFor === null ? undefined : readAbortReason(abortedFor);
-  const ending = readOptionalText(endedBy);
-  if (ending !== undefined && !isEnding(ending)) throw faultyMessage("a termination method");
+  const error = parseErrorField(thrown);
+  const abortReason = abortedFor === null ? undefined : parseAbortReason(abortedFor);
+  const ending = parseOptionalStringField(endedBy);
+  if (ending !== undefined && !isEnding(ending)) throw malformedMessageError("a termination method");
   return { kind: isLost === true ? "lost" : "failed", tookUs, error, abortReason, ending };
 }
 
 /** Parses a non-negative integer. Like the other parsers here, it throws `KRON_IPC_PROTOCOL`. */
-export function readWhole(value: unknown): number {
-  if (isWhole(value)) return value;
-  throw faultyMessage("an integer");
+export function parseIntegerField(value: unknown): number {
+  if (isNonNegativeInteger(value)) return value;
+  throw malformedMessageError("an integer");
 }
 
 /** Parses a string. */
-export function readText(value: unknown): string {
+export function parseStringField(value: unknown): string {
   if (typeof value === "string") return value;
-  throw faultyMessage("a string");
+  throw malformedMessageError("a string");
 }
 
 /** Parses an optional string, mapping null to undefined. */
-export function readOptionalText(value: unknown): string | undefined {
-  return value === null || value === undefined ? undefined : readText(value);
+export function parseOptionalStringField(value: unknown): string | undefined {
+  return value === null || value === undefined ? undefined : parseStringField(value);
 }
 
 /** Parses one of `choices`. */
-export function readChoice<Choice>(value: unknown, choices: readonly Choice[]): Choice {
-  const choice = choices.find((one) => one === value);
-  if (choice === undefined) throw faultyMessage(`one of ${choices.join(", ")}`);
+export function parseChoiceField<Choice>(value: unknown, choices: readonly Choice[]): Choice {
+  const choice = choices.find((candidate) => candidate === value);
+  if (choice === undefined) throw malformedMessageError(`one of ${choices.join(", ")}`);
   return choice;
 }
 
 /** Parses an abort reason. */
-export function readAbortReason(value: unknown): AbortReason {
-  return readChoice(value, abortReasons);
+export function parseAbortReason(value: unknown): AbortReason {
+  return parseChoiceField(value, abortReasons);
 }
 
-function readError(value: unknown): LoggedError {
-  if (!Array.isArray(value)) throw faultyMessage("an error");
+function parseErrorField(value: unknown): LoggedError {
+  if (!Array.isArray(value)) throw malformedMessageError("an error");
   const [name, text, stack, code, details] = value as Message;
   const error = [
-    readText(name),
-    readText(text),
-    readOptionalText(stack) ?? null,
-    readOptionalText(code) ?? null,
+    parseStringField(name),
+    parseStringField(text),
+    parseOptionalStringField(stack) ?? null,
+    parseOptionalStringField(code) ?? null,
   ] as const;
   if (details === undefined) return error;
-  if (!isLoggedDetails(details)) throw faultyMessage("error details that are plain data");
+  if (!isLoggedDetails(details)) throw malformedMessageError("error details that are plain data");
   return [...error, details];
 }
 
 /** Creates the error for a message that lacks what was `expected`. */
-export function faultyMessage(expected: string): KronError {
+export function malformedMessageError(expected: string): KronError {
   return new KronError("KRON_IPC_PROTOCOL", `Malformed run message: expected ${expected}`, {
     hint: "Use the same version of Kron on both sides",
   });
 }
 
-const queuedBytesMax = 4 * 1024 * 1024;
-const lookAgainMs = 2;
+const maxQueuedBytes = 4 * 1024 * 1024;
+const retryIntervalMs = 2;
 
 /**
  * Sends messages in order, with backpressure. Thousands of payloads or results can be ready at once, and a connection that buffers too much
@@ -242,7 +242,7 @@ export class MessageSender {
 
   /** Whether new messages would be queued rather than sent. */
   get isCongested(): boolean {
-    return this.#waiting.length > 0 || this.#link.queuedBytes > queuedBytesMax;
+    return this.#waiting.length > 0 || this.#link.queuedBytes > maxQueuedBytes;
   }
 
   send(message: Message): void {
@@ -251,16 +251,16 @@ export class MessageSender {
       return;
     }
     this.#waiting.push(message);
-    this.#cancelWait ??= this.#clock.wakeAfter(lookAgainMs, () => this.#sendWaiting());
+    this.#cancelWait ??= this.#clock.wakeAfter(retryIntervalMs, () => this.#sendWaiting());
   }
 
   #sendWaiting(): void {
     let count = 0;
-    for (; count < this.#waiting.length && this.#link.queuedBytes <= queuedBytesMax; count++) {
+    for (; count < this.#waiting.length && this.#link.queuedBytes <= maxQueuedBytes; count++) {
       this.#link.send(this.#waiting[count] as Message);
     }
     this.#waiting.splice(0, count);
     this.#cancelWait =
-      this.#waiting.length === 0 ? undefined : this.#clock.wakeAfter(lookAgainMs, () => this.#sendWaiting());
+      this.#waiting.length === 0 ? undefined : this.#clock.wakeAfter(retryIntervalMs, () => this.#sendWaiting());
   }
 }

@@ -25,66 +25,66 @@ import type { State } from "../../core/state/state.ts";
 import { appLeaseMs, isAppId } from "../../core/state/worker-table.ts";
 import type { CancelWait, Clock, Link } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { readingMs } from "../../primitives/event-loop-stall.ts";
-import type { Ledger } from "../log-writer.ts";
+import { stallAllowanceMs } from "../../primitives/event-loop-stall.ts";
+import type { LogWriter } from "../log-writer.ts";
 import {
   FromApp,
-  faultyMessage,
   type Message,
   MessageSender,
-  readEnd,
-  readOptionalText,
-  readWhole,
+  malformedMessageError,
+  parseIntegerField,
+  parseOptionalStringField,
+  parseResultMessage,
   startMessage,
   ToApp,
 } from "./app-protocol.ts";
-import { abortError, nameOf, type Order } from "./attempt.ts";
+import { abortError, nameOf, type RunAttemptSpec } from "./attempt.ts";
 import { type CallbackGroup, CallbackGroups } from "./callback-groups.ts";
 import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
-import type { AbortReason, RunEnds } from "./result-recorder.ts";
+import type { AbortReason, ResultRecorder } from "./result-recorder.ts";
 
-const checkMs = 1_000;
+const checkIntervalMs = 1_000;
 /** After this many checks without a message, a ping has gone unanswered for a second, and the app stops getting new runs. */
-const silentChecksMin = 2;
-const leaseChecks = appLeaseMs / checkMs;
+const unresponsiveAfterChecks = 2;
+const leaseChecks = appLeaseMs / checkIntervalMs;
 /** A local process that's alive and idle but hasn't reconnected after this many checks has probably shut its Kron instance down. */
-const absentChecksMax = 30;
+const maxAbsentChecks = 30;
 /** How long an app has to respond once an attempt's grace period is over. */
-const reactMsMax = 2_000;
+const responseTimeoutMs = 2_000;
 /** Retry delays for the liveness probe, because the kernel closes a process's sockets shortly before the process disappears. */
-const goneAfterMs = [0, 5, 20, 100, 300];
-const freedAtATime = 100;
+const exitProbeDelaysMs = [0, 5, 20, 100, 300];
+const freeBatchSize = 100;
 
 /** What the OS reports about an app's process. `unknown` means that it's on another machine or in another container. */
 export type ProcessCondition = "gone" | "stopped" | "computing" | "sleeping" | "unknown";
 
 /** How an engine finds out about disconnected apps. */
-export interface AppSurroundings {
+export interface ProcessProbe {
   /** Real time, even if the engine has a virtual clock. */
   readonly realClock: Clock;
   conditionOf(id: string): ProcessCondition;
   /** Returns the final messages that an app spooled because it had no engine to send them to. */
-  leftBy(id: string): readonly Message[];
+  spooledMessagesOf(id: string): readonly Message[];
 }
 
 /** The dependencies of `Apps`. */
-export interface AppsParts extends AppSurroundings {
-  readonly ledger: Ledger;
-  readonly ends: RunEnds;
+export interface AppsDeps extends ProcessProbe {
+  readonly logWriter: LogWriter;
+  readonly results: ResultRecorder;
   readonly clock: Clock;
   /** Called with the timers that just gained their first ready app, or lost their last. */
-  readonly onCallbacks: (slots: Iterable<number>) => void;
+  readonly onCallbacks: (timerIndexes: Iterable<number>) => void;
   /** Called when the apps' tasks or limits change. */
   readonly onTasks: () => void;
   /** Called when an app may have capacity again for a reason that no record reports. */
-  readonly onRoom: () => void;
+  readonly onCapacity: () => void;
 }
 
 /** One connection from an app. */
 export interface AppLink {
   readonly link: Link;
   readonly pid: number | undefined;
-  /** See `processText`. Undefined if the app didn't report it. */
+  /** See `formatProcess`. Undefined if the app didn't report it. */
   readonly process?: string | undefined;
   /**
    * True if this runtime spawned the app or shares its process. Its attempts then use this runtime's slots, and are stopped by its
@@ -92,7 +92,7 @@ export interface AppLink {
    */
   readonly isOwn: boolean;
   /** Receives log lines and progress. */
-  output(order: Order, message: Message): void;
+  output(spec: RunAttemptSpec, message: Message): void;
   /** Closes the connection. `isBlocked` means that the process is stuck in a handler that should have stopped. */
   close(error: KronError | undefined, isBlocked: boolean): void;
 }
@@ -103,7 +103,7 @@ interface Session {
   readonly sender: MessageSender;
   /** Callbacks for outstanding pings, oldest first. */
   readonly pings: (() => void)[];
-  readonly overTokens: number[];
+  readonly finishedTokens: number[];
   readonly freedIds: string[];
   /** The task of each abandoned handler that hasn't returned yet, or undefined for a callback. */
   readonly abandoned: (string | undefined)[];
@@ -133,9 +133,9 @@ export class App {
   /** The number of handlers executing, per task. */
   readonly executing = new Map<string, number>();
   /** The number of checks since its last message. */
-  silentChecks = 0;
+  missedChecks = 0;
   /** Whether only its heartbeat thread has been heard from since then. */
-  isComputing = false;
+  isCpuBound = false;
   /** Whether the next check includes this app. We don't wake an idle local process with pings. */
   isWatched = false;
   isRegistering = false;
@@ -145,8 +145,8 @@ export class App {
   }
 
   /** Roughly how long the app has been unresponsive, or 0 if it's responsive. */
-  get silentMs(): number {
-    return this.silentChecks > silentChecksMin ? this.silentChecks * checkMs : 0;
+  get unresponsiveMs(): number {
+    return this.missedChecks > unresponsiveAfterChecks ? this.missedChecks * checkIntervalMs : 0;
   }
 
   /** Its free slots. Zero or negative for an app that uses the runtime's slots. */
@@ -157,36 +157,36 @@ export class App {
 
 /** Tracks an engine's attached apps, with their attempts and leases. */
 export class Apps {
-  readonly #parts: AppsParts;
+  readonly #deps: AppsDeps;
   readonly #state: State;
   readonly #byId = new Map<string, App>();
   readonly #byWorker = new Map<number, App>();
   readonly #leases: LeaseTable<App>;
   readonly #groups: CallbackGroups<App>;
   #ready: readonly App[] = [];
-  #isUsed = false;
+  #isActive = false;
   #sharedQueues: readonly string[] = [];
   #ownBusyCount = 0;
   #isLeading = false;
   #cancelCheck: CancelWait | undefined;
   #whenIdle: { readonly isAwaited: (app: App) => boolean; readonly resolve: () => void }[] = [];
 
-  constructor(parts: AppsParts) {
-    this.#parts = parts;
-    this.#state = parts.ledger.state;
+  constructor(deps: AppsDeps) {
+    this.#deps = deps;
+    this.#state = deps.logWriter.state;
     this.#groups = new CallbackGroups(this.#state.timers, () => this.#update());
     this.#leases = new LeaseTable({
-      ledger: parts.ledger,
-      ends: parts.ends,
-      clock: parts.realClock,
+      logWriter: deps.logWriter,
+      results: deps.results,
+      clock: deps.realClock,
       lostKind: Kind.RUN_LOST,
-      onEnding: ({ holder, order, phase }) => {
+      onEnding: ({ holder, spec, phase }) => {
         if (phase === "executing") this.#countBusy(holder, -1);
-        countTask(holder, taskOf(order), -1);
+        countTask(holder, taskOf(spec), -1);
       },
-      onRemoved: ({ holder, order }) => {
+      onRemoved: ({ holder, spec }) => {
         holder.runCount -= 1;
-        holder.session?.overTokens.push(order.fencingToken);
+        holder.session?.finishedTokens.push(spec.fencingToken);
       },
     });
   }
@@ -197,8 +197,8 @@ export class Apps {
   }
 
   /** Whether any app has handlers and is accepting runs. Cached because it's checked for every run, and most runtimes have no apps. */
-  get isUsed(): boolean {
-    return this.#isUsed;
+  get isActive(): boolean {
+    return this.#isActive;
   }
 
   /** The number of attempts in apps, including those whose result isn't durable yet. */
@@ -207,13 +207,13 @@ export class Apps {
   }
 
   /** The attempts that haven't finished, oldest first. */
-  get executing(): { readonly order: Order }[] {
+  get executing(): { readonly spec: RunAttemptSpec }[] {
     return this.#leases.size === 0 ? [] : [...this.#leases.values()].filter(({ phase }) => phase !== "ending");
   }
 
   /** The number of attempts whose result is proposed but not yet committed. */
-  get endingCount(): number {
-    return this.#leases.endingCount;
+  get finishingCount(): number {
+    return this.#leases.finishingCount;
   }
 
   /** The number of this runtime's slots that apps are using. */
@@ -241,10 +241,12 @@ export class Apps {
   }
 
   /** Returns the timer's callback group, if a ready app has its callback. */
-  groupOf(slot: number): CallbackGroup<App> | undefined {
-    if (!this.isUsed) return undefined;
-    const group = this.#groups.of(slot);
-    return group?.isServed === true && this.#state.definitionOf(slot).target.kind === "callback" ? group : undefined;
+  groupOf(timerIndex: number): CallbackGroup<App> | undefined {
+    if (!this.isActive) return undefined;
+    const group = this.#groups.of(timerIndex);
+    return group?.isServed === true && this.#state.definitionOf(timerIndex).target.kind === "callback"
+      ? group
+      : undefined;
   }
 
   /** Returns how many timers the app has callbacks for. */
@@ -255,7 +257,7 @@ export class Apps {
     );
   }
 
-  withWorker(worker: number): App | undefined {
+  byWorker(worker: number): App | undefined {
     return this.#byWorker.get(worker);
   }
 
@@ -279,13 +281,13 @@ export class Apps {
   }
 
   /** Whether an app can take another run now. `hasOwnSlot` is whether this runtime has a free slot. */
-  hasRoom(app: App, hasOwnSlot: boolean): boolean {
+  hasCapacity(app: App, hasOwnSlot: boolean): boolean {
     if (app.state !== "ready" || app.worker === 0 || !(app.isOwn ? hasOwnSlot : app.freeCount > 0)) return false;
     if (!app.isWatched) {
       this.#watch(app);
-      if (this.#parts.conditionOf(app.id) === "stopped") app.silentChecks = silentChecksMin;
+      if (this.#deps.conditionOf(app.id) === "stopped") app.missedChecks = unresponsiveAfterChecks;
     }
-    return app.silentChecks < silentChecksMin;
+    return app.missedChecks < unresponsiveAfterChecks;
   }
 
   /** Restores leases for the attempts that the log assigns to apps. Call it after proposing `RUNTIME_STARTED`. */
@@ -298,12 +300,12 @@ export class Apps {
       if (run.state !== "running") continue;
       const id = outlivesRuntime(this.#state, run) ? this.#state.boot : workers.get(run.worker)?.id;
       if (id === undefined || !isAppId(id)) continue;
-      this.#grant(this.#appOf(id), run, attemptAgeMs(this.#state, run, this.#parts.clock.nowMs()));
+      this.#grant(this.#appOf(id), run, attemptAgeMs(this.#state, run, this.#deps.clock.nowMs()));
     }
     for (const { id, number, isLost } of workers.values()) {
-      if (!isLost && isAppId(id) && !this.#byId.has(id)) this.#parts.ledger.propose([Kind.WORKER_LOST, number]);
+      if (!isLost && isAppId(id) && !this.#byId.has(id)) this.#deps.logWriter.propose([Kind.WORKER_LOST, number]);
     }
-    for (const app of [...this.#byId.values()]) this.#lookFor(app);
+    for (const app of [...this.#byId.values()]) this.#probeExit(app);
   }
 
   /** Closes all connections and stops making decisions. The attempts continue under the next leader. */
@@ -316,7 +318,7 @@ export class Apps {
     this.#ownBusyCount = 0;
     this.#cancelCheck?.();
     this.#cancelCheck = undefined;
-    this.#noteIdle();
+    this.#checkIdle();
   }
 
   /** Registers a connection. `tokens` identifies the attempts that the app is executing or holding results for. */
@@ -325,35 +327,35 @@ export class Apps {
     // Its previous connection is dead, even if this side hasn't noticed yet.
     this.#disconnect(app)?.close(undefined, false);
     const { link } = connection;
-    const sender = new MessageSender(link, this.#parts.realClock);
-    const session: Session = { connection, sender, pings: [], overTokens: [], freedIds: [], abandoned: [] };
+    const sender = new MessageSender(link, this.#deps.realClock);
+    const session: Session = { connection, sender, pings: [], finishedTokens: [], freedIds: [], abandoned: [] };
     app.session = session;
     app.state = "starting";
-    app.silentChecks = 0;
-    app.isComputing = false;
+    app.missedChecks = 0;
+    app.isCpuBound = false;
     this.#ownBusyCount += (Number(connection.isOwn) - Number(app.isOwn)) * app.busyCount;
     app.isOwn = connection.isOwn;
-    if (this.#isLeading) this.#compare(app, session, new Set(tokens));
+    if (this.#isLeading) this.#reconcileAttempts(app, session, new Set(tokens));
     link.onMessages((messages) => {
       if (app.session !== session) return;
-      if (app.silentChecks >= silentChecksMin) this.#parts.onRoom();
-      app.silentChecks = 0;
-      app.isComputing = false;
+      if (app.missedChecks >= unresponsiveAfterChecks) this.#deps.onCapacity();
+      app.missedChecks = 0;
+      app.isCpuBound = false;
       for (const message of messages) if (app.session === session) this.#receive(app, session, message);
-      this.#noteIdle();
+      this.#checkIdle();
     });
     link.onClose(() => {
       if (app.session !== session) return;
       this.#disconnect(app);
-      this.#lookFor(app);
+      this.#probeExit(app);
     });
     return app;
   }
 
   /** Releases attempts that never reached the app, and tells it about the ones that have finished or must stop. */
-  #compare(app: App, session: Session, tokens: Set<number>): void {
+  #reconcileAttempts(app: App, session: Session, tokens: Set<number>): void {
     for (const lease of this.#leases.heldBy(app)) {
-      const { fencingToken } = lease.order;
+      const { fencingToken } = lease.spec;
       if (!tokens.delete(fencingToken)) this.#leases.release(lease);
       else if (lease.stopReason !== undefined) session.sender.send([ToApp.STOP, fencingToken, lease.stopReason]);
     }
@@ -362,17 +364,17 @@ export class Apps {
   }
 
   /** Records that the app has a timer's callback. The caller must notify the engine. */
-  addCallback(app: App, slot: number): void {
-    if (app.state !== "absent") this.#groups.add(slot, app);
+  addCallback(app: App, timerIndex: number): void {
+    if (app.state !== "absent") this.#groups.add(timerIndex, app);
   }
 
   /** Releases a finished timer's callbacks. */
-  free(slot: number, reference: number): void {
+  free(timerIndex: number, reference: number): void {
     if (this.#byId.size === 0) return;
     const { timers } = this.#state;
-    for (const { session } of this.#groups.free(slot, reference)) {
-      const id = timers.reference(slot) === reference ? timers.idOf(slot) : undefined;
-      if (id === undefined || session === undefined || session.freedIds.push(id) < freedAtATime) continue;
+    for (const { session } of this.#groups.free(timerIndex, reference)) {
+      const id = timers.reference(timerIndex) === reference ? timers.idOf(timerIndex) : undefined;
+      if (id === undefined || session === undefined || session.freedIds.push(id) < freeBatchSize) continue;
       session.sender.send([ToApp.FREE, ...session.freedIds.splice(0)]);
     }
   }
@@ -386,11 +388,11 @@ export class Apps {
       );
     }
     this.#update();
-    this.#parts.onTasks();
+    this.#deps.onTasks();
   }
 
   /** Starts sending runs to the app. Resolves once its registration has committed, or has been rejected and will be retried. */
-  async makeReady(app: App, concurrency: number): Promise<void> {
+  async markReady(app: App, concurrency: number): Promise<void> {
     if (app.state !== "starting") return;
     app.concurrency = app.isOwn ? 0 : concurrency;
     await this.#register(app);
@@ -408,7 +410,7 @@ export class Apps {
   isBusy(isAwaited: (app: App) => boolean): boolean {
     for (const app of this.#byId.values()) {
       // A failed log will never record the remaining results.
-      const count = this.#parts.ledger.failure === undefined ? app.runCount + app.startingCount : app.busyCount;
+      const count = this.#deps.logWriter.failure === undefined ? app.runCount + app.startingCount : app.busyCount;
       if (app.state !== "absent" && count > 0 && isAwaited(app)) return true;
     }
     return false;
@@ -422,19 +424,19 @@ export class Apps {
 
   /** Whether the OS can't report on the app's process. Such an app needs a thread to heartbeat for it while it's CPU-bound. */
   isRemote(app: App): boolean {
-    return this.#parts.conditionOf(app.id) === "unknown";
+    return this.#deps.conditionOf(app.id) === "unknown";
   }
 
   /** Handles a heartbeat from the app's thread. It renews the lease, but the app still can't start runs. */
-  noteComputing(id: string): void {
+  onThreadHeartbeat(id: string): void {
     const app = this.#byId.get(id);
     if (app === undefined) return;
-    app.isComputing = true;
-    app.silentChecks = Math.min(app.silentChecks, silentChecksMin);
+    app.isCpuBound = true;
+    app.missedChecks = Math.min(app.missedChecks, unresponsiveAfterChecks);
   }
 
   /** Call when a start for this worker is proposed (`by` is 1) or settled (-1). */
-  noteStart(worker: number, by: 1 | -1): void {
+  adjustStarting(worker: number, by: 1 | -1): void {
     const app = this.#byWorker.get(worker);
     // The proposal may predate losing the app.
     if (app === undefined || app.startingCount + by < 0) return;
@@ -450,21 +452,22 @@ export class Apps {
     const session = app?.state === "ready" ? app.session : undefined;
     // The app started draining or disconnected before the start committed.
     if (app === undefined || session === undefined) {
-      this.#parts.ledger.propose([Kind.RUN_RELEASED, run.id, run.token]);
-    } else session.sender.send(startMessage(this.#grant(app, run, 0).order));
+      this.#deps.logWriter.propose([Kind.RUN_RELEASED, run.id, run.token]);
+    } else session.sender.send(startMessage(this.#grant(app, run, 0).spec));
   }
 
   /** Call after each batch of entries. */
   settled(): void {
     if (this.#byId.size === 0) return;
     for (const { session } of this.#byId.values()) {
-      if (session?.overTokens[0] !== undefined) session.sender.send([ToApp.OVER, ...session.overTokens.splice(0)]);
+      if (session?.finishedTokens[0] !== undefined)
+        session.sender.send([ToApp.OVER, ...session.finishedTokens.splice(0)]);
     }
-    this.#noteIdle();
+    this.#checkIdle();
   }
 
   /** Calls `listener` once the app has started the run's attempt, or has disconnected. */
-  whenBegun(run: Run, listener: () => void): void {
+  whenStarted(run: Run, listener: () => void): void {
     const session = this.#leases.get(run.id)?.holder.session;
     if (session === undefined) listener();
     else ping(session, listener);
@@ -474,19 +477,19 @@ export class Apps {
   abort(run: Run, reason: AbortReason): void {
     const lease = this.#leases.get(run.id);
     if (lease === undefined || lease.phase === "ending") return;
-    this.#leases.stop(lease, reason, lease.order.graceMs);
+    this.#leases.stop(lease, reason, lease.spec.graceMs);
     lease.holder.session?.sender.send([ToApp.STOP, run.token, reason]);
   }
 
   /** The attempts that this runtime's shutdown has to stop: those in the apps it owns. */
-  get ownOrders(): Order[] {
-    return this.#ownLeases().map(({ order }) => order);
+  get ownSpecs(): RunAttemptSpec[] {
+    return this.#ownLeases().map(({ spec }) => spec);
   }
 
   /** Records those attempts as lost, and returns their run names. */
   abandonOwn(): string[] {
     const leases = this.#ownLeases();
-    for (const lease of leases) this.#leases.revoke(lease, abortError(lease.order, "shutdown"), "given-up");
+    for (const lease of leases) this.#leases.revoke(lease, abortError(lease.spec, "shutdown"), "given-up");
     return leases.map(nameOf);
   }
 
@@ -495,57 +498,57 @@ export class Apps {
   }
 
   /** Records an app's attempts as lost, and closes its connection. `why` completes the sentence "The app …". */
-  lose(app: App, why: string, isBlocked = false): void {
+  markLost(app: App, why: string, isBlocked = false): void {
     if (this.#byId.get(app.id) !== app) return;
     const pid = app.session?.connection.pid;
-    const what = pid === undefined ? "The app" : `The app (pid ${pid})`;
-    const error = new KronError("KRON_RUNNER_LOST", `${what} ${why}`);
+    const subject = pid === undefined ? "The app" : `The app (pid ${pid})`;
+    const error = new KronError("KRON_RUNNER_LOST", `${subject} ${why}`);
     this.#disconnect(app)?.close(error, isBlocked);
-    this.#readLeft(app);
+    this.#drainSpool(app);
     for (const lease of this.#leases.heldBy(app)) {
-      if (!isBlocked || !this.#isOver(lease)) this.#leases.revoke(lease, error);
+      if (!isBlocked || !this.#isPastDeadline(lease)) this.#leases.revoke(lease, error);
       else {
         const reason = lease.stopReason ?? "timeout";
         this.#leases.stop(lease, reason, 0);
-        this.#leases.revoke(lease, abortError(lease.order, reason), "process-killed");
+        this.#leases.revoke(lease, abortError(lease.spec, reason), "process-killed");
       }
     }
     this.#countBusy(app, -app.busyCount);
     this.#byId.delete(app.id);
     this.#byWorker.delete(app.worker);
     const worker = this.#state.workers.withId(app.id);
-    if (worker !== undefined && this.#isLeading) this.#parts.ledger.propose([Kind.WORKER_LOST, worker.number]);
+    if (worker !== undefined && this.#isLeading) this.#deps.logWriter.propose([Kind.WORKER_LOST, worker.number]);
   }
 
   #receive(app: App, session: Session, message: Message): void {
     switch (message[0]) {
       case FromApp.SUCCEEDED:
       case FromApp.FAILED:
-        this.#receiveEnd(app, message);
+        this.#receiveResult(app, message);
         break;
       case FromApp.OVERDUE: {
         const lease = this.#find(app, message);
         if (lease?.phase !== "executing") break;
         lease.phase = "overdue";
         this.#countBusy(app, -1);
-        this.#parts.onRoom();
+        this.#deps.onCapacity();
         break;
       }
       case FromApp.ABANDONED: {
         const [, named, isExecuting] = message;
-        const task = readOptionalText(named);
+        const task = parseOptionalStringField(named);
         const at = session.abandoned.indexOf(task);
         if (isExecuting === true) session.abandoned.push(task);
         else if (at === -1) break;
         else session.abandoned.splice(at, 1);
         countTask(app, task, isExecuting === true ? 1 : -1);
-        this.#parts.onRoom();
+        this.#deps.onCapacity();
         break;
       }
       case FromApp.LINE:
       case FromApp.PROGRESS: {
         const lease = this.#find(app, message);
-        if (lease !== undefined) session.connection.output(lease.order, message);
+        if (lease !== undefined) session.connection.output(lease.spec, message);
         break;
       }
       case FromApp.PONG:
@@ -560,62 +563,62 @@ export class Apps {
         this.#leave(app);
         break;
       default:
-        throw faultyMessage("a known message kind");
+        throw malformedMessageError("a known message kind");
     }
   }
 
-  #receiveEnd(app: App, message: Message): void {
+  #receiveResult(app: App, message: Message): void {
     const lease = this.#find(app, message);
-    if (lease !== undefined) this.#leases.complete(lease, readEnd(message));
+    if (lease !== undefined) this.#leases.complete(lease, parseResultMessage(message));
   }
 
   /** Returns the lease that a message refers to, if the application still holds it. */
   #find(app: App, { 1: run, 2: token }: Message): Lease<App> | undefined {
-    const verdict = this.#leases.verify(app, readWhole(run), readWhole(token));
+    const verdict = this.#leases.verify(app, parseIntegerField(run), parseIntegerField(token));
     return typeof verdict === "string" ? undefined : verdict;
   }
 
   /** The app has reported every attempt that it started, so release the rest. */
   #leave(app: App): void {
     for (const lease of this.#leases.heldBy(app)) this.#leases.release(lease);
-    this.lose(app, "left");
+    this.markLost(app, "left");
   }
 
   /** Records the results that an app spooled. Returns whether it has left permanently. */
-  #readLeft(app: App): boolean {
-    const messages = app.runCount === 0 ? [] : this.#parts.leftBy(app.id);
-    for (const message of messages) if (message[0] !== FromApp.LEAVE) this.#receiveEnd(app, message);
+  #drainSpool(app: App): boolean {
+    const messages = app.runCount === 0 ? [] : this.#deps.spooledMessagesOf(app.id);
+    for (const message of messages) if (message[0] !== FromApp.LEAVE) this.#receiveResult(app, message);
     return messages.at(-1)?.[0] === FromApp.LEAVE;
   }
 
   /** Polls briefly to find out whether a disconnected app's process has exited. */
-  #lookFor(app: App, tries = 0): void {
+  #probeExit(app: App, tries = 0): void {
     if (app.session !== undefined || this.#byId.get(app.id) !== app) return;
-    const condition = this.#parts.conditionOf(app.id);
-    if (this.#loseIfEnded(app, condition)) return;
+    const condition = this.#deps.conditionOf(app.id);
+    if (this.#markLostIfExited(app, condition)) return;
     this.#watch(app);
-    const waitMs = condition === "unknown" ? undefined : goneAfterMs[tries];
-    if (waitMs !== undefined) this.#parts.realClock.wakeAfter(waitMs, () => this.#lookFor(app, tries + 1), false);
+    const waitMs = condition === "unknown" ? undefined : exitProbeDelaysMs[tries];
+    if (waitMs !== undefined) this.#deps.realClock.wakeAfter(waitMs, () => this.#probeExit(app, tries + 1), false);
   }
 
-  #loseIfEnded(app: App, condition: ProcessCondition): boolean {
-    if (this.#readLeft(app)) this.#leave(app);
-    else if (condition === "gone" || app.runCount === 0) this.lose(app, "exited before the attempt finished");
+  #markLostIfExited(app: App, condition: ProcessCondition): boolean {
+    if (this.#drainSpool(app)) this.#leave(app);
+    else if (condition === "gone" || app.runCount === 0) this.markLost(app, "exited before the attempt finished");
     return this.#byId.get(app.id) !== app;
   }
 
   #watch(app: App): void {
     app.isWatched = true;
     if (!this.#isLeading || this.#cancelCheck !== undefined) return;
-    const { realClock } = this.#parts;
-    const dueMs = realClock.monotonicMs() + checkMs;
+    const { realClock } = this.#deps;
+    const dueMs = realClock.monotonicMs() + checkIntervalMs;
     const check = (): void => {
       // If this process was stalled, it hasn't yet read the messages that arrived in the meantime.
-      const waitMs = readingMs(realClock.monotonicMs() - dueMs);
+      const waitMs = stallAllowanceMs(realClock.monotonicMs() - dueMs);
       if (waitMs === 0) this.#checkAll();
       else this.#cancelCheck = realClock.wakeAfter(waitMs, () => this.#checkAll(), false);
     };
-    this.#cancelCheck = realClock.wakeAfter(checkMs, check, false);
+    this.#cancelCheck = realClock.wakeAfter(checkIntervalMs, check, false);
   }
 
   #checkAll(): void {
@@ -625,16 +628,16 @@ export class Apps {
 
   #check(app: App): void {
     const { session } = app;
-    const condition = this.#parts.conditionOf(app.id);
-    if (session === undefined && this.#loseIfEnded(app, condition)) return;
+    const condition = this.#deps.conditionOf(app.id);
+    if (session === undefined && this.#markLostIfExited(app, condition)) return;
     if (app.state === "ready" && app.worker === 0) void this.#register(app);
-    else if (app.runCount + app.startingCount + app.silentChecks === 0 && condition !== "unknown") {
+    else if (app.runCount + app.startingCount + app.missedChecks === 0 && condition !== "unknown") {
       app.isWatched = false;
       return;
     }
-    app.silentChecks += 1;
-    if (this.#isBlocked(app, condition)) this.lose(app, "stopped responding", true);
-    else if (hasLeaseEnded(app, condition)) this.lose(app, `was unresponsive for ${app.silentChecks - 1} s`);
+    app.missedChecks += 1;
+    if (this.#isBlocked(app, condition)) this.markLost(app, "stopped responding", true);
+    else if (isLeaseExpired(app, condition)) this.markLost(app, `was unresponsive for ${app.missedChecks - 1} s`);
     else {
       if (session?.pings.length === 0) ping(session, () => undefined);
       this.#watch(app);
@@ -646,13 +649,13 @@ export class Apps {
    * app that's merely suspended or partitioned gets its full lease to deliver their results.
    */
   #isBlocked(app: App, condition: ProcessCondition): boolean {
-    const isWorking = condition === "unknown" ? app.isComputing : condition !== "stopped";
-    const checksMin = app.session !== undefined && isWorking ? silentChecksMin : leaseChecks + 1;
-    return app.silentChecks >= checksMin && [...this.#leases.heldBy(app)].some((lease) => this.#isOver(lease));
+    const isWorking = condition === "unknown" ? app.isCpuBound : condition !== "stopped";
+    const minChecks = app.session !== undefined && isWorking ? unresponsiveAfterChecks : leaseChecks + 1;
+    return app.missedChecks >= minChecks && [...this.#leases.heldBy(app)].some((lease) => this.#isPastDeadline(lease));
   }
 
-  #isOver({ phase, stopByMs }: Lease<App>): boolean {
-    return phase === "executing" && stopByMs + reactMsMax <= this.#parts.realClock.monotonicMs();
+  #isPastDeadline({ phase, stopByMs }: Lease<App>): boolean {
+    return phase === "executing" && stopByMs + responseTimeoutMs <= this.#deps.realClock.monotonicMs();
   }
 
   async #register(app: App): Promise<void> {
@@ -661,8 +664,8 @@ export class Apps {
     // Register even if the state already has the worker, because a `WORKER_LOST` may be in flight.
     const record = [Kind.WORKER_REGISTERED, app.id, [], appLeaseMs] as const;
     const process = app.session?.connection.process;
-    const outcome = await this.#parts.ledger
-      .ask(process === undefined ? record : [...record, [], process])
+    const outcome = await this.#deps.logWriter
+      .submit(process === undefined ? record : [...record, [], process])
       .catch(() => {
         // The disk is full. The next check retries.
       });
@@ -671,7 +674,7 @@ export class Apps {
     if (outcome?.kind !== "noted" || worker === undefined || this.#byId.get(app.id) !== app) return;
     app.worker = worker.number;
     this.#byWorker.set(worker.number, app);
-    this.#parts.onRoom();
+    this.#deps.onCapacity();
   }
 
   #appOf(id: string): App {
@@ -690,15 +693,15 @@ export class Apps {
     this.#enter(app, "absent");
     this.#groups.drop(app);
     for (const listener of session.pings) listener();
-    this.#noteIdle();
+    this.#checkIdle();
     return session.connection;
   }
 
   #enter(app: App, state: App["state"]): void {
     app.state = state;
     const changed = this.#update();
-    this.#parts.onTasks();
-    if (changed.size > 0) this.#parts.onCallbacks(this.#groups.slotsOf(changed));
+    this.#deps.onTasks();
+    if (changed.size > 0) this.#deps.onCallbacks(this.#groups.timerIndexesOf(changed));
   }
 
   /** Recomputes which apps serve which queues. Returns the numbers of the groups whose `isServed` changed. */
@@ -716,18 +719,18 @@ export class Apps {
       const own = groups.filter(({ apps }) => apps.includes(app));
       app.queues = [...app.tasks.keys(), ...own.flatMap(({ queue, sharedQueue }) => [queue, sharedQueue])];
     }
-    this.#isUsed = this.#ready.some(({ queues }) => queues.length > 0);
+    this.#isActive = this.#ready.some(({ queues }) => queues.length > 0);
     return changed;
   }
 
   #grant(app: App, run: Run, ageMs: number): Lease<App> {
     const lease = this.#leases.grant(run, app, ageMs);
-    const { timeoutMs, graceMs } = lease.order;
+    const { timeoutMs, graceMs } = lease.spec;
     // The application enforces the timeout itself. This deadline only tells us when it has failed to.
     if (timeoutMs > 0) lease.stopByMs = lease.startedMs + Math.max(timeoutMs, ageMs) + graceMs;
     app.runCount += 1;
     this.#countBusy(app, 1);
-    countTask(app, taskOf(lease.order), 1);
+    countTask(app, taskOf(lease.spec), 1);
     return lease;
   }
 
@@ -736,18 +739,18 @@ export class Apps {
     if (app.isOwn) this.#ownBusyCount += by;
   }
 
-  #noteIdle(): void {
+  #checkIdle(): void {
     if (this.#whenIdle.length === 0) return;
     const waiting = this.#whenIdle;
     this.#whenIdle = waiting.filter(({ isAwaited }) => this.isBusy(isAwaited));
-    for (const one of waiting) if (!this.#whenIdle.includes(one)) one.resolve();
+    for (const waiter of waiting) if (!this.#whenIdle.includes(waiter)) waiter.resolve();
   }
 }
 
-function hasLeaseEnded({ silentChecks, session }: App, condition: ProcessCondition): boolean {
-  if (silentChecks <= leaseChecks || condition === "computing") return false;
+function isLeaseExpired({ missedChecks, session }: App, condition: ProcessCondition): boolean {
+  if (missedChecks <= leaseChecks || condition === "computing") return false;
   // A handler that's synchronously waiting on a child process or a lock also blocks its process.
-  return condition !== "sleeping" || (session === undefined && silentChecks > absentChecksMax);
+  return condition !== "sleeping" || (session === undefined && missedChecks > maxAbsentChecks);
 }
 
 function ping({ pings, sender }: Session, listener: () => void): void {
@@ -755,7 +758,7 @@ function ping({ pings, sender }: Session, listener: () => void): void {
   sender.send([ToApp.PING]);
 }
 
-function taskOf({ target }: Order): string | undefined {
+function taskOf({ target }: RunAttemptSpec): string | undefined {
   return target.kind === "task" ? target.task : undefined;
 }
 

@@ -6,7 +6,7 @@
  */
 
 import {
-  isFunction,
+  isHandlerTarget,
   type NotificationFormat,
   type TargetSpec,
   type TimerDefinition,
@@ -19,28 +19,28 @@ import { formatRunId, idempotencyKeyOf, lastAttemptOf, type Run } from "../../co
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, AttemptSpan, Clock, Logger, Runner } from "../../ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpan, AttemptSpec, Clock, Logger, Runner } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { ReadingTime } from "../../primitives/event-loop-stall.ts";
-import type { AbortReason, EndReport } from "./result-recorder.ts";
-import { beginSpan } from "./tracing.ts";
+import { StallAllowance } from "../../primitives/event-loop-stall.ts";
+import type { AbortReason, ResultReport } from "./result-recorder.ts";
+import { startAttemptSpan } from "./tracing.ts";
 
 /** How long a terminated attempt has to exit before it's abandoned. */
-export const killMsMax = 5_000;
+export const killTimeoutMs = 5_000;
 
 /** A timeout error only mentions time spent queued for a thread or process if it was at least this long. */
-const reportedWaitMsMin = 1_000;
+const minReportedWaitMs = 1_000;
 /** The minimum deadline extension. Anything smaller could be lost to rounding. */
-const fractionMsMin = 0.001;
+const minExtensionMs = 0.001;
 
 /** A run whose attempt was interrupted by a shutdown. */
-export interface CutRun {
+export interface InterruptedRun {
   readonly timerId: string;
   readonly runId: string;
 }
 
 /** An attempt spec, plus what's needed to stop the attempt. */
-export interface StoppableOrder extends AttemptOrder {
+export interface StoppableSpec extends AttemptSpec {
   /** The run's number in the log. */
   readonly runNumber: number;
   readonly graceMs: number;
@@ -64,11 +64,11 @@ export type AttemptPhase =
   | "abandoned";
 
 /** An attempt in progress. It's tracked until its result is durable or something else finishes its run. */
-export interface Attempt<Given extends StoppableOrder = StoppableOrder> {
-  readonly order: Given;
+export interface Attempt<Spec extends StoppableSpec = StoppableSpec> {
+  readonly spec: Spec;
   readonly startedMonotonicMs: number;
   /** Changes when this process's engine hands the attempt over during a failover. */
-  watch: Pick<AttemptWatch, "ended">;
+  owner: Pick<AttemptTimeouts, "onFinished">;
   handle: AttemptHandle | undefined;
   abortReason: AbortReason | undefined;
   abortError: KronError | undefined;
@@ -78,44 +78,44 @@ export interface Attempt<Given extends StoppableOrder = StoppableOrder> {
   waitedMs: number;
   phase: AttemptPhase;
   /** Its result, held until it's committed. */
-  report: EndReport | undefined;
+  report: ResultReport | undefined;
 }
 
 /** Whether an attempt's result has been reported. */
-export function hasEnded({ phase }: Attempt): boolean {
+export function hasFinished({ phase }: Attempt): boolean {
   return phase === "ended" || phase === "abandoned";
 }
 
 /** Returns `timer/run`, for use in messages. */
-export function nameOf({ order }: Pick<Attempt, "order">): string {
-  return `${order.timerId}/${order.runId}`;
+export function nameOf({ spec }: Pick<Attempt, "spec">): string {
+  return `${spec.timerId}/${spec.runId}`;
 }
 
-/** The dependencies of `AttemptWatch`. */
-export interface AttemptWatchParts<Given extends StoppableOrder> {
+/** The dependencies of `AttemptTimeouts`. */
+export interface AttemptTimeoutsDeps<Given extends StoppableSpec> {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Called exactly once for each attempt, unless it's dropped. */
-  readonly onEnd: (attempt: Attempt<Given>, report: EndReport) => void;
+  readonly onResult: (attempt: Attempt<Given>, report: ResultReport) => void;
   /** Called when an attempt becomes overdue, which frees its slot. */
   readonly onOverdue?: (attempt: Attempt<Given>) => void;
   /** Called when the target of an abandoned or dropped attempt finally finishes. */
-  readonly onLateEnd: (attempt: Attempt<Given>) => void;
+  readonly onLateResult: (attempt: Attempt<Given>) => void;
 }
 
 /** Enforces attempts' deadlines and reports their results. The owner stores the attempts, and must call `expire` at `nextDeadlineMs`. */
-export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
-  readonly #parts: AttemptWatchParts<Given>;
+export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
+  readonly #deps: AttemptTimeoutsDeps<Given>;
   readonly #clock: Clock;
   /** Timeouts, grace periods, and kill deadlines, in monotonic time. */
   readonly #deadlines = new TimedSet<Attempt<Given>>();
-  readonly #reading = new ReadingTime();
+  readonly #stallAllowance = new StallAllowance();
   #abandonedCount = 0;
   #overdueCount = 0;
 
-  constructor(parts: AttemptWatchParts<Given>) {
-    this.#parts = parts;
-    this.#clock = parts.clock;
+  constructor(deps: AttemptTimeoutsDeps<Given>) {
+    this.#deps = deps;
+    this.#clock = deps.clock;
   }
 
   /** The number of abandoned targets that may still be executing. */
@@ -129,15 +129,15 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
 
   /** Returns the monotonic time of the next deadline, or Infinity if there's none. */
   nextDeadlineMs(): number {
-    return this.#reading.nextMs(this.#deadlines.peekDueMs());
+    return this.#stallAllowance.nextMs(this.#deadlines.peekDueMs());
   }
 
   /** Creates an attempt and starts its timeout. Store it before calling `execute`, because it may finish synchronously. */
-  create(order: Given, startedMonotonicMs = this.#clock.monotonicMs()): Attempt<Given> {
+  create(spec: Given, startedMonotonicMs = this.#clock.monotonicMs()): Attempt<Given> {
     const attempt: Attempt<Given> = {
-      order,
+      spec,
       startedMonotonicMs,
-      watch: this,
+      owner: this,
       handle: undefined,
       abortReason: undefined,
       abortError: undefined,
@@ -146,46 +146,46 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
       phase: "executing",
       report: undefined,
     };
-    if (order.timeoutMs > 0) this.#setDeadline(attempt, startedMonotonicMs + order.timeoutMs);
+    if (spec.timeoutMs > 0) this.#setDeadline(attempt, startedMonotonicMs + spec.timeoutMs);
     return attempt;
   }
 
   /** Starts the attempt on `runner`. */
   execute(attempt: Attempt<Given>, runner: Pick<Runner, "start">): void {
-    attempt.order.span = beginSpan(attempt.order);
-    attempt.handle = runner.start(attempt.order, (end) => attempt.watch.ended(attempt, end));
+    attempt.spec.span = startAttemptSpan(attempt.spec);
+    attempt.handle = runner.start(attempt.spec, (end) => attempt.owner.onFinished(attempt, end));
     // The target may have triggered its own abort during the call.
     if (attempt.abortError !== undefined) attempt.handle.abort(attempt.abortError);
   }
 
   /** Stops tracking a handler's attempt, so that another instance can `adopt` it. */
-  giveUp(attempt: Attempt<Given>): void {
+  detach(attempt: Attempt<Given>): void {
     this.#dropDeadline(attempt);
     this.#count(attempt, -1);
   }
 
   /** Starts tracking an attempt that another instance gave up. If it was already aborted, its grace period starts over. */
   adopt(attempt: Attempt<Given>): void {
-    const { order, phase, abortReason, startedMonotonicMs } = attempt;
-    attempt.watch = this;
+    const { spec, phase, abortReason, startedMonotonicMs } = attempt;
+    attempt.owner = this;
     this.#count(attempt, 1);
     if (phase !== "executing") return;
-    if (abortReason !== undefined) this.#setDeadline(attempt, this.#clock.monotonicMs() + order.graceMs);
-    else if (order.timeoutMs > 0) this.#setDeadline(attempt, startedMonotonicMs + order.timeoutMs);
+    if (abortReason !== undefined) this.#setDeadline(attempt, this.#clock.monotonicMs() + spec.graceMs);
+    else if (spec.timeoutMs > 0) this.#setDeadline(attempt, startedMonotonicMs + spec.timeoutMs);
   }
 
   /** Aborts an attempt. Its result is reported once it stops or its grace period expires. */
   abort(attempt: Attempt<Given>, reason: AbortReason): void {
     // An overdue attempt has already had its signal and grace period, so a further request from the user abandons it.
-    const isLast = attempt.phase === "overdue" && reason !== "shutdown" && reason !== "lost";
-    if (hasEnded(attempt) || (attempt.abortReason !== undefined && !isLast)) return;
+    const shouldAbandon = attempt.phase === "overdue" && reason !== "shutdown" && reason !== "lost";
+    if (hasFinished(attempt) || (attempt.abortReason !== undefined && !shouldAbandon)) return;
     attempt.abortReason = reason;
-    attempt.abortError = abortError(attempt.order, reason, attempt.waitedMs);
-    if (isLast) {
+    attempt.abortError = abortError(attempt.spec, reason, attempt.waitedMs);
+    if (shouldAbandon) {
       this.abandon(attempt);
       return;
     }
-    this.#setDeadline(attempt, this.#clock.monotonicMs() + attempt.order.graceMs);
+    this.#setDeadline(attempt, this.#clock.monotonicMs() + attempt.spec.graceMs);
     attempt.handle?.abort(attempt.abortError);
   }
 
@@ -194,20 +194,20 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     if (attempt.phase !== "executing" || attempt.handle?.terminate === undefined) return false;
     attempt.phase = "terminating";
     // Set this first, because the attempt may finish during the call.
-    this.#setDeadline(attempt, this.#clock.monotonicMs() + killMsMax);
+    this.#setDeadline(attempt, this.#clock.monotonicMs() + killTimeoutMs);
     attempt.handle.terminate();
     return true;
   }
 
   /** Reports an attempt as lost even though its target may still be executing. Returns the run's name. */
   abandon(attempt: Attempt<Given>): string {
-    const { order, abortReason: reason } = attempt;
-    const { timerId, runId } = order;
-    this.#parts.logger.warn(
+    const { spec, abortReason: reason } = attempt;
+    const { timerId, runId } = spec;
+    this.#deps.logger.warn(
       { timerId, runId, reason },
       "Abandoned an attempt that ignored its abort signal; it may still be running",
     );
-    const error = attempt.abortError ?? abortError(order, "shutdown");
+    const error = attempt.abortError ?? abortError(spec, "shutdown");
     attempt.abortReason ??= "shutdown";
     this.#report(attempt, this.#failure(attempt, "lost", error, "given-up"), "abandoned");
     return nameOf(attempt);
@@ -215,21 +215,21 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
 
   /** Call when something else has finished the run. Aborts the target and ignores its result. */
   drop(attempt: Attempt<Given>, reason: AbortReason): void {
-    const { phase, handle, order } = attempt;
-    if (!hasEnded(attempt)) order.span?.end(reason === "lost" ? "LOST" : "CANCELLED");
+    const { phase, handle, spec } = attempt;
+    if (!hasFinished(attempt)) spec.span?.end(reason === "lost" ? "LOST" : "CANCELLED");
     this.#enter(attempt, "ended");
     if (handle?.terminate !== undefined && phase === "executing") {
-      this.#setDeadline(attempt, this.#clock.monotonicMs() + order.graceMs);
+      this.#setDeadline(attempt, this.#clock.monotonicMs() + spec.graceMs);
     }
-    if (attempt.abortReason === undefined) handle?.abort(abortError(order, reason));
+    if (attempt.abortReason === undefined) handle?.abort(abortError(spec, reason));
   }
 
   /** Escalates every attempt whose timeout, grace period, or kill deadline has passed. */
   expire(monotonicMs: number): void {
-    const untilMs = this.#reading.dueUntilMs(this.#deadlines.peekDueMs(), monotonicMs);
+    const untilMs = this.#stallAllowance.dueUntilMs(this.#deadlines.peekDueMs(), monotonicMs);
     for (let attempt = this.#deadlines.takeDue(untilMs); attempt !== undefined; ) {
       attempt.deadline = -1;
-      if (hasEnded(attempt)) attempt.handle?.terminate?.();
+      if (hasFinished(attempt)) attempt.handle?.terminate?.();
       else if (attempt.abortReason === undefined) this.#timeOut(attempt);
       else if (!this.terminate(attempt)) this.#abandonUnlessOverlap(attempt);
       attempt = this.#deadlines.takeDue(untilMs);
@@ -237,25 +237,25 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
   }
 
   /** Called when an attempt's target finishes. */
-  ended(attempt: Attempt<Given>, end: AttemptEnd): void {
-    if (!hasEnded(attempt)) {
-      this.#report(attempt, this.#reportOf(attempt, end), "ended");
+  onFinished(attempt: Attempt<Given>, end: AttemptResult): void {
+    if (!hasFinished(attempt)) {
+      this.#report(attempt, this.#toReport(attempt, end), "ended");
       return;
     }
     this.#enter(attempt, "ended");
-    this.#parts.onLateEnd(attempt);
+    this.#deps.onLateResult(attempt);
   }
 
   /** Handles a timeout, which counts from when the attempt started executing. If it was or still is queued, the deadline is extended. */
   #timeOut(attempt: Attempt<Given>): void {
     const { handle, startedMonotonicMs } = attempt;
-    const { timeoutMs } = attempt.order;
+    const { timeoutMs } = attempt.spec;
     const executingMs = handle?.executingMs === undefined ? Number.POSITIVE_INFINITY : handle.executingMs();
     // Read the clock last, so that we never overestimate how long the attempt has been executing.
     const nowMs = this.#clock.monotonicMs();
-    const leftMs = executingMs === undefined ? timeoutMs / 2 : timeoutMs - executingMs;
-    if (leftMs > 0) {
-      this.#setDeadline(attempt, nowMs + Math.max(leftMs, fractionMsMin));
+    const remainingMs = executingMs === undefined ? timeoutMs / 2 : timeoutMs - executingMs;
+    if (remainingMs > 0) {
+      this.#setDeadline(attempt, nowMs + Math.max(remainingMs, minExtensionMs));
       return;
     }
     attempt.waitedMs = Math.max(0, Math.round(nowMs - (executingMs ?? 0) - startedMonotonicMs));
@@ -264,20 +264,20 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
 
   /** Abandons an attempt that can't be terminated, unless that would let its timer's next run overlap it. */
   #abandonUnlessOverlap(attempt: Attempt<Given>): void {
-    const { timerId, runId, timeoutMs, wouldOverlap } = attempt.order;
+    const { timerId, runId, timeoutMs, wouldOverlap } = attempt.spec;
     if (attempt.abortReason !== "timeout" || !wouldOverlap) {
       this.abandon(attempt);
       return;
     }
     this.#enter(attempt, "overdue");
-    this.#parts.logger.warn(
+    this.#deps.logger.warn(
       { timerId, runId, timeoutMs },
       "A handler is still running after its timeout, and is blocking its timer. Pass context.signal to whatever it awaits, or cancel the run",
     );
-    this.#parts.onOverdue?.(attempt);
+    this.#deps.onOverdue?.(attempt);
   }
 
-  #reportOf(attempt: Attempt<Given>, end: AttemptEnd): EndReport {
+  #toReport(attempt: Attempt<Given>, end: AttemptResult): ResultReport {
     if (end.kind === "succeeded") {
       if (attempt.abortReason === "timeout") return this.#failure(attempt, "failed", attempt.abortError);
       return { kind: "succeeded", tookUs: this.#tookUs(attempt), result: end.result, note: end.note };
@@ -285,11 +285,11 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     return this.#failure(attempt, end.kind, end.error, end.ending);
   }
 
-  #failure(attempt: Attempt<Given>, kind: "failed" | "lost", thrown: unknown, ending?: Ending): EndReport {
-    const { abortReason, abortError: asked } = attempt;
+  #failure(attempt: Attempt<Given>, kind: "failed" | "lost", thrown: unknown, ending?: Ending): ResultReport {
+    const { abortReason, abortError: abortCause } = attempt;
     // Combine the abort reason with the details from the runner that terminated the attempt.
-    const isForced = ending !== undefined && asked !== undefined;
-    const error = isForced ? withDetailsOf(toLoggedError(asked), toLoggedError(thrown)) : toLoggedError(thrown);
+    const isForced = ending !== undefined && abortCause !== undefined;
+    const error = isForced ? withDetailsOf(toLoggedError(abortCause), toLoggedError(thrown)) : toLoggedError(thrown);
     return { kind, tookUs: this.#tookUs(attempt), error, ending, abortReason };
   }
 
@@ -297,11 +297,11 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     return Math.max(0, Math.round((this.#clock.monotonicMs() - startedMonotonicMs) * 1_000));
   }
 
-  #report(attempt: Attempt<Given>, report: EndReport, phase: "ended" | "abandoned"): void {
+  #report(attempt: Attempt<Given>, report: ResultReport, phase: "ended" | "abandoned"): void {
     this.#enter(attempt, phase);
     attempt.report = report;
-    attempt.order.span?.end(outcomeOf(report), report.kind === "succeeded" ? undefined : report.error);
-    this.#parts.onEnd(attempt, report);
+    attempt.spec.span?.end(outcomeOf(report), report.kind === "succeeded" ? undefined : report.error);
+    this.#deps.onResult(attempt, report);
   }
 
   #enter(attempt: Attempt<Given>, phase: AttemptPhase): void {
@@ -327,7 +327,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
   }
 }
 
-function outcomeOf(report: EndReport): AttemptOutcome {
+function outcomeOf(report: ResultReport): AttemptOutcome {
   if (report.kind === "succeeded") return "SUCCEEDED";
   const { kind, abortReason } = report;
   if (abortReason === undefined) return kind === "lost" ? "LOST" : "FAILED";
@@ -337,14 +337,14 @@ function outcomeOf(report: EndReport): AttemptOutcome {
 
 /** Creates an attempt's abort reason. `waitedMs` is how long it was queued before it started executing. */
 export function abortError(
-  { attempt, runId, timeoutMs }: Pick<AttemptOrder, "attempt" | "runId" | "timeoutMs">,
+  { attempt, runId, timeoutMs }: Pick<AttemptSpec, "attempt" | "runId" | "timeoutMs">,
   reason: AbortReason,
   waitedMs = 0,
 ): KronError {
   switch (reason) {
     case "timeout": {
       const message = `Attempt ${attempt} of ${runId} timed out after ${timeoutMs} ms`;
-      if (waitedMs < reportedWaitMsMin) return new KronError("KRON_RUN_TIMEOUT", message);
+      if (waitedMs < minReportedWaitMs) return new KronError("KRON_RUN_TIMEOUT", message);
       const details = { waitedMs };
       return new KronError("KRON_RUN_TIMEOUT", `${message} (not counting ${waitedMs} ms spent queued)`, { details });
     }
@@ -358,7 +358,7 @@ export function abortError(
 }
 
 /** The spec for a run's current attempt. Most properties are lazy getters, since few runners need them. */
-export class Order implements StoppableOrder {
+export class RunAttemptSpec implements StoppableSpec {
   readonly timerId: string;
   readonly attempt: number;
   readonly maxAttempts: number;
@@ -371,18 +371,18 @@ export class Order implements StoppableOrder {
 
   constructor(state: State, run: Run, startedAtMs: number) {
     this.run = run;
-    this.definition = state.definitionOf(run.slot);
-    this.timerId = state.timers.idOf(run.slot) ?? "";
+    this.definition = state.definitionOf(run.timerIndex);
+    this.timerId = state.timers.idOf(run.timerIndex) ?? "";
     // The run object is reused for the next attempt, so copy the values that belong to this one.
     this.attempt = run.attempt;
     this.fencingToken = run.token;
     this.maxAttempts = lastAttemptOf(run, this.definition.retry);
     this.startedAtMs = startedAtMs;
-    this.#timerPayload = state.timers.payload(run.slot);
+    this.#timerPayload = state.timers.payload(run.timerIndex);
   }
 
-  get slot(): number {
-    return this.run.slot;
+  get timerIndex(): number {
+    return this.run.timerIndex;
   }
 
   get target(): TargetSpec {
@@ -423,7 +423,7 @@ export class Order implements StoppableOrder {
 
   get wouldOverlap(): boolean {
     const { definition } = this;
-    if (!isFunction(definition.target) || definition.overlap === "allow") return false;
+    if (!isHandlerTarget(definition.target) || definition.overlap === "allow") return false;
     return !isOneShot(definition) || this.attempt < this.maxAttempts;
   }
 

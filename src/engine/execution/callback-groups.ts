@@ -44,27 +44,29 @@ export class CallbackGroups<App> {
   }
 
   /** Returns a timer's group, or undefined if no app has its callback. */
-  of(slot: number): CallbackGroup<App> | undefined {
-    const group = this.#groups.get(this.#numbers.get(slot));
-    return group !== undefined && this.#references.get(slot) === this.#timers.reference(slot) ? group : undefined;
+  of(timerIndex: number): CallbackGroup<App> | undefined {
+    const group = this.#groups.get(this.#numbers.get(timerIndex));
+    return group !== undefined && this.#references.get(timerIndex) === this.#timers.reference(timerIndex)
+      ? group
+      : undefined;
   }
 
   /** Records that `app` has a timer's callback. */
-  add(slot: number, app: App): void {
-    const before = this.of(slot)?.apps ?? [];
+  add(timerIndex: number, app: App): void {
+    const before = this.of(timerIndex)?.apps ?? [];
     if (before.includes(app)) return;
-    const known = this.#find(before, app);
-    const group = known ?? this.#make([...before, app]);
+    const existing = this.#find(before, app);
+    const group = existing ?? this.#create([...before, app]);
     group.timerCount += 1;
-    this.#remove(slot);
-    this.#numbers.set(slot, group.number);
-    this.#references.set(slot, this.#timers.reference(slot));
-    if (known === undefined) this.#onChange();
+    this.#remove(timerIndex);
+    this.#numbers.set(timerIndex, group.number);
+    this.#references.set(timerIndex, this.#timers.reference(timerIndex));
+    if (existing === undefined) this.#onChange();
   }
 
   /** Removes a finished timer. Returns the apps that had its callback. */
-  free(slot: number, reference: number): readonly App[] {
-    return this.#references.get(slot) === reference ? this.#remove(slot) : [];
+  free(timerIndex: number, reference: number): readonly App[] {
+    return this.#references.get(timerIndex) === reference ? this.#remove(timerIndex) : [];
   }
 
   /** Removes an app from all of its groups. */
@@ -76,8 +78,9 @@ export class CallbackGroups<App> {
   }
 
   /** Yields the indexes of the timers in these groups. */
-  *slotsOf(groups: ReadonlySet<number>): Generator<number> {
-    for (let slot = 0; slot < this.#timers.slotCount; slot++) if (groups.has(this.#numbers.get(slot))) yield slot;
+  *timerIndexesOf(groups: ReadonlySet<number>): Generator<number> {
+    for (let timerIndex = 0; timerIndex < this.#timers.indexCount; timerIndex++)
+      if (groups.has(this.#numbers.get(timerIndex))) yield timerIndex;
   }
 
   #find(others: readonly App[], app: App): CallbackGroup<App> | undefined {
@@ -89,7 +92,7 @@ export class CallbackGroups<App> {
     return undefined;
   }
 
-  #make(apps: readonly App[]): CallbackGroup<App> {
+  #create(apps: readonly App[]): CallbackGroup<App> {
     this.#lastNumber += 1;
     const number = this.#lastNumber;
     const group = { number, apps, queue: `\0${number}`, sharedQueue: `\0${number}+`, timerCount: 0, isServed: false };
@@ -97,10 +100,10 @@ export class CallbackGroups<App> {
     return group;
   }
 
-  #remove(slot: number): readonly App[] {
-    const group = this.#groups.get(this.#numbers.get(slot));
+  #remove(timerIndex: number): readonly App[] {
+    const group = this.#groups.get(this.#numbers.get(timerIndex));
     if (group === undefined) return [];
-    this.#numbers.set(slot, 0);
+    this.#numbers.set(timerIndex, 0);
     group.timerCount -= 1;
     if (group.timerCount === 0) {
       this.#groups.delete(group.number);

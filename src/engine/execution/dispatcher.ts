@@ -5,55 +5,58 @@
  * attempt isn't over until that record commits. See `attempt.ts` for how attempts are stopped.
  */
 
-import { isSlotless } from "../../core/model/definition.ts";
+import { bypassesConcurrencyLimit } from "../../core/model/definition.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { Clock, Logger, Runner } from "../../ports.ts";
-import { BusyMap, NumberMap } from "../../primitives/churn-map.ts";
-import type { Ledger } from "../log-writer.ts";
-import { canStartAhead, Prefetch } from "../scheduling/prefetch.ts";
-import { type Attempt, AttemptWatch, hasEnded, Order } from "./attempt.ts";
-import type { AbortReason, EndReport, RunEnds } from "./result-recorder.ts";
+import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
+import type { LogWriter } from "../log-writer.ts";
+import { canPrefetch, PrefetchBuffer } from "../scheduling/prefetch.ts";
+import { type Attempt, AttemptTimeouts, hasFinished, RunAttemptSpec } from "./attempt.ts";
+import type { AbortReason, ResultRecorder, ResultReport } from "./result-recorder.ts";
 
 /** The dependencies of `Dispatcher`. */
-export interface DispatcherParts {
-  readonly ledger: Ledger;
+export interface DispatcherDeps {
+  readonly logWriter: LogWriter;
   readonly clock: Clock;
   readonly runner: Runner;
   readonly logger: Logger;
-  readonly ends: RunEnds;
+  readonly results: ResultRecorder;
   /** The maximum number of concurrent attempts. */
   readonly concurrency: number;
-  /** Whether jobs may currently be prefetched. See `Prefetch`. */
+  /** Whether jobs may currently be prefetched. See `PrefetchBuffer`. */
   readonly mayPrefetch: () => boolean;
   /** Called when an abandoned attempt's target finally finishes. That may free a slot for its task, and no record reports it. */
-  readonly onLateEnd: () => void;
+  readonly onLateResult: () => void;
 }
 
 /** Executes the running runs that aren't leased to another process. */
 export class Dispatcher {
-  readonly #parts: DispatcherParts;
-  readonly #attempts = new NumberMap<Attempt<Order>>();
-  readonly #watch: AttemptWatch<Order>;
+  readonly #deps: DispatcherDeps;
+  readonly #attempts = new SortedIntMap<Attempt<RunAttemptSpec>>();
+  readonly #timeouts: AttemptTimeouts<RunAttemptSpec>;
   /** Jobs that are committed but still waiting for a slot. */
-  readonly prefetch: Prefetch;
+  readonly prefetch: PrefetchBuffer;
   /** How many of `#attempts` have finished and are waiting for their result to commit. */
-  #endingCount = 0;
+  #finishingCount = 0;
   /** The runs executing here for timers with their own `concurrency`, keyed by timer index. */
-  readonly #limited = new BusyMap<number, Set<Run>>();
-  /** The runs executing here without a slot. See `isSlotless`. */
+  readonly #limited = new ChurnMap<number, Set<Run>>();
+  /** The runs executing here without a slot. See `bypassesConcurrencyLimit`. */
   readonly #slotless = new Set<Run>();
   /** Closed until the engine is leader, because a follower applies the same start records. */
   #isOpen = false;
 
-  constructor(parts: DispatcherParts) {
-    this.#parts = parts;
-    this.#watch = new AttemptWatch<Order>({ ...parts, onEnd: (attempt, report) => this.#record(attempt, report) });
-    this.prefetch = new Prefetch({
-      ...parts,
-      mayWait: parts.mayPrefetch,
-      hasSlot: () => this.#attempts.size - this.slotlessCount < parts.concurrency,
-      hasOwnSlot: (run) => this.#hasOwnSlot(run),
-      begin: (run, monotonicMs) => this.#start(run, monotonicMs),
+  constructor(deps: DispatcherDeps) {
+    this.#deps = deps;
+    this.#timeouts = new AttemptTimeouts<RunAttemptSpec>({
+      ...deps,
+      onResult: (attempt, report) => this.#recordResult(attempt, report),
+    });
+    this.prefetch = new PrefetchBuffer({
+      ...deps,
+      canBuffer: deps.mayPrefetch,
+      hasRuntimeSlot: () => this.#attempts.size - this.slotlessCount < deps.concurrency,
+      hasTimerSlot: (run) => this.#hasTimerSlot(run),
+      dispatch: (run, monotonicMs) => this.#start(run, monotonicMs),
     });
   }
 
@@ -64,13 +67,13 @@ export class Dispatcher {
 
   /** The number of attempts whose target is still executing. */
   get executingCount(): number {
-    return this.#attempts.size - this.#endingCount;
+    return this.#attempts.size - this.#finishingCount;
   }
 
   /** The attempts whose target is still executing, oldest first. */
-  get executing(): Attempt<Order>[] {
-    const executing = [...this.#attempts.values()].filter((attempt) => !hasEnded(attempt));
-    return executing.sort((one, other) => one.order.fencingToken - other.order.fencingToken);
+  get executing(): Attempt<RunAttemptSpec>[] {
+    const executing = [...this.#attempts.values()].filter((attempt) => !hasFinished(attempt));
+    return executing.sort((a, b) => a.spec.fencingToken - b.spec.fencingToken);
   }
 
   /** Allows attempts to start. */
@@ -88,7 +91,7 @@ export class Dispatcher {
    * The number of attempts that count as running but don't hold a slot: finished ones waiting to commit, overdue ones, and notifications.
    */
   get slotlessCount(): number {
-    return this.#endingCount + this.#watch.overdueCount + this.#slotless.size;
+    return this.#finishingCount + this.#timeouts.overdueCount + this.#slotless.size;
   }
 
   /** Whether a running run holds a slot. See `slotlessCount`. */
@@ -99,48 +102,48 @@ export class Dispatcher {
   }
 
   get abandonedCount(): number {
-    return this.#watch.abandonedCount;
+    return this.#timeouts.abandonedCount;
   }
 
   /** Returns the monotonic time of the next timeout, grace period, or prefetch expiry, or Infinity if there's none. */
   nextDeadlineMs(): number {
-    return Math.min(this.#watch.nextDeadlineMs(), this.prefetch.nextEndMs());
+    return Math.min(this.#timeouts.nextDeadlineMs(), this.prefetch.nextDeadlineMs());
   }
 
   /** Starts or aborts an attempt to match a change to `run`. */
   reconcile(run: Run): void {
     const attempt = this.#attempts.get(run.id);
-    const isCurrent = run.state === "running" && attempt?.order.fencingToken === run.token;
+    const isCurrent = run.state === "running" && attempt?.spec.fencingToken === run.token;
     if (isCurrent) return;
-    if (attempt !== undefined) this.#forget(attempt);
-    if (run.state !== "running") this.prefetch.drop(run);
+    if (attempt !== undefined) this.#remove(attempt);
+    if (run.state !== "running") this.prefetch.remove(run);
     else if (this.#isOpen && !this.prefetch.has(run)) this.#start(run);
   }
 
   /** Aborts a run's attempt. Its result is recorded once it stops or its grace period expires. */
   abort(run: Run, reason: AbortReason): void {
     const attempt = this.#attempts.get(run.id);
-    if (attempt !== undefined) this.#watch.abort(attempt, reason);
+    if (attempt !== undefined) this.#timeouts.abort(attempt, reason);
     // The engine cancels the run once the release commits.
-    else if (this.prefetch.has(run)) this.prefetch.giveBack(run);
+    else if (this.prefetch.has(run)) this.prefetch.release(run);
   }
 
   /** Removes and returns all attempts, including those whose result isn't committed yet. They continue without this engine. */
   takeAll(): Attempt[] {
     const taken = [...this.#attempts.values()];
     for (const attempt of taken) {
-      this.#attempts.delete(attempt.order.runNumber);
-      this.#noteNotExecuting(attempt.order.run);
-      this.#watch.giveUp(attempt);
-      if (hasEnded(attempt)) this.#endingCount -= 1;
+      this.#attempts.delete(attempt.spec.runNumber);
+      this.#markNotExecuting(attempt.spec.run);
+      this.#timeouts.detach(attempt);
+      if (hasFinished(attempt)) this.#finishingCount -= 1;
     }
     return taken;
   }
 
   /** Aborts all attempts, for a shutdown. */
   abortAll(): void {
-    this.prefetch.giveAllBack();
-    for (const attempt of this.#attempts.values()) this.#watch.abort(attempt, "shutdown");
+    this.prefetch.releaseAll();
+    for (const attempt of this.#attempts.values()) this.#timeouts.abort(attempt, "shutdown");
   }
 
   /**
@@ -149,62 +152,65 @@ export class Dispatcher {
   terminateAll(): string[] {
     const names: string[] = [];
     for (const attempt of this.#attempts.values()) {
-      if (hasEnded(attempt) || attempt.phase === "terminating") continue;
-      if (!this.#watch.terminate(attempt)) names.push(this.#watch.abandon(attempt));
+      if (hasFinished(attempt) || attempt.phase === "terminating") continue;
+      if (!this.#timeouts.terminate(attempt)) names.push(this.#timeouts.abandon(attempt));
     }
     return names;
   }
 
   /** Abandons all remaining attempts and records them as lost. Returns their run names. */
   abandonAll(): string[] {
-    return this.executing.map((attempt) => this.#watch.abandon(attempt));
+    return this.executing.map((attempt) => this.#timeouts.abandon(attempt));
   }
 
   /** Handles every prefetch and attempt deadline that has passed. */
   expire(monotonicMs: number): void {
     this.prefetch.expire(monotonicMs);
-    this.#watch.expire(monotonicMs);
+    this.#timeouts.expire(monotonicMs);
   }
 
   /** Whether the timer's own `concurrency` allows another attempt. The log's count won't do, because it includes prefetched jobs. */
-  #hasOwnSlot({ slot }: Run): boolean {
-    const count = this.#limited.get(slot)?.size ?? 0;
-    return count === 0 || count < (this.#parts.ledger.state.definitionOf(slot).concurrency || Number.POSITIVE_INFINITY);
+  #hasTimerSlot({ timerIndex }: Run): boolean {
+    const count = this.#limited.get(timerIndex)?.size ?? 0;
+    return (
+      count === 0 ||
+      count < (this.#deps.logWriter.state.definitionOf(timerIndex).concurrency || Number.POSITIVE_INFINITY)
+    );
   }
 
-  #noteNotExecuting(run: Run): void {
+  #markNotExecuting(run: Run): void {
     if (this.#slotless.size > 0) this.#slotless.delete(run);
-    const runs = this.#limited.get(run.slot);
-    if (runs?.delete(run) === true && runs.size === 0) this.#limited.delete(run.slot);
+    const runs = this.#limited.get(run.timerIndex);
+    if (runs?.delete(run) === true && runs.size === 0) this.#limited.delete(run.timerIndex);
   }
 
   #start(run: Run, monotonicMs?: number): void {
-    const { ledger, clock, runner } = this.#parts;
-    this.prefetch.noteBegun(run);
-    const order = new Order(ledger.state, run, clock.nowMs());
-    if (order.definition.concurrency > 0) {
-      this.#limited.set(run.slot, (this.#limited.get(run.slot) ?? new Set<Run>()).add(run));
+    const { logWriter, clock, runner } = this.#deps;
+    this.prefetch.onAttemptStarted(run);
+    const spec = new RunAttemptSpec(logWriter.state, run, clock.nowMs());
+    if (spec.definition.concurrency > 0) {
+      this.#limited.set(run.timerIndex, (this.#limited.get(run.timerIndex) ?? new Set<Run>()).add(run));
     }
-    const attempt = this.#watch.create(order, monotonicMs);
+    const attempt = this.#timeouts.create(spec, monotonicMs);
     this.#attempts.set(run.id, attempt);
-    if (isSlotless(order.definition)) this.#slotless.add(run);
-    this.#watch.execute(attempt, runner);
+    if (bypassesConcurrencyLimit(spec.definition)) this.#slotless.add(run);
+    this.#timeouts.execute(attempt, runner);
   }
 
-  #record({ order }: Attempt<Order>, report: EndReport): void {
-    this.#endingCount += 1;
-    this.#noteNotExecuting(order.run);
-    if (canStartAhead(this.#parts.ledger.state.definitionOf(order.run.slot)))
-      this.prefetch.noteJob(Math.max(report.tookUs, 1) / 1_000);
-    const { record, weight } = this.#parts.ends.of(order.run, order.fencingToken, report);
-    this.#parts.ledger.propose(record, undefined, weight);
-    this.prefetch.begin();
+  #recordResult({ spec }: Attempt<RunAttemptSpec>, report: ResultReport): void {
+    this.#finishingCount += 1;
+    this.#markNotExecuting(spec.run);
+    if (canPrefetch(this.#deps.logWriter.state.definitionOf(spec.run.timerIndex)))
+      this.prefetch.recordDuration(Math.max(report.tookUs, 1) / 1_000);
+    const { record, weight } = this.#deps.results.recordFor(spec.run, spec.fencingToken, report);
+    this.#deps.logWriter.propose(record, undefined, weight);
+    this.prefetch.dispatch();
   }
 
-  #forget(attempt: Attempt<Order>): void {
-    this.#attempts.delete(attempt.order.runNumber);
-    this.#noteNotExecuting(attempt.order.run);
-    if (hasEnded(attempt)) this.#endingCount -= 1;
-    else this.#watch.drop(attempt, "requested");
+  #remove(attempt: Attempt<RunAttemptSpec>): void {
+    this.#attempts.delete(attempt.spec.runNumber);
+    this.#markNotExecuting(attempt.spec.run);
+    if (hasFinished(attempt)) this.#finishingCount -= 1;
+    else this.#timeouts.drop(attempt, "requested");
   }
 }

@@ -1,5 +1,5 @@
 import { Kind, type LoggedError, type LogRecord } from "../../core/model/record.ts";
-import { instantMsMax } from "../../core/time/instant.ts";
+import { maxInstantMs } from "../../core/time/instant.ts";
 
 const unstorableError: LoggedError = ["Error", "The error could not be stored", null, null];
 
@@ -30,5 +30,5 @@ export function fallbackResult(record: LogRecord): LogRecord {
 }
 
 function clamp(value: number): number {
-  return Math.min(Math.max(Math.round(value) || 0, 0), instantMsMax);
+  return Math.min(Math.max(Math.round(value) || 0, 0), maxInstantMs);
 }

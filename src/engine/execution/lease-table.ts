@@ -19,16 +19,16 @@ import type { Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
-import { BusyMap, BusySet } from "../../primitives/churn-map.ts";
-import type { Ledger } from "../log-writer.ts";
-import { Order } from "./attempt.ts";
-import type { AbortReason, EndReport, LostKind, RunEnds } from "./result-recorder.ts";
+import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
+import type { LogWriter } from "../log-writer.ts";
+import { RunAttemptSpec } from "./attempt.ts";
+import type { AbortReason, LostKind, ResultRecorder, ResultReport } from "./result-recorder.ts";
 
 /** A holder's right to execute one attempt. Times are monotonic. */
 export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
   readonly holder: Holder;
   /** A snapshot of the attempt's options, so updating the timer doesn't change the timeout of an attempt that is already running. */
-  readonly order: Order;
+  readonly spec: RunAttemptSpec;
   readonly startedMs: number;
   renewedMs: number;
   /** `overdue`: it outlived its grace period and no longer uses a slot. `ending`: its result is proposed but not yet committed. */
@@ -46,8 +46,8 @@ export type LeaseRejection = "not-active" | "not-owner" | "stale-token";
 
 /** What a `LeaseTable` needs from its transport. */
 export interface LeaseTableDeps<Holder> {
-  readonly ledger: Pick<Ledger, "state" | "propose">;
-  readonly ends: RunEnds;
+  readonly logWriter: Pick<LogWriter, "state" | "propose">;
+  readonly results: ResultRecorder;
   readonly clock: Pick<Clock, "monotonicMs">;
   /** The record for an attempt that is revoked without having been asked to stop. */
   readonly lostKind: LostKind;
@@ -62,10 +62,10 @@ const noLeases: Iterable<never> = [];
 /** The leases of one transport, indexed by run and by holder. */
 export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
   readonly #deps: LeaseTableDeps<Holder>;
-  readonly #byRun = new BusyMap<number, Lease<Holder, Reason>>();
-  readonly #byHolder = new BusyMap<Holder, BusySet<Lease<Holder, Reason>>>();
+  readonly #byRun = new ChurnMap<number, Lease<Holder, Reason>>();
+  readonly #byHolder = new ChurnMap<Holder, ChurnSet<Lease<Holder, Reason>>>();
   #deadlines = new TimedSet<Lease<Holder, Reason>>();
-  #endingCount = 0;
+  #finishingCount = 0;
 
   constructor(deps: LeaseTableDeps<Holder>) {
     this.#deps = deps;
@@ -76,8 +76,8 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     return this.#byRun.size;
   }
 
-  get endingCount(): number {
-    return this.#endingCount;
+  get finishingCount(): number {
+    return this.#finishingCount;
   }
 
   get(runNumber: number): Lease<Holder, Reason> | undefined {
@@ -99,14 +99,14 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     const lease = this.#byRun.get(runNumber);
     if (lease === undefined || lease.phase === "ending") return "not-active";
     if (lease.holder !== holder) return "not-owner";
-    return lease.order.fencingToken === token ? lease : "stale-token";
+    return lease.spec.fencingToken === token ? lease : "stale-token";
   }
 
   /** Call for every run that changed. Removes the lease of an attempt that is over, and returns whether the run is running without one. */
   reconcile(run: Run): boolean {
     const lease = this.#byRun.get(run.id);
     const isRunning = run.state === "running";
-    if (isRunning && lease?.order.fencingToken === run.token) return false;
+    if (isRunning && lease?.spec.fencingToken === run.token) return false;
     if (lease !== undefined) this.#remove(lease);
     return isRunning;
   }
@@ -116,7 +116,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     const nowMs = this.#deps.clock.monotonicMs();
     const lease: Lease<Holder, Reason> = {
       holder,
-      order: new Order(this.#deps.ledger.state, run, run.startedAtMs),
+      spec: new RunAttemptSpec(this.#deps.logWriter.state, run, run.startedAtMs),
       startedMs: nowMs - ageMs,
       renewedMs: nowMs,
       phase: "executing",
@@ -125,7 +125,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
       deadline: -1,
     };
     this.#byRun.set(run.id, lease);
-    const held = this.#byHolder.get(holder) ?? new BusySet();
+    const held = this.#byHolder.get(holder) ?? new ChurnSet();
     held.add(lease);
     this.#byHolder.set(holder, held);
     return lease;
@@ -135,7 +135,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
   renew(holder: Holder, runNumbers?: ReadonlySet<number>): void {
     const nowMs = this.#deps.clock.monotonicMs();
     for (const lease of this.heldBy(holder)) {
-      if (runNumbers === undefined || runNumbers.has(lease.order.runNumber)) lease.renewedMs = nowMs;
+      if (runNumbers === undefined || runNumbers.has(lease.spec.runNumber)) lease.renewedMs = nowMs;
     }
   }
 
@@ -146,11 +146,11 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
   }
 
   /** Proposes the attempt's result. Does nothing if the lease is already ending, and neither do `revoke` and `release`. */
-  complete(lease: Lease<Holder, Reason>, report: EndReport): void {
+  complete(lease: Lease<Holder, Reason>, report: ResultReport): void {
     if (!this.#markEnding(lease)) return;
-    const { ends, ledger, lostKind } = this.#deps;
-    const { record, weight } = ends.of(lease.order.run, lease.order.fencingToken, report, lostKind);
-    ledger.propose(record, undefined, weight);
+    const { results, logWriter, lostKind } = this.#deps;
+    const { record, weight } = results.recordFor(lease.spec.run, lease.spec.fencingToken, report, lostKind);
+    logWriter.propose(record, undefined, weight);
   }
 
   /** Ends an attempt without its holder: as cancelled or timed out if it was asked to stop for that reason, otherwise as interrupted. */
@@ -161,8 +161,8 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
 
   /** Requeues a run that its holder never started. This doesn't use up an attempt, so it works even with `retry: false`. */
   release(lease: Lease<Holder, Reason>): void {
-    const { runNumber, fencingToken } = lease.order;
-    if (this.#markEnding(lease)) this.#deps.ledger.propose([Kind.RUN_RELEASED, runNumber, fencingToken]);
+    const { runNumber, fencingToken } = lease.spec;
+    if (this.#markEnding(lease)) this.#deps.logWriter.propose([Kind.RUN_RELEASED, runNumber, fencingToken]);
   }
 
   elapsedUs({ startedMs }: Lease<Holder, Reason>): number {
@@ -192,7 +192,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     this.#byRun.clear();
     this.#byHolder.clear();
     this.#deadlines = new TimedSet();
-    this.#endingCount = 0;
+    this.#finishingCount = 0;
   }
 
   #markEnding(lease: Lease<Holder, Reason>): boolean {
@@ -200,14 +200,14 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     this.#deps.onEnding?.(lease);
     this.#clearDeadline(lease);
     lease.phase = "ending";
-    this.#endingCount += 1;
+    this.#finishingCount += 1;
     return true;
   }
 
   #remove(lease: Lease<Holder, Reason>): void {
     this.#markEnding(lease);
-    this.#endingCount -= 1;
-    this.#byRun.delete(lease.order.runNumber);
+    this.#finishingCount -= 1;
+    this.#byRun.delete(lease.spec.runNumber);
     const held = this.#byHolder.get(lease.holder);
     held?.delete(lease);
     if (held?.size === 0) this.#byHolder.delete(lease.holder);
@@ -224,6 +224,6 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
  * How long a run's current attempt has been running, according to the log. A recent forward clock step is ignored, so that a new leader
  * with a wrong clock doesn't time out every attempt it inherits.
  */
-export function attemptAgeMs({ lived, atMs }: State, run: Run, nowMs: number): number {
-  return Math.max(0, lived.settledMs(atMs, nowMs) - run.startedAtMs);
+export function attemptAgeMs({ clockHistory, atMs }: State, run: Run, nowMs: number): number {
+  return Math.max(0, clockHistory.trustedNowMs(atMs, nowMs) - run.startedAtMs);
 }

@@ -1,8 +1,8 @@
 /** Builds the records for attempt results, including when to retry, the next due time, and the return value or error for the history. */
 
-import { detailsBytesMax } from "../../core/model/logged-error.ts";
+import { maxDetailsBytes } from "../../core/model/logged-error.ts";
 import type { Ending } from "../../core/model/outcome.ts";
-import { keptResult, loggedPayload } from "../../core/model/payload.ts";
+import { toLoggedPayload, toStoredResult } from "../../core/model/payload.ts";
 import {
   type CancelReason,
   Kind,
@@ -15,8 +15,8 @@ import {
 import {
   delayMs,
   interruptionDelayMs,
-  interruptionsMaxOf,
   isNonRetriable,
+  maxInterruptionsOf,
   retryDelayMs,
 } from "../../core/model/retry.ts";
 import { lastAttemptOf, type Run } from "../../core/model/run.ts";
@@ -29,7 +29,7 @@ import type { RunOutput } from "./run-output.ts";
 export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
 
 /** An attempt's result, from any process. `lost` means that its executor died, or that it was abandoned. */
-export type EndReport =
+export type ResultReport =
   /** `note` explains why a returned value was discarded. */
   | { readonly kind: "succeeded"; readonly tookUs: number; readonly result: unknown; readonly note: string | undefined }
   | {
@@ -59,7 +59,7 @@ export interface Failure {
 }
 
 /** Builds result records. Each method first proposes the attempt's remaining log lines, which must precede the result. */
-export class RunEnds {
+export class ResultRecorder {
   readonly #state: State;
   readonly #clock: Clock;
   readonly #output: RunOutput;
@@ -71,10 +71,10 @@ export class RunEnds {
   }
 
   /** Returns the result record for the attempt with this fencing token, and its approximate size. */
-  of(
+  recordFor(
     run: Run,
     token: number,
-    report: EndReport,
+    report: ResultReport,
     lostKind: LostKind = Kind.RUN_LOST,
   ): { record: LogRecord; weight: number } {
     if (report.kind === "succeeded") return this.#success(run, token, report.tookUs, report.result, report.note);
@@ -96,22 +96,22 @@ export class RunEnds {
     return { record, weight: failureWeight(record) };
   }
 
-  /** Returns the record and its approximate size. `noteOfRunner` explains why the runner discarded the returned value. */
+  /** Returns the record and its approximate size. `runnerNote` explains why the runner discarded the returned value. */
   #success(
     run: Run,
     token: number,
     tookUs: number,
     result: unknown,
-    noteOfRunner?: string,
+    runnerNote?: string,
   ): { record: RunSucceeded; weight: number } {
     this.#output.write(run);
-    const kept = noteOfRunner === undefined ? keptResult(result) : { note: noteOfRunner };
-    const note = kept !== undefined && "note" in kept ? kept.note : null;
-    const hasValue = kept !== undefined && "value" in kept;
-    const value = hasValue ? (kept.value ?? loggedPayload(null)) : null;
+    const stored = runnerNote === undefined ? toStoredResult(result) : { note: runnerNote };
+    const note = stored !== undefined && "note" in stored ? stored.note : null;
+    const hasValue = stored !== undefined && "value" in stored;
+    const value = hasValue ? (stored.value ?? toLoggedPayload(null)) : null;
     return {
       record: [Kind.RUN_SUCCEEDED, run.id, token, tookUs, this.#fixedDelayMs(run), value, note],
-      weight: 64 + (hasValue ? kept.bytes : (note?.length ?? 0)),
+      weight: 64 + (hasValue ? stored.bytes : (note?.length ?? 0)),
     };
   }
 
@@ -131,16 +131,16 @@ export class RunEnds {
 
   /** Returns the backoff after a failure, or undefined if there are no attempts left. */
   #retryMs(run: Run, error: LoggedError): number | undefined {
-    const { retry } = this.#state.definitionOf(run.slot);
+    const { retry } = this.#state.definitionOf(run.timerIndex);
     if (run.attempt >= lastAttemptOf(run, retry) || isNonRetriable(error)) return undefined;
     return retryDelayMs(error, delayMs(retry, run.attempt - run.interruptions + 1, run.id));
   }
 
   /** Like `#retryMs`, after an interruption. */
   #interruptionMs(run: Run, { wasStopped }: Failure): number | undefined {
-    const { retry } = this.#state.definitionOf(run.slot);
+    const { retry } = this.#state.definitionOf(run.timerIndex);
     const count = run.interruptions + 1;
-    if (count > interruptionsMaxOf(retry)) return undefined;
+    if (count > maxInterruptionsOf(retry)) return undefined;
     return wasStopped === true ? 0 : interruptionDelayMs(retry, count, run.id);
   }
 
@@ -153,19 +153,19 @@ export class RunEnds {
 
   /** Returns the next due time for a fixed-delay schedule, or 0 for any other. */
   #fixedDelayMs(run: Run): number {
-    const definition = this.#state.definitionOf(run.slot);
+    const definition = this.#state.definitionOf(run.timerIndex);
     const { schedule } = definition;
     if (schedule.kind !== "every" || !isFixedDelay(definition)) return 0;
     // Due times must increase, even if the wall clock was set back during the run.
     const { distrust, timers } = this.#state;
     // Only a provisional due time follows the clock when it's corrected, so any other counts from the last trusted time.
-    const earliestMs = distrust === undefined || distrust.timers.has(run.slot) ? 0 : distrust.untilMs;
+    const earliestMs = distrust === undefined || distrust.timers.has(run.timerIndex) ? 0 : distrust.untilMs;
     const endedAtMs = Math.max(earliestMs, this.#clock.nowMs());
-    return Math.max(endedAtMs + schedule.everyMs, timers.lastScheduledAtMs.get(run.slot) + 1);
+    return Math.max(endedAtMs + schedule.everyMs, timers.lastScheduledAtMs.get(run.timerIndex) + 1);
   }
 }
 
 /** Estimates an upper bound on a failure record's size. An error can have a long message, which its stack repeats. */
 function failureWeight({ 6: [, message, stack, , details] }: RunFailed): number {
-  return 256 + 3 * (message.length + (stack?.length ?? 0)) + (details === undefined ? 0 : detailsBytesMax);
+  return 256 + 3 * (message.length + (stack?.length ?? 0)) + (details === undefined ? 0 : maxDetailsBytes);
 }

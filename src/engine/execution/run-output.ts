@@ -7,38 +7,38 @@
 
 import { Kind, type RunLogged } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
-import { charsOf, joinLogs, type KeptLog, type RunNotes } from "../../core/model/run-details.ts";
+import { appendLog, charsOf, type RunMetadata, type StoredLog } from "../../core/model/run-details.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
-import { BusyMap } from "../../primitives/churn-map.ts";
-import type { Ledger } from "../log-writer.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
+import type { LogWriter } from "../log-writer.ts";
 
-const gatherMs = 1_000;
+const flushIntervalMs = 1_000;
 /** An upper bound on the size of a progress value in a record. */
 const progressWeight = 4_200;
 
 /** If the disk is full, these lines are dropped and the run continues. */
-const mayBeLost = (): void => undefined;
+const ignoreOutcome = (): void => undefined;
 
 /** A run's output that hasn't been proposed yet. */
-type Unwritten = Pick<RunNotes, "log" | "progress">;
+type Unwritten = Pick<RunMetadata, "log" | "progress">;
 
 /** Buffers the output of running attempts. */
 export class RunOutput {
-  readonly #ledger: Ledger;
+  readonly #logWriter: LogWriter;
   readonly #clock: Clock;
-  readonly #unwritten = new BusyMap<Run, Unwritten>();
+  readonly #unwritten = new ChurnMap<Run, Unwritten>();
   #cancelWait: CancelWait | undefined;
 
-  constructor(ledger: Ledger, clock: Clock) {
-    this.#ledger = ledger;
+  constructor(logWriter: LogWriter, clock: Clock) {
+    this.#logWriter = logWriter;
     this.#clock = clock;
   }
 
   /** Buffers log lines from a run's current attempt. */
-  addLines(run: Run, log: KeptLog): void {
+  addLines(run: Run, log: StoredLog): void {
     const before = this.#unwritten.get(run);
-    this.#unwritten.set(run, { ...before, log: joinLogs(before?.log, log) });
-    this.#cancelWait ??= this.#clock.wakeAfter(gatherMs, () => this.#writeLines(), false);
+    this.#unwritten.set(run, { ...before, log: appendLog(before?.log, log) });
+    this.#cancelWait ??= this.#clock.wakeAfter(flushIntervalMs, () => this.#flushLines(), false);
   }
 
   /** Buffers the current attempt's progress, which must be plain data of at most 4 KiB. */
@@ -47,10 +47,10 @@ export class RunOutput {
   }
 
   /** Returns a run's notes, including buffered output. */
-  notesOf(run: Run): RunNotes | undefined {
+  notesOf(run: Run): RunMetadata | undefined {
     const unwritten = this.#unwritten.get(run);
     if (unwritten === undefined) return run.notes;
-    return { ...run.notes, ...unwritten, ...(unwritten.log && { log: joinLogs(run.notes?.log, unwritten.log) }) };
+    return { ...run.notes, ...unwritten, ...(unwritten.log && { log: appendLog(run.notes?.log, unwritten.log) }) };
   }
 
   /** Proposes a run's buffered output. Call it before proposing the attempt's result. */
@@ -61,12 +61,12 @@ export class RunOutput {
     const logged = [Kind.RUN_LOGGED, run.id, lines, droppedCount] as const;
     const record: RunLogged = progress === undefined ? logged : [...logged, progress];
     const weight = 64 + 32 * lines.length + 3 * charsOf(lines) + (progress === undefined ? 0 : progressWeight);
-    this.#ledger.propose(record, mayBeLost, weight);
-    this.forget(run);
+    this.#logWriter.propose(record, ignoreOutcome, weight);
+    this.discard(run);
   }
 
   /** Discards anything still buffered for a run whose attempt has finished. */
-  forget(run: Run): void {
+  discard(run: Run): void {
     if (this.#unwritten.size === 0) return;
     this.#unwritten.delete(run);
     if (this.#unwritten.size > 0) return;
@@ -74,7 +74,7 @@ export class RunOutput {
     this.#cancelWait = undefined;
   }
 
-  #writeLines(): void {
+  #flushLines(): void {
     this.#cancelWait = undefined;
     for (const [run, { log }] of [...this.#unwritten]) if (log !== undefined) this.write(run);
   }

@@ -11,7 +11,7 @@ import { splitScopedId } from "../../core/model/ids.ts";
 import type { AttemptOutcome } from "../../core/model/outcome.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import { redactErrorText } from "../../core/views/redact-text.ts";
-import type { AttemptOrder, AttemptSpan } from "../../ports.ts";
+import type { AttemptSpan, AttemptSpec } from "../../ports.ts";
 
 /** The OpenTelemetry globals that the app has registered. */
 interface Registered {
@@ -30,7 +30,7 @@ function registered(): Registered | undefined {
 }
 
 /** Returns `value` if it's a valid `traceparent`, or undefined. The spec says to ignore invalid ones. */
-export function readTraceparent(value: unknown): string | undefined {
+export function parseTraceparent(value: unknown): string | undefined {
   return typeof value === "string" && traceparentPattern.test(value) ? value : undefined;
 }
 
@@ -42,32 +42,32 @@ export function withActiveTrace<Request extends object>(request: Request): Reque
 }
 
 function traceparentOf({ traceId, spanId, traceFlags }: SpanContext): string | undefined {
-  return readTraceparent(`00-${traceId}-${spanId}-${traceFlags.toString(16).padStart(2, "0")}`);
+  return parseTraceparent(`00-${traceId}-${spanId}-${traceFlags.toString(16).padStart(2, "0")}`);
 }
 
-type TracedOrder = Pick<
-  AttemptOrder,
+type TracedSpec = Pick<
+  AttemptSpec,
   "timerId" | "runId" | "attempt" | "isManual" | "scheduledAtMs" | "startedAtMs" | "traceparent" | "target"
 >;
 
 /**
  * Starts an attempt's span, or returns undefined if the app has no tracer. It's the root of a new trace, since the work may be days old.
  */
-export function beginSpan(order: TracedOrder): AttemptSpan | undefined {
+export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
   const api = registered();
   if (api?.trace === undefined) return undefined;
   const { trace, context: manager } = api;
-  const { target, attempt, traceparent: from } = order;
-  const { name, tenant } = splitScopedId(order.timerId);
+  const { target, attempt, traceparent: from } = spec;
+  const { name, tenant } = splitScopedId(spec.timerId);
   const task = target.kind === "task" ? target.task : undefined;
   const attributes = {
     "kron.timer.id": name,
     "kron.tenant": tenant ?? undefined,
     "kron.task": task,
     "kron.target": target.kind,
-    "kron.run.id": order.runId,
-    "kron.run.is_manual": order.isManual,
-    "kron.run.late_ms": attempt === 1 ? Math.max(0, order.startedAtMs - order.scheduledAtMs) : undefined,
+    "kron.run.id": spec.runId,
+    "kron.run.is_manual": spec.isManual,
+    "kron.run.late_ms": attempt === 1 ? Math.max(0, spec.startedAtMs - spec.scheduledAtMs) : undefined,
     "kron.attempt": attempt,
   };
   const [, traceId = "", spanId = "", flags = ""] = from?.split("-") ?? [];
@@ -76,16 +76,16 @@ export function beginSpan(order: TracedOrder): AttemptSpan | undefined {
       ? []
       : [{ context: { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true } }];
   // Leave job IDs out of the name, because tracing tools group spans by it.
-  const title = task === undefined ? "kron.run" : `kron.run ${task}`;
-  const span = unfailing(() =>
-    trace.getTracer("kron-scheduler").startSpan(title, { kind: consumerKind, root: true, attributes, links }),
+  const spanName = task === undefined ? "kron.run" : `kron.run ${task}`;
+  const span = ignoreErrors(() =>
+    trace.getTracer("kron-scheduler").startSpan(spanName, { kind: consumerKind, root: true, attributes, links }),
   );
   if (span === undefined) return undefined;
   const active = (context: Context): Context => context.setValue(spanKey, span);
   return {
     traceparent: traceparentOf(span.spanContext()),
     around: (call) => (manager === undefined ? call() : manager.with(active(manager.active()), call)),
-    end: (outcome, error) => unfailing(() => endSpan(span, outcome, error)),
+    end: (outcome, error) => ignoreErrors(() => endSpan(span, outcome, error)),
   };
 }
 
@@ -100,7 +100,7 @@ function endSpan(span: Span, outcome: AttemptOutcome, error: LoggedError | undef
   span.end();
 }
 
-function unfailing<Result>(call: () => Result): Result | undefined {
+function ignoreErrors<Result>(call: () => Result): Result | undefined {
   try {
     return call();
   } catch {

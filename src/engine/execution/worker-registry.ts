@@ -14,12 +14,12 @@ import type { State } from "../../core/state/state.ts";
 import { isAppId, type Worker } from "../../core/state/worker-table.ts";
 import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { ReadingTime } from "../../primitives/event-loop-stall.ts";
-import type { Ledger } from "../log-writer.ts";
+import { StallAllowance } from "../../primitives/event-loop-stall.ts";
+import type { LogWriter } from "../log-writer.ts";
 import type { TaskSignals } from "../scheduling/task-router.ts";
 import { abortError } from "./attempt.ts";
 import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
-import type { AbortReason, RunEnds } from "./result-recorder.ts";
+import type { AbortReason, ResultRecorder } from "./result-recorder.ts";
 
 /** Why a worker must stop an attempt. */
 export type StopReason = Exclude<AbortReason, "shutdown" | "lost">;
@@ -28,27 +28,27 @@ export type StopReason = Exclude<AbortReason, "shutdown" | "lost">;
 export type WorkerLease = Lease<number, StopReason>;
 
 /** Tracks an engine's HTTP workers and their leases. */
-export class Workforce {
+export class WorkerRegistry {
   readonly leases: LeaseTable<number, StopReason>;
-  readonly watch: WorkerWatch;
+  readonly monitor: WorkerMonitor;
   readonly #state: State;
   readonly #clock: Clock;
   readonly #signals: TaskSignals;
-  readonly #reading = new ReadingTime();
+  readonly #stallAllowance = new StallAllowance();
 
-  constructor(ledger: Ledger, clock: Clock, ends: RunEnds, signals: TaskSignals) {
-    this.#state = ledger.state;
+  constructor(logWriter: LogWriter, clock: Clock, results: ResultRecorder, signals: TaskSignals) {
+    this.#state = logWriter.state;
     this.#clock = clock;
     this.#signals = signals;
-    this.leases = new LeaseTable({ ledger, ends, clock, lostKind: Kind.RUN_LEASE_EXPIRED });
-    this.watch = new WorkerWatch(ledger, clock);
+    this.leases = new LeaseTable({ logWriter, results, clock, lostKind: Kind.RUN_LEASE_EXPIRED });
+    this.monitor = new WorkerMonitor(logWriter, clock);
   }
 
   /** Starts monitoring every worker that the log shows as alive, and gives each lease its full duration. */
   start(): void {
     const { workers, runs } = this.#state;
     for (const worker of workers.values())
-      if (!worker.isLost && !workers.isApp(worker.number)) this.watch.begin(worker);
+      if (!worker.isLost && !workers.isApp(worker.number)) this.monitor.track(worker);
     for (const run of runs.values()) this.reconcile(run);
   }
 
@@ -58,7 +58,7 @@ export class Workforce {
     const [, id] = record;
     const worker = isAppId(id) ? undefined : this.#state.workers.withId(id);
     if (worker === undefined) return;
-    this.watch.begin(worker);
+    this.monitor.track(worker);
     // The new registration may have changed the lease duration.
     this.leases.renew(worker.number);
     for (const lease of this.leases.heldBy(worker.number)) this.#arm(lease);
@@ -71,16 +71,16 @@ export class Workforce {
   }
 
   /** Handles a message from a worker. If `runs` is given, only those leases are renewed. */
-  hear(worker: number, runs?: ReadonlySet<number>): void {
+  heartbeat(worker: number, runs?: ReadonlySet<number>): void {
     this.leases.renew(worker, runs);
-    this.watch.hear(worker);
+    this.monitor.heartbeat(worker);
   }
 
   /** Asks a worker to stop an attempt. It has one lease duration to pick up the request, plus the grace period. */
   stop(run: Run, reason: StopReason): void {
     const lease = this.leases.get(run.id);
     if (lease === undefined || lease.stopReason !== undefined) return;
-    this.leases.stop(lease, reason, this.#leaseMs(lease) + lease.order.graceMs);
+    this.leases.stop(lease, reason, this.#leaseMs(lease) + lease.spec.graceMs);
     this.#arm(lease);
   }
 
@@ -89,7 +89,7 @@ export class Workforce {
     const stopping: WorkerLease[] = [];
     for (const lease of this.leases.heldBy(worker)) {
       if (lease.stopReason === undefined || lease.phase === "ending") continue;
-      this.leases.stop(lease, lease.stopReason, lease.order.graceMs);
+      this.leases.stop(lease, lease.stopReason, lease.spec.graceMs);
       this.#arm(lease);
       stopping.push(lease);
     }
@@ -97,26 +97,26 @@ export class Workforce {
   }
 
   nextDeadlineMs(): number {
-    return this.#reading.nextMs(this.#dueMs());
+    return this.#stallAllowance.nextMs(this.#dueMs());
   }
 
   /** Revokes expired leases, then marks their workers as lost. */
   expire(monotonicMs: number): void {
-    const untilMs = this.#reading.dueUntilMs(this.#dueMs(), monotonicMs);
+    const untilMs = this.#stallAllowance.dueUntilMs(this.#dueMs(), monotonicMs);
     for (let lease = this.leases.takeDue(untilMs); lease !== undefined; lease = this.leases.takeDue(untilMs)) {
       // Heartbeats don't touch the deadline queue, so most leases have been renewed by now.
       if (this.#deadlineMs(lease) > untilMs) this.#arm(lease);
       else if (lease.renewedMs + this.#leaseMs(lease) <= untilMs) {
         this.#revoke(lease);
-        this.#signals.silent(lease.holder);
+        this.#signals.onUnresponsive(lease.holder);
       } else if (lease.stopReason !== undefined) this.#revoke(lease, "given-up");
-      else this.stop(lease.order.run, "timeout");
+      else this.stop(lease.spec.run, "timeout");
     }
-    this.watch.expire(untilMs);
+    this.monitor.expire(untilMs);
   }
 
   #dueMs(): number {
-    return Math.min(this.leases.nextDeadlineMs(), this.watch.nextDeadlineMs());
+    return Math.min(this.leases.nextDeadlineMs(), this.monitor.nextDeadlineMs());
   }
 
   #revoke(lease: WorkerLease, ending?: "given-up"): void {
@@ -124,7 +124,7 @@ export class Workforce {
     const error =
       lease.stopReason === undefined
         ? new KronError("KRON_LEASE_LOST", `Worker "${name}" sent no heartbeat for ${this.#leaseMs(lease)} ms`)
-        : abortError(lease.order, lease.stopReason);
+        : abortError(lease.spec, lease.stopReason);
     this.leases.revoke(lease, error, ending);
   }
 
@@ -136,7 +136,7 @@ export class Workforce {
   #deadlineMs(lease: WorkerLease): number {
     const expiresMs = lease.renewedMs + this.#leaseMs(lease);
     if (lease.stopReason !== undefined) return Math.min(expiresMs, lease.stopByMs);
-    const { timeoutMs } = lease.order;
+    const { timeoutMs } = lease.spec;
     return timeoutMs === 0 ? expiresMs : Math.min(expiresMs, lease.startedMs + timeoutMs);
   }
 
@@ -146,77 +146,83 @@ export class Workforce {
 }
 
 /** The minimum interval between a worker's heartbeat records in the log. */
-const notedMsMin = 5_000;
+const minHeartbeatLogIntervalMs = 5_000;
 
-interface Watched {
+interface MonitoredWorker {
   readonly number: number;
   /** The monotonic time of the worker's last message. */
-  heardMs: number;
+  lastSeenMs: number;
   /** Its open long polls. A worker that's polling counts as alive. */
-  waits: number;
+  openPolls: number;
   /** The monotonic time at which its last heartbeat was logged. */
-  notedMs: number;
+  loggedMs: number;
   deadline: number;
 }
 
-class WorkerWatch {
-  readonly #ledger: Ledger;
+class WorkerMonitor {
+  readonly #logWriter: LogWriter;
   readonly #state: State;
   readonly #clock: Clock;
-  readonly #byNumber = new Map<number, Watched>();
-  readonly #deadlines = new TimedSet<Watched>();
+  readonly #byNumber = new Map<number, MonitoredWorker>();
+  readonly #deadlines = new TimedSet<MonitoredWorker>();
 
-  constructor(ledger: Ledger, clock: Clock) {
-    this.#ledger = ledger;
-    this.#state = ledger.state;
+  constructor(logWriter: LogWriter, clock: Clock) {
+    this.#logWriter = logWriter;
+    this.#state = logWriter.state;
     this.#clock = clock;
   }
 
   /** Starts monitoring a worker, or restarts if it has registered again. */
-  begin(worker: Worker): void {
+  track(worker: Worker): void {
     const nowMs = this.#clock.monotonicMs();
     const known = this.#byNumber.get(worker.number);
     if (known !== undefined) this.#deadlines.remove(known.deadline);
-    const watched = known ?? { number: worker.number, heardMs: nowMs, waits: 0, notedMs: nowMs, deadline: -1 };
-    watched.heardMs = nowMs;
-    watched.notedMs = nowMs;
-    watched.deadline = this.#deadlines.add(watched, nowMs + worker.leaseMs);
-    this.#byNumber.set(worker.number, watched);
+    const monitored = known ?? {
+      number: worker.number,
+      lastSeenMs: nowMs,
+      openPolls: 0,
+      loggedMs: nowMs,
+      deadline: -1,
+    };
+    monitored.lastSeenMs = nowMs;
+    monitored.loggedMs = nowMs;
+    monitored.deadline = this.#deadlines.add(monitored, nowMs + worker.leaseMs);
+    this.#byNumber.set(worker.number, monitored);
   }
 
   /** Handles a message from a worker. Only some heartbeats are written to the log. */
-  hear(number: number): void {
-    const watched = this.#byNumber.get(number);
+  heartbeat(number: number): void {
+    const monitored = this.#byNumber.get(number);
     const leaseMs = this.#state.workers.get(number)?.leaseMs;
-    if (watched === undefined || leaseMs === undefined) return;
-    watched.heardMs = this.#clock.monotonicMs();
-    if (watched.heardMs - watched.notedMs < Math.max(notedMsMin, leaseMs / 2)) return;
-    watched.notedMs = watched.heardMs;
-    this.#ledger.propose([Kind.WORKER_HEARTBEAT, number]);
+    if (monitored === undefined || leaseMs === undefined) return;
+    monitored.lastSeenMs = this.#clock.monotonicMs();
+    if (monitored.lastSeenMs - monitored.loggedMs < Math.max(minHeartbeatLogIntervalMs, leaseMs / 2)) return;
+    monitored.loggedMs = monitored.lastSeenMs;
+    this.#logWriter.propose([Kind.WORKER_HEARTBEAT, number]);
   }
 
   /** Call when a worker starts (`by` is 1) or stops (-1) polling for work. */
-  wait(number: number, by: 1 | -1): void {
-    const watched = this.#byNumber.get(number);
-    if (watched !== undefined) watched.waits += by;
-    this.hear(number);
+  adjustPolls(number: number, by: 1 | -1): void {
+    const monitored = this.#byNumber.get(number);
+    if (monitored !== undefined) monitored.openPolls += by;
+    this.heartbeat(number);
   }
 
   /** Returns the wall-clock time of a worker's last message, or undefined if the worker is unknown. */
   lastSeenAtMs(number: number): number | undefined {
-    const watched = this.#byNumber.get(number);
-    if (watched === undefined) return undefined;
-    return this.#clock.nowMs() - Math.round(this.#clock.monotonicMs() - watched.heardMs);
+    const monitored = this.#byNumber.get(number);
+    if (monitored === undefined) return undefined;
+    return this.#clock.nowMs() - Math.round(this.#clock.monotonicMs() - monitored.lastSeenMs);
   }
 
   isWaiting(number: number): boolean {
-    return (this.#byNumber.get(number)?.waits ?? 0) > 0;
+    return (this.#byNumber.get(number)?.openPolls ?? 0) > 0;
   }
 
   /** The number of workers that are polling for work. */
   get waitingCount(): number {
     let sum = 0;
-    for (const { waits } of this.#byNumber.values()) if (waits > 0) sum += 1;
+    for (const { openPolls } of this.#byNumber.values()) if (openPolls > 0) sum += 1;
     return sum;
   }
 
@@ -226,31 +232,31 @@ class WorkerWatch {
 
   /** Marks workers as lost if their heartbeat is overdue at `monotonicMs`. */
   expire(monotonicMs: number): void {
-    for (let watched = this.#deadlines.takeDue(monotonicMs); watched !== undefined; ) {
-      this.#judge(watched, monotonicMs);
-      watched = this.#deadlines.takeDue(monotonicMs);
+    for (let monitored = this.#deadlines.takeDue(monotonicMs); monitored !== undefined; ) {
+      this.#checkDeadline(monitored, monotonicMs);
+      monitored = this.#deadlines.takeDue(monotonicMs);
     }
   }
 
-  #judge(watched: Watched, monotonicMs: number): void {
-    const worker = this.#state.workers.get(watched.number);
-    if (watched.waits > 0) this.hear(watched.number);
-    const dueMs = watched.heardMs + (worker?.leaseMs ?? 0);
+  #checkDeadline(monitored: MonitoredWorker, monotonicMs: number): void {
+    const worker = this.#state.workers.get(monitored.number);
+    if (monitored.openPolls > 0) this.heartbeat(monitored.number);
+    const dueMs = monitored.lastSeenMs + (worker?.leaseMs ?? 0);
     if (worker !== undefined && dueMs > monotonicMs) {
-      watched.deadline = this.#deadlines.add(watched, dueMs);
+      monitored.deadline = this.#deadlines.add(monitored, dueMs);
       return;
     }
-    this.#byNumber.delete(watched.number);
+    this.#byNumber.delete(monitored.number);
     if (worker === undefined) return;
-    this.#ledger.propose([Kind.WORKER_LOST, watched.number], (outcome) => {
-      if (outcome === undefined) this.#watchAgain(watched);
+    this.#logWriter.propose([Kind.WORKER_LOST, monitored.number], (outcome) => {
+      if (outcome === undefined) this.#retrack(monitored);
     });
   }
 
   /** The disk was full, so `WORKER_LOST` wasn't written. Check again later. */
-  #watchAgain(watched: Watched): void {
-    if (this.#byNumber.has(watched.number)) return;
-    this.#byNumber.set(watched.number, watched);
-    watched.deadline = this.#deadlines.add(watched, this.#clock.monotonicMs() + notedMsMin);
+  #retrack(monitored: MonitoredWorker): void {
+    if (this.#byNumber.has(monitored.number)) return;
+    this.#byNumber.set(monitored.number, monitored);
+    monitored.deadline = this.#deadlines.add(monitored, this.#clock.monotonicMs() + minHeartbeatLogIntervalMs);
   }
 }

@@ -8,12 +8,12 @@ import { hasAlerts, lateAtMs, slowAtMs } from "../../core/apply/apply-alerts.ts"
 import { decodeDefinition } from "../../core/model/definition-codec.ts";
 import type { RuleSource } from "../../core/model/notification.ts";
 import { isEqualPayload } from "../../core/model/payload.ts";
-import { beginsAttempt, type Entry, Kind, type LogRecord, type NotifyRule } from "../../core/model/record.ts";
+import { type Entry, Kind, type LogRecord, type NotifyRule, startsAttempt } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { DueQueue } from "../../core/plan/due-queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock, Heartbeat, Logger } from "../../ports.ts";
-import type { Ledger } from "../log-writer.ts";
+import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 import { RunRetries } from "../scheduling/run-lists.ts";
 import { type DataOrigin, removeInheritedHooks } from "./inherited-hooks.ts";
@@ -24,8 +24,8 @@ export interface DeclaredRules {
   readonly rules: readonly NotifyRule[] | undefined;
 }
 
-/** The dependencies of `AlertWatch`, apart from the log writer. */
-export interface AlertWatchParts {
+/** The dependencies of `AlertScheduler`, apart from the log writer. */
+export interface AlertSchedulerDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly recurrences: Recurrences;
@@ -39,39 +39,40 @@ export interface AlertWatchParts {
 }
 
 /** The maximum number of timers in one record, and likewise of runs. */
-const perRecordMax = 1_000;
+const maxPerRecord = 1_000;
 /** No run is reported as slow for this long after startup. Its process may be gone, which we won't know until its lease expires. */
-const settlingMs = 60_000;
+const startupGraceMs = 60_000;
 /** The maximum number of late timers to log per entry. */
-const loggedMax = 10;
+const maxLoggedTimers = 10;
 
 /** Replaces a source's rules, unless they're unchanged. */
-export function declareRules(ledger: Ledger, source: RuleSource, rules: readonly NotifyRule[]): void {
-  if (!isEqualPayload(ledger.state.alerts.rulesOf(source), rules)) ledger.propose([Kind.RULES_DECLARED, source, rules]);
+export function declareRules(logWriter: LogWriter, source: RuleSource, rules: readonly NotifyRule[]): void {
+  if (!isEqualPayload(logWriter.state.alerts.rulesOf(source), rules))
+    logWriter.propose([Kind.RULES_DECLARED, source, rules]);
 }
 
 /** Tracks the alert deadlines of timers and runs. Recreated each time the engine becomes leader. */
-export class AlertWatch {
-  readonly #ledger: Ledger;
+export class AlertScheduler {
+  readonly #logWriter: LogWriter;
   readonly #state: State;
-  readonly #parts: AlertWatchParts;
+  readonly #deps: AlertSchedulerDeps;
   readonly #late = new DueQueue();
   readonly #slow = new RunRetries();
   readonly #slowFromMs: number;
   readonly #warnedVariables = new Set<string>();
   #proposedCount = 0;
 
-  constructor(ledger: Ledger, parts: AlertWatchParts) {
-    this.#ledger = ledger;
-    this.#state = ledger.state;
-    this.#parts = parts;
-    this.#slowFromMs = parts.clock.nowMs() + settlingMs;
+  constructor(logWriter: LogWriter, deps: AlertSchedulerDeps) {
+    this.#logWriter = logWriter;
+    this.#state = logWriter.state;
+    this.#deps = deps;
+    this.#slowFromMs = deps.clock.nowMs() + startupGraceMs;
     // Replace the rules first: a cancelled notification gets a follow-up as long as its rule exists.
-    if (parts.notify !== undefined) this.#declare(parts.notify);
-    if (parts.origin?.isCopy() === true) removeInheritedHooks(ledger, parts.origin, parts);
+    if (deps.notify !== undefined) this.#declare(deps.notify);
+    if (deps.origin?.isCopy() === true) removeInheritedHooks(logWriter, deps.origin, deps);
     if (hasAlerts(this.#state)) this.#armAll();
     // Rules that this process is about to replace are checked once their record is applied.
-    const { notify } = parts;
+    const { notify } = deps;
     const isCurrent =
       notify?.rules === undefined || isEqualPayload(this.#state.alerts.rulesOf(notify.source), notify.rules);
     if (isCurrent) this.#checkVariables();
@@ -82,11 +83,11 @@ export class AlertWatch {
     for (const [at, [, [definition]]] of this.#state.alerts.rules.entries()) {
       const { target } = decodeDefinition(definition);
       if (target.kind !== "http") continue;
-      for (const variable of this.#parts.missingVariables?.([target.url, ...target.headers.flat()].join(" ")) ?? []) {
+      for (const variable of this.#deps.missingVariables?.([target.url, ...target.headers.flat()].join(" ")) ?? []) {
         if (this.#warnedVariables.has(variable)) continue;
         this.#warnedVariables.add(variable);
         const rule = at + 1;
-        this.#parts.logger.warn(
+        this.#deps.logger.warn(
           { rule, variable },
           `Notifications for rule ${rule} can't be sent because ${variable} isn't set`,
         );
@@ -95,9 +96,9 @@ export class AlertWatch {
   }
 
   #declare({ source, rules }: DeclaredRules): void {
-    if (rules !== undefined) declareRules(this.#ledger, source, rules);
-    else if (this.#state.alerts.rulesOf(source).length > 0 && this.#parts.origin?.isCopy() !== true) {
-      this.#parts.logger.warn(
+    if (rules !== undefined) declareRules(this.#logWriter, source, rules);
+    else if (this.#state.alerts.rulesOf(source).length > 0 && this.#deps.origin?.isCopy() !== true) {
+      this.#deps.logger.warn(
         { hint: "Pass the same notify option in every process, or notify: [] to remove the rules" },
         "This process has no notify option, so the previously stored rules still apply",
       );
@@ -108,57 +109,57 @@ export class AlertWatch {
   applied(entry: Entry, applied: Applied): void {
     const state = this.#state;
     if (!hasAlerts(state)) return;
-    const { origin } = this.#parts;
+    const { origin } = this.#deps;
     if (origin?.isCopy() === false) origin.claim();
     for (const [at, outcome] of applied.outcomes.entries()) {
       const record = entry[at + 1] as LogRecord;
-      if (outcome.kind === "run") this.#beat(record, outcome);
+      if (outcome.kind === "run") this.#sendHeartbeat(record, outcome);
       else if (record[0] === Kind.RULES_DECLARED || record[0] === Kind.ALL_RESUMED) this.#armAll();
       if (record[0] === Kind.RULES_DECLARED) this.#checkVariables();
     }
-    for (const slot of applied.slots) this.#armTimer(slot);
+    for (const timerIndex of applied.slots) this.#armTimer(timerIndex);
     for (const run of applied.runs) this.#armRun(run);
-    for (const { timerId, tenant } of applied.late?.slice(0, loggedMax) ?? []) {
-      this.#parts.logger.warn({ timerId, tenant }, `${timerId}: late; no successful run by the expected time`);
+    for (const { timerId, tenant } of applied.late?.slice(0, maxLoggedTimers) ?? []) {
+      this.#deps.logger.warn({ timerId, tenant }, `${timerId}: late; no successful run by the expected time`);
     }
   }
 
   /** Returns the wall-clock time at which `pump` next has work. */
   nextWakeMs(): number {
-    if (!this.#ledger.isWritable) return Number.POSITIVE_INFINITY;
-    const wellMs = this.#proposedCount > 0 ? Number.POSITIVE_INFINITY : this.#state.alerts.nextWellMs;
-    return Math.min(this.#late.peekDueMs(), this.#slow.peekDueMs(), wellMs);
+    if (!this.#logWriter.isWritable) return Number.POSITIVE_INFINITY;
+    const recoveryMs = this.#proposedCount > 0 ? Number.POSITIVE_INFINITY : this.#state.alerts.nextRecoveryMs;
+    return Math.min(this.#late.peekDueMs(), this.#slow.peekDueMs(), recoveryMs);
   }
 
   /** Proposes the deadlines that have passed. Call it before starting runs, because a run that has started may no longer count as late. */
   pump(nowMs: number): void {
     while (this.nextWakeMs() <= nowMs) {
-      const slots: number[] = [];
+      const timerIndexes: number[] = [];
       const runs: Run[] = [];
-      while (slots.length < perRecordMax && this.#late.peekDueMs() <= nowMs) slots.push(this.#late.pop());
-      while (runs.length < perRecordMax && this.#slow.peekDueMs() <= nowMs) runs.push(this.#slow.takeDue(nowMs) as Run);
-      const references = slots.map((slot) => this.#state.timers.reference(slot));
+      while (timerIndexes.length < maxPerRecord && this.#late.peekDueMs() <= nowMs) timerIndexes.push(this.#late.pop());
+      while (runs.length < maxPerRecord && this.#slow.peekDueMs() <= nowMs) runs.push(this.#slow.takeDue(nowMs) as Run);
+      const references = timerIndexes.map((timerIndex) => this.#state.timers.reference(timerIndex));
       const settle = (): void => {
         this.#proposedCount -= 1;
         // The log may have rejected the record, or a deadline may have moved.
-        for (const slot of slots) this.#armTimer(slot);
+        for (const timerIndex of timerIndexes) this.#armTimer(timerIndex);
         for (const run of runs) this.#armRun(run);
       };
       this.#proposedCount += 1;
-      const weight = 64 + 9 * (slots.length + runs.length);
-      this.#ledger.propose([Kind.DEADLINES_PASSED, references, runs.map(({ id }) => id)], settle, weight);
+      const weight = 64 + 9 * (timerIndexes.length + runs.length);
+      this.#logWriter.propose([Kind.DEADLINES_PASSED, references, runs.map(({ id }) => id)], settle, weight);
     }
   }
 
   #armAll(): void {
-    for (let slot = 0; slot < this.#state.timers.slotCount; slot++) this.#armTimer(slot);
+    for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) this.#armTimer(timerIndex);
     for (const run of this.#state.runs.values()) this.#armRun(run);
   }
 
-  #armTimer(slot: number): void {
-    const atMs = lateAtMs(this.#state, slot);
-    if (atMs === Number.POSITIVE_INFINITY) this.#late.remove(slot);
-    else this.#late.set(slot, atMs);
+  #armTimer(timerIndex: number): void {
+    const atMs = lateAtMs(this.#state, timerIndex);
+    if (atMs === Number.POSITIVE_INFINITY) this.#late.remove(timerIndex);
+    else this.#late.set(timerIndex, atMs);
   }
 
   #armRun(run: Run): void {
@@ -168,13 +169,15 @@ export class AlertWatch {
   }
 
   /** A run sends one start ping and one finish ping, regardless of how many attempts it takes. */
-  #beat(record: LogRecord, run: Run): void {
+  #sendHeartbeat(record: LogRecord, run: Run): void {
     const url =
-      this.#state.timers.resolve(run.timer) === undefined ? undefined : this.#state.definitionOf(run.slot).heartbeat;
+      this.#state.timers.resolve(run.timer) === undefined
+        ? undefined
+        : this.#state.definitionOf(run.timerIndex).heartbeat;
     const step = url === undefined ? undefined : stepOf(record, run);
     if (url === undefined || step === undefined) return;
-    const timerId = this.#state.timers.idOf(run.slot) ?? "";
-    this.#parts.sendHeartbeat?.({ url, step, timerId, runKey: `${timerId} ${run.id} ${run.dueAtMs}` });
+    const timerId = this.#state.timers.idOf(run.timerIndex) ?? "";
+    this.#deps.sendHeartbeat?.({ url, step, timerId, runKey: `${timerId} ${run.id} ${run.dueAtMs}` });
   }
 }
 
@@ -182,7 +185,7 @@ function stepOf(record: LogRecord, { state, attempt }: Run): Heartbeat["step"] |
   switch (record[0]) {
     case Kind.RUN_DUE:
     case Kind.RUN_TRIGGERED:
-      return beginsAttempt(record) ? "start" : undefined;
+      return startsAttempt(record) ? "start" : undefined;
     case Kind.RUN_STARTED:
     case Kind.RUN_CLAIMED:
       return attempt === 1 ? "start" : undefined;

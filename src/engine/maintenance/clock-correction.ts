@@ -8,83 +8,89 @@ import type { State } from "../../core/state/state.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 
 /** Where a timer resumes. See `TimerRewound` for `aheadFromMs`. */
-interface Return {
+interface ResumePoint {
   readonly anchorMs: number;
   readonly nextAtMs: number;
   readonly aheadFromMs: number;
 }
 
 /**
- * Returns the records that correct whatever was scheduled during `mistaken`, the latest span in which the clock was ahead. Recurring timers
+ * Returns the records that correct whatever was scheduled during `erroneousSpan`, the latest span in which the clock was ahead. Recurring timers
  * continue with their first occurrence that hasn't run, and delays keep their remaining time. Safe to call again.
  */
 export function* rewindRecords(
   state: State,
   recurrences: Recurrences,
-  mistaken: Span,
+  erroneousSpan: Span,
   nowMs: number,
 ): Iterable<LogRecord> {
   const { timers, runs } = state;
-  for (let slot = 0; slot < timers.slotCount; slot++) {
-    if (!timers.has(slot)) continue;
-    const back = returnOf(state, recurrences.of(state, slot), slot, mistaken, nowMs);
-    if (back === undefined) continue;
-    yield [Kind.TIMER_REWOUND, timers.reference(slot), back.anchorMs, back.nextAtMs, back.aheadFromMs];
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    if (!timers.has(timerIndex)) continue;
+    const resumePoint = resumePointOf(state, recurrences.of(state, timerIndex), timerIndex, erroneousSpan, nowMs);
+    if (resumePoint === undefined) continue;
+    yield [
+      Kind.TIMER_REWOUND,
+      timers.reference(timerIndex),
+      resumePoint.anchorMs,
+      resumePoint.nextAtMs,
+      resumePoint.aheadFromMs,
+    ];
   }
   for (const run of runs.values()) {
     const delayedAtMs = Math.max(run.startedAtMs, run.failures?.at(-1)?.endedAtMs ?? 0);
     if (run.state !== "retrying" || delayedAtMs <= nowMs + clockToleranceMs) continue;
-    yield [Kind.RUN_HASTENED, run.id, nowMs + Math.max(0, run.retryAtMs - mistaken.toMs)];
+    yield [Kind.RUN_HASTENED, run.id, nowMs + Math.max(0, run.retryAtMs - erroneousSpan.toMs)];
   }
 }
 
-function returnOf(
+function resumePointOf(
   state: State,
   recurrence: Recurrence,
-  slot: number,
-  mistaken: Span,
+  timerIndex: number,
+  erroneousSpan: Span,
   nowMs: number,
-): Return | undefined {
+): ResumePoint | undefined {
   const { timers } = state;
   const { schedule } = recurrence.definition;
-  const nextMs = timers.nextAtMs.get(slot);
-  const anchorMs = timers.anchorMs.get(slot);
-  const lastMs = timers.lastScheduledAtMs.get(slot);
+  const nextMs = timers.nextAtMs.get(timerIndex);
+  const anchorMs = timers.anchorMs.get(timerIndex);
+  const lastMs = timers.lastScheduledAtMs.get(timerIndex);
   // The remaining delay doesn't depend on the clock.
-  const leftMs = Math.max(0, nextMs - mistaken.toMs);
+  const remainingMs = Math.max(0, nextMs - erroneousSpan.toMs);
   if (schedule.kind === "after") {
     if (nextMs === 0 || anchorMs <= nowMs + clockToleranceMs) return undefined;
-    const nextAtMs = nowMs + Math.min(leftMs, schedule.afterMs);
+    const nextAtMs = nowMs + Math.min(remainingMs, schedule.afterMs);
     return { anchorMs: Math.max(0, nextAtMs - schedule.afterMs), nextAtMs, aheadFromMs: 0 };
   }
   if (schedule.kind === "every" && isFixedDelay(recurrence.definition)) {
     if (Math.max(nextMs - schedule.everyMs, lastMs) <= nowMs + clockToleranceMs) return undefined;
     // Offset by 1 ms from the earlier sequence, so that no run reuses a due time.
-    const nextAtMs = nextMs === 0 ? 0 : nowMs + 1 + Math.min(leftMs, schedule.everyMs - 1);
+    const nextAtMs = nextMs === 0 ? 0 : nowMs + 1 + Math.min(remainingMs, schedule.everyMs - 1);
     return { anchorMs: Math.min(anchorMs, nowMs), nextAtMs, aheadFromMs: 0 };
   }
   // For timers that predate the correction, every occurrence up to this point has an outcome, or the timer resumes from here.
-  const { spans } = state.lived;
+  const { spans } = state.clockHistory;
   const doneMs = Math.max(...[spans.at(-1)?.fromMs ?? 0, anchorMs, lastMs].filter((ms) => ms <= nowMs));
   const periodMs = schedule.kind === "every" ? schedule.everyMs : 1;
   const periodsAhead = Math.max(0, Math.ceil((anchorMs - nowMs) / periodMs));
   const rule = { ...recurrence, anchorMs: Math.max(0, anchorMs - periodsAhead * periodMs) };
-  const first = firstUntaken(rule, spans, doneMs);
+  const first = firstSkippedOccurrence(rule, spans, doneMs);
   return first !== undefined && first.nextAtMs < nextMs ? { anchorMs: rule.anchorMs, ...first } : undefined;
 }
 
 /** Returns the first occurrence after `doneMs` that the clock skipped over, and the first later one that it didn't. */
-function firstUntaken(
+function firstSkippedOccurrence(
   recurrence: Recurrence,
   spans: readonly Span[],
   doneMs: number,
-): Pick<Return, "nextAtMs" | "aheadFromMs"> | undefined {
+): Pick<ResumePoint, "nextAtMs" | "aheadFromMs"> | undefined {
   let atMs = nextOccurrence(recurrence, doneMs) ?? Number.POSITIVE_INFINITY;
   for (;;) {
     const ahead = spans
       .filter(({ toMs }) => toMs >= atMs)
       .reduce<Span | undefined>(
-        (one, other) => (one === undefined || other.fromMs < one.fromMs ? other : one),
+        (earliest, span) => (earliest === undefined || span.fromMs < earliest.fromMs ? span : earliest),
         undefined,
       );
     if (ahead === undefined) return undefined;

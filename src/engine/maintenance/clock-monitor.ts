@@ -20,23 +20,23 @@ import {
   clockToleranceMs,
   distrustedUntilMs,
   distrustHint,
-  distrustText,
-  leapLastsMs,
+  formatDistrustWarning,
   type Span,
+  stepConfirmMs,
 } from "../../core/state/clock-history.ts";
 import type { Clock, Logger } from "../../ports.ts";
-import type { Ledger } from "../log-writer.ts";
+import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { rewindRecords } from "./clock-correction.ts";
 
 /** Anything smaller is ordinary clock drift correction. */
-const stepMsMin = 1_000;
+const minStepMs = 1_000;
 
 /** One per engine, across all of its terms as leader. */
 export class ClockMonitor {
   readonly #clock: Clock;
-  readonly #ledger: Ledger;
+  readonly #logWriter: LogWriter;
   readonly #recurrences: Recurrences;
   readonly #logger: Logger;
   readonly #createdAtMs: number;
@@ -57,9 +57,9 @@ export class ClockMonitor {
   #needsRewind = false;
   #rewindAtMonotonicMs = Number.POSITIVE_INFINITY;
 
-  constructor(clock: Clock, ledger: Ledger, recurrences: Recurrences, logger: Logger) {
+  constructor(clock: Clock, logWriter: LogWriter, recurrences: Recurrences, logger: Logger) {
     this.#clock = clock;
-    this.#ledger = ledger;
+    this.#logWriter = logWriter;
     this.#recurrences = recurrences;
     this.#logger = logger;
     this.#createdAtMs = clock.nowMs();
@@ -68,7 +68,7 @@ export class ClockMonitor {
 
   /** Whether the log reflects the current clock. Until it does, provisional deadlines may look overdue, so nothing may start. */
   get isInSync(): boolean {
-    const { distrust } = this.#ledger.state;
+    const { distrust } = this.#logWriter.state;
     return distrust?.untilMs === this.#untilMs && (distrust === undefined || distrust.shiftMs === this.#shiftMs);
   }
 
@@ -80,8 +80,8 @@ export class ClockMonitor {
   /** Call when the engine becomes the leader, before the scheduler has looked at any timer. */
   begin(scheduler: Scheduler): void {
     this.#assess();
-    const { lived, atMs } = this.#ledger.state;
-    scheduler.noteLeap(lived.settledMs(atMs, this.#createdAtMs), this.#createdAtMs);
+    const { clockHistory, atMs } = this.#logWriter.state;
+    scheduler.onClockStep(clockHistory.trustedNowMs(atMs, this.#createdAtMs), this.#createdAtMs);
   }
 
   /** Call before any decision that depends on the wall clock. Returns whether the clock has stepped. */
@@ -93,16 +93,17 @@ export class ClockMonitor {
     }
     const stepMs = this.#pendingStepMs;
     this.#pendingStepMs = 0;
-    const ledger = this.#ledger;
+    const logWriter = this.#logWriter;
     // Any entry will do to carry `leadingRecord`.
-    const needsEntry = !this.isInSync && !this.#isWriteQueued && ledger.isWritable && ledger.pending.entries === 0;
+    const needsEntry =
+      !this.isInSync && !this.#isWriteQueued && logWriter.isWritable && logWriter.pending.entries === 0;
     if (stepMs !== 0 || needsEntry) {
       this.#isWriteQueued = true;
-      ledger.propose([Kind.CLOCK_STEPPED, stepMs]);
+      logWriter.propose([Kind.CLOCK_STEPPED, stepMs]);
     }
     if (stepMs === 0) return false;
     const nowMs = this.#clock.nowMs();
-    scheduler.noteLeap(nowMs - stepMs, nowMs);
+    scheduler.onClockStep(nowMs - stepMs, nowMs);
     return true;
   }
 
@@ -119,23 +120,23 @@ export class ClockMonitor {
 
   /** Call after each entry that another leader wrote. */
   onFollowed(): void {
-    const { distrust, atMs } = this.#ledger.state;
+    const { distrust, atMs } = this.#logWriter.state;
     this.#isWitness ||= distrust === undefined && Math.abs(this.#clock.nowMs() - atMs) <= clockToleranceMs;
   }
 
   /** Call after each entry while leading. */
   onApplied(): void {
-    const { lived } = this.#ledger.state;
-    const span = lived.spans.at(-1);
+    const { clockHistory } = this.#logWriter.state;
+    const span = clockHistory.spans.at(-1);
     if (span !== this.#span) {
       this.#span = span;
       this.#needsRewind = true;
-      if (this.#untilMs !== undefined && this.#isWitness && lived.hasReturned) this.#setUntil(undefined);
+      if (this.#untilMs !== undefined && this.#isWitness && clockHistory.hasReturned) this.#setUntil(undefined);
     }
     if (!this.#needsRewind || this.#untilMs !== undefined || !this.isInSync) return;
     this.#needsRewind = false;
     // A second pass picks up timers whose records were still in flight.
-    if (this.#rewind()) this.#rewindAtMonotonicMs = this.#clock.monotonicMs() + leapLastsMs;
+    if (this.#rewind()) this.#rewindAtMonotonicMs = this.#clock.monotonicMs() + stepConfirmMs;
   }
 
   /** Accepts the clock on an operator's word. Resolves once timers have been moved back, or with false if it was already trusted. */
@@ -143,14 +144,14 @@ export class ClockMonitor {
     this.#observe();
     if (this.#untilMs === undefined && this.isInSync) return false;
     this.#setUntil(undefined);
-    await this.#ledger.ask([Kind.CLOCK_STEPPED, 0]);
-    await this.#ledger.caughtUp();
+    await this.#logWriter.submit([Kind.CLOCK_STEPPED, 0]);
+    await this.#logWriter.caughtUp();
     return true;
   }
 
   /** Compares the clock with the log. We can't tell how long ago the last entry was written, so that time doesn't count as waited. */
   #assess(): void {
-    const { state } = this.#ledger;
+    const { state } = this.#logWriter;
     // The previous leader recorded its own steps.
     this.#readStepMs();
     this.#pendingStepMs = 0;
@@ -173,18 +174,18 @@ export class ClockMonitor {
     if (untilMs === this.#untilMs) return;
     this.#untilMs = untilMs;
     if (untilMs === undefined) this.#logger.info({}, "The clock is trusted again");
-    else this.#logger.warn({ untilMs, hint: distrustHint }, distrustText(untilMs));
+    else this.#logger.warn({ untilMs, hint: distrustHint }, formatDistrustWarning(untilMs));
   }
 
   /** Returns whether the log has entries from the future. */
   #rewind(): boolean {
-    const { state } = this.#ledger;
+    const { state } = this.#logWriter;
     const nowMs = this.#clock.nowMs();
-    const ahead = state.lived.latestAheadOf(nowMs);
+    const ahead = state.clockHistory.latestAheadOf(nowMs);
     if (ahead === undefined) return false;
     // The log rejects a record if its timer has changed in the meantime.
     for (const record of rewindRecords(state, this.#recurrences, ahead, nowMs)) {
-      this.#ledger.propose(record, () => undefined);
+      this.#logWriter.propose(record, () => undefined);
     }
     return true;
   }
@@ -195,6 +196,6 @@ export class ClockMonitor {
     const stepMs = Math.round(offsetMs - this.#offsetMs);
     this.#offsetMs = offsetMs;
     this.#isWitness ||= Math.abs(stepMs) > clockToleranceMs;
-    return Math.abs(stepMs) < stepMsMin ? 0 : stepMs;
+    return Math.abs(stepMs) < minStepMs ? 0 : stepMs;
   }
 }

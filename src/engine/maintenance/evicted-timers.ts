@@ -1,24 +1,24 @@
 /**
  * One-time timers that have been evicted, leaving only a tombstone in the state. Everything else about them is in their history rows. A
  * read builds the record that would restore the timer and shows the result, while a change actually writes that record first (see
- * `EndedTimers.restore`). Either way, the rest of the code sees an ordinary timer.
+ * `FinishedTimers.restore`). Either way, the rest of the code sees an ordinary timer.
  */
 
 import { restoreTimer } from "../../core/apply/apply-timer.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
 import { type FinishedRun, type HistoryFilter, type HistorySource, newestRun } from "../../core/model/history.ts";
-import type { EndState, RunOutcome } from "../../core/model/outcome.ts";
+import type { FinishedState, RunOutcome } from "../../core/model/outcome.ts";
 import { Kind, type TimerRestored } from "../../core/model/record.ts";
 import { State } from "../../core/state/state.ts";
-import { type EndedId, stateOfEnded } from "../../core/state/tombstones.ts";
+import { stateOfTombstone, type Tombstone } from "../../core/state/tombstones.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { timerViewer } from "../views.ts";
+import { createTimerViewer } from "../views.ts";
 
 /** An evicted timer, reconstructed from the history. */
-export interface Forgotten {
-  readonly ended: EndedId;
+export interface EvictedTimer {
+  readonly tombstone: Tombstone;
   readonly record: TimerRestored;
 }
 
@@ -26,16 +26,20 @@ export interface Forgotten {
  * Reconstructs an evicted timer. Returns undefined if `id` has no tombstone, or its last row has been pruned. Rejects with
  * `KRON_SNAPSHOT_CORRUPT` if that row may be damaged, since the job could otherwise run twice.
  */
-export async function readForgotten(state: State, history: HistorySource, id: string): Promise<Forgotten | undefined> {
-  const ended = state.endedIds.get(id);
-  if (ended === undefined) return undefined;
-  const { lastRow, rowCount } = ended;
+export async function readEvictedTimer(
+  state: State,
+  history: HistorySource,
+  id: string,
+): Promise<EvictedTimer | undefined> {
+  const tombstone = state.tombstones.get(id);
+  if (tombstone === undefined) return undefined;
+  const { lastRow, rowCount } = tombstone;
   const rows: FinishedRun[] = [];
   for await (const part of history.read({ timerId: id, below: lastRow + 1, above: rowCount > 1 ? 0 : lastRow - 1 })) {
     rows.push(...part.rows.slice(0, rowCount - rows.length));
     if (rows.length === rowCount) break;
   }
-  if (rows[0]?.n === lastRow) return forgottenOf(ended, rows);
+  if (rows[0]?.n === lastRow) return evictedTimerOf(tombstone, rows);
   if (!(await history.gaps()).isDamaged) return undefined;
   throw new KronError("KRON_SNAPSHOT_CORRUPT", `The history of finished timer ${quote(id)} may be damaged`, {
     hint: "Run `kron doctor`. To run the job again, use a different ID",
@@ -43,10 +47,10 @@ export async function readForgotten(state: State, history: HistorySource, id: st
 }
 
 /** Reconstructs a timer from its rows, newest first. Returns undefined if it wasn't a one-time timer. */
-export function forgottenOf(ended: EndedId, rows: readonly FinishedRun[]): Forgotten | undefined {
+export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[]): EvictedTimer | undefined {
   const [last] = rows;
   if (last?.definition === undefined) return undefined;
-  const { timerId, definition, n, createdAtMs, anchorMs } = last;
+  const { timerId, definition, n: seq, createdAtMs, anchorMs } = last;
   const { target } = definition;
   const lastRun = rows.find(({ run }) => run !== 0);
   const countOf = (outcome: RunOutcome): number => rows.filter((row) => row.outcome === outcome).length;
@@ -55,7 +59,7 @@ export function forgottenOf(ended: EndedId, rows: readonly FinishedRun[]): Forgo
     Kind.TIMER_RESTORED,
     timerId,
     encodeDefinition(definition),
-    n,
+    seq,
     (rows.find(({ hasOwnPayload }) => !hasOwnPayload) ?? last).payload ?? null,
     last.tags.filter((tag) => target.kind !== "task" || target.tags?.includes(tag) !== true),
     errorRow?.detail?.failures?.at(-1)?.error ?? null,
@@ -69,26 +73,26 @@ export function forgottenOf(ended: EndedId, rows: readonly FinishedRun[]): Forgo
     countOf("DEAD"),
     countOf("MISSED"),
   ];
-  return { ended, record };
+  return { tombstone, record };
 }
 
 /** The scratch state is replaced after this many timers, so that a long listing uses bounded memory. */
-const viewedMax = 256;
-const sources = new WeakMap<TimerRow, Forgotten>();
+const maxScratchTimers = 256;
+const sources = new WeakMap<TimerRow, EvictedTimer>();
 
 /** Returns a function that converts evicted timers to their public view. Create one per request. */
-export function forgottenViewer(): (forgotten: Forgotten) => TimerRow {
+export function createEvictedViewer(): (evicted: EvictedTimer) => TimerRow {
   let state: State | undefined;
-  return (forgotten) => {
-    if (state === undefined || state.timers.size === viewedMax) state = new State();
-    const row = timerViewer(state)(restoreTimer(state, forgotten.record, forgotten.ended), undefined);
-    sources.set(row, forgotten);
+  return (evicted) => {
+    if (state === undefined || state.timers.size === maxScratchTimers) state = new State();
+    const row = createTimerViewer(state)(restoreTimer(state, evicted.record, evicted.tombstone), undefined);
+    sources.set(row, evicted);
     return row;
   };
 }
 
-/** Returns the evicted timer that `forgottenViewer` built a view from, if any. The view itself has its secrets redacted. */
-export function sourceOfView(row: TimerRow): Forgotten | undefined {
+/** Returns the evicted timer that `createEvictedViewer` built a view from, if any. The view itself has its secrets redacted. */
+export function sourceOfView(row: TimerRow): EvictedTimer | undefined {
   return sources.get(row);
 }
 
@@ -97,32 +101,34 @@ export function sourceOfView(row: TimerRow): Forgotten | undefined {
  * recurring.
  */
 export function lastRowOf(
-  { endedIds }: State,
+  { tombstones }: State,
   history: HistorySource,
   timerId: string,
 ): Promise<FinishedRun | undefined> {
-  const n = endedIds.get(timerId)?.lastRow;
-  return newestRun(history, { timerId, ...(n !== undefined && { below: n + 1, above: n - 1 }) });
+  const seq = tombstones.get(timerId)?.lastRow;
+  return newestRun(history, { timerId, ...(seq !== undefined && { below: seq + 1, above: seq - 1 }) });
 }
 
 /** An evicted timer's last row. */
-export type LastRow = readonly [row: FinishedRun, ended: EndedId];
+export type LastRow = readonly [row: FinishedRun, tombstone: Tombstone];
 
 /** Yields the last rows of evicted timers that are in one of `states`, newest first, in batches that may be empty. */
 export async function* lastRowsOf(
-  { endedIds }: State,
+  { tombstones }: State,
   history: HistorySource,
-  states: readonly EndState[],
+  states: readonly FinishedState[],
   filter: Pick<HistoryFilter, "tenant" | "task" | "tags" | "sinceMs">,
 ): AsyncGenerator<readonly LastRow[], void> {
-  if (states.every((state) => endedIds.counts[state] === 0)) return;
+  if (states.every((state) => tombstones.counts[state] === 0)) return;
   // Most rows are successes, and the history can skip those quickly.
   const maySucceed = states.includes("completed") || states.includes("cancelled");
   const outcomes = maySucceed ? undefined : (["DEAD", "CANCELLED", "MISSED"] as const);
   for await (const { rows } of history.read({ ...filter, outcomes })) {
     yield rows.flatMap((row) => {
-      const ended = row.isOneShot ? endedIds.get(row.timerId) : undefined;
-      return ended?.lastRow === row.n && states.includes(stateOfEnded(ended)) ? [[row, ended] as const] : [];
+      const tombstone = row.isOneShot ? tombstones.get(row.timerId) : undefined;
+      return tombstone?.lastRow === row.n && states.includes(stateOfTombstone(tombstone))
+        ? [[row, tombstone] as const]
+        : [];
     });
   }
 }

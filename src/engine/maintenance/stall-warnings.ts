@@ -15,18 +15,18 @@ import type { EventSink } from "../events/events.ts";
 import type { Apps } from "../execution/apps.ts";
 import { isGroupQueue } from "../execution/callback-groups.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
-import type { TaskOffers } from "../scheduling/task-router.ts";
+import type { TaskRouter } from "../scheduling/task-router.ts";
 
 /** Warn when a run has waited this long for a slot. */
-const slotWaitMsMax = 60_000;
+const maxSlotWaitMs = 60_000;
 /** Warn when a task has had no process for this long. A restarting app registers its tasks again sooner than this. */
-const taskWaitMsMax = 10_000;
+const maxTaskWaitMs = 10_000;
 /** How many timers to check for callbacks per event loop iteration, which takes about a millisecond. */
 const timersPerTurn = 10_000;
 /** The maximum number of timers or runs to name in a message. */
-const namedMax = 5;
+const maxNamed = 5;
 /** The maximum number of timers per minute to log misfires for. One-time and recurring timers are counted separately. */
-const missedTimersMax = 10;
+const maxLoggedMisfireTimers = 10;
 
 /** The dependencies of `StallWarnings`. */
 export interface StallWarningsDeps {
@@ -35,7 +35,7 @@ export interface StallWarningsDeps {
   readonly logger: Logger;
   readonly apps: Apps;
   /** Whether this process or an attached app can execute the timer. */
-  readonly canRun: (slot: number) => boolean;
+  readonly canRun: (timerIndex: number) => boolean;
   /** Whether a run executing in this process holds a slot. */
   readonly holdsSlot: (run: Run) => boolean;
 }
@@ -44,10 +44,10 @@ export interface StallWarningsDeps {
 export class StallWarnings {
   readonly #deps: StallWarningsDeps;
   #countedFromMs = Number.NEGATIVE_INFINITY;
-  #hasWarnedOfSlots = false;
+  #hasWarnedAboutSlots = false;
   /** The scan over all timers that's in progress, and whether another must follow. */
-  #walk: Generator<void> | undefined;
-  #isWalkWanted = false;
+  #scan: Generator<void> | undefined;
+  #isScanWanted = false;
   /** Tasks already reported as having no process. The value is the affected tenant, or undefined if no process has the task at all. */
   readonly #missing = new Map<string, Tenant | undefined>();
 
@@ -64,20 +64,20 @@ export class StallWarnings {
   }
 
   /**
-   * Checks the next batch of timers for missing callbacks and tasks. `hasGraceEnded` means that an orphan deadline has passed, which
+   * Checks the next batch of timers for missing callbacks and tasks. `hasOrphanDeadlinePassed` means that an orphan deadline has passed, which
    * triggers a new scan. Returns whether there's more to do.
    */
-  warnOfCallbacks(offers: TaskOffers, hasGraceEnded: boolean): boolean {
-    this.#isWalkWanted ||= hasGraceEnded;
-    if (this.#walk === undefined && this.#isWalkWanted) {
-      this.#walk = this.#walkTimers(offers);
-      this.#isWalkWanted = false;
+  scanForMissingHandlers(router: TaskRouter, hasOrphanDeadlinePassed: boolean): boolean {
+    this.#isScanWanted ||= hasOrphanDeadlinePassed;
+    if (this.#scan === undefined && this.#isScanWanted) {
+      this.#scan = this.#scanTimers(router);
+      this.#isScanWanted = false;
     }
-    if (this.#walk?.next().done === true) this.#walk = undefined;
-    return this.#walk !== undefined || this.#isWalkWanted;
+    if (this.#scan?.next().done === true) this.#scan = undefined;
+    return this.#scan !== undefined || this.#isScanWanted;
   }
 
-  *#walkTimers(offers: TaskOffers): Generator<void> {
+  *#scanTimers(router: TaskRouter): Generator<void> {
     const { state, canRun } = this.#deps;
     const { timers } = state;
     const ids: string[] = [];
@@ -86,25 +86,25 @@ export class StallWarnings {
     let hasOneShot = false;
     /** The last task in this batch that's known to have a handler. Its timers aren't counted. */
     let known: string | undefined;
-    for (let slot = 0; slot < timers.slotCount; slot++) {
-      if (slot > 0 && slot % timersPerTurn === 0) {
+    for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+      if (timerIndex > 0 && timerIndex % timersPerTurn === 0) {
         yield;
         known = undefined;
       }
-      if (timers.status.get(slot) !== Status.ACTIVE) continue;
-      const task = offers.taskOf(slot);
-      if (task !== undefined && task !== known && offers.hasFunction(task)) known = task;
+      if (timers.status.get(timerIndex) !== Status.ACTIVE) continue;
+      const task = router.taskOf(timerIndex);
+      if (task !== undefined && task !== known && router.hasHandler(task)) known = task;
       if (task !== undefined && task !== known) tasks.set(task, (tasks.get(task) ?? 0) + 1);
-      if (task !== undefined || canRun(slot)) continue;
+      if (task !== undefined || canRun(timerIndex)) continue;
       count += 1;
-      hasOneShot ||= isOneShot(state.definitionOf(slot));
-      if (ids.length < namedMax) ids.push(timers.idOf(slot) ?? "");
+      hasOneShot ||= isOneShot(state.definitionOf(timerIndex));
+      if (ids.length < maxNamed) ids.push(timers.idOf(timerIndex) ?? "");
     }
-    for (const [task, timerCount] of tasks) this.#warnOfTask(task, timerCount, offers);
+    for (const [task, timerCount] of tasks) this.#warnAboutTask(task, timerCount, router);
     if (count === 0) return;
     const what = count === 1 ? "1 timer has no callback, so it" : `${count} timers have no callback, so they`;
     this.#warn(
-      new KronError("KRON_CALLBACK_MISSING", `${what} cannot run: ${listed(ids, count)}`, {
+      new KronError("KRON_CALLBACK_MISSING", `${what} cannot run: ${formatList(ids, count)}`, {
         hint: hasOneShot
           ? "Callbacks don't survive a restart. For work created at run time, define kron.task(name, handler) on every start, and use schedule(id, { task: name, after, payload })"
           : "Call schedule() for them on every start, switch to module, command, or http (which need no callback), or cancel() them",
@@ -114,25 +114,25 @@ export class StallWarnings {
   }
 
   /** Call with each applied record, so that misfires and misspelled task names are reported immediately. */
-  applied(atMs: number, record: LogRecord, outcome: Outcome, offers: TaskOffers): void {
+  applied(atMs: number, record: LogRecord, outcome: Outcome, router: TaskRouter): void {
     if (outcome.kind !== "timer") return;
-    if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) this.#logMissed(atMs, record, outcome.slot);
+    if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) this.#logMissed(atMs, record, outcome.timerIndex);
     if (record[0] !== Kind.TIMER_CREATED) return;
-    const task = offers.taskOf(outcome.slot);
+    const task = router.taskOf(outcome.timerIndex);
     // Only look for similar names if the task is missing, because that's slow and most new timers are jobs.
-    if (task === undefined || this.#missing.has(task) || offers.hasProcessFor(task)) return;
-    if (didYouMean(task, offers.knownTasks()) !== undefined) this.#warnOfTask(task, 1, offers);
+    if (task === undefined || this.#missing.has(task) || router.hasProcessFor(task)) return;
+    if (didYouMean(task, router.knownTasks()) !== undefined) this.#warnAboutTask(task, 1, router);
   }
 
   /** Logs a misfire. Not called for occurrences missed because a user paused, updated, or cancelled the timer. */
-  #logMissed(atMs: number, [, , firstAtMs, , count, , reason]: RunMissed, slot: number): void {
+  #logMissed(atMs: number, [, , firstAtMs, , count, , reason]: RunMissed, timerIndex: number): void {
     const { state, logger } = this.#deps;
     const minute = Math.floor(atMs / 60_000);
     if (minute !== this.#missed.minute) this.#missed = { minute, oneShots: new Set(), others: new Set() };
-    const logged = isOneShot(state.definitionOf(slot)) ? this.#missed.oneShots : this.#missed.others;
-    const timerId = state.timers.idOf(slot) ?? "";
-    if (logged.size > missedTimersMax || logged.has(timerId)) return;
-    if (logged.add(timerId).size > missedTimersMax) {
+    const logged = isOneShot(state.definitionOf(timerIndex)) ? this.#missed.oneShots : this.#missed.others;
+    const timerId = state.timers.idOf(timerIndex) ?? "";
+    if (logged.size > maxLoggedMisfireTimers || logged.has(timerId)) return;
+    if (logged.add(timerId).size > maxLoggedMisfireTimers) {
       logger.warn({}, "More timers missed runs than can be logged; see the run history");
       return;
     }
@@ -143,14 +143,14 @@ export class StallWarnings {
   }
 
   /** Reports a task with no process, once until it gets one. `tenant` is set if only other tenants' workers have the task. */
-  #warnOfTask(task: string, count: number, offers: TaskOffers, tenant?: Tenant): void {
-    if (offers.hasProcessFor(task, tenant) || this.#missing.has(task)) return;
+  #warnAboutTask(task: string, count: number, router: TaskRouter, tenant?: Tenant): void {
+    if (router.hasProcessFor(task, tenant) || this.#missing.has(task)) return;
     this.#missing.set(task, tenant);
-    const whose =
+    const tenantPhrase =
       tenant === undefined ? "" : ` that serves ${tenant === null ? "timers without a tenant" : `tenant "${tenant}"`}`;
     const what = count === 1 ? "1 timer" : `${count} timers`;
-    const message = `No process${whose} has a handler for task "${task}", so ${what} cannot run`;
-    const similar = tenant === undefined ? didYouMean(task, offers.knownTasks(), (name) => `"${name}"`) : undefined;
+    const message = `No process${tenantPhrase} has a handler for task "${task}", so ${what} cannot run`;
+    const similar = tenant === undefined ? didYouMean(task, router.knownTasks(), (name) => `"${name}"`) : undefined;
     const hint = similar ?? `Call kron.task("${task}", …) on every start, or start a process that defines the task`;
     this.#warn(new KronError("KRON_TASK_MISSING", message, { hint, details: { task, count } }));
   }
@@ -159,7 +159,7 @@ export class StallWarnings {
     if (tasks.waiting.size === 0 && this.#missing.size === 0) return;
     for (const [task, tenant] of this.#missing) if (tasks.hasProcessFor(task, tenant)) this.#missing.delete(task);
     for (const [task, count, dueMs, tenant] of this.#unreported(tasks)) {
-      if (this.#endOfWaitMs(dueMs, taskWaitMsMax) <= nowMs) this.#warnOfTask(task, count, tasks, tenant);
+      if (this.#endOfWaitMs(dueMs, maxTaskWaitMs) <= nowMs) this.#warnAboutTask(task, count, tasks, tenant);
     }
   }
 
@@ -168,17 +168,17 @@ export class StallWarnings {
    * it.
    */
   *#unreported(
-    offers: TaskOffers,
+    router: TaskRouter,
   ): Generator<readonly [task: string, count: number, sinceMs: number, tenant?: Tenant]> {
-    for (const [task, count, sinceMs] of offers.waiting.byTask()) {
+    for (const [task, count, sinceMs] of router.waiting.byTask()) {
       // A process that serves timers with no tenant serves all tenants.
-      if (isGroupQueue(task) || this.#missing.has(task) || offers.hasProcessFor(task, null)) continue;
-      if (!offers.hasProcessFor(task)) {
+      if (isGroupQueue(task) || this.#missing.has(task) || router.hasProcessFor(task, null)) continue;
+      if (!router.hasProcessFor(task)) {
         yield [task, count, sinceMs];
         continue;
       }
-      for (const [tenant, ...work] of offers.waiting.byTenant(task)) {
-        if (!offers.hasProcessFor(task, tenant)) yield [task, ...work, tenant];
+      for (const [tenant, ...work] of router.waiting.byTenant(task)) {
+        if (!router.hasProcessFor(task, tenant)) yield [task, ...work, tenant];
       }
     }
   }
@@ -190,11 +190,11 @@ export class StallWarnings {
 
   /** Returns the wall-clock time at which `check` will have something new to report, or Infinity if nothing is waiting. */
   nextReportMs(scheduler: Scheduler): number {
-    let atMs = this.#hasWarnedOfSlots
+    let atMs = this.#hasWarnedAboutSlots
       ? Number.POSITIVE_INFINITY
-      : this.#endOfWaitMs(scheduler.slotWantedFromMs(), slotWaitMsMax);
+      : this.#endOfWaitMs(scheduler.slotWantedFromMs(), maxSlotWaitMs);
     for (const [, , dueMs] of this.#unreported(scheduler.tasks)) {
-      atMs = Math.min(atMs, this.#endOfWaitMs(dueMs, taskWaitMsMax));
+      atMs = Math.min(atMs, this.#endOfWaitMs(dueMs, maxTaskWaitMs));
     }
     return atMs;
   }
@@ -202,12 +202,12 @@ export class StallWarnings {
   /** Call at least once a minute, or at `nextReportMs`. */
   check(scheduler: Scheduler, nowMs: number): void {
     this.#checkTasks(scheduler, nowMs);
-    const isStuck = this.#endOfWaitMs(scheduler.slotWantedFromMs(), slotWaitMsMax) <= nowMs;
-    if (isStuck && !this.#hasWarnedOfSlots) this.#warnOfSlots(scheduler, nowMs);
-    this.#hasWarnedOfSlots = isStuck;
+    const isStuck = this.#endOfWaitMs(scheduler.slotWantedFromMs(), maxSlotWaitMs) <= nowMs;
+    if (isStuck && !this.#hasWarnedAboutSlots) this.#warnAboutSlots(scheduler, nowMs);
+    this.#hasWarnedAboutSlots = isStuck;
   }
 
-  #warnOfSlots(scheduler: Scheduler, nowMs: number): void {
+  #warnAboutSlots(scheduler: Scheduler, nowMs: number): void {
     const { state, apps, holdsSlot } = this.#deps;
     const queue = scheduler.queueOfFullApps();
     const full = apps.ready.filter(({ queues }) => queue !== undefined && queues.includes(queue));
@@ -222,7 +222,7 @@ export class StallWarnings {
       const isHere = app?.isOwn ?? (run.state === "running" && run.worker === 0 && holdsSlot(run));
       if (queue === undefined ? !isHere : app === undefined || !full.includes(app)) continue;
       count += 1;
-      if (names.length < namedMax) names.push(`${state.timers.idOf(run.slot)}/${formatRunId(run.id)}`);
+      if (names.length < maxNamed) names.push(`${state.timers.idOf(run.timerIndex)}/${formatRunId(run.id)}`);
     }
     if (count === 0 && queue === undefined) {
       const message = `No runs can start until earlier starts have been written to the log; ${timersWaiting(waiting)}`;
@@ -237,7 +237,7 @@ export class StallWarnings {
     this.#warn(
       new KronError(
         "KRON_SLOTS_TAKEN",
-        `${count === 1 ? "1 run is" : `${count} runs are`} ${what}: ${listed(names, count)}`,
+        `${count === 1 ? "1 run is" : `${count} runs are`} ${what}: ${formatList(names, count)}`,
         {
           hint: "Cancel any hung runs, set a timeout and pass context.signal along, or raise concurrency",
           details: { count, runs: names, waiting, ...(queue !== undefined && { processes: pids }) },
@@ -253,7 +253,7 @@ export class StallWarnings {
   }
 }
 
-function listed(names: readonly string[], count: number): string {
+function formatList(names: readonly string[], count: number): string {
   return count > names.length ? `${names.join(", ")}, …` : names.join(", ");
 }
 

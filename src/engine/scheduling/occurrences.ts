@@ -4,38 +4,38 @@ import { hasStaleDueTime } from "../../core/apply/apply-clock.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { Kind, type LogRecord, type RunDue, type RunStart, recordOf } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
-import { type DueSpan, passedRecord, planMisfires, restartMs } from "../../core/plan/misfire.ts";
+import { type DueSpan, missedOrSkippedRecord, planMisfires, restartMs } from "../../core/plan/misfire.ts";
 import { isFixedDelay, isOneShot, jitterOf, nextOccurrence, type Recurrence } from "../../core/plan/recurrence.ts";
 import { byteColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
-import type { Ledger } from "../log-writer.ts";
+import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "./recurrences.ts";
-import type { TaskOffers, TaskTaker } from "./task-router.ts";
-import type { Waits } from "./wait-reasons.ts";
+import type { Executor, TaskRouter } from "./task-router.ts";
+import type { WaitReasons } from "./wait-reasons.ts";
 
 /** How long an orphaned timer's due occurrence waits for a callback before it's recorded as missed. */
 export const orphanSweepMs = 60_000;
 
 /** The dependencies of `Occurrences`. */
 export interface OccurrenceDeps {
-  readonly ledger: Ledger;
+  readonly logWriter: LogWriter;
   readonly recurrences: Recurrences;
   /** Whether this process or an attached app can execute the timer. */
-  readonly canRun: (slot: number) => boolean;
+  readonly canRun: (timerIndex: number) => boolean;
   /** Aborts a run's attempt because a newer occurrence is replacing it. */
   readonly replace: (run: Run) => void;
 }
 
 /** The part of the scheduler that `Occurrences` uses to check for and reserve slots, and to route tasks. */
 export interface StartSlots {
-  readonly tasks: TaskOffers;
-  readonly waits: Waits;
+  readonly tasks: TaskRouter;
+  readonly waitReasons: WaitReasons;
   readonly hasFreeSlot: boolean;
-  noteStartProposed(worker: number): void;
+  reserveSlot(worker: number): void;
 }
 
 /** What `take` did: nothing yet, proposed a record, or proposed a record that also starts an attempt. */
-export type Taken = "nothing" | "proposed" | "started";
+export type TakeResult = "nothing" | "proposed" | "started";
 
 /** Proposes the records for due occurrences. */
 export class Occurrences {
@@ -48,44 +48,44 @@ export class Occurrences {
 
   constructor(deps: OccurrenceDeps, slots: StartSlots) {
     this.#deps = deps;
-    this.#state = deps.ledger.state;
+    this.#state = deps.logWriter.state;
     this.#slots = slots;
   }
 
   /** Records that `pauseAll` delayed a timer's due occurrences, so that any misfires are attributed to the pause. */
-  notePaused(slot: number): void {
-    this.#wasPaused.set(slot, 1);
+  markPaused(timerIndex: number): void {
+    this.#wasPaused.set(timerIndex, 1);
   }
 
-  /** Handles a timer's occurrences that are due at `atMs`. If the timer came from a `TaskOffers` queue, `taker` gets the run. */
-  take(slot: number, atMs: number, taker: TaskTaker | undefined): Taken {
-    const recurrence = this.#deps.recurrences.of(this.#state, slot);
-    if (hasStaleDueTime(this.#state, slot)) return this.#replaceDueTime(slot, recurrence);
-    const firstMs = this.#state.timers.nextAtMs.get(slot);
-    const delayMs = jitterOf(this.#state, slot, firstMs);
+  /** Handles a timer's occurrences that are due at `atMs`. If the timer came from a `TaskRouter` queue, `executor` gets the run. */
+  take(timerIndex: number, atMs: number, executor: Executor | undefined): TakeResult {
+    const recurrence = this.#deps.recurrences.of(this.#state, timerIndex);
+    if (hasStaleDueTime(this.#state, timerIndex)) return this.#replaceDueTime(timerIndex, recurrence);
+    const firstMs = this.#state.timers.nextAtMs.get(timerIndex);
+    const delayMs = jitterOf(this.#state, timerIndex, firstMs);
     // After the clock is set back, a due occurrence may appear to be in the future. Treat it as if its time had come.
     const nowMs = Math.max(atMs, firstMs + delayMs);
-    const isRunnable = this.#deps.canRun(slot);
+    const isRunnable = this.#deps.canRun(timerIndex);
     const untilMs = isRunnable
-      ? coveredUntilMs(this.#state, slot, recurrence.definition, firstMs + delayMs, nowMs) - delayMs
+      ? coveredUntilMs(this.#state, timerIndex, recurrence.definition, firstMs + delayMs, nowMs) - delayMs
       : nowMs - delayMs - orphanSweepMs;
     if (untilMs >= firstMs) {
       const reason = isRunnable ? "overlap" : "orphaned";
-      const timer = this.#state.timers.reference(slot);
-      this.#deps.ledger.propose(passedRecord(timer, recurrence, { firstMs, untilMs, nowMs }, reason));
+      const timer = this.#state.timers.reference(timerIndex);
+      this.#deps.logWriter.propose(missedOrSkippedRecord(timer, recurrence, { firstMs, untilMs, nowMs }, reason));
       return "proposed";
     }
     // No runner can execute it, and it isn't old enough to record as missed.
     if (!isRunnable) return "nothing";
-    return this.#makeRun(slot, recurrence, { firstMs, untilMs: nowMs - delayMs, nowMs }, taker);
+    return this.#createRun(timerIndex, recurrence, { firstMs, untilMs: nowMs - delayMs, nowMs }, executor);
   }
 
-  #replaceDueTime(slot: number, recurrence: Recurrence): Taken {
+  #replaceDueTime(timerIndex: number, recurrence: Recurrence): TakeResult {
     const { anchorMs } = recurrence;
     const nextAtMs = nextOccurrence(recurrence, anchorMs) ?? 0;
-    const record = [Kind.TIMER_REWOUND, this.#state.timers.reference(slot), anchorMs, nextAtMs, 0] as const;
+    const record = [Kind.TIMER_REWOUND, this.#state.timers.reference(timerIndex), anchorMs, nextAtMs, 0] as const;
     this.#rewinds.add(record);
-    this.#deps.ledger.propose(record);
+    this.#deps.logWriter.propose(record);
     return "proposed";
   }
 
@@ -95,60 +95,61 @@ export class Occurrences {
   }
 
   /** For `overlap: "replace"`, cancels the timer's pending runs and aborts its running one. Returns true if none was running. */
-  makeRoom(slot: number): boolean {
+  replaceRuns(timerIndex: number): boolean {
     let isFree = true;
-    for (const run of this.#state.runs.ofSlot(slot)) {
+    for (const run of this.#state.runs.ofTimer(timerIndex)) {
       if (run.state === "running") {
         isFree = false;
         this.#deps.replace(run);
       } else {
         // Pass a callback so that this isn't retried. If the log rejects it, the newer run doesn't exist either.
-        this.#deps.ledger.propose([Kind.RUN_CANCELLED, run.id, "replaced", 0], () => undefined);
+        this.#deps.logWriter.propose([Kind.RUN_CANCELLED, run.id, "replaced", 0], () => undefined);
       }
     }
     return isFree;
   }
 
-  #makeRun(slot: number, recurrence: Recurrence, span: DueSpan, taker: TaskTaker | undefined): Taken {
+  #createRun(timerIndex: number, recurrence: Recurrence, span: DueSpan, executor: Executor | undefined): TakeResult {
     const { definition } = recurrence;
-    const { ledger } = this.#deps;
-    const timer = this.#state.timers.reference(slot);
+    const { logWriter } = this.#deps;
+    const timer = this.#state.timers.reference(timerIndex);
     const plan = planMisfires(recurrence, span.firstMs, span.untilMs);
     const { missed, runAtMs } = plan;
     const nextAtMs = plan.nextAtMs === 0 && runAtMs === undefined ? restartMs(definition, span.nowMs) : plan.nextAtMs;
-    const reason = this.#wasPaused.get(slot) === 0 ? "late" : "paused";
-    if (reason === "paused") this.#wasPaused.set(slot, 0);
+    const reason = this.#wasPaused.get(timerIndex) === 0 ? "late" : "paused";
+    if (reason === "paused") this.#wasPaused.set(timerIndex, 0);
     if (missed !== undefined) {
       const { firstAtMs, lastAtMs, count } = missed;
-      ledger.propose([Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, runAtMs ?? nextAtMs, reason]);
+      logWriter.propose([Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, runAtMs ?? nextAtMs, reason]);
     }
     if (runAtMs === undefined) return "proposed";
-    const start = this.#startOf(slot, definition, taker);
-    const worker = start === 0 ? 0 : (taker?.worker ?? 0);
+    const start = this.#startOf(timerIndex, definition, executor);
+    const worker = start === 0 ? 0 : (executor?.worker ?? 0);
     const missedCount = missed?.count ?? 0;
-    const waitedFor = start === 0 && taker === undefined ? 0 : this.#slots.waits.take(slot, runAtMs);
+    const waitedFor = start === 0 && executor === undefined ? 0 : this.#slots.waitReasons.take(timerIndex, runAtMs);
     let record: RunDue;
     if (waitedFor !== 0)
       record = recordOf(Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker, waitedFor);
     else if (worker !== 0) record = recordOf(Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start, worker);
     else record = recordOf(Kind.RUN_DUE, timer, runAtMs, nextAtMs, missedCount, start);
-    ledger.propose(record, start === 0 ? undefined : taker?.settle);
-    if (start === 0 && taker === undefined) return "proposed";
-    this.#slots.noteStartProposed(taker?.worker ?? 0);
+    logWriter.propose(record, start === 0 ? undefined : executor?.settle);
+    if (start === 0 && executor === undefined) return "proposed";
+    this.#slots.reserveSlot(executor?.worker ?? 0);
     // Run 0 refers to the run created by the preceding record, which has no number yet.
-    if (start === 0 && taker !== undefined) this.#slots.tasks.propose(ledger, slot, 0, 1, taker, waitedFor);
+    if (start === 0 && executor !== undefined)
+      this.#slots.tasks.propose(logWriter, timerIndex, 0, 1, executor, waitedFor);
     return "started";
   }
 
   /** Decides whether attempt 1 starts in the same record (see `RunDue`). A start that may count toward a task limit gets its own record. */
-  #startOf(slot: number, definition: TimerDefinition, taker: TaskTaker | undefined): RunStart {
+  #startOf(timerIndex: number, definition: TimerDefinition, executor: Executor | undefined): RunStart {
     const { tasks } = this.#slots;
-    if (definition.overlap === "allow" || this.#state.timers.liveRuns.get(slot) === 0) {
+    if (definition.overlap === "allow" || this.#state.timers.liveRuns.get(timerIndex) === 0) {
       if (definition.target.kind !== "task") return 1;
-      return taker !== undefined && !tasks.limits.isUsed ? 2 : 0;
+      return executor !== undefined && !tasks.limits.hasLimits ? 2 : 0;
     }
-    const hasRoom = definition.overlap === "replace" && this.makeRoom(slot) && this.#slots.hasFreeSlot;
-    return hasRoom && tasks.queueOf(slot) === undefined ? 1 : 0;
+    const canStart = definition.overlap === "replace" && this.replaceRuns(timerIndex) && this.#slots.hasFreeSlot;
+    return canStart && tasks.queueOf(timerIndex) === undefined ? 1 : 0;
   }
 }
 
@@ -158,49 +159,62 @@ export class Occurrences {
  * Whether an unfinished run delays the timer's next occurrence, due at `dueMs`. An occurrence that was due before the run started doesn't
  * count as overlapping it.
  */
-export function isDelayedByRun(state: State, slot: number, definition: TimerDefinition, dueMs: number): boolean {
+export function isDelayedByRun(state: State, timerIndex: number, definition: TimerDefinition, dueMs: number): boolean {
   const { timers } = state;
-  if (timers.liveRuns.get(slot) === 0) return false;
+  if (timers.liveRuns.get(timerIndex) === 0) return false;
   if (definition.overlap === "delay") return true;
-  if (definition.overlap !== "allow") return dueMs < timers.lastDueAtMs.get(slot);
-  return !hasOwnRoom(state, slot, definition);
+  if (definition.overlap !== "allow") return dueMs < timers.lastDueAtMs.get(timerIndex);
+  return !hasTimerCapacity(state, timerIndex, definition);
 }
 
 /** Returns the time up to which occurrences from `dueMs` on overlap another run and are skipped, or -1 if none does. */
-function coveredUntilMs(state: State, slot: number, definition: TimerDefinition, dueMs: number, nowMs: number): number {
+function coveredUntilMs(
+  state: State,
+  timerIndex: number,
+  definition: TimerDefinition,
+  dueMs: number,
+  nowMs: number,
+): number {
   const { timers } = state;
-  const isLive = timers.liveRuns.get(slot) > 0;
+  const isLive = timers.liveRuns.get(timerIndex) > 0;
   switch (definition.overlap) {
     case "delay":
       // A one-time timer that was rescheduled during its run is due once, after that run.
-      return isFixedDelay(definition) || isOneShot(definition) ? -1 : busyUntilMs(state, slot, dueMs, nowMs);
+      return isFixedDelay(definition) || isOneShot(definition) ? -1 : busyUntilMs(state, timerIndex, dueMs, nowMs);
     case "skip":
-      return isLive ? nowMs : busyUntilMs(state, slot, dueMs, nowMs);
+      return isLive ? nowMs : busyUntilMs(state, timerIndex, dueMs, nowMs);
     case "queue":
-      return isLive && timers.waitingRuns.get(slot) > 0 ? nowMs : -1;
+      return isLive && timers.waitingRuns.get(timerIndex) > 0 ? nowMs : -1;
     default:
       return -1;
   }
 }
 
 /** Occurrences that fell due during a run overlap it, even if the run has since finished. */
-function busyUntilMs(state: State, slot: number, dueMs: number, nowMs: number): number {
+function busyUntilMs(state: State, timerIndex: number, dueMs: number, nowMs: number): number {
   const { timers } = state;
-  return dueMs < timers.lastDueAtMs.get(slot) ? -1 : Math.min(nowMs, timers.busyUntilMs.get(slot));
+  return dueMs < timers.lastDueAtMs.get(timerIndex) ? -1 : Math.min(nowMs, timers.busyUntilMs.get(timerIndex));
 }
 
 /** Whether the timer's other runs allow a waiting or retrying run to start. `startingCount` is how many of them are about to start. */
-export function mayBegin(state: State, run: Run, startingCount: number): boolean {
+export function overlapAllowsStart(state: State, run: Run, startingCount: number): boolean {
   const { timers } = state;
-  const { slot } = run;
-  const definition = state.definitionOf(slot);
-  if (definition.overlap === "allow") return hasOwnRoom(state, slot, definition, startingCount);
+  const { timerIndex } = run;
+  const definition = state.definitionOf(timerIndex);
+  if (definition.overlap === "allow") return hasTimerCapacity(state, timerIndex, definition, startingCount);
   if (startingCount > 0) return false;
-  if (run.state === "retrying") return timers.runningRuns.get(slot) === 0;
-  return timers.liveRuns.get(slot) === timers.waitingRuns.get(slot);
+  if (run.state === "retrying") return timers.runningRuns.get(timerIndex) === 0;
+  return timers.liveRuns.get(timerIndex) === timers.waitingRuns.get(timerIndex);
 }
 
 /** For `overlap: "allow"`, whether the timer's own `concurrency` permits another attempt. */
-export function hasOwnRoom(state: State, slot: number, definition: TimerDefinition, startingCount = 0): boolean {
-  return definition.concurrency === 0 || state.timers.runningRuns.get(slot) + startingCount < definition.concurrency;
+export function hasTimerCapacity(
+  state: State,
+  timerIndex: number,
+  definition: TimerDefinition,
+  startingCount = 0,
+): boolean {
+  return (
+    definition.concurrency === 0 || state.timers.runningRuns.get(timerIndex) + startingCount < definition.concurrency
+  );
 }

@@ -7,61 +7,61 @@ import { DueQueue } from "../../core/plan/due-queue.ts";
 import type { Clock } from "../../ports.ts";
 
 /** An engine's orphan deadlines. */
-export class Graces {
+export class OrphanDeadlines {
   readonly #clock: Clock;
-  readonly #graceMs: number;
-  #ends = new DueQueue();
+  readonly #orphanAfterMs: number;
+  #deadlines = new DueQueue();
   /** The shared deadline. Infinity until the engine is leader, and undefined once it has passed. */
-  #allEndMs: number | undefined = Number.POSITIVE_INFINITY;
+  #sharedDeadlineMs: number | undefined = Number.POSITIVE_INFINITY;
   /** No deadline expires before this time. */
   #notBeforeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(clock: Clock, graceMs: number) {
+  constructor(clock: Clock, orphanAfterMs: number) {
     this.#clock = clock;
-    this.#graceMs = graceMs;
+    this.#orphanAfterMs = orphanAfterMs;
   }
 
-  has(slot: number): boolean {
-    return this.#allEndMs !== undefined || this.#ends.has(slot);
+  has(timerIndex: number): boolean {
+    return this.#sharedDeadlineMs !== undefined || this.#deadlines.has(timerIndex);
   }
 
   /** Starts the countdown for all timers. */
-  beginAll(): void {
-    this.#ends = new DueQueue();
-    this.#allEndMs = this.#newEndMs();
+  startAll(): void {
+    this.#deadlines = new DueQueue();
+    this.#sharedDeadlineMs = this.#newDeadlineMs();
   }
 
   /** Starts or restarts the countdown for one timer. */
-  begin(slot: number): void {
-    this.#ends.set(slot, this.#newEndMs());
+  start(timerIndex: number): void {
+    this.#deadlines.set(timerIndex, this.#newDeadlineMs());
   }
 
   /** Call when the timer has a callback again. */
-  end(slot: number): void {
-    this.#ends.remove(slot);
+  cancel(timerIndex: number): void {
+    this.#deadlines.remove(timerIndex);
   }
 
   /** Suspends all deadlines while we wait for a process that will execute the timers. Afterward, each gets its full duration again. */
-  awaitProcess(isAwaited: boolean): void {
-    if (isAwaited) this.#notBeforeMs = Number.POSITIVE_INFINITY;
-    else if (this.#notBeforeMs === Number.POSITIVE_INFINITY) this.#notBeforeMs = this.#newEndMs();
+  suspendOrphaning(isSuspended: boolean): void {
+    if (isSuspended) this.#notBeforeMs = Number.POSITIVE_INFINITY;
+    else if (this.#notBeforeMs === Number.POSITIVE_INFINITY) this.#notBeforeMs = this.#newDeadlineMs();
   }
 
   /** Returns the next deadline, or Infinity if there's none. */
-  nextEndMs(): number {
-    const firstMs = Math.min(this.#allEndMs ?? Number.POSITIVE_INFINITY, this.#ends.peekDueMs());
+  nextDeadlineMs(): number {
+    const firstMs = Math.min(this.#sharedDeadlineMs ?? Number.POSITIVE_INFINITY, this.#deadlines.peekDueMs());
     return Math.max(this.#notBeforeMs, firstMs);
   }
 
   /** Removes and returns a deadline that has passed at `monotonicMs`: `"all"` or a timer index. Returns undefined if there's none. */
-  takeEnded(monotonicMs: number): "all" | number | undefined {
-    if (this.nextEndMs() > monotonicMs) return undefined;
-    if (this.#allEndMs === undefined || this.#allEndMs > monotonicMs) return this.#ends.pop();
-    this.#allEndMs = undefined;
+  takeExpired(monotonicMs: number): "all" | number | undefined {
+    if (this.nextDeadlineMs() > monotonicMs) return undefined;
+    if (this.#sharedDeadlineMs === undefined || this.#sharedDeadlineMs > monotonicMs) return this.#deadlines.pop();
+    this.#sharedDeadlineMs = undefined;
     return "all";
   }
 
-  #newEndMs(): number {
-    return this.#clock.monotonicMs() + this.#graceMs;
+  #newDeadlineMs(): number {
+    return this.#clock.monotonicMs() + this.#orphanAfterMs;
   }
 }

@@ -4,15 +4,15 @@ import type { CronSpec, TimerDefinition } from "../../core/model/definition.ts";
 import type { Recurrence } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Cron } from "../../core/time/cron.ts";
-import { Crons, mayHoldHash } from "../../core/time/cron.ts";
-import { refuseOpenWeek } from "../../core/time/cron-parse.ts";
+import { CronCache, usesHash } from "../../core/time/cron.ts";
+import { rejectOpenWeekdayStep } from "../../core/time/cron-parse.ts";
 import type { Zones } from "../../core/time/zone.ts";
 import { stableHash } from "../../primitives/hash.ts";
 
 /** Builds recurrences, caching their compiled cron expressions. */
 export class Recurrences {
   readonly #zones: Zones;
-  readonly #crons = new Crons();
+  readonly #crons = new CronCache();
   /** Keyed by definition object, which all timers with identical definitions share. */
   readonly #byDefinition = new WeakMap<TimerDefinition, Cron>();
 
@@ -21,21 +21,21 @@ export class Recurrences {
   }
 
   /** Returns an existing timer's recurrence. */
-  of(state: State, slot: number): Recurrence {
+  of(state: State, timerIndex: number): Recurrence {
     const { timers } = state;
-    const definition = state.definitionOf(slot);
-    const anchorMs = timers.anchorMs.get(slot);
-    const ahead = timers.aheadOf(slot);
+    const definition = state.definitionOf(timerIndex);
+    const anchorMs = timers.anchorMs.get(timerIndex);
+    const ahead = timers.aheadOf(timerIndex);
     // Only expressions that use `H` need the ID, and looking it up allocates a string.
     const cron = definition.schedule.kind === "cron" ? this.#byDefinition.get(definition) : undefined;
     if (cron !== undefined || definition.schedule.kind !== "cron") {
       return { definition, anchorMs, cron, ahead };
     }
-    return { ...this.make(timers.idOf(slot) ?? "", definition, anchorMs), ahead };
+    return { ...this.create(timers.idOf(timerIndex) ?? "", definition, anchorMs), ahead };
   }
 
   /** Returns the recurrence for a timer that may not exist yet. */
-  make(id: string, definition: TimerDefinition, anchorMs: number): Recurrence {
+  create(id: string, definition: TimerDefinition, anchorMs: number): Recurrence {
     const { schedule } = definition;
     if (schedule.kind !== "cron") return { definition, anchorMs, cron: undefined };
     return { definition, anchorMs, cron: this.#shared(id, definition, schedule) };
@@ -43,7 +43,7 @@ export class Recurrences {
 
   /** Compiles a new schedule's expression. Throws `KRON_CRON_INVALID` or `KRON_ZONE_INVALID`. */
   compile(id: string, schedule: CronSpec): Cron {
-    refuseOpenWeek(schedule.expression);
+    rejectOpenWeekdayStep(schedule.expression);
     return this.#compile(id, schedule);
   }
 
@@ -62,7 +62,7 @@ export class Recurrences {
     const cached = this.#byDefinition.get(definition);
     if (cached !== undefined) return cached;
     const cron = this.#compile(id, schedule);
-    if (!mayHoldHash(schedule.expression)) this.#byDefinition.set(definition, cron);
+    if (!usesHash(schedule.expression)) this.#byDefinition.set(definition, cron);
     return cron;
   }
 }

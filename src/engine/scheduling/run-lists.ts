@@ -5,7 +5,7 @@
 
 import type { Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
-import { BusyMap, BusySet } from "../../primitives/churn-map.ts";
+import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 
 /** Offers a ready run to workers. Returns true if it was taken. */
 export type TakeReady = (run: Run) => boolean;
@@ -14,11 +14,11 @@ export type TakeReady = (run: Run) => boolean;
 export type MayStart = (run: Run, startingCount: number) => boolean;
 
 /** One timer's runs that haven't started their next attempt. */
-interface Line {
+interface TimerQueue {
   /** These go first: runs whose retry is due, and runs that were ready but couldn't start. */
-  front: BusySet<Run> | undefined;
+  front: ChurnSet<Run> | undefined;
   /** Runs that are waiting for their first attempt. */
-  readonly rest: BusySet<Run>;
+  readonly rest: ChurnSet<Run>;
   /** Runs that are ready, or whose start is proposed but not yet committed. */
   readonly starting: Set<Run>;
 }
@@ -26,48 +26,48 @@ interface Line {
 /** A queue of runs per timer, plus a FIFO of the runs that are ready. */
 export class RunLists {
   readonly #mayStart: MayStart;
-  readonly #takeAway: TakeReady;
-  readonly #lines = new BusyMap<number, Line>();
-  readonly #ready = new BusySet<Run>();
+  readonly #offerToWorkers: TakeReady;
+  readonly #queues = new ChurnMap<number, TimerQueue>();
+  readonly #ready = new ChurnSet<Run>();
 
-  constructor(mayStart: MayStart, takeAway: TakeReady) {
+  constructor(mayStart: MayStart, offerToWorkers: TakeReady) {
     this.#mayStart = mayStart;
-    this.#takeAway = takeAway;
+    this.#offerToWorkers = offerToWorkers;
   }
 
   /** Adds a run that's waiting for its first attempt. */
   addWaiting(run: Run): void {
     this.drop(run);
-    const { rest } = this.#lineOf(run.slot);
+    const { rest } = this.#queueOf(run.timerIndex);
     // A released run is older than the ones already queued.
     if (run.id < (rest.first()?.id ?? 0)) this.addParked(run);
     else rest.add(run);
-    this.promote(run.slot);
+    this.promote(run.timerIndex);
   }
 
   /** Adds a run whose retry is due, or that was ready but couldn't start. */
   addParked(run: Run): void {
-    const line = this.#lineOf(run.slot);
-    if (line.starting.delete(run)) this.#ready.delete(run);
-    line.front ??= new BusySet();
-    line.front.add(run);
+    const queue = this.#queueOf(run.timerIndex);
+    if (queue.starting.delete(run)) this.#ready.delete(run);
+    queue.front ??= new ChurnSet();
+    queue.front.add(run);
   }
 
   /** Removes a run that has started, has finished, or is backing off. */
   drop(run: Run): void {
-    const line = this.#lines.get(run.slot);
-    if (line === undefined) return;
-    const { front, rest, starting } = line;
+    const queue = this.#queues.get(run.timerIndex);
+    if (queue === undefined) return;
+    const { front, rest, starting } = queue;
     if (starting.delete(run)) this.#ready.delete(run);
     front?.delete(run);
     rest.delete(run);
-    if (starting.size + rest.size + (front?.size ?? 0) === 0) this.#lines.delete(run.slot);
+    if (starting.size + rest.size + (front?.size ?? 0) === 0) this.#queues.delete(run.timerIndex);
   }
 
   /** Marks the timer's first run that can start as ready. Retries go first. */
-  promote(slot: number): void {
-    const line = this.#lines.get(slot);
-    if (line !== undefined && !this.#promoteFirst(line, line.front)) this.#promoteFirst(line, line.rest);
+  promote(timerIndex: number): void {
+    const queue = this.#queues.get(timerIndex);
+    if (queue !== undefined && !this.#promoteFirst(queue, queue.front)) this.#promoteFirst(queue, queue.rest);
   }
 
   get hasReady(): boolean {
@@ -76,7 +76,7 @@ export class RunLists {
 
   /** Returns how many of the timer's other runs are ready or about to start. */
   othersStarting(run: Run): number {
-    const starting = this.#lines.get(run.slot)?.starting;
+    const starting = this.#queues.get(run.timerIndex)?.starting;
     return starting === undefined ? 0 : starting.size - Number(starting.has(run));
   }
 
@@ -94,23 +94,23 @@ export class RunLists {
     return undefined;
   }
 
-  #promoteFirst({ starting }: Line, runs: BusySet<Run> | undefined): boolean {
+  #promoteFirst({ starting }: TimerQueue, runs: ChurnSet<Run> | undefined): boolean {
     const run = runs?.first();
     if (run === undefined || !this.#mayStart(run, starting.size)) return false;
-    if (this.#takeAway(run)) return true;
+    if (this.#offerToWorkers(run)) return true;
     runs?.delete(run);
     starting.add(run);
     this.#ready.add(run);
     return true;
   }
 
-  #lineOf(slot: number): Line {
-    let line = this.#lines.get(slot);
-    if (line === undefined) {
-      line = { front: undefined, rest: new BusySet(), starting: new Set() };
-      this.#lines.set(slot, line);
+  #queueOf(timerIndex: number): TimerQueue {
+    let queue = this.#queues.get(timerIndex);
+    if (queue === undefined) {
+      queue = { front: undefined, rest: new ChurnSet(), starting: new Set() };
+      this.#queues.set(timerIndex, queue);
     }
-    return line;
+    return queue;
   }
 }
 

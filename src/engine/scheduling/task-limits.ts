@@ -12,7 +12,7 @@
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
-import { countedAs, formatRate, type TaskLimit } from "../../core/policy/task-limit.ts";
+import { formatRate, rateLimitKey, type TaskLimit } from "../../core/policy/task-limit.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock, Runner } from "../../ports.ts";
 import type { Apps } from "../execution/apps.ts";
@@ -39,7 +39,7 @@ interface Rate {
 /** A start that hasn't committed yet. */
 interface Start {
   /** How long the log must remember it, or 0 if there's no rate limit. */
-  readonly countsMs: number;
+  readonly windowMs: number;
   /** Call once the log has settled the start, passing the run if it did start. */
   readonly settled: (run: Run | undefined) => void;
 }
@@ -65,7 +65,7 @@ export class TaskLimits {
   }
 
   /** Whether any task has a limit. This is checked for every run, and most runtimes have none. */
-  get isUsed(): boolean {
+  get hasLimits(): boolean {
     return this.#limited.size > 0;
   }
 
@@ -84,16 +84,16 @@ export class TaskLimits {
 
   /** Filters `tasks` to those that a worker (or this runtime, for 0) can start right now. */
   open(tasks: readonly string[], worker: number): readonly string[] {
-    return this.isUsed ? tasks.filter((task) => this.obstacleOf(task, worker) === undefined) : tasks;
+    return this.hasLimits ? tasks.filter((task) => this.blockerOf(task, worker) === undefined) : tasks;
   }
 
   /** Returns the limit, if any, that keeps a worker (or this runtime, for 0) from starting the task right now. */
-  obstacleOf(task: string, worker: number): LimitName | undefined {
+  blockerOf(task: string, worker: number): LimitName | undefined {
     const name = this.#nameOf(task, worker);
     const rates = this.#limited.get(name);
     if (rates === undefined) return undefined;
     const isTooSoon = this.#freeAtMs(name, rates) > this.#deps.clock.monotonicMs();
-    if (!isTooSoon && this.#roomOf(task, worker) > 0) return undefined;
+    if (!isTooSoon && this.#capacityOf(task, worker) > 0) return undefined;
     this.#reachedAtMs.set(task, this.#deps.clock.nowMs());
     return isTooSoon ? "rate" : "concurrency";
   }
@@ -105,14 +105,14 @@ export class TaskLimits {
 
   /** Describes the limit that's blocking the task in every process that has it, such as `rate 10/1m` or `concurrency`. */
   delayedBy(task: string, tenant: Tenant): string | undefined {
-    if (!this.isUsed) return undefined;
+    if (!this.hasLimits) return undefined;
     const { state, runner, apps } = this.#deps;
     const holders = runner.tasks?.includes(task) === true ? [0] : [];
     for (const { tasks, worker } of apps.ready) if (tasks.has(task)) holders.push(worker);
     for (const { number } of state.workers.withTask(task, tenant)) holders.push(number);
-    const obstacles = holders.map((worker) => this.obstacleOf(task, worker));
-    if (obstacles.includes(undefined) || obstacles[0] === undefined) return undefined;
-    if (obstacles[0] !== "rate") return obstacles[0];
+    const blockers = holders.map((worker) => this.blockerOf(task, worker));
+    if (blockers.includes(undefined) || blockers[0] === undefined) return undefined;
+    if (blockers[0] !== "rate") return blockers[0];
     const rates = this.#limited.get(this.#nameOf(task, holders[0] ?? 0)) ?? [];
     return `rate ${rates.map(({ count, withinMs }) => formatRate(count, withinMs)).join(" and ")}`;
   }
@@ -130,9 +130,9 @@ export class TaskLimits {
     const free = this.#reserve(`${worker} ${task}`);
     const startsMs = this.#startsOf(name);
     const nowMs = this.#deps.clock.monotonicMs();
-    const countsMs = Math.max(0, ...rates.map(({ withinMs }) => withinMs));
-    while (startsMs.length > 0 && (startsMs[0] as number) <= nowMs - countsMs) startsMs.shift();
-    if (countsMs === 0) return { countsMs, settled: free };
+    const windowMs = Math.max(0, ...rates.map(({ withinMs }) => withinMs));
+    while (startsMs.length > 0 && (startsMs[0] as number) <= nowMs - windowMs) startsMs.shift();
+    if (windowMs === 0) return { windowMs, settled: free };
     const latestMs = nowMs + unconfirmedMs;
     startsMs.push(latestMs);
     const remove = (): void => {
@@ -144,7 +144,7 @@ export class TaskLimits {
       startsMs.splice(startsMs.findLastIndex((otherMs) => otherMs <= atMs) + 1, 0, atMs);
     };
     return {
-      countsMs,
+      windowMs,
       settled: (run) => {
         free();
         if (run === undefined) remove();
@@ -164,8 +164,8 @@ export class TaskLimits {
   #reserve(starter: string): () => void {
     this.#starting.set(starter, (this.#starting.get(starter) ?? 0) + 1);
     return () => {
-      const left = (this.#starting.get(starter) ?? 1) - 1;
-      if (left > 0) this.#starting.set(starter, left);
+      const remaining = (this.#starting.get(starter) ?? 1) - 1;
+      if (remaining > 0) this.#starting.set(starter, remaining);
       else this.#starting.delete(starter);
     };
   }
@@ -184,14 +184,14 @@ export class TaskLimits {
     for (const { tasks } of apps.ready)
       for (const limit of tasks.values()) if (limit !== undefined) add(limit[0], limit);
     for (const worker of state.workers.values()) {
-      if (!worker.isLost) for (const limit of worker.limits ?? []) add(countedAs(limit[0], worker), limit);
+      if (!worker.isLost) for (const limit of worker.limits ?? []) add(rateLimitKey(limit[0], worker), limit);
     }
     this.#rates = rates;
     return rates;
   }
 
   #nameOf(task: string, worker: number): string {
-    return countedAs(task, this.#deps.state.workers.get(worker));
+    return rateLimitKey(task, this.#deps.state.workers.get(worker));
   }
 
   #freeAtMs(name: string, rates: readonly Rate[]): number {
@@ -215,22 +215,22 @@ export class TaskLimits {
   }
 
   /** Returns how many more of the task's runs a worker or this runtime can take, on top of those that are starting. */
-  #roomOf(task: string, number: number): number {
+  #capacityOf(task: string, number: number): number {
     const { state, runner, apps, leasesOf } = this.#deps;
     const startingCount = this.#starting.get(`${number} ${task}`) ?? 0;
     if (number === 0) {
-      return (runner.roomFor?.(task) ?? Number.POSITIVE_INFINITY) - startingCount - apps.ownExecutingCount(task);
+      return (runner.capacityFor?.(task) ?? Number.POSITIVE_INFINITY) - startingCount - apps.ownExecutingCount(task);
     }
-    const app = apps.withWorker(number);
+    const app = apps.byWorker(number);
     const limit = app?.tasks.get(task) ?? state.workers.get(number)?.limits?.find(([name]) => name === task);
     if (limit === undefined) return Number.POSITIVE_INFINITY;
     const { 1: concurrency } = limit;
     if (concurrency === 0) return Number.POSITIVE_INFINITY;
-    let room = concurrency - startingCount - (app?.executing.get(task) ?? 0);
-    for (const { order } of leasesOf(number)) {
-      const { target } = state.definitionOf(order.slot);
-      if (target.kind === "task" && target.task === task) room -= 1;
+    let capacity = concurrency - startingCount - (app?.executing.get(task) ?? 0);
+    for (const { spec } of leasesOf(number)) {
+      const { target } = state.definitionOf(spec.timerIndex);
+      if (target.kind === "task" && target.task === task) capacity -= 1;
     }
-    return room;
+    return capacity;
   }
 }

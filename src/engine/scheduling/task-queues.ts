@@ -9,11 +9,11 @@ import type { Tenant } from "../../core/model/ids.ts";
 import type { Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { wordColumn } from "../../core/state/column.ts";
-import { BusyMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 
 /** A unit of due work: a run's next attempt or, if `run` is undefined, a timer's occurrence. */
 export interface Job {
-  readonly slot: number;
+  readonly timerIndex: number;
   readonly run: Run | undefined;
 }
 
@@ -64,15 +64,15 @@ export class TaskQueues {
   /** The queue that emptied most recently. We keep it, because most jobs are only queued for a moment. */
   #emptied: Queue | undefined;
   /** By timer index, the number of the timer's queue (0 for none), and its handle there. */
-  readonly #queueOfSlot = wordColumn();
-  readonly #handleOfSlot = wordColumn();
+  readonly #queueByTimer = wordColumn();
+  readonly #handleByTimer = wordColumn();
   #timerCount = 0;
-  readonly #runs = new BusyMap<Run, Queued>();
-  readonly #whenWaiting: (waiting: WaitingTask) => void;
+  readonly #runs = new ChurnMap<Run, Queued>();
+  readonly #onQueued: (waiting: WaitingTask) => void;
 
-  /** `whenWaiting` is called for each item that's queued. */
-  constructor(whenWaiting: (waiting: WaitingTask) => void) {
-    this.#whenWaiting = whenWaiting;
+  /** `onQueued` is called for each item that's queued. */
+  constructor(onQueued: (waiting: WaitingTask) => void) {
+    this.#onQueued = onQueued;
   }
 
   /** The number of waiting timers and runs. */
@@ -86,8 +86,8 @@ export class TaskQueues {
   }
 
   /** Whether the timer's occurrence is queued. */
-  hasTimer(slot: number): boolean {
-    return this.#queueOfSlot.get(slot) !== 0;
+  hasTimer(timerIndex: number): boolean {
+    return this.#queueByTimer.get(timerIndex) !== 0;
   }
 
   /** Whether the run's next attempt is queued. */
@@ -96,30 +96,30 @@ export class TaskQueues {
   }
 
   /** `rank` breaks ties between items with the same due time. */
-  addTimer(slot: number, task: string, tenant: Tenant, dueMs: number, rank: number): void {
-    if (this.hasTimer(slot)) return;
+  addTimer(timerIndex: number, task: string, tenant: Tenant, dueMs: number, rank: number): void {
+    if (this.hasTimer(timerIndex)) return;
     const queue = this.#queueOf(task, tenant);
-    this.#queueOfSlot.set(slot, queue.number);
-    this.#handleOfSlot.set(slot, this.#add(queue, slot, dueMs, rank));
+    this.#queueByTimer.set(timerIndex, queue.number);
+    this.#handleByTimer.set(timerIndex, this.#add(queue, timerIndex, dueMs, rank));
     this.#timerCount += 1;
-    this.#whenWaiting(asWaiting(queue, slot));
+    this.#onQueued(asWaiting(queue, timerIndex));
   }
 
   addRun(run: Run, task: string, tenant: Tenant, dueMs: number, rank: number): void {
     if (this.#runs.has(run)) return;
     const queue = this.#queueOf(task, tenant);
     this.#runs.set(run, { queue, handle: this.#add(queue, run, dueMs, rank) });
-    this.#whenWaiting(asWaiting(queue, run));
+    this.#onQueued(asWaiting(queue, run));
   }
 
-  dropTimer(slot: number): void {
+  dropTimer(timerIndex: number): void {
     // This is called for every changed timer, and most runtimes have no tasks.
     if (this.#timerCount === 0) return;
-    const queue = this.#queues[this.#queueOfSlot.get(slot)];
+    const queue = this.#queues[this.#queueByTimer.get(timerIndex)];
     if (queue === undefined) return;
-    this.#queueOfSlot.set(slot, 0);
+    this.#queueByTimer.set(timerIndex, 0);
     this.#timerCount -= 1;
-    this.#remove(queue, this.#handleOfSlot.get(slot));
+    this.#remove(queue, this.#handleByTimer.get(timerIndex));
   }
 
   dropRun(run: Run): void {
@@ -162,10 +162,10 @@ export class TaskQueues {
   }
 
   /** Announces a task's queued work again, since a limit may have lifted. */
-  remind(task: string): void {
+  reannounce(task: string): void {
     for (const queue of this.#tasks.get(task)?.byTenant.values() ?? []) {
       const item = queue.items.peek();
-      if (item !== undefined) this.#whenWaiting(asWaiting(queue, item));
+      if (item !== undefined) this.#onQueued(asWaiting(queue, item));
     }
   }
 
@@ -183,8 +183,8 @@ export class TaskQueues {
     return first;
   }
 
-  drop({ slot, run }: Job): void {
-    if (run === undefined) this.dropTimer(slot);
+  drop({ timerIndex, run }: Job): void {
+    if (run === undefined) this.dropTimer(timerIndex);
     else this.dropRun(run);
   }
 
@@ -202,17 +202,17 @@ export class TaskQueues {
   /** Returns the item's handle in the queue. */
   #add(queue: Queue, item: number | Run, dueMs: number, rank: number): number {
     const handle = queue.items.add(item, dueMs, rank);
-    this.#order(queue);
+    this.#reposition(queue);
     return handle;
   }
 
   #queueOf(task: string, tenant: Tenant): Queue {
-    return this.#tasks.get(task)?.byTenant.get(tenant) ?? this.#makeQueue(task, tenant);
+    return this.#tasks.get(task)?.byTenant.get(tenant) ?? this.#createQueue(task, tenant);
   }
 
   #remove(queue: Queue, handle: number): void {
     queue.items.remove(handle);
-    this.#order(queue);
+    this.#reposition(queue);
     if (queue.items.size > 0 || queue === this.#emptied) return;
     if (this.#emptied?.items.size === 0) this.#drop(this.#emptied);
     this.#emptied = queue;
@@ -227,7 +227,7 @@ export class TaskQueues {
     this.#freeNumbers.push(number);
   }
 
-  #makeQueue(name: string, tenant: Tenant): Queue {
+  #createQueue(name: string, tenant: Tenant): Queue {
     const task = this.#tasks.get(name) ?? { byTenant: new Map(), byDueTime: new TimedSet() };
     const number = this.#freeNumbers.pop() ?? this.#queues.length;
     const firstDueMs = Number.POSITIVE_INFINITY;
@@ -239,7 +239,7 @@ export class TaskQueues {
   }
 
   /** Repositions a queue among its task's queues after its oldest item changes. */
-  #order(queue: Queue): void {
+  #reposition(queue: Queue): void {
     const dueMs = queue.items.peekDueMs();
     if (dueMs === queue.firstDueMs) return;
     const byDueTime = this.#tasks.get(queue.task)?.byDueTime;
@@ -251,6 +251,6 @@ export class TaskQueues {
 
 function asWaiting({ task, tenant }: Queue, item: number | Run): WaitingTask {
   return typeof item === "number"
-    ? { slot: item, run: undefined, task, tenant }
-    : { slot: item.slot, run: item, task, tenant };
+    ? { timerIndex: item, run: undefined, task, tenant }
+    : { timerIndex: item.timerIndex, run: item, task, tenant };
 }

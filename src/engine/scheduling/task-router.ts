@@ -9,23 +9,23 @@ import type { Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
 import type { App, Apps } from "../execution/apps.ts";
-import type { Ledger, Settle } from "../log-writer.ts";
+import type { LogWriter, Settle } from "../log-writer.ts";
 import { RunRetries } from "./run-lists.ts";
 import type { TaskLimits } from "./task-limits.ts";
 import { type TaskFilter, TaskQueues, type WaitingTask } from "./task-queues.ts";
 
 /** The process that will execute an attempt. `settle` is called with the outcome of its start record. */
-export interface TaskTaker {
+export interface Executor {
   /** The worker's number, or 0 for this runtime. */
   readonly worker: number;
   readonly settle?: Settle;
 }
 
 /** A worker's request for one attempt. */
-export interface TaskRequest extends TaskFilter, TaskTaker {}
+export interface TaskRequest extends TaskFilter, Executor {}
 
 /** Holds the timers and runs that a worker or attached app can execute. */
-export class TaskOffers {
+export class TaskRouter {
   /** The work that's waiting for a worker. */
   readonly waiting: TaskQueues;
   readonly limits: TaskLimits;
@@ -51,14 +51,14 @@ export class TaskOffers {
   }
 
   /** Returns the queue for the timer's due work, or undefined if only this process can execute it. */
-  queueOf(slot: number): string | undefined {
-    const group = this.#apps.groupOf(slot);
-    if (group === undefined) return this.taskOf(slot);
-    return this.#runner.canRun(slot) ? group.sharedQueue : group.queue;
+  queueOf(timerIndex: number): string | undefined {
+    const group = this.#apps.groupOf(timerIndex);
+    if (group === undefined) return this.taskOf(timerIndex);
+    return this.#runner.canRun(timerIndex) ? group.sharedQueue : group.queue;
   }
 
   /** Whether this process or an attached app has a handler for the task. */
-  hasFunction(task: string): boolean {
+  hasHandler(task: string): boolean {
     return this.#runner.tasks?.includes(task) === true || this.#apps.ready.some(({ tasks }) => tasks.has(task));
   }
 
@@ -68,27 +68,27 @@ export class TaskOffers {
   }
 
   /** Returns the timer's task, or undefined for any other target. */
-  taskOf(slot: number): string | undefined {
+  taskOf(timerIndex: number): string | undefined {
     const { definitions } = this.#state;
     if (!definitions.hasTasks) return undefined;
-    const { target } = this.#state.definitionOf(slot);
+    const { target } = this.#state.definitionOf(timerIndex);
     return target.kind === "task" ? target.task : undefined;
   }
 
   /** Whether this runtime can start the timer's runs without consulting any limit or app. */
-  isOwn(slot: number): boolean {
-    const task = this.taskOf(slot);
+  isOwn(timerIndex: number): boolean {
+    const task = this.taskOf(timerIndex);
     return task !== undefined && this.isOwnTask(task);
   }
 
   /** Like `isOwn`, for a task. */
   isOwnTask(task: string): boolean {
-    return this.isUnrestricted && this.hasFunction(task);
+    return this.isUnrestricted && this.hasHandler(task);
   }
 
   /** Whether no task has a limit and no app is accepting runs. Prefetching requires this. */
   get isUnrestricted(): boolean {
-    return !this.limits.isUsed && !this.#apps.isUsed;
+    return !this.limits.hasLimits && !this.#apps.isActive;
   }
 
   /** Returns the tasks of this runtime, its apps, and all live workers. */
@@ -105,14 +105,14 @@ export class TaskOffers {
 
   /** Whether this runtime, an app, or a live worker has the task. With `tenant`, other tenants' workers don't count. */
   hasProcessFor(task: string, tenant?: Tenant): boolean {
-    return this.hasFunction(task) || this.#state.workers.withTask(task, tenant).next().done === false;
+    return this.hasHandler(task) || this.#state.workers.withTask(task, tenant).next().done === false;
   }
 
   /** Whether no process has the timer's task, and no worker could provide it because this runtime doesn't accept workers. */
-  isOrphaned(slot: number): boolean {
+  isOrphaned(timerIndex: number): boolean {
     if (this.#signals.hasWorkers) return false;
-    const task = this.taskOf(slot);
-    return task !== undefined && !this.hasFunction(task);
+    const task = this.taskOf(timerIndex);
+    return task !== undefined && !this.hasHandler(task);
   }
 
   /** Returns the due time of the oldest work that this runtime can start, capped at `nowMs`, or Infinity if there's none. */
@@ -131,32 +131,32 @@ export class TaskOffers {
 
   /** Proposes the start of an attempt. `run` 0 refers to the run created by the preceding record. */
   propose(
-    ledger: Ledger,
-    slot: number,
+    logWriter: LogWriter,
+    timerIndex: number,
     run: number,
     attempt: number,
-    { worker, settle }: TaskTaker,
+    { worker, settle }: Executor,
     waitedFor = 0,
   ): void {
-    const start = this.limits.isUsed ? this.limits.begin(this.taskOf(slot) ?? "", worker) : undefined;
-    const countsMs = start?.countsMs ?? 0;
+    const start = this.limits.hasLimits ? this.limits.begin(this.taskOf(timerIndex) ?? "", worker) : undefined;
+    const countsMs = start?.windowMs ?? 0;
     let record: RunClaimed = [Kind.RUN_CLAIMED, run, attempt, worker];
     if (waitedFor !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, countsMs, waitedFor];
     else if (countsMs !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, countsMs];
     if (start === undefined) {
-      ledger.propose(record, settle);
+      logWriter.propose(record, settle);
       return;
     }
-    ledger.propose(record, (outcome, error) => {
+    logWriter.propose(record, (outcome, error) => {
       start.settled(outcome?.kind === "run" ? outcome : undefined);
       settle?.(outcome, error);
     });
   }
 
   /** Returns the monotonic time at which a rate limit next lifts for a task with queued work, or Infinity if none is rate-limited. */
-  nextFreeMs(monotonicMs: number): number {
+  nextRateLimitMs(monotonicMs: number): number {
     let nextMs = Number.POSITIVE_INFINITY;
-    if (this.waiting.size === 0 || !this.limits.isUsed) return nextMs;
+    if (this.waiting.size === 0 || !this.limits.hasLimits) return nextMs;
     for (const [task, freeAtMs] of this.limits.tasks()) {
       if (freeAtMs > monotonicMs && this.waiting.firstDueMs([task]) < Number.POSITIVE_INFINITY) {
         nextMs = Math.min(nextMs, freeAtMs);
@@ -166,9 +166,9 @@ export class TaskOffers {
   }
 
   /** Announces work to workers again, in case a limit was holding it back. */
-  remind(monotonicMs: number): void {
-    if (this.waiting.size === 0 || !this.#signals.hasWorkers || !this.limits.isUsed) return;
-    for (const [task, freeAtMs] of this.limits.tasks()) if (freeAtMs <= monotonicMs) this.waiting.remind(task);
+  reannounce(monotonicMs: number): void {
+    if (this.waiting.size === 0 || !this.#signals.hasWorkers || !this.limits.hasLimits) return;
+    for (const [task, freeAtMs] of this.limits.tasks()) if (freeAtMs <= monotonicMs) this.waiting.reannounce(task);
   }
 
   /** Returns when the next retry is due. */
@@ -177,33 +177,34 @@ export class TaskOffers {
   }
 
   /** Queues a timer's due occurrence. */
-  offerTimer(slot: number, dueMs: number): void {
-    const task = this.queueOf(slot);
+  offerTimer(timerIndex: number, dueMs: number): void {
+    const task = this.queueOf(timerIndex);
     const { timers } = this.#state;
-    if (task !== undefined) this.waiting.addTimer(slot, task, timers.tenantOf(slot), dueMs, timers.revision.get(slot));
+    if (task !== undefined)
+      this.waiting.addTimer(timerIndex, task, timers.tenantOf(timerIndex), dueMs, timers.revision.get(timerIndex));
   }
 
   /** Queues a run's next attempt, which must be allowed to start. Returns false if the run isn't routed through a queue. */
   offerRun(run: Run): boolean {
-    const task = this.queueOf(run.slot);
+    const task = this.queueOf(run.timerIndex);
     if (task === undefined) return false;
     const { timers } = this.#state;
     const dueMs = run.retryAtMs || run.scheduledAtMs;
-    const rank = run.isManual ? run.id : timers.revision.get(run.slot);
-    this.waiting.addRun(run, task, timers.tenantOf(run.slot), dueMs, rank);
+    const rank = run.isManual ? run.id : timers.revision.get(run.timerIndex);
+    this.waiting.addRun(run, task, timers.tenantOf(run.timerIndex), dueMs, rank);
     return true;
   }
 
   /** Queues a waiting run right away, if none of its timer's other runs could delay it. */
-  offerFree(run: Run): boolean {
-    if (!this.#state.definitions.hasTasks && !this.#apps.isUsed) return false;
-    const definition = this.#state.definitionOf(run.slot);
+  offerIfUnblocked(run: Run): boolean {
+    if (!this.#state.definitions.hasTasks && !this.#apps.isActive) return false;
+    const definition = this.#state.definitionOf(run.timerIndex);
     return definition.overlap === "allow" && definition.concurrency === 0 && this.offerRun(run);
   }
 
   /** Holds a retrying run until its backoff ends. Returns false if the run isn't routed through a queue. */
   addRetry(run: Run): boolean {
-    if (this.queueOf(run.slot) === undefined) return false;
+    if (this.queueOf(run.timerIndex) === undefined) return false;
     this.#retries.add(run);
     return true;
   }
@@ -222,20 +223,20 @@ export class TaskOffers {
 
 // Relays engine changes to the worker and app APIs. It outlives any one scheduler.
 
-const nobody = (): void => undefined;
+const noop = (): void => undefined;
 
 /** Each signal has a single listener. A listener must not change anything synchronously, because the engine may be mid-update. */
 export class TaskSignals {
   /** An item was queued for a worker. */
-  waiting: (waiting: WaitingTask) => void = nobody;
+  waiting: (waiting: WaitingTask) => void = noop;
 
   /** Whether this runtime accepts workers. */
   get hasWorkers(): boolean {
-    return this.waiting !== nobody;
+    return this.waiting !== noop;
   }
 
   /** One of the worker's leases expired. The worker counts as gone, even though a suspended process keeps its connections open. */
-  silent: (worker: number) => void = nobody;
+  onUnresponsive: (worker: number) => void = noop;
   /** Another engine is now the leader. */
-  yielding: () => void = nobody;
+  onStepDown: () => void = noop;
 }

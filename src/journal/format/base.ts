@@ -17,7 +17,7 @@ export interface Base {
 }
 
 /** What's known about a journal before reading any entries. */
-export interface FoundJournal {
+export interface JournalInfo {
   /** The journal's 16-byte ID, or undefined if it's unreadable. */
   readonly uuid: Uint8Array | undefined;
   /** The first entry the journal must contain. A snapshot has to cover everything before it. */
@@ -33,12 +33,12 @@ export interface FoundJournal {
  * Returns a base at index 0 for reading without a snapshot, or undefined if the journal's ID is unknown. Passing it lets a reader detect
  * that a writer has dropped the start of the journal.
  */
-export function emptyBase({ uuid }: FoundJournal): Base | undefined {
+export function emptyBase({ uuid }: JournalInfo): Base | undefined {
   return uuid === undefined ? undefined : { index: 0, term: 0, uuid };
 }
 
 /** Creates the error for a snapshot that belongs to a different journal. */
-export function foreignError(directory: string, base: Base, uuid: Uint8Array): KronError {
+export function foreignSnapshotError(directory: string, base: Base, uuid: Uint8Array): KronError {
   return new KronError(
     "KRON_SNAPSHOT_FOREIGN",
     `The snapshot in ${directory} belongs to journal ${hex(base.uuid)}, but the directory contains journal ${hex(uuid)}`,
@@ -50,7 +50,7 @@ export function foreignError(directory: string, base: Base, uuid: Uint8Array): K
 }
 
 /** Creates the error for a journal whose first entries were dropped, when the snapshot that covers them is gone. */
-export function baseMissingError(directory: string, firstIndex: number): KronError {
+export function missingSnapshotError(directory: string, firstIndex: number): KronError {
   return new KronError(
     "KRON_SNAPSHOT_CORRUPT",
     `The journal in ${directory} starts at entry ${firstIndex}, and the snapshot of entries 1 to ${firstIndex - 1} is missing or unreadable`,
@@ -76,7 +76,7 @@ export interface Damage {
 }
 
 /** The first damage that a scan skipped because nothing in it was needed. */
-export type Skipped = Pick<Damage, "segment" | "offset" | "fault">;
+export type SkippedDamage = Pick<Damage, "segment" | "offset" | "fault">;
 
 /** Creates the error for damaged entries. Recovery throws it before modifying any file. */
 export function corruptError(directory: string, damage: Damage): KronError {

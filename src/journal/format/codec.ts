@@ -7,9 +7,9 @@
 import { Packr, RESET_BUFFER_MODE, REUSE_BUFFER_MODE } from "msgpackr/pack";
 import { Unpackr } from "msgpackr/unpack";
 import type { Entry } from "../../core/model/record.ts";
-import { isPlainObject, isWhole } from "../../core/options/option-parser.ts";
+import { isNonNegativeInteger, isPlainObject } from "../../core/options/option-parser.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { bodyBytesMax } from "./frame.ts";
+import { maxBodyBytes } from "./frame.ts";
 import { hasByteOrderMark, type ScanFault, scanMsgpack } from "./msgpack-scan.ts";
 
 // Use plain, minimal-size maps and no custom extensions. Decoded buffers are copied, because the read window gets reused.
@@ -67,10 +67,10 @@ function packAndScan(value: unknown, allowUndefined: boolean): ScanFault | undef
   packed.start = buffer.start;
   packed.end = buffer.end;
   const length = packed.end - packed.start;
-  if (length > bodyBytesMax) {
+  if (length > maxBodyBytes) {
     throw new KronError(
       "KRON_PAYLOAD_INVALID",
-      `The serialized value is too large: ${length} bytes (limit: ${bodyBytesMax})`,
+      `The serialized value is too large: ${length} bytes (limit: ${maxBodyBytes})`,
     );
   }
   return scanMsgpack(buffer, packed.start, packed.end, undefined, allowUndefined);
@@ -95,24 +95,24 @@ export function packCopy(value: unknown): Uint8Array {
 const range = { start: 0, end: 0 };
 
 /**
- * Validates and decodes the untrusted value in `bytes[start, end)`, allowing up to `containersMax` arrays and maps. Throws
+ * Validates and decodes the untrusted value in `bytes[start, end)`, allowing up to `maxContainers` arrays and maps. Throws
  * `KRON_FRAME_INVALID`.
  */
 export function unpackValue(
   bytes: Uint8Array,
   start: number,
   end: number,
-  containersMax?: number,
+  maxContainers?: number,
   allowUndefined?: boolean,
 ): unknown {
-  const fault = scanMsgpack(bytes, start, end, containersMax, allowUndefined);
+  const fault = scanMsgpack(bytes, start, end, maxContainers, allowUndefined);
   if (fault !== undefined) throw new KronError("KRON_FRAME_INVALID", `Invalid msgpack: ${fault}`);
   return decode(bytes, start, end);
 }
 
 /** Decodes bytes that passed the scan. An exception here means a bug in the scanner or the decoder, so callers don't handle it. */
 function decode(bytes: Uint8Array, start: number, end: number): unknown {
-  if (hasByteOrderMark()) return unpackr.unpack(keepMarks(bytes.subarray(start, end))) as unknown;
+  if (hasByteOrderMark()) return unpackr.unpack(preserveByteOrderMarks(bytes.subarray(start, end))) as unknown;
   range.start = start;
   range.end = end;
   return unpackr.unpack(bytes, range) as unknown;
@@ -120,17 +120,17 @@ function decode(bytes: Uint8Array, start: number, end: number): unknown {
 
 const byteOrderMark = Buffer.from("\ufeff");
 /** msgpackr calls `subarray` only for strings longer than this many bytes, and for timestamps, which are at most 12. */
-const shortTextMax = 64;
+const maxShortStringBytes = 64;
 
 /**
  * msgpackr strips a leading byte order mark from long strings. To preserve it, we pass a copy of `bytes` whose `subarray` prepends an extra
  * one.
  */
-function keepMarks(bytes: Uint8Array): Uint8Array {
+function preserveByteOrderMarks(bytes: Uint8Array): Uint8Array {
   const copy = Uint8Array.from(bytes);
   const subarray = (from: number, to: number): Uint8Array => {
     const part = copy.slice(from, to);
-    return part.length > shortTextMax ? Buffer.concat([byteOrderMark, part]) : part;
+    return part.length > maxShortStringBytes ? Buffer.concat([byteOrderMark, part]) : part;
   };
   return Object.assign(copy, { subarray });
 }
@@ -149,16 +149,16 @@ export function unpackUuidAndNumber(bytes: Uint8Array, start: number, end: numbe
 }
 
 /** Decodes the entry in `bytes[start, end)`, which has the shape `[atMs, [kind, …], …]`. Returns an error message if it's invalid. */
-export function readEntry(bytes: Uint8Array, start: number, end: number): Entry | string {
+export function tryUnpackEntry(bytes: Uint8Array, start: number, end: number): Entry | string {
   const fault = scanMsgpack(bytes, start, end);
   if (fault !== undefined) return `Invalid msgpack: ${fault}`;
   const value = decode(bytes, start, end);
   return isEntry(value) ? value : "Expected an entry: a timestamp followed by record tuples";
 }
 
-/** Like `readEntry`, but throws `KRON_FRAME_INVALID` instead of returning the message. */
+/** Like `tryUnpackEntry`, but throws `KRON_FRAME_INVALID` instead of returning the message. */
 export function unpackEntry(bytes: Uint8Array, start: number, end: number): Entry {
-  const entry = readEntry(bytes, start, end);
+  const entry = tryUnpackEntry(bytes, start, end);
   if (typeof entry === "string") throw new KronError("KRON_FRAME_INVALID", entry);
   return entry;
 }
@@ -191,14 +191,15 @@ type HardStateBody = readonly [vote: number, commit: number, lastIndex: number];
 
 /** Decodes a hard state body, or returns undefined if it's invalid. */
 export function unpackHardState(bytes: Uint8Array, start: number, end: number): HardStateBody | undefined {
-  const value = readValue(bytes, start, end);
+  const value = tryUnpackValue(bytes, start, end);
   if (!Array.isArray(value) || value.length < 3) return undefined;
   const [vote, commit, lastIndex] = value as unknown[];
-  if (!isWhole(vote) || !isWhole(commit) || !isWhole(lastIndex)) return undefined;
+  if (!isNonNegativeInteger(vote) || !isNonNegativeInteger(commit) || !isNonNegativeInteger(lastIndex))
+    return undefined;
   return [vote, commit, lastIndex];
 }
 
-function readValue(bytes: Uint8Array, start: number, end: number): unknown {
+function tryUnpackValue(bytes: Uint8Array, start: number, end: number): unknown {
   try {
     return unpackValue(bytes, start, end);
   } catch {

@@ -1,7 +1,7 @@
 /** Notices about problems that the journal handled but an operator should know about, and errors for disk failures. */
 
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
-import type { Skipped } from "./base.ts";
+import type { SkippedDamage } from "./base.ts";
 
 /** A non-fatal problem to be logged. */
 export type JournalNotice =
@@ -20,7 +20,7 @@ export type JournalNotice =
       readonly firstIndex: number;
     }
   /** Damaged bytes were skipped, because they held no entries or the snapshot covers them. */
-  | ({ readonly kind: "damage-skipped" } & Skipped)
+  | ({ readonly kind: "damage-skipped" } & SkippedDamage)
   /** The sync marker was missing or unreadable and has been recreated. Without it, recovery couldn't prove that the journal is complete. */
   | { readonly kind: "sidecar-rebuilt"; readonly path: string }
   /** The sync marker couldn't be written. Not reported again until a write has succeeded. */
@@ -37,10 +37,10 @@ export type JournalNotice =
   | { readonly kind: "drop-failed"; readonly file: string; readonly cause: unknown };
 
 /** Receives notices. Must not throw. */
-export type Report = (notice: JournalNotice) => void;
+export type ReportNotice = (notice: JournalNotice) => void;
 
 /** Creates the error for a failed sync. It's fatal, because we no longer know what's on disk. */
-export function syncFailure(cause: unknown): KronError {
+export function syncFailedError(cause: unknown): KronError {
   if (isKronError(cause)) return cause;
   return new KronError(
     "KRON_JOURNAL_FAILED",
@@ -53,15 +53,15 @@ export function syncFailure(cause: unknown): KronError {
 }
 
 /** Whether a system call failed because the disk is full or the user's quota is exhausted. */
-export function isFullDisk(cause: unknown): boolean {
+export function isDiskFull(cause: unknown): boolean {
   const { code } = cause as NodeJS.ErrnoException;
   return code === "ENOSPC" || code === "EDQUOT";
 }
 
 /** Creates the error for a write that failed and was rolled back. */
-export function writeRefusal(what: string, cause: unknown): KronError {
+export function writeFailedError(what: string, cause: unknown): KronError {
   if (isKronError(cause)) return cause;
-  const isFull = isFullDisk(cause);
+  const isFull = isDiskFull(cause);
   return new KronError(
     isFull ? "KRON_DISK_FULL" : "KRON_WRITE_REFUSED",
     `Cannot write ${what} to disk: ${messageOf(cause)}`,

@@ -14,17 +14,17 @@
  */
 
 import * as zlib from "node:zlib";
-import { laterVersionError } from "../../core/model/format.ts";
+import { newerVersionError } from "../../core/model/format.ts";
 import { viewOf } from "../../primitives/bytes.ts";
 
 /** Size of a frame header. */
 export const frameHeaderBytes = 40;
 /** Maximum body size. Some frame kinds have a lower limit. */
-export const bodyBytesMax = 16 * 1024 * 1024;
+export const maxBodyBytes = 16 * 1024 * 1024;
 /** The only frame version we read or write. */
 const frameVersion = 1;
 /** The largest value of the 48-bit `seq` and `durable` fields. */
-export const seqMax = 2 ** 48 - 1;
+export const maxSeq = 2 ** 48 - 1;
 
 /** Frame kinds, grouped by the format that uses them. */
 export const FRAME_KIND = {
@@ -155,7 +155,7 @@ export function readHeader(bytes: Uint8Array, at: number, header: FrameHeader, s
   if ((crc32(bytes, at, at + 36) ^ salt) >>> 0 !== header.headerCrc) return "header-checksum";
   readFields(bytes, at, header);
   if (header.version !== frameVersion) return "version";
-  return header.bodyBytes > bodyBytesMax ? "length" : undefined;
+  return header.bodyBytes > maxBodyBytes ? "length" : undefined;
 }
 
 /** Decodes a header without verifying its checksum. */
@@ -226,7 +226,7 @@ export function readSlot(
   const header = emptyHeader();
   const fault = readHeader(bytes, at, header, 0);
   if (fault === "version" || (fault === undefined && header.kind !== kind)) {
-    throw laterVersionError(`an unknown ${name} at ${path}:${at}`);
+    throw newerVersionError(`an unknown ${name} at ${path}:${at}`);
   }
   if (fault !== undefined || frameBytes(header.bodyBytes) > slotBytes) return undefined;
   const bodyAt = at + frameHeaderBytes;
@@ -239,18 +239,18 @@ export function readSlot(
 
 // A named import would fail at load time on older Node.js versions, before we could report that they're unsupported.
 const nativeCrc32 = zlib.crc32;
-const nativeFromBytes = 224;
-const noView = new DataView(new ArrayBuffer(0));
+const minNativeCrcBytes = 224;
+const emptyView = new DataView(new ArrayBuffer(0));
 
 /** Slicing-by-8 lookup tables. Table N is for a byte followed by N more bytes in the same step. */
-const [step0, step1, step2, step3, step4, step5, step6, step7] = makeTables();
+const [step0, step1, step2, step3, step4, step5, step6, step7] = createTables();
 
 type Tables = readonly [
   ...[Int32Array, Int32Array, Int32Array, Int32Array],
   ...[Int32Array, Int32Array, Int32Array, Int32Array],
 ];
 
-function makeTables(): Tables {
+function createTables(): Tables {
   const tables = [0, 1, 2, 3, 4, 5, 6, 7].map(() => new Int32Array(256));
   for (let byte = 0; byte < 256; byte += 1) {
     let sum = byte;
@@ -270,11 +270,11 @@ function makeTables(): Tables {
 
 /** Returns the unsigned CRC-32 of `bytes[start, end)`, which is 0 for an empty range. */
 export function crc32(bytes: Uint8Array, start: number, end: number): number {
-  if (end - start >= nativeFromBytes) return nativeCrc32(bytes.subarray(start, end));
+  if (end - start >= minNativeCrcBytes) return nativeCrc32(bytes.subarray(start, end));
   let sum = -1;
   let index = start;
   // Avoid creating a view for fewer than 8 bytes.
-  const view = end - start < 8 ? noView : viewOf(bytes);
+  const view = end - start < 8 ? emptyView : viewOf(bytes);
   for (; index + 8 <= end; index += 8) {
     const first = sum ^ view.getInt32(index, true);
     const second = view.getInt32(index + 4, true);
@@ -293,7 +293,7 @@ export function crc32(bytes: Uint8Array, start: number, end: number): number {
 }
 
 /** Computes the CRC-32 of a short array one byte at a time. That's faster than creating a view if the array is used only once. */
-export function crc32OfShort(bytes: Uint8Array): number {
+export function crc32Bytewise(bytes: Uint8Array): number {
   let sum = -1;
   for (let index = 0; index < bytes.length; index += 1) {
     sum = (step0[(sum ^ (bytes[index] as number)) & 0xff] as number) ^ (sum >>> 8);

@@ -8,49 +8,53 @@ const mebi = 1024 * kibi;
 /** All limits are in bytes. */
 export interface JournalLimits {
   /** Size of the first segment, and of any segment that's needed before it could be preallocated. */
-  readonly segmentBytesMin: number;
+  readonly minSegmentBytes: number;
   /** Each segment is twice the size of the previous one, up to this limit. */
-  readonly segmentBytesMax: number;
+  readonly maxSegmentBytes: number;
   /** How far a segment may shrink when space is low. A disk with less free space counts as full. */
-  readonly segmentBytesLeast: number;
+  readonly lowSpaceSegmentBytes: number;
   /** A batch stops accepting entries once it reaches this size. */
-  readonly batchBytesMax: number;
+  readonly maxBatchBytes: number;
   /** Maximum total size of the entries waiting to be written and synced. */
-  readonly pendingBytesMax: number;
+  readonly maxPendingBytes: number;
 }
 
 /** Default limits by profile. "edge" is for small devices with slow flash storage. */
 export const profileLimits = {
   standard: {
-    segmentBytesMin: mebi,
-    segmentBytesMax: 64 * mebi,
-    segmentBytesLeast: 64 * kibi,
-    batchBytesMax: 4 * mebi,
-    pendingBytesMax: 64 * mebi,
+    minSegmentBytes: mebi,
+    maxSegmentBytes: 64 * mebi,
+    lowSpaceSegmentBytes: 64 * kibi,
+    maxBatchBytes: 4 * mebi,
+    maxPendingBytes: 64 * mebi,
   },
   edge: {
-    segmentBytesMin: mebi,
-    segmentBytesMax: 8 * mebi,
-    segmentBytesLeast: 64 * kibi,
-    batchBytesMax: mebi,
-    pendingBytesMax: 8 * mebi,
+    minSegmentBytes: mebi,
+    maxSegmentBytes: 8 * mebi,
+    lowSpaceSegmentBytes: 64 * kibi,
+    maxBatchBytes: mebi,
+    maxPendingBytes: 8 * mebi,
   },
 } as const satisfies Record<string, JournalLimits>;
 
-const batchBytesLeast = 32 * kibi;
+const batchBytesFloor = 32 * kibi;
 const segmentBytesFloor = 2 * sectorBytes;
 
-/** Returns a profile's limits, overridden by `given`. Lowering `segmentBytesMax` scales down the remaining defaults to fit. */
-export function journalLimits(profile: keyof typeof profileLimits, given: Partial<JournalLimits> = {}): JournalLimits {
-  const usual: JournalLimits = profileLimits[profile];
-  const segmentBytesMax = given.segmentBytesMax ?? usual.segmentBytesMax;
-  const segmentBytesMin = Math.min(given.segmentBytesMin ?? usual.segmentBytesMin, segmentBytesMax);
-  const sixteenth = Math.max(segmentBytesFloor, roundToSectors(segmentBytesMin / 16));
+/** Returns a profile's limits, overridden by `overrides`. Lowering `maxSegmentBytes` scales down the remaining defaults to fit. */
+export function journalLimits(
+  profile: keyof typeof profileLimits,
+  overrides: Partial<JournalLimits> = {},
+): JournalLimits {
+  const defaults: JournalLimits = profileLimits[profile];
+  const maxSegmentBytes = overrides.maxSegmentBytes ?? defaults.maxSegmentBytes;
+  const minSegmentBytes = Math.min(overrides.minSegmentBytes ?? defaults.minSegmentBytes, maxSegmentBytes);
+  const sixteenth = Math.max(segmentBytesFloor, roundToSectors(minSegmentBytes / 16));
   return {
-    segmentBytesMin,
-    segmentBytesMax,
-    segmentBytesLeast: given.segmentBytesLeast ?? Math.min(usual.segmentBytesLeast, sixteenth),
-    batchBytesMax: given.batchBytesMax ?? Math.min(usual.batchBytesMax, Math.max(batchBytesLeast, segmentBytesMax / 2)),
-    pendingBytesMax: given.pendingBytesMax ?? usual.pendingBytesMax,
+    minSegmentBytes,
+    maxSegmentBytes,
+    lowSpaceSegmentBytes: overrides.lowSpaceSegmentBytes ?? Math.min(defaults.lowSpaceSegmentBytes, sixteenth),
+    maxBatchBytes:
+      overrides.maxBatchBytes ?? Math.min(defaults.maxBatchBytes, Math.max(batchBytesFloor, maxSegmentBytes / 2)),
+    maxPendingBytes: overrides.maxPendingBytes ?? defaults.maxPendingBytes,
   };
 }

@@ -7,7 +7,7 @@
  */
 
 /** Maximum nesting of arrays and maps: enough for a payload plus the record or message that wraps it. */
-export const depthMax = 40;
+export const maxDepth = 40;
 
 /** Why the input was rejected. */
 export type ScanFault =
@@ -25,17 +25,17 @@ export type ScanFault =
   | "invalid UTF-8";
 
 /** Maps up to this size are checked for duplicate keys pairwise. Larger ones use a `Set`. */
-const pairwiseKeysMax = 16;
+const maxPairwiseKeys = 16;
 /** Room for the keys of one small map per nesting level. */
-const keySlots = pairwiseKeysMax * (depthMax + 1);
+const keyCapacity = maxPairwiseKeys * (maxDepth + 1);
 
 // The stack, indexed by nesting level. For a map, `itemsLeft` counts both keys and values.
-const itemsLeft = new Int32Array(depthMax + 1);
-const isMap = new Uint8Array(depthMax + 1);
-const keyCount = new Int32Array(depthMax + 1);
-const keyStart = new Int32Array(keySlots);
-const keyEnd = new Int32Array(keySlots);
-const largeKeys: (Set<string> | undefined)[] = new Array(depthMax + 1).fill(undefined);
+const itemsLeft = new Int32Array(maxDepth + 1);
+const isMap = new Uint8Array(maxDepth + 1);
+const keyCount = new Int32Array(maxDepth + 1);
+const keyStart = new Int32Array(keyCapacity);
+const keyEnd = new Int32Array(keyCapacity);
+const largeKeys: (Set<string> | undefined)[] = new Array(maxDepth + 1).fill(undefined);
 let hasMark = false;
 
 /** Whether the most recent scan found a string that starts with a byte order mark. */
@@ -69,14 +69,14 @@ const extension = 33;
 const fixExtension1 = 0xd4;
 const undefinedType = 0;
 
-const actions = makeActions();
+const actions = createActions();
 /** Width in bytes of the length prefix, by action. */
 const lengthWidths = new Uint8Array(64);
 for (const action of [string8, binary8]) lengthWidths[action] = 1;
 for (const action of [string16, binary16, array16, map16]) lengthWidths[action] = 2;
 for (const action of [string32, binary32, array32, map32]) lengthWidths[action] = 4;
 
-function makeActions(): Uint8Array {
+function createActions(): Uint8Array {
   const table = new Uint8Array(256);
   table.fill(fixMap, 0x80, 0x90);
   table.fill(fixArray, 0x90, 0xa0);
@@ -93,14 +93,14 @@ function makeActions(): Uint8Array {
 /**
  * Scans `bytes[start, end)` as a single msgpack value, and returns the fault, or undefined if it's safe to decode.
  *
- * `containersMax` limits the number of arrays and maps in data from other processes, since a one-byte empty map takes about 60 bytes once
+ * `maxContainers` limits the number of arrays and maps in data from other processes, since a one-byte empty map takes about 60 bytes once
  * decoded. `allowUndefined` accepts msgpackr's extension for `undefined`.
  */
 export function scanMsgpack(
   bytes: Uint8Array,
   start: number,
   end: number,
-  containersMax = Number.POSITIVE_INFINITY,
+  maxContainers = Number.POSITIVE_INFINITY,
   allowUndefined = false,
 ): ScanFault | undefined {
   if (start >= end) return "empty";
@@ -124,16 +124,16 @@ export function scanMsgpack(
     const action = actions[first] as number;
     at += 1;
 
-    const keyWanted = isMap[depth] === 1 && (left & 1) === 1;
+    const expectsKey = isMap[depth] === 1 && (left & 1) === 1;
     if (action < fixString) {
-      if (keyWanted) return "key is not a string";
+      if (expectsKey) return "key is not a string";
       at += action;
       if (at > end) return "cut short";
       continue;
     }
     if (action >= timestamp4) {
       if (action === reserved) return "reserved byte 0xc1";
-      if (keyWanted) return "key is not a string";
+      if (expectsKey) return "key is not a string";
       if (allowUndefined && first === fixExtension1 && at + 2 <= end && bytes[at] === undefinedType) {
         at += 2;
         continue;
@@ -150,12 +150,12 @@ export function scanMsgpack(
 
     if (action <= string32 && action !== fixArray && action !== fixMap) {
       if (length > end - at) return "cut short";
-      const fault = keyWanted ? scanKey(bytes, at, at + length, depth) : scanUtf8(bytes, at, at + length);
+      const fault = expectsKey ? scanKey(bytes, at, at + length, depth) : scanUtf8(bytes, at, at + length);
       if (fault !== undefined) return fault;
       at += length;
       continue;
     }
-    if (keyWanted) return "key is not a string";
+    if (expectsKey) return "key is not a string";
     if (action >= binary8 && action <= binary32) {
       if (length > end - at) return "cut short";
       at += length;
@@ -164,14 +164,14 @@ export function scanMsgpack(
     const map = action === fixMap || action === map16 || action === map32;
     const items = map ? length * 2 : length;
     if (items > end - at) return "cut short";
-    if (depth === depthMax) return "nested too deep";
+    if (depth === maxDepth) return "nested too deep";
     containers += 1;
-    if (containers > containersMax) return "too many arrays and maps";
+    if (containers > maxContainers) return "too many arrays and maps";
     depth += 1;
     itemsLeft[depth] = items;
     isMap[depth] = map ? 1 : 0;
     keyCount[depth] = 0;
-    largeKeys[depth] = map && length > pairwiseKeysMax ? new Set() : undefined;
+    largeKeys[depth] = map && length > maxPairwiseKeys ? new Set() : undefined;
   }
 }
 
@@ -207,18 +207,18 @@ function scanKey(bytes: Uint8Array, start: number, end: number, depth: number): 
   const fault = scanUtf8(bytes, start, end);
   if (fault !== undefined) return fault;
   const length = end - start;
-  if (length === forbiddenKey.length && isSame(bytes, start, forbiddenKey, 0, length)) return "forbidden key";
+  if (length === forbiddenKey.length && bytesEqual(bytes, start, forbiddenKey, 0, length)) return "forbidden key";
   const seen = largeKeys[depth];
   if (seen !== undefined) {
     const before = seen.size;
-    seen.add(asText(bytes, start, end));
+    seen.add(toLatin1(bytes, start, end));
     return seen.size === before ? "key comes twice" : undefined;
   }
-  const base = depth * pairwiseKeysMax;
+  const base = depth * maxPairwiseKeys;
   const count = keyCount[depth] as number;
-  for (let slot = base; slot < base + count; slot += 1) {
-    const otherStart = keyStart[slot] as number;
-    if ((keyEnd[slot] as number) - otherStart === length && isSame(bytes, start, bytes, otherStart, length)) {
+  for (let keyIndex = base; keyIndex < base + count; keyIndex += 1) {
+    const otherStart = keyStart[keyIndex] as number;
+    if ((keyEnd[keyIndex] as number) - otherStart === length && bytesEqual(bytes, start, bytes, otherStart, length)) {
       return "key comes twice";
     }
   }
@@ -228,7 +228,7 @@ function scanKey(bytes: Uint8Array, start: number, end: number, depth: number): 
   return undefined;
 }
 
-function isSame(bytes: Uint8Array, start: number, others: Uint8Array, otherStart: number, length: number): boolean {
+function bytesEqual(bytes: Uint8Array, start: number, others: Uint8Array, otherStart: number, length: number): boolean {
   for (let index = 0; index < length; index += 1) {
     if (bytes[start + index] !== others[otherStart + index]) return false;
   }
@@ -238,7 +238,7 @@ function isSame(bytes: Uint8Array, start: number, others: Uint8Array, otherStart
 const forbiddenKey = new TextEncoder().encode("__proto__");
 
 /** Decodes as Latin-1. The result isn't the real string, but two results are equal exactly when their bytes are. */
-function asText(bytes: Uint8Array, start: number, end: number): string {
+function toLatin1(bytes: Uint8Array, start: number, end: number): string {
   let text = "";
   for (let index = start; index < end; index += 1) text += String.fromCharCode(bytes[index] as number);
   return text;
@@ -251,17 +251,17 @@ function scanUtf8(bytes: Uint8Array, start: number, end: number): ScanFault | un
     const first = bytes[at] as number;
     at += 1;
     if (first < 0x80) continue;
-    const more = first < 0xc2 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : first < 0xf5 ? 3 : 0;
-    if (more === 0 || at + more > end) return "invalid UTF-8";
+    const continuationBytes = first < 0xc2 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : first < 0xf5 ? 3 : 0;
+    if (continuationBytes === 0 || at + continuationBytes > end) return "invalid UTF-8";
     const second = bytes[at] as number;
     if (first === 0xef && second === 0xbb && bytes[at + 1] === 0xbf && at === start + 1) hasMark = true;
     const low = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80;
     const high = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf;
     if (second < low || second > high) return "invalid UTF-8";
-    for (let index = at + 1; index < at + more; index += 1) {
+    for (let index = at + 1; index < at + continuationBytes; index += 1) {
       if (((bytes[index] as number) & 0xc0) !== 0x80) return "invalid UTF-8";
     }
-    at += more;
+    at += continuationBytes;
   }
   return undefined;
 }

@@ -11,7 +11,6 @@ import type { FileWindow } from "../fs/file-window.ts";
 import { sectorBytes } from "../fs/files.ts";
 import { packCopy, unpackUuidAndNumber } from "./codec.ts";
 import {
-  bodyBytesMax,
   bodyChecksum,
   crc32,
   emptyHeader,
@@ -20,30 +19,31 @@ import {
   frameBytes,
   frameHeaderBytes,
   type HeaderFault,
+  maxBodyBytes,
   readFields,
   readHeader,
   writeFrame,
 } from "./frame.ts";
 
 /** Size of the segment header, including padding. Entries start at this offset. */
-export const segmentHeadBytes = sectorBytes;
+export const segmentHeaderBytes = sectorBytes;
 
 /** The decoded segment header. */
-export interface SegmentHead {
+export interface SegmentHeader {
   readonly uuid: Uint8Array;
   readonly salt: number;
   readonly createdAtMs: number;
 }
 
 /** Creates a header with a fresh salt for a segment of the journal `uuid`. */
-export function newSegmentHead(uuid: Uint8Array, random: Random, createdAtMs: number): SegmentHead {
+export function createSegmentHeader(uuid: Uint8Array, random: Random, createdAtMs: number): SegmentHeader {
   const [a = 0, b = 0, c = 0, d = 0] = random.bytes(4);
   return { uuid, salt: ((a << 24) | (b << 16) | (c << 8) | d) >>> 0, createdAtMs };
 }
 
 /** Encodes a segment's first sector. */
-export function packSegmentHead(head: SegmentHead): Uint8Array {
-  const sector = new Uint8Array(segmentHeadBytes);
+export function packSegmentHeader(head: SegmentHeader): Uint8Array {
+  const sector = new Uint8Array(segmentHeaderBytes);
   const header = emptyHeader();
   header.kind = FRAME_KIND.segment;
   header.flags = FRAME_FLAG.lastOfBatch;
@@ -53,12 +53,12 @@ export function packSegmentHead(head: SegmentHead): Uint8Array {
 }
 
 /** Decodes the segment header at `at`, or returns its fault. */
-export function readSegmentHead(bytes: Uint8Array, at: number): SegmentHead | HeaderFault | "body" {
+export function unpackSegmentHeader(bytes: Uint8Array, at: number): SegmentHeader | HeaderFault | "body" {
   const header = emptyHeader();
   const fault = readHeader(bytes, at, header, 0);
   if (fault !== undefined) return fault;
   if (header.kind !== FRAME_KIND.segment) return "version";
-  if (frameBytes(header.bodyBytes) > segmentHeadBytes) return "length";
+  if (frameBytes(header.bodyBytes) > segmentHeaderBytes) return "length";
   const bodyAt = at + frameHeaderBytes;
   if (bodyChecksum(bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) return "body";
   const [uuid, createdAtMs] = unpackUuidAndNumber(bytes, bodyAt, bodyAt + header.bodyBytes);
@@ -72,10 +72,10 @@ export function readSegmentHead(bytes: Uint8Array, at: number): SegmentHead | He
 export function findSalt(window: FileWindow): number | undefined {
   const header = emptyHeader();
   const counts = new Map<number, number>();
-  for (let offset = findMagic(window, segmentHeadBytes); offset >= 0; offset = findMagic(window, offset + 8)) {
+  for (let offset = findMagic(window, segmentHeaderBytes); offset >= 0; offset = findMagic(window, offset + 8)) {
     readFields(window.bytes, window.ensure(offset, frameHeaderBytes), header);
     const bytes = frameBytes(header.bodyBytes);
-    const at = header.bodyBytes > bodyBytesMax ? -1 : window.ensure(offset, bytes);
+    const at = header.bodyBytes > maxBodyBytes ? -1 : window.ensure(offset, bytes);
     if (at < 0 || bodyChecksum(window.bytes, at + frameHeaderBytes, header.bodyBytes) !== header.bodyCrc) continue;
     const salt = (crc32(window.bytes, at, at + 36) ^ viewOf(window.bytes).getUint32(at + 36, true)) >>> 0;
     counts.set(salt, (counts.get(salt) ?? 0) + 1);

@@ -8,15 +8,15 @@
 
 import type { CancelWait, Clock, Disk, FileHandle } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { quietly, readFully, replaceFile, writeFully } from "../fs/files.ts";
+import { ignoreErrors, readFully, replaceFile, writeFully } from "../fs/files.ts";
 import { packCopy, unpackUuidAndNumber, unpackValue } from "./codec.ts";
-import type { Report } from "./errors.ts";
+import type { ReportNotice } from "./errors.ts";
 import { emptyHeader, FRAME_FLAG, FRAME_KIND, readSlot, slotBytes, writeFrame } from "./frame.ts";
 
 const fileBytes = 2 * slotBytes;
 
 /** The decoded sync marker. */
-export interface SidecarState {
+export interface SyncMarkerState {
   /** The journal's 16-byte ID. */
   readonly uuid: Uint8Array;
   /** The journal's first entry. Earlier ones have been dropped. */
@@ -32,14 +32,14 @@ export interface SidecarState {
 }
 
 /** Reads the newest valid slot, or returns undefined if both are damaged. Throws `KRON_DATA_VERSION`. */
-export function readSidecar(disk: Disk, file: FileHandle, path: string): SidecarState | undefined {
+export function readSyncMarker(disk: Disk, file: FileHandle, path: string): SyncMarkerState | undefined {
   const bytes = Buffer.alloc(fileBytes);
   readFully(disk, file, bytes, 0);
-  const slots = [readState(bytes, 0, path), readState(bytes, slotBytes, path)].filter((slot) => slot !== undefined);
+  const slots = [unpackState(bytes, 0, path), unpackState(bytes, slotBytes, path)].filter((slot) => slot !== undefined);
   return slots.sort((one, other) => other.serial - one.serial)[0];
 }
 
-function readState(bytes: Uint8Array, at: number, path: string): SidecarState | undefined {
+function unpackState(bytes: Uint8Array, at: number, path: string): SyncMarkerState | undefined {
   const slot = readSlot(bytes, at, { kind: FRAME_KIND.sidecar, name: "sync marker", path });
   if (slot === undefined) return undefined;
   const { header, bodyAt, bodyEnd } = slot;
@@ -50,11 +50,11 @@ function readState(bytes: Uint8Array, at: number, path: string): SidecarState | 
     durable: header.durable,
     syncFailed: (header.flags & FRAME_FLAG.syncFailed) !== 0,
     serial: header.seq,
-    writes: readWrites(bytes, bodyAt, bodyEnd),
+    writes: unpackWrites(bytes, bodyAt, bodyEnd),
   };
 }
 
-function readWrites(bytes: Uint8Array, start: number, end: number): number {
+function unpackWrites(bytes: Uint8Array, start: number, end: number): number {
   const [, , writes = 0] = unpackValue(bytes, start, end) as readonly unknown[];
   return Number.isSafeInteger(writes) ? (writes as number) : 0;
 }
@@ -64,7 +64,7 @@ function packBody(uuid: Uint8Array, firstIndex: number, writes: number): Uint8Ar
 }
 
 /** Atomically creates the sync marker, replacing any existing one. */
-export function createSidecar(
+export function createSyncMarker(
   disk: Disk,
   path: string,
   {
@@ -72,7 +72,7 @@ export function createSidecar(
     firstIndex,
     durable,
     writes = 0,
-  }: Omit<SidecarState, "syncFailed" | "serial" | "writes"> & { writes?: number },
+  }: Omit<SyncMarkerState, "syncFailed" | "serial" | "writes"> & { writes?: number },
 ): void {
   const header = { ...emptyHeader(), kind: FRAME_KIND.sidecar, seq: 1, durable };
   const slots = Buffer.alloc(fileBytes);
@@ -81,7 +81,7 @@ export function createSidecar(
 }
 
 /** The sync marker file, open for writing. */
-export class Sidecar {
+export class SyncMarker {
   readonly #disk: Disk;
   readonly #file: FileHandle;
   readonly #uuid: Uint8Array;
@@ -91,7 +91,7 @@ export class Sidecar {
   readonly #slot = Buffer.alloc(slotBytes);
   #serial: number;
 
-  /** `serial` is the serial number of the newest slot, which is 1 after `createSidecar`. */
+  /** `serial` is the serial number of the newest slot, which is 1 after `createSyncMarker`. */
   constructor(disk: Disk, path: string, uuid: Uint8Array, firstIndex: number, serial: number) {
     this.#disk = disk;
     this.#file = disk.openWrite(path, { create: false });
@@ -147,20 +147,20 @@ export class Sidecar {
 // Syncs of the marker never overlap, because the OS might report a failure to only one of them.
 
 /** The marker is synced once the journal has been idle this long. */
-const quietMs = 100;
+const idleSyncDelayMs = 100;
 
-/** Dependencies of `SidecarKeeper`. */
-export interface KeeperContext {
-  readonly sidecar: Sidecar;
+/** Dependencies of `SyncMarkerWriter`. */
+export interface SyncMarkerWriterContext {
+  readonly sidecar: SyncMarker;
   readonly path: string;
   readonly clock: Clock;
-  readonly report: Report;
+  readonly report: ReportNotice;
   readonly onSyncFailed: (cause: Error) => void;
 }
 
 /** Writes the sync marker eagerly and syncs it lazily. */
-export class SidecarKeeper {
-  readonly #context: KeeperContext;
+export class SyncMarkerWriter {
+  readonly #context: SyncMarkerWriterContext;
   #cancel: CancelWait | undefined;
   #isDirty = false;
   #isBusy = false;
@@ -171,7 +171,7 @@ export class SidecarKeeper {
   /** Callbacks waiting for the current sync to finish. */
   readonly #waiting: (() => void)[] = [];
 
-  constructor(context: KeeperContext) {
+  constructor(context: SyncMarkerWriterContext) {
     this.#context = context;
   }
 
@@ -184,7 +184,7 @@ export class SidecarKeeper {
    * Records that everything up to index `durable` (and, in a cluster, write number `writes`) is synced. A failure isn't fatal, and is
    * reported once.
    */
-  note(durable: number, writes = 0): void {
+  recordSynced(durable: number, writes = 0): void {
     try {
       this.#context.sidecar.writes = writes;
       this.#context.sidecar.write(durable);
@@ -195,12 +195,12 @@ export class SidecarKeeper {
       this.#isFailing = true;
     }
     this.#isBusy = true;
-    this.#cancel ??= this.#wait();
+    this.#cancel ??= this.#scheduleIdleCheck();
   }
 
   /** Makes a best effort to record that a sync failed after `durable`. */
-  noteFailure(durable: number): void {
-    this.#stop();
+  recordSyncFailure(durable: number): void {
+    this.#cancelIdleCheck();
     try {
       this.#context.sidecar.write(durable, true);
     } catch {
@@ -212,7 +212,7 @@ export class SidecarKeeper {
    * Records that the journal now starts at `firstIndex`, and calls `done` with the result of the sync. If the write itself fails, throws
    * and changes nothing.
    */
-  moveFirst(firstIndex: number, durable: number, done: (error: Error | null) => void): void {
+  advanceFirstIndex(firstIndex: number, durable: number, done: (error: Error | null) => void): void {
     const { sidecar } = this.#context;
     const before = sidecar.firstIndex;
     sidecar.firstIndex = firstIndex;
@@ -227,7 +227,7 @@ export class SidecarKeeper {
 
   /** Waits for any sync in flight, syncs one last time unless the journal has failed, and closes the file. */
   async close(hasFailed: boolean): Promise<void> {
-    this.#stop();
+    this.#cancelIdleCheck();
     // A file must not be closed during a sync.
     await new Promise<void>((done) => this.#whenIdle(done));
     try {
@@ -235,12 +235,12 @@ export class SidecarKeeper {
     } catch (cause) {
       throw new KronError("KRON_JOURNAL_FAILED", "Cannot sync kron.sync while closing the journal", { cause });
     } finally {
-      quietly(() => this.#context.sidecar.close());
+      ignoreErrors(() => this.#context.sidecar.close());
     }
   }
 
   /** Cancels the idle timeout. */
-  #stop(): void {
+  #cancelIdleCheck(): void {
     this.#cancel?.();
     this.#cancel = undefined;
   }
@@ -250,14 +250,14 @@ export class SidecarKeeper {
     else done();
   }
 
-  #wait(): CancelWait {
-    return this.#context.clock.wakeAfter(quietMs, () => this.#onWake(), false);
+  #scheduleIdleCheck(): CancelWait {
+    return this.#context.clock.wakeAfter(idleSyncDelayMs, () => this.#onIdleCheck(), false);
   }
 
-  #onWake(): void {
+  #onIdleCheck(): void {
     if (this.#isBusy) {
       this.#isBusy = false;
-      this.#cancel = this.#wait();
+      this.#cancel = this.#scheduleIdleCheck();
       return;
     }
     this.#cancel = undefined;

@@ -12,7 +12,7 @@ const windowBytes = 1024 * 1024;
 export class FileWindow {
   /** Index into this with the position returned by `ensure`. */
   bytes: Buffer;
-  /** The file's size as of construction or the last `forget`. */
+  /** The file's size as of construction or the last `invalidate`. */
   size: number;
   readonly #disk: Disk;
   readonly #file: FileHandle;
@@ -44,7 +44,7 @@ export class FileWindow {
   }
 
   /** Discards the buffered bytes and refreshes `size`. */
-  forget(): void {
+  invalidate(): void {
     this.size = this.#disk.size(this.#file);
     this.#start = 0;
     this.#end = 0;

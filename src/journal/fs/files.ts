@@ -20,7 +20,7 @@ export const activeName = "kron.aof";
 /** The preallocated next segment's file name. */
 export const nextName = "kron.aof.next";
 /** The sync marker's file name. */
-export const sidecarName = "kron.sync";
+export const syncMarkerName = "kron.sync";
 /** The vote file's name. Its presence marks a directory as belonging to a cluster node. */
 export const voteName = "kron.vote";
 /** The lock file's name. */
@@ -65,14 +65,14 @@ export function findSealed(names: readonly string[]): SealedSegment[] {
 }
 
 /** Returns an unused `kron.aof.torn-<nowMs>` path for saving removed bytes. */
-export function asidePath(directory: string, disk: Disk, nowMs: number): string {
+export function tornBytesPath(directory: string, disk: Disk, nowMs: number): string {
   return unusedPath(disk, join(directory, `${activeName}.torn-${nowMs}`));
 }
 
-/** Returns `plain`, with a numeric suffix if that path is taken. */
-export function unusedPath(disk: Disk, plain: string): string {
-  let path = plain;
-  for (let copy = 2; disk.exists(path); copy += 1) path = `${plain}-${copy}`;
+/** Returns `basePath`, with a numeric suffix if that path is taken. */
+export function unusedPath(disk: Disk, basePath: string): string {
+  let path = basePath;
+  for (let copy = 2; disk.exists(path); copy += 1) path = `${basePath}-${copy}`;
   return path;
 }
 
@@ -98,7 +98,7 @@ export function createFile(disk: Disk, path: string, content: Uint8Array): void 
 }
 
 /** Syncs `file`, and resolves once its data would survive a power loss. */
-export function synced(disk: Disk, file: FileHandle): Promise<void> {
+export function syncFile(disk: Disk, file: FileHandle): Promise<void> {
   return new Promise((resolve, reject) => {
     disk.syncData(file, (error) => (error === null ? resolve() : reject(error)));
   });
@@ -108,19 +108,19 @@ export function synced(disk: Disk, file: FileHandle): Promise<void> {
 export function readFully(disk: Disk, file: FileHandle, into: Uint8Array, position: number): number {
   let done = 0;
   while (done < into.length) {
-    const got = disk.read(file, done === 0 ? into : into.subarray(done), position + done);
-    if (got === 0) break;
-    done += got;
+    const bytesRead = disk.read(file, done === 0 ? into : into.subarray(done), position + done);
+    if (bytesRead === 0) break;
+    done += bytesRead;
   }
   return done;
 }
 
 /** Atomically and durably replaces a small file. Not safe for concurrent use by multiple processes. */
 export function replaceFile(disk: Disk, path: string, content: Uint8Array): void {
-  const unfinished = `${path}.new`;
+  const tempPath = `${path}.new`;
   // A killed process may have left this behind.
-  removeIfThere(disk, unfinished);
-  const file = disk.openWrite(unfinished, { create: true, exclusive: true });
+  removeIfExists(disk, tempPath);
+  const file = disk.openWrite(tempPath, { create: true, exclusive: true });
   try {
     try {
       writeFully(disk, file, content, 0);
@@ -128,21 +128,21 @@ export function replaceFile(disk: Disk, path: string, content: Uint8Array): void
     } finally {
       disk.close(file);
     }
-    disk.rename(unfinished, path);
+    disk.rename(tempPath, path);
   } catch (error) {
-    quietly(() => disk.remove(unfinished));
+    ignoreErrors(() => disk.remove(tempPath));
     throw error;
   }
   disk.syncDirectory(dirname(path));
 }
 
 /** Deletes `path` if it exists. */
-export function removeIfThere(disk: Disk, path: string): void {
+export function removeIfExists(disk: Disk, path: string): void {
   if (disk.exists(path)) disk.remove(path);
 }
 
 /** Runs a best-effort cleanup step, ignoring any error. */
-export function quietly(action: () => void): void {
+export function ignoreErrors(action: () => void): void {
   try {
     action();
   } catch {

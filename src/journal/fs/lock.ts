@@ -11,8 +11,8 @@ import { type SpawnSyncReturns, spawnSync } from "node:child_process";
 import { closeSync, constants, ftruncateSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { codeOf, KronError } from "../../primitives/errors.ts";
-import { lockName, quietly } from "./files.ts";
-import { whenReleased } from "./node-disk.ts";
+import { ignoreErrors, lockName } from "./files.ts";
+import { retryWhileInUse } from "./node-disk.ts";
 
 /** A held lock on a data directory. */
 export interface DirectoryLock {
@@ -31,22 +31,22 @@ export interface LockSystem {
 }
 
 // O_EXLOCK | O_NONBLOCK on macOS and the BSDs. See their open(2).
-const lockNow = { flags: 0x20 | 0x4, taken: "EAGAIN" };
+const bsdLock = { flags: 0x20 | 0x4, taken: "EAGAIN" };
 
 /** By platform: the flags that lock a file on open, and the error code if another process holds the lock. */
-const lockingOpen: Partial<Record<NodeJS.Platform, typeof lockNow>> = {
-  darwin: lockNow,
-  freebsd: lockNow,
-  netbsd: lockNow,
-  openbsd: lockNow,
+const lockOnOpen: Partial<Record<NodeJS.Platform, typeof bsdLock>> = {
+  darwin: bsdLock,
+  freebsd: bsdLock,
+  netbsd: bsdLock,
+  openbsd: bsdLock,
   // UV_FS_O_EXLOCK makes libuv open the file with sharing disabled.
   win32: { flags: 0x1000_0000, taken: "EBUSY" },
 };
 
-const flockMsMax = 10_000;
+const maxFlockMs = 10_000;
 const commandDirectories = ["/usr/bin", "/bin", "/usr/local/bin"];
 
-const thisSystem: LockSystem = {
+const nodeLockSystem: LockSystem = {
   platform: process.platform,
   open: openSync,
   flock: (file) => {
@@ -54,7 +54,7 @@ const thisSystem: LockSystem = {
     const path = [...commandDirectories, process.env.PATH ?? ""].filter((part) => part !== "").join(delimiter);
     const env = { ...process.env, PATH: path };
     const stdio = ["ignore", "ignore", "pipe", file] as const;
-    return spawnSync("flock", ["-n", "3"], { env, stdio: [...stdio], encoding: "utf8", timeout: flockMsMax });
+    return spawnSync("flock", ["-n", "3"], { env, stdio: [...stdio], encoding: "utf8", timeout: maxFlockMs });
   },
 };
 
@@ -71,14 +71,14 @@ export function acquireLock(
     const holder = `${JSON.stringify({ pid: process.pid, bootId: readBootId() })}\n`;
     ftruncateSync(file, 0);
     writeSync(file, holder, 0);
-    if (platform === "win32") whenReleased(() => writeFileSync(holderPath(path, platform), holder));
+    if (platform === "win32") retryWhileInUse(() => writeFileSync(holderPath(path, platform), holder));
   } catch (error) {
     closeSync(file);
     throw error;
   }
   return {
     release: () => {
-      if (platform === "win32") quietly(() => rmSync(holderPath(path, platform)));
+      if (platform === "win32") ignoreErrors(() => rmSync(holderPath(path, platform)));
       closeSync(file);
     },
   };
@@ -88,8 +88,8 @@ export function acquireLock(
  * Opens and locks the file at `path`, creating it if needed. The lock lasts until the file is closed or the process exits. Returns
  * undefined, without waiting, if another process holds it. Throws `KRON_DIR_UNUSABLE` if locking isn't supported.
  */
-export function openLocked(path: string, system = thisSystem): number | undefined {
-  const locking = lockingOpen[system.platform];
+export function openLocked(path: string, system = nodeLockSystem): number | undefined {
+  const locking = lockOnOpen[system.platform];
   // O_NOFOLLOW is undefined on Windows, which `|` treats as 0.
   const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | (locking?.flags ?? 0);
   let file: number;
@@ -97,7 +97,7 @@ export function openLocked(path: string, system = thisSystem): number | undefine
     const open = (): number => system.open(path, flags, 0o600);
     // On Windows, a file that antivirus software is scanning looks locked.
     const mayBeScanned = system.platform === "win32" && !isAlive(readHolder(path, system.platform));
-    file = mayBeScanned ? whenReleased(open, system.platform) : open();
+    file = mayBeScanned ? retryWhileInUse(open, system.platform) : open();
   } catch (error) {
     if (locking !== undefined && (error as NodeJS.ErrnoException).code === locking.taken) return undefined;
     throw error;
@@ -118,16 +118,16 @@ function lockOpenFile(path: string, file: number, { flock }: LockSystem): boolea
   const { error, status, stderr } = codeOf(first.error) === "ETIMEDOUT" ? flock(file) : first;
   if (error !== undefined) {
     const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-    throw noLocks(path, isMissing ? "the `flock` command isn't installed" : error.message, isMissing, error);
+    throw cannotLockError(path, isMissing ? "the `flock` command isn't installed" : error.message, isMissing, error);
   }
   if (status === 0) return true;
   // Both implementations exit silently with 1 if the file is locked. BusyBox also exits with 1 on errors, but prints a message.
   if (status === 1 && stderr === "") return false;
-  throw noLocks(path, stderr.trim() || `flock exited with code ${status}`, false);
+  throw cannotLockError(path, stderr.trim() || `flock exited with code ${status}`, false);
 }
 
-function noLocks(path: string, why: string, isMissing: boolean, cause?: unknown): KronError {
-  return new KronError("KRON_DIR_UNUSABLE", `Cannot lock ${path}: ${why}`, {
+function cannotLockError(path: string, reason: string, isMissing: boolean, cause?: unknown): KronError {
+  return new KronError("KRON_DIR_UNUSABLE", `Cannot lock ${path}: ${reason}`, {
     cause,
     hint: isMissing
       ? "Install util-linux or busybox. In an image with no package manager, use: COPY --from=busybox:musl /bin/busybox /usr/bin/flock"
@@ -138,8 +138,8 @@ function noLocks(path: string, why: string, isMissing: boolean, cause?: unknown)
 /** Creates the error for a directory that's locked by another process. `path` is the lock file. */
 export function lockedError(directory: string, path: string): KronError {
   const pid = readHolder(path);
-  const who = pid === undefined ? "another process" : `process ${pid}`;
-  return new KronError("KRON_DIR_LOCKED", `${directory} is already in use by ${who}`, {
+  const holder = pid === undefined ? "another process" : `process ${pid}`;
+  return new KronError("KRON_DIR_LOCKED", `${directory} is already in use by ${holder}`, {
     hint: "Stop it with `kron runtime shutdown`, attach to it with start({ attach: true }), or use another directory",
     details: pid === undefined ? { directory } : { directory, pid },
   });
@@ -173,14 +173,14 @@ export function isAlive(pid: number | undefined): boolean {
 }
 
 /** Identifies a process within one boot. The start time guards against PID reuse. */
-export interface ProcessMark {
+export interface ProcessIdentity {
   readonly pid: number;
   /** Start time in clock ticks since boot, or 0 if the OS doesn't report it. */
   readonly startTicks: number;
 }
 
 /** Identifies the process that currently has this PID. */
-export function markProcess(pid: number): ProcessMark {
+export function identifyProcess(pid: number): ProcessIdentity {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
     // See proc_pid_stat(5). The command name can contain spaces, so parse from its closing parenthesis.
@@ -191,8 +191,8 @@ export function markProcess(pid: number): ProcessMark {
 }
 
 /** Whether the same process is still running. */
-export function isThere({ pid, startTicks }: ProcessMark): boolean {
-  return isAlive(pid) && markProcess(pid).startTicks === startTicks;
+export function isStillRunning({ pid, startTicks }: ProcessIdentity): boolean {
+  return isAlive(pid) && identifyProcess(pid).startTicks === startTicks;
 }
 
 /** Returns an ID that changes on every reboot, or an empty string if the OS has none. */

@@ -30,10 +30,10 @@ const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR } = constants;
 
 /** The `Disk` backed by the local file system. */
 export const nodeDisk: Disk = {
-  openRead: (path) => whenReleased(() => openSync(path, O_RDONLY | O_NOFOLLOW)),
+  openRead: (path) => retryWhileInUse(() => openSync(path, O_RDONLY | O_NOFOLLOW)),
   openWrite(path, { create, exclusive = false }) {
     const flags = O_RDWR | O_NOFOLLOW | (create ? O_CREAT : 0) | (exclusive ? O_EXCL : 0);
-    return whenReleased(() => openSync(path, flags, 0o600));
+    return retryWhileInUse(() => openSync(path, flags, 0o600));
   },
   close: (file) => closeSync(file),
   read: (file, into, position) => readSync(file, into, 0, into.length, position),
@@ -43,11 +43,11 @@ export const nodeDisk: Disk = {
   syncData: (file, done) => fdatasync(file, done),
   syncDataNow: (file) => fdatasyncSync(file),
   syncDirectory: (path) => syncDirectory(path, process.platform),
-  rename: (from, to) => whenReleased(() => renameSync(from, to)),
-  remove: (path) => whenReleased(() => unlinkSync(path)),
+  rename: (from, to) => retryWhileInUse(() => renameSync(from, to)),
+  remove: (path) => retryWhileInUse(() => unlinkSync(path)),
   list: (path) => readdirSync(path),
   exists: (path) => existsSync(path),
-  makeDirectory,
+  createDirectory,
   stat,
 };
 
@@ -58,18 +58,18 @@ export function isInUse(error: unknown): boolean {
 }
 
 /** Adds up to about two seconds. */
-const inUsePausesMs = [5, 15, 30, 50, 100, 200, 400, 600, 600];
+const inUseRetryDelaysMs = [5, 15, 30, 50, 100, 200, 400, 600, 600];
 
 /**
  * Calls `work`. On Windows, retries while the file is in use, because antivirus software and indexers briefly open every new file. Blocks
  * the thread for up to two seconds, then throws.
  */
-export function whenReleased<Result>(
+export function retryWhileInUse<Result>(
   work: () => Result,
   platform: string = process.platform,
-  pause = standStill,
+  pause = sleepSync,
 ): Result {
-  for (const pauseMs of platform === "win32" ? inUsePausesMs : []) {
+  for (const pauseMs of platform === "win32" ? inUseRetryDelaysMs : []) {
     try {
       return work();
     } catch (error) {
@@ -80,14 +80,14 @@ export function whenReleased<Result>(
   return work();
 }
 
-function standStill(ms: number): void {
+function sleepSync(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
 /** Creates parent directories too. Node's `recursive` option hangs where directories can't be created, such as under `/proc`. */
-function makeDirectory(path: string): void {
+function createDirectory(path: string): void {
   const parent = dirname(path);
-  if (parent !== path && !existsSync(parent)) makeDirectory(parent);
+  if (parent !== path && !existsSync(parent)) createDirectory(parent);
   try {
     mkdirSync(path, { mode: 0o700 });
   } catch (error) {

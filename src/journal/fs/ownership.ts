@@ -5,14 +5,14 @@
 
 import { chmodSync, closeSync, fstatSync, lstatSync, openSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { activeName, lockName, quietly, sidecarName } from "./files.ts";
+import { activeName, ignoreErrors, lockName, syncMarkerName } from "./files.ts";
 
-const innerName = "kron";
+const subdirectoryName = "kron";
 const probeName = "kron.probe";
-const journalNames = [lockName, sidecarName, activeName];
+const journalNames = [lockName, syncMarkerName, activeName];
 
 /** Returns the effective user ID, or undefined on Windows, which has no UIDs or modes. */
-export const userOfProcess = (): number | undefined => process.geteuid?.();
+export const currentUid = (): number | undefined => process.geteuid?.();
 
 /** A file's owner and mode, as returned by `lstat`. */
 export interface Access {
@@ -21,7 +21,7 @@ export interface Access {
 }
 
 /** Describes why users other than `uid` can access a file (its owner or its mode), or returns undefined if they can't. */
-export function exposure(found: Access, uid: number | undefined): string | undefined {
+export function checkPrivate(found: Access, uid: number | undefined): string | undefined {
   if (uid === undefined) return undefined;
   if (found.uid !== uid) return `it's owned by user ${found.uid}, but this process is running as user ${uid}`;
   if ((found.mode & 0o077) === 0) return undefined;
@@ -32,31 +32,31 @@ export function exposure(found: Access, uid: number | undefined): string | undef
  * Resolves the configured data directory (default: `KRON_HOME`, then `.kron`) to an absolute path. Uses a `kron` subdirectory if the
  * directory has no journal yet and either has another owner, or is accessible to others and not empty.
  */
-export function dataDirectory(given: string | undefined, uid = userOfProcess()): string {
+export function dataDirectory(configuredPath: string | undefined, uid = currentUid()): string {
   // Treat an empty KRON_HOME as unset, not as the working directory.
-  const path = resolve(given ?? (process.env.KRON_HOME || ".kron"));
+  const path = resolve(configuredPath ?? (process.env.KRON_HOME || ".kron"));
   const found = lstatSync(path, { throwIfNoEntry: false });
-  if (found?.isDirectory() !== true || exposure(found, uid) === undefined) return path;
+  if (found?.isDirectory() !== true || checkPrivate(found, uid) === undefined) return path;
   // If we can't list the directory, assume it's Kron's. Opening it will report the error.
   let names: readonly string[] = journalNames;
-  quietly(() => {
+  ignoreErrors(() => {
     names = readdirSync(path);
   });
-  return mayBecomePrivate(names, found.uid === uid) ? path : join(path, innerName);
+  return canRestrictAccess(names, found.uid === uid) ? path : join(path, subdirectoryName);
 }
 
 /** Whether a directory containing `names` is Kron's alone, so it's safe to restrict its permissions. */
-export function mayBecomePrivate(names: readonly string[], isOurs: boolean): boolean {
+export function canRestrictAccess(names: readonly string[], isOurs: boolean): boolean {
   // A fresh ext4 volume contains `lost+found`.
   const isEmpty = names.every((name) => name === "lost+found");
   return journalNames.some((name) => names.includes(name)) || (isOurs && isEmpty);
 }
 
 /** Makes a best effort to revoke other users' access to a directory and to Kron's files in it. */
-export function makePrivate(directory: string, names: readonly string[]): void {
-  quietly(() => chmodSync(directory, 0o700));
+export function restrictAccess(directory: string, names: readonly string[]): void {
+  ignoreErrors(() => chmodSync(directory, 0o700));
   for (const name of names.filter((each) => each.startsWith("kron."))) {
-    quietly(() => chmodSync(join(directory, name), 0o600));
+    ignoreErrors(() => chmodSync(join(directory, name), 0o600));
   }
 }
 
@@ -64,12 +64,12 @@ export function makePrivate(directory: string, names: readonly string[]): void {
  * Whether the file system containing `directory` supports owners and modes. NTFS, exFAT, and some container mounts don't. Also returns true
  * if the directory isn't writable.
  */
-export function keepsModes(directory: string): boolean {
+export function supportsModes(directory: string): boolean {
   const path = join(directory, `${probeName}-${process.pid}`);
   try {
     const file = openSync(path, "wx", 0o600);
     try {
-      return exposure(fstatSync(file), userOfProcess()) === undefined;
+      return checkPrivate(fstatSync(file), currentUid()) === undefined;
     } finally {
       closeSync(file);
       rmSync(path);

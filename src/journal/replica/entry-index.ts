@@ -18,25 +18,25 @@ import {
   frameHeaderBytes,
   readHeader,
 } from "../format/frame.ts";
-import { findSalt, readSegmentHead, segmentHeadBytes } from "../format/segment-header.ts";
+import { findSalt, segmentHeaderBytes, unpackSegmentHeader } from "../format/segment-header.ts";
 import { FileWindow } from "../fs/file-window.ts";
-import { activeName, quietly, roundToSectors } from "../fs/files.ts";
+import { activeName, ignoreErrors, roundToSectors } from "../fs/files.ts";
 
 const markEveryBytes = 64 * 1024;
 
 /** A shared reference to a segment. */
-export interface SegmentPlace {
+export interface SegmentRef {
   /** Changes when the segment is sealed. */
   name: string;
 }
 
 interface Mark {
   readonly index: number;
-  readonly place: SegmentPlace;
+  readonly segmentRef: SegmentRef;
   readonly offset: number;
 }
 
-interface Term {
+interface TermStart {
   /** The first index of the term. */
   readonly index: number;
   readonly term: number;
@@ -44,7 +44,7 @@ interface Term {
 
 /** A run of consecutive entries in one segment. `end` is exclusive. */
 export interface Span {
-  readonly place: SegmentPlace;
+  readonly segmentRef: SegmentRef;
   /** Where to start scanning for the first entry. */
   readonly offset: number;
   readonly end: number;
@@ -53,11 +53,11 @@ export interface Span {
 /** Maps entry indexes to their terms and approximate positions. */
 export class EntryIndex {
   #marks: Mark[] = [];
-  #terms: Term[] = [];
-  #place: SegmentPlace = { name: "" };
+  #terms: TermStart[] = [];
+  #segmentRef: SegmentRef = { name: "" };
   #memberships: number[] = [];
   #lastIndex = 0;
-  #isMarkWanted = true;
+  #needsMark = true;
 
   /** 0 if there has never been an entry. */
   get lastIndex(): number {
@@ -71,7 +71,7 @@ export class EntryIndex {
   }
 
   /** Links the index to the snapshot's last entry. Call it after adding the existing entries. */
-  connect({ index, term }: { readonly index: number; readonly term: number }): void {
+  linkToSnapshot({ index, term }: { readonly index: number; readonly term: number }): void {
     const first = this.#marks[0]?.index;
     if (first === undefined) this.#lastIndex = index;
     if (first === undefined || first === index + 1) this.#terms.unshift({ index, term });
@@ -81,14 +81,14 @@ export class EntryIndex {
   add(segment: string, offset: number, header: Readonly<Pick<FrameHeader, "seq" | "term" | "kind">>): void {
     const { seq: index, term, kind } = header;
     if (kind === FRAME_KIND.membership) this.#memberships.push(index);
-    if (this.#place.name !== segment) {
-      this.#place = { name: segment };
-      this.#isMarkWanted = true;
+    if (this.#segmentRef.name !== segment) {
+      this.#segmentRef = { name: segment };
+      this.#needsMark = true;
     }
     const last = this.#marks.at(-1);
-    if (this.#isMarkWanted || last === undefined || offset - last.offset >= markEveryBytes) {
-      this.#marks.push({ index, place: this.#place, offset });
-      this.#isMarkWanted = false;
+    if (this.#needsMark || last === undefined || offset - last.offset >= markEveryBytes) {
+      this.#marks.push({ index, segmentRef: this.#segmentRef, offset });
+      this.#needsMark = false;
     }
     if (this.#terms.at(-1)?.term !== term) this.#terms.push({ index, term });
     this.#lastIndex = index;
@@ -100,7 +100,7 @@ export class EntryIndex {
     while ((this.#terms.at(-1)?.index ?? 0) > lastIndex) this.#terms.pop();
     while ((this.#memberships.at(-1) ?? 0) > lastIndex) this.#memberships.pop();
     this.#lastIndex = lastIndex;
-    this.#isMarkWanted = true;
+    this.#needsMark = true;
   }
 
   /** Removes every entry so far, because some are damaged. Peers that need them will get a snapshot instead. */
@@ -110,12 +110,12 @@ export class EntryIndex {
 
   /** Call when the active segment is sealed and renamed to `name`. */
   seal(name: string): void {
-    if (this.#place.name === activeName) this.#place.name = name;
+    if (this.#segmentRef.name === activeName) this.#segmentRef.name = name;
   }
 
   /** Removes the entries up to and including those in a dropped segment. */
   drop(name: string): void {
-    const last = this.#marks.findLastIndex(({ place }) => place.name === name);
+    const last = this.#marks.findLastIndex(({ segmentRef }) => segmentRef.name === name);
     if (last >= 0) this.#marks.splice(0, last + 1);
   }
 
@@ -138,7 +138,7 @@ export class EntryIndex {
     const at = this.#findLast(this.#marks, index);
     const mark = this.#marks[at];
     assert(mark !== undefined && index <= this.#lastIndex, `entry ${index} is not in the journal`);
-    return { place: mark.place, offset: mark.offset, end: this.#marks[at + 1]?.index ?? this.#lastIndex + 1 };
+    return { segmentRef: mark.segmentRef, offset: mark.offset, end: this.#marks[at + 1]?.index ?? this.#lastIndex + 1 };
   }
 
   /** Binary search for the last item whose index is at most `index`. Returns its array position, or -1. */
@@ -156,11 +156,11 @@ export class EntryIndex {
 }
 
 /** Per-entry overhead that counts toward a read's size limit. */
-const headerWeight = 24;
+const entryOverheadBytes = 24;
 
 /** An open segment, and where its next entry is expected. */
 interface Cursor {
-  readonly place: SegmentPlace;
+  readonly segmentRef: SegmentRef;
   readonly file: FileHandle;
   readonly window: FileWindow;
   readonly salt: number;
@@ -183,7 +183,7 @@ export class EntryReader {
   }
 
   /** See `ReplicaJournal.read`. */
-  read(from: number, to: number, bytesMax: number): ReplicaEntry[] {
+  read(from: number, to: number, maxBytes: number): ReplicaEntry[] {
     const entries: ReplicaEntry[] = [];
     let bytes = 0;
     for (let index = from; index < to; ) {
@@ -191,8 +191,8 @@ export class EntryReader {
       const cursor = this.#seek(span, index);
       for (const end = Math.min(span.end, to); index < end; index += 1) {
         const entry = this.#next(cursor, index);
-        bytes += headerWeight + entry.data.length;
-        if (bytes > bytesMax && entries.length > 0) return entries;
+        bytes += entryOverheadBytes + entry.data.length;
+        if (bytes > maxBytes && entries.length > 0) return entries;
         entries.push(entry);
       }
     }
@@ -203,12 +203,12 @@ export class EntryReader {
   reset(): void {
     const cursor = this.#cursor;
     this.#cursor = undefined;
-    if (cursor !== undefined) quietly(() => this.#disk.close(cursor.file));
+    if (cursor !== undefined) ignoreErrors(() => this.#disk.close(cursor.file));
   }
 
-  #seek({ place, offset }: Span, index: number): Cursor {
+  #seek({ segmentRef, offset }: Span, index: number): Cursor {
     const cursor = this.#cursor;
-    if (cursor?.place === place) {
+    if (cursor?.segmentRef === segmentRef) {
       if (cursor.index > index || cursor.offset < offset) {
         cursor.offset = offset;
         cursor.index = 0;
@@ -216,32 +216,32 @@ export class EntryReader {
       return cursor;
     }
     this.reset();
-    const path = join(this.#directory, place.name);
+    const path = join(this.#directory, segmentRef.name);
     const file = this.#disk.openRead(path);
     const window = new FileWindow(this.#disk, file);
-    const at = window.ensure(0, segmentHeadBytes);
-    const head = at < 0 ? "length" : readSegmentHead(window.bytes, at);
+    const at = window.ensure(0, segmentHeaderBytes);
+    const head = at < 0 ? "length" : unpackSegmentHeader(window.bytes, at);
     const salt = typeof head === "string" ? (findSalt(window) ?? head) : head.salt;
     if (typeof salt === "string") {
       this.#disk.close(file);
-      throw unreadable(path, 0, index, salt);
+      throw unreadableEntryError(path, 0, index, salt);
     }
-    this.#cursor = { place, file, window, salt, offset, index: 0 };
+    this.#cursor = { segmentRef, file, window, salt, offset, index: 0 };
     return this.#cursor;
   }
 
   /** Scans forward from the cursor to the entry at `index`. */
   #next(cursor: Cursor, index: number): ReplicaEntry {
-    const { window, salt, place } = cursor;
+    const { window, salt, segmentRef } = cursor;
     const header = this.#header;
     for (;;) {
       const at = this.#ensure(cursor, frameHeaderBytes);
       const fault = at < 0 ? "end of file" : readHeader(window.bytes, at, header, salt);
-      if (fault !== undefined) throw unreadable(place.name, cursor.offset, index, fault);
+      if (fault !== undefined) throw unreadableEntryError(segmentRef.name, cursor.offset, index, fault);
       const bytes = frameBytes(header.bodyBytes);
       const bodyAt = this.#ensure(cursor, bytes) + frameHeaderBytes;
       if (bodyAt < frameHeaderBytes || bodyChecksum(window.bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) {
-        throw unreadable(place.name, cursor.offset, index, "body");
+        throw unreadableEntryError(segmentRef.name, cursor.offset, index, "body");
       }
       const isEntry = header.kind === FRAME_KIND.entry || header.kind === FRAME_KIND.membership;
       const isWanted = isEntry && header.seq === index;
@@ -259,7 +259,7 @@ export class EntryReader {
   #ensure({ window, offset }: Cursor, bytes: number): number {
     const at = window.ensure(offset, bytes);
     if (at >= 0 && window.bytes[at] !== 0) return at;
-    window.forget();
+    window.invalidate();
     return window.ensure(offset, bytes);
   }
 
@@ -274,7 +274,7 @@ export class EntryReader {
   }
 }
 
-function unreadable(segment: string, offset: number, index: number, fault: string): KronError {
+function unreadableEntryError(segment: string, offset: number, index: number, fault: string): KronError {
   return new KronError(
     "KRON_JOURNAL_CORRUPT",
     `Cannot read entry ${index}: the journal is damaged at ${segment}:${offset} (${fault})`,

@@ -10,7 +10,7 @@ import type { CancelWait, ReplicaEntry, ReplicaState } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import { blankBody, packValue } from "../format/codec.ts";
-import { syncFailure, writeRefusal } from "../format/errors.ts";
+import { syncFailedError, writeFailedError } from "../format/errors.ts";
 import {
   bodyChecksum,
   emptyHeader,
@@ -23,12 +23,12 @@ import {
   writeHeader,
 } from "../format/frame.ts";
 import { activeName, roundToSectors, sectorBytes } from "../fs/files.ts";
-import type { JournalParts } from "../segments.ts";
+import type { JournalDeps } from "../segments.ts";
 import type { EntryIndex, EntryReader } from "./entry-index.ts";
 import type { VoteFile } from "./vote-file.ts";
 
 /** Dependencies of `ReplicaWriter`. */
-export interface ReplicaWriterContext extends JournalParts {
+export interface ReplicaWriterContext extends JournalDeps {
   readonly vote: VoteFile;
   readonly index: EntryIndex;
   readonly reader: EntryReader;
@@ -43,7 +43,7 @@ interface Write {
 }
 
 /** Delay before retrying a failed write. */
-const refusedPauseMs = 100;
+const writeRetryDelayMs = 100;
 
 /** Writes and syncs a replica's hard state and entries. */
 export class ReplicaWriter {
@@ -56,7 +56,7 @@ export class ReplicaWriter {
   #onIdle: (() => void) | undefined;
   #failure: KronError | undefined;
   #writtenBytes = 0;
-  #isRefused = false;
+  #isWriteFailing = false;
 
   constructor(context: ReplicaWriterContext, stamp: ReplicaStamp) {
     this.#context = context;
@@ -76,8 +76,8 @@ export class ReplicaWriter {
     return this.#failure;
   }
 
-  get isRefused(): boolean {
-    return this.#isRefused;
+  get isWriteFailing(): boolean {
+    return this.#isWriteFailing;
   }
 
   /** See `ReplicaJournal.write`. */
@@ -86,7 +86,7 @@ export class ReplicaWriter {
     if (this.#failure !== undefined) return;
     assert(this.#write === undefined, "only one replica write is in flight at a time");
     this.#write = { state, entries, done };
-    this.#attempt(this.#write);
+    this.#tryWrite(this.#write);
   }
 
   /** Stops retrying a failed write, and calls `done` once no sync is in flight. */
@@ -99,35 +99,35 @@ export class ReplicaWriter {
   /** Stops the writer permanently after a failed sync of any journal file. */
   fail(cause: unknown): void {
     if (this.#failure !== undefined) return;
-    const error = syncFailure(cause);
+    const error = syncFailedError(cause);
     this.#failure = error;
     this.#cancelRetry?.();
-    this.#context.keeper.noteFailure(this.#stamp.durable);
+    this.#context.markerWriter.recordSyncFailure(this.#stamp.durable);
     this.#context.onFailed(error);
   }
 
-  #attempt(write: Write): void {
+  #tryWrite(write: Write): void {
     const { segment } = this.#context;
-    if (!this.#makeRoom(write)) return;
+    if (!this.#ensureCapacity(write)) return;
     const before = { ...this.#stamp };
     const at = segment.end;
-    const placed: [offset: number, entry: ReplicaEntry][] = [];
+    const offsets: [offset: number, entry: ReplicaEntry][] = [];
     const lastTerm = this.#termBefore(write.entries);
     const bytes = this.#batch.build(write.state, write.entries, lastTerm, this.#stamp, (offset, entry) =>
-      placed.push([at + offset, entry]),
+      offsets.push([at + offset, entry]),
     );
     try {
       segment.write(bytes);
     } catch (cause) {
       Object.assign(this.#stamp, before);
-      this.#refuse(write, cause);
+      this.#retryLater(write, cause);
       return;
     }
-    this.#isRefused = false;
+    this.#isWriteFailing = false;
     this.#writtenBytes += bytes.length;
-    this.#noteEntries(placed);
+    this.#indexEntries(offsets);
     this.#sync(write);
-    this.#context.maker.prepareBehind(this.#context.segment, this.#context.limits.segmentBytesMax);
+    this.#context.allocator.prepareNext(this.#context.segment, this.#context.limits.maxSegmentBytes);
   }
 
   /** Returns the term of the entry before `entries` if they replace existing ones, otherwise 0. */
@@ -138,9 +138,9 @@ export class ReplicaWriter {
     return this.#context.index.term(first.index - 1);
   }
 
-  #noteEntries(placed: readonly (readonly [offset: number, entry: ReplicaEntry])[]): void {
+  #indexEntries(offsets: readonly (readonly [offset: number, entry: ReplicaEntry])[]): void {
     const { index, reader } = this.#context;
-    for (const [offset, { index: seq, term, type }] of placed) {
+    for (const [offset, { index: seq, term, type }] of offsets) {
       if (seq <= index.lastIndex) {
         index.truncate(seq - 1);
         reader.reset();
@@ -162,10 +162,10 @@ export class ReplicaWriter {
       if (this.#syncsInFlight === 0) this.#finish(write);
     };
     this.#syncsInFlight = 1;
-    if (!vote.says(term, votedFor)) {
+    if (!vote.matches(term, votedFor)) {
       this.#syncsInFlight = 2;
       try {
-        vote.note(term, votedFor, onSynced);
+        vote.write(term, votedFor, onSynced);
       } catch (cause) {
         // The space is already allocated, so if this write fails, the disk is broken.
         this.#syncsInFlight = 1;
@@ -183,7 +183,7 @@ export class ReplicaWriter {
       const { durable, writes } = stamp;
       // Acknowledge first. The cluster is waiting for this write, and nothing waits for the sync marker.
       if (this.#onIdle === undefined) write.done();
-      if (this.failure === undefined) this.#context.keeper.note(durable, writes);
+      if (this.failure === undefined) this.#context.markerWriter.recordSynced(durable, writes);
     }
     this.#checkIdle();
   }
@@ -196,18 +196,18 @@ export class ReplicaWriter {
   }
 
   /** Rotates to the next segment if the write doesn't fit. Returns false on a disk error. */
-  #makeRoom(write: Write): boolean {
-    const { segment, sealed, maker, index } = this.#context;
-    if (segment.hasRoom(ReplicaBatch.bytesMax(write.entries))) return true;
-    let refusal: unknown;
+  #ensureCapacity(write: Write): boolean {
+    const { segment, sealed, allocator, index } = this.#context;
+    if (segment.hasRoom(ReplicaBatch.maxBytes(write.entries))) return true;
+    let rotationError: unknown;
     try {
-      refusal = segment.replaceBy(maker, this.#stamp.lastIndex + 1);
+      rotationError = segment.rotate(allocator, this.#stamp.lastIndex + 1);
     } catch (cause) {
       this.fail(cause);
       return false;
     }
-    if (refusal !== undefined) {
-      this.#refuse(write, refusal);
+    if (rotationError !== undefined) {
+      this.#retryLater(write, rotationError);
       return false;
     }
     const { newest } = sealed;
@@ -217,20 +217,20 @@ export class ReplicaWriter {
     return true;
   }
 
-  #refuse(write: Write, cause: unknown): void {
+  #retryLater(write: Write, cause: unknown): void {
     const { segment, clock, report } = this.#context;
     try {
-      segment.cutBack();
-    } catch (second) {
-      this.fail(second);
+      segment.rollBack();
+    } catch (rollbackError) {
+      this.fail(rollbackError);
       return;
     }
-    const error = writeRefusal("journal entries", cause);
-    if (!this.#isRefused) report({ kind: "write-refused", entries: write.entries.length, error });
-    this.#isRefused = true;
-    this.#cancelRetry = clock.wakeAfter(refusedPauseMs, () => {
+    const error = writeFailedError("journal entries", cause);
+    if (!this.#isWriteFailing) report({ kind: "write-refused", entries: write.entries.length, error });
+    this.#isWriteFailing = true;
+    this.#cancelRetry = clock.wakeAfter(writeRetryDelayMs, () => {
       this.#cancelRetry = undefined;
-      this.#attempt(write);
+      this.#tryWrite(write);
     });
   }
 }
@@ -250,9 +250,9 @@ interface ReplicaStamp {
 /** Called with each entry's offset from the start of its write. */
 type OnWritten = (offset: number, entry: ReplicaEntry) => void;
 
-const bytesAtFirst = 64 * 1024;
+const initialBufferBytes = 64 * 1024;
 /** Upper bound on the size of the hard state and truncation frames. */
-const leadBytesMax = 128;
+const maxPreambleBytes = 128;
 
 /**
  * Builds the frames for one write: a hard state, a truncation if entries are being replaced, and then the entries. Writes never share a
@@ -260,13 +260,13 @@ const leadBytesMax = 128;
  */
 class ReplicaBatch {
   readonly #header = emptyHeader();
-  #bytes = Buffer.allocUnsafeSlow(bytesAtFirst);
+  #bytes = Buffer.allocUnsafeSlow(initialBufferBytes);
   #at = 0;
   #lastAt = 0;
 
   /** Returns an upper bound on the size of a write containing `entries`. */
-  static bytesMax(entries: readonly ReplicaEntry[]): number {
-    let bytes = leadBytesMax;
+  static maxBytes(entries: readonly ReplicaEntry[]): number {
+    let bytes = maxPreambleBytes;
     for (const { data } of entries) bytes += frameBytes(Math.max(data.length, blankBody.length) + 5);
     return roundToSectors(bytes);
   }
@@ -281,7 +281,7 @@ class ReplicaBatch {
     stamp: ReplicaStamp,
     onWritten: OnWritten,
   ): Uint8Array {
-    this.#makeRoom(ReplicaBatch.bytesMax(entries));
+    this.#ensureCapacity(ReplicaBatch.maxBytes(entries));
     this.#at = 0;
     stamp.writes += 1;
     this.#begin(FRAME_KIND.hardState, stamp.writes, state.term);
@@ -350,10 +350,10 @@ class ReplicaBatch {
     return this.#bytes.subarray(0, end);
   }
 
-  #makeRoom(bytes: number): void {
+  #ensureCapacity(bytes: number): void {
     const needed = bytes + sectorBytes;
-    const isTooLarge = this.#bytes.length > 16 * bytesAtFirst && needed < bytesAtFirst;
+    const isTooLarge = this.#bytes.length > 16 * initialBufferBytes && needed < initialBufferBytes;
     if (needed <= this.#bytes.length && !isTooLarge) return;
-    this.#bytes = Buffer.allocUnsafeSlow(Math.max(bytesAtFirst, needed));
+    this.#bytes = Buffer.allocUnsafeSlow(Math.max(initialBufferBytes, needed));
   }
 }

@@ -9,29 +9,29 @@
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { Base } from "../format/base.ts";
-import { quietly } from "../fs/files.ts";
+import { ignoreErrors } from "../fs/files.ts";
 import type { DirectoryLock } from "../fs/lock.ts";
-import { type JournalOptions, type LockedFiles, openParts, type Replay, recoverOrAbandon } from "../journal.ts";
-import { asOpenError, createJournal, JournalOpening } from "../opening.ts";
-import { durableIndexOf, type Recovered } from "../recovery.ts";
-import { type Dropped, type JournalParts, SegmentDropper } from "../segments.ts";
+import { type JournalOptions, type LockedFiles, openJournalDeps, type Replay, recoverOrAbandon } from "../journal.ts";
+import { createJournal, JournalOpening, toOpenError } from "../opening.ts";
+import { durableIndexOf, type RecoveredJournal } from "../recovery.ts";
+import { type DropResult, type JournalDeps, SegmentDropper } from "../segments.ts";
 import { EntryIndex, EntryReader } from "./entry-index.ts";
 import { ReplicaWriter } from "./replica-writer.ts";
 import { createVote, type NodeIdentity, readVote, VoteFile, type VoteState } from "./vote-file.ts";
 
 /** The identity of the node that bootstraps a cluster. Its journal's ID becomes the cluster ID. */
-export type Founder = Omit<NodeIdentity, "uuid">;
+export type BootstrapNode = Omit<NodeIdentity, "uuid">;
 
 /** Options for opening a replica's journal. */
 export interface ReplicaOptions extends Omit<JournalOptions, "durability"> {
   /** Bootstraps a new cluster with this identity, unless the directory already belongs to a node. */
-  readonly founder?: Founder | undefined;
+  readonly founder?: BootstrapNode | undefined;
   /** Called once if a sync fails. The node must then stop. */
   readonly onFailed: (error: KronError) => void;
 }
 
 /** A new cluster's first term. */
-const foundingTerm = 1;
+const bootstrapTerm = 1;
 
 /** Creates the journal for a joining node, in an empty directory. Throws the same errors as `createJournal`. */
 export function createReplica(
@@ -49,73 +49,74 @@ export function createReplica(
  * Like `lockJournal`, for a replica. Only entries known to be committed are passed to `replay`. Also throws `KRON_DIR_UNUSABLE` if the
  * directory doesn't belong to a node and `founder` isn't set.
  */
-export function lockReplica(options: ReplicaOptions): LockedFiles<OpenedReplica> {
+export function lockReplica(options: ReplicaOptions): LockedFiles<FileReplicaJournal> {
   const opening = new JournalOpening({ ...options, isReplica: true });
   try {
     const vote = readVote(options.directory, options.disk);
     const node = vote ?? options.founder;
-    if (node === undefined) throw nobody(options.directory);
-    if (vote !== undefined && opening.found.uuid === undefined) throw lostError(options.directory, vote.identity.id);
+    if (node === undefined) throw notANodeError(options.directory);
+    if (vote !== undefined && opening.found.uuid === undefined)
+      throw missingJournalError(options.directory, vote.identity.id);
     return {
       found: opening.found,
-      recover: (base, replay) => completeReplica(opening, options, node, base, replay),
+      recover: (base, replay) => recoverReplica(opening, options, node, base, replay),
       abandon: () => opening.abandon(),
     };
   } catch (error) {
     opening.abandon();
-    throw asOpenError(error, options.directory);
+    throw toOpenError(error, options.directory);
   }
 }
 
 /** Like `openJournal`, for a replica. */
-export async function openReplica(options: ReplicaOptions, replay: Replay, base?: Base): Promise<OpenedReplica> {
+export async function openReplica(options: ReplicaOptions, replay: Replay, base?: Base): Promise<FileReplicaJournal> {
   return recoverOrAbandon(lockReplica(options), options.directory, replay, base);
 }
 
-function completeReplica(
+function recoverReplica(
   opening: JournalOpening,
   options: ReplicaOptions,
-  node: VoteState | Founder,
+  node: VoteState | BootstrapNode,
   base: Base | undefined,
   replay: Replay,
-): OpenedReplica {
+): FileReplicaJournal {
   const { directory, disk } = options;
   const index = new EntryIndex();
   const recovered = opening.recover(base, (_segment, at, term, entry) => replay(at, term, entry), index);
   try {
-    if (base !== undefined) index.connect(base);
+    if (base !== undefined) index.linkToSnapshot(base);
     // The bootstrap node votes for itself, since no other node can have led the first term.
     const { uuid } = recovered;
-    const vote = "identity" in node ? node : createVote(directory, disk, { ...node, uuid }, foundingTerm, node.id);
-    return new OpenedReplica(options, recovered, index, vote, base, opening.lock);
+    const vote = "identity" in node ? node : createVote(directory, disk, { ...node, uuid }, bootstrapTerm, node.id);
+    return new FileReplicaJournal(options, recovered, index, vote, base, opening.lock);
   } catch (error) {
-    const { active, sidecar } = recovered;
-    quietly(() => sidecar.close());
-    if (active !== undefined) quietly(() => disk.close(active.file));
+    const { active, syncMarker } = recovered;
+    ignoreErrors(() => syncMarker.close());
+    if (active !== undefined) ignoreErrors(() => disk.close(active.file));
     throw error;
   }
 }
 
-function nobody(directory: string): KronError {
+function notANodeError(directory: string): KronError {
   return new KronError("KRON_DIR_UNUSABLE", `${directory} isn't a cluster node's data directory`, {
     hint: "Start a new cluster with `kron server start --raft`, or join an existing one with an empty data directory",
   });
 }
 
 /** Every node has a journal. Starting without it would silently lose entries that the node had acknowledged. */
-function lostError(directory: string, id: number): KronError {
+function missingJournalError(directory: string, id: number): KronError {
   return new KronError("KRON_JOURNAL_CORRUPT", `The journal for node ${id} is missing from ${directory}`, {
     hint: "Put the journal files back, or remove the node from the cluster and rejoin with an empty data directory",
   });
 }
 
 /** A running node's journal. */
-export class OpenedReplica implements ReplicaJournal {
+export class FileReplicaJournal implements ReplicaJournal {
   readonly state: ReplicaState;
   readonly identity: NodeIdentity;
   readonly #lock: DirectoryLock;
-  readonly #recovered: Recovered;
-  readonly #parts: JournalParts;
+  readonly #recovered: RecoveredJournal;
+  readonly #deps: JournalDeps;
   readonly #vote: VoteFile;
   readonly #index: EntryIndex;
   readonly #reader: EntryReader;
@@ -125,7 +126,7 @@ export class OpenedReplica implements ReplicaJournal {
 
   constructor(
     options: ReplicaOptions,
-    recovered: Recovered,
+    recovered: RecoveredJournal,
     index: EntryIndex,
     vote: VoteState,
     base: Base | undefined,
@@ -133,24 +134,24 @@ export class OpenedReplica implements ReplicaJournal {
   ) {
     const { directory, disk, onFailed } = options;
     const { chain } = recovered;
-    const parts = openParts(options, recovered, (cause) => this.#writer.fail(cause));
-    this.#parts = parts;
+    const deps = openJournalDeps(options, recovered, (cause) => this.#writer.fail(cause));
+    this.#deps = deps;
     this.#recovered = recovered;
     this.#lock = lock;
     this.#index = index;
     this.identity = vote.identity;
-    this.state = stateOf(vote, chain, base);
+    this.state = recoverHardState(vote, chain, base);
 
     this.#vote = new VoteFile(directory, disk, vote);
     this.#reader = new EntryReader(directory, disk, index);
 
-    const stamp = { writes: chain.writes, lastIndex: chain.index, prev: chain.prev ?? 0, salt: parts.segment.salt };
+    const stamp = { writes: chain.writes, lastIndex: chain.index, prev: chain.prev ?? 0, salt: deps.segment.salt };
     this.#writer = new ReplicaWriter(
-      { ...parts, index, onFailed, vote: this.#vote, reader: this.#reader },
+      { ...deps, index, onFailed, vote: this.#vote, reader: this.#reader },
       { ...stamp, durable: durableIndexOf(chain) },
     );
     this.#dropper = new SegmentDropper({
-      ...parts,
+      ...deps,
       durableIndex: () => this.#writer.durableIndex,
       failure: () => this.#writer.failure,
       onDropped: (name) => {
@@ -177,8 +178,8 @@ export class OpenedReplica implements ReplicaJournal {
     return this.#index.memberships;
   }
 
-  get isRefused(): boolean {
-    return this.#writer.isRefused;
+  get isDiskFull(): boolean {
+    return this.#writer.isWriteFailing;
   }
 
   /** Bytes written since opening, including padding. */
@@ -187,15 +188,15 @@ export class OpenedReplica implements ReplicaJournal {
   }
 
   get sealedBytes(): number {
-    return this.#parts.sealed.bytes;
+    return this.#deps.sealed.bytes;
   }
 
   term(index: number): number {
     return this.#index.term(index);
   }
 
-  read(from: number, to: number, bytesMax: number): ReplicaEntry[] {
-    return this.#reader.read(from, to, bytesMax);
+  read(from: number, to: number, maxBytes: number): ReplicaEntry[] {
+    return this.#reader.read(from, to, maxBytes);
   }
 
   write(state: ReplicaState, entries: readonly ReplicaEntry[], done: () => void): void {
@@ -209,8 +210,8 @@ export class OpenedReplica implements ReplicaJournal {
     if (index > this.lastIndex) throw new KronError("KRON_STOPPED", `Entry ${index} is not in the journal`);
   }
 
-  /** See `OpenedJournal.dropBefore`. */
-  dropBefore(index: number): Promise<Dropped> {
+  /** See `FileJournal.dropBefore`. */
+  dropBefore(index: number): Promise<DropResult> {
     return this.#dropper.dropBefore(index);
   }
 
@@ -224,20 +225,20 @@ export class OpenedReplica implements ReplicaJournal {
     await new Promise<void>((done) => this.#writer.stop(done));
     await this.#dropper.stop();
     try {
-      await this.#parts.keeper.close(this.#writer.failure !== undefined);
+      await this.#deps.markerWriter.close(this.#writer.failure !== undefined);
     } finally {
-      this.#parts.maker.discard();
+      this.#deps.allocator.discard();
       this.#reader.reset();
       // By now the data is synced or the failure has been reported, so an error here only leaks a handle.
-      quietly(() => this.#vote.close());
-      quietly(() => this.#parts.segment.close());
+      ignoreErrors(() => this.#vote.close());
+      ignoreErrors(() => this.#deps.segment.close());
       this.#lock.release();
     }
   }
 }
 
 /** Returns the node's hard state, taking the term and vote from the vote file or the journal, whichever is newer. */
-function stateOf(vote: VoteState, chain: Recovered["chain"], base: Base | undefined): ReplicaState {
+function recoverHardState(vote: VoteState, chain: RecoveredJournal["chain"], base: Base | undefined): ReplicaState {
   const commit = Math.max(durableIndexOf(chain), base?.index ?? 0);
   const { state } = chain;
   if (state === undefined || vote.term > state.term) return { term: vote.term, vote: vote.vote, commit };

@@ -44,7 +44,7 @@ export function readVote(directory: string, disk: Disk): VoteState | undefined {
   const content = readSmallFile(disk, path);
   if (content === undefined) return undefined;
   const bytes = Buffer.concat([content], 2 * slotBytes);
-  const copies = [readCopy(bytes, 0, path), readCopy(bytes, slotBytes, path)].filter((copy) => copy !== undefined);
+  const copies = [unpackCopy(bytes, 0, path), unpackCopy(bytes, slotBytes, path)].filter((copy) => copy !== undefined);
   const newest = copies.sort((one, other) => other.serial - one.serial)[0];
   if (newest !== undefined) return newest;
   throw new KronError("KRON_DIR_UNUSABLE", `${path}, which stores this node's ID, is damaged`, {
@@ -52,7 +52,7 @@ export function readVote(directory: string, disk: Disk): VoteState | undefined {
   });
 }
 
-function readCopy(bytes: Uint8Array, at: number, path: string): VoteState | undefined {
+function unpackCopy(bytes: Uint8Array, at: number, path: string): VoteState | undefined {
   const slot = readSlot(bytes, at, { kind: FRAME_KIND.hardState, name: "vote record", path });
   if (slot === undefined) return undefined;
   const { header, bodyAt, bodyEnd } = slot;
@@ -77,7 +77,7 @@ export function createVote(
 ): VoteState {
   const state = { identity, term, vote, serial: 1 };
   const copies = Buffer.alloc(2 * slotBytes);
-  packCopyOf(state).copy(copies, slotBytes);
+  packVoteState(state).copy(copies, slotBytes);
   replaceFile(disk, join(directory, voteName), copies);
   return state;
 }
@@ -96,15 +96,15 @@ export class VoteFile {
   }
 
   /** Whether the file already contains this `term` and `vote`. */
-  says(term: number, vote: number): boolean {
+  matches(term: number, vote: number): boolean {
     return term === this.#state.term && vote === this.#state.vote;
   }
 
   /** Writes a term and vote, and calls `done` once they're synced. If the write fails, throws and changes nothing. */
-  note(term: number, vote: number, done: (error: Error | null) => void): void {
+  write(term: number, vote: number, done: (error: Error | null) => void): void {
     const { identity, serial } = this.#state;
     const next = { identity, term, vote, serial: serial + 1 };
-    writeFully(this.#disk, this.#file, packCopyOf(next), (next.serial % 2) * slotBytes);
+    writeFully(this.#disk, this.#file, packVoteState(next), (next.serial % 2) * slotBytes);
     this.#state = next;
     this.#disk.syncData(this.#file, done);
   }
@@ -114,7 +114,7 @@ export class VoteFile {
   }
 }
 
-function packCopyOf({ identity, term, vote, serial }: VoteState): Buffer {
+function packVoteState({ identity, term, vote, serial }: VoteState): Buffer {
   const { uuid, id, incarnation } = identity;
   const header = emptyHeader();
   header.kind = FRAME_KIND.hardState;

@@ -7,7 +7,7 @@
  * complete history, either as blocks or as entries. A new leader doesn't read any blocks before it starts.
  */
 
-import type { Archive, Passed } from "../../history/archive.ts";
+import type { Archive, ScannedBlock } from "../../history/archive.ts";
 import { type Block, termsOf } from "../../history/block.ts";
 import { type BlockFilter, overlapBit, type Series, type Summary, seriesNames } from "../../history/summary.ts";
 import type { PgResult } from "../../ports.ts";
@@ -16,10 +16,10 @@ import { throwStoreError } from "../database.ts";
 import type { LogTable } from "./log-table.ts";
 
 /** A search starts with a small page, since it may need only one block. */
-const firstBlocks = 2;
-const blocksMax = 64;
+const firstPageBlocks = 2;
+const maxPageBlocks = 64;
 /** Each series is divided into this many groups of blocks, which are pruned one at a time. */
-const groups = 32;
+const pruneGroupCount = 32;
 /** These parameters give a false positive rate of about 1 in 800. */
 const bitsPerTerm = 14;
 const probes = [0, 1, 2, 3, 4, 5, 6, 7];
@@ -28,25 +28,29 @@ const probes = [0, 1, 2, 3, 4, 5, 6, 7];
 export class HistoryTable implements Archive {
   readonly #table: LogTable;
   readonly #epoch: number;
-  readonly #rows: string;
-  readonly #isOwner: string;
+  readonly #fromSql: string;
+  readonly #isLeaderSql: string;
   readonly #waiting = new Set<() => void>();
   #isClosed = false;
 
   constructor(table: LogTable, epoch: number) {
     this.#table = table;
     this.#epoch = epoch;
-    this.#rows = rowsOf(table);
-    this.#isOwner = `exists (select from "${table.schema}".head where epoch = ${epoch})`;
+    this.#fromSql = fromClause(table);
+    this.#isLeaderSql = `exists (select from "${table.schema}".head where epoch = ${epoch})`;
   }
 
-  async *find(series: Series, filter: BlockFilter): AsyncGenerator<Passed, void> {
+  async *find(series: Series, filter: BlockFilter): AsyncGenerator<ScannedBlock, void> {
     const { terms, outcomes, run = null, sinceMs, beforeMs, below, above } = filter;
-    const text = `select first_n, last_n, min_ms, block ${this.#rows} where series = $1 and last_n < $2 and last_n > $3
+    const text = `select first_n, last_n, min_ms, block ${this.#fromSql} where series = $1 and last_n < $2 and last_n > $3
       and first_n < $4 and max_ms >= $5 and min_ms < $6 and outcomes & $7 <> 0 and ($8::bigint is null or $8 between min_run and max_run)
       ${terms.map(mayHaveTerm).join(" ")} order by last_n desc limit $9`;
     const numbers = [above, below, sinceMs, beforeMs].map(asBigint);
-    for (let [before, limit] = [Number.MAX_SAFE_INTEGER, firstBlocks]; ; limit = Math.min(4 * limit, blocksMax)) {
+    for (
+      let [before, limit] = [Number.MAX_SAFE_INTEGER, firstPageBlocks];
+      ;
+      limit = Math.min(4 * limit, maxPageBlocks)
+    ) {
       const { rows } = await this.#query(text, [series, before, ...numbers, outcomes, run, limit]);
       for (const row of rows)
         yield { firstN: Number(row.first_n), minMs: Number(row.min_ms), bytes: row.block as Buffer };
@@ -62,7 +66,7 @@ export class HistoryTable implements Archive {
     const text = `insert into "${schema}".history
         (series, first_n, last_n, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block)
       select $1::text, $2, $3::bigint, $4, $5, $6, $7, $8, $9, $10, $11, $12
-      where ${this.#isOwner} and not exists (select ${this.#rows} where series = $1 and last_n >= $3)
+      where ${this.#isLeaderSql} and not exists (select ${this.#fromSql} where series = $1 and last_n >= $3)
         and (select last from "${schema}".log order by position desc limit 1) >= $13
       on conflict do nothing`;
     const terms = bloomFilterOf(termsOf(bytes, header));
@@ -81,7 +85,7 @@ export class HistoryTable implements Archive {
         sum(bytes) as bytes
       from (select series, rows, first_n, last_n, min_ms, max_ms, min_run, max_run, age_ms, length(block) as bytes,
         outcomes | case when first_n <= lag(last_n) over ordered then ${overlapBit} else 0 end as outcomes,
-        ntile(${groups}) over ordered as part ${this.#rows} window ordered as (partition by series order by last_n)) blocks
+        ntile(${pruneGroupCount}) over ordered as part ${this.#fromSql} window ordered as (partition by series order by last_n)) blocks
       group by series, part order by series, part`;
     return (await this.#query(text)).rows.map(({ series, ...numbers }) => {
       const read = Object.entries(numbers).map(([name, value]) => [name, Number(value)]);
@@ -90,7 +94,7 @@ export class HistoryTable implements Archive {
   }
 
   async drop({ series, firstN, lastN }: Summary): Promise<void> {
-    const text = `delete ${this.#rows} where series = $1 and first_n >= $2 and last_n <= $3 and ${this.#isOwner}`;
+    const text = `delete ${this.#fromSql} where series = $1 and first_n >= $2 and last_n <= $3 and ${this.#isLeaderSql}`;
     await this.#query(text, [series, firstN, lastN]);
   }
 
@@ -118,7 +122,7 @@ export class HistoryTable implements Archive {
       this.#waiting.add(stop);
       const send = (): Promise<PgResult> => database.query(text, values).catch(throwStoreError);
       database
-        .whenThere(() => (this.#isClosed ? Promise.reject(new Error("Closed")) : send()))
+        .retryWhileUnavailable(() => (this.#isClosed ? Promise.reject(new Error("Closed")) : send()))
         .then(resolve, reject)
         .finally(() => this.#waiting.delete(stop));
     });
@@ -128,7 +132,7 @@ export class HistoryTable implements Archive {
 /** Returns the sequence number of the last stored row in each series. Rejects with the driver's error. */
 export async function storedCounts(table: LogTable): Promise<ReadonlyMap<Series, number>> {
   const counts = seriesNames.map(
-    (series) => `(select max(last_n) ${rowsOf(table)} where series = '${series}') as ${series}`,
+    (series) => `(select max(last_n) ${fromClause(table)} where series = '${series}') as ${series}`,
   );
   const [row] = (await table.database.query(`select ${counts.join()}`)).rows;
   return new Map(seriesNames.map((series) => [series, Number(row?.[series] ?? 0)]));
@@ -155,7 +159,7 @@ function hashOf(term: number, probe: number): number {
   return Math.imul(mixed ^ (mixed >>> 15), 0xc2b2ae35) >>> 1;
 }
 
-function rowsOf({ schema }: LogTable): string {
+function fromClause({ schema }: LogTable): string {
   return `from "${schema}".history`;
 }
 

@@ -1,9 +1,9 @@
 import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { within } from "../../system/waiting.ts";
-import { type LogTable, notOwner } from "./log-table.ts";
+import { resolvesWithin } from "../../system/waiting.ts";
+import { type LogTable, notLeaderError } from "./log-table.ts";
 
-const releaseMsMax = 2_000;
+const releaseTimeoutMs = 2_000;
 
 /** Indexes into `SharedLease.times`. */
 export const RenewalTime = {
@@ -36,22 +36,22 @@ export class LeaderLease {
   readonly #times = new Float64Array(new SharedArrayBuffer(3 * Float64Array.BYTES_PER_ELEMENT));
   #checkedMs: number;
   #onStall: StallListener | undefined;
-  #isAsking = false;
+  #isRenewing = false;
   #hasFailed = false;
   /** Whether the last check found the lease about to expire. */
-  #isLate = false;
+  #isNearExpiry = false;
   readonly #listeners: ((error: KronError) => void)[] = [];
   #lost: KronError | undefined;
   #cancelCheck = (): void => undefined;
 
-  /** `takenMs` is the monotonic time at which the statement that acquired the log was sent. */
-  constructor(table: LogTable, clock: Clock, epoch: number, takenMs: number) {
+  /** `acquiredAtMs` is the monotonic time at which the statement that acquired the log was sent. */
+  constructor(table: LogTable, clock: Clock, epoch: number, acquiredAtMs: number) {
     this.#table = table;
     this.#clock = clock;
     this.epoch = epoch;
-    this.#times.fill(takenMs);
+    this.#times.fill(acquiredAtMs);
     this.#checkedMs = clock.monotonicMs();
-    this.#checkIn();
+    this.#scheduleCheck();
   }
 
   /** Why this process is no longer the leader. Undefined while it still is. */
@@ -75,15 +75,15 @@ export class LeaderLease {
   }
 
   /** Records that a statement sent at `sentMs` extended the lease. */
-  #noteRenewed(sentMs: number): void {
+  #recordRenewal(sentMs: number): void {
     if (this.#lost === undefined) this.#times[RenewalTime.main] = Math.max(this.#times[RenewalTime.main] ?? 0, sentMs);
     this.#hasFailed = false;
   }
 
   /** Steps down, because another node has become the leader or soon could. */
-  lose(why?: string): void {
+  lose(reason?: string): void {
     if (this.#lost !== undefined) return;
-    this.#lost = notOwner(why);
+    this.#lost = notLeaderError(reason);
     this.#times[RenewalTime.main] = Number.NEGATIVE_INFINITY;
     this.#cancelCheck();
     for (const listener of this.#listeners) listener(this.#lost);
@@ -100,10 +100,10 @@ export class LeaderLease {
     const released = release()
       .catch(release)
       .catch(() => undefined);
-    await within(this.#clock, released, releaseMsMax);
+    await resolvesWithin(this.#clock, released, releaseTimeoutMs);
   }
 
-  #checkIn(ms = Math.ceil(this.#table.leaseMs / 10)): void {
+  #scheduleCheck(ms = Math.ceil(this.#table.leaseMs / 10)): void {
     this.#cancelCheck = this.#clock.wakeAfter(ms, () => this.#check(), false);
   }
 
@@ -113,17 +113,17 @@ export class LeaderLease {
     const ageMs = nowMs - Math.max(this.#times[RenewalTime.main] ?? 0, this.#times[RenewalTime.thread] ?? 0);
     // Another node can become the leader as soon as the lease expires, so we stop our runs before then. If this process was suspended, we
     // try a renewal first, since it may still be the leader.
-    const wasLate = this.#isLate;
+    const wasNearExpiry = this.#isNearExpiry;
     // No listeners means the state is still loading, so no run depends on the lease yet.
     const isUsed = this.#listeners.length > 0;
-    this.#isLate = isUsed && ageMs > this.#table.leaseMs * 0.8 && (this.#isAsking || this.#hasFailed);
-    if (this.#isLate && wasLate) {
+    this.#isNearExpiry = isUsed && ageMs > this.#table.leaseMs * 0.8 && (this.#isRenewing || this.#hasFailed);
+    if (this.#isNearExpiry && wasNearExpiry) {
       this.lose("The lease is about to expire because the database isn't responding");
       return;
     }
-    if (nowMs - (this.#times[RenewalTime.main] ?? 0) > this.#table.leaseMs / 4 && !this.#isAsking) void this.#renew();
+    if (nowMs - (this.#times[RenewalTime.main] ?? 0) > this.#table.leaseMs / 4 && !this.#isRenewing) void this.#renew();
     // After a long stall, a response may be waiting to be read. Give it one event loop iteration before stepping down.
-    this.#checkIn(this.#isLate ? 0 : undefined);
+    this.#scheduleCheck(this.#isNearExpiry ? 0 : undefined);
   }
 
   #reportStall(nowMs: number): void {
@@ -136,16 +136,16 @@ export class LeaderLease {
   }
 
   async #renew(): Promise<void> {
-    this.#isAsking = true;
+    this.#isRenewing = true;
     const sentMs = this.#clock.monotonicMs();
     try {
-      if (await this.#table.renew(this.epoch, this.#table.confirmedSeq)) this.#noteRenewed(sentMs);
+      if (await this.#table.renew(this.epoch, this.#table.confirmedSeq)) this.#recordRenewal(sentMs);
       else this.lose();
     } catch {
       // The lease is lost unless a later attempt succeeds.
       this.#hasFailed = true;
     } finally {
-      this.#isAsking = false;
+      this.#isRenewing = false;
     }
   }
 }

@@ -26,13 +26,13 @@ export interface Head {
   /** The address that the leader published, as JSON. */
   readonly address: string | undefined;
   /** Whether the lease is unexpired. */
-  readonly isOwned: boolean;
+  readonly hasLeader: boolean;
   /** See `standby.ts`. */
   readonly reader: string | null;
 }
 
 /** This process's term as the leader. */
-export interface Holding {
+export interface LeaderTerm {
   /** The last entry at the start of the term. */
   readonly seq: number;
   /** The database's time in microseconds, raised if necessary to exceed every earlier epoch. */
@@ -43,13 +43,13 @@ export interface Holding {
 }
 
 /** Where a leader's term ends in the log. */
-interface End {
+interface TermEnd {
   readonly seq: number;
   /** When the database received the term's last entry. Undefined if that row has been deleted. */
-  readonly madeAtMs: number | undefined;
+  readonly writtenAtMs: number | undefined;
   /** False if the database has lost this leader's marker row. */
   readonly isKnown: boolean;
-  readonly isOwner: boolean;
+  readonly isLeader: boolean;
 }
 
 /** The last entry that the database acknowledged during one of this process's terms. */
@@ -72,7 +72,7 @@ export class LogTable {
   #appendCount = 0;
   /** Oldest first. Earlier terms stay here until `findLoss` has checked them. */
   #confirmed: Confirmed[] = [];
-  #doubt: KronError | undefined;
+  #possibleLoss: KronError | undefined;
 
   constructor(database: Database, schema: string, leaseMs: number) {
     this.database = database;
@@ -94,7 +94,7 @@ export class LogTable {
     return `setval('${this.#lease}', ${nowUs} / 1000 + ${Math.ceil(this.leaseMs)})`;
   }
 
-  get #isOwned(): string {
+  get #hasLeader(): string {
     return `(select last_value > ${nowUs} / 1000 from ${this.#lease})`;
   }
 
@@ -106,14 +106,14 @@ export class LogTable {
 
   /** Rejects with `KRON_STORE_FAILED` or `KRON_JOURNAL_CORRUPT`. */
   async head(): Promise<Head> {
-    const text = `select uuid, epoch, address, reader, ${this.#isOwned} as owned from "${this.schema}".head`;
+    const text = `select uuid, epoch, address, reader, ${this.#hasLeader} as owned from "${this.schema}".head`;
     const [row] = (await this.database.query(text).catch(throwStoreError)).rows;
-    if (row === undefined) throw incomplete("a row in the head table", "none");
+    if (row === undefined) throw missingDataError("a row in the head table", "none");
     return {
       uuid: new Uint8Array(row.uuid as Buffer),
       epoch: Number(row.epoch),
       address: typeof row.address === "string" ? row.address : undefined,
-      isOwned: row.owned === true,
+      hasLeader: row.owned === true,
       reader: row.reader as string | null,
     };
   }
@@ -123,20 +123,20 @@ export class LogTable {
     const text = `select seq, last, tail.epoch = head.epoch and last >= seq as whole
       from "${this.schema}".head left join ${this.#tail} on true`;
     const { seq = 0, last, whole } = (await query(text).catch(throwStoreError)).rows[0] ?? {};
-    if (whole !== true) throw incomplete(`entries up to ${seq} or later`, last ?? "none");
+    if (whole !== true) throw missingDataError(`entries up to ${seq} or later`, last ?? "none");
     return Number(last);
   }
 
   /**
    * Makes this process the leader and publishes `address`. Resolves to undefined if another leader holds the lease, unless its epoch is
-   * `ended`. Rejects like `lastSeq`.
+   * `exitedEpoch`. Rejects like `lastSeq`.
    */
-  async take(ended = 0, address: string | null = null): Promise<Holding | undefined> {
+  async acquire(exitedEpoch = 0, address: string | null = null): Promise<LeaderTerm | undefined> {
     const { schema } = this;
     // A promoted replica may not know about the last leader. Deriving the epoch from the time keeps it unique anyway.
     const text = `with before as (
         select tail.*, tail.epoch > 0 and not ${this.#isWitnessed} as doubted from "${schema}".head, ${this.#tail}
-        where tail.epoch = head.epoch and last >= seq and (head.epoch = $1 or not ${this.#isOwned})
+        where tail.epoch = head.epoch and last >= seq and (head.epoch = $1 or not ${this.#hasLeader})
       ), mark as (
         insert into "${schema}".log (position, last, epoch)
         select position + 1, last, greatest(epoch + 1, ${nowUs}) from before
@@ -146,15 +146,15 @@ export class LogTable {
       returning uuid, mark.epoch, mark.last, before.epoch as earlier, doubted, ${msOf("made")} as made, ${this.#extend}`;
     // Under `repeatable read`, the loser of a race gets a serialization error.
     const lose = (error: unknown) => (codeOf(error) === "40001" ? { rows: [] } : throwStoreError(error));
-    const [row] = (await this.database.query(text, [ended, address]).catch(lose)).rows;
+    const [row] = (await this.database.query(text, [exitedEpoch, address]).catch(lose)).rows;
     if (row === undefined) {
       await this.lastSeq();
       return undefined;
     }
     const [seq, epoch, mayLackEntries] = [Number(row.last), Number(row.epoch), row.doubted === true];
     // If we were the previous leader, `findLoss` can tell exactly what was lost.
-    const wasOwner = this.#confirmed.at(-1)?.epoch === Number(row.earlier);
-    if (mayLackEntries && !wasOwner) this.#doubt = perhapsLost(seq, Number(row.made));
+    const wasLeader = this.#confirmed.at(-1)?.epoch === Number(row.earlier);
+    if (mayLackEntries && !wasLeader) this.#possibleLoss = possibleLossError(seq, Number(row.made));
     this.#confirmed.push({ epoch, seq });
     return { seq, epoch, uuid: new Uint8Array(row.uuid as Buffer), mayLackEntries };
   }
@@ -189,8 +189,8 @@ export class LogTable {
     this.#appendCount += 1;
     const { database } = this;
     const isPrepared = this.#appendCount > unpreparedAppends;
-    const answer = isPrepared ? database.execute(this.#append, values) : database.query(this.#append.text, values);
-    return (await answer).rowCount === 1;
+    const result = isPrepared ? database.execute(this.#append, values) : database.query(this.#append.text, values);
+    return (await result).rowCount === 1;
   }
 
   /** Returns the declarations that `kron sync` has recorded, if any. Rejects with `KRON_STORE_FAILED`. */
@@ -212,13 +212,13 @@ export class LogTable {
   }
 
   /** Records that the database acknowledged the entries up to `seq` during `epoch`. */
-  noteConfirmed(epoch: number, seq: number): void {
+  recordConfirmed(epoch: number, seq: number): void {
     const confirmed = this.#confirmed.at(-1);
     if (confirmed?.epoch === epoch) confirmed.seq = seq;
   }
 
   /** Finds where a leader's term ends. This is always possible, because marker rows are never deleted. Rejects with the driver's error. */
-  async endOf(epoch: number): Promise<End> {
+  async findTermEnd(epoch: number): Promise<TermEnd> {
     const { schema } = this;
     const marks = `from "${schema}".log where frames is null`;
     const text = `select coalesce(next.last, tail.last) as last, tail.epoch = $1 as owner, exists (select ${marks} and epoch = $1) as known,
@@ -227,9 +227,9 @@ export class LogTable {
     const { last = 0, made, known, owner } = (await this.database.query(text, [epoch])).rows[0] ?? {};
     return {
       seq: Number(last),
-      madeAtMs: made ? Number(made) : undefined,
+      writtenAtMs: made ? Number(made) : undefined,
       isKnown: known === true,
-      isOwner: owner === true,
+      isLeader: owner === true,
     };
   }
 
@@ -237,16 +237,16 @@ export class LogTable {
    * Call after becoming the leader or attaching to one. If the database has lost entries or may have, returns `KRON_CHANGES_LOST`, once.
    * Rejects with the driver's error, in which case the next call checks again.
    */
-  async findLoss(isOwner: boolean): Promise<KronError | undefined> {
+  async findLoss(isLeader: boolean): Promise<KronError | undefined> {
     let loss: KronError | undefined;
-    const earlier = this.#confirmed.slice(0, isOwner ? -1 : undefined);
+    const earlier = this.#confirmed.slice(0, isLeader ? -1 : undefined);
     for (const { epoch, seq } of earlier) {
-      const end = await this.endOf(epoch);
-      if (end.seq < seq) loss = lost(end, seq);
+      const end = await this.findTermEnd(epoch);
+      if (end.seq < seq) loss = changesLostError(end, seq);
     }
-    this.#confirmed = this.#confirmed.filter((one) => !earlier.includes(one));
-    loss ??= this.#doubt;
-    this.#doubt = undefined;
+    this.#confirmed = this.#confirmed.filter((term) => !earlier.includes(term));
+    loss ??= this.#possibleLoss;
+    this.#possibleLoss = undefined;
     return loss;
   }
 }
@@ -257,7 +257,7 @@ export function termOf(epoch: number): number {
 }
 
 /** The error for a log that's partly missing. */
-export function incomplete(expected: string, found: unknown): KronError {
+export function missingDataError(expected: string, found: unknown): KronError {
   return new KronError("KRON_JOURNAL_CORRUPT", `The database is missing data: expected ${expected}, found ${found}`, {
     hint: "Restore the database from a backup that includes every table in the schema",
   });
@@ -270,22 +270,22 @@ function msOf(time: string): string {
 const lossHint =
   "Repeat any calls made during that period. Runs from that period may execute again with the same idempotency keys. New runs get new keys and higher fencing tokens";
 
-function lost({ seq, madeAtMs }: End, confirmedSeq: number): KronError {
-  const since = madeAtMs === undefined ? "" : ` (changes made after ${formatInstant(madeAtMs)})`;
+function changesLostError({ seq, writtenAtMs }: TermEnd, confirmedSeq: number): KronError {
+  const since = writtenAtMs === undefined ? "" : ` (changes made after ${formatInstant(writtenAtMs)})`;
   const message = `The database has lost committed entries ${seq + 1} to ${confirmedSeq}${since}`;
-  const details = { isCertain: true, keptIndex: seq, keptAtMs: madeAtMs, lostEntries: confirmedSeq - seq };
+  const details = { isCertain: true, keptIndex: seq, keptAtMs: writtenAtMs, lostEntries: confirmedSeq - seq };
   return new KronError("KRON_CHANGES_LOST", message, { hint: lossHint, details });
 }
 
-function perhapsLost(seq: number, madeAtMs: number): KronError {
-  const message = `The database was restored, failed over or crashed, and may have lost changes made after ${formatInstant(madeAtMs)} (entry ${seq})`;
+function possibleLossError(seq: number, writtenAtMs: number): KronError {
+  const message = `The database was restored, failed over or crashed, and may have lost changes made after ${formatInstant(writtenAtMs)} (entry ${seq})`;
   return new KronError("KRON_CHANGES_LOST", message, {
     hint: `Nothing is lost in a crash or a failover to a synchronous standby, unless durability is "everysec". Otherwise: ${lossHint}`,
-    details: { isCertain: false, keptIndex: seq, keptAtMs: madeAtMs },
+    details: { isCertain: false, keptIndex: seq, keptAtMs: writtenAtMs },
   });
 }
 
 /** The error for a write from a process that isn't the leader. */
-export function notOwner(why = "Another process is now the leader"): KronError {
-  return new KronError("KRON_NOT_LEADER", why, { hint: "Try again in a moment" });
+export function notLeaderError(reason = "Another process is now the leader"): KronError {
+  return new KronError("KRON_NOT_LEADER", reason, { hint: "Try again in a moment" });
 }

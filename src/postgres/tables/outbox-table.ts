@@ -10,29 +10,29 @@
 
 import type { Clock } from "../../ports.ts";
 import { codeOf, messageOf } from "../../primitives/errors.ts";
-import { pause } from "../../system/waiting.ts";
+import { sleep } from "../../system/waiting.ts";
 import { type Database, onPrimary, type Query } from "../database.ts";
 
 /** A job in the outbox. */
 export interface OutboxJob {
   /** Identifies the row, even if the table is dropped and recreated. */
   readonly key: string;
-  /** The job's JSON, or undefined if it's larger than `jobBytesMax`. */
+  /** The job's JSON, or undefined if it's larger than `maxJobBytes`. */
   readonly text: string | undefined;
   /** How long ago the row was written, according to the database's clock. */
   readonly ageMs: number;
 }
 
 /** What happened to a job. With `later`, it stays in the table for another pass. */
-export type TakenJob = "taken" | "later" | { readonly refusal: string };
+export type OutboxResult = "taken" | "later" | { readonly rejection: string };
 
-type Take = (jobs: readonly OutboxJob[]) => Promise<readonly TakenJob[]>;
+type OutboxConsumer = (jobs: readonly OutboxJob[]) => Promise<readonly OutboxResult[]>;
 
 /** The maximum size of a job's JSON. Larger jobs aren't fetched, because they could exhaust the process's memory. */
-export const jobBytesMax = 1024 * 1024;
+export const maxJobBytes = 1024 * 1024;
 
 /** How many rows each transaction processes. */
-const rowsMax = 200;
+const batchSize = 200;
 
 /**
  * Builds the statement that inserts `jobs`, each of which is ASCII-only JSON. It takes no parameters, because every database library passes
@@ -47,86 +47,86 @@ export function insertIntoOutbox(schema: string, jobs: readonly string[]): strin
 }
 
 /**
- * Passes the jobs to `take`, oldest first, and deletes the ones it accepts. Skips jobs that another process has locked. Delivery is
+ * Passes the jobs to `consume`, oldest first, and deletes the ones it accepts. Skips jobs that another process has locked. Delivery is
  * at-least-once: jobs are passed again if the process or connection fails midway. Resolves to the number accepted. Rejects with errors from
- * `take` or the database.
+ * `consume` or the database.
  */
-export async function takeFromOutbox(database: Database, schema: string, take: Take): Promise<number> {
+export async function drainOutbox(database: Database, schema: string, consume: OutboxConsumer): Promise<number> {
   const table = `"${schema}".outbox`;
   // The outbox is usually empty, so check before opening a transaction.
   const { rows } = await database.query(`select 1 from ${table} where error is null and ${onPrimary(table)} limit 1`);
   if (rows.length === 0) return 0;
   try {
-    return await takeAll(database, table, take);
+    return await drainBatches(database, table, consume);
   } catch (error) {
-    if (!isAboutData(error)) throw error;
-    await refuseUnreadable(database, table);
-    return takeAll(database, table, take);
+    if (!isDataError(error)) throw error;
+    await rejectUnreadable(database, table);
+    return drainBatches(database, table, consume);
   }
 }
 
-async function takeAll(database: Database, table: string, take: Take): Promise<number> {
+async function drainBatches(database: Database, table: string, consume: OutboxConsumer): Promise<number> {
   let count = 0;
   for (let isLast = false; !isLast; ) {
     await database.transaction(async (query) => {
       const { rows } = await query(
-        `select id, case when octet_length(job::text) <= ${jobBytesMax} then job::text end as text,
+        `select id, case when octet_length(job::text) <= ${maxJobBytes} then job::text end as text,
              extract(epoch from made) * 1000 as made, extract(epoch from clock_timestamp()) * 1000 as now from ${table}
-           where error is null order by id limit ${rowsMax} for update skip locked`,
+           where error is null order by id limit ${batchSize} for update skip locked`,
       );
       const jobs = rows.map(({ id, text, made, now }) => ({
         key: `${Math.round(Number(made))}-${String(id)}`,
         text: text === null ? undefined : String(text),
         ageMs: Math.max(0, Math.floor(Number(now) - Number(made))),
       }));
-      const results = await take(jobs);
+      const results = await consume(jobs);
       const taken = rows.filter((_, at) => results[at] === "taken").map(({ id }) => id);
       await query(`delete from ${table} where id = any($1)`, [taken]);
       for (const [at, result] of results.entries()) {
         if (typeof result === "string") continue;
-        await refuse(query, table, rows[at]?.id, result.refusal);
+        await rejectRow(query, table, rows[at]?.id, result.rejection);
       }
       count += taken.length;
-      isLast = rows.length < rowsMax || results.includes("later");
+      isLast = rows.length < batchSize || results.includes("later");
     });
   }
   return count;
 }
 
 /** Rejects rows containing bytes that are invalid in the database's encoding. A single such row fails every statement that reads it. */
-async function refuseUnreadable(database: Database, table: string): Promise<void> {
+async function rejectUnreadable(database: Database, table: string): Promise<void> {
   const query: Query = (text, values) => database.query(text, values);
-  const { rows } = await query(`select id from ${table} where error is null order by id limit ${rowsMax}`);
+  const { rows } = await query(`select id from ${table} where error is null order by id limit ${batchSize}`);
   for (const { id } of rows) {
-    const text = `select job::text from ${table} where id = $1 and octet_length(job::text) <= ${jobBytesMax}`;
+    const text = `select job::text from ${table} where id = $1 and octet_length(job::text) <= ${maxJobBytes}`;
     await query(text, [id]).catch((error: unknown) => {
-      if (!isAboutData(error)) throw error;
-      return refuse(query, table, id, messageOf(error));
+      if (!isDataError(error)) throw error;
+      return rejectRow(query, table, id, messageOf(error));
     });
   }
 }
 
-function isAboutData(error: unknown): boolean {
+function isDataError(error: unknown): boolean {
   return String(codeOf(error)).startsWith("22");
 }
 
-function refuse(query: Query, table: string, id: unknown, why: string): Promise<unknown> {
-  return query(`update ${table} set error = $2 where id = $1`, [id, asAscii(why.replaceAll("…", "..."))]);
+function rejectRow(query: Query, table: string, id: unknown, reason: string): Promise<unknown> {
+  return query(`update ${table} set error = $2 where id = $1`, [id, escapeNonAscii(reason.replaceAll("…", "..."))]);
 }
 
 /** Escapes non-ASCII characters the way JSON does. A character missing from the database's encoding would fail the whole transaction. */
-export function asAscii(text: string): string {
+export function escapeNonAscii(text: string): string {
   return text.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
 /** Resolves once the jobs currently in the table have been processed, or after about a second. Rejects with database errors. */
-export async function untilTaken(database: Database, schema: string, clock: Clock): Promise<void> {
+export async function waitUntilDrained(database: Database, schema: string, clock: Clock): Promise<void> {
   const text = `select max(id) as last from "${schema}".outbox where error is null and id <= $1`;
   let last: unknown = "9223372036854775807";
   for (let waitMs = 10; waitMs < 1_000; waitMs *= 2) {
     const { rows } = await database.query(text, [last]);
     last = rows[0]?.last;
     if (last === null) return;
-    await pause(clock, waitMs);
+    await sleep(clock, waitMs);
   }
 }

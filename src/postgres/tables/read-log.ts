@@ -1,7 +1,7 @@
 /** Reads log entries from the database in order, checking for gaps. */
 
 import { isDeepStrictEqual } from "node:util";
-import { laterVersionError } from "../../core/model/format.ts";
+import { newerVersionError } from "../../core/model/format.ts";
 import type { Entry } from "../../core/model/record.ts";
 import { unpackEntry } from "../../journal/format/codec.ts";
 import {
@@ -15,7 +15,7 @@ import {
 } from "../../journal/format/frame.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { type Query, throwStoreError } from "../database.ts";
-import { incomplete, type LogTable } from "./log-table.ts";
+import { type LogTable, missingDataError } from "./log-table.ts";
 
 /** Called with each entry. */
 export type OnEntry = (index: number, term: number, entry: Entry) => void;
@@ -28,53 +28,53 @@ export interface LogCursor {
 }
 
 /** Options for `readLog`. */
-export interface LogReader {
+export interface ReadLogOptions {
   /** The row to start after. Defaults to the first row, which has no entries. */
   readonly from?: LogCursor | undefined;
   /** Executes the statements; defaults to any pooled connection. */
   readonly query?: Query | undefined;
   /** The page size. Defaults to 8 MiB. A single batch may exceed it. */
-  readonly answerBytesMax?: number;
+  readonly maxPageBytes?: number;
   /** Called after each page. Return false to stop early. */
   readonly isWanted?: () => boolean | Promise<boolean>;
 }
 
 /** The result of `readLog`. */
-export interface LogReading {
+export interface ReadLogResult {
   /** The last row that was read. */
   readonly cursor: LogCursor;
   readonly bytes: number;
 }
 
-const rowsMax = 5_000;
+const maxPageRows = 5_000;
 
 /**
  * Reads at least up to the log's current last entry. Rejects with `KRON_STORE_FAILED`, with `KRON_JOURNAL_CORRUPT` if an entry is damaged
  * or missing, or with an error from `onEntry`.
  */
-export async function readLog(table: LogTable, onEntry: OnEntry, reader: LogReader = {}): Promise<LogReading> {
-  const { query = (text, values) => table.database.query(text, values), answerBytesMax = 8 << 20, isWanted } = reader;
+export async function readLog(table: LogTable, onEntry: OnEntry, options: ReadLogOptions = {}): Promise<ReadLogResult> {
+  const { query = (text, values) => table.database.query(text, values), maxPageBytes = 8 << 20, isWanted } = options;
   // Each page starts by re-reading the previous row, in case the database has been replaced by one with different rows.
   const text = `select position, epoch, last, frames from (
       select *, coalesce(sum(length(frames)) over (order by position rows between unbounded preceding and 1 preceding), 0) as before
       from (select position, epoch, last, case when position > $1 then frames end as frames from "${table.schema}".log
-        where position >= $1 order by position limit ${rowsMax}) b
-    ) c where before < ${answerBytesMax} order by position`;
+        where position >= $1 order by position limit ${maxPageRows}) b
+    ) c where before < ${maxPageBytes} order by position`;
   const expected = await table.lastSeq(query);
-  let cursor: LogCursor = reader.from ?? { position: 0, epoch: 0, seq: 0 };
+  let cursor: LogCursor = options.from ?? { position: 0, epoch: 0, seq: 0 };
   let bytes = 0;
-  const gap = (): KronError => incomplete(`entries up to ${expected}`, `a gap after entry ${cursor.seq}`);
+  const gapError = (): KronError => missingDataError(`entries up to ${expected}`, `a gap after entry ${cursor.seq}`);
   do {
     const [before, ...rows] = (await query(text, [cursor.position]).catch(throwStoreError)).rows;
-    if (!isDeepStrictEqual(before && cursorOf(before), cursorOf({ ...cursor, last: cursor.seq }))) throw gap();
-    if (rows.length === 0 && cursor.seq < expected) throw gap();
+    if (!isDeepStrictEqual(before && cursorOf(before), cursorOf({ ...cursor, last: cursor.seq }))) throw gapError();
+    if (rows.length === 0 && cursor.seq < expected) throw gapError();
     for (const row of rows) {
       const next = cursorOf(row);
-      if (next.position !== cursor.position + 1) throw gap();
+      if (next.position !== cursor.position + 1) throw gapError();
       // A new leader's marker row has no frames.
       const frames = (row.frames as Buffer | null) ?? Buffer.alloc(0);
       const last = readFrames(frames, cursor.seq, onEntry);
-      if (last !== next.seq) throw damaged(last + 1, "its batch is truncated");
+      if (last !== next.seq) throw damagedEntryError(last + 1, "its batch is truncated");
       cursor = next;
       bytes += frames.length;
     }
@@ -99,10 +99,10 @@ function readFrames(bytes: Uint8Array, index: number, onEntry: OnEntry): number 
   let prev: number | undefined;
   for (let at = 0; at < bytes.length; at += frameBytes(header.bodyBytes)) {
     const fault = faultAt(bytes, at, header);
-    if (fault === "version") throw laterVersionError(`an unknown frame as entry ${last + 1} in the database`);
-    if (fault !== undefined) throw damaged(last + 1, fault);
+    if (fault === "version") throw newerVersionError(`an unknown frame as entry ${last + 1} in the database`);
+    if (fault !== undefined) throw damagedEntryError(last + 1, fault);
     if (header.seq !== last + 1 || (prev !== undefined && header.prev !== prev))
-      throw damaged(last + 1, `found entry ${header.seq} instead`);
+      throw damagedEntryError(last + 1, `found entry ${header.seq} instead`);
     const bodyAt = at + frameHeaderBytes;
     onEntry(header.seq, header.term, unpackEntry(bytes, bodyAt, bodyAt + header.bodyBytes));
     last = header.seq;
@@ -116,11 +116,11 @@ function faultAt(bytes: Uint8Array, at: number, header: FrameHeader): string | u
   const fault = readHeader(bytes, at, header, 0);
   if (fault !== undefined) return fault;
   if (header.kind !== FRAME_KIND.entry || at + frameBytes(header.bodyBytes) > bytes.length) return "length";
-  const isWhole = bodyChecksum(bytes, at + frameHeaderBytes, header.bodyBytes) === header.bodyCrc;
-  return isWhole ? undefined : "body-checksum";
+  const isIntact = bodyChecksum(bytes, at + frameHeaderBytes, header.bodyBytes) === header.bodyCrc;
+  return isIntact ? undefined : "body-checksum";
 }
 
-function damaged(index: number, fault: string): KronError {
+function damagedEntryError(index: number, fault: string): KronError {
   return new KronError("KRON_JOURNAL_CORRUPT", `Log entry ${index} in the database is damaged: ${fault}`, {
     hint: "Restore the database from a backup",
     details: { index, fault },

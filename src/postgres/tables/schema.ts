@@ -15,25 +15,25 @@
  */
 
 import { type OutboxSettings, ownSchemaHint } from "../../config/store-options.ts";
-import { laterVersionError } from "../../core/model/format.ts";
+import { newerVersionError } from "../../core/model/format.ts";
 import type { Clock, Random } from "../../ports.ts";
 import { codeOf, isKronError, KronError } from "../../primitives/errors.ts";
-import { pause } from "../../system/waiting.ts";
-import { type Database, isRowHidden, type Query, throwStoreError } from "../database.ts";
-import { incomplete } from "./log-table.ts";
+import { sleep } from "../../system/waiting.ts";
+import { type Database, isRowSecurityViolation, type Query, throwStoreError } from "../database.ts";
+import { missingDataError } from "./log-table.ts";
 
 /** The version of the table layout. */
 export const schemaVersion = 1;
 
 /** The schema for Kron's tables. */
-export type SchemaPlace = Pick<OutboxSettings, "schema" | "mayShareSchema">;
+export type SchemaOptions = Pick<OutboxSettings, "schema" | "mayShareSchema">;
 
 const ownTables = "^(store|head|log|snapshot|history|witness|outbox)$";
 const outboxColumns = ["id", "made", "job", "error"];
 const secretBytes = 32;
 const uuidBytes = 16;
-const triesMax = 10;
-const pauseMs = 100;
+const maxTries = 10;
+const retryDelayMs = 100;
 
 /**
  * Returns the 32-byte secret that the store's nodes authenticate with, or undefined if `schema` has no tables. Rejects with
@@ -44,13 +44,13 @@ export async function readSecret(database: Database, schema: string): Promise<Ui
     const { rows } = await database.query(`select version, secret from "${schema}".store`);
     const [row] = rows;
     if (row === undefined) return undefined;
-    if (row.version !== schemaVersion) throw laterVersionError(`version ${row.version} tables in schema ${schema}`);
+    if (row.version !== schemaVersion) throw newerVersionError(`version ${row.version} tables in schema ${schema}`);
     return new Uint8Array(row.secret as Buffer);
   } catch (error) {
     // Unknown schema or table.
     if (codeOf(error) === "3F000" || codeOf(error) === "42P01") return undefined;
     // Unknown column.
-    if (codeOf(error) === "42703") throw foreignTable(schema, "store");
+    if (codeOf(error) === "42703") throw foreignTableError(schema, "store");
     if (isKronError(error)) throw error;
     throwStoreError(error);
   }
@@ -62,12 +62,12 @@ export async function readSecret(database: Database, schema: string): Promise<Ui
  */
 export async function migrate(
   database: Database,
-  place: SchemaPlace,
+  options: SchemaOptions,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
 ): Promise<Uint8Array> {
-  const { schema } = place;
-  const make = async (query: Query): Promise<void> => {
-    await makeSchema(query, place);
+  const { schema } = options;
+  const create = async (query: Query): Promise<void> => {
+    await createSchema(query, options);
     // With less memory, querying `pg_settings` spills to a temp file, which may be forbidden.
     await query("set local work_mem = '4MB'");
     const { rows } = await query(
@@ -80,34 +80,34 @@ export async function migrate(
     const secret = Buffer.from(random.bytes(secretBytes));
     await query(`insert into "${schema}".store (version, secret) values ($1, $2)`, [schemaVersion, secret]);
     if ((await query(`select from "${schema}".head`)).rowCount !== 0)
-      throw incomplete("a row in the store table", "none");
+      throw missingDataError("a row in the store table", "none");
     await query(`insert into "${schema}".head (uuid) values ($1)`, [Buffer.from(random.bytes(uuidBytes))]);
     await query(`insert into "${schema}".log (position, last, epoch) values (0, 0, 0)`);
   };
-  return untilMade(database, schema, clock, () => readSecret(database, schema), make);
+  return findOrCreate(database, schema, clock, () => readSecret(database, schema), create);
 }
 
 /** Creates the outbox table if it doesn't exist. Rejects with `KRON_STORE_FAILED` or `KRON_STORE_UNUSABLE`. */
-export async function makeOutbox(database: Database, place: SchemaPlace, clock: Clock): Promise<void> {
-  const { schema } = place;
+export async function createOutbox(database: Database, options: SchemaOptions, clock: Clock): Promise<void> {
+  const { schema } = options;
   const find = async (): Promise<true | undefined> => {
     const text = "select attname from pg_attribute where attrelid = to_regclass($1)";
     const { rows } = await database.query(text, [`"${schema}".outbox`]).catch(throwStoreError);
     if (rows.length === 0) return undefined;
     if (outboxColumns.every((name) => rows.some(({ attname }) => attname === name))) return true;
-    throw foreignTable(schema, "outbox");
+    throw foreignTableError(schema, "outbox");
   };
-  const make = async (query: Query): Promise<void> => {
-    await makeSchema(query, place);
+  const create = async (query: Query): Promise<void> => {
+    await createSchema(query, options);
     await query(`create table "${schema}".outbox (
       id bigint generated always as identity primary key, made timestamptz not null default clock_timestamp(),
       job json not null, error text)`);
   };
-  await untilMade(database, schema, clock, find, make);
+  await findOrCreate(database, schema, clock, find, create);
 }
 
 /** Creates the schema if it doesn't exist. Rejects with `KRON_STORE_UNUSABLE` if it contains other tables and sharing isn't allowed. */
-async function makeSchema(query: Query, { schema, mayShareSchema }: SchemaPlace): Promise<void> {
+async function createSchema(query: Query, { schema, mayShareSchema }: SchemaOptions): Promise<void> {
   const { rows } = await query(
     `select (select min(relname::text) from pg_class where relnamespace = s.oid and relkind in ('r', 'p') and relname !~ $2) as other
        from pg_namespace s where nspname = $1`,
@@ -116,40 +116,40 @@ async function makeSchema(query: Query, { schema, mayShareSchema }: SchemaPlace)
   const [found] = rows;
   // `if not exists` requires the privilege to create schemas even when the schema exists.
   if (found === undefined) await query(`create schema "${schema}"`);
-  else if (found.other !== null && !mayShareSchema) throw foreignTable(schema, String(found.other));
+  else if (found.other !== null && !mayShareSchema) throw foreignTableError(schema, String(found.other));
 }
 
 /** The error for a schema that contains a table Kron didn't create. */
-function foreignTable(schema: string, table: string): KronError {
+function foreignTableError(schema: string, table: string): KronError {
   const message = `Schema ${schema} contains a table that doesn't belong to Kron: ${table}`;
   return new KronError("KRON_STORE_UNUSABLE", message, { hint: ownSchemaHint });
 }
 
-/** Runs `make` in a transaction until `find` returns a result. */
-async function untilMade<Found>(
+/** Runs `create` in a transaction until `find` returns a result. */
+async function findOrCreate<Found>(
   database: Database,
   schema: string,
   clock: Clock,
   find: () => Promise<Found | undefined>,
-  make: (query: Query) => Promise<void>,
+  create: (query: Query) => Promise<void>,
 ): Promise<Found> {
-  for (let tries = triesMax; ; tries -= 1) {
+  for (let tries = maxTries; ; tries -= 1) {
     const found = await find();
     if (found !== undefined) return found;
     try {
-      await database.transaction(make);
+      await database.transaction(create);
     } catch (error) {
       if (isKronError(error)) throw error;
-      if (isRowHidden(error)) throwStoreError(error);
-      if (codeOf(error) === "42501") throw forbidden(schema, error);
+      if (isRowSecurityViolation(error)) throwStoreError(error);
+      if (codeOf(error) === "42501") throw permissionError(schema, error);
       // Another node may have created the tables first.
       if (tries === 1) throwStoreError(error);
-      await pause(clock, pauseMs);
+      await sleep(clock, retryDelayMs);
     }
   }
 }
 
-function forbidden(schema: string, cause: unknown): KronError {
+function permissionError(schema: string, cause: unknown): KronError {
   return new KronError(
     "KRON_STORE_UNUSABLE",
     `The database user doesn't have permission to create tables in schema ${schema}`,
@@ -162,7 +162,7 @@ function forbidden(schema: string, cause: unknown): KronError {
 
 function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
   // To shrink a file, vacuum takes a lock that cancels any dump running on a standby.
-  const unshrunk = "with (vacuum_truncate = false, toast.vacuum_truncate = false)";
+  const noTruncate = "with (vacuum_truncate = false, toast.vacuum_truncate = false)";
   const singleRow = "id int primary key default 0 check (id = 0)";
   return [
     `create table "${schema}".store (version int not null, secret bytea not null)`,
@@ -170,14 +170,14 @@ function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
     `create table "${schema}".head (${singleRow}, uuid bytea not null, epoch bigint not null default 0,
       seq bigint not null default 0, address text, reader text, dropped text, declared text)`,
     `create table "${schema}".log (position bigint not null, last bigint not null, epoch bigint not null,
-      made timestamptz not null default clock_timestamp(), frames bytea, primary key (position)) ${unshrunk}`,
+      made timestamptz not null default clock_timestamp(), frames bytea, primary key (position)) ${noTruncate}`,
     `create index on "${schema}".log (epoch) where frames is null`,
     `create table "${schema}".snapshot (epoch bigint not null, number int not null, part int not null,
-      bytes bytea not null, primary key (epoch, number, part)) ${unshrunk}`,
+      bytes bytea not null, primary key (epoch, number, part)) ${noTruncate}`,
     `create table "${schema}".history (series text collate "C" not null, first_n bigint not null, last_n bigint not null,
       rows int not null, outcomes int not null, min_ms bigint not null, max_ms bigint not null, min_run bigint not null,
       max_run bigint not null, age_ms bigint not null, terms bytea not null, block bytea not null,
-      primary key (series, last_n)) ${unshrunk}`,
+      primary key (series, last_n)) ${noTruncate}`,
     // The default compression costs the server more time than it saves. LZ4 pays off, but older servers don't have it.
     `alter table "${schema}".log alter column frames set storage ${hasLz4 ? "extended, alter column frames set compression lz4" : "external"}`,
     `alter table "${schema}".snapshot alter column bytes set storage external`,

@@ -8,13 +8,13 @@
 import { promisify } from "node:util";
 import { constants, deflateRaw, inflateRaw } from "node:zlib";
 import { readFully, writeFully } from "../../journal/fs/files.ts";
-import type { Disk, SnapshotStore } from "../../ports.ts";
+import type { Disk, SnapshotBackend } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { type Query, throwStoreError } from "../database.ts";
-import { type LogTable, notOwner } from "./log-table.ts";
+import { type LogTable, notLeaderError } from "./log-table.ts";
 
 /** The manifest of a stored snapshot, which holds the state as of entry `seq`. */
-export interface StateCopy {
+export interface StoredSnapshot {
   /** The epoch of the leader that uploaded it. */
   readonly epoch: number;
   /** Counts that leader's upload attempts. */
@@ -22,47 +22,49 @@ export interface StateCopy {
   readonly seq: number;
   /** The position of the last log row that the snapshot covers. */
   readonly position: number;
-  readonly kind: SnapshotStore["kind"];
+  readonly kind: SnapshotBackend["kind"];
   readonly parts: number;
 }
 
 const partBytes = 1 << 20;
 /** The manifest's part number. Data parts count from 0. */
-const headPart = -1;
-const partsAtOnce = 8;
+const manifestPart = -1;
+const partsPerBatch = 8;
 /** How many log rows each statement deletes. */
-const deletedRowsMax = 10_000;
+const deleteBatchRows = 10_000;
 /** `chunkSize` lets zlib process a whole part in one call. */
 const zlibOptions = { level: constants.Z_BEST_SPEED, chunkSize: partBytes };
 
 /** Returns the latest complete snapshot, if any. Rejects with `KRON_STORE_FAILED`. */
-export async function findCopy(table: LogTable, query = queryOf(table)): Promise<StateCopy | undefined> {
+export async function findSnapshot(table: LogTable, query = queryOf(table)): Promise<StoredSnapshot | undefined> {
   const text = `select bytes from "${table.schema}".snapshot
-    where part = ${headPart} order by epoch desc, number desc limit 1`;
+    where part = ${manifestPart} order by epoch desc, number desc limit 1`;
   const [row] = (await query(text).catch(throwStoreError)).rows;
-  return row === undefined ? undefined : (JSON.parse(String(row.bytes)) as StateCopy);
+  return row === undefined ? undefined : (JSON.parse(String(row.bytes)) as StoredSnapshot);
 }
 
 /** Downloads a snapshot to `path`. Rejects with `KRON_STORE_FAILED`, or with `KRON_SNAPSHOT_CORRUPT` if a part is missing or damaged. */
-export async function downloadCopy(
+export async function downloadSnapshot(
   table: LogTable,
-  copy: StateCopy,
+  snapshot: StoredSnapshot,
   disk: Disk,
   path: string,
   query = queryOf(table),
 ): Promise<void> {
   const text = `select part, bytes from "${table.schema}".snapshot
-    where epoch = $1 and number = $2 and part >= $3 and part < $3 + ${partsAtOnce}`;
+    where epoch = $1 and number = $2 and part >= $3 and part < $3 + ${partsPerBatch}`;
   const file = disk.openWrite(path, { create: true });
   try {
-    for (let first = 0; first < copy.parts; first += partsAtOnce) {
-      const { rows } = await query(text, [copy.epoch, copy.number, first]).catch(throwStoreError);
+    for (let first = 0; first < snapshot.parts; first += partsPerBatch) {
+      const { rows } = await query(text, [snapshot.epoch, snapshot.number, first]).catch(throwStoreError);
       const read = async (part: number): Promise<Uint8Array> => {
         const bytes = rows.find((row) => row.part === part)?.bytes;
-        if (!(bytes instanceof Uint8Array)) throw missing(copy, part);
-        return promisify(inflateRaw)(bytes, zlibOptions).catch((cause) => Promise.reject(missing(copy, part, cause)));
+        if (!(bytes instanceof Uint8Array)) throw missingPartError(snapshot, part);
+        return promisify(inflateRaw)(bytes, zlibOptions).catch((cause) =>
+          Promise.reject(missingPartError(snapshot, part, cause)),
+        );
       };
-      const length = Math.min(partsAtOnce, copy.parts - first);
+      const length = Math.min(partsPerBatch, snapshot.parts - first);
       const parts = await Promise.all(Array.from({ length }, (_, at) => read(first + at)));
       for (const [at, bytes] of parts.entries()) writeFully(disk, file, bytes, (first + at) * partBytes);
     }
@@ -72,25 +74,26 @@ export async function downloadCopy(
 }
 
 /**
- * Uploads the file at `path`, which holds the state as of `copy.seq`. Rejects with driver or disk errors. Rejects with `KRON_NOT_LEADER` if
+ * Uploads the file at `path`, which holds the state as of `snapshot.seq`. Rejects with driver or disk errors. Rejects with `KRON_NOT_LEADER` if
  * `isWanted` returns false, another process has become the leader, or the database has lost entries or parts.
  */
-export async function uploadCopy(
+export async function uploadSnapshot(
   table: LogTable,
-  copy: Omit<StateCopy, "parts" | "position">,
+  snapshot: Omit<StoredSnapshot, "parts" | "position">,
   disk: Disk,
   path: string,
   isWanted: () => boolean,
-): Promise<StateCopy> {
+): Promise<StoredSnapshot> {
   const { database, schema } = table;
-  const { epoch, number, seq } = copy;
+  const { epoch, number, seq } = snapshot;
   const log = `from "${schema}".log`;
   const found = await database.query(`select position ${log} where last <= $1 order by position desc limit 1`, [seq]);
   const position = Number(found.rows[0]?.position ?? 0);
   const insert = async (part: number, bytes: Uint8Array, condition: string): Promise<void> => {
     const text = `insert into "${schema}".snapshot (epoch, number, part, bytes)
       select epoch, $2::int, $3::int, $4::bytea from "${schema}".head where epoch = $1 ${condition}`;
-    if (!isWanted() || (await database.query(text, [epoch, number, part, bytes])).rowCount !== 1) throw notOwner();
+    if (!isWanted() || (await database.query(text, [epoch, number, part, bytes])).rowCount !== 1)
+      throw notLeaderError();
   };
   const file = disk.openRead(path);
   try {
@@ -102,51 +105,51 @@ export async function uploadCopy(
         return promisify(deflateRaw)(chunk, zlibOptions);
       return Promise.reject(new KronError("KRON_SNAPSHOT_FAILED", "The snapshot file was truncated during upload"));
     };
-    for (let first = 0; first < parts; first += partsAtOnce) {
-      const length = Math.min(partsAtOnce, parts - first);
+    for (let first = 0; first < parts; first += partsPerBatch) {
+      const length = Math.min(partsPerBatch, parts - first);
       const compressed = await Promise.all(Array.from({ length }, async (_, at) => compress(first + at)));
-      for (const [at, one] of compressed.entries()) await insert(first + at, one, "");
+      for (const [at, part] of compressed.entries()) await insert(first + at, part, "");
     }
-    const made = { ...copy, position, parts };
+    const manifest = { ...snapshot, position, parts };
     // The database may have failed over since the first part was written.
-    const isWhole = `and exists (select ${log} where position = ${position} and last = ${seq})
+    const isComplete = `and exists (select ${log} where position = ${position} and last = ${seq})
       and ${parts} = (select count(*) from "${schema}".snapshot where epoch = $1 and number = $2)`;
-    await insert(headPart, Buffer.from(JSON.stringify(made)), `${isWhole} for share`);
-    return made;
+    await insert(manifestPart, Buffer.from(JSON.stringify(manifest)), `${isComplete} for share`);
+    return manifest;
   } finally {
     disk.close(file);
   }
 }
 
 /**
- * Deletes the snapshots and entries that `copy` supersedes. Does nothing once another process is the leader, since it may be reading them.
+ * Deletes the snapshots and entries that `snapshot` supersedes. Does nothing once another process is the leader, since it may be reading them.
  * Rejects with the driver's error.
  */
-export async function deleteBefore({ database, schema }: LogTable, copy: StateCopy): Promise<void> {
-  const { epoch, number, position } = copy;
+export async function deleteBefore({ database, schema }: LogTable, snapshot: StoredSnapshot): Promise<void> {
+  const { epoch, number, position } = snapshot;
   const isAllowed = `exists (select from "${schema}".head where epoch = $1 for share)
-    and exists (select from "${schema}".snapshot where epoch = $1 and number = $2 and part = ${headPart})`;
+    and exists (select from "${schema}".snapshot where epoch = $1 and number = $2 and part = ${manifestPart})`;
   // Snapshots are deleted last, so the oldest one shows where the previous call left off. Searching the log would scan all its dead rows.
-  const oldest = `select bytes from "${schema}".snapshot where part = ${headPart}
+  const oldest = `select bytes from "${schema}".snapshot where part = ${manifestPart}
     and (epoch, number) < ($1, $2) order by epoch, number limit 1`;
   const before = JSON.parse(
     String((await database.query(oldest, [epoch, number])).rows[0]?.bytes ?? "{}"),
-  ) as Partial<StateCopy>;
+  ) as Partial<StoredSnapshot>;
   // Keep the last row, which the next append depends on, and the marker rows, which fence out earlier leaders.
   const entries = `delete from "${schema}".log
     where position >= $3 and position < $4 and frames is not null and ${isAllowed}`;
-  for (let first = before.position ?? 0; first < position; first += deletedRowsMax) {
-    await database.query(entries, [epoch, number, first, Math.min(first + deletedRowsMax, position)]);
+  for (let first = before.position ?? 0; first < position; first += deleteBatchRows) {
+    await database.query(entries, [epoch, number, first, Math.min(first + deleteBatchRows, position)]);
   }
-  const copies = `delete from "${schema}".snapshot where (epoch, number) < ($1, $2) and ${isAllowed}`;
-  await database.query(copies, [epoch, number]);
+  const snapshots = `delete from "${schema}".snapshot where (epoch, number) < ($1, $2) and ${isAllowed}`;
+  await database.query(snapshots, [epoch, number]);
 }
 
 function queryOf({ database }: LogTable): Query {
   return (text, values) => database.query(text, values);
 }
 
-function missing({ seq }: StateCopy, part: number, cause?: unknown): KronError {
+function missingPartError({ seq }: StoredSnapshot, part: number, cause?: unknown): KronError {
   const message = `Part ${part} of the snapshot at entry ${seq} is missing or damaged in the database`;
   return new KronError("KRON_SNAPSHOT_CORRUPT", message, { cause, hint: "Restore the database from a backup" });
 }

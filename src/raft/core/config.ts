@@ -45,16 +45,16 @@ const defaults = {
 } as const satisfies Omit<Config, "id" | "electionTick" | "heartbeatTick" | "storage" | "random">;
 
 /** Fills in the defaults. An invalid configuration fails an assertion. */
-export function configOf(config: Config): Required<Config> {
-  const whole: Required<Config> = { ...defaults, ...config };
-  const { id, electionTick, heartbeatTick, maxInflightMsgs, maxInflightBytes, maxSizePerMsg } = whole;
+export function resolveConfig(config: Config): Required<Config> {
+  const resolved: Required<Config> = { ...defaults, ...config };
+  const { id, electionTick, heartbeatTick, maxInflightMsgs, maxInflightBytes, maxSizePerMsg } = resolved;
   assert(Number.isSafeInteger(id) && id > 0, "A node ID is a positive integer");
   assert(
     heartbeatTick >= 1 && electionTick > heartbeatTick,
     "heartbeatTick is at least 1, and electionTick is greater",
   );
   assert(maxInflightMsgs >= 1 && maxInflightBytes >= maxSizePerMsg, "The inflight limits allow at least one message");
-  return whole;
+  return resolved;
 }
 
 /** A node's persisted state at startup. It's all zeros for a new node. */

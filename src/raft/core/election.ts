@@ -3,35 +3,35 @@
 import { assert } from "../../primitives/assert.ts";
 import { votersOf } from "./membership.ts";
 import { type Message, NO_BYTES } from "./message.ts";
-import { isChangeDecided, mayLead, membersAhead, type Raft } from "./raft.ts";
-import { appendOwn, broadcastAppend } from "./replication.ts";
+import { hasUnappliedConfChange, isPromotable, pendingMemberships, type Raft } from "./raft.ts";
+import { appendEntries, broadcastAppend } from "./replication.ts";
 
 /** Marks a vote request as part of a leadership transfer, so voters grant it even though they have a live leader. */
 export const TRANSFER_CONTEXT: Uint8Array = Uint8Array.from("CampaignTransfer", (letter) => letter.charCodeAt(0));
 
 /** Starts an election, if this node is eligible to lead. `isTransfer` means that the leader requested it. */
 export function campaign(raft: Raft, isTransfer: boolean): void {
-  if (raft.state === "leader" || !mayLead(raft) || isChangeDecided(raft)) return;
+  if (raft.state === "leader" || !isPromotable(raft) || hasUnappliedConfChange(raft)) return;
   if (raft.config.preVote && !isTransfer) becomePreCandidate(raft);
   else becomeCandidate(raft);
   requestVotes(raft, isTransfer ? TRANSFER_CONTEXT : NO_BYTES);
 }
 
 /** Whether we've heard from a leader within the election timeout, in which case we must not help depose it (dissertation, 4.2.3). */
-export function isLeaderProtected({ config, lead, electionElapsed }: Raft): boolean {
+export function isInLease({ config, lead, electionElapsed }: Raft): boolean {
   return config.checkQuorum && lead !== 0 && electionElapsed < config.electionTick;
 }
 
 /** Responds to a `MsgVote` or `MsgPreVote` for the current term, or a `MsgPreVote` for a later one. */
-export function answerVoteRequest(raft: Raft, message: Message): void {
+export function handleVoteRequest(raft: Raft, message: Message): void {
   const { type, from, term, index, logTerm } = message;
   const isPreVote = type === "MsgPreVote";
-  const mayVote = raft.vote === from || (raft.vote === 0 && raft.lead === 0) || (isPreVote && term > raft.term);
-  const isGranted = mayVote && raft.log.isUpToDate(index, logTerm);
+  const canVote = raft.vote === from || (raft.vote === 0 && raft.lead === 0) || (isPreVote && term > raft.term);
+  const isGranted = canVote && raft.log.isUpToDate(index, logTerm);
   const response = isPreVote ? "MsgPreVoteResp" : "MsgVoteResp";
   // A grant echoes the requested term. A rejection carries our own term, which the candidate may not know about (bug 11).
-  if (isGranted) raft.promise({ type: response, to: from, term });
-  else raft.promise({ type: response, to: from, reject: true, ...committedOf(raft) });
+  if (isGranted) raft.sendAfterAppend({ type: response, to: from, term });
+  else raft.sendAfterAppend({ type: response, to: from, reject: true, ...commitPosition(raft) });
   if (isGranted && !isPreVote) {
     raft.vote = from;
     raft.electionElapsed = 0;
@@ -42,7 +42,7 @@ export function answerVoteRequest(raft: Raft, message: Message): void {
  * Learns the commit index from a vote request or rejection, whatever its term. Without this, nodes that missed the commit of a leader's
  * removal would keep counting it as a voter, and might never elect a new one.
  */
-export function learnCommitted({ log }: Raft, { commit, commitTerm }: Message): void {
+export function learnCommitIndex({ log }: Raft, { commit, commitTerm }: Message): void {
   if (commitTerm > 0 && log.matches(commit, commitTerm)) log.commitTo(commit);
 }
 
@@ -51,18 +51,19 @@ export function learnCommitted({ log }: Raft, { commit, commitTerm }: Message): 
  * committed, and without it the others would wait for votes from nodes that are gone. The message is a pre-vote in form only: nodes with a
  * leader ignore it, and we don't count the responses.
  */
-export function tellCommitted(raft: Raft): void {
+export function broadcastCommitIndex(raft: Raft): void {
   const { log, group, id, term } = raft;
-  const question = { type: "MsgPreVote", term: term + 1, index: log.lastIndex, logTerm: log.lastTerm } as const;
-  for (const to of group.ids) if (to !== id && group.isVoter(to)) raft.send({ ...question, to, ...committedOf(raft) });
+  const request = { type: "MsgPreVote", term: term + 1, index: log.lastIndex, logTerm: log.lastTerm } as const;
+  for (const to of group.ids)
+    if (to !== id && group.isVoter(to)) raft.send({ ...request, to, ...commitPosition(raft) });
 }
 
 /** Tallies a response to our campaign. */
 export function countVote(raft: Raft, { from, reject }: Message): void {
   const result = raft.group.vote(from, !reject);
   // During the campaign, we may have learned that the membership changed or that we were removed.
-  const isVoid = result === "won" && (isChangeDecided(raft) || !mayLead(raft));
-  switch (isVoid ? "lost" : result) {
+  const isIneligible = result === "won" && (hasUnappliedConfChange(raft) || !isPromotable(raft));
+  switch (isIneligible ? "lost" : result) {
     case "won":
       if (raft.state === "preCandidate") {
         becomeCandidate(raft);
@@ -83,17 +84,17 @@ export function countVote(raft: Raft, { from, reject }: Message): void {
 function requestVotes(raft: Raft, context: Uint8Array): void {
   const isPreVote = raft.state === "preCandidate";
   const term = isPreVote ? raft.term + 1 : raft.term;
-  const electorates = membersAhead(raft);
-  raft.group.callElection(electorates);
-  const known = { index: raft.log.lastIndex, logTerm: raft.log.lastTerm, ...committedOf(raft) };
+  const electorates = pendingMemberships(raft);
+  raft.group.startElection(electorates);
+  const logPosition = { index: raft.log.lastIndex, logTerm: raft.log.lastTerm, ...commitPosition(raft) };
   for (const id of votersOf(electorates)) {
     // Like any other vote, our own counts only once it's on disk (bug 2).
-    if (id === raft.id) raft.promise({ type: isPreVote ? "MsgPreVoteResp" : "MsgVoteResp", to: id, term });
-    else raft.send({ type: isPreVote ? "MsgPreVote" : "MsgVote", to: id, term, ...known, context });
+    if (id === raft.id) raft.sendAfterAppend({ type: isPreVote ? "MsgPreVoteResp" : "MsgVoteResp", to: id, term });
+    else raft.send({ type: isPreVote ? "MsgPreVote" : "MsgVote", to: id, term, ...logPosition, context });
   }
 }
 
-function committedOf({ log }: Raft): Pick<Message, "commit" | "commitTerm"> {
+function commitPosition({ log }: Raft): Pick<Message, "commit" | "commitTerm"> {
   return { commit: log.committed, commitTerm: log.term(log.committed) ?? 0 };
 }
 
@@ -131,7 +132,7 @@ function becomeLeader(raft: Raft): void {
   raft.state = "leader";
   raft.lead = raft.id;
   raft.group.progressOf(raft.id)?.becomeReplicate();
-  const isAppended = appendOwn(raft, [{ type: "EntryNormal", data: new Uint8Array(0) }]);
+  const isAppended = appendEntries(raft, [{ type: "EntryNormal", data: new Uint8Array(0) }]);
   assert(isAppended, "An empty entry is never dropped");
   // An earlier leader's membership change may still be pending. Block new ones until this entry is applied.
   raft.pendingConfIndex = raft.log.lastIndex;

@@ -58,16 +58,16 @@ export function bytesOf(entries: readonly Entry[]): number {
 }
 
 /**
- * Returns the longest prefix of `entries` that fits in `bytesMax`. It always includes the first entry, so one large entry can't stall the
+ * Returns the longest prefix of `entries` that fits in `maxBytes`. It always includes the first entry, so one large entry can't stall the
  * log.
  */
-export function limitBytes(entries: readonly Entry[], bytesMax: number): readonly Entry[] {
-  if (bytesMax === Number.POSITIVE_INFINITY) return entries;
+export function limitBytes(entries: readonly Entry[], maxBytes: number): readonly Entry[] {
+  if (maxBytes === Number.POSITIVE_INFINITY) return entries;
   let bytes = 0;
   let count = 0;
   for (const entry of entries) {
     bytes += entryBytes(entry);
-    if (bytes > bytesMax && count > 0) return entries.slice(0, count);
+    if (bytes > maxBytes && count > 0) return entries.slice(0, count);
     count += 1;
   }
   return entries;

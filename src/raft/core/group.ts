@@ -6,17 +6,17 @@ import { Inflights, Progress } from "./progress.ts";
  * Tracks the membership as of the last applied change, along with each member's progress and vote. Corresponds to etcd's `ProgressTracker`.
  */
 export class Group {
-  readonly #inflightMsgsMax: number;
-  readonly #inflightBytesMax: number;
+  readonly #maxInflightMsgs: number;
+  readonly #maxInflightBytes: number;
   readonly #progress = new Map<number, Progress>();
   readonly #votes = new Map<number, boolean>();
   #electorates: readonly ConfState[] = [];
   #members: ConfState = NO_MEMBERS;
   #ids: readonly number[] = [];
 
-  constructor(inflightMsgsMax: number, inflightBytesMax: number) {
-    this.#inflightMsgsMax = inflightMsgsMax;
-    this.#inflightBytesMax = inflightBytesMax;
+  constructor(maxInflightMsgs: number, maxInflightBytes: number) {
+    this.#maxInflightMsgs = maxInflightMsgs;
+    this.#maxInflightBytes = maxInflightBytes;
   }
 
   get members(): ConfState {
@@ -43,7 +43,7 @@ export class Group {
     for (const id of this.#progress.keys()) if (!this.#ids.includes(id)) this.#progress.delete(id);
     for (const id of this.#ids) {
       if (this.#progress.has(id)) continue;
-      const progress = new Progress(next, new Inflights(this.#inflightMsgsMax, this.#inflightBytesMax));
+      const progress = new Progress(next, new Inflights(this.#maxInflightMsgs, this.#maxInflightBytes));
       // A new member hasn't had a chance to respond, so the next quorum check must not count it as inactive.
       progress.recentActive = true;
       this.#progress.set(id, progress);
@@ -57,7 +57,7 @@ export class Group {
   }
 
   /** Starts an election that has to win a majority in every one of `electorates`. */
-  callElection(electorates: readonly ConfState[]): void {
+  startElection(electorates: readonly ConfState[]): void {
     this.#votes.clear();
     this.#electorates = electorates;
   }
@@ -72,12 +72,12 @@ export class Group {
 
   /** Returns the highest index that a quorum has on disk. */
   committed(): number {
-    return reachedByQuorum(this.#members.voters, (id) => this.#progress.get(id)?.match ?? 0);
+    return quorumValue(this.#members.voters, (id) => this.#progress.get(id)?.match ?? 0);
   }
 
   /** Returns the latest heartbeat round that a quorum has acknowledged. The leader `self` counts if it's a voter. */
   confirmedRound(self: number): number {
-    return reachedByQuorum(this.#members.voters, (id) =>
+    return quorumValue(this.#members.voters, (id) =>
       id === self ? Number.POSITIVE_INFINITY : (this.#progress.get(id)?.round ?? 0),
     );
   }
@@ -96,13 +96,13 @@ export class Group {
 /** An election's result so far. */
 export type VoteResult = "won" | "lost" | "pending";
 
-/** Returns the highest value that a quorum has reached, or Infinity if there are no voters. `reachedBy` returns a voter's value. */
-export function reachedByQuorum(voters: readonly number[], reachedBy: (id: number) => number): number {
+/** Returns the highest value that a quorum has reached, or Infinity if there are no voters. `valueFor` returns a voter's value. */
+export function quorumValue(voters: readonly number[], valueFor: (id: number) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
   // Use insertion sort, since this runs on every follower response and there are only a few voters.
   const descending: number[] = [];
   for (const id of voters) {
-    const reached = reachedBy(id);
+    const reached = valueFor(id);
     let position = descending.length;
     for (; position > 0 && (descending[position - 1] ?? 0) < reached; position--) {
       descending[position] = descending[position - 1] ?? 0;
@@ -115,7 +115,7 @@ export function reachedByQuorum(voters: readonly number[], reachedBy: (id: numbe
 
 /** Whether `isActive` is true for a quorum. */
 export function isQuorum(voters: readonly number[], isActive: (id: number) => boolean): boolean {
-  return reachedByQuorum(voters, (id) => (isActive(id) ? 1 : 0)) > 0;
+  return quorumValue(voters, (id) => (isActive(id) ? 1 : 0)) > 0;
 }
 
 /** Tallies an election. Voters missing from `votes` haven't responded yet. With no voters, the election is won. */

@@ -19,7 +19,7 @@ export class RaftLog {
   constructor(storage: Storage, committed: number) {
     this.#storage = storage;
     const last = storage.lastIndex();
-    if (committed > last) throw lostEntries(committed, last);
+    if (committed > last) throw lostEntriesError(committed, last);
     this.#committed = Math.max(committed, storage.firstIndex() - 1);
     this.unstable = new Unstable(last + 1);
   }
@@ -76,7 +76,7 @@ export class RaftLog {
    * `index` is missing or has a different term. The log is truncated only at an actual conflict, because the message may be an old one (bug
    * 29).
    */
-  accept(index: number, term: number, entries: readonly Entry[]): number | undefined {
+  maybeAppend(index: number, term: number, entries: readonly Entry[]): number | undefined {
     if (!this.matches(index, term)) return undefined;
     const position = entries.findIndex((entry) => !this.matches(entry.index, entry.term));
     if (position >= 0) {
@@ -91,7 +91,7 @@ export class RaftLog {
    * Finds the last entry at or before `index` whose term is at most `term`. Diverged logs can't match beyond that point, so one round trip
    * skips a whole term (end of 5.3). Uses binary search, since terms never decrease along the log. The returned term is 0 if it's unknown.
    */
-  lastNotAbove(index: number, term: number): { readonly index: number; readonly term: number } {
+  findConflictByTerm(index: number, term: number): { readonly index: number; readonly term: number } {
     let low = this.firstIndex - 1;
     const lowTerm = this.term(low);
     if (lowTerm === undefined || lowTerm > term) return { index: Math.max(0, low - 1), term: 0 };
@@ -107,26 +107,26 @@ export class RaftLog {
   /** Advances the commit index. Throws `KRON_JOURNAL_CORRUPT` if the log ends before `index`. */
   commitTo(index: number): void {
     if (index <= this.#committed) return;
-    if (index > this.lastIndex) throw lostEntries(index, this.lastIndex);
+    if (index > this.lastIndex) throw lostEntriesError(index, this.lastIndex);
     this.#committed = index;
   }
 
   /** Returns the entries from `lo` on, limited like `slice`, or undefined if `lo` has been compacted. */
-  entriesFrom(lo: number, bytesMax: number): readonly Entry[] | undefined {
+  entriesFrom(lo: number, maxBytes: number): readonly Entry[] | undefined {
     if (lo < this.firstIndex) return undefined;
-    return lo > this.lastIndex ? noEntries : this.slice(lo, this.lastIndex + 1, bytesMax);
+    return lo > this.lastIndex ? noEntries : this.slice(lo, this.lastIndex + 1, maxBytes);
   }
 
-  /** Returns the entries in `[lo, hi)`, limited to `bytesMax` but always at least one. */
-  slice(lo: number, hi: number, bytesMax: number): readonly Entry[] {
+  /** Returns the entries in `[lo, hi)`, limited to `maxBytes` but always at least one. */
+  slice(lo: number, hi: number, maxBytes: number): readonly Entry[] {
     assert(lo >= this.firstIndex && lo < hi && hi <= this.lastIndex + 1, `Entries ${lo} to ${hi} are out of bounds`);
     const { offset } = this.unstable;
-    if (lo >= offset) return limitBytes(this.unstable.slice(lo, hi), bytesMax);
-    const stable = this.#storage.entries(lo, Math.min(hi, offset), bytesMax);
+    if (lo >= offset) return limitBytes(this.unstable.slice(lo, hi), maxBytes);
+    const stable = this.#storage.entries(lo, Math.min(hi, offset), maxBytes);
     assert(stable.length > 0 && stable[0]?.index === lo, `Storage didn't return entry ${lo}`);
     // If storage returned fewer entries than requested, we've hit the size limit.
     if (hi <= offset || stable.length < offset - lo) return stable;
-    return limitBytes([...stable, ...this.unstable.slice(offset, hi)], bytesMax);
+    return limitBytes([...stable, ...this.unstable.slice(offset, hi)], maxBytes);
   }
 
   /** Returns the latest snapshot, or undefined if none is available yet. */
@@ -143,7 +143,7 @@ export class RaftLog {
   }
 }
 
-function lostEntries(committed: number, last: number): KronError {
+function lostEntriesError(committed: number, last: number): KronError {
   return new KronError(
     "KRON_JOURNAL_CORRUPT",
     `Entry ${committed} is committed, but this node's log ends at entry ${last}`,
@@ -161,16 +161,16 @@ function lostEntries(committed: number, last: number): KronError {
  */
 class Unstable {
   #snapshot: Snapshot | undefined;
-  #snapshotHandedOut = false;
+  #snapshotInProgress = false;
   /** The index of the first unstable entry. Everything before it is stable. */
   #offset: number;
   #entries: Entry[] = [];
   /** Entries below this index have been handed out. */
-  #handedOutTo: number;
+  #offsetInProgress: number;
 
   constructor(offset: number) {
     this.#offset = offset;
-    this.#handedOutTo = offset;
+    this.#offsetInProgress = offset;
   }
 
   /** The index of the first unstable entry, or of the next entry if there are none. */
@@ -185,7 +185,7 @@ class Unstable {
 
   /** The pending snapshot, until it has been handed out. */
   get nextSnapshot(): Snapshot | undefined {
-    return this.#snapshotHandedOut ? undefined : this.#snapshot;
+    return this.#snapshotInProgress ? undefined : this.#snapshot;
   }
 
   get isEmpty(): boolean {
@@ -214,18 +214,18 @@ class Unstable {
   }
 
   get hasNext(): boolean {
-    return this.#handedOutTo < this.#offset + this.#entries.length;
+    return this.#offsetInProgress < this.#offset + this.#entries.length;
   }
 
   /** Returns the entries that haven't been handed out yet. */
   next(): readonly Entry[] {
-    return this.#entries.slice(this.#handedOutTo - this.#offset);
+    return this.#entries.slice(this.#offsetInProgress - this.#offset);
   }
 
   /** Marks everything as handed out. */
-  handOut(): void {
-    this.#handedOutTo = this.#offset + this.#entries.length;
-    this.#snapshotHandedOut = true;
+  acceptInProgress(): void {
+    this.#offsetInProgress = this.#offset + this.#entries.length;
+    this.#snapshotInProgress = true;
   }
 
   /** Appends `entries`, replacing any existing ones from their first index on. */
@@ -240,16 +240,16 @@ class Unstable {
     } else if (from < end) {
       this.#entries = this.#entries.slice(0, from - this.#offset);
     }
-    this.#handedOutTo = Math.min(this.#handedOutTo, from);
+    this.#offsetInProgress = Math.min(this.#offsetInProgress, from);
     for (const entry of entries) this.#entries.push(entry);
   }
 
   /** Replaces everything with a snapshot. */
   restore(snapshot: Snapshot): void {
     this.#snapshot = snapshot;
-    this.#snapshotHandedOut = false;
+    this.#snapshotInProgress = false;
     this.#offset = snapshot.metadata.index + 1;
-    this.#handedOutTo = this.#offset;
+    this.#offsetInProgress = this.#offset;
     this.#entries = [];
   }
 
@@ -258,13 +258,13 @@ class Unstable {
     if (index < this.#offset || this.term(index) !== term) return;
     this.#entries.splice(0, index + 1 - this.#offset);
     this.#offset = index + 1;
-    this.#handedOutTo = Math.max(this.#handedOutTo, this.#offset);
+    this.#offsetInProgress = Math.max(this.#offsetInProgress, this.#offset);
   }
 
   /** Marks the snapshot at `index` as stable. Does nothing if a newer one has replaced it. */
   snapshotStableTo(index: number): void {
     if (this.#snapshot?.metadata.index !== index) return;
     this.#snapshot = undefined;
-    this.#snapshotHandedOut = false;
+    this.#snapshotInProgress = false;
   }
 }

@@ -19,7 +19,7 @@ export function votersOf(states: readonly ConfState[]): readonly number[] {
 }
 
 /** Returns the membership after a change. Throws `KRON_CONFLICT` if it would leave no voters. */
-export function changedMembers(state: ConfState, { type, nodeId }: ConfChange): ConfState {
+export function nextConfState(state: ConfState, { type, nodeId }: ConfChange): ConfState {
   const voters = state.voters.filter((id) => id !== nodeId);
   const learners = state.learners.filter((id) => id !== nodeId);
   switch (type) {
@@ -37,7 +37,7 @@ export function changedMembers(state: ConfState, { type, nodeId }: ConfChange): 
 }
 
 /** Returns a sorted copy of a membership, and asserts that no node is both a voter and a learner. */
-export function checkedMembers({ voters, learners }: ConfState): ConfState {
+export function normalizeConfState({ voters, learners }: ConfState): ConfState {
   for (const id of learners) assert(!voters.includes(id), `Node ${id} is both a voter and a learner`);
   return { voters: sorted(voters), learners: sorted(learners) };
 }
@@ -69,7 +69,7 @@ const changeTypes: readonly ConfChangeType[] = [
 ];
 const headerBytes = 10;
 /** A node ID has up to 53 bits, encoded as 21 high bits and 32 low bits. */
-const lowIds = 2 ** 32;
+const lowIdRange = 2 ** 32;
 
 /**
  * Encodes a change as the data of an `EntryConfChange`.
@@ -78,13 +78,13 @@ const lowIds = 2 ** 32;
  */
 export function encodeConfChange({ type, nodeId, context = NO_BYTES }: ConfChange): Uint8Array {
   if (!Number.isSafeInteger(nodeId) || nodeId <= 0)
-    throw invalid(`Expected a node ID to be a positive integer, got ${nodeId}`);
+    throw invalidChangeError(`Expected a node ID to be a positive integer, got ${nodeId}`);
   const bytes = new Uint8Array(headerBytes + context.length);
   const view = new DataView(bytes.buffer);
   view.setUint8(1, 1);
-  view.setUint32(2, Math.floor(nodeId / lowIds));
+  view.setUint32(2, Math.floor(nodeId / lowIdRange));
   view.setUint8(2, changeTypes.indexOf(type));
-  view.setUint32(6, nodeId % lowIds);
+  view.setUint32(6, nodeId % lowIdRange);
   bytes.set(context, headerBytes);
   return bytes;
 }
@@ -92,13 +92,13 @@ export function encodeConfChange({ type, nodeId, context = NO_BYTES }: ConfChang
 /** Decodes the data of an `EntryConfChange`. Throws `KRON_FRAME_INVALID`. */
 export function decodeConfChange(data: Uint8Array): Required<ConfChange> {
   const view = new DataView(data.buffer, data.byteOffset, data.byteLength);
-  const isOne = data.length >= headerBytes && data[0] === 0 && data[1] === 1;
-  const type = isOne ? changeTypes[view.getUint8(2)] : undefined;
-  const nodeId = isOne ? (view.getUint32(2) % 2 ** 24) * lowIds + view.getUint32(6) : 0;
-  if (type === undefined || nodeId === 0) throw invalid("Invalid membership change data");
+  const hasValidHeader = data.length >= headerBytes && data[0] === 0 && data[1] === 1;
+  const type = hasValidHeader ? changeTypes[view.getUint8(2)] : undefined;
+  const nodeId = hasValidHeader ? (view.getUint32(2) % 2 ** 24) * lowIdRange + view.getUint32(6) : 0;
+  if (type === undefined || nodeId === 0) throw invalidChangeError("Invalid membership change data");
   return { type, nodeId, context: data.subarray(headerBytes) };
 }
 
-function invalid(message: string): KronError {
+function invalidChangeError(message: string): KronError {
   return new KronError("KRON_FRAME_INVALID", message);
 }

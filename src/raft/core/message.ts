@@ -79,7 +79,7 @@ const noEntries: readonly Entry[] = [];
 const noResponses: readonly Message[] = [];
 
 /** Fills in the defaults for a partial message. */
-export function messageOf(fields: MessageFields): Message {
+export function createMessage(fields: MessageFields): Message {
   return {
     type: fields.type,
     to: fields.to ?? 0,

@@ -28,7 +28,7 @@ export class Progress {
   /** The latest heartbeat round the member has acknowledged. */
   round = 0;
   /** Whether we're waiting for an append or heartbeat response before sending more. */
-  #awaits = false;
+  #isFlowPaused = false;
 
   constructor(next: number, inflights: Inflights) {
     this.next = next;
@@ -37,7 +37,7 @@ export class Progress {
 
   /** Whether sending is currently throttled. */
   get isPaused(): boolean {
-    return this.state === "snapshot" || this.#awaits;
+    return this.state === "snapshot" || this.#isFlowPaused;
   }
 
   /** Resets the progress for a new term or role. `next` is the index after our last entry. */
@@ -47,55 +47,55 @@ export class Progress {
     this.sentCommit = 0;
     this.recentActive = false;
     this.round = 0;
-    this.#enter("probe");
+    this.#resetState("probe");
   }
 
   becomeProbe(): void {
     // After a successful snapshot, we know the next index without waiting for a response.
     const next = this.state === "snapshot" ? Math.max(this.match, this.pendingSnapshot) + 1 : this.match + 1;
-    this.#enter("probe");
+    this.#resetState("probe");
     this.#rewindTo(next);
   }
 
   becomeReplicate(): void {
-    this.#enter("replicate");
+    this.#resetState("replicate");
     this.next = this.match + 1;
   }
 
   becomeSnapshot(index: number): void {
-    this.#enter("snapshot");
+    this.#resetState("snapshot");
     this.pendingSnapshot = index;
     this.next = index + 1;
     this.sentCommit = index;
   }
 
   /** Records a `MsgApp` with `count` entries, starting at `next`. */
-  sent(count: number, bytes: number, commit: number): void {
+  recordSent(count: number, bytes: number, commit: number): void {
     assert(this.state !== "snapshot", "No entries are sent during a snapshot transfer");
     if (count > 0 && this.state === "replicate") {
       this.next += count;
       this.inflights.add(this.next - 1, bytes);
     }
-    this.#awaits = this.state === "replicate" ? this.inflights.isFull : this.#awaits || count > 0;
+    this.#isFlowPaused = this.state === "replicate" ? this.inflights.isFull : this.#isFlowPaused || count > 0;
     this.sentCommit = Math.max(this.sentCommit, commit);
   }
 
   /** Resumes sending. Call this on a heartbeat response, since an unacknowledged `MsgApp` may have been lost. */
   resume(): void {
-    this.#awaits = false;
+    this.#isFlowPaused = false;
   }
 
   /** Pauses sending until the member's next response. */
   pause(): void {
-    this.#awaits = true;
+    this.#isFlowPaused = true;
   }
 
   /** Records that the member has everything up to `index`. Returns whether `match` advanced. */
-  advanceTo(index: number): boolean {
+  maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
     this.next = Math.max(this.next, index + 1);
-    this.#awaits = false;
+    this.#isFlowPaused = false;
     return true;
   }
 
@@ -103,7 +103,7 @@ export class Progress {
    * Handles a rejection of the entries after `rejected`, with a `hint` about where the logs might match. Returns whether `next` moved back.
    * It doesn't for a stale rejection that a later response has superseded (bug 33).
    */
-  retreat(rejected: number, hint: number): boolean {
+  maybeDecrTo(rejected: number, hint: number): boolean {
     if (this.state === "replicate") {
       if (rejected <= this.match) return false;
       this.#rewindTo(this.match + 1);
@@ -111,7 +111,7 @@ export class Progress {
     }
     if (this.next - 1 !== rejected) return false;
     this.#rewindTo(Math.max(Math.min(rejected, hint + 1), this.match + 1));
-    this.#awaits = false;
+    this.#isFlowPaused = false;
     return true;
   }
 
@@ -120,24 +120,24 @@ export class Progress {
     this.sentCommit = Math.min(this.sentCommit, next - 1);
   }
 
-  #enter(state: ProgressState): void {
+  #resetState(state: ProgressState): void {
     this.state = state;
     this.pendingSnapshot = 0;
-    this.#awaits = false;
+    this.#isFlowPaused = false;
     this.inflights.clear();
   }
 }
 
 /** The sliding window of unacknowledged `MsgApp` messages to one follower. Stores each one's last index and size, oldest first. */
 export class Inflights {
-  readonly #countMax: number;
-  readonly #bytesMax: number;
+  readonly #maxCount: number;
+  readonly #maxBytes: number;
   #messages: { readonly lastIndex: number; readonly bytes: number }[] = [];
   #bytes = 0;
 
-  constructor(countMax: number, bytesMax: number) {
-    this.#countMax = countMax;
-    this.#bytesMax = bytesMax;
+  constructor(maxCount: number, maxBytes: number) {
+    this.#maxCount = maxCount;
+    this.#maxBytes = maxBytes;
   }
 
   get count(): number {
@@ -146,7 +146,7 @@ export class Inflights {
 
   /** Whether the window is full. The last message is allowed to overshoot the byte limit. */
   get isFull(): boolean {
-    return this.count >= this.#countMax || this.#bytes >= this.#bytesMax;
+    return this.count >= this.#maxCount || this.#bytes >= this.#maxBytes;
   }
 
   add(lastIndex: number, bytes: number): void {

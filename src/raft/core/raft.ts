@@ -1,20 +1,20 @@
 import { assert } from "../../primitives/assert.ts";
-import { type Config, configOf } from "./config.ts";
+import { type Config, resolveConfig } from "./config.ts";
 import { bytesOf, type ConfState, type Entry, type HardState } from "./entry.ts";
 import { Group } from "./group.ts";
 import { RaftLog } from "./log.ts";
-import { changedMembers, checkedMembers, decodeConfChange, votersOf } from "./membership.ts";
-import { type Message, type MessageFields, messageOf, type RaftState, type ReadState } from "./message.ts";
-import { Reads } from "./reads.ts";
+import { decodeConfChange, nextConfState, normalizeConfState, votersOf } from "./membership.ts";
+import { createMessage, type Message, type MessageFields, type RaftState, type ReadState } from "./message.ts";
+import { ReadOnlyQueue } from "./reads.ts";
 
 /** A node's Raft state and outgoing messages. The logic that acts on it is in `step.ts`, `election.ts`, and `replication.ts`. */
 export class Raft {
   readonly config: Required<Config>;
   readonly id: number;
   readonly log: RaftLog;
-  readonly applying: Applying;
+  readonly applying: ApplyQueue;
   readonly group: Group;
-  readonly reads = new Reads();
+  readonly reads = new ReadOnlyQueue();
 
   state: RaftState = "follower";
   term = 0;
@@ -37,24 +37,24 @@ export class Raft {
   /** The randomized election timeout in ticks, before the backoff in `raw-node.ts`. It's redrawn on every change of term or role. */
   electionTimeout = 0;
   /** The last term known to have had a leader, or else the term this node started in. */
-  ledTerm = 0;
+  lastTermWithLeader = 0;
 
   /** Messages that can be sent immediately. */
   messages: Message[] = [];
   /** Messages that have to wait until all earlier state is on disk. Includes the ones addressed to this node. */
-  promises: Message[] = [];
+  msgsAfterAppend: Message[] = [];
   readStates: ReadState[] = [];
 
   /** Restores the state from storage. Throws `KRON_JOURNAL_CORRUPT` if committed entries are missing. */
   constructor(config: Config) {
-    this.config = configOf(config);
+    this.config = resolveConfig(config);
     const { storage, applied, maxCommittedSizePerReady, maxInflightMsgs, maxInflightBytes } = this.config;
     const { hardState, confState } = storage.initialState();
     this.id = this.config.id;
     this.log = new RaftLog(storage, Math.max(hardState.commit, applied));
-    this.applying = new Applying(this.log, applied > 0 ? applied : this.log.firstIndex - 1, maxCommittedSizePerReady);
+    this.applying = new ApplyQueue(this.log, applied > 0 ? applied : this.log.firstIndex - 1, maxCommittedSizePerReady);
     this.group = new Group(maxInflightMsgs, maxInflightBytes);
-    this.group.change(checkedMembers(confState), this.log.lastIndex + 1);
+    this.group.change(normalizeConfState(confState), this.log.lastIndex + 1);
     this.term = hardState.term;
     this.vote = hardState.vote;
     // A crash may have preserved a term's entries but lost the hard state written with them. In that case we never sent a vote in that
@@ -63,8 +63,8 @@ export class Raft {
       this.term = this.log.lastTerm;
       this.vote = 0;
     }
-    this.ledTerm = this.term;
-    this.drawElectionTimeout();
+    this.lastTermWithLeader = this.term;
+    this.resetRandomizedElectionTimeout();
   }
 
   get hardState(): HardState {
@@ -79,13 +79,13 @@ export class Raft {
   /** Queues a message to send immediately. Its term defaults to ours. */
   send(fields: MessageFields): void {
     assert(fields.to !== undefined && fields.to !== this.id, "Messages to this node must wait for the append");
-    this.messages.push(messageOf({ from: this.id, term: this.term, ...fields }));
+    this.messages.push(createMessage({ from: this.id, term: this.term, ...fields }));
   }
 
   /** Queues a message to send once all earlier state is on disk. */
-  promise(fields: MessageFields): void {
+  sendAfterAppend(fields: MessageFields): void {
     assert(fields.to !== undefined && fields.to !== 0, "A message needs a recipient");
-    this.promises.push(messageOf({ from: this.id, term: this.term, ...fields }));
+    this.msgsAfterAppend.push(createMessage({ from: this.id, term: this.term, ...fields }));
   }
 
   /** Resets the volatile state for a new term or role. The vote is cleared only if the term changes (5.2). */
@@ -101,13 +101,13 @@ export class Raft {
     this.uncommittedBytes = 0;
     this.electionElapsed = 0;
     this.heartbeatElapsed = 0;
-    this.drawElectionTimeout();
+    this.resetRandomizedElectionTimeout();
     this.group.reset(this.log.lastIndex + 1);
     this.reads.clear();
   }
 
   /** Randomizes the election timeout, so that split votes are rare (5.2). */
-  drawElectionTimeout(): void {
+  resetRandomizedElectionTimeout(): void {
     const { electionTick, random } = this.config;
     this.electionTimeout = electionTick + Math.floor(random() * electionTick);
   }
@@ -119,21 +119,21 @@ const noEntries: readonly Entry[] = [];
  * Hands out committed entries to be applied, in batches, in order, and exactly once. Only entries that are stable on this node qualify (bug
  * 18).
  */
-class Applying {
+class ApplyQueue {
   readonly #log: RaftLog;
-  readonly #bytesMax: number;
+  readonly #maxBytes: number;
   #applied: number;
   /** The last index handed out. */
-  #handedOut: number;
+  #applyingIndex: number;
   /** Size of the entries handed out but not yet applied. */
   #bytes = 0;
 
-  constructor(log: RaftLog, applied: number, bytesMax: number) {
+  constructor(log: RaftLog, applied: number, maxBytes: number) {
     assert(applied >= log.firstIndex - 1, `Entries after ${applied} were compacted before they were applied`);
     this.#log = log;
     this.#applied = applied;
-    this.#handedOut = applied;
-    this.#bytesMax = bytesMax;
+    this.#applyingIndex = applied;
+    this.#maxBytes = maxBytes;
   }
 
   /** The last index that has been applied or restored from a snapshot. */
@@ -142,26 +142,26 @@ class Applying {
   }
 
   get hasNext(): boolean {
-    return this.#handedOut < this.#readyTo() && (this.#bytes === 0 || this.#bytes < this.#bytesMax);
+    return this.#applyingIndex < this.#maxApplicableIndex() && (this.#bytes === 0 || this.#bytes < this.#maxBytes);
   }
 
   /** Returns the next batch. It's empty if there's nothing to apply, or if too much is already being applied. */
   next(): readonly Entry[] {
     if (!this.hasNext) return noEntries;
-    return this.#log.slice(this.#handedOut + 1, this.#readyTo() + 1, this.#bytesMax - this.#bytes);
+    return this.#log.slice(this.#applyingIndex + 1, this.#maxApplicableIndex() + 1, this.#maxBytes - this.#bytes);
   }
 
   /** Marks a batch as handed out. */
-  handOut(entries: readonly Entry[]): void {
+  acceptApplying(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last === undefined) return;
-    assert(entries[0]?.index === this.#handedOut + 1, "Entries are applied in order, exactly once");
-    this.#handedOut = last.index;
+    assert(entries[0]?.index === this.#applyingIndex + 1, "Entries are applied in order, exactly once");
+    this.#applyingIndex = last.index;
     this.#bytes += bytesOf(entries);
   }
 
   /** Marks a batch as applied. */
-  done(entries: readonly Entry[]): void {
+  markApplied(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last === undefined) return;
     this.#bytes = Math.max(0, this.#bytes - bytesOf(entries));
@@ -170,25 +170,25 @@ class Applying {
   }
 
   /** Skips everything that a restored snapshot covers. */
-  restored(index: number): void {
+  markRestored(index: number): void {
     this.#applied = Math.max(this.#applied, index);
-    this.#handedOut = Math.max(this.#handedOut, index);
+    this.#applyingIndex = Math.max(this.#applyingIndex, index);
   }
 
   /** Returns the last index that can be applied. Nothing can be while a snapshot is waiting to be written. */
-  #readyTo(): number {
+  #maxApplicableIndex(): number {
     return this.#log.unstable.snapshot === undefined ? this.#log.committedStable : 0;
   }
 }
 
 // Helpers for finding unapplied membership changes in the log.
 
-const pageBytes = 1024 * 1024;
+const scanBatchBytes = 1024 * 1024;
 
 /** Returns the first membership change between `from` and `last`, inclusive, if any. */
 export function nextConfChange(log: RaftLog, from: number, last: number): Entry | undefined {
   for (let next = from; next <= last; ) {
-    const entries = log.slice(next, last + 1, pageBytes);
+    const entries = log.slice(next, last + 1, scanBatchBytes);
     const found = entries.find(({ type }) => type === "EntryConfChange");
     if (found !== undefined) return found;
     next += entries.length;
@@ -201,13 +201,13 @@ export function nextConfChange(log: RaftLog, from: number, last: number): Entry 
  * those changes committed, so it has to win an election in every one of them. Otherwise it could become leader alongside one elected by the
  * new members.
  */
-export function membersAhead({ log, applying, membersIndex, group }: Raft): readonly ConfState[] {
+export function pendingMemberships({ log, applying, membersIndex, group }: Raft): readonly ConfState[] {
   const all = [group.members];
   let members = group.members;
   for (let from = Math.max(applying.applied, membersIndex) + 1; ; ) {
     const entry = nextConfChange(log, from, log.lastIndex);
     if (entry === undefined) return all;
-    members = changedMembers(members, decodeConfChange(entry.data));
+    members = nextConfState(members, decodeConfChange(entry.data));
     all.push(members);
     from = entry.index + 1;
   }
@@ -220,13 +220,13 @@ export function membersAhead({ log, applying, membersIndex, group }: Raft): read
  * A later membership counts because it may have committed without our knowing. A majority could then need our vote, which we'd deny to
  * candidates with shorter logs, so we'd be the only node that can win.
  */
-export function mayLead(raft: Raft): boolean {
+export function isPromotable(raft: Raft): boolean {
   const { group, id, log } = raft;
   if (log.unstable.snapshot !== undefined) return false;
-  return group.isVoter(id) || votersOf(membersAhead(raft)).includes(id);
+  return group.isVoter(id) || votersOf(pendingMemberships(raft)).includes(id);
 }
 
 /** Whether there's a committed membership change that hasn't been applied yet. */
-export function isChangeDecided({ log, applying }: Raft): boolean {
+export function hasUnappliedConfChange({ log, applying }: Raft): boolean {
   return nextConfChange(log, applying.applied + 1, log.committed) !== undefined;
 }

@@ -10,24 +10,24 @@
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { Config } from "./config.ts";
-import { becomeFollower, tellCommitted } from "./election.ts";
+import { becomeFollower, broadcastCommitIndex } from "./election.ts";
 import type { ConfState, Entry, HardState, Snapshot } from "./entry.ts";
-import { type ConfChange, changedMembers, encodeConfChange } from "./membership.ts";
+import { type ConfChange, encodeConfChange, nextConfState } from "./membership.ts";
 import {
+  createMessage,
   isLocalThread,
   LOCAL_APPEND_THREAD,
   LOCAL_APPLY_THREAD,
   type Message,
   type MessageFields,
   type MessageType,
-  messageOf,
   type RaftState,
   type Ready,
   type SoftState,
 } from "./message.ts";
 import type { ProgressState } from "./progress.ts";
-import { mayLead, nextConfChange, Raft } from "./raft.ts";
-import { broadcastAppend, commitByQuorum, sendAppend } from "./replication.ts";
+import { isPromotable, nextConfChange, Raft } from "./raft.ts";
+import { broadcastAppend, maybeCommit, sendAppend } from "./replication.ts";
 import { step } from "./step.ts";
 
 /** The outcome of sending a snapshot. */
@@ -81,17 +81,17 @@ export class RawNode {
    * peer sent a local-only type. Throws `KRON_JOURNAL_CORRUPT` if this node has lost entries it acknowledged, in which case it must stop.
    */
   step(message: MessageFields): void {
-    const whole = messageOf(message);
-    if (localTypes.has(whole.type) && !isLocalThread(whole.from)) {
-      throw new KronError("KRON_FRAME_INVALID", `Received local-only message type ${whole.type} from another node`);
+    const full = createMessage(message);
+    if (localTypes.has(full.type) && !isLocalThread(full.from)) {
+      throw new KronError("KRON_FRAME_INVALID", `Received local-only message type ${full.type} from another node`);
     }
-    step(this.#raft, whole);
+    step(this.#raft, full);
   }
 
   /** Proposes `data` on the leader. An array becomes consecutive entries. Throws `KRON_PROPOSAL_DROPPED`, including on a follower. */
   propose(data: Uint8Array | readonly Uint8Array[]): void {
-    const pieces = data instanceof Uint8Array ? [data] : data;
-    this.#propose(pieces.map((piece) => ({ term: 0, index: 0, type: "EntryNormal", data: piece })));
+    const payloads = data instanceof Uint8Array ? [data] : data;
+    this.#propose(payloads.map((payload) => ({ term: 0, index: 0, type: "EntryNormal", data: payload })));
   }
 
   /**
@@ -112,10 +112,10 @@ export class RawNode {
 
   /** Whether `ready` has any work to return. */
   hasReady(): boolean {
-    const { messages, promises, readStates, log, applying } = this.#raft;
+    const { messages, msgsAfterAppend, readStates, log, applying } = this.#raft;
     return (
       messages.length > 0 ||
-      promises.length > 0 ||
+      msgsAfterAppend.length > 0 ||
       readStates.length > 0 ||
       log.unstable.hasNext ||
       log.unstable.nextSnapshot !== undefined ||
@@ -128,24 +128,24 @@ export class RawNode {
   /** Returns the pending work. Each item is returned only once. */
   ready(): Ready {
     const raft = this.#raft;
-    const { log, applying, readStates, messages, promises } = raft;
+    const { log, applying, readStates, messages, msgsAfterAppend } = raft;
     const softState = this.#nextSoftState();
     const hardState = this.#nextHardState();
     const snapshot = log.unstable.nextSnapshot;
     const entries = log.unstable.next();
     const committed = applying.next();
     assert(snapshot === undefined || entries.length + committed.length === 0, "A Ready with a snapshot has no entries");
-    if (hardState !== undefined || entries.length > 0 || snapshot !== undefined || promises.length > 0) {
-      messages.push(appendRequest(raft, hardState, entries, snapshot));
+    if (hardState !== undefined || entries.length > 0 || snapshot !== undefined || msgsAfterAppend.length > 0) {
+      messages.push(newStorageAppendMsg(raft, hardState, entries, snapshot));
     }
-    if (committed.length > 0) messages.push(applyRequest(raft, committed));
-    log.unstable.handOut();
-    applying.handOut(committed);
-    raft.reads.roundHasLeft();
+    if (committed.length > 0) messages.push(newStorageApplyMsg(raft, committed));
+    log.unstable.acceptInProgress();
+    applying.acceptApplying(committed);
+    raft.reads.markRoundSent();
     if (softState !== undefined) this.#softState = softState;
     if (hardState !== undefined) this.#hardState = hardState;
     raft.messages = [];
-    raft.promises = [];
+    raft.msgsAfterAppend = [];
     raft.readStates = [];
     return { softState, hardState, readStates, entries, messages };
   }
@@ -184,12 +184,12 @@ export class RawNode {
   }
 
   #stepLocal(fields: MessageFields): void {
-    step(this.#raft, messageOf({ from: this.#raft.id, ...fields }));
+    step(this.#raft, createMessage({ from: this.#raft.id, ...fields }));
   }
 
   #propose(entries: readonly Entry[]): void {
     const raft = this.#raft;
-    if (entries.length === 0 || !step(raft, messageOf({ type: "MsgProp", from: raft.id, entries }))) return;
+    if (entries.length === 0 || !step(raft, createMessage({ type: "MsgProp", from: raft.id, entries }))) return;
     throw new KronError("KRON_PROPOSAL_DROPPED", `Node ${raft.id} can't accept proposals right now`, {
       hint: "Retry once there's a leader and the backlog of uncommitted entries has shrunk",
       details: { lead: raft.lead, state: raft.state, uncommittedBytes: raft.uncommittedBytes },
@@ -216,25 +216,25 @@ function softStateOf({ lead, state }: Raft): SoftState {
  * Builds a `MsgStorageAppend`, with the responses to deliver once it's durable. The last response acknowledges the end of the log. It's
  * tied to the current term, because the entries may be replaced in a later one (bug 28).
  */
-function appendRequest(
-  { id, term, log, promises }: Raft,
+function newStorageAppendMsg(
+  { id, term, log, msgsAfterAppend }: Raft,
   hardState: HardState | undefined,
   entries: readonly Entry[],
   snapshot: Snapshot | undefined,
 ): Message {
-  const responses = [...promises];
+  const responses = [...msgsAfterAppend];
   if (!log.unstable.isEmpty || snapshot !== undefined) {
     const end = log.unstable.isEmpty ? {} : { index: log.lastIndex, logTerm: log.lastTerm };
     const confirmation = { type: "MsgStorageAppendResp", from: LOCAL_APPEND_THREAD, to: id, term, snapshot } as const;
-    responses.push(messageOf({ ...confirmation, ...end }));
+    responses.push(createMessage({ ...confirmation, ...end }));
   }
   const written = { ...hardState, entries, snapshot };
-  return messageOf({ type: "MsgStorageAppend", from: id, to: LOCAL_APPEND_THREAD, ...written, responses });
+  return createMessage({ type: "MsgStorageAppend", from: id, to: LOCAL_APPEND_THREAD, ...written, responses });
 }
 
-function applyRequest({ id }: Raft, entries: readonly Entry[]): Message {
-  const response = messageOf({ type: "MsgStorageApplyResp", from: LOCAL_APPLY_THREAD, to: id, entries });
-  return messageOf({ type: "MsgStorageApply", from: id, to: LOCAL_APPLY_THREAD, entries, responses: [response] });
+function newStorageApplyMsg({ id }: Raft, entries: readonly Entry[]): Message {
+  const response = createMessage({ type: "MsgStorageApplyResp", from: LOCAL_APPLY_THREAD, to: id, entries });
+  return createMessage({ type: "MsgStorageApply", from: id, to: LOCAL_APPLY_THREAD, entries, responses: [response] });
 }
 
 /** Applies a committed change. Throws `KRON_CONFLICT` if it's invalid for the current membership. */
@@ -245,40 +245,40 @@ function applyConfChange(raft: Raft, change: ConfChange): ConfState {
     const from = Math.max(applying.applied, membersIndex) + 1;
     raft.membersIndex = nextConfChange(log, from, log.committed)?.index ?? membersIndex;
   }
-  const members = changedMembers(group.members, change);
+  const members = nextConfState(group.members, change);
   const wasMember = group.progressOf(raft.id) !== undefined;
   // Start probing a new member at the last entry.
   group.change(members, Math.max(1, log.lastIndex));
   if (raft.state !== "leader") return members;
   // A leader that has just become a member needs to count its own log toward the quorum.
   if (!wasMember && group.progressOf(raft.id) !== undefined) {
-    raft.promise({ type: "MsgAppResp", to: raft.id, index: log.lastIndex });
+    raft.sendAfterAppend({ type: "MsgAppResp", to: raft.id, index: log.lastIndex });
   }
-  if (!mayLead(raft)) {
+  if (!isPromotable(raft)) {
     becomeFollower(raft, raft.term, 0);
     return members;
   }
   if (!group.isVoter(raft.transferee)) raft.transferee = 0;
   // The quorum may have shrunk.
-  if (commitByQuorum(raft)) broadcastAppend(raft);
+  if (maybeCommit(raft)) broadcastAppend(raft);
   else for (const id of group.ids) if (id !== raft.id) sendAppend(raft, id, false);
   return members;
 }
 
 /** How many leaderless terms in a row we tolerate before backing off. The first few may just be split votes. */
-const hastyTerms = 2;
+const termsBeforeBackoff = 2;
 /** Cap on the election timeout's backoff factor. */
-const timeoutFactorMax = 4;
+const maxTimeoutFactor = 4;
 
 function tick(raft: Raft): void {
   raft.electionElapsed += 1;
-  if (raft.lead !== 0) raft.ledTerm = raft.term;
+  if (raft.lead !== 0) raft.lastTermWithLeader = raft.term;
   if (raft.state === "leader") tickLeader(raft);
   else if (raft.electionElapsed >= raft.electionTimeout * timeoutFactor(raft)) {
     // Even a node that can't campaign must stop protecting a leader that's gone (bug 12).
     raft.lead = 0;
-    if (mayLead(raft)) stepLocal(raft, "MsgHup");
-    else tellCommitted(raft);
+    if (isPromotable(raft)) stepLocal(raft, "MsgHup");
+    else broadcastCommitIndex(raft);
     raft.electionElapsed = 0;
   }
 }
@@ -287,8 +287,8 @@ function tick(raft: Raft): void {
  * Returns the election timeout's backoff factor, which doubles with each leaderless term. If disks or the network are slower than the
  * timeout, votes arrive after the candidate has given up, and every term would fail the same way.
  */
-function timeoutFactor({ term, ledTerm }: Raft): number {
-  return Math.min(timeoutFactorMax, 2 ** Math.max(0, term - ledTerm - hastyTerms));
+function timeoutFactor({ term, lastTermWithLeader }: Raft): number {
+  return Math.min(maxTimeoutFactor, 2 ** Math.max(0, term - lastTermWithLeader - termsBeforeBackoff));
 }
 
 function tickLeader(raft: Raft): void {
@@ -307,7 +307,7 @@ function tickLeader(raft: Raft): void {
 }
 
 function stepLocal(raft: Raft, type: "MsgHup" | "MsgCheckQuorum" | "MsgBeat"): void {
-  step(raft, messageOf({ type, from: raft.id }));
+  step(raft, createMessage({ type, from: raft.id }));
 }
 
 /** The leader's view of one member's replication progress. */

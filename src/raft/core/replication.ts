@@ -4,37 +4,37 @@ import { bytesOf, type Entry } from "./entry.ts";
 import type { Message } from "./message.ts";
 import type { Progress } from "./progress.ts";
 import { nextConfChange, type Raft } from "./raft.ts";
-import type { Read } from "./reads.ts";
+import type { ReadRequest } from "./reads.ts";
 
 /** Sends every peer its next entries, or just the commit index if it's up to date. */
 export function broadcastAppend(raft: Raft): void {
-  for (const id of raft.group.ids) if (id !== raft.id && sendAppend(raft, id, true)) sendAllowed(raft, id);
+  for (const id of raft.group.ids) if (id !== raft.id && sendAppend(raft, id, true)) fillInflights(raft, id);
 }
 
 /** Sends `to` as many entries as its inflight window allows. */
-function sendAllowed(raft: Raft, to: number): void {
+function fillInflights(raft: Raft, to: number): void {
   while (sendAppend(raft, to, false)) {
     // Each call sends one message, until the follower is up to date or the window is full.
   }
 }
 
 /**
- * Sends `to` its next entries, or a snapshot if they've been compacted. If there are no entries to send and `evenEmpty` is set, sends just
+ * Sends `to` its next entries, or a snapshot if they've been compacted. If there are no entries to send and `sendIfEmpty` is set, sends just
  * the commit index. Returns whether it sent anything.
  */
-export function sendAppend(raft: Raft, to: number, evenEmpty: boolean): boolean {
+export function sendAppend(raft: Raft, to: number, sendIfEmpty: boolean): boolean {
   const progress = raft.group.progressOf(to);
   if (progress === undefined || progress.isPaused) return false;
   const { log, config } = raft;
   const index = progress.next - 1;
   const logTerm = log.term(index);
   if (logTerm === undefined) return sendSnapshot(raft, to, progress);
-  const mayCarry = progress.state !== "replicate" || !progress.inflights.isFull;
-  const entries = mayCarry ? log.entriesFrom(progress.next, config.maxSizePerMsg) : [];
+  const canSendEntries = progress.state !== "replicate" || !progress.inflights.isFull;
+  const entries = canSendEntries ? log.entriesFrom(progress.next, config.maxSizePerMsg) : [];
   if (entries === undefined) return sendSnapshot(raft, to, progress);
-  if (entries.length === 0 && !evenEmpty) return false;
+  if (entries.length === 0 && !sendIfEmpty) return false;
   raft.send({ type: "MsgApp", to, index, logTerm, entries, commit: log.committed });
-  progress.sent(entries.length, bytesOf(entries), log.committed);
+  progress.recordSent(entries.length, bytesOf(entries), log.committed);
   return true;
 }
 
@@ -68,7 +68,7 @@ export type Proposal = Pick<Entry, "type" | "data">;
  * Appends proposals to the leader's log. Returns false, appending nothing, if they would exceed `maxUncommittedEntriesSize`. Proposals
  * always fit if nothing is uncommitted.
  */
-export function appendOwn(raft: Raft, proposals: readonly Proposal[]): boolean {
+export function appendEntries(raft: Raft, proposals: readonly Proposal[]): boolean {
   const { log, term, id } = raft;
   let bytes = 0;
   for (const { data } of proposals) bytes += data.length;
@@ -82,12 +82,12 @@ export function appendOwn(raft: Raft, proposals: readonly Proposal[]): boolean {
   });
   log.append(entries);
   // The leader counts toward the quorum only once the entries are on its own disk (dissertation, 10.2.1).
-  raft.promise({ type: "MsgAppResp", to: id, index });
+  raft.sendAfterAppend({ type: "MsgAppResp", to: id, index });
   return true;
 }
 
 /** Subtracts applied entries from the leader's uncommitted size. */
-export function releaseOwn(raft: Raft, entries: readonly Entry[]): void {
+export function reduceUncommittedSize(raft: Raft, entries: readonly Entry[]): void {
   if (raft.state !== "leader") return;
   for (const { term, data } of entries) if (term === raft.term) raft.uncommittedBytes -= data.length;
 }
@@ -95,62 +95,62 @@ export function releaseOwn(raft: Raft, entries: readonly Entry[]): void {
 // How the leader handles responses from its followers and its own disk, and read requests (dissertation, 6.4).
 
 /** Handles a member's acknowledgment or rejection of entries. */
-export function hearAppendResponse(raft: Raft, progress: Progress, message: Message): void {
+export function handleAppendResponse(raft: Raft, progress: Progress, message: Message): void {
   progress.recentActive = true;
-  if (message.reject) hearRejection(raft, progress, message);
-  else hearAcceptance(raft, progress, message);
+  if (message.reject) handleAppendRejected(raft, progress, message);
+  else handleAppendAccepted(raft, progress, message);
 }
 
 /** Handles a heartbeat response. Resumes replication, in case earlier messages to the follower were lost. */
-export function hearHeartbeatResponse(raft: Raft, progress: Progress, { from, index }: Message): void {
+export function handleHeartbeatResponse(raft: Raft, progress: Progress, { from, index }: Message): void {
   progress.recentActive = true;
   progress.round = Math.max(progress.round, index);
   progress.resume();
   if (progress.match < raft.log.lastIndex || progress.state === "probe") sendAppend(raft, from, true);
-  answerConfirmedReads(raft);
+  respondToConfirmedReads(raft);
 }
 
 /**
  * Commits the highest index that a quorum has, provided it's from the current term (5.3, 5.4.2; figure 8). Returns whether the commit index
  * advanced.
  */
-export function commitByQuorum(raft: Raft): boolean {
+export function maybeCommit(raft: Raft): boolean {
   const { log } = raft;
   const index = raft.group.committed();
   if (index <= log.committed || log.term(index) !== raft.term) return false;
-  const allowed = decidedByMembers(raft, index);
+  const allowed = capAtConfChange(raft, index);
   if (allowed <= log.committed) return false;
   log.commitTo(allowed);
   // With a membership change pending, the commit may have stopped short of this term, so earlier leaders may have committed more than we
   // know.
-  if (raft.hasCommittedInTerm) askEarlyReads(raft);
+  if (raft.hasCommittedInTerm) releaseDeferredReads(raft);
   return true;
 }
 
 /** Caps `index` at the first unapplied membership change, because later entries need a quorum of the new voters. */
-function decidedByMembers({ log, applying, pendingConfIndex }: Raft, index: number): number {
+function capAtConfChange({ log, applying, pendingConfIndex }: Raft, index: number): number {
   const last = Math.min(index, pendingConfIndex);
   return nextConfChange(log, applying.applied + 1, last)?.index ?? index;
 }
 
-function hearRejection(raft: Raft, progress: Progress, { from, index, rejectHint, logTerm }: Message): void {
+function handleAppendRejected(raft: Raft, progress: Progress, { from, index, rejectHint, logTerm }: Message): void {
   // The follower reports where the logs might match, and its term at that index. We skip back over our entries from later terms.
-  const hint = logTerm > 0 ? raft.log.lastNotAbove(rejectHint, logTerm).index : rejectHint;
-  if (!progress.retreat(index, hint)) return;
+  const hint = logTerm > 0 ? raft.log.findConflictByTerm(rejectHint, logTerm).index : rejectHint;
+  if (!progress.maybeDecrTo(index, hint)) return;
   if (progress.state === "replicate") progress.becomeProbe();
   sendAppend(raft, from, true);
 }
 
-function hearAcceptance(raft: Raft, progress: Progress, { from, index }: Message): void {
-  const isNews = progress.advanceTo(index);
+function handleAppendAccepted(raft: Raft, progress: Progress, { from, index }: Message): void {
+  const hasAdvanced = progress.maybeUpdate(index);
   // A successful probe ends probing, even if it didn't advance `match`.
-  if (!isNews && !(progress.state === "probe" && progress.match === index)) return;
+  if (!hasAdvanced && !(progress.state === "probe" && progress.match === index)) return;
   if (progress.state === "replicate") progress.inflights.freeTo(index);
   else if (progress.state === "probe" || progress.match + 1 >= raft.log.firstIndex) progress.becomeReplicate();
-  if (commitByQuorum(raft)) broadcastAppend(raft);
+  if (maybeCommit(raft)) broadcastAppend(raft);
   else if (from !== raft.id && isBehindOnCommit(raft, progress)) sendAppend(raft, from, true);
   if (from === raft.id) return;
-  sendAllowed(raft, from);
+  fillInflights(raft, from);
   if (from === raft.transferee && progress.match === raft.log.lastIndex) raft.send({ type: "MsgTimeoutNow", to: from });
 }
 
@@ -160,28 +160,28 @@ function isBehindOnCommit(raft: Raft, { next, sentCommit }: Progress): boolean {
 }
 
 /** Handles a read request from this node or a follower. */
-export function askRead(raft: Raft, { from, context }: Message): void {
+export function handleReadIndex(raft: Raft, { from, context }: Message): void {
   // The commit index is unknown until an entry from this term commits, even in a single-node group (bug 45).
-  if (raft.hasCommittedInTerm) confirmLater(raft, [{ from, context }]);
-  else raft.reads.keepEarly({ from, context });
+  if (raft.hasCommittedInTerm) confirmReads(raft, [{ from, context }]);
+  else raft.reads.defer({ from, context });
 }
 
 /** Handles the reads that arrived before an entry from this term had committed. */
-function askEarlyReads(raft: Raft): void {
-  const reads = raft.reads.takeEarly();
-  if (reads.length > 0) confirmLater(raft, reads);
+function releaseDeferredReads(raft: Raft): void {
+  const reads = raft.reads.takeDeferred();
+  if (reads.length > 0) confirmReads(raft, reads);
 }
 
 /** Responds to the reads that a quorum has confirmed. */
-function answerConfirmedReads(raft: Raft): void {
+function respondToConfirmedReads(raft: Raft): void {
   for (const { from, context, index } of raft.reads.confirm(raft.group.confirmedRound(raft.id))) {
     if (from === raft.id) raft.readStates.push({ index, requestCtx: context });
     else raft.send({ type: "MsgReadIndexResp", to: from, index, context });
   }
 }
 
-function confirmLater(raft: Raft, reads: readonly Read[]): void {
+function confirmReads(raft: Raft, reads: readonly ReadRequest[]): void {
   if (raft.reads.needsRound) broadcastHeartbeat(raft);
-  for (const read of reads) raft.reads.await(read, raft.log.committed);
-  answerConfirmedReads(raft);
+  for (const read of reads) raft.reads.add(read, raft.log.committed);
+  respondToConfirmedReads(raft);
 }

@@ -3,37 +3,37 @@
 import { assert } from "../../primitives/assert.ts";
 import { isKronError } from "../../primitives/errors.ts";
 import {
-  answerVoteRequest,
   becomeFollower,
   campaign,
   countVote,
-  isLeaderProtected,
-  learnCommitted,
+  handleVoteRequest,
+  isInLease,
+  learnCommitIndex,
   TRANSFER_CONTEXT,
 } from "./election.ts";
 import type { Entry } from "./entry.ts";
-import { changedMembers, checkedMembers, decodeConfChange } from "./membership.ts";
+import { decodeConfChange, nextConfState, normalizeConfState } from "./membership.ts";
 import type { Message } from "./message.ts";
-import { mayLead, type Raft } from "./raft.ts";
+import { isPromotable, type Raft } from "./raft.ts";
 import {
-  appendOwn,
-  askRead,
+  appendEntries,
   broadcastAppend,
   broadcastHeartbeat,
-  commitByQuorum,
-  hearAppendResponse,
-  hearHeartbeatResponse,
+  handleAppendResponse,
+  handleHeartbeatResponse,
+  handleReadIndex,
+  maybeCommit,
   type Proposal,
-  releaseOwn,
+  reduceUncommittedSize,
   sendAppend,
 } from "./replication.ts";
 
 /** Handles a message. Returns true if it was a proposal that was dropped. */
 export function step(raft: Raft, message: Message): boolean {
-  if (message.commitTerm > 0) learnCommitted(raft, message);
-  if (message.term > raft.term && !enterTerm(raft, message)) return false;
+  if (message.commitTerm > 0) learnCommitIndex(raft, message);
+  if (message.term > raft.term && !handleHigherTerm(raft, message)) return false;
   if (message.term !== 0 && message.term < raft.term) {
-    answerStale(raft, message);
+    handleStaleMessage(raft, message);
     return false;
   }
   switch (message.type) {
@@ -42,17 +42,17 @@ export function step(raft: Raft, message: Message): boolean {
       return false;
     case "MsgVote":
     case "MsgPreVote":
-      answerVoteRequest(raft, message);
+      handleVoteRequest(raft, message);
       return false;
     case "MsgStorageAppendResp":
       if (message.index !== 0) raft.log.unstable.stableTo(message.index, message.logTerm);
-      noteSnapshotStable(raft, message);
+      onSnapshotStable(raft, message);
       return false;
     case "MsgStorageApplyResp":
-      raft.applying.done(message.entries);
-      releaseOwn(raft, message.entries);
+      raft.applying.markApplied(message.entries);
+      reduceUncommittedSize(raft, message.entries);
       // Entries after a membership change couldn't commit until it was applied.
-      if (raft.state === "leader" && commitByQuorum(raft)) broadcastAppend(raft);
+      if (raft.state === "leader" && maybeCommit(raft)) broadcastAppend(raft);
       return false;
     default:
       return stepRole(raft, message);
@@ -69,14 +69,14 @@ function stepRole(raft: Raft, message: Message): boolean {
 }
 
 /** Handles a message from a later term, usually by moving to that term. Returns false if the message must be ignored. */
-function enterTerm(raft: Raft, message: Message): boolean {
+function handleHigherTerm(raft: Raft, message: Message): boolean {
   const { type, from, term, reject, context } = message;
   switch (type) {
     case "MsgPreVote":
       // A pre-vote is for a term that no node has entered yet, so it never changes ours.
-      return !isLeaderProtected(raft);
+      return !isInLease(raft);
     case "MsgVote":
-      if (isLeaderProtected(raft) && !isTransfer(context)) return false;
+      if (isInLease(raft) && !isTransfer(context)) return false;
       break;
     case "MsgPreVoteResp":
       // A granted pre-vote carries the term we'd enter if we won.
@@ -91,18 +91,18 @@ function enterTerm(raft: Raft, message: Message): boolean {
 }
 
 /** A message from an earlier term changes nothing, but its sender may need to learn the current term (bug 12). */
-function answerStale(raft: Raft, message: Message): void {
+function handleStaleMessage(raft: Raft, message: Message): void {
   const { type, from } = message;
   const { checkQuorum, preVote } = raft.config;
-  if ((type === "MsgApp" || type === "MsgHeartbeat") && (checkQuorum || preVote || !mayLead(raft))) {
+  if ((type === "MsgApp" || type === "MsgHeartbeat") && (checkQuorum || preVote || !isPromotable(raft))) {
     // We can't follow a leader from an earlier term, and with pre-vote or as a learner we can't depose it by campaigning either. Responding
     // with our term makes it step down.
-    raft.promise({ type: "MsgAppResp", to: from });
+    raft.sendAfterAppend({ type: "MsgAppResp", to: from });
   } else if (type === "MsgPreVote") {
-    raft.promise({ type: "MsgPreVoteResp", to: from, reject: true });
+    raft.sendAfterAppend({ type: "MsgPreVoteResp", to: from, reject: true });
   } else if (type === "MsgStorageAppendResp") {
     // The entries may have been replaced since then, but a snapshot is still valid.
-    noteSnapshotStable(raft, message);
+    onSnapshotStable(raft, message);
   }
 }
 
@@ -110,12 +110,12 @@ function answerStale(raft: Raft, message: Message): void {
  * Handles a snapshot becoming stable. Its membership takes effect only now, because earlier membership changes may have been about to be
  * applied when it arrived (bug 39).
  */
-function noteSnapshotStable(raft: Raft, { snapshot }: Message): void {
+function onSnapshotStable(raft: Raft, { snapshot }: Message): void {
   if (snapshot === undefined) return;
   const { index, confState } = snapshot.metadata;
   raft.log.unstable.snapshotStableTo(index);
-  raft.applying.restored(index);
-  raft.group.change(checkedMembers(confState), raft.log.lastIndex + 1);
+  raft.applying.markRestored(index);
+  raft.group.change(normalizeConfState(confState), raft.log.lastIndex + 1);
 }
 
 function isTransfer(context: Uint8Array): boolean {
@@ -137,13 +137,13 @@ function stepLeader(raft: Raft, message: Message): boolean {
     case "MsgProp":
       return !propose(raft, message);
     case "MsgReadIndex":
-      askRead(raft, message);
+      handleReadIndex(raft, message);
       return false;
     case "MsgAppResp":
-      if (progress !== undefined) hearAppendResponse(raft, progress, message);
+      if (progress !== undefined) handleAppendResponse(raft, progress, message);
       return false;
     case "MsgHeartbeatResp":
-      if (progress !== undefined) hearHeartbeatResponse(raft, progress, message);
+      if (progress !== undefined) handleHeartbeatResponse(raft, progress, message);
       return false;
     case "MsgSnapStatus":
       if (progress?.state === "snapshot") {
@@ -181,7 +181,7 @@ function propose(raft: Raft, message: Message): boolean {
   // A leader that has been removed or is transferring leadership drops proposals (bug 36).
   if (raft.group.progressOf(raft.id) === undefined || raft.transferee !== 0) return false;
   const { pendingConfIndex } = raft;
-  if (!appendOwn(raft, proposalsOf(raft, message.entries))) {
+  if (!appendEntries(raft, filterProposals(raft, message.entries))) {
     // The proposal was dropped, so any membership change in it isn't pending after all.
     raft.pendingConfIndex = pendingConfIndex;
     return false;
@@ -190,20 +190,20 @@ function propose(raft: Raft, message: Message): boolean {
   return true;
 }
 
-const refused: Proposal = { type: "EntryNormal", data: new Uint8Array(0) };
+const emptyProposal: Proposal = { type: "EntryNormal", data: new Uint8Array(0) };
 
 /**
  * Returns the proposals to append for `entries`. A membership change that isn't allowed right now becomes an empty entry, so the rest of
  * the message is still appended together.
  */
-function proposalsOf(raft: Raft, entries: readonly Entry[]): readonly Proposal[] {
+function filterProposals(raft: Raft, entries: readonly Entry[]): readonly Proposal[] {
   const first = raft.log.lastIndex + 1;
-  let isUsual = true;
-  for (const { type } of entries) if (type !== "EntryNormal") isUsual = false;
-  if (isUsual) return entries;
+  let areAllNormal = true;
+  for (const { type } of entries) if (type !== "EntryNormal") areAllNormal = false;
+  if (areAllNormal) return entries;
   return entries.map((entry, position) => {
     if (entry.type !== "EntryConfChange") return entry;
-    if (!mayChangeMembers(raft, entry.data)) return refused;
+    if (!canChangeMembers(raft, entry.data)) return emptyProposal;
     raft.pendingConfIndex = first + position;
     return entry;
   });
@@ -213,10 +213,10 @@ function proposalsOf(raft: Raft, entries: readonly Entry[]): readonly Proposal[]
  * Allows only one change at a time, and none until an entry from this term has been applied. Otherwise two leaders could each have a
  * majority of the membership they know about (Ongaro's single-server change bug; bugs 47 and 48).
  */
-function mayChangeMembers(raft: Raft, data: Uint8Array): boolean {
+function canChangeMembers(raft: Raft, data: Uint8Array): boolean {
   if (raft.applying.applied < raft.pendingConfIndex) return false;
   try {
-    changedMembers(raft.group.members, decodeConfChange(data));
+    nextConfState(raft.group.members, decodeConfChange(data));
     return true;
   } catch (error) {
     if (isKronError(error)) return false;
@@ -233,7 +233,7 @@ function stepFollower(raft: Raft, message: Message): boolean {
       return true;
     case "MsgReadIndex":
     case "MsgTransferLeader":
-      sendOn(raft, message);
+      forwardToLeader(raft, message);
       return false;
     case "MsgReadIndexResp":
       raft.readStates.push({ index: message.index, requestCtx: message.context });
@@ -245,7 +245,7 @@ function stepFollower(raft: Raft, message: Message): boolean {
       campaign(raft, true);
       return false;
     default:
-      hearLeader(raft, message);
+      handleLeaderMessage(raft, message);
       return false;
   }
 }
@@ -253,66 +253,73 @@ function stepFollower(raft: Raft, message: Message): boolean {
 /** Returns true if a proposal was dropped because there's no leader. */
 function stepCandidate(raft: Raft, message: Message): boolean {
   if (message.type === "MsgProp") return true;
-  if (isAnswer(raft, message)) countVote(raft, message);
-  else hearLeader(raft, message);
+  if (isVoteResponse(raft, message)) countVote(raft, message);
+  else handleLeaderMessage(raft, message);
   return false;
 }
 
 /** Whether `message` responds to the candidate's current campaign rather than an earlier one (bug 5). */
-function isAnswer({ state, term }: Raft, message: Message): boolean {
+function isVoteResponse({ state, term }: Raft, message: Message): boolean {
   if (state === "candidate") return message.type === "MsgVoteResp";
   return message.type === "MsgPreVoteResp" && message.term === (message.reject ? term : term + 1);
 }
 
-function hearLeader(raft: Raft, message: Message): void {
+function handleLeaderMessage(raft: Raft, message: Message): void {
   const { type, from } = message;
   if (type !== "MsgApp" && type !== "MsgHeartbeat" && type !== "MsgSnap") return;
   if (raft.state !== "follower") becomeFollower(raft, raft.term, from);
   raft.lead = from;
   raft.electionElapsed = 0;
-  if (type === "MsgApp") hearAppend(raft, message);
-  else if (type === "MsgHeartbeat") hearHeartbeat(raft, message);
-  else hearSnapshot(raft, message);
+  if (type === "MsgApp") handleAppendEntries(raft, message);
+  else if (type === "MsgHeartbeat") handleHeartbeat(raft, message);
+  else handleSnapshot(raft, message);
 }
 
 /** Forwards a request to the leader, if there is one, preserving the original sender. */
-function sendOn(raft: Raft, message: Message): void {
+function forwardToLeader(raft: Raft, message: Message): void {
   if (raft.lead !== 0) raft.send({ ...message, to: raft.lead, term: 0 });
 }
 
 /** Appends the leader's entries, or rejects them with a hint about where the logs might match. */
-function hearAppend(raft: Raft, message: Message): void {
+function handleAppendEntries(raft: Raft, message: Message): void {
   const { log } = raft;
   const { from, index, logTerm, entries, commit } = message;
   if (index < log.committed) {
-    raft.promise({ type: "MsgAppResp", to: from, index: log.committed });
+    raft.sendAfterAppend({ type: "MsgAppResp", to: from, index: log.committed });
     return;
   }
   // A `Ready` never has both a snapshot and entries. We can drop the message, since the leader will resend it.
   if (log.unstable.nextSnapshot !== undefined) return;
-  const last = log.accept(index, logTerm, entries);
+  const last = log.maybeAppend(index, logTerm, entries);
   if (last === undefined) {
-    const hint = log.lastNotAbove(Math.min(index, log.lastIndex), logTerm);
-    raft.promise({ type: "MsgAppResp", to: from, index, reject: true, rejectHint: hint.index, logTerm: hint.term });
+    const hint = log.findConflictByTerm(Math.min(index, log.lastIndex), logTerm);
+    raft.sendAfterAppend({
+      type: "MsgAppResp",
+      to: from,
+      index,
+      reject: true,
+      rejectHint: hint.index,
+      logTerm: hint.term,
+    });
     return;
   }
   // Entries after `last` may be from a different leader, so don't commit past it (bug 30).
   log.commitTo(Math.min(commit, last));
-  raft.promise({ type: "MsgAppResp", to: from, index: last });
+  raft.sendAfterAppend({ type: "MsgAppResp", to: from, index: last });
 }
 
-function hearHeartbeat(raft: Raft, { from, index, commit }: Message): void {
+function handleHeartbeat(raft: Raft, { from, index, commit }: Message): void {
   raft.log.commitTo(commit);
   raft.send({ type: "MsgHeartbeatResp", to: from, index });
 }
 
 /** Restores a snapshot, unless our log already has its last entry. */
-function hearSnapshot(raft: Raft, { from, snapshot }: Message): void {
+function handleSnapshot(raft: Raft, { from, snapshot }: Message): void {
   const { log } = raft;
   if (snapshot !== undefined && snapshot.metadata.index > log.committed) {
     const { index, term } = snapshot.metadata;
     if (log.matches(index, term)) log.commitTo(index);
     else log.restore(snapshot);
   }
-  raft.promise({ type: "MsgAppResp", to: from, index: log.committed });
+  raft.sendAfterAppend({ type: "MsgAppResp", to: from, index: log.committed });
 }

@@ -1,5 +1,5 @@
 import type { CancelWait, Clock } from "../../ports.ts";
-import { BusyMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 import type { Message } from "../core/message.ts";
 
 /** Longer than a typical commit, so the next entries can carry the index. Reads aren't delayed, because heartbeats carry it too. */
@@ -12,7 +12,7 @@ export const commitIndexDelayMs = 5;
 export class CommitIndexBatcher {
   readonly #clock: Clock;
   readonly #send: (messages: readonly Message[]) => void;
-  readonly #deferred = new BusyMap<number, Message>();
+  readonly #deferred = new ChurnMap<number, Message>();
   #cancelFlush: CancelWait | undefined;
 
   constructor(clock: Clock, send: (messages: readonly Message[]) => void) {

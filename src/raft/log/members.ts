@@ -7,7 +7,7 @@ import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import type { ReplicaJournal } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { ConfState } from "../core/entry.ts";
-import { type ConfChange, changedMembers, decodeConfChange, memberIds } from "../core/membership.ts";
+import { type ConfChange, decodeConfChange, memberIds, nextConfState } from "../core/membership.ts";
 
 /** A cluster member's identity and addresses. */
 export interface Member {
@@ -30,29 +30,29 @@ export interface Members {
 }
 
 /** The ID of the node that bootstraps a cluster. */
-export const founderId = 1;
+export const bootstrapNodeId = 1;
 
 /** The initial membership. The first membership change adds the bootstrap node's address. */
-export const genesis: Members = {
-  confState: { voters: [founderId], learners: [] },
+export const initialMembers: Members = {
+  confState: { voters: [bootstrapNodeId], learners: [] },
   nodes: new Map(),
-  lastId: founderId,
+  lastId: bootstrapNodeId,
 };
 
 /**
  * Returns the membership as of `journal.state.commit`, by applying the journal's later changes to `members`, the membership as of `index`.
  */
-export function membersOf(journal: ReplicaJournal, index = 0, members = genesis): Members {
+export function loadMembers(journal: ReplicaJournal, index = 0, members = initialMembers): Members {
   const changes = journal.membershipChanges.filter((at) => at > index && at <= journal.state.commit);
   return changes.reduce((before, at) => {
     const [entry] = journal.read(at, at + 1, 0);
-    return entry === undefined ? before : membersAfter(before, decodeConfChange(entry.data));
+    return entry === undefined ? before : applyMemberChange(before, decodeConfChange(entry.data));
   }, members);
 }
 
 /** Applies a committed change. Throws `KRON_CONFLICT` for an invalid one, which should never be in the log. */
-export function membersAfter(members: Members, change: Required<ConfChange>): Members {
-  const confState = changedMembers(members.confState, change);
+export function applyMemberChange(members: Members, change: Required<ConfChange>): Members {
+  const confState = nextConfState(members.confState, change);
   const nodes = new Map(members.nodes);
   for (const member of unpackMembers(change.context)) nodes.set(member.id, member);
   const ids = memberIds(confState);
@@ -68,14 +68,14 @@ export function packMembers(members: Iterable<Member>): Uint8Array {
 function unpackMembers(bytes: Uint8Array): Member[] {
   if (bytes.length === 0) return [];
   const list = unpackValue(bytes, 0, bytes.length);
-  if (!Array.isArray(list)) throw invalid();
-  return list.map(memberOf);
+  if (!Array.isArray(list)) throw invalidMembersError();
+  return list.map(parseMember);
 }
 
-function memberOf(fields: unknown): Member {
+function parseMember(fields: unknown): Member {
   const [id, incarnation, address, http] = Array.isArray(fields) ? (fields as unknown[]) : [];
   if (!isId(id) || typeof incarnation !== "string" || typeof address !== "string" || typeof http !== "string") {
-    throw invalid();
+    throw invalidMembersError();
   }
   return { id, incarnation, address, http };
 }
@@ -83,27 +83,27 @@ function memberOf(fields: unknown): Member {
 /** Encodes the membership for a snapshot, as `[voters, learners, [], [], false, nodes, lastId]`. */
 export function encodeMembers({ confState, nodes, lastId }: Members): Uint8Array {
   const list = [...nodes.values()].map(({ id, incarnation, address, http }) => [id, incarnation, address, http]);
-  return packCopy([...fieldsOf(confState), list, lastId]);
+  return packCopy([...confStateToFields(confState), list, lastId]);
 }
 
 /** The inverse of `encodeMembers`. Throws `KRON_FRAME_INVALID`. */
 export function decodeMembers(bytes: Uint8Array): Members {
   const fields = unpackValue(bytes, 0, bytes.length);
-  if (!Array.isArray(fields)) throw invalid();
-  const confState = confStateOf(fields);
+  if (!Array.isArray(fields)) throw invalidMembersError();
+  const confState = confStateFromFields(fields);
   const [list, lastId] = fields.slice(5) as unknown[];
-  if (confState === undefined || !Array.isArray(list) || !Number.isSafeInteger(lastId)) throw invalid();
-  const nodes = list.map(memberOf);
+  if (confState === undefined || !Array.isArray(list) || !Number.isSafeInteger(lastId)) throw invalidMembersError();
+  const nodes = list.map(parseMember);
   return { confState, nodes: new Map(nodes.map((node) => [node.id, node])), lastId: lastId as number };
 }
 
 /** Returns the `ConfState` fields used in snapshots and messages. The format has three more fields, which are always empty. */
-export function fieldsOf({ voters, learners }: ConfState): readonly unknown[] {
+export function confStateToFields({ voters, learners }: ConfState): readonly unknown[] {
   return [voters, learners, [], [], false];
 }
 
-/** The inverse of `fieldsOf`. Returns undefined if the fields are invalid. */
-export function confStateOf(fields: readonly unknown[]): ConfState | undefined {
+/** The inverse of `confStateToFields`. Returns undefined if the fields are invalid. */
+export function confStateFromFields(fields: readonly unknown[]): ConfState | undefined {
   const [voters, learners] = fields;
   return isIds(voters) && isIds(learners) ? { voters, learners } : undefined;
 }
@@ -116,6 +116,6 @@ function isId(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) > 0;
 }
 
-function invalid(): KronError {
+function invalidMembersError(): KronError {
   return new KronError("KRON_FRAME_INVALID", "Invalid cluster membership data");
 }

@@ -15,7 +15,7 @@ import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, type Message, type SoftState }
 import { RawNode, type SnapshotStatus, type Status } from "../core/raw-node.ts";
 import { CommitIndexBatcher } from "./commit-index-batcher.ts";
 import { FastElection } from "./fast-election.ts";
-import { type Members, membersAfter } from "./members.ts";
+import { applyMemberChange, type Members } from "./members.ts";
 import { Peers } from "./peers.ts";
 import { PendingReads } from "./pending-reads.ts";
 import { StableLog } from "./stable-log.ts";
@@ -74,13 +74,13 @@ export interface NodeOptions {
 }
 
 /** Maximum size of uncommitted entries. The engine's own limit is lower. */
-const uncommittedBytesMax = 128 * 1024 * 1024;
+const maxUncommittedBytes = 128 * 1024 * 1024;
 /**
  * Maximum bytes in flight to one follower. A returning follower can be arbitrarily far behind, so it catches up in chunks of this size,
  * which keeps it from delaying heartbeats or other nodes.
  */
-const inflightBytesMax = 512 * 1024;
-const messageBytesMax = inflightBytesMax / 4;
+const maxInflightBytes = 512 * 1024;
+const maxMessageBytes = maxInflightBytes / 4;
 
 /** One running Raft node. */
 export class ClusterNode {
@@ -96,17 +96,17 @@ export class ClusterNode {
   #writing: PendingWrite | undefined;
   /** The hard state as of the last completed write. */
   #written: ReplicaState;
-  #soft: SoftState = { lead: 0, raftState: "follower" };
+  #softState: SoftState = { lead: 0, raftState: "follower" };
   #term: number;
   #appliedIndex: number;
   #appliedTerm = 0;
-  #isLeadTold = false;
-  #isPumping = false;
+  #hasNotifiedLeadership = false;
+  #isProcessingReady = false;
   #isStopped = false;
   #isRetiring = false;
-  #cancelTurn: CancelWait | undefined;
+  #cancelProcessReady: CancelWait | undefined;
   #cancelTick: CancelWait | undefined;
-  #tickedMs: number;
+  #lastTickMs: number;
   #electedAtMs = 0;
 
   constructor(options: NodeOptions) {
@@ -125,9 +125,9 @@ export class ClusterNode {
       applied: journal.state.commit,
       heartbeatTick: 1,
       electionTick: Math.max(2, Math.round(timing.electionMs / timing.heartbeatMs)),
-      maxUncommittedEntriesSize: uncommittedBytesMax,
-      maxSizePerMsg: messageBytesMax,
-      maxInflightBytes: inflightBytesMax,
+      maxUncommittedEntriesSize: maxUncommittedBytes,
+      maxSizePerMsg: maxMessageBytes,
+      maxInflightBytes: maxInflightBytes,
     });
     this.#reads = new PendingReads(clock, (context) => this.#raw.readIndex(context));
     this.#commitBatcher = new CommitIndexBatcher(clock, options.send);
@@ -136,18 +136,18 @@ export class ClusterNode {
       clock,
       random,
       heartbeatMs: timing.heartbeatMs,
-      processReady: () => this.#pump(),
+      processReady: () => this.#processReady(),
       isVoting: () => this.#isVoting,
     });
-    this.#tickedMs = clock.monotonicMs();
+    this.#lastTickMs = clock.monotonicMs();
   }
 
   /** Starts participating in the cluster. A sole voter campaigns immediately. */
   start(): void {
     const { voters } = this.#members.confState;
     if (voters.length === 1 && voters[0] === this.#options.id) this.#raw.campaign();
-    this.#tickLater();
-    this.#pumpLater();
+    this.#scheduleTick();
+    this.#scheduleProcessReady();
   }
 
   get members(): Members {
@@ -156,19 +156,19 @@ export class ClusterNode {
 
   /** The leader's ID, or 0 if it's unknown. */
   get leader(): number {
-    return this.#soft.lead;
+    return this.#softState.lead;
   }
 
   /** Whether this node is the leader and has applied every entry from earlier terms. */
   get isLeading(): boolean {
-    return this.#isLeadTold;
+    return this.#hasNotifiedLeadership;
   }
 
   /** On the leader, the best candidate for a leadership transfer: the most up-to-date voter that's active and has a good clock. */
-  get heir(): number | undefined {
+  get bestTransferee(): number | undefined {
     const { progress, config, id } = this.status();
     const [best] = config.voters
-      .filter((voter) => voter !== id && progress.get(voter)?.recentActive === true && !this.peers.isClockOff(voter))
+      .filter((voter) => voter !== id && progress.get(voter)?.recentActive === true && !this.peers.isClockSkewed(voter))
       .sort((one, other) => (progress.get(other)?.match ?? 0) - (progress.get(one)?.match ?? 0));
     return best;
   }
@@ -185,36 +185,36 @@ export class ClusterNode {
   /** Handles messages from peers. */
   receive(messages: readonly Message[]): void {
     if (this.#isStopped) return;
-    this.#catchUp();
-    this.peers.heard(messages);
+    this.#runDueTicks();
+    this.peers.onReceived(messages);
     for (const message of messages) this.#raw.step(message);
-    this.#pump();
+    this.#processReady();
     // A new leader may have been waiting for these clock readings.
-    if (messages.some(({ type }) => type === "MsgHeartbeatResp")) this.#tellLead();
+    if (messages.some(({ type }) => type === "MsgHeartbeatResp")) this.#notifyLeadership();
   }
 
-  /** Proposes consecutive entries. Call `goOn` to send them. Throws `KRON_PROPOSAL_DROPPED`. */
+  /** Proposes consecutive entries. Call `processReady` to send them. Throws `KRON_PROPOSAL_DROPPED`. */
   propose(data: readonly Uint8Array[]): void {
-    this.#catchUp();
+    this.#runDueTicks();
     this.#raw.propose(data);
   }
 
   /** Processes pending work immediately, for callers that are already at the end of an event loop iteration. */
-  goOn(): void {
-    this.#pump();
+  processReady(): void {
+    this.#processReady();
   }
 
   /** Proposes a membership change. Throws `KRON_PROPOSAL_DROPPED`. */
   proposeConfChange(change: ConfChange): void {
-    this.#catchUp();
+    this.#runDueTicks();
     this.#raw.proposeConfChange(change);
-    this.#pumpLater();
+    this.#scheduleProcessReady();
   }
 
   /** Resolves once everything committed before this call has been applied locally. Rejects with `KRON_DEADLINE` after `timeoutMs`. */
   readIndex(timeoutMs: number): Promise<void> {
     const read = this.#reads.add(timeoutMs);
-    this.#pumpLater();
+    this.#scheduleProcessReady();
     return read;
   }
 
@@ -222,11 +222,11 @@ export class ClusterNode {
   transferLeader(to: number): void {
     this.#raw.transferLeader(to);
     // Raft drops proposals during a transfer, so stop acting as the leader now.
-    if (this.#isLeadTold && this.status().leadTransferee !== 0) {
-      this.#isLeadTold = false;
+    if (this.#hasNotifiedLeadership && this.status().leadTransferee !== 0) {
+      this.#hasNotifiedLeadership = false;
       this.#options.listener.following(0);
     }
-    this.#pumpLater();
+    this.#scheduleProcessReady();
   }
 
   /** Reports that a peer is unreachable, which throttles replication to it. */
@@ -244,10 +244,10 @@ export class ClusterNode {
     this.#report(() => this.#raw.reportSnapshot(id, status));
   }
 
-  #report(note: () => void): void {
+  #report(action: () => void): void {
     if (this.#isStopped) return;
-    note();
-    this.#pumpLater();
+    action();
+    this.#scheduleProcessReady();
   }
 
   /** Stays in the cluster, but declines to lead. If this node is elected before it stops, it transfers leadership away. */
@@ -260,28 +260,28 @@ export class ClusterNode {
     this.#isStopped = true;
     this.#fastElection.stop();
     this.#commitBatcher.flush();
-    this.#cancelTurn?.();
+    this.#cancelProcessReady?.();
     this.#cancelTick?.();
     this.#reads.rejectAll(new KronError("KRON_STOPPED", "The node has stopped"));
   }
 
   /** Schedules ticks at a fixed rate, so that late wake-ups don't add up and delay elections. */
-  #tickLater(): void {
+  #scheduleTick(): void {
     if (this.#isStopped) return;
     const { clock, timing } = this.#options;
-    const leftMs = this.#tickedMs + timing.heartbeatMs - clock.monotonicMs();
-    this.#cancelTick = clock.wakeAfter(Math.max(1, Math.ceil(leftMs)), () => {
-      this.#catchUp();
-      this.#tickLater();
+    const remainingMs = this.#lastTickMs + timing.heartbeatMs - clock.monotonicMs();
+    this.#cancelTick = clock.wakeAfter(Math.max(1, Math.ceil(remainingMs)), () => {
+      this.#runDueTicks();
+      this.#scheduleTick();
       this.#reads.retry();
       const hasComparedClocks = this.#compareClocks();
       // Resume leading if a leadership transfer timed out.
-      this.#tellLead();
-      if (this.#options.journal.isRefused && this.#isLeadTold) this.#resign();
-      else if (this.#soft.raftState === "leader" && (hasComparedClocks || this.#isRetiring) && this.#isUnfit) {
-        this.#resign();
+      this.#notifyLeadership();
+      if (this.#options.journal.isDiskFull && this.#hasNotifiedLeadership) this.#stepDown();
+      else if (this.#softState.raftState === "leader" && (hasComparedClocks || this.#isRetiring) && this.#isUnfit) {
+        this.#stepDown();
       }
-      this.#pump();
+      this.#processReady();
     });
   }
 
@@ -289,14 +289,15 @@ export class ClusterNode {
    * Runs overdue ticks. A leader that was suspended replays its missed ticks before doing anything else, so it notices that it has lost
    * contact with its followers. A follower runs at most one, or it would needlessly challenge a healthy leader.
    */
-  #catchUp(): void {
+  #runDueTicks(): void {
     const { clock, timing } = this.#options;
-    const due = Math.floor((clock.monotonicMs() - this.#tickedMs) / timing.heartbeatMs);
+    const due = Math.floor((clock.monotonicMs() - this.#lastTickMs) / timing.heartbeatMs);
     if (due <= 0) return;
-    this.#tickedMs += due * timing.heartbeatMs;
-    const most = this.#soft.raftState === "leader" ? Math.ceil((3 * timing.electionMs) / timing.heartbeatMs) : 1;
-    for (let tick = this.#isVoting ? 0 : Math.min(due, most); tick > 0; tick -= 1) this.#raw.tick();
-    this.#pump();
+    this.#lastTickMs += due * timing.heartbeatMs;
+    const maxTicks =
+      this.#softState.raftState === "leader" ? Math.ceil((3 * timing.electionMs) / timing.heartbeatMs) : 1;
+    for (let tick = this.#isVoting ? 0 : Math.min(due, maxTicks); tick > 0; tick -= 1) this.#raw.tick();
+    this.#processReady();
   }
 
   /**
@@ -304,29 +305,29 @@ export class ClusterNode {
    * need a new vote before the first was even sent, and two nodes whose syncs finish together could split the vote forever.
    */
   get #isVoting(): boolean {
-    return this.#writing !== undefined && this.#soft.lead === 0;
+    return this.#writing !== undefined && this.#softState.lead === 0;
   }
 
   /** Processes pending work at the end of this event loop iteration, once all of its messages have arrived. */
-  #pumpLater(): void {
+  #scheduleProcessReady(): void {
     if (this.#isStopped) return;
-    this.#cancelTurn ??= atEndOfTurn(() => {
-      this.#cancelTurn = undefined;
-      this.#pump();
+    this.#cancelProcessReady ??= atEndOfTurn(() => {
+      this.#cancelProcessReady = undefined;
+      this.#processReady();
     });
   }
 
-  #pump(): void {
-    if (this.#isPumping) return;
-    this.#isPumping = true;
+  #processReady(): void {
+    if (this.#isProcessingReady) return;
+    this.#isProcessingReady = true;
     try {
-      while (!this.#isStopped && this.#raw.hasReady()) this.#work();
+      while (!this.#isStopped && this.#raw.hasReady()) this.#handleReady();
     } finally {
-      this.#isPumping = false;
+      this.#isProcessingReady = false;
     }
   }
 
-  #work(): void {
+  #handleReady(): void {
     const { softState, hardState, entries, messages, readStates } = this.#raw.ready();
     if (hardState !== undefined) this.#term = hardState.term;
     if (softState !== undefined) this.#changeRole(softState);
@@ -338,7 +339,7 @@ export class ClusterNode {
       else if (message.to === LOCAL_APPLY_THREAD) applies.push(message);
       else if (!this.#commitBatcher.defer(message)) outgoing.push(message);
     }
-    if (outgoing.length > 0) this.#options.send(this.peers.leaving(outgoing));
+    if (outgoing.length > 0) this.#options.send(this.peers.prepareOutgoing(outgoing));
     this.#write();
     for (const { entries: committed, responses } of applies) {
       this.#apply(committed);
@@ -349,7 +350,7 @@ export class ClusterNode {
 
   /** Whether another node should lead, because this one is shutting down or its clock is skewed. A sole voter always has to lead. */
   get #isUnfit(): boolean {
-    return this.#members.confState.voters.length > 1 && (this.#isRetiring || this.peers.isOwnClockOff);
+    return this.#members.confState.voters.length > 1 && (this.#isRetiring || this.peers.isOwnClockSkewed);
   }
 
   /**
@@ -359,7 +360,7 @@ export class ClusterNode {
   #compareClocks(): boolean {
     const { id, timing, clock, logTimeMs } = this.#options;
     const { voters } = this.#members.confState;
-    const others = this.#soft.raftState === "leader" ? voters.filter((voter) => voter !== id) : [];
+    const others = this.#softState.raftState === "leader" ? voters.filter((voter) => voter !== id) : [];
     const { comparedCount, agreeingCount } = this.peers.compareClocks(others, timing.electionMs, logTimeMs());
     const quorum = Math.floor(voters.length / 2) + 1;
     const hasWaited = clock.monotonicMs() - this.#electedAtMs >= timing.electionMs;
@@ -367,22 +368,22 @@ export class ClusterNode {
   }
 
   /** Transfers leadership away, because this node is unfit or can't write to its journal. */
-  #resign(): void {
-    const best = this.heir;
+  #stepDown(): void {
+    const best = this.bestTransferee;
     if (best !== undefined) this.transferLeader(best);
   }
 
   #changeRole(next: SoftState): void {
-    const before = this.#soft;
-    this.#soft = next;
+    const before = this.#softState;
+    this.#softState = next;
     if (next.raftState === "leader") {
       this.#electedAtMs = this.#options.clock.monotonicMs();
-      // The responses carry the clock readings that `#tellLead` waits for.
+      // The responses carry the clock readings that `#notifyLeadership` waits for.
       this.#raw.heartbeat();
       return;
     }
-    if (!this.#isLeadTold && before.lead === next.lead) return;
-    this.#isLeadTold = false;
+    if (!this.#hasNotifiedLeadership && before.lead === next.lead) return;
+    this.#hasNotifiedLeadership = false;
     this.#options.listener.following(next.lead);
   }
 
@@ -392,7 +393,7 @@ export class ClusterNode {
       const write = mergeAppends(this.#appends, this.#written);
       this.#appends = [];
       if (write.snapshot !== undefined) {
-        this.#replace(write, write.snapshot);
+        this.#installSnapshot(write, write.snapshot);
         return;
       }
       if (!write.mustSync) {
@@ -409,15 +410,15 @@ export class ClusterNode {
   #onWritten(write: PendingWrite): void {
     this.#writing = undefined;
     this.#written = write.state;
-    this.#log.wrote(write.entries);
+    this.#log.onWritten(write.entries);
     if (this.#isStopped) return;
     this.#deliver(write.responses);
     this.#write();
-    this.#pump();
+    this.#processReady();
   }
 
   /** Persists the term first, because a node must never go back to an older one. The listener restores the snapshot itself. */
-  #replace({ state }: PendingWrite, snapshot: Snapshot): void {
+  #installSnapshot({ state }: PendingWrite, snapshot: Snapshot): void {
     this.#options.journal.write({ ...state, commit: this.#written.commit }, [], () => {
       this.stop();
       this.#options.listener.replaced(snapshot);
@@ -431,31 +432,31 @@ export class ClusterNode {
       if (response.to === this.#options.id) this.#raw.step(response);
       else outgoing.push(response);
     }
-    if (outgoing.length > 0) this.#options.send(this.peers.leaving(outgoing));
+    if (outgoing.length > 0) this.#options.send(this.peers.prepareOutgoing(outgoing));
   }
 
   #apply(entries: readonly Entry[]): void {
     for (const entry of entries) {
       if (entry.type !== "EntryConfChange") continue;
-      const change = readCommitted(entry, decodeConfChange);
-      this.#members = membersAfter(this.#members, change);
+      const change = decodeCommitted(entry, decodeConfChange);
+      this.#members = applyMemberChange(this.#members, change);
       this.#raw.applyConfChange(change);
     }
     this.#appliedIndex = entries.at(-1)?.index ?? this.#appliedIndex;
     this.#options.listener.committed(entries);
     this.#appliedTerm = entries.at(-1)?.term ?? this.#appliedTerm;
-    this.#tellLead();
+    this.#notifyLeadership();
   }
 
   /**
    * Reports leadership once our first entry is applied, since it follows everything earlier leaders committed, and once our clock has been
    * checked, since it decides what is due.
    */
-  #tellLead(): void {
-    if (this.#isLeadTold || this.#isStopped || this.#soft.raftState !== "leader") return;
+  #notifyLeadership(): void {
+    if (this.#hasNotifiedLeadership || this.#isStopped || this.#softState.raftState !== "leader") return;
     if (this.#appliedTerm !== this.#term || this.status().leadTransferee !== 0) return;
     if (!this.#compareClocks() || this.#isUnfit) return;
-    this.#isLeadTold = true;
+    this.#hasNotifiedLeadership = true;
     this.#options.listener.leading();
   }
 }
@@ -485,19 +486,25 @@ function mergeAppends(appends: readonly Message[], written: ReplicaState): Pendi
     }
     const from = append.entries[0]?.index;
     if (from !== undefined) {
-      const kept = entries.findIndex(({ index }) => index >= from);
-      if (kept >= 0) entries.length = kept;
+      const keepCount = entries.findIndex(({ index }) => index >= from);
+      if (keepCount >= 0) entries.length = keepCount;
       // A later append can start before an earlier one, in which case it has replaced all of those entries.
       for (const entry of append.entries) entries.push(entry);
     }
     for (const response of append.responses) responses.push(response);
   }
-  const isPromise = state.term !== written.term || state.vote !== written.vote;
-  return { state, entries, responses, snapshot, mustSync: isPromise || entries.length > 0 || snapshot !== undefined };
+  const hasTermOrVoteChanged = state.term !== written.term || state.vote !== written.vote;
+  return {
+    state,
+    entries,
+    responses,
+    snapshot,
+    mustSync: hasTermOrVoteChanged || entries.length > 0 || snapshot !== undefined,
+  };
 }
 
 /** Decodes a committed entry's data with `read`. Any error becomes `KRON_JOURNAL_CORRUPT`, because a node can't skip a committed entry. */
-export function readCommitted<Value>({ index, data }: Entry, read: (data: Uint8Array) => Value): Value {
+export function decodeCommitted<Value>({ index, data }: Entry, read: (data: Uint8Array) => Value): Value {
   try {
     return read(data);
   } catch (cause) {

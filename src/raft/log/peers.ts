@@ -21,24 +21,24 @@ export interface ClockComparison {
 }
 
 /** How many heartbeat rounds we remember send times for. */
-const roundsMax = 1_000;
+const maxRounds = 1_000;
 /** Clocks drift, so after this long a new measurement replaces the old one even if it's less precise. */
-const freshMs = 10_000;
+const measurementTtlMs = 10_000;
 
 /** Liveness and clock measurements for the other nodes. */
 export class Peers {
   readonly #clock: Clock;
   readonly #heardMs = new Map<number, number>();
   /** By node: when we sent the latest heartbeat that it has responded to. */
-  readonly #answeredMs = new Map<number, number>();
+  readonly #respondedMs = new Map<number, number>();
   readonly #offsets = new Map<number, ClockOffset & { readonly atMs: number }>();
   /** When each heartbeat round in `#term` was sent, oldest first. */
   readonly #rounds = new Map<number, number>();
   #term = 0;
   /** The nodes whose clocks we've measured as skewed. Key 0 stands for this node. */
-  #off: ReadonlySet<number> | undefined;
+  #skewedIds: ReadonlySet<number> | undefined;
   /** Whether the leader has told us that our clock is skewed. */
-  #isOffByLeader = false;
+  #isSkewedPerLeader = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -48,29 +48,29 @@ export class Peers {
    * Call on outgoing messages. Records heartbeat rounds and timestamps heartbeat responses. Sets `reject` on heartbeats to nodes with a
    * skewed clock, so they already know if they're elected.
    */
-  leaving(messages: readonly Message[]): readonly Message[] {
-    for (const { type, term, index } of messages) if (type === "MsgHeartbeat") this.#noteRound(term, index);
+  prepareOutgoing(messages: readonly Message[]): readonly Message[] {
+    for (const { type, term, index } of messages) if (type === "MsgHeartbeat") this.#recordRound(term, index);
     if (!messages.some(({ type }) => type === "MsgHeartbeat" || type === "MsgHeartbeatResp")) return messages;
     const nowMs = Math.max(0, this.#clock.nowMs());
     return messages.map((message) => {
       if (message.type === "MsgHeartbeatResp") return { ...message, rejectHint: nowMs };
-      const isOff = message.type === "MsgHeartbeat" && this.#off?.has(message.to) === true;
-      return isOff ? { ...message, reject: true } : message;
+      const isSkewed = message.type === "MsgHeartbeat" && this.#skewedIds?.has(message.to) === true;
+      return isSkewed ? { ...message, reject: true } : message;
     });
   }
 
   /** Call on incoming messages. */
-  heard(messages: readonly Message[]): void {
+  onReceived(messages: readonly Message[]): void {
     const atMs = this.#clock.monotonicMs();
     for (const message of messages) {
       this.#heardMs.set(message.from, atMs);
       if (message.type === "MsgHeartbeatResp") this.#measure(message, atMs);
-      else if (message.type === "MsgHeartbeat") this.#isOffByLeader = message.reject;
+      else if (message.type === "MsgHeartbeat") this.#isSkewedPerLeader = message.reject;
     }
   }
 
   /** Whether we've received a message from the node in the last `withinMs`. */
-  isHeard(id: number, withinMs: number): boolean {
+  hasHeardFrom(id: number, withinMs: number): boolean {
     const atMs = this.#heardMs.get(id);
     return atMs !== undefined && this.#clock.monotonicMs() - atMs <= withinMs;
   }
@@ -79,12 +79,12 @@ export class Peers {
    * Whether the node has responded to a heartbeat sent after `sinceMs`, which proves that it was up after that time. Any other message
    * could have been sent earlier.
    */
-  hasAnswered(id: number, sinceMs: number): boolean {
-    return (this.#answeredMs.get(id) ?? Number.NEGATIVE_INFINITY) > sinceMs;
+  hasRespondedSince(id: number, sinceMs: number): boolean {
+    return (this.#respondedMs.get(id) ?? Number.NEGATIVE_INFINITY) > sinceMs;
   }
 
   /** Returns a node's clock offset, if it has responded to a heartbeat during our most recent term as leader. */
-  clockOf(id: number): ClockOffset | undefined {
+  clockOffsetOf(id: number): ClockOffset | undefined {
     return this.#offsets.get(id);
   }
 
@@ -95,24 +95,24 @@ export class Peers {
   compareClocks(others: readonly number[], withinMs: number, logTimeMs: number): ClockComparison {
     const clocks = new Map([[0, { offsetMs: 0, errorMs: 0 }]]);
     for (const id of others) {
-      const clock = this.clockOf(id);
-      if (clock !== undefined && this.isHeard(id, withinMs)) clocks.set(id, clock);
+      const clock = this.clockOffsetOf(id);
+      if (clock !== undefined && this.hasHeardFrom(id, withinMs)) clocks.set(id, clock);
     }
-    this.#off = clocksOff(clocks, logTimeMs - this.#clock.nowMs());
+    this.#skewedIds = findSkewedClocks(clocks, logTimeMs - this.#clock.nowMs());
     return { comparedCount: clocks.size, agreeingCount: [...clocks.values()].filter(agreesWithOurs).length };
   }
 
   /** Whether our clock is too skewed for us to lead. Uses our own measurement if we have one, and the leader's otherwise. */
-  get isOwnClockOff(): boolean {
-    return this.#off?.has(0) ?? this.#isOffByLeader;
+  get isOwnClockSkewed(): boolean {
+    return this.#skewedIds?.has(0) ?? this.#isSkewedPerLeader;
   }
 
   /** Whether we've measured a peer's clock as skewed. */
-  isClockOff(id: number): boolean {
-    return this.#off?.has(id) ?? false;
+  isClockSkewed(id: number): boolean {
+    return this.#skewedIds?.has(id) ?? false;
   }
 
-  #noteRound(term: number, round: number): void {
+  #recordRound(term: number, round: number): void {
     if (term !== this.#term) {
       this.#term = term;
       this.#rounds.clear();
@@ -121,42 +121,42 @@ export class Peers {
     if (this.#rounds.has(round)) return;
     this.#rounds.set(round, this.#clock.monotonicMs());
     const [oldest] = this.#rounds.keys();
-    if (this.#rounds.size > roundsMax && oldest !== undefined) this.#rounds.delete(oldest);
+    if (this.#rounds.size > maxRounds && oldest !== undefined) this.#rounds.delete(oldest);
   }
 
-  #measure({ from, term, index, rejectHint: shownMs }: Message, atMs: number): void {
+  #measure({ from, term, index, rejectHint: peerNowMs }: Message, atMs: number): void {
     const sentMs = this.#rounds.get(index);
     if (sentMs === undefined || term !== this.#term) return;
-    this.#answeredMs.set(from, Math.max(sentMs, this.#answeredMs.get(from) ?? sentMs));
+    this.#respondedMs.set(from, Math.max(sentMs, this.#respondedMs.get(from) ?? sentMs));
     const halfMs = (atMs - sentMs) / 2;
     // The extra 1 ms of error accounts for clock resolution.
     const next = {
-      offsetMs: Math.round(shownMs - (this.#clock.nowMs() - halfMs)),
+      offsetMs: Math.round(peerNowMs - (this.#clock.nowMs() - halfMs)),
       errorMs: Math.ceil(halfMs) + 1,
       atMs,
     };
     const known = this.#offsets.get(from);
     const hasStepped = known !== undefined && Math.abs(next.offsetMs - known.offsetMs) > next.errorMs + known.errorMs;
-    const isBetter = known === undefined || next.errorMs <= known.errorMs || atMs - known.atMs > freshMs;
+    const isBetter = known === undefined || next.errorMs <= known.errorMs || atMs - known.atMs > measurementTtlMs;
     if (isBetter || hasStepped) this.#offsets.set(from, next);
   }
 }
 
 /** A node whose clock is off by more than this may not lead, because the leader's clock decides what's due. */
-export const clockOffMsMax = 5_000;
+export const maxClockSkewMs = 5_000;
 
 function agreesWithOurs({ offsetMs, errorMs }: ClockOffset): boolean {
-  return Math.abs(offsetMs) <= clockOffMsMax + errorMs;
+  return Math.abs(offsetMs) <= maxClockSkewMs + errorMs;
 }
 
 /**
- * Returns the keys of the clocks that differ from the median by more than `clockOffMsMax`, or undefined if we only have our own. With an
+ * Returns the keys of the clocks that differ from the median by more than `maxClockSkewMs`, or undefined if we only have our own. With an
  * even number, any time between the two middle ones counts as right.
  *
  * Two clocks have no useful median. If they disagree we prefer the earlier one, since it can't run anything early, unless it's also earlier
  * than the log. `logOffsetMs` is the log's time relative to our clock.
  */
-export function clocksOff(
+export function findSkewedClocks(
   clocks: ReadonlyMap<number, ClockOffset>,
   logOffsetMs: number,
 ): ReadonlySet<number> | undefined {
@@ -165,13 +165,13 @@ export function clocksOff(
   if (third === undefined) {
     if ([...clocks.values()].every(agreesWithOurs)) return new Set();
     const [earlierId, { offsetMs, errorMs }] = earliest;
-    return new Set([offsetMs + errorMs + clockOffMsMax < logOffsetMs ? earlierId : second[0]]);
+    return new Set([offsetMs + errorMs + maxClockSkewMs < logOffsetMs ? earlierId : second[0]]);
   }
   const sorted = [...clocks.values()].map(({ offsetMs }) => offsetMs).sort((one, other) => one - other);
   const low = sorted[Math.floor((sorted.length - 1) / 2)] ?? 0;
   const high = sorted[Math.floor(sorted.length / 2)] ?? 0;
-  const off = [...clocks].filter(
-    ([, { offsetMs, errorMs }]) => Math.max(low - offsetMs, offsetMs - high) > clockOffMsMax + errorMs,
+  const skewed = [...clocks].filter(
+    ([, { offsetMs, errorMs }]) => Math.max(low - offsetMs, offsetMs - high) > maxClockSkewMs + errorMs,
   );
-  return new Set(off.map(([id]) => id));
+  return new Set(skewed.map(([id]) => id));
 }

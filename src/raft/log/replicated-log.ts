@@ -9,15 +9,15 @@
 import type { Entry } from "../../core/model/record.ts";
 import { packCopy, unpackEntry } from "../../journal/format/codec.ts";
 import type { CancelWait, Log, LogSink } from "../../ports.ts";
-import { BusyMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";
 import type { Entry as RaftEntry, Snapshot } from "../core/entry.ts";
 import { type Member, packMembers } from "./members.ts";
-import { ClusterNode, type NodeListener, type NodeOptions, readCommitted } from "./node.ts";
+import { ClusterNode, decodeCommitted, type NodeListener, type NodeOptions } from "./node.ts";
 
 /** Callbacks for changes in this node's role. */
-export interface Roles {
+export interface RoleListener {
   /** Proposals are now accepted. All earlier entries have reached the sink. */
   leading(): void;
   /** Proposals are no longer accepted. Called on every leader change. */
@@ -30,24 +30,24 @@ interface ReplicatedLogOptions extends Omit<NodeOptions, "listener" | "id"> {
   /** This node's identity and advertised addresses. */
   readonly self: Member;
   readonly sink: LogSink;
-  readonly roles: Roles;
+  readonly roles: RoleListener;
 }
 
 /** Stands in for a new leader's no-op entry or a membership change. */
 const blank: Entry = [0];
 /** How long to wait for the outcome of pending proposals after losing leadership. */
-const unknownMs = 5_000;
+const outcomeTimeoutMs = 5_000;
 
 /** One node's view of the replicated log. */
 export class ReplicatedLog implements Log, NodeListener {
   readonly node: ClusterNode;
   readonly #options: ReplicatedLogOptions;
-  readonly #proposals = new Proposals();
+  readonly #proposals = new PendingProposals();
   #queue: Proposal[] = [];
   #queuedBytes = 0;
   #cancelFlush: CancelWait | undefined;
-  #cancelUnknown: CancelWait | undefined;
-  #cancelAddress: CancelWait | undefined;
+  #cancelOutcomeTimeout: CancelWait | undefined;
+  #cancelPublishAddress: CancelWait | undefined;
   #isClosed = false;
 
   constructor(options: ReplicatedLogOptions) {
@@ -71,7 +71,7 @@ export class ReplicatedLog implements Log, NodeListener {
   /** Throws `KRON_NOT_LEADER`, `KRON_STOPPED`, or `KRON_PAYLOAD_INVALID`. */
   propose(entry: Entry): void {
     if (this.#isClosed) throw new KronError("KRON_STOPPED", "The log is closed");
-    if (!this.node.isLeading) throw this.notLeader();
+    if (!this.node.isLeading) throw this.notLeaderError();
     const data = packCopy(entry);
     this.#queue.push({ entry, data });
     this.#queuedBytes += data.length;
@@ -79,8 +79,8 @@ export class ReplicatedLog implements Log, NodeListener {
   }
 
   /** Creates the error for a write sent to a node that isn't the leader. */
-  notLeader(): KronError {
-    return notLeader(this.node);
+  notLeaderError(): KronError {
+    return notLeaderError(this.node);
   }
 
   appended(entries: readonly RaftEntry[]): void {
@@ -94,27 +94,27 @@ export class ReplicatedLog implements Log, NodeListener {
       const { index, term, type, data } = committed;
       const own = this.#proposals.take(index, term, lost);
       const isBlank = type === "EntryConfChange" || data.length === 0;
-      sink.committed(index, term, own ?? (isBlank ? blank : readCommitted(committed, unpackWhole)));
+      sink.committed(index, term, own ?? (isBlank ? blank : decodeCommitted(committed, decodeEntry)));
     }
-    if (lost.length > 0) sink.refused(lost, this.notLeader());
+    if (lost.length > 0) sink.rejected(lost, this.notLeaderError());
     sink.settled();
   }
 
   leading(): void {
-    this.#cancelUnknown?.();
-    this.#cancelUnknown = undefined;
+    this.#cancelOutcomeTimeout?.();
+    this.#cancelOutcomeTimeout = undefined;
     this.#options.roles.leading();
-    this.#cancelAddress ??= atEndOfTurn(() => this.#tellAddress());
+    this.#cancelPublishAddress ??= atEndOfTurn(() => this.#publishAddress());
   }
 
   /** Publishes our current addresses to the membership, in case we just bootstrapped the cluster or have moved. */
-  #tellAddress(): void {
-    this.#cancelAddress = undefined;
+  #publishAddress(): void {
+    this.#cancelPublishAddress = undefined;
     const { self, clock, timing } = this.#options;
     const known = this.node.members.nodes.get(self.id);
     if (!this.node.isLeading || (known?.address === self.address && known.http === self.http)) return;
     // This change is ignored if another one is pending, so check again later.
-    this.#cancelAddress = clock.wakeAfter(timing.electionMs, () => this.#tellAddress(), false);
+    this.#cancelPublishAddress = clock.wakeAfter(timing.electionMs, () => this.#publishAddress(), false);
     const context = packMembers([self]);
     try {
       this.node.proposeConfChange({ type: "ConfChangeUpdateNode", nodeId: self.id, context });
@@ -126,13 +126,14 @@ export class ReplicatedLog implements Log, NodeListener {
   following(leader: number): void {
     const { roles, sink, clock } = this.#options;
     roles.following(this.node.members.nodes.get(leader));
-    const refused = [...this.#takeQueue().map(({ entry }) => entry), ...this.#proposals.takeUnappended()];
-    if (refused.length > 0) sink.refused(refused, this.notLeader());
-    if (this.#proposals.count > 0) this.#cancelUnknown ??= clock.wakeAfter(unknownMs, () => this.#giveUp());
+    const rejected = [...this.#takeQueue().map(({ entry }) => entry), ...this.#proposals.takeUnappended()];
+    if (rejected.length > 0) sink.rejected(rejected, this.notLeaderError());
+    if (this.#proposals.count > 0)
+      this.#cancelOutcomeTimeout ??= clock.wakeAfter(outcomeTimeoutMs, () => this.#failPending());
   }
 
   replaced(snapshot: Snapshot): void {
-    this.#giveUp();
+    this.#failPending();
     this.#options.roles.replaced(snapshot);
   }
 
@@ -140,14 +141,14 @@ export class ReplicatedLog implements Log, NodeListener {
   async close(): Promise<void> {
     this.#isClosed = true;
     const { clock } = this.#options;
-    const endMs = clock.monotonicMs() + unknownMs;
+    const endMs = clock.monotonicMs() + outcomeTimeoutMs;
     while (this.pendingCount > 0 && this.node.isLeading && clock.monotonicMs() < endMs) {
       await new Promise<void>((resolve) => clock.wakeAfter(1, resolve));
     }
     this.node.stop();
     this.#cancelFlush?.();
-    this.#cancelAddress?.();
-    this.#giveUp();
+    this.#cancelPublishAddress?.();
+    this.#failPending();
   }
 
   #flush(): void {
@@ -155,21 +156,24 @@ export class ReplicatedLog implements Log, NodeListener {
     const { sink, journal } = this.#options;
     const queue = this.#takeQueue();
     if (queue.length === 0) return;
-    if (journal.isRefused) {
+    if (journal.isDiskFull) {
       const error = new KronError("KRON_DISK_FULL", "The leader can't write to its disk", {
         hint: "Free up disk space. In the meantime, another node will become the leader",
       });
-      sink.refused(entriesOf(queue), error);
+      sink.rejected(entriesOf(queue), error);
       return;
     }
     try {
       this.node.propose(queue.map(({ data }) => data));
       this.#proposals.add(queue);
     } catch (cause) {
-      sink.refused(entriesOf(queue), this.node.status().state === "leader" ? backlogFull(cause) : this.notLeader());
+      sink.rejected(
+        entriesOf(queue),
+        this.node.status().state === "leader" ? backlogFullError(cause) : this.notLeaderError(),
+      );
       return;
     }
-    this.node.goOn();
+    this.node.processReady();
   }
 
   #takeQueue(): Proposal[] {
@@ -179,9 +183,9 @@ export class ReplicatedLog implements Log, NodeListener {
     return queue;
   }
 
-  #giveUp(): void {
-    this.#cancelUnknown?.();
-    this.#cancelUnknown = undefined;
+  #failPending(): void {
+    this.#cancelOutcomeTimeout?.();
+    this.#cancelOutcomeTimeout = undefined;
     const entries = [...entriesOf(this.#takeQueue()), ...this.#proposals.takeAll()];
     if (entries.length === 0) return;
     const error = new KronError(
@@ -189,12 +193,12 @@ export class ReplicatedLog implements Log, NodeListener {
       "Leadership was lost before a majority of nodes confirmed the change",
       { hint: "Check whether the change was applied before retrying" },
     );
-    this.#options.sink.refused(entries, error);
+    this.#options.sink.rejected(entries, error);
   }
 }
 
 /** Creates the error for a leader-only operation, naming the leader if it's known. */
-export function notLeader({ members, leader: id }: ClusterNode): KronError {
+export function notLeaderError({ members, leader: id }: ClusterNode): KronError {
   const leader = members.nodes.get(id);
   const message =
     leader === undefined ? "The cluster has no known leader" : `This node isn't the leader (node ${leader.id} is)`;
@@ -207,7 +211,7 @@ export function notLeader({ members, leader: id }: ClusterNode): KronError {
   });
 }
 
-function backlogFull(cause: unknown): KronError {
+function backlogFullError(cause: unknown): KronError {
   return new KronError("KRON_BACKLOG_FULL", "Too many changes are waiting to be replicated to a majority of nodes", {
     cause,
     hint: "Some nodes are down or slow. Run `kron server status` to see which",
@@ -218,7 +222,7 @@ function entriesOf(proposals: readonly Proposal[]): Entry[] {
   return proposals.map(({ entry }) => entry);
 }
 
-function unpackWhole(data: Uint8Array): Entry {
+function decodeEntry(data: Uint8Array): Entry {
   return unpackEntry(data, 0, data.length);
 }
 
@@ -232,10 +236,10 @@ interface Appended extends Proposal {
 }
 
 /** This node's proposals whose outcome isn't known yet, in order. */
-class Proposals {
+class PendingProposals {
   /** Proposals that haven't been assigned an index yet. */
   #unappended: Proposal[] = [];
-  readonly #appended = new BusyMap<number, Appended>();
+  readonly #appended = new ChurnMap<number, Appended>();
   #bytes = 0;
 
   get count(): number {
@@ -279,7 +283,7 @@ class Proposals {
 
   /** Removes and returns the proposals that weren't appended before we lost leadership. */
   takeUnappended(): Entry[] {
-    return this.#empty(this.#unappended.splice(0));
+    return this.#release(this.#unappended.splice(0));
   }
 
   /** Removes and returns all proposals. */
@@ -287,10 +291,10 @@ class Proposals {
     const all = [...this.#appended.values(), ...this.#unappended];
     this.#appended.clear();
     this.#unappended = [];
-    return this.#empty(all);
+    return this.#release(all);
   }
 
-  #empty(proposals: readonly Proposal[]): Entry[] {
+  #release(proposals: readonly Proposal[]): Entry[] {
     for (const { data } of proposals) this.#bytes -= data.length;
     return proposals.map(({ entry }) => entry);
   }

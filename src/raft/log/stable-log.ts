@@ -5,16 +5,16 @@ import type { InitialState, Storage } from "../core/config.ts";
 import { type ConfState, type Entry, limitBytes, type Snapshot } from "../core/entry.ts";
 
 /** Size of the cache of recent entries, which serves followers that are nearly caught up. */
-const tailBytesMax = 4 * 1024 * 1024;
+const maxTailBytes = 4 * 1024 * 1024;
 /** Estimated per-entry overhead: four objects and an allocation. */
-const bytesAnEntry = 500;
+const entryOverheadBytes = 500;
 
 /** The part of a node's Raft log that's on disk. */
 export class StableLog implements Storage {
   readonly #journal: ReplicaJournal;
   readonly #confState: ConfState;
   readonly #snapshot: () => Snapshot | undefined;
-  readonly #tailBytesMax: number;
+  readonly #maxTailBytes: number;
   #tail: Entry[] = [];
   /** Estimated memory use. */
   #tailBytes = 0;
@@ -24,12 +24,12 @@ export class StableLog implements Storage {
     journal: ReplicaJournal,
     confState: ConfState,
     snapshot: () => Snapshot | undefined,
-    bytesMax = tailBytesMax,
+    maxBytes = maxTailBytes,
   ) {
     this.#journal = journal;
     this.#confState = confState;
     this.#snapshot = snapshot;
-    this.#tailBytesMax = bytesMax;
+    this.#maxTailBytes = maxBytes;
   }
 
   initialState(): InitialState {
@@ -60,7 +60,7 @@ export class StableLog implements Storage {
   }
 
   /** Call after writing `entries` to the journal. They replace any existing entries from their first index on. */
-  wrote(entries: readonly Entry[]): void {
+  onWritten(entries: readonly Entry[]): void {
     const from = entries[0]?.index;
     if (from === undefined) return;
     const first = this.#tail[0]?.index ?? from;
@@ -73,13 +73,13 @@ export class StableLog implements Storage {
       this.#tail.push(entry);
       this.#tailBytes += memoryBytes(entry);
     }
-    if (this.#tailBytes > this.#tailBytesMax) this.#forgetHalf();
+    if (this.#tailBytes > this.#maxTailBytes) this.#evictHalf();
   }
 
   /** Evicts half of the cache at once, to amortize the cost of copying the rest. */
-  #forgetHalf(): void {
+  #evictHalf(): void {
     let count = 0;
-    while (count < this.#tail.length - 1 && this.#tailBytes > this.#tailBytesMax / 2) {
+    while (count < this.#tail.length - 1 && this.#tailBytes > this.#maxTailBytes / 2) {
       this.#tailBytes -= memoryBytes(this.#tail[count] as Entry);
       count += 1;
     }
@@ -88,7 +88,7 @@ export class StableLog implements Storage {
 }
 
 function memoryBytes({ data }: Entry): number {
-  return bytesAnEntry + data.length;
+  return entryOverheadBytes + data.length;
 }
 
 /**

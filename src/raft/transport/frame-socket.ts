@@ -6,18 +6,18 @@
 import type { Socket } from "node:net";
 import { unpackValue } from "../../journal/format/codec.ts";
 import {
-  bodyBytesMax,
   bodyChecksum,
   emptyHeader,
   frameBytes,
   frameHeaderBytes,
+  maxBodyBytes,
   readHeader,
   writeFrame,
 } from "../../journal/format/frame.ts";
 import { KronError } from "../../primitives/errors.ts";
 
 /** Maximum body size until the handshake completes. */
-const handshakeBytesMax = 4 * 1024;
+const maxHandshakeBytes = 4 * 1024;
 
 /** A received frame whose checksums have been verified. */
 export interface NodeFrame {
@@ -29,7 +29,7 @@ export interface NodeFrame {
 export class FrameSocket {
   readonly socket: Socket;
   /** Maximum size of an incoming body. */
-  bytesMax = handshakeBytesMax;
+  maxBodyBytes = maxHandshakeBytes;
   #onFrame: (frame: NodeFrame) => void = () => undefined;
   #onClose: (error: Error | undefined) => void = () => undefined;
   #chunks: Buffer[] = [];
@@ -103,26 +103,27 @@ export class FrameSocket {
 
   #next(): NodeFrame | undefined {
     if (this.#bytes < frameHeaderBytes) return undefined;
-    const first = this.#join(frameHeaderBytes);
+    const first = this.#coalesce(frameHeaderBytes);
     const header = emptyHeader();
     const fault = readHeader(first, 0, header, 0);
-    if (fault !== undefined) throw invalid(fault);
-    if (header.bodyBytes > this.bytesMax)
-      throw invalid(`the body is ${header.bodyBytes} bytes, over the limit of ${this.bytesMax}`);
+    if (fault !== undefined) throw invalidFrameError(fault);
+    if (header.bodyBytes > this.maxBodyBytes)
+      throw invalidFrameError(`the body is ${header.bodyBytes} bytes, over the limit of ${this.maxBodyBytes}`);
     const total = frameBytes(header.bodyBytes);
     if (this.#bytes < total) return undefined;
-    const whole = this.#join(total);
-    if (bodyChecksum(whole, frameHeaderBytes, header.bodyBytes) !== header.bodyCrc) throw invalid("body-checksum");
+    const buffer = this.#coalesce(total);
+    if (bodyChecksum(buffer, frameHeaderBytes, header.bodyBytes) !== header.bodyCrc)
+      throw invalidFrameError("body-checksum");
     const body = new Uint8Array(header.bodyBytes);
-    body.set(whole.subarray(frameHeaderBytes, frameHeaderBytes + header.bodyBytes));
+    body.set(buffer.subarray(frameHeaderBytes, frameHeaderBytes + header.bodyBytes));
     this.#bytes -= total;
-    if (whole.length === total) this.#chunks.shift();
-    else this.#chunks[0] = whole.subarray(total);
+    if (buffer.length === total) this.#chunks.shift();
+    else this.#chunks[0] = buffer.subarray(total);
     return { kind: header.kind, body };
   }
 
   /** Returns a contiguous buffer that starts with the next `count` bytes, which must already have arrived. */
-  #join(count: number): Buffer {
+  #coalesce(count: number): Buffer {
     const first = this.#chunks[0];
     if (first !== undefined && first.length >= count) return first;
     const joined = Buffer.concat(this.#chunks);
@@ -132,15 +133,15 @@ export class FrameSocket {
 }
 
 /** Maximum body size after the handshake. */
-export const openBytesMax = bodyBytesMax;
+export const maxAuthenticatedBodyBytes = maxBodyBytes;
 
 /** Decodes a body that is a msgpack array. Throws `KRON_FRAME_INVALID`. */
-export function fieldsOf({ body }: NodeFrame): readonly unknown[] {
+export function unpackFields({ body }: NodeFrame): readonly unknown[] {
   const value = unpackValue(body, 0, body.length);
   if (Array.isArray(value)) return value;
-  throw invalid("the body isn't an array");
+  throw invalidFrameError("the body isn't an array");
 }
 
-function invalid(what: string): KronError {
+function invalidFrameError(what: string): KronError {
   return new KronError("KRON_FRAME_INVALID", `Invalid frame from another node: ${what}`);
 }

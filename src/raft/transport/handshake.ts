@@ -6,23 +6,23 @@
 
 import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls, type SecureContextOptions, TLSSocket } from "node:tls";
-import { formatMax, laterVersionError, laterVersionHint } from "../../core/model/format.ts";
-import { isWhole, parseAddress } from "../../core/options/option-parser.ts";
+import { maxFormat, newerVersionError, newerVersionHint } from "../../core/model/format.ts";
+import { isNonNegativeInteger, parseAddress } from "../../core/options/option-parser.ts";
 import { packCopy } from "../../journal/format/codec.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { CancelWait, Clock, Random } from "../../ports.ts";
 import { isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import { isSameProof, proofOf } from "../../system/net/proof.ts";
-import { FrameSocket, fieldsOf, type NodeFrame, openBytesMax } from "./frame-socket.ts";
+import { FrameSocket, maxAuthenticatedBodyBytes, type NodeFrame, unpackFields } from "./frame-socket.ts";
 
 /** The version of the node-to-node protocol. */
 const protocolVersion = 1;
 const protocolName = "kron-raft";
 const nonceBytes = 32;
-const keyBytesMin = 32;
+const minKeyBytes = 32;
 
 /** What a connection is for: Raft messages, a snapshot transfer, or an RPC. */
-export type Purpose = "raft" | "fetch" | "call";
+export type ConnectionPurpose = "raft" | "fetch" | "call";
 
 /** Returns a node's certificate, key, and CA. It's called for every connection, so renewed certificates are picked up. */
 export type NodeTls = () => SecureContextOptions;
@@ -42,7 +42,7 @@ export interface Credentials {
 
 /** The dialing node's first message. */
 export interface NodeHello {
-  readonly purpose: Purpose;
+  readonly purpose: ConnectionPurpose;
   /** Empty if a joining node doesn't know the cluster ID yet. */
   readonly cluster: string;
   readonly from: number;
@@ -63,10 +63,10 @@ export interface HandshakeContext {
 }
 
 /** Timeout for connecting, and for each step of the handshake. */
-export const handshakeMs = 2_000;
+export const handshakeTimeoutMs = 2_000;
 
 /** The authenticated node at the other end of an outgoing connection. */
-interface DialledNode {
+interface DialedNode {
   readonly id: number;
   readonly cluster: string;
   readonly incarnation: string;
@@ -75,74 +75,80 @@ interface DialledNode {
 }
 
 /** Runs the dialer's side of the handshake. Rejects with the peer's error if it turns us away. */
-async function introduce(link: FrameSocket, context: HandshakeContext, hello: NodeHello): Promise<DialledNode> {
+async function clientHandshake(link: FrameSocket, context: HandshakeContext, hello: NodeHello): Promise<DialedNode> {
   const { key } = context.credentials;
   const { purpose, cluster, from, incarnation, to, address } = hello;
   const nonce = context.random.bytes(nonceBytes);
-  const said = packCopy([protocolVersion, purpose, cluster, from, incarnation, to, nonce, address, formatMax]);
-  link.send(FRAME_KIND.nodeHello, said);
+  const helloMessage = packCopy([protocolVersion, purpose, cluster, from, incarnation, to, nonce, address, maxFormat]);
+  link.send(FRAME_KIND.nodeHello, helloMessage);
   const challenge = await nextFrame(link, context.clock, FRAME_KIND.nodeChallenge);
-  const [answer, proof] = fieldsOf(challenge);
-  if (!(answer instanceof Uint8Array) || !(proof instanceof Uint8Array)) throw stranger("an invalid challenge");
-  if (!isSameProof(proof, proofOf(key, "server", said, answer, protocolName)))
-    throw stranger("proof of a different cluster key");
-  const [id, ofCluster, , ofDisk, format] = fieldsOf({ kind: 0, body: answer });
-  if (typeof id !== "number" || typeof ofCluster !== "string" || typeof ofDisk !== "string" || !isWhole(format))
-    throw stranger("an invalid challenge");
-  const fault = certificateFault(link, context.credentials, id);
+  const [challengeBody, proof] = unpackFields(challenge);
+  if (!(challengeBody instanceof Uint8Array) || !(proof instanceof Uint8Array))
+    throw handshakeError("an invalid challenge");
+  if (!isSameProof(proof, proofOf(key, "server", helloMessage, challengeBody, protocolName)))
+    throw handshakeError("proof of a different cluster key");
+  const [id, peerCluster, , peerIncarnation, format] = unpackFields({ kind: 0, body: challengeBody });
+  if (
+    typeof id !== "number" ||
+    typeof peerCluster !== "string" ||
+    typeof peerIncarnation !== "string" ||
+    !isNonNegativeInteger(format)
+  )
+    throw handshakeError("an invalid challenge");
+  const fault = checkCertificate(link, context.credentials, id);
   if (fault !== undefined) throw fault;
-  link.send(FRAME_KIND.nodeProof, packCopy([proofOf(key, "client", said, answer, protocolName)]));
+  link.send(FRAME_KIND.nodeProof, packCopy([proofOf(key, "client", helloMessage, challengeBody, protocolName)]));
   await nextFrame(link, context.clock, FRAME_KIND.nodeWelcome);
-  link.bytesMax = openBytesMax;
-  return { id, cluster: ofCluster, incarnation: ofDisk, format };
+  link.maxBodyBytes = maxAuthenticatedBodyBytes;
+  return { id, cluster: peerCluster, incarnation: peerIncarnation, format };
 }
 
 /**
- * Runs the listener's side of the handshake. Once the dialer is authenticated, `judge` gets its hello and the newest format it can read,
+ * Runs the listener's side of the handshake. Once the dialer is authenticated, `authorize` gets its hello and the newest format it can read,
  * and can return an error to turn it away. Rejects if the dialer isn't accepted.
  */
-export async function welcome(
+export async function serverHandshake(
   link: FrameSocket,
   context: HandshakeContext,
-  judge: (hello: NodeHello, format: number) => KronError | undefined,
+  authorize: (hello: NodeHello, format: number) => KronError | undefined,
 ): Promise<NodeHello> {
   const { credentials, clock, random } = context;
-  const said = await nextFrame(link, clock, FRAME_KIND.nodeHello);
-  const { format, ...hello } = readHello(said);
-  const answer = packCopy([
+  const helloMessage = await nextFrame(link, clock, FRAME_KIND.nodeHello);
+  const { format, ...hello } = parseHello(helloMessage);
+  const challengeBody = packCopy([
     credentials.id,
     credentials.cluster,
     random.bytes(nonceBytes),
     credentials.incarnation,
-    formatMax,
+    maxFormat,
   ]);
-  const proof = proofOf(credentials.key, "server", said.body, answer, protocolName);
-  link.send(FRAME_KIND.nodeChallenge, packCopy([answer, proof]));
-  const [proven] = fieldsOf(await nextFrame(link, clock, FRAME_KIND.nodeProof));
-  const expected = proofOf(credentials.key, "client", said.body, answer, protocolName);
+  const proof = proofOf(credentials.key, "server", helloMessage.body, challengeBody, protocolName);
+  link.send(FRAME_KIND.nodeChallenge, packCopy([challengeBody, proof]));
+  const [clientProof] = unpackFields(await nextFrame(link, clock, FRAME_KIND.nodeProof));
+  const expected = proofOf(credentials.key, "client", helloMessage.body, challengeBody, protocolName);
   // Only a node that knows the key is told why it was rejected.
-  if (!(proven instanceof Uint8Array) || !isSameProof(proven, expected))
-    throw stranger("proof of a different cluster key");
-  const fault = hello.from === 0 ? undefined : certificateFault(link, credentials, hello.from);
-  const refusal = fault ?? judge(hello, format);
-  if (refusal !== undefined) {
-    refuse(link, refusal);
-    throw refusal;
+  if (!(clientProof instanceof Uint8Array) || !isSameProof(clientProof, expected))
+    throw handshakeError("proof of a different cluster key");
+  const fault = hello.from === 0 ? undefined : checkCertificate(link, credentials, hello.from);
+  const rejection = fault ?? authorize(hello, format);
+  if (rejection !== undefined) {
+    sendRejection(link, rejection);
+    throw rejection;
   }
-  link.bytesMax = openBytesMax;
+  link.maxBodyBytes = maxAuthenticatedBodyBytes;
   link.send(FRAME_KIND.nodeWelcome, packCopy([]));
   return hello;
 }
 
 /** Sends the peer an error and closes the connection. */
-export function refuse(link: FrameSocket, { code, message }: KronError): void {
+export function sendRejection(link: FrameSocket, { code, message }: KronError): void {
   link.send(FRAME_KIND.nodeRefusal, packCopy([code, message]));
   link.end();
 }
 
 /** Creates the error for a node that was removed, or that has a new disk and so has lost entries it acknowledged. */
-export function replacedError(id: number, why: string): KronError {
-  return new KronError("KRON_NODE_REPLACED", `Node ${id} ${why}`, {
+export function replacedError(id: number, reason: string): KronError {
+  return new KronError("KRON_NODE_REPLACED", `Node ${id} ${reason}`, {
     hint: "Rejoin the cluster as a new node, with an empty data directory",
     details: { id },
   });
@@ -150,19 +156,19 @@ export function replacedError(id: number, why: string): KronError {
 
 /** Creates the error for a node whose version can't read the log's `format`. */
 export function outdatedError(format: number): KronError {
-  return laterVersionError(`format ${format} in the cluster's log`);
+  return newerVersionError(`format ${format} in the cluster's log`);
 }
 
 /** Whether this rejection is permanent, so the node must stop. */
-export function isFinal({ code }: KronError): boolean {
+export function isFatalRejection({ code }: KronError): boolean {
   return code === "KRON_NODE_REPLACED" || code === "KRON_DATA_VERSION";
 }
 
 /** Decodes the error in a rejection frame. */
-export function refusalOf(frame: NodeFrame): KronError {
-  const [code, message] = fieldsOf(frame);
+export function decodeRejection(frame: NodeFrame): KronError {
+  const [code, message] = unpackFields(frame);
   const known: KronErrorCode = typeof code === "string" && isKronErrorCode(code) ? code : "KRON_INTERNAL";
-  const options = known === "KRON_DATA_VERSION" ? { hint: laterVersionHint } : {};
+  const options = known === "KRON_DATA_VERSION" ? { hint: newerVersionHint } : {};
   return new KronError(
     known,
     typeof message === "string" ? message : "The other node rejected the connection",
@@ -174,43 +180,49 @@ export function refusalOf(frame: NodeFrame): KronError {
  * Waits for the next frame, which must be of the given kind. Rejects with the peer's error, `KRON_DEADLINE`, or whatever closed the
  * connection.
  */
-export function nextFrame(link: FrameSocket, clock: Clock, kind: number, limitMs = handshakeMs): Promise<NodeFrame> {
+export function nextFrame(
+  link: FrameSocket,
+  clock: Clock,
+  kind: number,
+  timeoutMs = handshakeTimeoutMs,
+): Promise<NodeFrame> {
   return new Promise((resolve, reject) => {
     let cancel: CancelWait = () => undefined;
     const finish = (act: () => void): void => {
       cancel();
-      link.onFrame(() => link.destroy(stranger("an unexpected frame")));
+      link.onFrame(() => link.destroy(handshakeError("an unexpected frame")));
       link.onClose(() => undefined);
       act();
     };
-    cancel = clock.wakeAfter(limitMs, () => {
-      finish(() => reject(new KronError("KRON_DEADLINE", `The other node didn't respond within ${limitMs} ms`)));
+    cancel = clock.wakeAfter(timeoutMs, () => {
+      finish(() => reject(new KronError("KRON_DEADLINE", `The other node didn't respond within ${timeoutMs} ms`)));
     });
     link.onFrame((frame) => {
       if (frame.kind === kind) finish(() => resolve(frame));
-      else if (frame.kind === FRAME_KIND.nodeRefusal) finish(() => reject(refusalOf(frame)));
-      else finish(() => reject(stranger(`an unexpected frame of kind ${frame.kind}`)));
+      else if (frame.kind === FRAME_KIND.nodeRefusal) finish(() => reject(decodeRejection(frame)));
+      else finish(() => reject(handshakeError(`an unexpected frame of kind ${frame.kind}`)));
     });
-    const ended = (error?: Error): void => finish(() => reject(endingError(error, link.bytesMax === openBytesMax)));
-    link.onClose(ended);
-    if (link.isClosed) ended();
+    const onClose = (error?: Error): void =>
+      finish(() => reject(connectionClosedError(error, link.maxBodyBytes === maxAuthenticatedBodyBytes)));
+    link.onClose(onClose);
+    if (link.isClosed) onClose();
   });
 }
 
-function readHello(frame: NodeFrame): NodeHello & { readonly format: number } {
-  const [version, purpose, cluster, from, incarnation, to, nonce, address, format] = fieldsOf(frame);
-  if (version !== protocolVersion) throw stranger(`unsupported protocol version ${String(version)}`);
+function parseHello(frame: NodeFrame): NodeHello & { readonly format: number } {
+  const [version, purpose, cluster, from, incarnation, to, nonce, address, format] = unpackFields(frame);
+  if (version !== protocolVersion) throw handshakeError(`unsupported protocol version ${String(version)}`);
   const isKnown = purpose === "raft" || purpose === "fetch" || purpose === "call";
-  const texts = [cluster, incarnation, address];
-  if (!isKnown || !texts.every((text) => typeof text === "string")) throw stranger("an invalid hello");
+  const strings = [cluster, incarnation, address];
+  if (!isKnown || !strings.every((text) => typeof text === "string")) throw handshakeError("an invalid hello");
   if (
-    !isWhole(from) ||
-    !isWhole(to) ||
-    !isWhole(format) ||
+    !isNonNegativeInteger(from) ||
+    !isNonNegativeInteger(to) ||
+    !isNonNegativeInteger(format) ||
     !(nonce instanceof Uint8Array) ||
     nonce.length !== nonceBytes
   ) {
-    throw stranger("an invalid hello");
+    throw handshakeError("an invalid hello");
   }
   return {
     purpose,
@@ -224,7 +236,7 @@ function readHello(frame: NodeFrame): NodeHello & { readonly format: number } {
 }
 
 /** With TLS, a certificate's subject alternative names must include `kron-node` or the specific node's name, such as `kron-node-3`. */
-function certificateFault({ socket }: FrameSocket, { tls }: Credentials, id: number): KronError | undefined {
+function checkCertificate({ socket }: FrameSocket, { tls }: Credentials, id: number): KronError | undefined {
   if (tls === undefined) return undefined;
   const names =
     socket instanceof TLSSocket && socket.authorized ? (socket.getPeerCertificate().subjectaltname ?? "") : "";
@@ -234,11 +246,11 @@ function certificateFault({ socket }: FrameSocket, { tls }: Credentials, id: num
 }
 
 /** Creates the error for a connection that closed before the peer responded. `isOpen` is whether the handshake had completed. */
-function endingError(error: Error | undefined, isOpen: boolean): KronError {
+function connectionClosedError(error: Error | undefined, isOpen: boolean): KronError {
   if (isKronError(error)) return error;
   if (error !== undefined || isOpen) {
-    const why = error?.message ?? "it closed the connection";
-    return new KronError("KRON_DISCONNECTED", `Lost the connection to the other node: ${why}`, { cause: error });
+    const reason = error?.message ?? "it closed the connection";
+    return new KronError("KRON_DISCONNECTED", `Lost the connection to the other node: ${reason}`, { cause: error });
   }
   return new KronError("KRON_UNAUTHORIZED", "The other node closed the connection during the handshake", {
     hint: "All nodes need the same cluster token, and either certificates from the same CA or none at all. Check the other node's log for details",
@@ -246,23 +258,23 @@ function endingError(error: Error | undefined, isOpen: boolean): KronError {
 }
 
 /** Throws `KRON_OPTION_INVALID` if the key is short enough to guess. */
-export function checkKey(key: Uint8Array): void {
-  if (key.length >= keyBytesMin) return;
-  const message = `Expected a cluster key of at least ${keyBytesMin} bytes, got ${key.length}`;
+export function validateClusterKey(key: Uint8Array): void {
+  if (key.length >= minKeyBytes) return;
+  const message = `Expected a cluster key of at least ${minKeyBytes} bytes, got ${key.length}`;
   throw new KronError("KRON_OPTION_INVALID", message);
 }
 
-function stranger(got: string): KronError {
+function handshakeError(got: string): KronError {
   return new KronError("KRON_UNAUTHORIZED", `Handshake failed: the other node sent ${got}`);
 }
 
 /** An authenticated outgoing connection. */
-export interface Dialled extends DialledNode {
+export interface DialedConnection extends DialedNode {
   readonly link: FrameSocket;
 }
 
 /** Connects to `address` and runs the handshake. Rejects with `KRON_UNREACHABLE`, or with the peer's error if it turns us away. */
-export async function dial(address: string, context: HandshakeContext, hello: NodeHello): Promise<Dialled> {
+export async function dial(address: string, context: HandshakeContext, hello: NodeHello): Promise<DialedConnection> {
   const { signal } = context;
   signal?.throwIfAborted();
   const socket = await connectSocket(address, context);
@@ -271,13 +283,13 @@ export async function dial(address: string, context: HandshakeContext, hello: No
   signal?.addEventListener("abort", end);
   socket.once("close", () => signal?.removeEventListener("abort", end));
   try {
-    return { link, ...(await introduce(link, context, hello)) };
+    return { link, ...(await clientHandshake(link, context, hello)) };
   } catch (error) {
     link.destroy();
     if (isKronError(error, "KRON_FRAME_INVALID"))
-      throw unreachable(address, new Error("something other than a Kron node is listening there"));
+      throw unreachableError(address, new Error("something other than a Kron node is listening there"));
     // A suspended process accepts connections but never responds.
-    throw isKronError(error, "KRON_DEADLINE") ? unreachable(address, error) : error;
+    throw isKronError(error, "KRON_DEADLINE") ? unreachableError(address, error) : error;
   }
 }
 
@@ -295,16 +307,16 @@ function connectSocket(address: string, { credentials: { tls }, clock }: Handsha
       reject(error);
     };
     const cancel = clock.wakeAfter(
-      handshakeMs,
-      () => fail(unreachable(address, new Error("the connection timed out"))),
+      handshakeTimeoutMs,
+      () => fail(unreachableError(address, new Error("the connection timed out"))),
       false,
     );
-    let failure = unreachable;
-    const onError = (cause: Error): void => fail(failure(address, cause));
+    let createError = unreachableError;
+    const onError = (cause: Error): void => fail(createError(address, cause));
     socket.once("error", onError);
     socket.once("connect", () => {
       // TCP is connected, so any error from here on is a TLS failure.
-      failure = uncertified;
+      createError = tlsError;
     });
     socket.once(tls === undefined ? "connect" : "secureConnect", () => {
       cancel();
@@ -314,11 +326,11 @@ function connectSocket(address: string, { credentials: { tls }, clock }: Handsha
   });
 }
 
-function unreachable(address: string, cause: Error): KronError {
+function unreachableError(address: string, cause: Error): KronError {
   return new KronError("KRON_UNREACHABLE", `Cannot reach a node at ${address}: ${cause.message}`, { cause });
 }
 
-function uncertified(address: string, cause: Error): KronError {
+function tlsError(address: string, cause: Error): KronError {
   return new KronError("KRON_UNAUTHORIZED", `The TLS handshake with ${address} failed: ${cause.message}`, {
     cause,
     hint: "Either give every node a certificate from the same CA, or give none of them one",

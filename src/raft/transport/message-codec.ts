@@ -6,8 +6,8 @@
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { Entry, Snapshot } from "../core/entry.ts";
-import { type Message, type MessageType, messageOf, NO_BYTES } from "../core/message.ts";
-import { confStateOf, fieldsOf } from "../log/members.ts";
+import { createMessage, type Message, type MessageType, NO_BYTES } from "../core/message.ts";
+import { confStateFromFields, confStateToFields } from "../log/members.ts";
 
 /** Message types, indexed by their wire number. Other types are never sent. */
 const types: readonly MessageType[] = [
@@ -17,16 +17,16 @@ const types: readonly MessageType[] = [
 ];
 const numbers = new Map(types.map((type, number) => [type, number]));
 
-const headBytes = 56;
-const entryHeadBytes = 12;
-const isReject = 1;
-const hasSnapshot = 2;
-const isConfChange = 0x8000_0000;
+const headerBytes = 56;
+const entryHeaderBytes = 12;
+const rejectFlag = 1;
+const snapshotFlag = 2;
+const confChangeFlag = 0x8000_0000;
 
 /** Returns the encoded size of `message`. */
 export function encodedBytes({ context, entries, snapshot }: Message): number {
-  let bytes = headBytes + context.length;
-  for (const { data } of entries) bytes += entryHeadBytes + data.length;
+  let bytes = headerBytes + context.length;
+  for (const { data } of entries) bytes += entryHeaderBytes + data.length;
   return bytes + (snapshot === undefined ? 0 : 4 + packSnapshot(snapshot).length);
 }
 
@@ -35,7 +35,7 @@ export function encodeMessage(message: Message, bytes: Uint8Array, at: number): 
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const { type, reject, snapshot, context, entries } = message;
   bytes[at] = numbers.get(type) ?? 0xff;
-  bytes[at + 1] = (reject ? isReject : 0) | (snapshot === undefined ? 0 : hasSnapshot);
+  bytes[at + 1] = (reject ? rejectFlag : 0) | (snapshot === undefined ? 0 : snapshotFlag);
   view.setUint16(at + 2, 0, true);
   view.setUint32(at + 4, context.length, true);
   view.setUint32(at + 8, entries.length, true);
@@ -45,14 +45,14 @@ export function encodeMessage(message: Message, bytes: Uint8Array, at: number): 
   view.setFloat64(at + 32, message.index, true);
   view.setFloat64(at + 40, message.commit, true);
   view.setFloat64(at + 48, message.rejectHint, true);
-  let end = at + headBytes;
+  let end = at + headerBytes;
   bytes.set(context, end);
   end += context.length;
   for (const { term: entryTerm, type: entryType, data } of entries) {
-    view.setUint32(end, (data.length | (entryType === "EntryConfChange" ? isConfChange : 0)) >>> 0, true);
+    view.setUint32(end, (data.length | (entryType === "EntryConfChange" ? confChangeFlag : 0)) >>> 0, true);
     view.setFloat64(end + 4, entryTerm, true);
-    bytes.set(data, end + entryHeadBytes);
-    end += entryHeadBytes + data.length;
+    bytes.set(data, end + entryHeaderBytes);
+    end += entryHeaderBytes + data.length;
   }
   if (snapshot === undefined) return end;
   const packed = packSnapshot(snapshot);
@@ -87,18 +87,18 @@ class MessageReader {
   }
 
   next(from: number, to: number): Message {
-    const at = this.#take(headBytes);
+    const at = this.#take(headerBytes);
     const type = types[this.#bytes[at] ?? 0xff];
-    if (type === undefined) throw invalid(`unknown type ${this.#bytes[at]}`);
+    if (type === undefined) throw invalidMessageError(`unknown type ${this.#bytes[at]}`);
     const flags = this.#bytes[at + 1] ?? 0;
     const contextBytes = this.#view.getUint32(at + 4, true);
     const count = this.#view.getUint32(at + 8, true);
     const index = this.#number(at + 32);
     const context = contextBytes === 0 ? NO_BYTES : this.#slice(contextBytes);
     const entries: Entry[] = [];
-    for (let place = 1; place <= count; place += 1) entries.push(this.#entry(index + place));
-    const snapshot = (flags & hasSnapshot) === 0 ? undefined : unpackSnapshot(this.#slice(this.#length()));
-    return messageOf({
+    for (let position = 1; position <= count; position += 1) entries.push(this.#entry(index + position));
+    const snapshot = (flags & snapshotFlag) === 0 ? undefined : unpackSnapshot(this.#slice(this.#length()));
+    return createMessage({
       type,
       from,
       to,
@@ -109,18 +109,18 @@ class MessageReader {
       commit: this.#number(at + 40),
       commitTerm: this.#view.getUint32(at + 12, true),
       snapshot,
-      reject: (flags & isReject) !== 0,
+      reject: (flags & rejectFlag) !== 0,
       rejectHint: this.#number(at + 48),
       context,
     });
   }
 
   #entry(index: number): Entry {
-    const at = this.#take(entryHeadBytes);
+    const at = this.#take(entryHeaderBytes);
     const head = this.#view.getUint32(at, true);
     const term = this.#number(at + 4);
     const data = this.#slice(head & 0x7fff_ffff);
-    return { index, term, type: head >= isConfChange ? "EntryConfChange" : "EntryNormal", data };
+    return { index, term, type: head >= confChangeFlag ? "EntryConfChange" : "EntryNormal", data };
   }
 
   #length(): number {
@@ -129,7 +129,7 @@ class MessageReader {
 
   #number(at: number): number {
     const value = this.#view.getFloat64(at, true);
-    if (!Number.isSafeInteger(value) || value < 0) throw invalid("negative or non-integer field");
+    if (!Number.isSafeInteger(value) || value < 0) throw invalidMessageError("negative or non-integer field");
     return value;
   }
 
@@ -140,7 +140,7 @@ class MessageReader {
 
   #take(length: number): number {
     const at = this.#at;
-    if (at + length > this.#bytes.length) throw invalid("truncated data");
+    if (at + length > this.#bytes.length) throw invalidMessageError("truncated data");
     this.#at = at + length;
     return at;
   }
@@ -148,19 +148,19 @@ class MessageReader {
 
 function packSnapshot({ data, metadata }: Snapshot): Uint8Array {
   const { index, term, confState } = metadata;
-  return packCopy([data, index, term, ...fieldsOf(confState)]);
+  return packCopy([data, index, term, ...confStateToFields(confState)]);
 }
 
 function unpackSnapshot(bytes: Uint8Array): Snapshot {
   const fields = unpackValue(bytes, 0, bytes.length);
-  if (!Array.isArray(fields)) throw invalid("malformed snapshot");
+  if (!Array.isArray(fields)) throw invalidMessageError("malformed snapshot");
   const [data, index, term] = fields as unknown[];
-  const confState = confStateOf(fields.slice(3));
-  const isGood = data instanceof Uint8Array && Number.isSafeInteger(index) && Number.isSafeInteger(term);
-  if (!isGood || confState === undefined) throw invalid("malformed snapshot");
+  const confState = confStateFromFields(fields.slice(3));
+  const isValid = data instanceof Uint8Array && Number.isSafeInteger(index) && Number.isSafeInteger(term);
+  if (!isValid || confState === undefined) throw invalidMessageError("malformed snapshot");
   return { data, metadata: { index: index as number, term: term as number, confState } };
 }
 
-function invalid(what: string): KronError {
+function invalidMessageError(what: string): KronError {
   return new KronError("KRON_FRAME_INVALID", `Invalid Raft message: ${what}`);
 }

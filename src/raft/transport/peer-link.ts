@@ -9,11 +9,19 @@ import type { CancelWait, Logger } from "../../ports.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Message } from "../core/message.ts";
 import type { FrameSocket } from "./frame-socket.ts";
-import { dial, type HandshakeContext, isFinal, outdatedError, refusalOf, refuse, replacedError } from "./handshake.ts";
+import {
+  decodeRejection,
+  dial,
+  type HandshakeContext,
+  isFatalRejection,
+  outdatedError,
+  replacedError,
+  sendRejection,
+} from "./handshake.ts";
 import { encodedBytes, encodeMessage } from "./message-codec.ts";
 
 /** Messages are dropped once this many bytes are queued, because the peer is too slow or is gone. */
-const queuedBytesMax = 32 * 1024 * 1024;
+const maxQueuedBytes = 32 * 1024 * 1024;
 /**
  * We reconnect after this long without a receipt. After a network failure, TCP backs off exponentially (RFC 6298, 5.5), which could leave
  * nodes without a leader for minutes after they can reach each other again.
@@ -21,13 +29,13 @@ const queuedBytesMax = 32 * 1024 * 1024;
  * Messages on the peer's own outgoing connection don't count as receipts. The two connections can take different paths, and a firewall may
  * drop just one of them.
  */
-const silentMsMax = 5_000;
+const receiptTimeoutMs = 5_000;
 /** The receiving node sends a receipt for a message if its previous receipt is at least this old. */
-export const receiptMs = 1_000;
+export const receiptIntervalMs = 1_000;
 /** Grace period after the first dial, during which a peer may still be starting up or downloading a snapshot after joining. */
-const arrivalMs = 10_000;
-const pauseMsMin = 50;
-const pauseMsMax = 2_000;
+const startupGraceMs = 10_000;
+const minReconnectDelayMs = 50;
+const maxReconnectDelayMs = 2_000;
 
 interface PeerLinkContext extends HandshakeContext {
   readonly logger: Logger;
@@ -42,7 +50,7 @@ interface PeerLinkContext extends HandshakeContext {
   /** Called when nothing is listening at the address, which means the peer's process has exited. */
   readonly onGone: () => void;
   /** Called when the peer permanently rejects this node. */
-  readonly onRefused: (error: KronError) => void;
+  readonly onRejected: (error: KronError) => void;
 }
 
 /** An automatically reconnecting link to one peer. */
@@ -55,18 +63,18 @@ export class PeerLink {
   #isClosed = false;
   #isReported = false;
   /** When the first and last unacknowledged messages were sent. */
-  #unanswered: { readonly sinceMs: number; readonly lastMs: number } | undefined;
+  #unacknowledged: { readonly sinceMs: number; readonly lastMs: number } | undefined;
   #receiptAtMs = Number.NEGATIVE_INFINITY;
   /** The connection errors logged since we were last connected. */
   readonly #logged = new Set<string>();
   /** Until this time, we don't log that the peer is unreachable. Cleared on the first successful connection. */
-  #expectedUntilMs: number;
+  #graceUntilMs: number;
   #format = 0;
 
   constructor(context: PeerLinkContext) {
     this.#context = context;
     this.address = context.address;
-    this.#expectedUntilMs = context.clock.monotonicMs() + arrivalMs;
+    this.#graceUntilMs = context.clock.monotonicMs() + startupGraceMs;
     void this.#connect();
   }
 
@@ -83,8 +91,8 @@ export class PeerLink {
   /** Sends the messages as one frame, or drops them. */
   send(messages: readonly Message[]): void {
     const link = this.#link;
-    if (link === undefined || link.queuedBytes > queuedBytesMax) {
-      this.#tellUnreachable();
+    if (link === undefined || link.queuedBytes > maxQueuedBytes) {
+      this.#reportUnreachable();
       return;
     }
     this.#isReported = false;
@@ -94,7 +102,7 @@ export class PeerLink {
     let at = 0;
     for (const message of messages) at = encodeMessage(message, body, at);
     link.send(FRAME_KIND.raft, body);
-    if (this.#isSilent()) link.destroy(new KronError("KRON_DEADLINE", "The node isn't responding"));
+    if (this.#isUnresponsive()) link.destroy(new KronError("KRON_DEADLINE", "The node isn't responding"));
   }
 
   /** Skips the reconnect backoff. Call this when the peer has just connected to us. */
@@ -111,23 +119,23 @@ export class PeerLink {
     this.#link = undefined;
   }
 
-  #isSilent(): boolean {
+  #isUnresponsive(): boolean {
     const nowMs = this.#context.clock.monotonicMs();
-    if (nowMs < this.#receiptAtMs + receiptMs) return false;
-    const { sinceMs, lastMs } = this.#unanswered ?? { sinceMs: nowMs, lastMs: nowMs };
+    if (nowMs < this.#receiptAtMs + receiptIntervalMs) return false;
+    const { sinceMs, lastMs } = this.#unacknowledged ?? { sinceMs: nowMs, lastMs: nowMs };
     // After a gap in sending, restart the timer. We may have been suspended, with receipts still unread.
-    const fromMs = nowMs - lastMs > silentMsMax ? nowMs : sinceMs;
-    this.#unanswered = { sinceMs: fromMs, lastMs: nowMs };
-    return nowMs - fromMs > silentMsMax;
+    const fromMs = nowMs - lastMs > receiptTimeoutMs ? nowMs : sinceMs;
+    this.#unacknowledged = { sinceMs: fromMs, lastMs: nowMs };
+    return nowMs - fromMs > receiptTimeoutMs;
   }
 
-  #noteReceipt(): void {
-    this.#unanswered = undefined;
+  #recordReceipt(): void {
+    this.#unacknowledged = undefined;
     this.#receiptAtMs = this.#context.clock.monotonicMs();
   }
 
   /** Reports once per outage, and asynchronously so that `send` never calls back into its caller. */
-  #tellUnreachable(): void {
+  #reportUnreachable(): void {
     if (this.#isReported) return;
     this.#isReported = true;
     queueMicrotask(() => this.#context.onUnreachable());
@@ -142,11 +150,11 @@ export class PeerLink {
       const known = this.#context.incarnation();
       if (known !== undefined && found !== known) {
         const error = replacedError(to, "has a different data directory than the one it joined with");
-        refuse(link, error);
+        sendRejection(link, error);
         throw error;
       }
       if (format < this.#context.format()) {
-        refuse(link, outdatedError(this.#context.format()));
+        sendRejection(link, outdatedError(this.#context.format()));
         throw new KronError("KRON_CONFLICT", "The node's version of Kron is too old to read the cluster's log");
       }
       if (this.#isClosed) {
@@ -154,15 +162,15 @@ export class PeerLink {
         return;
       }
       this.#failures = 0;
-      this.#expectedUntilMs = 0;
-      this.#unanswered = undefined;
+      this.#graceUntilMs = 0;
+      this.#unacknowledged = undefined;
       this.#link = link;
       this.#format = format;
       if (this.#logged.size > 0) this.#context.logger.info({ node: to, address }, "Reconnected to another node");
       this.#logged.clear();
       link.onFrame((frame) => {
-        if (frame.kind === FRAME_KIND.nodeReceipt) this.#noteReceipt();
-        else link.destroy(frame.kind === FRAME_KIND.nodeRefusal ? refusalOf(frame) : undefined);
+        if (frame.kind === FRAME_KIND.nodeReceipt) this.#recordReceipt();
+        else link.destroy(frame.kind === FRAME_KIND.nodeRefusal ? decodeRejection(frame) : undefined);
       });
       link.onClose((error) => this.#onLost(error));
       if (link.isClosed) this.#onLost(undefined);
@@ -177,11 +185,11 @@ export class PeerLink {
     this.#log(error);
     if (error instanceof KronError && (error.cause as NodeJS.ErrnoException)?.code === "ECONNREFUSED")
       this.#context.onGone();
-    const isRefused = error instanceof KronError && isFinal(error);
-    if (isRefused && error.details?.id !== this.#context.to) this.#context.onRefused(error);
-    const pauseMs = doubledMs(pauseMsMin, this.#failures, pauseMsMax);
+    const isRejected = error instanceof KronError && isFatalRejection(error);
+    if (isRejected && error.details?.id !== this.#context.to) this.#context.onRejected(error);
+    const delayMs = doubledMs(minReconnectDelayMs, this.#failures, maxReconnectDelayMs);
     this.#failures += 1;
-    this.#cancelRetry = this.#context.clock.wakeAfter(pauseMs, () => this.#retry(), false);
+    this.#cancelRetry = this.#context.clock.wakeAfter(delayMs, () => this.#retry(), false);
   }
 
   #retry(): void {
@@ -193,7 +201,7 @@ export class PeerLink {
   #log(error: Error | undefined): void {
     if (error === undefined || this.#logged.has(error.message)) return;
     const { to, address, logger, clock } = this.#context;
-    if (isKronError(error, "KRON_UNREACHABLE") && clock.monotonicMs() < this.#expectedUntilMs) return;
+    if (isKronError(error, "KRON_UNREACHABLE") && clock.monotonicMs() < this.#graceUntilMs) return;
     this.#logged.add(error.message);
     logger.warn({ node: to, address, reason: error.message }, "Cannot reach another node");
   }

@@ -3,11 +3,11 @@
 import { createHash } from "node:crypto";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
-import { synced, writeFully } from "../../journal/fs/files.ts";
+import { syncFile, writeFully } from "../../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { nextTurn } from "../../system/system.ts";
-import { pause } from "../../system/waiting.ts";
+import { sleep } from "../../system/waiting.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { dial, type HandshakeContext } from "./handshake.ts";
 
@@ -62,17 +62,17 @@ export function serveSnapshot(link: FrameSocket, source: SnapshotSource): void {
   });
 }
 
-function sendFrom(link: FrameSocket, file: SnapshotFile, offset: number, isOver: () => boolean): void {
+function sendFrom(link: FrameSocket, file: SnapshotFile, offset: number, isCancelled: () => boolean): void {
   let position = offset;
   const bytes = new Uint8Array(chunkBytes);
   const sendMore = (): void => {
     for (;;) {
-      if (isOver()) return;
+      if (isCancelled()) return;
       const count = file.read(bytes, position);
       position += count;
-      const isTaken = link.send(FRAME_KIND.chunk, bytes.subarray(0, count));
+      const canSendMore = link.send(FRAME_KIND.chunk, bytes.subarray(0, count));
       if (count === 0) return;
-      if (!isTaken) break;
+      if (!canSendMore) break;
     }
     link.socket.once("drain", sendMore);
   };
@@ -86,22 +86,22 @@ interface Peer {
   readonly address: string;
 }
 
-interface Wanted {
+interface FileRequest {
   readonly name: string;
   /** Infinity to read until the end of the file. */
   readonly bytes: number;
 }
 
-interface SnapshotOffer extends Wanted {
+interface SnapshotOffer extends FileRequest {
   /** SHA-256 of the whole file. */
   readonly sha256: Uint8Array;
 }
 
 /** How long to wait for the next chunk. */
-const chunkMs = 10_000;
+const chunkTimeoutMs = 10_000;
 /** The transfer fails after this many consecutive attempts with no progress. */
-const attemptsMax = 10;
-const pauseMs = 200;
+const maxAttempts = 10;
+const retryDelayMs = 200;
 
 /**
  * Downloads `offer` from a peer to `path`, and syncs it. Resumes a partial file left by an earlier call. If the hash doesn't match, empties
@@ -118,7 +118,7 @@ export async function fetchSnapshot(
   try {
     const resumedAt = Math.min(disk.size(file), offer.bytes);
     if (resumedAt < offer.bytes)
-      await fetchRest(from, context, offer, resumedAt, (chunk, at) => writeFully(disk, file, chunk, at));
+      await fetchWithRetries(from, context, offer, resumedAt, (chunk, at) => writeFully(disk, file, chunk, at));
     disk.truncate(file, offer.bytes);
     disk.syncDataNow(file);
     const hash = await hashFile(disk, file, offer.bytes);
@@ -148,9 +148,9 @@ export async function fetchFile(
 ): Promise<number> {
   const file = disk.openWrite(path, { create: true, exclusive: true });
   try {
-    const wanted = { name, bytes: Number.POSITIVE_INFINITY };
-    await fetchRest(from, context, wanted, 0, (chunk, at) => writeFully(disk, file, chunk, at));
-    await synced(disk, file);
+    const request = { name, bytes: Number.POSITIVE_INFINITY };
+    await fetchWithRetries(from, context, request, 0, (chunk, at) => writeFully(disk, file, chunk, at));
+    await syncFile(disk, file);
     return disk.size(file);
   } finally {
     disk.close(file);
@@ -158,10 +158,10 @@ export async function fetchFile(
 }
 
 /** Downloads a file starting at `offset`, resuming after interruptions. */
-async function fetchRest(
+async function fetchWithRetries(
   from: Peer,
   context: HandshakeContext,
-  wanted: Wanted,
+  request: FileRequest,
   offset: number,
   write: (chunk: Uint8Array, at: number) => void,
 ): Promise<void> {
@@ -169,15 +169,15 @@ async function fetchRest(
   for (let attempt = 1; ; attempt += 1) {
     const before = position;
     try {
-      return await fetchFrom(from, context, wanted, position, (chunk) => {
+      return await fetchFrom(from, context, request, position, (chunk) => {
         if (chunk.length > 0) write(chunk, position);
         position += chunk.length;
       });
     } catch (error) {
       const isFull = (error as NodeJS.ErrnoException).code === "ENOSPC";
       if (position > before) attempt = 0;
-      else if (attempt >= attemptsMax || context.signal?.aborted === true || isFull) throw error;
-      await pause(context.clock, pauseMs);
+      else if (attempt >= maxAttempts || context.signal?.aborted === true || isFull) throw error;
+      await sleep(context.clock, retryDelayMs);
     }
   }
 }
@@ -185,40 +185,40 @@ async function fetchRest(
 async function fetchFrom(
   { id: to, address }: Peer,
   context: HandshakeContext,
-  { name, bytes }: Wanted,
+  { name, bytes }: FileRequest,
   offset: number,
-  take: (chunk: Uint8Array) => void,
+  onChunk: (chunk: Uint8Array) => void,
 ): Promise<void> {
   const { cluster, id: from, incarnation } = context.credentials;
   const { link } = await dial(address, context, { purpose: "fetch", cluster, from, incarnation, to, address: "" });
   try {
     // The peer streams every chunk in response to a single request, so we keep one listener throughout.
     await new Promise<void>((resolve, reject) => {
-      let left = bytes - offset;
-      const late = (): void =>
-        reject(new KronError("KRON_DEADLINE", `The transfer stalled: no data for ${chunkMs} ms`));
-      let cancel = context.clock.wakeAfter(chunkMs, late);
+      let remainingBytes = bytes - offset;
+      const onTimeout = (): void =>
+        reject(new KronError("KRON_DEADLINE", `The transfer stalled: no data for ${chunkTimeoutMs} ms`));
+      let cancel = context.clock.wakeAfter(chunkTimeoutMs, onTimeout);
       link.onClose((error) => {
         cancel();
         reject(error ?? new KronError("KRON_DISCONNECTED", `Node ${to} closed the connection while sending ${name}`));
       });
       link.onFrame(({ kind, body }) => {
         cancel();
-        if (kind !== FRAME_KIND.chunk || body.length > Math.min(left, chunkBytes)) {
+        if (kind !== FRAME_KIND.chunk || body.length > Math.min(remainingBytes, chunkBytes)) {
           reject(new KronError("KRON_FRAME_INVALID", `Received an invalid chunk of ${name}`));
           return;
         }
         try {
-          take(body);
+          onChunk(body);
         } catch (error) {
           reject(error);
           return;
         }
-        left -= body.length;
-        if (left === 0 || (body.length === 0 && !Number.isFinite(bytes))) resolve();
+        remainingBytes -= body.length;
+        if (remainingBytes === 0 || (body.length === 0 && !Number.isFinite(bytes))) resolve();
         else if (body.length === 0)
           reject(new KronError("KRON_SNAPSHOT_CORRUPT", `${name} is shorter than its advertised size`));
-        else cancel = context.clock.wakeAfter(chunkMs, late);
+        else cancel = context.clock.wakeAfter(chunkTimeoutMs, onTimeout);
       });
       link.send(FRAME_KIND.fetch, packCopy([name, offset]));
     });

@@ -5,7 +5,7 @@
 
 import { BlockList, createServer as createTcpServer, isIP, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer, TLSSocket } from "node:tls";
-import { addressText, parseAddress } from "../../core/options/option-parser.ts";
+import { formatAddress, parseAddress } from "../../core/options/option-parser.ts";
 import { packCopy } from "../../journal/format/codec.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { Clock, Logger } from "../../ports.ts";
@@ -14,22 +14,22 @@ import { UnauthenticatedConnections } from "../../system/net/unauthenticated-con
 import { memberIds } from "../core/membership.ts";
 import type { Message } from "../core/message.ts";
 import type { Members } from "../log/members.ts";
-import { FrameSocket, fieldsOf, type NodeFrame } from "./frame-socket.ts";
+import { FrameSocket, type NodeFrame, unpackFields } from "./frame-socket.ts";
 import {
+  decodeRejection,
   dial,
   type HandshakeContext,
-  isFinal,
+  isFatalRejection,
   type NodeHello,
   type NodeTls,
   nextFrame,
   outdatedError,
-  refusalOf,
-  refuse,
   replacedError,
-  welcome,
+  sendRejection,
+  serverHandshake,
 } from "./handshake.ts";
 import { decodeMessages } from "./message-codec.ts";
-import { PeerLink, receiptMs } from "./peer-link.ts";
+import { PeerLink, receiptIntervalMs } from "./peer-link.ts";
 import { type SnapshotSource, serveSnapshot } from "./snapshot-transfer.ts";
 
 /** Options for a `Transport`. */
@@ -58,15 +58,15 @@ export interface TransportOptions extends HandshakeContext {
 }
 
 /** Timeout for an RPC to another node. */
-const callMs = 30_000;
-const nothing = new Uint8Array(0);
+const rpcTimeoutMs = 30_000;
+const emptyBody = new Uint8Array(0);
 
 /** Manages all of a node's connections. */
 export class Transport {
   readonly #options: TransportOptions;
   readonly #links = new Map<number, PeerLink>();
   /** The addresses that peers gave when they connected. */
-  readonly #heard = new Map<number, string>();
+  readonly #reportedAddresses = new Map<number, string>();
   #acceptor: Acceptor | undefined;
 
   private constructor(options: TransportOptions) {
@@ -78,7 +78,7 @@ export class Transport {
     const transport = new Transport(options);
     transport.#acceptor = await Acceptor.listen(options.listen, {
       ...options,
-      judge: (hello, format) => transport.#judge(hello, format),
+      authorize: (hello, format) => transport.#authorize(hello, format),
       onLink: (link, hello) => transport.#onLink(link, hello),
     });
     return transport;
@@ -89,12 +89,12 @@ export class Transport {
     const { address, listen } = this.#options;
     if (address !== undefined) return address;
     const { host } = parseAddress(listen, "a node address");
-    return addressText({ host, port: this.#acceptor?.port ?? 0 });
+    return formatAddress({ host, port: this.#acceptor?.port ?? 0 });
   }
 
   /** Returns a node's address. Prefers the one it gave when it last connected over the one in the membership, since it may have moved. */
   addressOf(id: number): string | undefined {
-    return this.#heard.get(id) ?? this.#options.members().nodes.get(id)?.address;
+    return this.#reportedAddresses.get(id) ?? this.#options.members().nodes.get(id)?.address;
   }
 
   /** Whether we have an open connection to the node. */
@@ -120,13 +120,13 @@ export class Transport {
       if (list === undefined) byNode.set(message.to, [message]);
       else list.push(message);
     }
-    for (const [id, list] of byNode) this.#linkOf(id)?.send(list);
+    for (const [id, list] of byNode) this.#getOrCreateLink(id)?.send(list);
   }
 
   /** Connects to every peer, which also tells them that we're up. */
   dialAll(): void {
     const { members, credentials } = this.#options;
-    for (const id of memberIds(members().confState)) if (id !== credentials.id) this.#linkOf(id);
+    for (const id of memberIds(members().confState)) if (id !== credentials.id) this.#getOrCreateLink(id);
   }
 
   /** Closes the links to nodes that have left or changed address. */
@@ -144,7 +144,7 @@ export class Transport {
     await this.#acceptor?.close();
   }
 
-  #linkOf(to: number): PeerLink | undefined {
+  #getOrCreateLink(to: number): PeerLink | undefined {
     const known = this.#links.get(to);
     if (known !== undefined) return known;
     const address = this.addressOf(to);
@@ -158,16 +158,16 @@ export class Transport {
       incarnation: () => members().nodes.get(to)?.incarnation,
       onUnreachable: () => onUnreachable(to),
       onGone: () => onGone(to),
-      onRefused: onReplaced,
+      onRejected: onReplaced,
     });
     this.#links.set(to, link);
     return link;
   }
 
   /** Returns the error to reject an authenticated node with, or undefined to accept it. */
-  #judge({ purpose, cluster, from, incarnation, to }: NodeHello, readable: number): KronError | undefined {
+  #authorize({ purpose, cluster, from, incarnation, to }: NodeHello, peerFormat: number): KronError | undefined {
     const { credentials, members, format } = this.#options;
-    const outdated = readable < format() ? outdatedError(format()) : undefined;
+    const outdated = peerFormat < format() ? outdatedError(format()) : undefined;
     if (purpose === "call" && from === 0) return outdated;
     if (cluster !== credentials.cluster)
       return new KronError("KRON_UNAUTHORIZED", "This node belongs to a different cluster");
@@ -176,29 +176,29 @@ export class Transport {
     }
     const { nodes, confState, lastId } = members();
     const known = nodes.get(from);
-    const isGone = from <= lastId && !memberIds(confState).includes(from);
-    if (!isGone && (known === undefined || known.incarnation === incarnation)) return outdated;
+    const isRemoved = from <= lastId && !memberIds(confState).includes(from);
+    if (!isRemoved && (known === undefined || known.incarnation === incarnation)) return outdated;
     return replacedError(
       from,
-      isGone ? "has been removed from the cluster" : "has a different data directory than the one it joined with",
+      isRemoved ? "has been removed from the cluster" : "has a different data directory than the one it joined with",
     );
   }
 
   #onLink(link: FrameSocket, { purpose, from, address }: NodeHello): void {
     const { credentials, onMessages, snapshots, onReplaced } = this.#options;
     if (purpose === "fetch") serveSnapshot(link, snapshots);
-    else if (purpose === "call") link.onFrame((frame) => void this.#answer(link, frame));
+    else if (purpose === "call") link.onFrame((frame) => void this.#handleCall(link, frame));
     else {
-      this.#heard.set(from, address);
+      this.#reportedAddresses.set(from, address);
       this.refresh();
       this.#links.get(from)?.dialNow();
-      const acknowledge = receiptsFor(link, this.#options.clock);
+      const acknowledge = createReceiptSender(link, this.#options.clock);
       link.onFrame((frame) => {
         const { kind, body } = frame;
         // The dialing node expected to find a different incarnation or a newer version here.
         if (kind === FRAME_KIND.nodeRefusal) {
-          const error = refusalOf(frame);
-          if (isFinal(error)) onReplaced(error);
+          const error = decodeRejection(frame);
+          if (isFatalRejection(error)) onReplaced(error);
           return;
         }
         if (kind !== FRAME_KIND.raft)
@@ -209,29 +209,29 @@ export class Transport {
     }
   }
 
-  async #answer(link: FrameSocket, frame: NodeFrame): Promise<void> {
+  async #handleCall(link: FrameSocket, frame: NodeFrame): Promise<void> {
     try {
-      const [method, params] = fieldsOf(frame);
+      const [method, params] = unpackFields(frame);
       if (frame.kind !== FRAME_KIND.nodeCall || typeof method !== "string") {
         throw new KronError("KRON_FRAME_INVALID", "Expected an RPC request frame");
       }
-      const gone = new AbortController();
-      link.socket.once("close", () => gone.abort());
-      link.send(FRAME_KIND.nodeAnswer, packCopy([await this.#options.onCall(method, params, gone.signal)]));
+      const disconnect = new AbortController();
+      link.socket.once("close", () => disconnect.abort());
+      link.send(FRAME_KIND.nodeAnswer, packCopy([await this.#options.onCall(method, params, disconnect.signal)]));
     } catch (error) {
-      refuse(link, error instanceof KronError ? error : new KronError("KRON_INTERNAL", "The request failed"));
+      sendRejection(link, error instanceof KronError ? error : new KronError("KRON_INTERNAL", "The request failed"));
     }
   }
 }
 
-/** Returns a function to call for each incoming frame. It sends the dialing node a receipt at most once per `receiptMs`. */
-function receiptsFor(link: FrameSocket, clock: Clock): () => void {
+/** Returns a function to call for each incoming frame. It sends the dialing node a receipt at most once per `receiptIntervalMs`. */
+function createReceiptSender(link: FrameSocket, clock: Clock): () => void {
   let nextMs = 0;
   return () => {
     const nowMs = clock.monotonicMs();
     if (nowMs < nextMs) return;
-    nextMs = nowMs + receiptMs;
-    link.send(FRAME_KIND.nodeReceipt, nothing);
+    nextMs = nowMs + receiptIntervalMs;
+    link.send(FRAME_KIND.nodeReceipt, emptyBody);
   };
 }
 
@@ -247,20 +247,20 @@ export async function callNode(
   const { link } = await dial(address, context, hello);
   try {
     link.send(FRAME_KIND.nodeCall, packCopy([method, params]));
-    return fieldsOf(await nextFrame(link, context.clock, FRAME_KIND.nodeAnswer, callMs))[0];
+    return unpackFields(await nextFrame(link, context.clock, FRAME_KIND.nodeAnswer, rpcTimeoutMs))[0];
   } finally {
     link.destroy();
   }
 }
 
-const connectionsMax = 1_024;
+const maxConnections = 1_024;
 /** Rejected nodes keep retrying, so we rate-limit the log message. */
 const logEveryMs = 10_000;
 
 interface AcceptorContext extends HandshakeContext {
   readonly logger: Logger;
   /** Returns the error to reject an authenticated node with, or undefined to accept it. */
-  readonly judge: (hello: NodeHello, format: number) => KronError | undefined;
+  readonly authorize: (hello: NodeHello, format: number) => KronError | undefined;
   readonly onLink: (link: FrameSocket, hello: NodeHello) => void;
 }
 
@@ -269,18 +269,18 @@ class Acceptor {
   readonly #server: Server;
   readonly #links = new Set<FrameSocket>();
   readonly #unauthenticated: UnauthenticatedConnections;
-  #silentUntilMs = 0;
+  #muteLogUntilMs = 0;
 
   private constructor(context: AcceptorContext) {
     this.#context = context;
     const { tls } = context.credentials;
     const onSocket = (socket: Socket): void => void this.#accept(socket);
     this.#server = tls === undefined ? createTcpServer(onSocket) : makeTlsServer(tls, onSocket);
-    this.#server.maxConnections = connectionsMax;
+    this.#server.maxConnections = maxConnections;
     this.#unauthenticated = new UnauthenticatedConnections(context.clock);
     this.#server.on("connection", (socket) => this.#unauthenticated.add(socket));
     this.#server.on("tlsClientError", (error, socket: Socket) => {
-      this.#logRefusal(socket.remoteAddress, error.message);
+      this.#logRejection(socket.remoteAddress, error.message);
       socket.destroy();
     });
   }
@@ -291,7 +291,7 @@ class Acceptor {
    */
   static async listen(address: string, context: AcceptorContext): Promise<Acceptor> {
     const { host, port } = parseAddress(address, "a node address");
-    if (context.credentials.tls === undefined && isOpenTo(host)) {
+    if (context.credentials.tls === undefined && isPublicHost(host)) {
       const message = `TLS is required to listen on ${address}, because it may be publicly reachable`;
       throw new KronError("KRON_OPTION_INVALID", message, {
         hint: "Listen on a private IP address, or configure certificates with --raft-cert, --raft-key, and --raft-ca",
@@ -327,22 +327,22 @@ class Acceptor {
     const { remoteAddress } = socket;
     try {
       requireAuthorized(link);
-      const hello = await welcome(link, this.#context, this.#context.judge);
+      const hello = await serverHandshake(link, this.#context, this.#context.authorize);
       this.#unauthenticated.markAuthenticated(socket);
       this.#context.onLink(link, hello);
     } catch (error) {
       // An authenticated node has already been told why. Anyone else gets no explanation.
-      this.#logRefusal(remoteAddress, messageOf(error));
+      this.#logRejection(remoteAddress, messageOf(error));
       link.end();
       link.socket.destroySoon();
     }
   }
 
-  #logRefusal(address: string | undefined, reason: string): void {
+  #logRejection(address: string | undefined, reason: string): void {
     const { clock, logger } = this.#context;
     const nowMs = clock.monotonicMs();
-    if (nowMs < this.#silentUntilMs) return;
-    this.#silentUntilMs = nowMs + logEveryMs;
+    if (nowMs < this.#muteLogUntilMs) return;
+    this.#muteLogUntilMs = nowMs + logEveryMs;
     logger.warn({ address, reason }, "Rejected a connection from another node");
   }
 }
@@ -363,15 +363,15 @@ function makeTlsServer(tls: NodeTls, onSocket: (socket: Socket) => void): Server
 function requireAuthorized(link: FrameSocket): void {
   const { socket } = link;
   if (!(socket instanceof TLSSocket) || socket.authorized) return;
-  const why = String(socket.authorizationError);
-  const error = new KronError("KRON_UNAUTHORIZED", `The certificate isn't valid for the cluster's CA: ${why}`, {
+  const reason = String(socket.authorizationError);
+  const error = new KronError("KRON_UNAUTHORIZED", `The certificate isn't valid for the cluster's CA: ${reason}`, {
     hint: "Every node needs a certificate signed by the same CA",
   });
-  refuse(link, error);
+  sendRejection(link, error);
   throw error;
 }
 
-const closed = new BlockList();
+const privateRanges = new BlockList();
 for (const [net, prefix] of [
   ["127.0.0.0", 8],
   ["10.0.0.0", 8],
@@ -380,16 +380,16 @@ for (const [net, prefix] of [
   ["100.64.0.0", 10],
   ["169.254.0.0", 16],
 ] as const) {
-  closed.addSubnet(net, prefix, "ipv4");
+  privateRanges.addSubnet(net, prefix, "ipv4");
 }
-closed.addAddress("::1", "ipv6");
-closed.addSubnet("fc00::", 7, "ipv6");
-closed.addSubnet("fe80::", 10, "ipv6");
+privateRanges.addAddress("::1", "ipv6");
+privateRanges.addSubnet("fc00::", 7, "ipv6");
+privateRanges.addSubnet("fe80::", 10, "ipv6");
 
 /** Whether `host` may be public, meaning it's neither loopback nor in a private range (RFC 1918, 4193, 6598). */
-function isOpenTo(host: string): boolean {
+function isPublicHost(host: string): boolean {
   if (host === "localhost") return false;
   const version = isIP(host);
   // Treat host names as public, since they can resolve to a different address later.
-  return version === 0 || !closed.check(host, version === 4 ? "ipv4" : "ipv6");
+  return version === 0 || !privateRanges.check(host, version === 4 ? "ipv4" : "ipv6");
 }

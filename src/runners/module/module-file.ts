@@ -10,9 +10,9 @@ import { pathOf } from "../../system/file-path.ts";
 
 /** The version of a file that doesn't exist. */
 export const missingVersion = "missing";
-const versionAgeMsMax = 1_000;
-const waitMsMin = 1_000;
-const waitMsMax = 300_000;
+const versionCheckIntervalMs = 1_000;
+const minBackoffMs = 1_000;
+const maxBackoffMs = 300_000;
 
 /** A target's module. All times are monotonic. */
 export class ModuleFile {
@@ -39,14 +39,14 @@ export class ModuleFile {
 
   /** Returns a string that changes whenever the file does. Checks the file at most once a second. */
   version(nowMs: number): string {
-    if (nowMs - this.#versionReadAtMs < versionAgeMsMax) return this.#version;
+    if (nowMs - this.#versionReadAtMs < versionCheckIntervalMs) return this.#version;
     this.#versionReadAtMs = nowMs;
     this.#version = versionOf(this.url);
     return this.#version;
   }
 
   /** Records that a thread loaded this version. */
-  noteLoaded(version: string): void {
+  markLoaded(version: string): void {
     this.loadedVersion = version;
     if (this.#failure?.version === version) this.#failure = undefined;
   }
@@ -55,16 +55,16 @@ export class ModuleFile {
    * Records that this version failed to load, and returns the backoff before the next try. It starts at 1 second and doubles up to 5
    * minutes.
    */
-  noteFailure(error: Error, version: string, nowMs: number): number {
+  recordFailure(error: Error, version: string, nowMs: number): number {
     const before = this.#failure?.version === version ? this.#failure.count : 0;
-    const waitMs = doubledMs(waitMsMin, before, waitMsMax);
+    const waitMs = doubledMs(minBackoffMs, before, maxBackoffMs);
     this.#failure = { error, version, count: before + 1, untilMs: nowMs + waitMs };
     this.loadedVersion = undefined;
     return waitMs;
   }
 
   /** Returns the last load error until its backoff expires or the file changes, so that attempts can fail without using a thread. */
-  refusal(clock: Pick<Clock, "monotonicMs">): Error | undefined {
+  cachedError(clock: Pick<Clock, "monotonicMs">): Error | undefined {
     if (this.#failure === undefined) return undefined;
     const { error, version, untilMs } = this.#failure;
     const nowMs = clock.monotonicMs();
@@ -86,8 +86,8 @@ function urlOf(path: string, baseDir: string): string {
   const before = pathOf(url).split(sep);
   const base = resolve(baseDir).split(sep);
   const release = base.findIndex((name, at) => name !== before[at]);
-  const isBeside = release > 0 && base.every((name, at) => at === release || name === before[at]);
-  if (!isBeside || existsSync(before.slice(0, release + 1).join(sep))) return url;
+  const isSiblingRelease = release > 0 && base.every((name, at) => at === release || name === before[at]);
+  if (!isSiblingRelease || existsSync(before.slice(0, release + 1).join(sep))) return url;
   const now = [...base, ...before.slice(base.length)].join(sep);
   return existsSync(now) ? pathToFileURL(now).href : url;
 }

@@ -5,7 +5,7 @@
 
 import { KronError } from "../../primitives/errors.ts";
 import { nextTurn, systemClock } from "../../system/system.ts";
-import { until } from "../../system/waiting.ts";
+import { pollUntil } from "../../system/waiting.ts";
 import { plainFields, plainText } from "../callback-context.ts";
 import type { HostReport } from "./module-hosts.ts";
 import { ModulePool } from "./module-pool.ts";
@@ -14,31 +14,31 @@ import type { PoolMessage, PoolRequest } from "./module-protocol.ts";
 /** How long attempts get to stop after the parent process exits. */
 const graceMs = 1_000;
 /** How long to wait for the threads to close before killing the process. */
-const closeMsMax = 1_000;
-const reportEveryMs = 1_000;
+const closeTimeoutMs = 1_000;
+const reportIntervalMs = 1_000;
 
 const clock = systemClock();
 const unsent: PoolMessage[] = [];
 /** Called once the messages are sent. Until then their threads count them as unread, which provides backpressure. */
-const whenSent: (() => void)[] = [];
+const sentCallbacks: (() => void)[] = [];
 let rssBytes = 0;
-let isSendDue = false;
+let isSendScheduled = false;
 let sending = Promise.resolve();
 
 const pool = new ModulePool({ clock, threads: Number(process.argv[2]) }, (message, read) => {
-  unsent.push(plain(message));
-  if (read !== undefined) whenSent.push(read);
+  unsent.push(toSerializable(message));
+  if (read !== undefined) sentCallbacks.push(read);
   sendSoon();
 });
 process.title = "kron host";
 // systemd may send SIGTERM to every process in a service while runs are still draining. Wait for the parent to close the channel instead.
 process.on("SIGTERM", () => undefined);
 process.on("message", (request: PoolRequest) => pool.send(request));
-process.on("disconnect", () => void end());
+process.on("disconnect", () => void shutDown());
 reportMemory();
 
 /** Some values that can be cloned between threads can't be sent over the IPC channel. */
-function plain(message: PoolMessage): PoolMessage {
+function toSerializable(message: PoolMessage): PoolMessage {
   if (message.kind !== "line") return message;
   return {
     ...message,
@@ -50,27 +50,27 @@ function plain(message: PoolMessage): PoolMessage {
 function reportMemory(): void {
   rssBytes = process.memoryUsage.rss();
   sendSoon();
-  clock.wakeAfter(reportEveryMs, reportMemory, false);
+  clock.wakeAfter(reportIntervalMs, reportMemory, false);
 }
 
 /** Batches this event loop iteration's messages, and sends them once the previous report has been written. */
 function sendSoon(): void {
-  if (isSendDue) return;
-  isSendDue = true;
+  if (isSendScheduled) return;
+  isSendScheduled = true;
   sending = sending.then(nextTurn).then(async () => {
-    isSendDue = false;
+    isSendScheduled = false;
     const kronReport: HostReport = { messages: unsent.splice(0), rssBytes };
-    const reads = whenSent.splice(0);
+    const reads = sentCallbacks.splice(0);
     // An error only means that the channel has closed.
     await new Promise((resolve) => process.send?.({ kronReport }, resolve));
     for (const read of reads) read();
   });
 }
 
-async function end(): Promise<void> {
+async function shutDown(): Promise<void> {
   pool.abortAll(new KronError("KRON_STOPPED", "The Kron process that started this attempt has exited"));
-  await until(clock, () => pool.isIdle, graceMs);
-  clock.wakeAfter(closeMsMax, () => process.kill(process.pid, "SIGKILL"));
+  await pollUntil(clock, () => pool.isIdle, graceMs);
+  clock.wakeAfter(closeTimeoutMs, () => process.kill(process.pid, "SIGKILL"));
   await pool.close();
   process.exit(0);
 }

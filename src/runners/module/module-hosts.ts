@@ -9,20 +9,20 @@ import { existsSync, realpathSync } from "node:fs";
 import type { Socket } from "node:net";
 import type { ModuleTarget } from "../../core/model/definition.ts";
 import { doubledMs } from "../../core/model/retry.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, CancelWait, TargetRunner } from "../../ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpec, CancelWait, TargetRunner } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { ownFile } from "../../system/process/package-files.ts";
 import { ownGroup, type Reaper, signalTree } from "../../system/process/reaper.ts";
-import { Silence } from "../../system/waiting.ts";
-import { visibleTo } from "../environment.ts";
+import { IdleTimeout } from "../../system/waiting.ts";
+import { inheritableEnvironment } from "../environment.ts";
 import { entryPath, type PoolMessage, type PoolRequest, type TaskPool } from "./module-protocol.ts";
-import { ModuleRunner, type RunnerParts } from "./module-runner.ts";
+import { ModuleRunner, type RunnerDeps } from "./module-runner.ts";
 
 /** Dependencies for creating hosts. `threads` applies to each host. */
-export interface HostParts extends RunnerParts {
+export interface HostDeps extends RunnerDeps {
   readonly reaper: Reaper;
   /** A host reports every second, and is killed as unresponsive after this long without a report. Defaults to 30 seconds. */
-  readonly silentMsMax?: number;
+  readonly unresponsiveTimeoutMs?: number;
 }
 
 /** What a host sends: its pool's messages and its resident memory. The first report also signals that it's ready. */
@@ -33,69 +33,69 @@ export interface HostReport {
 
 const entryName = "./module-host-main.js";
 /** The fallback path while a deploy has the file deleted. Hosts then fail to start, and their attempts are interrupted. */
-const firstEntry = ownFile(entryName, () => import.meta.url);
-const hostsMax = 64;
-const readyMsMax = 60_000;
-const silentMsMaxDefault = 30_000;
+const initialEntryPath = ownFile(entryName, () => import.meta.url);
+const maxHosts = 64;
+const readyTimeoutMs = 60_000;
+const defaultUnresponsiveTimeoutMs = 30_000;
 /** An idle host exits after this long. */
-const idleMsMax = 60_000;
+const idleTimeoutMs = 60_000;
 /** How long a host gets to terminate a thread, and to exit, before we kill it. */
-const terminateMsMax = 2_000;
-const endMsMax = 5_000;
+const terminateTimeoutMs = 2_000;
+const exitTimeoutMs = 5_000;
 /** A host's memory limit isn't enforced until it has been up this long. */
-const settledMsMin = 2_000;
+const memoryCheckDelayMs = 2_000;
 /** A host that crashes within `stableMs` of starting is restarted with backoff: immediately, then after 1 s, 2 s, and so on. */
 const stableMs = 10_000;
-const backoffMsMin = 1_000;
-const backoffMsMax = 30_000;
-const linesKeptMax = 100;
-const lineCharsMax = 4_096;
+const minBackoffMs = 1_000;
+const maxBackoffMs = 30_000;
+const maxLoggedLines = 100;
+const maxLineChars = 4_096;
 
 /** Manages a runtime's host processes. */
 export class ModuleHosts implements TargetRunner {
-  readonly #parts: HostParts;
+  readonly #deps: HostDeps;
   /** The latest host for each key. A crashed host stays here until it's replaced. */
   readonly #latest = new Map<string, Host>();
   /** Hosts that haven't exited. */
-  readonly #living = new Set<Host>();
+  readonly #alive = new Set<Host>();
 
   /** Throws `KRON_MODULE_UNUSABLE` if a bundler left out the hosts' entry point. */
-  constructor(parts: HostParts) {
-    this.#parts = parts;
-    entryPath(entryName, firstEntry);
+  constructor(deps: HostDeps) {
+    this.#deps = deps;
+    entryPath(entryName, initialEntryPath);
   }
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
-    const { path, isolate, maxMemoryBytes } = order.target as ModuleTarget;
+  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+    const { path, isolate, maxMemoryBytes } = spec.target as ModuleTarget;
     const key = isolate === "process" ? `${maxMemoryBytes} ${path}` : String(maxMemoryBytes);
     const latest = this.#latest.get(key);
-    if (latest?.isOpen === true) return latest.runner.start(order, done);
-    if (this.#latest.size >= hostsMax)
-      for (const [old, { isOpen }] of this.#latest) if (!isOpen) this.#latest.delete(old);
-    if (this.#latest.size >= hostsMax) {
-      const message = `Too many modules are running in their own processes (limit: ${hostsMax})`;
+    if (latest?.isAccepting === true) return latest.runner.start(spec, done);
+    if (this.#latest.size >= maxHosts)
+      for (const [old, { isAccepting }] of this.#latest) if (!isAccepting) this.#latest.delete(old);
+    if (this.#latest.size >= maxHosts) {
+      const message = `Too many modules are running in their own processes (limit: ${maxHosts})`;
       const hint = 'Use isolate: "thread" for modules that can share a process';
       done({ kind: "failed", error: new KronError("KRON_RUNNER_LOST", message, { hint }) });
       return { abort: () => undefined };
     }
-    const host = new Host(this.#parts, maxMemoryBytes, latest?.crashCount ?? 0);
+    const host = new Host(this.#deps, maxMemoryBytes, latest?.crashCount ?? 0);
     this.#latest.set(key, host);
-    this.#living.add(host);
-    void host.ended.then(() => this.#living.delete(host));
-    return host.runner.start(order, done);
+    this.#alive.add(host);
+    void host.ended.then(() => this.#alive.delete(host));
+    return host.runner.start(spec, done);
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#living].map(({ runner }) => runner.close()));
+    await Promise.all([...this.#alive].map(({ runner }) => runner.close()));
   }
 
   /** Describes the hosts that are accepting attempts. */
   views(): HostView[] {
-    return [...this.#latest].filter(([, host]) => host.isOpen).map(([key, host]) => ({ key, ...host.view() }));
+    return [...this.#latest].filter(([, host]) => host.isAccepting).map(([key, host]) => ({ key, ...host.view() }));
   }
 
   /** Routes future attempts to new hosts. The current hosts exit once their attempts finish. */
-  renew(): void {
+  recycle(): void {
     for (const host of this.#latest.values()) host.retire();
     this.#latest.clear();
   }
@@ -117,34 +117,34 @@ class Host implements TaskPool {
   readonly ended: Promise<void>;
   isReady = false;
   /** Whether it accepts new attempts. */
-  isOpen = true;
+  isAccepting = true;
   /** Consecutive host crashes, including this host's once it has exited. */
   crashCount: number;
-  readonly #parts: HostParts;
+  readonly #deps: HostDeps;
   readonly #maxMemoryBytes: number;
   #child: ChildProcess | undefined;
-  #onEnded: () => void = () => undefined;
+  #resolveExited: () => void = () => undefined;
   /** Cancels the current state's timeout: startup backoff, readiness, idleness or exit. */
   #cancelWait: CancelWait | undefined;
   /** Timeouts for threads that are being terminated, by task ID. */
   readonly #terminations = new Map<number, CancelWait>();
-  #silence: Silence | undefined;
+  #idleTimeout: IdleTimeout | undefined;
   #readyAtMs = Number.POSITIVE_INFINITY;
   #lineCount = 0;
   #isClosed = false;
-  #hasEnded = false;
+  #hasExited = false;
 
-  constructor(parts: HostParts, maxMemoryBytes: number, crashCount: number) {
+  constructor(deps: HostDeps, maxMemoryBytes: number, crashCount: number) {
     // `baseDir` may be a symlink that a deploy repoints. A host stays on the release it started with.
-    const baseDir = existsSync(parts.baseDir) ? realpathSync(parts.baseDir) : parts.baseDir;
-    this.#parts = { ...parts, baseDir };
+    const baseDir = existsSync(deps.baseDir) ? realpathSync(deps.baseDir) : deps.baseDir;
+    this.#deps = { ...deps, baseDir };
     this.#maxMemoryBytes = maxMemoryBytes;
     this.crashCount = crashCount;
-    this.runner = new ModuleRunner(this.#parts, this, () => this.#noteIdle());
+    this.runner = new ModuleRunner(this.#deps, this, () => this.#onIdle());
     this.ended = new Promise((resolve) => {
-      this.#onEnded = resolve;
+      this.#resolveExited = resolve;
     });
-    this.#wait(crashCount < 2 ? 0 : doubledMs(backoffMsMin, crashCount - 2, backoffMsMax), () => this.#spawn());
+    this.#wait(crashCount < 2 ? 0 : doubledMs(minBackoffMs, crashCount - 2, maxBackoffMs), () => this.#spawn());
   }
 
   view(): Omit<HostView, "key"> {
@@ -159,23 +159,23 @@ class Host implements TaskPool {
     if (request.kind !== "terminate") return;
     this.#terminations.set(
       request.id,
-      this.#parts.clock.wakeAfter(terminateMsMax, () => this.#signal("SIGKILL")),
+      this.#deps.clock.wakeAfter(terminateTimeoutMs, () => this.#signal("SIGKILL")),
     );
   }
 
   /** Stops accepting attempts, and exits after the last one finishes. */
   retire(): void {
-    this.isOpen = false;
+    this.isAccepting = false;
     if (this.runner.activeCount === 0) void this.runner.close();
   }
 
   close(): Promise<void> {
-    if (this.#isClosed || this.#hasEnded) return this.ended;
+    if (this.#isClosed || this.#hasExited) return this.ended;
     this.#isClosed = true;
-    this.isOpen = false;
-    this.#silence?.stop();
-    this.#wait(endMsMax, () => this.#signal("SIGKILL"));
-    if (this.#child === undefined) this.#exited(0, null);
+    this.isAccepting = false;
+    this.#idleTimeout?.stop();
+    this.#wait(exitTimeoutMs, () => this.#signal("SIGKILL"));
+    if (this.#child === undefined) this.#onExit(0, null);
     else if (this.#child.connected) this.#child.disconnect();
     // The host itself ignores SIGTERM. This is for any processes that its modules spawned.
     this.#signal("SIGTERM");
@@ -184,38 +184,38 @@ class Host implements TaskPool {
 
   #wait(ms: number, wake: () => void, keepsAlive = true): void {
     this.#cancelWait?.();
-    this.#cancelWait = this.#parts.clock.wakeAfter(ms, wake, keepsAlive);
+    this.#cancelWait = this.#deps.clock.wakeAfter(ms, wake, keepsAlive);
   }
 
   #spawn(): void {
-    const { baseDir, threads, reaper } = this.#parts;
+    const { baseDir, threads, reaper } = this.#deps;
     const expected = reaper.expect();
     const [name, value] = expected.variable;
     try {
       this.#child = spawn(
         process.execPath,
-        [...hostArguments(process.execArgv), entryPath(entryName, firstEntry), String(threads)],
+        [...hostArguments(process.execArgv), entryPath(entryName, initialEntryPath), String(threads)],
         {
           cwd: baseDir,
           ...ownGroup,
           stdio: ["ignore", "pipe", "pipe", "ipc"],
           serialization: "advanced",
-          env: { ...visibleTo(process.env), [name]: value },
+          env: { ...inheritableEnvironment(process.env), [name]: value },
         },
       );
     } catch (error) {
       expected.drop();
-      this.#exited(null, null, error);
+      this.#onExit(null, null, error);
       return;
     }
     const child = this.#child;
     if (child.pid === undefined) expected.drop();
     else void this.ended.then(expected.watch(child.pid));
-    child.on("error", (error) => this.#exited(null, null, error));
-    child.on("exit", (code, signal) => this.#exited(code, signal));
+    child.on("error", (error) => this.#onExit(null, null, error));
+    child.on("exit", (code, signal) => this.#onExit(code, signal));
     // Preloaded code, such as Node's `--watch` mode, may send messages too.
     child.on("message", (sent: { readonly kronReport?: HostReport } | null) => {
-      if (sent?.kronReport !== undefined) this.#received(sent.kronReport);
+      if (sent?.kronReport !== undefined) this.#onReport(sent.kronReport);
     });
     // Only the child process handle should keep us alive, and only while it has attempts. Bun's channel has no `unref`.
     child.channel?.unref?.();
@@ -225,13 +225,13 @@ class Host implements TaskPool {
         .on("data", (text: string) => this.#logOutput(text))
         .unref();
     }
-    this.#wait(readyMsMax, () => this.#killFrozen());
+    this.#wait(readyTimeoutMs, () => this.#killUnresponsive());
   }
 
-  #received({ messages, rssBytes }: HostReport): void {
-    if (this.#isClosed || this.#hasEnded) return;
+  #onReport({ messages, rssBytes }: HostReport): void {
+    if (this.#isClosed || this.#hasExited) return;
     if (!this.isReady) this.#becomeReady();
-    this.#silence?.noteMessage();
+    this.#idleTimeout?.reset();
     for (const message of messages) {
       if (message.kind === "result") {
         this.#terminations.get(message.id)?.();
@@ -239,44 +239,44 @@ class Host implements TaskPool {
       }
       this.runner.receive(message);
     }
-    const { clock, logger } = this.#parts;
+    const { clock, logger } = this.#deps;
     const isTooLarge = this.#maxMemoryBytes > 0 && rssBytes > this.#maxMemoryBytes;
-    if (!isTooLarge || !this.isOpen || clock.monotonicMs() - this.#readyAtMs < settledMsMin) return;
+    if (!isTooLarge || !this.isAccepting || clock.monotonicMs() - this.#readyAtMs < memoryCheckDelayMs) return;
     logger.warn({ host: this.#child?.pid, bytes: rssBytes }, "Replacing a module host that exceeded its memory limit");
     this.retire();
   }
 
   #becomeReady(): void {
-    const { clock, silentMsMax = silentMsMaxDefault } = this.#parts;
+    const { clock, unresponsiveTimeoutMs = defaultUnresponsiveTimeoutMs } = this.#deps;
     this.isReady = true;
     this.#readyAtMs = clock.monotonicMs();
     this.#cancelWait?.();
-    this.#silence = new Silence(clock, silentMsMax, () => this.#killFrozen());
-    if (this.runner.activeCount === 0) this.#noteIdle();
+    this.#idleTimeout = new IdleTimeout(clock, unresponsiveTimeoutMs, () => this.#killUnresponsive());
+    if (this.runner.activeCount === 0) this.#onIdle();
     else this.runner.sendWaiting();
   }
 
-  #noteIdle(): void {
-    if (this.#isClosed || this.#hasEnded) return;
-    if (!this.isOpen) void this.runner.close();
+  #onIdle(): void {
+    if (this.#isClosed || this.#hasExited) return;
+    if (!this.isAccepting) void this.runner.close();
     else if (this.isReady) {
       this.#child?.unref();
-      this.#wait(idleMsMax, () => this.runner.activeCount === 0 && this.retire(), false);
+      this.#wait(idleTimeoutMs, () => this.runner.activeCount === 0 && this.retire(), false);
     }
   }
 
   /** Modules run in worker threads, so the host's main thread only goes quiet if the whole process is stuck. */
-  #killFrozen(): void {
+  #killUnresponsive(): void {
     const pid = this.#child?.pid;
-    this.#parts.logger.warn({ host: pid }, "Killing an unresponsive module host");
+    this.#deps.logger.warn({ host: pid }, "Killing an unresponsive module host");
     this.#signal("SIGKILL");
-    this.#end(new KronError("KRON_RUNNER_LOST", `The process running the attempt stopped responding (pid ${pid})`));
+    this.#finish(new KronError("KRON_RUNNER_LOST", `The process running the attempt stopped responding (pid ${pid})`));
   }
 
   /** Signals the host and its child processes. */
   #signal(signal: NodeJS.Signals): void {
     const child = this.#child;
-    if (child?.pid === undefined || this.#hasEnded) return;
+    if (child?.pid === undefined || this.#hasExited) return;
     try {
       signalTree(child, signal);
     } catch {
@@ -285,56 +285,56 @@ class Host implements TaskPool {
     }
   }
 
-  #exited(exitCode: number | null, signal: string | null, cause?: unknown): void {
-    if (this.#hasEnded) return;
+  #onExit(exitCode: number | null, signal: string | null, cause?: unknown): void {
+    if (this.#hasExited) return;
     const pid = this.#child?.pid ?? null;
     const details = { pid, exitCode, signal };
-    if (!this.#isClosed) this.#parts.logger.warn({ host: pid, exitCode, signal, err: cause }, "A module host exited");
+    if (!this.#isClosed) this.#deps.logger.warn({ host: pid, exitCode, signal, err: cause }, "A module host exited");
     const ended = signal === null ? `exited with code ${exitCode}` : `was killed by ${signal}`;
     const how = cause === undefined ? `${ended} (pid ${pid})` : "failed to start";
     const message = this.isReady
       ? `The process running the attempt ${how}`
       : `The module's process never became ready: it ${how}`;
-    this.#end(
+    this.#finish(
       new KronError("KRON_RUNNER_LOST", message, { details, cause, hint: "See Kron's log for the process's output" }),
     );
   }
 
-  #end(error: KronError): void {
-    const wasStable = this.#parts.clock.monotonicMs() - this.#readyAtMs >= stableMs;
+  #finish(error: KronError): void {
+    const wasStable = this.#deps.clock.monotonicMs() - this.#readyAtMs >= stableMs;
     this.crashCount = this.#isClosed ? 0 : (wasStable ? 0 : this.crashCount) + 1;
-    this.#hasEnded = true;
-    this.isOpen = false;
-    this.#silence?.stop();
+    this.#hasExited = true;
+    this.isAccepting = false;
+    this.#idleTimeout?.stop();
     for (const cancel of [this.#cancelWait, ...this.#terminations.values()]) cancel?.();
-    this.runner.lose(error, "process-killed");
-    this.#onEnded();
+    this.runner.onPoolLost(error, "process-killed");
+    this.#resolveExited();
   }
 
   /** Logs the host's own output, which comes from native code or from Node when it crashes. */
   #logOutput(text: string): void {
-    if (this.#lineCount >= linesKeptMax) return;
+    if (this.#lineCount >= maxLoggedLines) return;
     this.#lineCount += 1;
-    const more = this.#lineCount === linesKeptMax ? { note: "Further output is suppressed" } : {};
-    this.#parts.logger.info(
-      { host: this.#child?.pid, output: text.slice(0, lineCharsMax), ...more },
+    const more = this.#lineCount === maxLoggedLines ? { note: "Further output is suppressed" } : {};
+    this.#deps.logger.info(
+      { host: this.#child?.pid, output: text.slice(0, maxLineChars), ...more },
       "Module host output",
     );
   }
 }
 
 /** Only one process can use an inspector port, and the other flags only make sense for this process's entry point. */
-const notForHosts = /^--(inspect|debug|input-type|check|test|watch)|^-c$/;
+const excludedFlags = /^--(inspect|debug|input-type|check|test|watch)|^-c$/;
 /** Flags that take inline code, either after an equals sign or as the next argument. */
-const withCode = /^(--eval|--print|-e|-p|-pe)(=|$)/;
+const inlineCodeFlags = /^(--eval|--print|-e|-p|-pe)(=|$)/;
 
 /** Filters `execArgv` down to the flags that make sense for a process running a different file. */
 export function hostArguments(execArgv: readonly string[]): string[] {
   const kept: string[] = [];
   for (let at = 0; at < execArgv.length; at++) {
     const argument = execArgv[at] as string;
-    if (withCode.test(argument)) at += argument.includes("=") ? 0 : 1;
-    else if (!notForHosts.test(argument)) kept.push(argument);
+    if (inlineCodeFlags.test(argument)) at += argument.includes("=") ? 0 : 1;
+    else if (!excludedFlags.test(argument)) kept.push(argument);
   }
   return kept;
 }

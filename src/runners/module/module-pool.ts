@@ -6,10 +6,10 @@ import { Piscina } from "piscina";
 import { toLoggedError } from "../../core/model/logged-error.ts";
 import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { Silence, within } from "../../system/waiting.ts";
+import { IdleTimeout, resolvesWithin } from "../../system/waiting.ts";
 import {
   entryPath,
-  notLoaded,
+  loadFailure,
   type PoolMessage,
   type PoolRequest,
   type Task,
@@ -20,7 +20,7 @@ import {
 } from "./module-protocol.ts";
 
 /** Dependencies for `ModulePool`. */
-export interface PoolParts {
+export interface PoolDeps {
   /** Always the system clock, even if timers use a virtual one, because threads run in real time. */
   readonly clock: Clock;
   /** The maximum number of tasks that the caller sends concurrently. */
@@ -32,16 +32,16 @@ export interface PoolParts {
 /** Receives a pool's messages. For output, it must call `read` once it has forwarded the message. */
 export type PoolListener = (message: PoolMessage, read?: () => void) => void;
 
-const loadTimeoutMsDefault = 10_000;
+const defaultLoadTimeoutMs = 10_000;
 /** Idle threads exit after this long, except for the last one in a pool. */
-const idleMsMax = 30_000;
+const idleTimeoutMs = 30_000;
 /**
  * How long to wait for a terminated thread, which can't exit while it's in a system call. This must be longer than the caller waits before
  * abandoning the attempt or killing the process. Otherwise the attempt would count as finished while the system call was still running.
  */
-const endMsMax = 10_000;
+const exitTimeoutMs = 10_000;
 /** How long `close` waits for a thread, measured from when the thread was terminated. */
-const closeMsMax = 2_000;
+const closeTimeoutMs = 2_000;
 
 /** A task that has been submitted to piscina. */
 interface Submission {
@@ -60,16 +60,16 @@ interface Submission {
 /** The module threads in one process. */
 export class ModulePool implements TaskPool {
   readonly isReady = true;
-  readonly #parts: PoolParts;
+  readonly #deps: PoolDeps;
   readonly #listener: PoolListener;
   readonly #entry = entryPath("./module-thread-entry.cjs");
   readonly #piscinas = new Map<string, Piscina>();
   readonly #submissions = new Map<number, Submission>();
   /** Terminated threads that `close` still has to wait for. */
-  readonly #endings = new Set<Promise<unknown>>();
+  readonly #pendingExits = new Set<Promise<unknown>>();
 
-  constructor(parts: PoolParts, listener: PoolListener) {
-    this.#parts = parts;
+  constructor(deps: PoolDeps, listener: PoolListener) {
+    this.#deps = deps;
     this.#listener = listener;
   }
 
@@ -90,7 +90,7 @@ export class ModulePool implements TaskPool {
         .catch(threadLost)
         .then((result) => this.#listener({ kind: "result", id, result }));
     } else if (request.kind === "abort") submission?.port.postMessage(request);
-    else if (submission !== undefined) this.#terminate(submission, threadLost("it was terminated"), endMsMax);
+    else if (submission !== undefined) this.#terminate(submission, threadLost("it was terminated"), exitTimeoutMs);
   }
 
   /** Aborts every attempt. */
@@ -104,15 +104,15 @@ export class ModulePool implements TaskPool {
       if (submission.result !== undefined) this.#listener({ kind: "result", id, result: submission.result });
     }
     for (const key of this.#piscinas.keys()) this.#destroy(key);
-    await Promise.all(this.#endings);
+    await Promise.all(this.#pendingExits);
   }
 
   async #run(task: Task): Promise<TaskResult> {
-    const { clock, loadTimeoutMs = loadTimeoutMsDefault } = this.#parts;
+    const { clock, loadTimeoutMs = defaultLoadTimeoutMs } = this.#deps;
     const piscina = this.#piscinaFor(task);
     const { port1: port, port2: threadPort } = new MessageChannel();
     // A new thread needs the main thread in order to start, so time that the main thread spends blocked must not count.
-    const loadWait = new Silence(clock, loadTimeoutMs, () => this.#giveUpLoad(submission, loadTimeoutMs));
+    const loadTimeout = new IdleTimeout(clock, loadTimeoutMs, () => this.#onLoadTimeout(submission, loadTimeoutMs));
     const submission: Submission = { task, piscina, port, signal: new EventEmitter(), state: "sent" };
     this.#submissions.set(task.id, submission);
     port.on("message", (message: ThreadMessage) => this.#onMessage(message, submission)).unref();
@@ -121,13 +121,13 @@ export class ModulePool implements TaskPool {
       await piscina.run({ task, port: threadPort }, { signal: submission.signal, transferList: [threadPort] });
     } catch (error) {
       this.#drain(submission);
-      const crash = notLoaded(task, `crashed its thread: ${toLoggedError(error)[1]}`);
+      const crash = loadFailure(task, `crashed its thread: ${toLoggedError(error)[1]}`);
       failure = await (submission.termination ?? (submission.state === "loading" ? crash : threadLost(error)));
     }
     // piscina has its own channel, so it can settle before the task's messages are emitted.
     this.#drain(submission);
     port.close();
-    loadWait.stop();
+    loadTimeout.stop();
     this.#submissions.delete(task.id);
     return submission.result ?? failure ?? threadLost("it sent no result");
   }
@@ -135,31 +135,31 @@ export class ModulePool implements TaskPool {
   /** Single-use threads get their own pool, so that they don't displace threads that have modules loaded. */
   #piscinaFor({ maxHeapMb, maxRuns }: Task): Piscina {
     const key = `${maxHeapMb} ${maxRuns === 1}`;
-    const piscina = this.#piscinas.get(key) ?? this.#makePiscina(maxHeapMb, maxRuns === 1 ? 0 : 1);
+    const piscina = this.#piscinas.get(key) ?? this.#createPiscina(maxHeapMb, maxRuns === 1 ? 0 : 1);
     this.#piscinas.set(key, piscina);
     if (this.#piscinas.size === 1) return piscina;
     // Destroy idle pools while there are too many threads.
     const busy = [piscina, ...Array.from(this.#submissions.values(), (submission) => submission.piscina)];
     for (const [otherKey, other] of this.#piscinas) {
-      if (!busy.includes(other) && this.threadCount > this.#parts.threads) this.#destroy(otherKey);
+      if (!busy.includes(other) && this.threadCount > this.#deps.threads) this.#destroy(otherKey);
     }
     return piscina;
   }
 
-  #makePiscina(maxHeapMb: number, minThreads: number): Piscina {
+  #createPiscina(maxHeapMb: number, minThreads: number): Piscina {
     const piscina = new Piscina({
       filename: this.#entry,
       name: "run",
       minThreads,
-      maxThreads: this.#parts.threads,
-      idleTimeout: idleMsMax,
+      maxThreads: this.#deps.threads,
+      idleTimeout: idleTimeoutMs,
       // With atomics, the thread would block between tasks. Timers left by one attempt would then fire during another.
       atomics: "disabled",
       recordTiming: false,
       ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
     });
     piscina.on("message", (sent: { readonly kronMessage?: ThreadOutput } | null | undefined) => {
-      if (sent?.kronMessage !== undefined) this.#passOutput(sent.kronMessage);
+      if (sent?.kronMessage !== undefined) this.#forwardOutput(sent.kronMessage);
     });
     // A thread died without a task. If it was still starting, piscina won't start another for the task that was waiting on it.
     piscina.on("error", (error: unknown) => {
@@ -177,21 +177,21 @@ export class ModulePool implements TaskPool {
     this.#piscinas.delete(key);
     // Otherwise piscina would replace the threads as they exit.
     piscina.options.minThreads = 0;
-    this.#noteEnding(piscina.destroy());
+    this.#trackExit(piscina.destroy());
   }
 
-  #noteEnding(exited: Promise<unknown>): void {
-    const ending = within(this.#parts.clock, exited, closeMsMax);
-    this.#endings.add(ending);
-    void ending.then(() => this.#endings.delete(ending));
+  #trackExit(exited: Promise<unknown>): void {
+    const pendingExit = resolvesWithin(this.#deps.clock, exited, closeTimeoutMs);
+    this.#pendingExits.add(pendingExit);
+    void pendingExit.then(() => this.#pendingExits.delete(pendingExit));
   }
 
-  #giveUpLoad(submission: Submission, afterMs: number): void {
+  #onLoadTimeout(submission: Submission, afterMs: number): void {
     this.#drain(submission);
     const { task, state } = submission;
     const hint = "Check its top-level code for an await that never settles or an infinite loop";
     if (state === "sent") this.#terminate(submission, threadLost(`it didn't respond within ${afterMs} ms`));
-    if (state === "loading") this.#terminate(submission, notLoaded(task, `took longer than ${afterMs} ms`, hint));
+    if (state === "loading") this.#terminate(submission, loadFailure(task, `took longer than ${afterMs} ms`, hint));
   }
 
   /** Kills a task's thread, which can be replaced immediately. With `waitMs`, the result waits up to that long for the thread to exit. */
@@ -200,11 +200,13 @@ export class ModulePool implements TaskPool {
     const { piscina, signal } = submission;
     const before = piscina.threads;
     signal.emit("abort");
-    const thread = before.find((one) => !piscina.threads.includes(one));
+    const thread = before.find((candidate) => !piscina.threads.includes(candidate));
     const exited = new Promise((resolve) => (thread === undefined ? resolve(undefined) : thread.once("exit", resolve)));
     submission.termination =
-      waitMs === undefined ? Promise.resolve(result) : within(this.#parts.clock, exited, waitMs).then(() => result);
-    this.#noteEnding(exited);
+      waitMs === undefined
+        ? Promise.resolve(result)
+        : resolvesWithin(this.#deps.clock, exited, waitMs).then(() => result);
+    this.#trackExit(exited);
   }
 
   /** Handles the messages that the thread has sent but the port hasn't emitted yet. */
@@ -216,7 +218,7 @@ export class ModulePool implements TaskPool {
   }
 
   #onMessage(message: ThreadMessage, submission: Submission): void {
-    if (message.kind === "output") this.#passOutput(message);
+    if (message.kind === "output") this.#forwardOutput(message);
     else if (message.kind === "loading") submission.state = "loading";
     else if (message.kind === "started") {
       submission.state = "executing";
@@ -227,16 +229,16 @@ export class ModulePool implements TaskPool {
     }
   }
 
-  #passOutput({ output, unread }: ThreadOutput): void {
+  #forwardOutput({ output, unread }: ThreadOutput): void {
     this.#listener(output, () => Atomics.sub(unread, 0, 1));
   }
 }
 
 function threadLost(error: unknown): TaskResult {
-  const [, why, , code] = toLoggedError(error);
+  const [, reason, , code] = toLoggedError(error);
   const message =
     code === "ERR_WORKER_OUT_OF_MEMORY"
       ? `The thread ran out of memory: ${code} (Raise maxHeap, or reduce the module's memory use)`
-      : `The thread died during the attempt: ${why}`;
+      : `The thread died during the attempt: ${reason}`;
   return { kind: "lost", error: toLoggedError(new KronError("KRON_RUNNER_LOST", message)) };
 }

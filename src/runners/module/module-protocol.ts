@@ -11,7 +11,7 @@ import type { OutputFile } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { pathOf } from "../../system/file-path.ts";
 import { ownFile } from "../../system/process/package-files.ts";
-import type { ContextOrder, LogLevel } from "../callback-context.ts";
+import type { ContextSpec, LogLevel } from "../callback-context.ts";
 
 /** Executes tasks. Never delivers a task's result synchronously from `send`. */
 export interface TaskPool {
@@ -35,7 +35,7 @@ export interface Task {
   readonly maxHeapMb: number;
   /** The thread is replaced after this many attempts. */
   readonly maxRuns: number;
-  readonly order: ContextOrder;
+  readonly order: ContextSpec;
   readonly outputFile: OutputFile | undefined;
 }
 
@@ -90,18 +90,18 @@ export type ThreadMessage =
   | ThreadOutput;
 
 /** The error for a module that can't be used. The hint is repeated in the message, because the history doesn't store hints. */
-export function unusable(message: string, hint?: string): KronError {
+export function unusableModuleError(message: string, hint?: string): KronError {
   return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { hint });
 }
 
 /** The result for a task whose module didn't finish loading. `how` continues the sentence "Loading the file …". */
-export function notLoaded({ url }: Task, how: string, hint?: string): TaskResult {
-  return { kind: "unusable", error: toLoggedError(unusable(`Loading ${pathOf(url)} ${how}`, hint)) };
+export function loadFailure({ url }: Task, how: string, hint?: string): TaskResult {
+  return { kind: "unusable", error: toLoggedError(unusableModuleError(`Loading ${pathOf(url)} ${how}`, hint)) };
 }
 
-/** Returns the path of a thread's or host's entry point, or else `otherwise`. Throws `KRON_MODULE_UNUSABLE` if a bundler left it out. */
-export function entryPath(name: string, otherwise?: string): string {
-  const path = ownFile(name, () => import.meta.url) ?? otherwise;
+/** Returns the path of a thread's or host's entry point, or else `fallback`. Throws `KRON_MODULE_UNUSABLE` if a bundler left it out. */
+export function entryPath(name: string, fallback?: string): string {
+  const path = ownFile(name, () => import.meta.url) ?? fallback;
   if (path !== undefined) return path;
   throw new KronError("KRON_MODULE_UNUSABLE", "Cannot run modules because Kron was bundled into this app", {
     hint: "Exclude kron-scheduler from the bundle, for example with esbuild --external:kron-scheduler",

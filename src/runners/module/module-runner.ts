@@ -8,14 +8,22 @@
 import type { ModuleTarget } from "../../core/model/definition.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import type { Ending } from "../../core/model/outcome.ts";
-import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Logger, OutputFile, TargetRunner } from "../../ports.ts";
+import type {
+  AttemptHandle,
+  AttemptResult,
+  AttemptSpec,
+  Clock,
+  Logger,
+  OutputFile,
+  TargetRunner,
+} from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import type { ContextOrder, OutputSink } from "../callback-context.ts";
+import type { ContextSpec, OutputSink } from "../callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
-import { type PoolMessage, type TaskPool, type TaskResult, unusable } from "./module-protocol.ts";
+import { type PoolMessage, type TaskPool, type TaskResult, unusableModuleError } from "./module-protocol.ts";
 
 /** Dependencies for `ModuleRunner`. */
-export interface RunnerParts {
+export interface RunnerDeps {
   /** Always the system clock, even if timers use a virtual one, because threads run in real time. */
   readonly clock: Clock;
   readonly logger: Logger;
@@ -25,16 +33,16 @@ export interface RunnerParts {
   /** How many attempts run concurrently. At least 1. */
   readonly threads: number;
   /** Returns the file for an attempt's output, or undefined if there is none. */
-  readonly outputOf: (order: AttemptOrder) => OutputFile | undefined;
+  readonly outputOf: (order: AttemptSpec) => OutputFile | undefined;
 }
 
-const filesKeptMax = 1_000;
+const maxCachedFiles = 1_000;
 
 interface Attempt {
-  readonly order: AttemptOrder;
+  readonly order: AttemptSpec;
   readonly file: ModuleFile;
   /** Undefined once the attempt has finished. */
-  done: ((end: AttemptEnd) => void) | undefined;
+  done: ((result: AttemptResult) => void) | undefined;
   /** Undefined while the attempt is waiting for a thread. */
   task: SentTask | undefined;
   abortReason?: Error;
@@ -56,7 +64,7 @@ interface SentTask {
 export class ModuleRunner implements TargetRunner {
   /** The number of unfinished attempts. */
   activeCount = 0;
-  readonly #parts: RunnerParts;
+  readonly #deps: RunnerDeps;
   readonly #pool: TaskPool;
   readonly #onIdle: (() => void) | undefined;
   readonly #files = new Map<string, ModuleFile>();
@@ -70,18 +78,18 @@ export class ModuleRunner implements TargetRunner {
   #isClosed = false;
 
   /** `onIdle` is called whenever the last active attempt finishes. */
-  constructor(parts: RunnerParts, pool: TaskPool, onIdle?: () => void) {
-    this.#parts = parts;
+  constructor(deps: RunnerDeps, pool: TaskPool, onIdle?: () => void) {
+    this.#deps = deps;
     this.#pool = pool;
     this.#onIdle = onIdle;
   }
 
-  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
+  start(order: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const file = this.#fileOf(order.target as ModuleTarget);
     const attempt: Attempt = { order, file, done, task: undefined, dropCount: 0 };
     this.activeCount += 1;
-    const refusal = this.#isClosed ? attemptStopped() : file.refusal(this.#parts.clock);
-    if (refusal !== undefined) this.#end(attempt, { kind: "failed", error: refusal });
+    const earlyError = this.#isClosed ? attemptStopped() : file.cachedError(this.#deps.clock);
+    if (earlyError !== undefined) this.#finish(attempt, { kind: "failed", error: earlyError });
     else {
       this.#waiting.set(file, (this.#waiting.get(file) ?? new Set<Attempt>()).add(attempt));
       this.#sendSoon();
@@ -96,12 +104,12 @@ export class ModuleRunner implements TargetRunner {
   close(): Promise<void> {
     this.#isClosed = true;
     const closed = this.#pool.close();
-    this.lose(attemptStopped(), "thread-terminated");
+    this.onPoolLost(attemptStopped(), "thread-terminated");
     return closed;
   }
 
   /** Call when the pool is gone. Attempts that were being terminated fail with `ending`. The rest are interrupted with `error`. */
-  lose(error: Error, ending: Ending): void {
+  onPoolLost(error: Error, ending: Ending): void {
     this.#isClosed = true;
     const sent = Array.from(this.#tasks.values(), ({ attempt }) => attempt);
     const attempts = [...sent, ...[...this.#waiting.values()].flatMap((waiting) => [...waiting])];
@@ -112,7 +120,7 @@ export class ModuleRunner implements TargetRunner {
   /** Sends waiting attempts while there are free threads. */
   sendWaiting(): void {
     for (const [file, waiting] of this.#waiting) {
-      if (this.#isClosed || !this.#pool.isReady || this.#running.size >= this.#parts.threads) return;
+      if (this.#isClosed || !this.#pool.isReady || this.#running.size >= this.#deps.threads) return;
       if (this.#isLoadingFirstTime(file)) continue;
       const [attempt] = waiting;
       if (attempt !== undefined) waiting.delete(attempt);
@@ -124,7 +132,7 @@ export class ModuleRunner implements TargetRunner {
   }
 
   receive(message: PoolMessage): void {
-    const { logger } = this.#parts;
+    const { logger } = this.#deps;
     if (message.kind === "outside") {
       logger.info({ runId: message.runId, output: message.text }, "Module output from outside an attempt");
     } else if (message.kind === "trouble") {
@@ -136,7 +144,7 @@ export class ModuleRunner implements TargetRunner {
   #onTaskMessage(message: Extract<PoolMessage, { id: number }>): void {
     const task = this.#tasks.get(message.id);
     if (task === undefined) return;
-    const { output } = this.#parts;
+    const { output } = this.#deps;
     const { order } = task.attempt;
     if (message.kind === "started") this.#onStarted(task, message.atMs);
     else if (message.kind === "result") this.#onResult(task, message.result);
@@ -145,12 +153,12 @@ export class ModuleRunner implements TargetRunner {
   }
 
   #fileOf(target: ModuleTarget): ModuleFile {
-    const known = this.#fileByTarget.get(target);
-    if (known !== undefined) return known;
-    if (this.#files.size >= filesKeptMax) this.#files.clear();
+    const cached = this.#fileByTarget.get(target);
+    if (cached !== undefined) return cached;
+    if (this.#files.size >= maxCachedFiles) this.#files.clear();
     const { path, export: exportName, isolate, maxHeapMb, maxRunsPerThread } = target;
     const key = JSON.stringify([path, exportName, isolate, maxHeapMb, maxRunsPerThread]);
-    const file = this.#files.get(key) ?? new ModuleFile(target, this.#parts.baseDir);
+    const file = this.#files.get(key) ?? new ModuleFile(target, this.#deps.baseDir);
     this.#files.set(key, file);
     this.#fileByTarget.set(target, file);
     return file;
@@ -165,12 +173,12 @@ export class ModuleRunner implements TargetRunner {
   }
 
   #send(attempt: Attempt): void {
-    const { clock, baseDir, outputOf } = this.#parts;
+    const { clock, baseDir, outputOf } = this.#deps;
     const { file, order } = attempt;
     const version = file.version(clock.monotonicMs());
     if (version === missingVersion) {
       const hint = `Relative paths are resolved from ${baseDir}. If the app has moved, start it from its new directory or set baseDir`;
-      this.#rejectModule(attempt, version, unusable(`Module not found: ${file.path}`, hint));
+      this.#rejectModule(attempt, version, unusableModuleError(`Module not found: ${file.path}`, hint));
       return;
     }
     this.#lastId += 1;
@@ -187,7 +195,7 @@ export class ModuleRunner implements TargetRunner {
       version,
       maxHeapMb: target.maxHeapMb,
       maxRuns,
-      order: toPlainOrder(order),
+      order: toPlainSpec(order),
       outputFile: outputOf(order),
     });
   }
@@ -201,7 +209,7 @@ export class ModuleRunner implements TargetRunner {
       return;
     }
     this.#waiting.get(file)?.delete(attempt);
-    this.#end(attempt, { kind: "failed", error: reason });
+    this.#finish(attempt, { kind: "failed", error: reason });
   }
 
   #terminate(attempt: Attempt): void {
@@ -214,14 +222,12 @@ export class ModuleRunner implements TargetRunner {
   }
 
   #executingMs({ task }: Attempt): number | undefined {
-    return task?.startedAtMs === undefined
-      ? undefined
-      : Math.max(0, this.#parts.clock.monotonicMs() - task.startedAtMs);
+    return task?.startedAtMs === undefined ? undefined : Math.max(0, this.#deps.clock.monotonicMs() - task.startedAtMs);
   }
 
   #onStarted(task: SentTask, atMs: number): void {
     task.startedAtMs = atMs;
-    task.attempt.file.noteLoaded(task.version);
+    task.attempt.file.markLoaded(task.version);
     this.#sendSoon();
   }
 
@@ -230,8 +236,8 @@ export class ModuleRunner implements TargetRunner {
     this.#tasks.delete(task.id);
     this.#running.delete(task);
     attempt.task = undefined;
-    if (result.kind === "succeeded") this.#end(attempt, result);
-    else if (result.kind === "failed") this.#end(attempt, { kind: "failed", error: fromLoggedError(result.error) });
+    if (result.kind === "succeeded") this.#finish(attempt, result);
+    else if (result.kind === "failed") this.#finish(attempt, { kind: "failed", error: fromLoggedError(result.error) });
     else if (result.kind === "unusable") this.#rejectModule(attempt, task.version, fromLoggedError(result.error));
     else if (result.kind === "declined") this.#requeue(attempt);
     else this.#onThreadLost(task, fromLoggedError(result.error));
@@ -241,7 +247,7 @@ export class ModuleRunner implements TargetRunner {
   /** Every idle thread could be about to die of a leftover error, so an attempt that never started gets one more chance per thread. */
   #onThreadLost({ attempt, startedAtMs }: SentTask, error: Error): void {
     attempt.dropCount += 1;
-    const canRetry = startedAtMs === undefined && !attempt.isTerminated && attempt.dropCount <= this.#parts.threads;
+    const canRetry = startedAtMs === undefined && !attempt.isTerminated && attempt.dropCount <= this.#deps.threads;
     if (canRetry) this.#requeue(attempt);
     else this.#interrupt(attempt, error, "thread-terminated");
   }
@@ -249,19 +255,19 @@ export class ModuleRunner implements TargetRunner {
   /** Puts an attempt that never started at the front of its module's queue. */
   #requeue(attempt: Attempt): void {
     const { file, abortReason } = attempt;
-    if (abortReason !== undefined) this.#end(attempt, { kind: "failed", error: abortReason });
+    if (abortReason !== undefined) this.#finish(attempt, { kind: "failed", error: abortReason });
     else this.#waiting.set(file, new Set([attempt, ...(this.#waiting.get(file) ?? [])]));
   }
 
   /** Fails `attempt` and those waiting for the same module. New ones fail too, until the file changes or a backoff has passed. */
   #rejectModule(attempt: Attempt, version: string, error: Error): void {
-    const { clock, logger } = this.#parts;
+    const { clock, logger } = this.#deps;
     const { file } = attempt;
-    const waitMs = file.noteFailure(error, version, clock.monotonicMs());
+    const waitMs = file.recordFailure(error, version, clock.monotonicMs());
     logger.warn({ module: file.path, waitMs, reason: error.message }, "Cannot load a module");
     const waiting = this.#waiting.get(file) ?? [];
     this.#waiting.delete(file);
-    for (const failed of [attempt, ...waiting]) this.#end(failed, { kind: "failed", error });
+    for (const failed of [attempt, ...waiting]) this.#finish(failed, { kind: "failed", error });
   }
 
   /** Defers `sendWaiting`, so that it never re-enters the pool or the engine. */
@@ -270,25 +276,25 @@ export class ModuleRunner implements TargetRunner {
   }
 
   #interrupt(attempt: Attempt, error: Error, ending: Ending): void {
-    this.#end(
+    this.#finish(
       attempt,
       attempt.isTerminated ? { kind: "failed", error: attempt.abortReason, ending } : { kind: "lost", error },
     );
   }
 
   /** Reports an attempt's result. Later calls have no effect. */
-  #end(attempt: Attempt, end: AttemptEnd): void {
+  #finish(attempt: Attempt, result: AttemptResult): void {
     const { done } = attempt;
     if (done === undefined) return;
     attempt.done = undefined;
     this.activeCount -= 1;
-    done(end);
+    done(result);
     if (this.activeCount === 0) this.#onIdle?.();
   }
 }
 
 /** A spec's fields may be getters, which don't survive structured cloning. */
-function toPlainOrder(order: AttemptOrder): ContextOrder {
+function toPlainSpec(order: AttemptSpec): ContextSpec {
   const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = order;
   const { scheduledAtMs, dueAtMs, startedAtMs, payload } = order;
   const identity = { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey };

@@ -12,18 +12,18 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { type MessagePort, parentPort, receiveMessageOnPort } from "node:worker_threads";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
-import { keptResult } from "../../core/model/payload.ts";
+import { toStoredResult } from "../../core/model/payload.ts";
 import { RunLogWriter } from "../../logs/run-log-writer.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { outsideRequests } from "../../system/async-context.ts";
+import { runInRootContext } from "../../system/async-context.ts";
 import { pathOf } from "../../system/file-path.ts";
 import { nextTurn, systemClock, toDate } from "../../system/system.ts";
 import { isThenable } from "../../system/waiting.ts";
 import {
   type Callback,
   CallbackContext,
-  type ContextOrder,
+  type ContextSpec,
   clonableFields,
   forCallback,
   type LogLevel,
@@ -31,12 +31,12 @@ import {
 } from "../callback-context.ts";
 import {
   type Abort,
-  notLoaded,
+  loadFailure,
   type Output,
   type Task,
   type TaskResult,
   type ThreadMessage,
-  unusable,
+  unusableModuleError,
 } from "./module-protocol.ts";
 
 /** A task, and the port that carries its abort, output and result. */
@@ -45,9 +45,9 @@ interface Assignment {
   readonly port: MessagePort;
 }
 
-const outsideCharsMax = 4_096;
+const maxStrayOutputChars = 4_096;
 /** Output is dropped while this many messages are unread, so that it can't exhaust the parent's memory. */
-const unreadMax = 10_000;
+const maxUnreadMessages = 10_000;
 
 const clock = systemClock();
 const storage = new AsyncLocalStorage<ThreadAttempt>();
@@ -62,9 +62,9 @@ let isAborted = false;
 let runCount = 0;
 let droppedCount = 0;
 /** False after an uncaught error or a failed load, either of which leaves the thread in an unknown state. */
-let isSound = true;
+let isHealthy = true;
 
-captureOutput(takeOutput);
+captureOutput(routeOutput);
 process
   .on("uncaughtException", (thrown) => onUncaughtError(thrown, current?.result))
   .on("unhandledRejection", (thrown) => onUncaughtError(thrown, undefined))
@@ -77,39 +77,39 @@ export async function run(given: Assignment): Promise<void> {
   isAborted = false;
   port.on("message", onAbort);
   const result = await loadAndExecute(given);
-  const isReusable = isFitFor(task);
+  const isReusable = canRun(task);
   // The pool terminates a thread that isn't reusable. If the thread exited on its own, Deno could lose the message.
   finish(result, isReusable);
   if (!isReusable) await new Promise(() => undefined);
 }
 
 function finish(result: TaskResult, isReusable: boolean): void {
-  say({ kind: "result", result, isReusable });
+  post({ kind: "result", result, isReusable });
   assignment = undefined;
   current = undefined;
 }
 
-function isFitFor({ url, version, maxRuns }: Task): boolean {
-  return isSound && runCount < maxRuns && (versions.get(url) ?? version) === version;
+function canRun({ url, version, maxRuns }: Task): boolean {
+  return isHealthy && runCount < maxRuns && (versions.get(url) ?? version) === version;
 }
 
 async function loadAndExecute({ task, port }: Assignment): Promise<TaskResult> {
-  if (!isFitFor(task)) return { kind: "declined" };
+  if (!canRun(task)) return { kind: "declined" };
   let handler: Callback;
   try {
     handler = await load(task);
   } catch (error) {
-    isSound = false;
+    isHealthy = false;
     return { kind: "unusable", error: toLoggedError(error) };
   }
   // Read the port directly, because an abort that arrived during a synchronous load hasn't been emitted yet.
-  if (isAborted || receiveMessageOnPort(port) !== undefined || !isFitFor(task)) return { kind: "declined" };
+  if (isAborted || receiveMessageOnPort(port) !== undefined || !canRun(task)) return { kind: "declined" };
   return execute(task, handler);
 }
 
 async function load({ url, exportName, version }: Task): Promise<Callback> {
   const key = `${url}\n${exportName}`;
-  if (!functions.has(key)) say({ kind: "loading" });
+  if (!functions.has(key)) post({ kind: "loading" });
   const call = functions.get(key) ?? (await loadExport(url, exportName));
   functions.set(key, call);
   versions.set(url, version);
@@ -117,12 +117,12 @@ async function load({ url, exportName, version }: Task): Promise<Callback> {
 }
 
 async function execute(task: Task, handler: Callback): Promise<TaskResult> {
-  say({ kind: "started", atMs: clock.monotonicMs() });
+  post({ kind: "started", atMs: clock.monotonicMs() });
   const attempt = new ThreadAttempt(task);
   current = attempt;
   runCount += 1;
   try {
-    const value = outsideRequests(() => storage.run(attempt, handler, forCallback(attempt.context)));
+    const value = runInRootContext(() => storage.run(attempt, handler, forCallback(attempt.context)));
     attempt.result = succeeded(isThenable(value) ? await value : value);
   } catch (error) {
     attempt.result = { kind: "failed", error: toLoggedError(error) };
@@ -140,10 +140,10 @@ function onAbort({ id, reason }: Abort): void {
 }
 
 function succeeded(value: unknown): TaskResult {
-  const kept = keptResult(value);
-  return kept !== undefined && "note" in kept
-    ? { kind: "succeeded", result: undefined, note: kept.note }
-    : { kind: "succeeded", result: kept?.value };
+  const stored = toStoredResult(value);
+  return stored !== undefined && "note" in stored
+    ? { kind: "succeeded", result: undefined, note: stored.note }
+    : { kind: "succeeded", result: stored?.value };
 }
 
 /** An attempt's context and output. */
@@ -162,15 +162,15 @@ class ThreadAttempt implements OutputSink {
     this.#file = outputFile;
   }
 
-  line({ runId }: ContextOrder, level: LogLevel, message: string, given: object | undefined, atMs: number): void {
+  line({ runId }: ContextSpec, level: LogLevel, message: string, given: object | undefined, atMs: number): void {
     const [text, fields] = [String(message), given === undefined ? undefined : clonableFields(given)];
-    if (this === current) sayIfRead({ kind: "line", id: this.#id, level, text, fields, atMs });
-    else sayIfRead({ kind: "outside", runId, text });
+    if (this === current) postOutput({ kind: "line", id: this.#id, level, text, fields, atMs });
+    else postOutput({ kind: "outside", runId, text });
   }
 
-  progress(_: ContextOrder, fraction: number, given: string | undefined, atMs: number): void {
+  progress(_: ContextSpec, fraction: number, given: string | undefined, atMs: number): void {
     const note = given === undefined ? undefined : String(given);
-    if (this === current) sayIfRead({ kind: "progress", id: this.#id, fraction, note, atMs });
+    if (this === current) postOutput({ kind: "progress", id: this.#id, fraction, note, atMs });
   }
 
   /**
@@ -180,8 +180,8 @@ class ThreadAttempt implements OutputSink {
   write(bytes: Uint8Array): boolean {
     if (this.#file === undefined || this !== current) return false;
     const { attempt, startedAtMs, log } = this.context;
-    const onTrouble = (error: Error): void => log.warn("Failed to write the run's output", { error: error.message });
-    this.writer ??= new RunLogWriter(this.#file, { attempt, startedAtMs, onTrouble });
+    const onError = (error: Error): void => log.warn("Failed to write the run's output", { error: error.message });
+    this.writer ??= new RunLogWriter(this.#file, { attempt, startedAtMs, onError });
     this.writer.write(bytes);
     return true;
   }
@@ -193,7 +193,7 @@ function onExit(code: number): void {
   const error = toLoggedError(
     new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which stopped its thread`),
   );
-  if (current === undefined) finish(notLoaded(assignment.task, `stopped its thread by calling ${call}`), false);
+  if (current === undefined) finish(loadFailure(assignment.task, `stopped its thread by calling ${call}`), false);
   else finish(current.result ?? { kind: "lost", error }, false);
 }
 
@@ -204,54 +204,56 @@ function onExit(code: number): void {
 function onUncaughtError(thrown: unknown, finalResult: TaskResult | undefined): void {
   const owner = storage.getStore() ?? current;
   const error = toLoggedError(thrown);
-  isSound = false;
+  isHealthy = false;
   if (assignment === undefined || owner !== current || finalResult !== undefined) {
-    sayIfRead({ kind: "trouble", runId: owner?.context.runId, error });
-  } else if (owner === undefined) finish(notLoaded(assignment.task, `caused an error: ${error[1]}`), false);
+    postOutput({ kind: "trouble", runId: owner?.context.runId, error });
+  } else if (owner === undefined) finish(loadFailure(assignment.task, `caused an error: ${error[1]}`), false);
   else finish({ kind: "failed", error }, false);
   // An attempt that isn't to blame gets to finish.
   if (assignment === undefined) process.exit(1);
 }
 
 /** Attributes output to the attempt whose async context wrote it, or else to the running attempt, if any. */
-function takeOutput(bytes: Uint8Array): void {
+function routeOutput(bytes: Uint8Array): void {
   const owner = storage.getStore() ?? current;
   if (owner?.write(bytes) === true) return;
-  const text = Buffer.from(bytes.buffer, bytes.byteOffset, Math.min(bytes.length, outsideCharsMax)).toString("utf8");
-  sayIfRead({ kind: "outside", runId: owner?.context.runId, text });
+  const text = Buffer.from(bytes.buffer, bytes.byteOffset, Math.min(bytes.length, maxStrayOutputChars)).toString(
+    "utf8",
+  );
+  postOutput({ kind: "outside", runId: owner?.context.runId, text });
 }
 
-function sayIfRead(output: Output): void {
-  if (Atomics.load(unread, 0) >= unreadMax) {
+function postOutput(output: Output): void {
+  if (Atomics.load(unread, 0) >= maxUnreadMessages) {
     droppedCount += 1;
     return;
   }
   Atomics.add(unread, 0, 1);
-  say({ kind: "output", output, unread });
+  post({ kind: "output", output, unread });
   if (droppedCount === 0) return;
   const text = `Dropped ${droppedCount} ${droppedCount === 1 ? "line" : "lines"} of output that arrived too fast`;
   droppedCount = 0;
   Atomics.add(unread, 0, 1);
-  say({ kind: "output", output: { kind: "outside", runId: undefined, text }, unread });
+  post({ kind: "output", output: { kind: "outside", runId: undefined, text }, unread });
 }
 
 /** Modules may use `parentPort` too, so we wrap our messages there. */
-function say(message: ThreadMessage): void {
+function post(message: ThreadMessage): void {
   if (assignment === undefined) parentPort?.postMessage({ kronMessage: message });
   else assignment.port.postMessage(message);
 }
 
 /**
- * Redirects everything written to `process.stdout` and `process.stderr` to `take`.
+ * Redirects everything written to `process.stdout` and `process.stderr` to `onOutput`.
  *
  * A worker's own streams forward output to the main thread asynchronously, so it would be lost if the thread exited.
  */
-function captureOutput(take: (bytes: Uint8Array) => void): void {
+function captureOutput(onOutput: (bytes: Uint8Array) => void): void {
   for (const stream of [process.stdout, process.stderr]) {
-    const write = (chunk: unknown, encodingOrDone?: unknown, whenDone?: unknown): boolean => {
+    const write = (chunk: unknown, encodingOrDone?: unknown, callback?: unknown): boolean => {
       const encoding = typeof encodingOrDone === "string" ? (encodingOrDone as BufferEncoding) : "utf8";
-      const done = typeof encodingOrDone === "function" ? encodingOrDone : whenDone;
-      take(typeof chunk === "string" ? Buffer.from(chunk, encoding) : toBytes(chunk));
+      const done = typeof encodingOrDone === "function" ? encodingOrDone : callback;
+      onOutput(typeof chunk === "string" ? Buffer.from(chunk, encoding) : toBytes(chunk));
       if (typeof done === "function") process.nextTick(done);
       return true;
     };
@@ -270,7 +272,7 @@ function toBytes(chunk: unknown): Uint8Array {
 }
 
 /** Must be shorter than the module load timeout. */
-const checkMsMax = 8_000;
+const syntaxCheckTimeoutMs = 8_000;
 
 /** Imports the function that `url` exports as `exportName`. Rejects with `KRON_MODULE_UNUSABLE`. */
 async function loadExport(url: string, exportName: string): Promise<Callback> {
@@ -280,15 +282,15 @@ async function loadExport(url: string, exportName: string): Promise<Callback> {
     if (/\.[cm]?tsx?$/.test(path)) await useTsx();
     namespace = (await import(url)) as Readonly<Record<string, unknown>>;
   } catch (cause) {
-    throw unusable(
-      toLoggedError(new Error(`Cannot load ${path}${lineOf(cause, path)}`, { cause }))[1],
+    throw unusableModuleError(
+      toLoggedError(new Error(`Cannot load ${path}${syntaxErrorLocation(cause, path)}`, { cause }))[1],
       hintFor(cause, path),
     );
   }
   const found = exportOf(namespace, exportName);
   if (typeof found === "function") return found as Callback;
   const names = Object.keys(namespace).map((name) => quote(name));
-  throw unusable(
+  throw unusableModuleError(
     `Expected ${path} to export a function as ${quote(exportName)}, got ${describe(found)}`,
     names.length === 0
       ? "Add `export default async function (context) { … }`"
@@ -328,19 +330,24 @@ async function installTsx(execArgv: readonly string[]): Promise<void> {
 function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: string): unknown {
   const direct = Object.hasOwn(namespace, exportName) ? namespace[exportName] : undefined;
   if (typeof direct === "function") return direct;
-  const { default: whole } = namespace;
-  const within =
-    typeof whole === "object" && whole !== null ? (whole as Readonly<Record<string, unknown>>)[exportName] : undefined;
-  return typeof within === "function" ? within : direct;
+  const { default: commonJsExports } = namespace;
+  const nested =
+    typeof commonJsExports === "object" && commonJsExports !== null
+      ? (commonJsExports as Readonly<Record<string, unknown>>)[exportName]
+      : undefined;
+  return typeof nested === "function" ? nested : direct;
 }
 
 /**
  * Finds a syntax error's line number with `node --check`, since the error itself doesn't include it. Returns "" if the error is in a file
  * that the module imports.
  */
-function lineOf(cause: unknown, path: string): string {
+function syntaxErrorLocation(cause: unknown, path: string): string {
   if (!(cause instanceof SyntaxError) || !/\.[cm]?js$/.test(path)) return "";
-  const { stderr } = spawnSync(process.execPath, ["--check", path], { encoding: "utf8", timeout: checkMsMax });
+  const { stderr } = spawnSync(process.execPath, ["--check", path], {
+    encoding: "utf8",
+    timeout: syntaxCheckTimeoutMs,
+  });
   const [first = ""] = String(stderr).split(/\r?\n/, 1);
   const line = /:(\d+)$/.exec(first)?.[1];
   return line === undefined ? "" : `, line ${line}`;

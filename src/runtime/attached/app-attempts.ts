@@ -4,69 +4,69 @@
  * work isn't repeated.
  */
 
-import { passOutput } from "../../api/workers/app-requests.ts";
-import { processText } from "../../core/model/run-details.ts";
+import { forwardOutput } from "../../api/workers/app-requests.ts";
+import { formatProcess } from "../../core/model/run-details.ts";
 import { appLeaseMs } from "../../core/state/worker-table.ts";
 import {
-  endMessage,
   FromApp,
-  faultyMessage,
   type Message,
   MessageSender,
-  ReceivedOrder,
-  readAbortReason,
-  readText,
-  readWhole,
+  malformedMessageError,
+  parseAbortReason,
+  parseIntegerField,
+  parseStringField,
+  ReceivedAttemptSpec,
+  resultMessage,
   ToApp,
 } from "../../engine/execution/app-protocol.ts";
 import type { Apps } from "../../engine/execution/apps.ts";
-import { type Attempt, AttemptWatch, nameOf, type StoppableOrder } from "../../engine/execution/attempt.ts";
-import type { AbortReason, EndReport } from "../../engine/execution/result-recorder.ts";
+import { type Attempt, AttemptTimeouts, nameOf, type StoppableSpec } from "../../engine/execution/attempt.ts";
+import type { AbortReason, ResultReport } from "../../engine/execution/result-recorder.ts";
 import type { CancelWait, Clock, Link, Logger, Runner } from "../../ports.ts";
-import { BusyMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 import { executeCallback } from "../../runners/callback.ts";
 import {
   type Callback,
   CallbackContext,
-  type ContextOrder,
+  type ContextSpec,
   type OutputSink,
   plainFields,
   plainText,
 } from "../../runners/callback-context.ts";
 import { processName } from "../../system/process/process-name.ts";
 import { systemClock, toDate } from "../../system/system.ts";
-import { Conditions, within } from "../../system/waiting.ts";
-import { newAppId } from "./app-processes.ts";
+import { Conditions, resolvesWithin } from "../../system/waiting.ts";
+import { createAppId } from "./app-processes.ts";
 
 /** How long a handler gets to return after its signal is aborted at shutdown, before it's abandoned. */
 export const abortGraceMs = 2_000;
 
 /** The longest that shutdown waits for an engine to record the final results. */
-const recordMsMax = 10_000;
+const recordTimeoutMs = 10_000;
 /** The longest delay that a timeout supports. */
-const waitMsMax = 2 ** 31 - 1;
+const maxTimeoutMs = 2 ** 31 - 1;
 
 /** What attempts need from a connection. */
 export interface AttemptSource {
   /** Returns the handler for an attempt, or undefined if this process doesn't have it. */
-  callbackOf(order: StoppableOrder): Callback | undefined;
+  callbackOf(order: StoppableSpec): Callback | undefined;
   /** Called when timers have finished, so that their callbacks can be dropped. */
   free(timerIds: readonly string[]): void;
 }
 
-interface AppAttemptsParts {
+interface AppAttemptsDeps {
   /** The timers' clock, which may be virtual. */
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
 /** A connection to an engine. */
-interface Line {
+interface EngineLink {
   readonly sender: MessageSender;
   readonly source: AttemptSource;
   readonly runner: Pick<Runner, "start">;
   /** When messages were last read, on the monotonic clock. */
-  readMs: number;
+  lastReadMs: number;
   /** Messages held back until the engine confirms that our lease is still valid. */
   unconfirmed: Message[] | undefined;
 }
@@ -76,42 +76,42 @@ export class AppAttempts {
   /** This process's ID in the log. */
   readonly id: string;
   /** Called with results that can't be sent because there's no connection. */
-  onWaiting: (ends: readonly Message[]) => void = () => undefined;
+  onUnsentResults: (results: readonly Message[]) => void = () => undefined;
   readonly #clock: Clock;
   readonly #realClock: Clock;
-  readonly #watch: AttemptWatch;
+  readonly #timeouts: AttemptTimeouts;
   /** Keyed by fencing token. */
-  readonly #executing = new BusyMap<number, Attempt>();
+  readonly #executing = new ChurnMap<number, Attempt>();
   /** Results that aren't in the log yet, keyed by fencing token. */
-  readonly #ends = new BusyMap<number, Message>();
+  readonly #results = new ChurnMap<number, Message>();
   /** Abandoned attempts that are still running. They count toward their tasks' limits. */
   readonly #abandoned = new Set<Attempt>();
   /** For each earlier engine in this process, the function that closes its runners and the attempts that still need them. */
-  readonly #runners = new Map<() => void, readonly Attempt[]>();
-  #line: Line | undefined;
+  readonly #retiredRunners = new Map<() => void, readonly Attempt[]>();
+  #engineLink: EngineLink | undefined;
   #droppedLineCount = 0;
   #cancelWake: CancelWait | undefined;
   #wakeAtMs = Number.POSITIVE_INFINITY;
   readonly #conditions = new Conditions();
 
-  constructor({ clock, logger }: AppAttemptsParts, realClock = systemClock()) {
-    this.id = newAppId();
+  constructor({ clock, logger }: AppAttemptsDeps, realClock = systemClock()) {
+    this.id = createAppId();
     this.#clock = clock;
     this.#realClock = realClock;
-    this.#watch = new AttemptWatch({
+    this.#timeouts = new AttemptTimeouts({
       clock,
       logger,
-      onEnd: (attempt, report) => this.#noteEnd(attempt, report),
-      onOverdue: (attempt) => this.#tellOverdue(attempt),
-      onLateEnd: (attempt) => {
-        if (this.#abandoned.delete(attempt)) this.#tellAbandoned(attempt, false);
+      onResult: (attempt, report) => this.#onResult(attempt, report),
+      onOverdue: (attempt) => this.#reportOverdue(attempt),
+      onLateResult: (attempt) => {
+        if (this.#abandoned.delete(attempt)) this.#reportAbandoned(attempt, false);
       },
     });
   }
 
   /** The fencing tokens of attempts that are running or have an unrecorded result. */
   get tokens(): number[] {
-    return [...this.#executing.keys(), ...this.#ends.keys()];
+    return [...this.#executing.keys(), ...this.#results.keys()];
   }
 
   get isExecuting(): boolean {
@@ -119,42 +119,42 @@ export class AppAttempts {
   }
 
   /** The unrecorded results. */
-  get ends(): Message[] {
-    return [...this.#ends.values()];
+  get results(): Message[] {
+    return [...this.#results.values()];
   }
 
   /** Runs the attempts that arrive over `link`, and reports their results on it. The engine must already have received `tokens`. */
   connect(link: Link, source: AttemptSource): void {
     const start: Runner["start"] = (order, done) => {
       const context = new CallbackContext(order, this.#clock, this.#output);
-      executeCallback(source.callbackOf(order as StoppableOrder), context, done, order.span);
+      executeCallback(source.callbackOf(order as StoppableSpec), context, done, order.span);
       return context;
     };
     const sender = new MessageSender(link, this.#realClock);
-    const readMs = this.#realClock.monotonicMs();
-    const line: Line = { sender, source, runner: { start }, readMs, unconfirmed: undefined };
-    this.#line = line;
-    for (const attempt of this.#abandoned) this.#tellAbandoned(attempt, true);
-    for (const end of this.#ends.values()) sender.send(end);
-    for (const attempt of this.#executing.values()) if (attempt.phase === "overdue") this.#tellOverdue(attempt);
+    const lastReadMs = this.#realClock.monotonicMs();
+    const line: EngineLink = { sender, source, runner: { start }, lastReadMs, unconfirmed: undefined };
+    this.#engineLink = line;
+    for (const attempt of this.#abandoned) this.#reportAbandoned(attempt, true);
+    for (const end of this.#results.values()) sender.send(end);
+    for (const attempt of this.#executing.values()) if (attempt.phase === "overdue") this.#reportOverdue(attempt);
     link.onMessages((messages) => this.#read(line, messages));
     link.onClose(() => {
-      if (this.#line !== line) return;
-      this.#line = undefined;
-      this.onWaiting(this.ends);
-      this.#noteProgress();
+      if (this.#engineLink !== line) return;
+      this.#engineLink = undefined;
+      this.onUnsentResults(this.results);
+      this.#checkWaiters();
     });
   }
 
   /** Reports to this process's own engine after it has become the leader. New runs start directly in that engine. */
-  connectHere(apps: Apps, output: OutputSink): void {
+  connectLocally(apps: Apps, output: OutputSink): void {
     const [near, far] = linkPair();
     apps.connect(this.id, this.tokens, {
       link: far,
       pid: process.pid,
-      process: processText(processName()),
+      process: formatProcess(processName()),
       isOwn: true,
-      output: (order, message) => passOutput(output, order, message),
+      output: (order, message) => forwardOutput(output, order, message),
       close: () => far.close(),
     });
     this.connect(near, { callbackOf: () => undefined, free: () => undefined });
@@ -163,22 +163,22 @@ export class AppAttempts {
   /** Continues attempts started by this process's own engine, after another process has become the leader. */
   adopt(attempts: readonly Attempt[]): void {
     for (const attempt of attempts) {
-      this.#watch.adopt(attempt);
-      if (attempt.report === undefined) this.#executing.set(attempt.order.fencingToken, attempt);
-      else this.#noteEnd(attempt, attempt.report);
+      this.#timeouts.adopt(attempt);
+      if (attempt.report === undefined) this.#executing.set(attempt.spec.fencingToken, attempt);
+      else this.#onResult(attempt, attempt.report);
     }
     this.#arm();
   }
 
   /** Calls `close` once none of these adopted attempts is still running. */
   closeAfter(attempts: readonly Attempt[], close: () => void): void {
-    this.#runners.set(close, attempts);
-    this.#noteProgress();
+    this.#retiredRunners.set(close, attempts);
+    this.#checkWaiters();
   }
 
   /** Aborts every attempt. If one succeeds anyway, its result still counts. */
   abortAll(reason: AbortReason): void {
-    for (const attempt of [...this.#executing.values()]) this.#watch.abort(attempt, reason);
+    for (const attempt of [...this.#executing.values()]) this.#timeouts.abort(attempt, reason);
     this.#arm();
   }
 
@@ -187,45 +187,45 @@ export class AppAttempts {
    * `mayBeRecorded`, also waits briefly for the results to reach the log, since unrecorded work would run again.
    */
   async finish(timeoutMs: number, mayBeRecorded: () => boolean): Promise<readonly string[]> {
-    const endMs = this.#realClock.monotonicMs() + timeoutMs;
+    const deadlineMs = this.#realClock.monotonicMs() + timeoutMs;
     const abandoned = await this.#stopAfter(timeoutMs);
-    const waitMs = Math.min(Math.max(endMs - this.#realClock.monotonicMs(), abortGraceMs), recordMsMax);
-    if (mayBeRecorded()) await within(this.#realClock, this.whenRecorded(), waitMs);
+    const waitMs = Math.min(Math.max(deadlineMs - this.#realClock.monotonicMs(), abortGraceMs), recordTimeoutMs);
+    if (mayBeRecorded()) await resolvesWithin(this.#realClock, this.whenRecorded(), waitMs);
     return abandoned;
   }
 
   async #stopAfter(timeoutMs: number): Promise<readonly string[]> {
-    if (await within(this.#realClock, this.whenIdle(), timeoutMs)) return [];
-    const asked = [...this.#executing.values()];
+    if (await resolvesWithin(this.#realClock, this.whenIdle(), timeoutMs)) return [];
+    const aborted = [...this.#executing.values()];
     this.abortAll("shutdown");
-    await within(this.#realClock, this.whenIdle(), abortGraceMs);
-    for (const attempt of [...this.#executing.values()]) this.#watch.abandon(attempt);
-    return asked.filter(({ phase }) => phase === "abandoned").map(nameOf);
+    await resolvesWithin(this.#realClock, this.whenIdle(), abortGraceMs);
+    for (const attempt of [...this.#executing.values()]) this.#timeouts.abandon(attempt);
+    return aborted.filter(({ phase }) => phase === "abandoned").map(nameOf);
   }
 
   /** Abandons the remaining attempts and tells the engine that no more reports are coming. Ignores any further attempts it sends. */
   leave(): void {
     this.abortAll("shutdown");
-    for (const attempt of [...this.#executing.values()]) this.#watch.abandon(attempt);
-    this.#line?.sender.send([FromApp.LEAVE]);
-    this.#line = undefined;
+    for (const attempt of [...this.#executing.values()]) this.#timeouts.abandon(attempt);
+    this.#engineLink?.sender.send([FromApp.LEAVE]);
+    this.#engineLink = undefined;
     this.#cancelWake?.();
   }
 
   /** Drops all attempts and results, because no engine will ever request them. */
   dropAll(): void {
     for (const token of this.tokens) this.#drop(token);
-    this.#noteProgress();
+    this.#checkWaiters();
   }
 
   /** Resolves once no attempts are running, apart from abandoned ones. */
   whenIdle(): Promise<void> {
-    return this.#conditions.when(() => this.#executing.size === 0 && this.#line?.unconfirmed === undefined);
+    return this.#conditions.when(() => this.#executing.size === 0 && this.#engineLink?.unconfirmed === undefined);
   }
 
   /** Resolves once every result has been recorded or dropped. */
   whenRecorded(): Promise<void> {
-    return this.#conditions.when(() => this.#ends.size === 0);
+    return this.#conditions.when(() => this.#results.size === 0);
   }
 
   /**
@@ -233,13 +233,13 @@ export class AppAttempts {
    * messages, we therefore confirm our lease with the engine first. The gap is measured from the last read, because a resumed process runs
    * its timers before it reads.
    */
-  #read(line: Line, messages: readonly Message[]): void {
+  #read(line: EngineLink, messages: readonly Message[]): void {
     const nowMs = this.#realClock.monotonicMs();
-    if (nowMs - line.readMs > appLeaseMs / 2 && line.unconfirmed === undefined) {
+    if (nowMs - line.lastReadMs > appLeaseMs / 2 && line.unconfirmed === undefined) {
       line.unconfirmed = [];
       line.sender.send([FromApp.CONFIRM]);
     }
-    line.readMs = nowMs;
+    line.lastReadMs = nowMs;
     for (const message of messages) {
       const { unconfirmed } = line;
       if (unconfirmed === undefined) this.#receive(line, message);
@@ -250,88 +250,88 @@ export class AppAttempts {
       }
     }
     this.#arm();
-    this.#noteProgress();
+    this.#checkWaiters();
   }
 
-  #receive(line: Line, message: Message): void {
-    if (this.#line !== line) return;
+  #receive(line: EngineLink, message: Message): void {
+    if (this.#engineLink !== line) return;
     switch (message[0]) {
       case ToApp.START: {
-        const attempt = this.#watch.create(new ReceivedOrder(message));
-        this.#executing.set(attempt.order.fencingToken, attempt);
-        this.#watch.execute(attempt, line.runner);
+        const attempt = this.#timeouts.create(new ReceivedAttemptSpec(message));
+        this.#executing.set(attempt.spec.fencingToken, attempt);
+        this.#timeouts.execute(attempt, line.runner);
         break;
       }
       case ToApp.STOP: {
         const [, token, reason] = message;
-        const attempt = this.#executing.get(readWhole(token));
-        if (attempt !== undefined) this.#watch.abort(attempt, readAbortReason(reason));
+        const attempt = this.#executing.get(parseIntegerField(token));
+        if (attempt !== undefined) this.#timeouts.abort(attempt, parseAbortReason(reason));
         break;
       }
       case ToApp.OVER:
-        for (let at = 1; at < message.length; at++) this.#drop(readWhole(message[at]));
+        for (let at = 1; at < message.length; at++) this.#drop(parseIntegerField(message[at]));
         break;
       case ToApp.FREE:
-        line.source.free(message.slice(1).map(readText));
+        line.source.free(message.slice(1).map(parseStringField));
         break;
       case ToApp.PING:
         line.sender.send([FromApp.PONG]);
         break;
       default:
-        throw faultyMessage("a known kind");
+        throw malformedMessageError("a known kind");
     }
   }
 
   #drop(token: number): void {
-    const attempt = this.#ends.delete(token) ? undefined : this.#executing.get(token);
+    const attempt = this.#results.delete(token) ? undefined : this.#executing.get(token);
     if (attempt === undefined) return;
     this.#executing.delete(token);
-    this.#watch.drop(attempt, "lost");
+    this.#timeouts.drop(attempt, "lost");
   }
 
-  #noteEnd(attempt: Attempt, report: EndReport): void {
-    const { order } = attempt;
+  #onResult(attempt: Attempt, report: ResultReport): void {
+    const { spec } = attempt;
     if (attempt.phase === "abandoned") {
       this.#abandoned.add(attempt);
-      this.#tellAbandoned(attempt, true);
+      this.#reportAbandoned(attempt, true);
     }
-    const end = endMessage(order, report);
-    this.#executing.delete(order.fencingToken);
-    this.#ends.set(order.fencingToken, end);
-    if (this.#line === undefined) this.onWaiting([end]);
-    else this.#line.sender.send(end);
-    this.#noteProgress();
+    const end = resultMessage(spec, report);
+    this.#executing.delete(spec.fencingToken);
+    this.#results.set(spec.fencingToken, end);
+    if (this.#engineLink === undefined) this.onUnsentResults([end]);
+    else this.#engineLink.sender.send(end);
+    this.#checkWaiters();
   }
 
-  #tellOverdue({ order }: Attempt): void {
-    this.#line?.sender.send([FromApp.OVERDUE, order.runNumber, order.fencingToken]);
+  #reportOverdue({ spec }: Attempt): void {
+    this.#engineLink?.sender.send([FromApp.OVERDUE, spec.runNumber, spec.fencingToken]);
   }
 
-  #tellAbandoned({ order: { target } }: Attempt, isExecuting: boolean): void {
-    this.#line?.sender.send([FromApp.ABANDONED, target.kind === "task" ? target.task : null, isExecuting]);
+  #reportAbandoned({ spec: { target } }: Attempt, isExecuting: boolean): void {
+    this.#engineLink?.sender.send([FromApp.ABANDONED, target.kind === "task" ? target.task : null, isExecuting]);
   }
 
-  #noteProgress(): void {
-    for (const [close, attempts] of this.#runners) {
-      if (attempts.some(({ order }) => this.#executing.has(order.fencingToken))) continue;
-      this.#runners.delete(close);
+  #checkWaiters(): void {
+    for (const [close, attempts] of this.#retiredRunners) {
+      if (attempts.some(({ spec }) => this.#executing.has(spec.fencingToken))) continue;
+      this.#retiredRunners.delete(close);
       close();
     }
     this.#conditions.check();
   }
 
   #arm(): void {
-    const atMs = this.#watch.nextDeadlineMs();
+    const atMs = this.#timeouts.nextDeadlineMs();
     // Waking too early is harmless: nothing is due, and we re-arm.
     if (atMs >= this.#wakeAtMs) return;
     this.#cancelWake?.();
     this.#wakeAtMs = atMs;
     const wake = (): void => {
       this.#wakeAtMs = Number.POSITIVE_INFINITY;
-      this.#watch.expire(this.#clock.monotonicMs());
+      this.#timeouts.expire(this.#clock.monotonicMs());
       this.#arm();
     };
-    const delayMs = Math.min(waitMsMax, Math.max(0, Math.ceil(atMs - this.#clock.monotonicMs())));
+    const delayMs = Math.min(maxTimeoutMs, Math.max(0, Math.ceil(atMs - this.#clock.monotonicMs())));
     this.#cancelWake = this.#clock.wakeAfter(delayMs, wake, false);
   }
 
@@ -346,8 +346,11 @@ export class AppAttempts {
         null,
       ];
       if (dropped > 0 && this.#sendOutput(FromApp.LINE, order, atMs, notice)) this.#droppedLineCount = 0;
-      const more = fields === undefined ? null : plainFields(fields);
-      if (!this.#sendOutput(FromApp.LINE, order, atMs, [level, plainText(String(text)), more]) && this.#line) {
+      const extraFields = fields === undefined ? null : plainFields(fields);
+      if (
+        !this.#sendOutput(FromApp.LINE, order, atMs, [level, plainText(String(text)), extraFields]) &&
+        this.#engineLink
+      ) {
         this.#droppedLineCount += 1;
       }
     },
@@ -356,9 +359,9 @@ export class AppAttempts {
     },
   };
 
-  #sendOutput(kind: number, order: ContextOrder, atMs: number, fields: Message): boolean {
-    const sender = this.#line?.sender;
-    if (sender === undefined || sender.isCongested || !(order instanceof ReceivedOrder)) return false;
+  #sendOutput(kind: number, order: ContextSpec, atMs: number, fields: Message): boolean {
+    const sender = this.#engineLink?.sender;
+    if (sender === undefined || sender.isCongested || !(order instanceof ReceivedAttemptSpec)) return false;
     sender.send([kind, order.runNumber, order.fencingToken, atMs, ...fields]);
     return true;
   }

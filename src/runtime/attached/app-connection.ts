@@ -1,31 +1,31 @@
 /** An attached app's connection to the leader. The app makes calls over it, and receives runs for its callbacks and tasks. */
 
 import type { Socket } from "node:net";
-import { ask } from "../../api/contract/call-operation.ts";
-import { type FinishedOptions, type RunResult, resultOf } from "../../api/contract/finished.ts";
-import type { AnswerOf, InputOf, RuntimeClient } from "../../api/contract/operations.ts";
-import type { ImplementedName } from "../../api/handlers/handlers.ts";
-import { idsMax, packRegistration } from "../../api/workers/app-requests.ts";
+import { callOperation } from "../../api/contract/call-operation.ts";
+import { type FinishedOptions, type RunResult, toRunResult } from "../../api/contract/finished.ts";
+import type { InputOf, ResponseOf, RuntimeClient } from "../../api/contract/operations.ts";
+import type { HandlerName } from "../../api/handlers/handlers.ts";
+import { maxIdsPerRequest, packRegistration } from "../../api/workers/app-requests.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
-import { formatMax } from "../../core/model/format.ts";
-import { processText } from "../../core/model/run-details.ts";
+import { maxFormat } from "../../core/model/format.ts";
+import { formatProcess } from "../../core/model/run-details.ts";
 import { isPlainObject } from "../../core/options/option-parser.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { type Registration, withCurrentClock } from "../../engine/commands/registration.ts";
-import type { StoppableOrder } from "../../engine/execution/attempt.ts";
+import type { StoppableSpec } from "../../engine/execution/attempt.ts";
 import { IpcClient, type IpcClientOptions } from "../../ipc/client.ts";
-import { BusyMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
 import type { Supervision } from "../../supervisor/supervision.ts";
 import { processName } from "../../system/process/process-name.ts";
 import { systemClock } from "../../system/system.ts";
 import { type Route, startAppHeartbeat } from "../heartbeat.ts";
-import type { NamedFunction, Runtime, RuntimeFigures } from "../runtime.ts";
+import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
 import type { AppAttempts } from "./app-attempts.ts";
 
 /** A socket to the leader, and the route that another thread can use to open its own. */
-export interface Dialled {
+export interface DialedSocket {
   readonly socket: Socket;
   readonly route: Route;
 }
@@ -34,31 +34,31 @@ export interface Dialled {
 export interface AppConnectionOptions {
   readonly dataDir: string;
   /** Connects to a store's leader instead of the process that holds `dataDir`. */
-  readonly dial?: (() => Promise<Dialled>) | undefined;
+  readonly dial?: (() => Promise<DialedSocket>) | undefined;
   readonly supervision: Supervision | undefined;
   readonly settings: KronSettings;
   /** These two outlive the connection. */
-  readonly functions: AppFunctions;
+  readonly functions: AppHandlers;
   readonly attempts: AppAttempts;
 }
 
 /** The calls that go to the engine, whichever process it's in. */
-export type AppCalls = Pick<Runtime, "schedule" | "ask" | "enqueue" | "finished" | "checkpoint" | "figures">;
+export type AppCalls = Pick<Runtime, "schedule" | "execute" | "enqueue" | "finished" | "checkpoint" | "stats">;
 
 /** An app's callbacks and task handlers. */
-export class AppFunctions {
-  /** Keyed by timer ID. `isAsked` is true while the `schedule` call is in flight. */
-  readonly callbacks = new BusyMap<string, { readonly callback: Callback; isAsked: boolean }>();
-  readonly tasks = new Map<string, NamedFunction>();
+export class AppHandlers {
+  /** Keyed by timer ID. `isScheduling` is true while the `schedule` call is in flight. */
+  readonly callbacks = new ChurnMap<string, { readonly callback: Callback; isScheduling: boolean }>();
+  readonly tasks = new Map<string, TaskHandler>();
 
   /** Returns the handler for an attempt. */
-  of({ timerId, target }: StoppableOrder): Callback | undefined {
+  handlerFor({ timerId, target }: StoppableSpec): Callback | undefined {
     return (target.kind === "task" ? this.tasks.get(target.task) : this.callbacks.get(timerId))?.callback;
   }
 
   /** Drops the callbacks of finished timers, except those that are being rescheduled. */
   free(timerIds: readonly string[]): void {
-    for (const id of timerIds) if (this.callbacks.get(id)?.isAsked === false) this.callbacks.delete(id);
+    for (const id of timerIds) if (this.callbacks.get(id)?.isScheduling === false) this.callbacks.delete(id);
   }
 }
 
@@ -81,15 +81,17 @@ export class AppConnection implements AppCalls {
       keepAlive,
       report: (err, message) => logger.error({ err }, message),
     };
-    const { socket, route = { kind: "directory", dataDir } }: Partial<Dialled> = (await dial?.()) ?? {};
-    const client = await (socket === undefined ? IpcClient.connect(dataDir, session) : IpcClient.over(socket, session));
+    const { socket, route = { kind: "directory", dataDir } }: Partial<DialedSocket> = (await dial?.()) ?? {};
+    const client = await (socket === undefined
+      ? IpcClient.connect(dataDir, session)
+      : IpcClient.overSocket(socket, session));
     try {
       const { id, tokens } = attempts;
       const params = {
         id,
         tokens,
-        format: formatMax,
-        process: processText(processName()),
+        format: maxFormat,
+        process: formatProcess(processName()),
         ...(supervision && { key: supervision.key, instance: supervision.instance }),
       };
       const { link, reply } = await client.link("app.attach", params);
@@ -101,9 +103,9 @@ export class AppConnection implements AppCalls {
       client.onClose(() => stopHeartbeat?.());
       if (attempts.isExecuting) ensureHeartbeat();
       attempts.connect(link, {
-        callbackOf: (order) => {
+        callbackOf: (spec) => {
           ensureHeartbeat();
-          return functions.of(order);
+          return functions.handlerFor(spec);
         },
         free: (timerIds) => functions.free(timerIds),
       });
@@ -117,24 +119,24 @@ export class AppConnection implements AppCalls {
   async schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { callbacks } = this.#options.functions;
     const { id } = registration;
-    const before = callbacks.get(id);
+    const previous = callbacks.get(id);
     // Store the callback first, because the first run can arrive before the response.
-    const given = callback === undefined ? undefined : { callback, isAsked: true };
-    if (given !== undefined) callbacks.set(id, given);
+    const entry = callback === undefined ? undefined : { callback, isScheduling: true };
+    if (entry !== undefined) callbacks.set(id, entry);
     try {
       return (await this.client.call("app.schedule", this.#pack(registration))) as ScheduleResult;
     } catch (error) {
-      if (given === undefined || callbacks.get(id) !== given) throw error;
-      if (before === undefined) callbacks.delete(id);
-      else callbacks.set(id, before);
+      if (entry === undefined || callbacks.get(id) !== entry) throw error;
+      if (previous === undefined) callbacks.delete(id);
+      else callbacks.set(id, previous);
       throw error;
     } finally {
-      if (given !== undefined) given.isAsked = false;
+      if (entry !== undefined) entry.isScheduling = false;
     }
   }
 
-  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
-    return ask(this.client as RuntimeClient, name, input);
+  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
+    return callOperation(this.client as RuntimeClient, name, input);
   }
 
   enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
@@ -142,15 +144,15 @@ export class AppConnection implements AppCalls {
   }
 
   async finished(id: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
-    const terms = { deadlineMs: 0, ...(signal && { signal }) };
-    return resultOf(await ask(this.client as RuntimeClient, "run.wait", { id, runId }, terms));
+    const callOptions = { deadlineMs: 0, ...(signal && { signal }) };
+    return toRunResult(await callOperation(this.client as RuntimeClient, "run.wait", { id, runId }, callOptions));
   }
 
   async checkpoint(): Promise<void> {
     await this.client.call("journal.compact", null);
   }
 
-  async figures(): Promise<RuntimeFigures> {
+  async stats(): Promise<RuntimeStats> {
     const status = await (this.client as RuntimeClient).call("runtime.status");
     const { timers, running, concurrency, waiting, due, abandoned, isWritable } = status;
     return { timers, running, concurrency, waiting, due, abandoned, isWritable };
@@ -159,9 +161,9 @@ export class AppConnection implements AppCalls {
   /** Registers this process's callbacks for existing timers. Drops the callbacks of timers that don't exist, and returns their IDs. */
   async register(ids: readonly string[]): Promise<readonly string[]> {
     const unknown: string[] = [];
-    for (let from = 0; from < ids.length; from += idsMax) {
-      const reply = await this.client.call("app.register", { ids: ids.slice(from, from + idsMax) });
-      unknown.push(...readUnknown(reply));
+    for (let from = 0; from < ids.length; from += maxIdsPerRequest) {
+      const reply = await this.client.call("app.register", { ids: ids.slice(from, from + maxIdsPerRequest) });
+      unknown.push(...parseUnknownIds(reply));
     }
     for (const id of unknown) this.#options.functions.callbacks.delete(id);
     return unknown;
@@ -201,7 +203,7 @@ export class AppConnection implements AppCalls {
   }
 }
 
-function readUnknown(reply: unknown): readonly string[] {
+function parseUnknownIds(reply: unknown): readonly string[] {
   const { unknown } = (reply ?? {}) as { unknown?: unknown };
   if (Array.isArray(unknown)) return unknown.filter((id) => typeof id === "string");
   throw new KronError("KRON_IPC_PROTOCOL", "The response to app.register has no list of unknown IDs");

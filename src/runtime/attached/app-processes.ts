@@ -11,42 +11,43 @@ import { join } from "node:path";
 import type { State } from "../../core/state/state.ts";
 import { appIdPrefix, isAppId } from "../../core/state/worker-table.ts";
 import type { Message } from "../../engine/execution/app-protocol.ts";
-import type { AppSurroundings, ProcessCondition } from "../../engine/execution/apps.ts";
+import type { ProcessCondition, ProcessProbe } from "../../engine/execution/apps.ts";
 import { processSpace } from "../../ipc/process-space.ts";
-import { quietly } from "../../journal/fs/files.ts";
-import { isAlive, markProcess, readBootId } from "../../journal/fs/lock.ts";
+import { ignoreErrors } from "../../journal/fs/files.ts";
+import { identifyProcess, isAlive, readBootId } from "../../journal/fs/lock.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 
-const endsName = "kron.ends";
+const spoolFileName = "kron.ends";
 /** An app ID is limited to 200 bytes, and the namespace may contain a host name. */
-const spaceCharsMax = 110;
+const maxNamespaceChars = 110;
 
-let ownSpace: string | undefined;
+let cachedNamespace: string | undefined;
 
 /** Creates an ID for an app in this process. Other processes on the machine can use it to tell whether this one has exited. */
-export function newAppId(): string {
-  const { pid, startTicks } = markProcess(process.pid);
-  return appIdPrefix + [spaceOfThisProcess(), pid, startTicks, randomId(systemRandom(), 4)].join("/");
+export function createAppId(): string {
+  const { pid, startTicks } = identifyProcess(process.pid);
+  return appIdPrefix + [currentProcessNamespace(), pid, startTicks, randomId(systemRandom(), 4)].join("/");
 }
 
 /** Identifies the set of processes that can query the OS about this one. */
-export function spaceOfThisProcess(): string {
-  ownSpace ??= processSpace().slice(0, spaceCharsMax);
-  return ownSpace;
+export function currentProcessNamespace(): string {
+  cachedNamespace ??= processSpace().slice(0, maxNamespaceChars);
+  return cachedNamespace;
 }
 
 /** Creates the process probe for the leader in `directory`. Without `hasNetwork`, every app must be on this machine. */
-export function appSurroundings(directory: string, hasNetwork: boolean): AppSurroundings {
+export function createProcessProbe(directory: string, hasNetwork: boolean): ProcessProbe {
   return {
     realClock: systemClock(),
     conditionOf: (id) => conditionOf(id, hasNetwork),
-    leftBy: (id) => readEnds(directory, id),
+    spooledMessagesOf: (id) => readSpooledResults(directory, id),
   };
 }
 
 function conditionOf(id: string, hasNetwork: boolean): ProcessCondition {
-  const [space = "", pid, startTicks] = id.slice(appIdPrefix.length).split("/");
-  if (space !== spaceOfThisProcess()) return hasNetwork || space.startsWith(readBootId()) ? "unknown" : "gone";
+  const [namespace = "", pid, startTicks] = id.slice(appIdPrefix.length).split("/");
+  if (namespace !== currentProcessNamespace())
+    return hasNetwork || namespace.startsWith(readBootId()) ? "unknown" : "gone";
   if (!isAlive(Number(pid))) return "gone";
   let stat: string;
   try {
@@ -62,21 +63,21 @@ function conditionOf(id: string, hasNetwork: boolean): ProcessCondition {
 }
 
 /** Appends an app's messages to the spool file. If that fails, their runs count as interrupted. */
-export function leaveEnds(directory: string, id: string, messages: readonly Message[]): void {
+export function spoolResults(directory: string, id: string, messages: readonly Message[]): void {
   if (messages.length === 0) return;
   const { serialize } = process.getBuiltinModule("node:v8");
-  quietly(() => {
+  ignoreErrors(() => {
     const lines = messages.map((message) => `\n${serialize([id, message]).toString("base64")}`);
-    appendFileSync(join(directory, endsName), lines.join(""), { mode: 0o600 });
+    appendFileSync(join(directory, spoolFileName), lines.join(""), { mode: 0o600 });
   });
 }
 
 /** Reads an app's spooled messages, skipping any that a crash truncated. */
-function readEnds(directory: string, id: string): Message[] {
+function readSpooledResults(directory: string, id: string): Message[] {
   const messages: Message[] = [];
-  quietly(() => {
-    for (const line of readFileSync(join(directory, endsName), "latin1").split("\n")) {
-      quietly(() => {
+  ignoreErrors(() => {
+    for (const line of readFileSync(join(directory, spoolFileName), "latin1").split("\n")) {
+      ignoreErrors(() => {
         const [from, message] = process.getBuiltinModule("node:v8").deserialize(Buffer.from(line, "base64"));
         if (from === id) messages.push(message);
       });
@@ -88,7 +89,7 @@ function readEnds(directory: string, id: string): Message[] {
 /**
  * Deletes the spool file once no app has a run. It has to stay until then, because the leader could be killed before recording the results.
  */
-export function removeEnds(directory: string, { workers }: State): void {
+export function removeSpooledResults(directory: string, { workers }: State): void {
   for (const { id, runningCount } of workers.values()) if (runningCount > 0 && isAppId(id)) return;
-  quietly(() => rmSync(join(directory, endsName), { force: true }));
+  ignoreErrors(() => rmSync(join(directory, spoolFileName), { force: true }));
 }

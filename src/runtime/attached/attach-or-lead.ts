@@ -6,52 +6,52 @@
 import type { Clock } from "../../ports.ts";
 import { isKronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
-import { pause } from "../../system/waiting.ts";
-import { stoppedEarly } from "../call-arguments.ts";
+import { sleep } from "../../system/waiting.ts";
+import { stoppedEarlyError } from "../call-arguments.ts";
 import type { Runtime } from "../runtime.ts";
 
-const pauseMs = 100;
+const retryDelayMs = 100;
 /** Long enough for the other process to shut down. Its drain timeout defaults to 12 seconds. */
-const shutdownMsMax = 30_000;
+const defaultTimeoutMs = 30_000;
 
 /**
- * Alternates between `join` and `hold` for up to `waitMsMax`, trying each at least once. Rejects with the last error from `join`, or the
+ * Alternates between `join` and `hold` for up to `timeoutMs`, trying each at least once. Rejects with the last error from `join`, or the
  * error for a directory that's reserved for a service. Rejects with `KRON_STOPPED` if `signal` is aborted.
  */
-export async function joinOrHold<Joined extends Runtime, Owning extends Runtime>(
-  ways: { readonly join: () => Promise<Joined>; readonly hold: () => Promise<Owning> },
+export async function attachOrLead<Follower extends Runtime, Leader extends Runtime>(
+  strategies: { readonly join: () => Promise<Follower>; readonly hold: () => Promise<Leader> },
   signal: AbortSignal,
-  waitMsMax = shutdownMsMax,
+  timeoutMs = defaultTimeoutMs,
   clock: Clock = systemClock(),
-): Promise<Joined | Owning> {
-  const endMs = clock.monotonicMs() + waitMsMax;
+): Promise<Follower | Leader> {
+  const deadlineMs = clock.monotonicMs() + timeoutMs;
   for (;;) {
-    if (signal.aborted) throw stoppedEarly();
-    let away: unknown;
+    if (signal.aborted) throw stoppedEarlyError();
+    let lastError: unknown;
     try {
-      return await ways.join();
+      return await strategies.join();
     } catch (error) {
-      if (!isAway(error)) throw error;
-      away = error;
+      if (!isLeaderGone(error)) throw error;
+      lastError = error;
     }
     try {
-      return await ways.hold();
+      return await strategies.hold();
     } catch (error) {
       if (!isKronError(error, "KRON_DIR_LOCKED") && !isKronError(error, "KRON_STORE_HELD")) throw error;
       // Prefer this error, which names the service that isn't running.
-      if (error.details?.service !== undefined) away = error;
+      if (error.details?.service !== undefined) lastError = error;
     }
-    if (clock.monotonicMs() > endMs) throw away;
-    await pause(clock, pauseMs, signal);
+    if (clock.monotonicMs() > deadlineMs) throw lastError;
+    await sleep(clock, retryDelayMs, signal);
   }
 }
 
-/** Backs off before the next `joinOrHold`. A process that's shutting down may still accept connections but reject their calls. */
-export function pauseBeforeJoining(signal: AbortSignal): Promise<void> {
-  return pause(systemClock(), pauseMs, signal);
+/** Backs off before the next `attachOrLead`. A process that's shutting down may still accept connections but reject their calls. */
+export function pauseBeforeAttaching(signal: AbortSignal): Promise<void> {
+  return sleep(systemClock(), retryDelayMs, signal);
 }
 
 /** Whether the error means that there's no leader, or that it's about to exit. */
-export function isAway(error: unknown): boolean {
+export function isLeaderGone(error: unknown): boolean {
   return isKronError(error) && ["KRON_UNREACHABLE", "KRON_STOPPED", "KRON_DISCONNECTED"].includes(error.code);
 }

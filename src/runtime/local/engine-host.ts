@@ -4,65 +4,65 @@
  */
 
 import type { KronSettings } from "../../config/kron-options.ts";
-import { isFunction } from "../../core/model/definition.ts";
+import { isHandlerTarget } from "../../core/model/definition.ts";
 import type { HistorySource } from "../../core/model/history.ts";
 import { Status } from "../../core/model/outcome.ts";
-import { processText } from "../../core/model/run-details.ts";
+import { formatProcess } from "../../core/model/run-details.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import { Commands, type ScheduleResult } from "../../engine/commands/commands.ts";
-import { GivenCallbacks, type Registration } from "../../engine/commands/registration.ts";
+import { RegisteredCallbacks, type Registration } from "../../engine/commands/registration.ts";
 import { Engine } from "../../engine/engine.ts";
 import type { EventSink } from "../../engine/events/events.ts";
 import type { App } from "../../engine/execution/apps.ts";
 import type { Attempt } from "../../engine/execution/attempt.ts";
-import { killMsMax } from "../../engine/execution/attempt.ts";
+import { killTimeoutMs } from "../../engine/execution/attempt.ts";
 import type { DataOrigin } from "../../engine/maintenance/inherited-hooks.ts";
 import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import type { LockRuntimeJournal, RuntimeJournal } from "../../history/runtime-journal.ts";
 import type { JournalNotice } from "../../journal/format/errors.ts";
 import type { Replay } from "../../journal/journal.ts";
-import { asOpenError } from "../../journal/opening.ts";
+import { toOpenError } from "../../journal/opening.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import { CallbackRunner } from "../../runners/callback.ts";
 import type { Callback, OutputSink } from "../../runners/callback-context.ts";
 import { missingVariables } from "../../runners/environment.ts";
 import type { ModuleHosts } from "../../runners/module/module-hosts.ts";
-import { makeTargetRunners, RunnerSet, TargetTools } from "../../runners/target-runners.ts";
-import type { CheckpointKeeper } from "../../snapshot/checkpointer.ts";
+import { createTargetRunners, RunnerSet, TargetResources } from "../../runners/target-runners.ts";
+import type { Checkpointer } from "../../snapshot/checkpointer.ts";
 import type { SnapshotNotice } from "../../snapshot/errors.ts";
 import { processName } from "../../system/process/process-name.ts";
 import type { Reaper } from "../../system/process/reaper.ts";
 import { nextTurn, randomId, systemClock } from "../../system/system.ts";
-import { within, withRealTime } from "../../system/waiting.ts";
+import { resolvesWithin, withRealTime } from "../../system/waiting.ts";
 import type { AppAttempts } from "../attached/app-attempts.ts";
-import { appSurroundings, removeEnds } from "../attached/app-processes.ts";
-import { shutdownTimeout } from "../call-arguments.ts";
-import type { NamedFunction } from "../runtime.ts";
-import type { DirectoryNews } from "../storage/guarded-directory.ts";
+import { createProcessProbe, removeSpooledResults } from "../attached/app-processes.ts";
+import { shutdownTimeoutError } from "../call-arguments.ts";
+import type { TaskHandler } from "../runtime.ts";
+import type { DirectoryEvent } from "../storage/guarded-directory.ts";
 import {
-  DirectoryOpening,
+  createCheckpointer,
+  DirectoryOpener,
   type DirectorySettings,
-  keepSnapshots,
   type OpenedDirectory,
 } from "../storage/open-directory.ts";
 import { directoryOrigin } from "../storage/origin-file.ts";
-import { lockOwnJournal } from "../storage/own-journal.ts";
+import { lockLocalJournal } from "../storage/own-journal.ts";
 import type { OnApplied } from "../storage/read-directory.ts";
-import { workCheck } from "./idle-detector.ts";
-import { keepingOutput } from "./output-recorder.ts";
+import { createBusyCheck } from "./idle-detector.ts";
+import { createOutputRecorder } from "./output-recorder.ts";
 
 /** How long an attempt gets to stop after its signal is aborted at shutdown. */
 const abortGraceMs = 2_000;
 
 /** How long to let attached apps' short runs finish before this engine closes. */
-const handOverMs = 500;
+const handoffGraceMs = 500;
 
 /** Called after an engine has loaded the snapshot, and before it replays the entries that follow. */
 export type OnReplay = (state: State) => OnApplied;
 
 /** The dependencies that an engine host gets from its caller. */
-export interface EmbeddedParts {
+export interface EngineHostDeps {
   readonly settings: KronSettings;
   readonly recurrences: Recurrences;
   /** See `EngineOptions.declaredIds`. */
@@ -73,10 +73,10 @@ export interface EmbeddedParts {
   readonly lockJournal?: LockRuntimeJournal | undefined;
   /** Whether the directory is temporary, because the log is in a database. */
   readonly isTemporary?: boolean;
-  /** Whether to hold back runs until `noteStarted`, so that the app's queued changes are applied first. */
+  /** Whether to hold back runs until `markStarted`, so that the app's queued changes are applied first. */
   readonly startsPaused?: boolean;
   /** Logs the startup and shutdown messages. Defaults to `logger.info`. */
-  readonly tell?: Logger["info"];
+  readonly logLifecycle?: Logger["info"];
   /** Called with the snapshot's state. The function it returns is called for each later log entry. */
   readonly onReplay?: OnReplay | undefined;
   /** Whether apps on other machines can attach. */
@@ -87,7 +87,7 @@ export interface EmbeddedParts {
    */
   readonly waitsForApps?: boolean;
   /** Continues this process's attempts if it stops being the leader. By default they're stopped. */
-  readonly heir?: AppAttempts | undefined;
+  readonly attemptAdopter?: AppAttempts | undefined;
 }
 
 /** An open directory and the components that run its timers. */
@@ -96,23 +96,23 @@ interface Opened extends OpenedDirectory<RuntimeJournal> {
   readonly output: OutputSink;
   readonly callbacks: CallbackRunner;
   readonly runners: RunnerSet;
-  readonly tools: TargetTools;
-  /** Closes the runners, after any module, command and HTTP attempts that were passed to `heir` have finished. */
+  readonly resources: TargetResources;
+  /** Closes the runners, after any module, command and HTTP attempts that were passed to `attemptAdopter` have finished. */
   readonly closeRunners: () => Promise<void>;
 }
 
 /** Journal notices that mean we should free disk space by dropping old segments. */
-const shortages: ReadonlySet<JournalNotice["kind"]> = new Set([
+const lowSpaceNotices: ReadonlySet<JournalNotice["kind"]> = new Set([
   "space-runs-out",
   "next-segment-failed",
   "write-refused",
 ]);
 
 /** An open directory and the engine that runs its timers. */
-export class Embedded {
+export class EngineHost {
   readonly engine: Engine;
   readonly commands: Commands;
-  readonly snapshots: CheckpointKeeper;
+  readonly snapshots: Checkpointer;
   readonly history: HistorySource;
   readonly #directory: string;
   readonly #opened: Opened;
@@ -120,21 +120,21 @@ export class Embedded {
   /** Logs a line tagged with the data directory or store. */
   readonly #log: Logger["info"];
   /** Timers scheduled by this process itself, as opposed to its clients. */
-  readonly #scheduled = new GivenCallbacks();
+  readonly #scheduled = new RegisteredCallbacks();
   readonly #stopWatching: (() => void) | undefined;
   readonly #waitsForApps: boolean;
   /** In a cluster, resolves once this node has tried to transfer leadership. */
-  #leftLead: Promise<void> | undefined;
+  #leadershipTransfer: Promise<void> | undefined;
   #beforeClosing: () => Promise<void> = () => Promise.resolve();
-  #onWrittenAnew: () => void = () => undefined;
+  #onRecreated: () => void = () => undefined;
   /** The callers of `whenDrained`. Undefined once the directory is closing. */
   #onDrained: (() => void)[] | undefined = [];
 
   private constructor(
     directory: string,
     opened: Opened,
-    snapshots: CheckpointKeeper,
-    { settings, tell = settings.logger.info, waitsForApps = false }: EmbeddedParts,
+    snapshots: Checkpointer,
+    { settings, logLifecycle = settings.logger.info, waitsForApps = false }: EngineHostDeps,
   ) {
     const { engine, journal } = opened;
     const { clock } = settings;
@@ -145,48 +145,55 @@ export class Embedded {
     this.history = opened.history;
     this.#directory = directory;
     this.#opened = opened;
-    this.#log = (fields, message) => tell({ ...(journal.logFields ?? { dataDir: directory }), ...fields }, message);
+    this.#log = (fields, message) =>
+      logLifecycle({ ...(journal.logFields ?? { dataDir: directory }), ...fields }, message);
     this.#clock = withRealTime(clock);
-    const isWorking = workCheck(engine, opened.callbacks);
+    const isWorking = createBusyCheck(engine, opened.callbacks);
     this.#stopWatching = clock.onIdle?.(() => !isWorking() && journal.pendingCount === 0 && !snapshots.isBusy);
   }
 
   /** Locks and recovers `directory`, and starts its engine. Rejects with any journal or snapshot error. */
-  static async open(directory: string, parts: EmbeddedParts): Promise<Embedded> {
-    const { settings } = parts;
+  static async open(directory: string, deps: EngineHostDeps): Promise<EngineHost> {
+    const { settings } = deps;
     // Startup takes real time, even under a virtual clock.
     const realClock = systemClock();
-    const beganMs = realClock.monotonicMs();
+    const startMs = realClock.monotonicMs();
     const listeners: DirectoryListeners = {};
-    const directorySettings = reportingTo(directory, parts, listeners);
-    const opening = new DirectoryOpening<RuntimeJournal>(directory, directorySettings);
+    const directorySettings = createDirectorySettings(directory, deps, listeners);
+    const opening = new DirectoryOpener<RuntimeJournal>(directory, directorySettings);
     let opened: Opened;
     const isReplica = (): boolean => (opened.journal.cluster?.()?.view().nodes.length ?? 1) > 1;
-    const hasOwnFiles = parts.isTemporary !== true && settings.disk === undefined;
+    const hasOwnFiles = deps.isTemporary !== true && settings.disk === undefined;
     const origin = hasOwnFiles ? directoryOrigin(directory, isReplica) : undefined;
     try {
       // 1. Lock the log, which is either in the directory or in a database.
-      const log = await opening.lock(parts.lockJournal ?? lockOwnJournal);
+      const log = await opening.lock(deps.lockJournal ?? lockLocalJournal);
       // 2. Load the state from the snapshot.
       const snapshot = await opening.loadSnapshot(log);
       // 3. Create the engine and its runners.
-      const made = makeEngine(directory, snapshot.state, () => opened.history, origin, parts);
+      const components = createEngine(directory, snapshot.state, () => opened.history, origin, deps);
       // 4. Apply the entries after the snapshot.
-      const replay = replayInto(made.engine, parts.onReplay?.(snapshot.state));
-      opened = { ...(await opening.recover(log, snapshot, replay, ({ archive }) => archive)), ...made };
+      const replay = replayInto(components.engine, deps.onReplay?.(snapshot.state));
+      opened = { ...(await opening.recover(log, snapshot, replay, ({ archive }) => archive)), ...components };
     } catch (error) {
       return await opening.abandon(error);
     }
     const { engine, journal, snapshot } = opened;
-    const found = foundAtStart(opened);
+    const found = startupLogFields(opened);
     // 5. Start checkpointing.
-    const snapshots = keepSnapshots(directory, opened, directorySettings, journal.members?.bind(journal));
-    engine.onSettled(() => snapshots.note());
-    listeners.shortage = () => snapshots.makeRoom();
+    const snapshots = createCheckpointer(directory, opened, directorySettings, journal.members?.bind(journal));
+    engine.onSettled(() => snapshots.onApplied());
+    listeners.lowSpace = () => snapshots.reclaimSpace();
     // 6. Open the log for writing. The engine leads immediately or, in a cluster, once its node is elected.
-    const lead = (): void => engine.step(parts.startsPaused === true ? "leadPaused" : "lead");
+    const lead = (): void => engine.step(deps.startsPaused === true ? "leadPaused" : "lead");
     try {
-      await journal.begin({ engine, snapshots, snapshot, boot: parts.heir?.id ?? randomId(settings.random, 8), lead });
+      await journal.begin({
+        engine,
+        snapshots,
+        snapshot,
+        boot: deps.attemptAdopter?.id ?? randomId(settings.random, 8),
+        lead,
+      });
     } catch (error) {
       await opened.runners.close();
       await snapshots.abandon();
@@ -195,13 +202,13 @@ export class Embedded {
       throw error;
     }
     // A heartbeat that's declared again must not be compared with the one that's being removed.
-    if (origin?.isCopy() === true) await engine.ledger.caughtUp();
-    removeEnds(directory, engine.data);
+    if (origin?.isCopy() === true) await engine.logWriter.caughtUp();
+    removeSpooledResults(directory, engine.data);
     snapshots.pruneHistory();
-    const embedded = new Embedded(directory, opened, snapshots, parts);
-    listeners.writtenAnew = () => embedded.#onWrittenAnew();
-    embedded.#log({ ...found, tookMs: Math.round(realClock.monotonicMs() - beganMs) }, "The engine has started");
-    return embedded;
+    const host = new EngineHost(directory, opened, snapshots, deps);
+    listeners.recreated = () => host.#onRecreated();
+    host.#log({ ...found, tookMs: Math.round(realClock.monotonicMs() - startMs) }, "The engine has started");
+    return host;
   }
 
   /** Receives attempts' log lines and progress, and stores them with their runs. */
@@ -211,12 +218,12 @@ export class Embedded {
 
   /** The module host processes. Undefined until a module needs one. */
   get hosts(): ModuleHosts | undefined {
-    return this.#opened.tools.hosts;
+    return this.#opened.resources.hosts;
   }
 
   /** Kills child processes if this process is killed. */
   reaper(): Promise<Reaper> {
-    return this.#opened.tools.reaper();
+    return this.#opened.resources.reaper();
   }
 
   get cluster(): ClusterControl | undefined {
@@ -239,28 +246,28 @@ export class Embedded {
   }
 
   /** Calls `listener` after a deleted directory has been recreated. Only the journal, snapshot and history are restored. */
-  onWrittenAnew(listener: () => void): void {
-    this.#onWrittenAnew = listener;
+  onRecreated(listener: () => void): void {
+    this.#onRecreated = listener;
   }
 
   /** Schedules a timer, and registers its callback if it has one. */
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { callbacks } = this.#opened;
-    const attach = (slot: number): void => {
-      if (callback !== undefined) callbacks.register(slot, callback);
+    const attach = (timerIndex: number): void => {
+      if (callback !== undefined) callbacks.register(timerIndex, callback);
     };
     return this.commands.schedule(registration, attach, this.#scheduled);
   }
 
   /** Lets runs start, now that the app has finished starting. */
-  noteStarted(): void {
+  markStarted(): void {
     this.engine.step("resume");
-    this.#scheduled.endStart(this.engine.clock.monotonicMs());
+    this.#scheduled.onStarted(this.engine.clock.monotonicMs());
   }
 
   /** Steps down so that another process can lead. Other processes' runs continue. */
-  async leave(): Promise<void> {
-    await within(this.#clock, Promise.all([this.#step("drain"), this.commands.settled()]), abortGraceMs);
+  async stepDown(): Promise<void> {
+    await resolvesWithin(this.#clock, Promise.all([this.#step("drain"), this.commands.settled()]), abortGraceMs);
     await this.closeNow();
   }
 
@@ -268,12 +275,12 @@ export class Embedded {
   register(byTimer: ReadonlyMap<string, Callback>): void {
     const { data } = this.engine;
     for (const [id, callback] of byTimer) {
-      const slot = data.timers.slotOf(id);
-      if (slot === undefined || data.timers.status.get(slot) === Status.CANCELLED) continue;
-      this.#opened.callbacks.register(slot, callback);
+      const timerIndex = data.timers.indexOf(id);
+      if (timerIndex === undefined || data.timers.status.get(timerIndex) === Status.CANCELLED) continue;
+      this.#opened.callbacks.register(timerIndex, callback);
       // This process scheduled the timer while another was the leader.
-      this.#scheduled.add(slot, data.timers.reference(slot));
-      this.engine.noteCallback(slot);
+      this.#scheduled.add(timerIndex, data.timers.reference(timerIndex));
+      this.engine.onCallbackRegistered(timerIndex);
     }
   }
 
@@ -281,18 +288,18 @@ export class Embedded {
   get callbacks(): ReadonlyMap<string, Callback> {
     const { timers } = this.engine.data;
     const byTimer = new Map<string, Callback>();
-    for (const [slot, callback] of this.#opened.callbacks.all()) {
-      const id = timers.idOf(slot);
+    for (const [timerIndex, callback] of this.#opened.callbacks.all()) {
+      const id = timers.idOf(timerIndex);
       if (id !== undefined) byTimer.set(id, callback);
     }
     return byTimer;
   }
 
   /** Registers a task's handler in this process. */
-  task(name: string, { callback, limit, attempts }: NamedFunction): void {
+  task(name: string, { callback, limit, attempts }: TaskHandler): void {
     this.engine.taskDefaults.set(name, attempts);
     this.#opened.callbacks.registerTask(name, callback, limit);
-    this.engine.noteTasks();
+    this.engine.onTasksChanged();
   }
 
   /** The tasks that have handlers in this process. */
@@ -303,9 +310,9 @@ export class Embedded {
   /** See `Runtime.drain`. Attached apps may still get runs (see `waitsForApps`). */
   async drain(): Promise<void> {
     // Outside a cluster there's no await before the drain starts, so no run can start after this call.
-    this.#leftLead ??= this.#opened.journal.retire?.();
-    if (this.#leftLead !== undefined) await this.#leftLead;
-    if (this.#mayRetire) await this.#retire();
+    this.#leadershipTransfer ??= this.#opened.journal.retire?.();
+    if (this.#leadershipTransfer !== undefined) await this.#leadershipTransfer;
+    if (this.#canRetire) await this.#retire();
     else await Promise.all([this.#step("drain"), this.engine.apps.whenIdle((app) => this.#waitsFor(app))]);
   }
 
@@ -318,41 +325,42 @@ export class Embedded {
   async close(timeoutMs: number): Promise<void> {
     const { engine } = this;
     const { dispatcher, apps } = engine;
-    const endMs = this.#clock.monotonicMs() + timeoutMs;
-    this.#leftLead ??= this.#opened.journal.retire?.();
-    if (this.#leftLead !== undefined) await this.#leftLead;
-    const leftMs = (): number => Math.max(0, endMs - this.#clock.monotonicMs());
-    if (this.#mayRetire) await within(this.#clock, this.#retire(), timeoutMs);
+    const deadlineMs = this.#clock.monotonicMs() + timeoutMs;
+    this.#leadershipTransfer ??= this.#opened.journal.retire?.();
+    if (this.#leadershipTransfer !== undefined) await this.#leadershipTransfer;
+    const remainingMs = (): number => Math.max(0, deadlineMs - this.#clock.monotonicMs());
+    if (this.#canRetire) await resolvesWithin(this.#clock, this.#retire(), timeoutMs);
     // Changes that are queued behind others are still applied.
     const idle = this.#step("drain").then(() => this.commands.settled());
     if (apps.isBusy(() => true)) {
-      await within(
+      await resolvesWithin(
         this.#clock,
         apps.whenIdle(() => true),
-        Math.min(handOverMs, leftMs()),
+        Math.min(handoffGraceMs, remainingMs()),
       );
-      await within(
+      await resolvesWithin(
         this.#clock,
         apps.whenIdle((app) => this.#waitsFor(app)),
-        leftMs(),
+        remainingMs(),
       );
     }
     let abandoned: string[] = [];
-    if (!(await within(this.#clock, idle, leftMs()))) {
-      engine.cutAll();
-      if (!(await within(this.#clock, idle, abortGraceMs))) {
+    if (!(await resolvesWithin(this.#clock, idle, remainingMs()))) {
+      engine.interruptAll();
+      if (!(await resolvesWithin(this.#clock, idle, abortGraceMs))) {
         abandoned = engine.terminateAll();
         const isTerminating = dispatcher.executingCount > 0;
-        if (isTerminating && !(await within(this.#clock, idle, killMsMax))) abandoned.push(...dispatcher.abandonAll());
-        await within(this.#clock, idle, abortGraceMs);
+        if (isTerminating && !(await resolvesWithin(this.#clock, idle, killTimeoutMs)))
+          abandoned.push(...dispatcher.abandonAll());
+        await resolvesWithin(this.#clock, idle, abortGraceMs);
       }
     }
     await this.closeNow();
-    if (abandoned.length > 0) throw shutdownTimeout(abandoned);
+    if (abandoned.length > 0) throw shutdownTimeoutError(abandoned);
   }
 
-  get #mayRetire(): boolean {
-    return !this.#waitsForApps && this.engine.apps.isUsed;
+  get #canRetire(): boolean {
+    return !this.#waitsForApps && this.engine.apps.isActive;
   }
 
   #waitsFor({ state }: App): boolean {
@@ -397,8 +405,8 @@ export class Embedded {
     engine.step("stop");
     await attempt(closeRunners);
     await attempt(() => journal.drain());
-    const isLastRead = engine.state !== "failed" && journal.isRemote !== true;
-    await attempt(() => (isLastRead ? snapshots.close() : snapshots.abandon()));
+    const shouldCheckpoint = engine.state !== "failed" && journal.isRemote !== true;
+    await attempt(() => (shouldCheckpoint ? snapshots.close() : snapshots.abandon()));
     await attempt(() => snapshot.store.close());
     await attempt(() => journal.close());
     this.#stopWatching?.();
@@ -412,48 +420,52 @@ export class Embedded {
         hasFailed ? "The engine has stopped after a failure" : "The engine has stopped",
       );
     }
-    if (failures.length > 0) throw asOpenError(failures[0], this.#directory, "close");
+    if (failures.length > 0) throw toOpenError(failures[0], this.#directory, "close");
   }
 }
 
 /** Callbacks for directory events. They're assigned later, once the components that handle them exist. */
 interface DirectoryListeners {
   /** The disk is full or nearly full. */
-  shortage?: () => void;
+  lowSpace?: () => void;
   /** The directory was deleted and has been recreated with its journal and snapshot. */
-  writtenAnew?: () => void;
+  recreated?: () => void;
 }
 
-function reportingTo(directory: string, parts: EmbeddedParts, listeners: DirectoryListeners): DirectorySettings {
-  const { logger } = parts.settings;
-  const reportDirectory = (news: DirectoryNews): void => {
+function createDirectorySettings(
+  directory: string,
+  deps: EngineHostDeps,
+  listeners: DirectoryListeners,
+): DirectorySettings {
+  const { logger } = deps.settings;
+  const reportDirectory = (event: DirectoryEvent): void => {
     // No timer depends on temporary files, and a failed snapshot is reported separately.
-    if (parts.isTemporary !== true) logDirectoryNews(logger, directory, news);
+    if (deps.isTemporary !== true) logDirectoryEvent(logger, directory, event);
     // Defer this, because we may be inside a journal call.
-    if (news.kind === "written-anew") queueMicrotask(() => listeners.writtenAnew?.());
+    if (event.kind === "written-anew") queueMicrotask(() => listeners.recreated?.());
   };
   return {
-    ...parts.settings,
+    ...deps.settings,
     reportJournal: (notice) => {
       logger.warn({ ...notice }, noticeMessages[notice.kind]);
-      if (shortages.has(notice.kind)) listeners.shortage?.();
+      if (lowSpaceNotices.has(notice.kind)) listeners.lowSpace?.();
     },
     reportSnapshot: (notice) => logger.warn({ ...notice }, noticeMessages[notice.kind]),
     // A cluster node's directory isn't recreated. Its peers have the log, and it rejoins as a new member.
-    isTemporary: parts.isTemporary,
-    reportDirectory: parts.lockJournal === undefined || parts.isTemporary === true ? reportDirectory : undefined,
+    isTemporary: deps.isTemporary,
+    reportDirectory: deps.lockJournal === undefined || deps.isTemporary === true ? reportDirectory : undefined,
   };
 }
 
-function replayInto({ ledger, data }: Engine, onApplied: OnApplied | undefined): Replay {
+function replayInto({ logWriter, data }: Engine, onApplied: OnApplied | undefined): Replay {
   return (index, term, entry) => {
-    const applied = ledger.replay(index, term, entry);
+    const applied = logWriter.replay(index, term, entry);
     onApplied?.(data, entry, applied);
   };
 }
 
 /** What startup found, for the startup log line. */
-function foundAtStart({ engine, journal, snapshot }: Opened): object {
+function startupLogFields({ engine, journal, snapshot }: Opened): object {
   const { appliedIndex, isRunning, timers } = engine.data;
   const read = { snapshotIndex: snapshot.index, entries: appliedIndex - snapshot.index, timers: timers.size };
   // In a cluster, the runs belong to the leader, which may still be alive.
@@ -461,32 +473,35 @@ function foundAtStart({ engine, journal, snapshot }: Opened): object {
   return { ...read, afterCrash: isRunning, interruptedRuns: engine.ownRunCount };
 }
 
-function logDirectoryNews(logger: Logger, dataDir: string, news: DirectoryNews): void {
-  if (news.kind === "written-anew") {
+function logDirectoryEvent(logger: Logger, dataDir: string, event: DirectoryEvent): void {
+  if (event.kind === "written-anew") {
     const hint = "Use dataDir, --data-dir or KRON_HOME to keep it outside the directories that your deploys replace";
     logger.warn({ dataDir, hint }, "The data directory was deleted and has been recreated. No timers were lost");
-  } else logger.error({ code: news.error.code, hint: news.error.hint }, `Timers have stopped. ${news.error.message}`);
+  } else
+    logger.error({ code: event.error.code, hint: event.error.hint }, `Timers have stopped. ${event.error.message}`);
 }
 
-function makeEngine(
+function createEngine(
   dataDir: string,
   state: State,
   history: () => HistorySource,
   origin: DataOrigin | undefined,
-  parts: EmbeddedParts,
+  deps: EngineHostDeps,
 ): Omit<Opened, keyof OpenedDirectory> {
-  const { settings, events, recurrences } = parts;
-  const output: OutputSink = keepingOutput(parts.output, () => engine);
+  const { settings, events, recurrences } = deps;
+  const output: OutputSink = createOutputRecorder(deps.output, () => engine);
   const { clock, logger, concurrency, orphanAfterMs, keepAlive } = settings;
   const { timers } = state;
-  const referenceOf = (slot: number): number => timers.reference(slot);
-  const targetOf = (slot: number) => state.definitionOf(slot).target;
+  const referenceOf = (timerIndex: number): number => timers.reference(timerIndex);
+  const targetOf = (timerIndex: number) => state.definitionOf(timerIndex).target;
   const callbacks = new CallbackRunner(clock, output, referenceOf);
-  const settledMs = (): number => state.lived.settledMs(state.atMs, clock.nowMs());
-  const targetParts = { ...settings, dataDir, output, settledMs };
-  const tools = new TargetTools(targetParts);
-  const runners = new RunnerSet(callbacks, makeTargetRunners(targetParts, tools), targetOf, () => tools.close());
-  const { heir, hasNetwork = false } = parts;
+  const settledMs = (): number => state.clockHistory.trustedNowMs(state.atMs, clock.nowMs());
+  const targetDeps = { ...settings, dataDir, output, settledMs };
+  const resources = new TargetResources(targetDeps);
+  const runners = new RunnerSet(callbacks, createTargetRunners(targetDeps, resources), targetOf, () =>
+    resources.close(),
+  );
+  const { attemptAdopter, hasNetwork = false } = deps;
   let inherited: readonly Attempt[] = [];
   const engine = new Engine({
     history,
@@ -496,29 +511,29 @@ function makeEngine(
     events,
     logger,
     recurrences,
-    declaredIds: parts.declaredIds,
+    declaredIds: deps.declaredIds,
     concurrency,
     orphanAfterMs,
     keepAlive,
-    process: processText(processName()),
-    surroundings: appSurroundings(dataDir, hasNetwork),
+    process: formatProcess(processName()),
+    processProbe: createProcessProbe(dataDir, hasNetwork),
     notify: settings.notify,
     origin,
     missingVariables: (text) => missingVariables(text, process.env),
-    sendHeartbeat: (heartbeat) => tools.sendHeartbeat(heartbeat),
-    heir:
-      heir &&
+    sendHeartbeat: (heartbeat) => resources.sendHeartbeat(heartbeat),
+    adoptAttempts:
+      attemptAdopter &&
       ((attempts) => {
-        inherited = attempts.filter(({ order }) => !isFunction(order.target));
-        heir.adopt(attempts);
+        inherited = attempts.filter(({ spec }) => !isHandlerTarget(spec.target));
+        attemptAdopter.adopt(attempts);
       }),
   });
   const closeRunners = async (): Promise<void> => {
-    if (heir === undefined || inherited.length === 0) return await runners.close();
+    if (attemptAdopter === undefined || inherited.length === 0) return await runners.close();
     const warn = (err: unknown): void => logger.warn({ err }, "Failed to close the previous engine's runners");
-    heir.closeAfter(inherited, () => void runners.close().catch(warn));
+    attemptAdopter.closeAfter(inherited, () => void runners.close().catch(warn));
   };
-  return { engine, output, callbacks, runners, tools, closeRunners };
+  return { engine, output, callbacks, runners, resources, closeRunners };
 }
 
 /** The log message for each notice. The notice's fields are logged with it. */
@@ -549,11 +564,11 @@ const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], 
 };
 
 /** Heap usage includes uncollected garbage, so there's still some headroom at this point. */
-const fullShare = 0.8;
+const heapFullFraction = 0.8;
 
 /** Whether the heap is close to its limit (see `--max-old-space-size`). */
 function isHeapFull(): boolean {
   // Loaded on first use, because it takes a few milliseconds.
   const { used_heap_size, heap_size_limit } = process.getBuiltinModule("node:v8").getHeapStatistics();
-  return used_heap_size > fullShare * heap_size_limit;
+  return used_heap_size > heapFullFraction * heap_size_limit;
 }

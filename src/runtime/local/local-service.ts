@@ -1,7 +1,7 @@
 /** Adapts an engine in this process to the interface that the IPC service expects. */
 
 import type { ProcessView } from "../../api/contract/results.ts";
-import type { AppListener, Attaching, RuntimePhase, ServedRuntime } from "../../api/handlers/served-runtime.ts";
+import type { AppListener, AttachOptions, RuntimePhase, ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { AppService } from "../../api/workers/app-service.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import type { EventSink } from "../../engine/events/events.ts";
@@ -9,10 +9,10 @@ import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import type { Disk, Logger } from "../../ports.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
 import { systemClock, toDate } from "../../system/system.ts";
-import type { Embedded } from "./engine-host.ts";
+import type { EngineHost } from "./engine-host.ts";
 
 /** What the engine's mode (embedded, supervisor or server) provides. */
-export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
+export interface LocalServiceOptions extends Pick<AttachOptions, AppListener> {
   readonly dataDir: string;
   readonly mode: ServedRuntime["mode"];
   readonly events: EventHub;
@@ -28,9 +28,9 @@ export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
 }
 
 /** Creates the `ServedRuntime` for an engine host. */
-export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Required<ServedRuntime> {
-  const { engine, commands, history, snapshots, uuid, output } = embedded;
-  const { dataDir, mode, events, isOwn, onReady, onBlocked } = owner;
+export function createLocalService(host: EngineHost, options: LocalServiceOptions): Required<ServedRuntime> {
+  const { engine, commands, history, snapshots, uuid, output } = host;
+  const { dataDir, mode, events, isOwn, onReady, onBlocked } = options;
   let appService: AppService | undefined;
   return {
     dataDir,
@@ -42,19 +42,19 @@ export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Requi
     history,
     snapshots,
     events,
-    disk: owner.disk ?? nodeDisk,
+    disk: options.disk ?? nodeDisk,
     realClock: systemClock(),
-    phase: () => owner.phase(),
-    drainMs: () => owner.drainMs(),
+    phase: () => options.phase(),
+    drainMs: () => options.drainMs(),
     shutdown: (timeoutMs) => {
-      const drained = embedded.whenDrained();
-      owner.shutdown(timeoutMs);
+      const drained = host.whenDrained();
+      options.shutdown(timeoutMs);
       return drained;
     },
-    apps: owner.apps ?? (() => appService?.apps() ?? []),
-    taskHolders: () => [{ pid: process.pid, tasks: embedded.tasks }, ...(appService?.taskHolders() ?? [])],
-    hosts: () => embedded.hosts?.views() ?? [],
-    cluster: () => embedded.cluster,
+    apps: options.apps ?? (() => appService?.apps() ?? []),
+    taskHolders: () => [{ pid: process.pid, tasks: host.tasks }, ...(appService?.taskHolders() ?? [])],
+    hosts: () => host.hosts?.views() ?? [],
+    cluster: () => host.cluster,
     attaching: {
       output,
       isOwn,
@@ -62,19 +62,19 @@ export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Requi
       onBlocked,
       begin: (apps) => {
         appService = apps;
-        owner.onServing?.(apps);
+        options.onServing?.(apps);
       },
     },
   };
 }
 
 /** Creates a sink that emits handlers' log lines and progress as events, and also writes the lines to `logger`. */
-export function outputEvents(events: EventSink, logger: Logger): OutputSink {
+export function createOutputEmitter(events: EventSink, logger: Logger): OutputSink {
   return {
     toDate,
     line: ({ timerId, runId, attempt }, level, message, fields, atMs) => {
-      const more = fields === undefined ? undefined : { fields };
-      events.emit("log", { timerId, runId, attempt, atMs, level, message, ...more });
+      const extra = fields === undefined ? undefined : { fields };
+      events.emit("log", { timerId, runId, attempt, atMs, level, message, ...extra });
       logger[level]({ timerId, runId, attempt, ...fields }, message);
     },
     progress: ({ timerId, runId, attempt }, fraction, note, atMs) => {

@@ -4,15 +4,15 @@ import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { Socket } from "node:net";
 import { hostname } from "node:os";
-import { readInput } from "../../api/contract/params.ts";
-import { carryOut } from "../../api/handlers/handlers.ts";
+import { parseInput } from "../../api/contract/params.ts";
+import { executeOperation } from "../../api/handlers/handlers.ts";
 import type { ServedRuntime } from "../../api/handlers/served-runtime.ts";
-import { metricsText, processMetrics, roleMetrics } from "../../api/telemetry/metrics.ts";
-import { figuresOf } from "../../api/telemetry/server-stats.ts";
-import { addressText, type NetworkAddress, numberIn } from "../../core/options/option-parser.ts";
+import { formatMetrics, processMetrics, roleMetrics } from "../../api/telemetry/metrics.ts";
+import { statsOf } from "../../api/telemetry/server-stats.ts";
+import { formatAddress, type NetworkAddress, toNumberIfNumeric } from "../../core/options/option-parser.ts";
 import type { Logger } from "../../ports.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
-import { isOurHost } from "../../server/http/gate.ts";
+import { isAllowedHostName } from "../../server/http/gate.ts";
 import { httpLimits, makeServer } from "../../server/http/node-server.ts";
 import { systemClock } from "../../system/system.ts";
 
@@ -38,12 +38,12 @@ export async function serveMetrics(
   const startedAtMs = systemClock().nowMs();
   const hostNames = new Set([address.host, hostname(), ...extraHostNames].map((name) => name.toLowerCase()));
   let scrapes = 0;
-  const answer = async ({
+  const respond = async ({
     method,
     url = "",
     headers: { host },
   }: IncomingMessage): Promise<readonly [status: number, text: string]> => {
-    if (!isOurHost(host, hostNames) && !privateHost.test(host ?? "")) {
+    if (!isAllowedHostName(host, hostNames) && !privateHost.test(host ?? "")) {
       return [421, "Unknown host name. Scrape by IP address, or use this name in the metrics address.\n"];
     }
     const [path, query] = url.split("?", 2);
@@ -51,10 +51,10 @@ export async function serveMetrics(
     if (scrapes >= maxConcurrentScrapes) return [503, `Too many concurrent scrapes (limit: ${maxConcurrentScrapes})\n`];
     scrapes += 1;
     try {
-      const maxTimers = numberIn(new URLSearchParams(query).get("max_timers") ?? undefined);
+      const maxTimers = toNumberIfNumeric(new URLSearchParams(query).get("max_timers") ?? undefined);
       return [
         200,
-        (await source(readInput("runtime.metrics", { maxTimers }))) + metricsText(processMetrics(startedAtMs)),
+        (await source(parseInput("runtime.metrics", { maxTimers }))) + formatMetrics(processMetrics(startedAtMs)),
       ];
     } catch (error) {
       return [isKronError(error, "KRON_OPTION_INVALID") ? 400 : 503, `${messageOf(error)}\n`];
@@ -68,7 +68,8 @@ export async function serveMetrics(
     connection: "close",
   };
   const server = makeServer(
-    (request, response) => void answer(request).then(([status, text]) => response.writeHead(status, headers).end(text)),
+    (request, response) =>
+      void respond(request).then(([status, text]) => response.writeHead(status, headers).end(text)),
     undefined,
     limits,
   );
@@ -77,28 +78,28 @@ export async function serveMetrics(
   try {
     await once(server.listen(address.port, address.host), "listening");
   } catch (cause) {
-    const message = `Cannot listen on ${addressText(address)} for metrics: ${messageOf(cause)}`;
+    const message = `Cannot listen on ${formatAddress(address)} for metrics: ${messageOf(cause)}`;
     throw new KronError("KRON_LISTEN_FAILED", message, { cause, hint: "Give each process its own port" });
   }
   server.unref().on("error", (err) => logger.warn({ err }, "A metrics request failed"));
   const { port } = server.address() as { readonly port: number };
-  logger.info({ url: `http://${addressText({ ...address, port })}/metrics` }, "Serving metrics");
+  logger.info({ url: `http://${formatAddress({ ...address, port })}/metrics` }, "Serving metrics");
   return () => server.close().closeAllConnections();
 }
 
 /** Like `serveMetrics`, for a supervisor or a server. */
-export function serveOwnMetrics(
+export function serveRuntimeMetrics(
   address: NetworkAddress,
   runtime: ServedRuntime,
   logger: Pick<Logger, "info" | "warn">,
   extraHostNames: readonly string[] = [],
 ): Promise<() => void> {
-  figuresOf(runtime);
+  statsOf(runtime);
   const source: MetricsSource = async (options) => {
-    const metrics = await carryOut(runtime, "runtime.metrics", options);
-    const { ledger, state } = runtime.engine;
-    return metricsText([
-      ...roleMetrics(runtime.phase() === "running" && ledger.isWritable, state !== "following"),
+    const metrics = await executeOperation(runtime, "runtime.metrics", options);
+    const { logWriter, state } = runtime.engine;
+    return formatMetrics([
+      ...roleMetrics(runtime.phase() === "running" && logWriter.isWritable, state !== "following"),
       ...metrics,
     ]);
   };

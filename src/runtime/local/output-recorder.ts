@@ -1,30 +1,30 @@
 /** Passes attempts' log lines and progress to the engine, which stores them with their runs. */
 
 import { parseRunId, type Run } from "../../core/model/run.ts";
-import { keepLine, keptProgress } from "../../core/model/run-details.ts";
+import { toStoredLine, toStoredProgress } from "../../core/model/run-details.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { ContextOrder, OutputSink } from "../../runners/callback-context.ts";
+import type { ContextSpec, OutputSink } from "../../runners/callback-context.ts";
 
 /** Creates a sink that records output and then forwards it to `next`. Debug lines and output from finished attempts are only forwarded. */
-export function keepingOutput(next: OutputSink, engineOf: () => Engine): OutputSink {
-  const runOf = ({ runId, fencingToken }: ContextOrder): Run | undefined => {
-    const run = engineOf().data.runs.get(parseRunId(runId) ?? 0);
+export function createOutputRecorder(next: OutputSink, getEngine: () => Engine): OutputSink {
+  const runOf = ({ runId, fencingToken }: ContextSpec): Run | undefined => {
+    const run = getEngine().data.runs.get(parseRunId(runId) ?? 0);
     return run?.state === "running" && run.token === fencingToken ? run : undefined;
   };
   return {
     toDate: next.toDate,
-    line(order, level, message, fields, atMs) {
-      const run = level === "debug" ? undefined : runOf(order);
+    line(spec, level, message, fields, atMs) {
+      const run = level === "debug" ? undefined : runOf(spec);
       if (run !== undefined) {
-        const line = keepLine({ atMs, attempt: order.attempt, level, message, fields });
-        engineOf().output.addLines(run, { lines: [line], droppedCount: 0 });
+        const line = toStoredLine({ atMs, attempt: spec.attempt, level, message, fields });
+        getEngine().output.addLines(run, { lines: [line], droppedCount: 0 });
       }
-      next.line(order, level, message, fields, atMs);
+      next.line(spec, level, message, fields, atMs);
     },
-    progress(order, fraction, note, atMs) {
-      const run = runOf(order);
-      if (run !== undefined) engineOf().output.setProgress(run, keptProgress(fraction, note));
-      next.progress(order, fraction, note, atMs);
+    progress(spec, fraction, note, atMs) {
+      const run = runOf(spec);
+      if (run !== undefined) getEngine().output.setProgress(run, toStoredProgress(fraction, note));
+      next.progress(spec, fraction, note, atMs);
     },
   };
 }

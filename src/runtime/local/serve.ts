@@ -8,23 +8,23 @@ import { IpcServer } from "../../ipc/server.ts";
 import type { Logger, Random } from "../../ports.ts";
 import { lazily } from "../../system/process/package-files.ts";
 
-const serviceCode = lazily(() => import("../../api/handlers/service.ts"));
-const appServiceCode = lazily(() => import("../../api/workers/app-service.ts"));
+const importService = lazily(() => import("../../api/handlers/service.ts"));
+const importAppService = lazily(() => import("../../api/workers/app-service.ts"));
 
 /**
- * Listens for clients in the runtime's directory, which it must have locked. `more` adds extra methods. Rejects like `IpcServer.listen`.
+ * Listens for clients in the runtime's directory, which it must have locked. `extraMethods` adds extra methods. Rejects like `IpcServer.listen`.
  */
 export async function serveRuntime(
   runtime: Required<ServedRuntime>,
   logger: Logger,
   random: Random,
-  more: readonly (readonly [name: string, method: IpcMethod])[] = [],
+  extraMethods: readonly (readonly [name: string, method: IpcMethod])[] = [],
 ): Promise<IpcServer> {
   const { uuid, mode, realClock } = runtime;
   const methods = lazyMethods(runtime, logger);
   const cluster = runtime.cluster();
   return await IpcServer.listen(runtime.dataDir, {
-    methods: new Map([...(cluster === undefined ? methods : byLeader(cluster, methods)), ...more]),
+    methods: new Map([...(cluster === undefined ? methods : forwardToLeader(cluster, methods)), ...extraMethods]),
     identity: { uuid, mode },
     clock: realClock,
     random,
@@ -34,27 +34,27 @@ export async function serveRuntime(
 }
 
 /** How long a follower waits to receive a change that the leader made on its behalf. */
-const caughtUpMs = 5_000;
+const catchUpTimeoutMs = 5_000;
 
 /**
  * Wraps a cluster node's `methods` so that changes are forwarded to the leader. The node responds once it has applied the change itself, so
  * that clients can read their own writes.
  */
-function byLeader(cluster: ClusterControl, methods: Methods): Methods {
+function forwardToLeader(cluster: ClusterControl, methods: Methods): Methods {
   const served = new Map(methods);
   // The leader isn't told which client made the request.
   const peer = { id: 0, pid: undefined, close: () => undefined };
   for (const name of methodNames) {
     const method = methods.get(name);
     if (method?.kind !== "unary") continue;
-    cluster.answerRequests(name, async (params, signal) => method.call(params, { peer, signal }));
-    if (!operations[name].byLeader) continue;
-    const call: typeof method.call = async (params, about) => {
-      if (cluster.isLeading) return method.call(params, about);
-      const answer = await cluster.request(name, params);
+    cluster.handleRequests(name, async (params, signal) => method.call(params, { peer, signal }));
+    if (!operations[name].requiresLeader) continue;
+    const call: typeof method.call = async (params, context) => {
+      if (cluster.isLeading) return method.call(params, context);
+      const response = await cluster.request(name, params);
       // The change was made, even if this node can't see it yet.
-      await cluster.catchUp(caughtUpMs).catch(() => undefined);
-      return answer;
+      await cluster.catchUp(catchUpTimeoutMs).catch(() => undefined);
+      return response;
     };
     served.set(name, { kind: "unary", call });
   }
@@ -65,7 +65,7 @@ type Methods = ReadonlyMap<string, IpcMethod>;
 type MethodOf<Kind extends IpcMethod["kind"]> = Extract<IpcMethod, { kind: Kind }>;
 
 /** `AppService`'s methods, other than `app.attach`. */
-const appNames = [
+const appMethodNames = [
   ...(["app.schedule", "app.register", "app.tasks", "app.notify", "app.alive"] as const),
   ...(["app.enqueue", "app.ready", "app.drain"] as const),
 ];
@@ -74,13 +74,13 @@ const appNames = [
 export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): Map<string, IpcMethod> {
   let methods: Methods | undefined;
   const load = async (): Promise<Methods> => {
-    const [{ serviceMethods }, { AppService }] = await Promise.all([serviceCode(), appServiceCode()]);
+    const [{ createServiceMethods }, { AppService }] = await Promise.all([importService(), importAppService()]);
     // Another call may have created them while we were loading.
     if (methods === undefined) {
       const { attaching, engine, commands } = runtime;
       const apps = new AppService({ ...attaching, engine, commands, logger });
       attaching.begin(apps);
-      methods = new Map([...serviceMethods(runtime), ...apps.methods()]);
+      methods = new Map([...createServiceMethods(runtime), ...apps.methods()]);
     }
     return methods;
   };
@@ -102,7 +102,7 @@ export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): M
   };
   return new Map([
     ...methodNames.map((name) => [name, operations[name].kind === "stream" ? stream(name) : unary(name)] as const),
-    ...appNames.map((name) => [name, unary(name)] as const),
+    ...appMethodNames.map((name) => [name, unary(name)] as const),
     ["app.attach", attach],
   ]);
 }

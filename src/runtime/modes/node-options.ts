@@ -5,16 +5,16 @@ import { join } from "node:path";
 import type { AllowedTarget } from "../../api/handlers/engine-api.ts";
 import { parseTimerId } from "../../core/model/ids.ts";
 import {
-  addressText,
+  formatAddress,
   type NetworkAddress,
-  numberIn,
   optionError,
   parseAddress,
-  readChoice,
-  readCount,
-  readSize,
-  readText,
-  readWorkerLease,
+  parseChoice,
+  parseInteger,
+  parseNonEmptyString,
+  parseSize,
+  parseWorkerLease,
+  toNumberIfNumeric,
 } from "../../core/options/option-parser.ts";
 import { readPrivateFile, writePrivateFile } from "../../ipc/endpoint.ts";
 import type { Random } from "../../ports.ts";
@@ -74,32 +74,32 @@ export interface NodeSettings {
   readonly targets: readonly AllowedTarget[];
   readonly leaseMs: number;
   /** The maximum number of HTTP connections from a single remote address. */
-  readonly connectionsPerAddressMax: number;
+  readonly maxConnectionsPerAddress: number;
   /** The audit log's size limit, beyond which its oldest files are deleted. */
-  readonly auditBytesMax: number;
+  readonly maxAuditBytes: number;
 }
 
-const onServer = ["http", "command", "module"] as const;
-const tokenLengthMin = 16;
+const allowableTargets = ["http", "command", "module"] as const;
+const minTokenLength = 16;
 const raftHint = "For example: 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:7380";
 
 /**
  * Parses the flags, falling back to `KRON_CLUSTER_TOKEN` and `KRON_WORKER_LEASE_SECONDS` in `environment`. Throws `KRON_OPTION_INVALID`.
  */
-export function readNodeFlags(
+export function parseNodeFlags(
   flags: NodeFlags,
   environment: Readonly<Record<string, string | undefined>>,
 ): NodeSettings {
   const { KRON_CLUSTER_TOKEN: variable = "", KRON_WORKER_LEASE_SECONDS: seconds = "" } = environment;
-  const token = givenToken(flags) ?? (variable === "" ? undefined : variable);
+  const token = tokenFromFlags(flags) ?? (variable === "" ? undefined : variable);
   const [lease, leaseName] =
     flags.lease === undefined && seconds !== ""
       ? [`${seconds}s`, "KRON_WORKER_LEASE_SECONDS"]
       : [flags.lease, "--lease"];
-  const connections = numberIn(flags.connectionsPerAddress) ?? httpLimits.connectionsPerAddressMax;
+  const connections = toNumberIfNumeric(flags.connectionsPerAddress) ?? httpLimits.maxConnectionsPerAddress;
   const { advertiseHttp: http, advertiseRaft: raft } = flags;
   const isClustered = flags.raft !== undefined || flags.join !== undefined;
-  if (isClustered) checkIsReached(flags);
+  if (isClustered) checkIsReachable(flags);
   return {
     nodeId: flags.nodeId === undefined ? undefined : parseTimerId(flags.nodeId),
     http: parseAddress(flags.http ?? "127.0.0.1:7379", "--http"),
@@ -109,72 +109,72 @@ export function readNodeFlags(
       raft: raft === undefined ? undefined : parseAddress(raft, "--advertise-raft", raftHint),
     },
     isClustered,
-    join: readJoin(flags),
-    raftFiles: readRaftFiles(flags),
-    clusterToken: token === undefined ? undefined : readToken(token),
-    credentialFiles: readFiles(flags),
+    join: parseJoin(flags),
+    raftFiles: parseRaftFiles(flags),
+    clusterToken: token === undefined ? undefined : validateToken(token),
+    credentialFiles: parseTlsFiles(flags),
     isInsecure: flags.insecure === true,
-    hostNames: (flags.hostName ?? []).map((name) => readText(name, "--host-name").toLowerCase()),
-    targets: ["task", ...(flags.allow ?? []).map((name) => readChoice(name, "--allow", onServer))],
-    leaseMs: readWorkerLease(lease, leaseName),
-    connectionsPerAddressMax: readCount(connections, "--connections-per-address", 1, httpLimits.connectionsMax),
-    auditBytesMax: readSize(flags.auditSize ?? "1GB", "--audit-size"),
+    hostNames: (flags.hostName ?? []).map((name) => parseNonEmptyString(name, "--host-name").toLowerCase()),
+    targets: ["task", ...(flags.allow ?? []).map((name) => parseChoice(name, "--allow", allowableTargets))],
+    leaseMs: parseWorkerLease(lease, leaseName),
+    maxConnectionsPerAddress: parseInteger(connections, "--connections-per-address", 1, httpLimits.maxConnections),
+    maxAuditBytes: parseSize(flags.auditSize ?? "1GB", "--audit-size"),
   };
 }
 
 /** A joining node needs an explicit address at which the others can reach it. */
-function readJoin({ join = [], raft }: NodeFlags): readonly string[] {
-  const addresses = join.map((address) => addressText(parseAddress(address, "the node to join", raftHint)));
+function parseJoin({ join = [], raft }: NodeFlags): readonly string[] {
+  const addresses = join.map((address) => formatAddress(parseAddress(address, "the node to join", raftHint)));
   if (addresses.length === 0 || raft !== undefined) return addresses;
-  const expected = "Joining a cluster requires --raft with an address that the other nodes can reach";
-  throw optionError("--raft", expected, "Use one of this machine's addresses, such as --raft 10.0.0.2:7380");
+  const message = "Joining a cluster requires --raft with an address that the other nodes can reach";
+  throw optionError("--raft", message, "Use one of this machine's addresses, such as --raft 10.0.0.2:7380");
 }
 
 /** Other nodes can't connect to a wildcard address, so listening on one requires an advertised address. */
-function checkIsReached({ raft, advertiseRaft, http, advertiseHttp }: NodeFlags): void {
+function checkIsReachable({ raft, advertiseRaft, http, advertiseHttp }: NodeFlags): void {
   const listeners = [
     ["raft", raft, advertiseRaft],
     ["http", http, advertiseHttp],
   ] as const;
   for (const [name, listen = "", advertised] of listeners) {
     if (advertised !== undefined || !/^(0\.0\.0\.0|\[::\]):/.test(listen)) continue;
-    const expected = `--${name} ${listen} is a wildcard address, so --advertise-${name} is required`;
+    const message = `--${name} ${listen} is a wildcard address, so --advertise-${name} is required`;
     throw optionError(
       `--advertise-${name}`,
-      expected,
+      message,
       `Use one of this machine's addresses, such as --advertise-${name} 10.0.0.2:${listen.split(":").at(-1)}`,
     );
   }
 }
 
-function givenToken({ clusterToken, clusterTokenFile }: NodeFlags): string | undefined {
+function tokenFromFlags({ clusterToken, clusterTokenFile }: NodeFlags): string | undefined {
   if (clusterTokenFile === undefined) return clusterToken;
   if (clusterToken === undefined) return readTokenFile(clusterTokenFile);
   throw optionError("--cluster-token", "Pass either --cluster-token-file or --cluster-token, not both");
 }
 
-function readToken(token: string): string {
+function validateToken(token: string): string {
   if (/^[\x21-\x7e]+$/.test(token)) return token;
   throw tokenError();
 }
 
 /** Whether the cluster token is short enough to guess. If it is, throws `KRON_OPTION_INVALID` unless all of `addresses` are loopback. */
 export function hasWeakToken({ clusterToken }: NodeSettings, addresses: readonly string[]): boolean {
-  if (clusterToken === undefined || clusterToken.length >= tokenLengthMin) return false;
+  if (clusterToken === undefined || clusterToken.length >= minTokenLength) return false;
   if (addresses.every(isLoopback)) return true;
   throw tokenError();
 }
 
 function tokenError(): KronError {
-  const expected = `The cluster token must be at least ${tokenLengthMin} printable ASCII characters, with no spaces`;
-  return optionError("--cluster-token", expected, "Omit it and the server will generate a random 64-character token");
+  const message = `The cluster token must be at least ${minTokenLength} printable ASCII characters, with no spaces`;
+  return optionError("--cluster-token", message, "Omit it and the server will generate a random 64-character token");
 }
 
-function readFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: NodeFlags): CredentialFiles | undefined {
+function parseTlsFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: NodeFlags): CredentialFiles | undefined {
   if (tlsCert === undefined && tlsKey === undefined) {
-    const alone = tlsCa === undefined ? (requireClientCert ? "--require-client-cert" : undefined) : "--tls-ca";
-    if (alone === undefined) return undefined;
-    throw optionError(alone, `${alone} requires --tls-cert and --tls-key`);
+    const strayFlag = tlsCa === undefined ? (requireClientCert ? "--require-client-cert" : undefined) : "--tls-ca";
+    if (strayFlag === undefined) return undefined;
+    throw optionError(strayFlag, `${strayFlag} requires --tls-cert and --tls-key`);
   }
   if (tlsCert === undefined || tlsKey === undefined)
     throw optionError("--tls-cert", "--tls-cert and --tls-key must be used together");
@@ -187,7 +187,7 @@ function readFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: NodeFl
 }
 
 /** Nodes authenticate each other against a shared CA, so all three files are required. */
-function readRaftFiles({ raftCert, raftKey, raftCa }: NodeFlags): CredentialFiles | undefined {
+function parseRaftFiles({ raftCert, raftKey, raftCa }: NodeFlags): CredentialFiles | undefined {
   if (raftCert === undefined && raftKey === undefined && raftCa === undefined) return undefined;
   if (raftCert !== undefined && raftKey !== undefined && raftCa !== undefined)
     return { certPath: raftCert, keyPath: raftKey, caPath: raftCa, requiresClient: true };
@@ -197,7 +197,7 @@ function readRaftFiles({ raftCert, raftKey, raftCa }: NodeFlags): CredentialFile
 // The cluster token is a server's admin credential until role-based tokens exist (`kron token create`). It's either passed at startup or
 // generated once and stored in `kron.cluster-token`. It's sent with requests, unlike `kron.token`, which never leaves the machine.
 
-const bytesMax = 1_024;
+const maxTokenFileBytes = 1_024;
 
 /** The cluster token, and its file if it's stored in one. */
 export interface ClusterToken {
@@ -210,16 +210,16 @@ export interface ClusterToken {
  * file.
  */
 function readTokenFile(path: string): string {
-  const refuse = (why: string): KronError =>
+  const fileError = (reason: string): KronError =>
     optionError(
       "--cluster-token-file",
-      `Cannot use the cluster token file ${path}: ${why}`,
+      `Cannot use the cluster token file ${path}: ${reason}`,
       `If the file is yours, run chmod 600 ${path}`,
     );
-  const bytes = path === "-" ? readFileSync(0) : readPrivateFile(path, bytesMax, refuse);
+  const bytes = path === "-" ? readFileSync(0) : readPrivateFile(path, maxTokenFileBytes, fileError);
   const token = bytes?.toString("utf8").trim() ?? "";
   if (token !== "") return token;
-  throw refuse(bytes === undefined ? "it doesn't exist" : "it's empty");
+  throw fileError(bytes === undefined ? "it doesn't exist" : "it's empty");
 }
 
 /**
@@ -230,14 +230,14 @@ export function clusterToken(directory: string, given: string | undefined, rando
   if (given !== undefined) return { token: given, path: undefined };
   if (existsSync(join(directory, tokenFileName))) return { token: undefined, path: undefined };
   const path = join(directory, clusterTokenName);
-  const refuse = (why: string): KronError =>
-    new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${why}`, {
+  const fileError = (reason: string): KronError =>
+    new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${reason}`, {
       hint: "Delete the file, and the next start will generate a new one",
     });
-  const found = readPrivateFile(path, bytesMax, refuse)?.toString("latin1").trim();
+  const found = readPrivateFile(path, maxTokenFileBytes, fileError)?.toString("latin1").trim();
   if (found !== undefined) {
     if (/^[\x21-\x7e]{16,}$/.test(found)) return { token: found, path };
-    throw refuse("it doesn't contain a valid token");
+    throw fileError("it doesn't contain a valid token");
   }
   const token = randomId(random, 32);
   writePrivateFile(path, Buffer.from(`${token}\n`));

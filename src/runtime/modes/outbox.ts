@@ -10,46 +10,46 @@
  * request or callback, and can only modify that task's one-time timers. A rejected row doesn't block the others.
  */
 
-import { type EnqueuedJob, enqueued, type FinishedOptions, type RunResult } from "../../api/contract/finished.ts";
+import { type EnqueuedJob, type FinishedOptions, type RunResult, toEnqueuedJobs } from "../../api/contract/finished.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
-import { type TargetChoice, withZone } from "../../config/schedule-call.ts";
+import { type TargetChoice, withDefaultZone } from "../../config/schedule-call.ts";
 import type { OutboxSettings } from "../../config/store-options.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
-import { lookupId, ofTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
-import { type Job, type JobOptions, jobIdPrefix, readEnqueue } from "../../core/options/job-options.ts";
+import { lookupId, scopeToTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { type Job, type JobOptions, jobIdPrefix, parseEnqueueArguments } from "../../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../../core/options/option-parser.ts";
 import { type PlainData, type ScheduleOptions, scheduleChoices } from "../../core/options/options.ts";
-import { ownTargets } from "../../core/options/target-options.ts";
-import { isOneShot, isSameRule } from "../../core/plan/recurrence.ts";
+import { builtInTargets } from "../../core/options/target-options.ts";
+import { isOneShot, isSameRecurrence } from "../../core/plan/recurrence.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
-import { readJobTimer } from "../../engine/commands/jobs.ts";
+import { parseJobRegistration } from "../../engine/commands/jobs.ts";
 import {
+  checkIdConflict,
+  checkOutboxRowChange,
+  parseRegistration,
   type Registration,
-  readRegistration,
-  refuseTakenIds,
+  rejectTakenIds,
   taskOf,
-  whyRowMayNotChange,
-  whyTaken,
 } from "../../engine/commands/registration.ts";
-import { readTraceparent, withActiveTrace } from "../../engine/execution/tracing.ts";
+import { parseTraceparent, withActiveTrace } from "../../engine/execution/tracing.ts";
 import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import type { Database } from "../../postgres/database.ts";
 import {
-  asAscii,
+  drainOutbox,
+  escapeNonAscii,
   insertIntoOutbox,
-  jobBytesMax,
+  maxJobBytes,
   type OutboxJob,
-  type TakenJob,
-  takeFromOutbox,
-  untilTaken,
+  type OutboxResult,
+  waitUntilDrained,
 } from "../../postgres/tables/outbox-table.ts";
 import { describe } from "../../primitives/describe.ts";
 import { codeOf, isKronError, KronError, type KronErrorCode, messageOf } from "../../primitives/errors.ts";
 import { checkJsonPayload, parseExactJson } from "../../primitives/exact-json.ts";
 import { systemClock } from "../../system/system.ts";
-import { within } from "../../system/waiting.ts";
+import { resolvesWithin } from "../../system/waiting.ts";
 import type { Runtime } from "../runtime.ts";
 
 /** Calls that take effect when your transaction commits. Their results have `action: "queued"`. */
@@ -71,14 +71,14 @@ export interface WithinTransaction {
 type TaskChoice = Extract<TargetChoice, { readonly task: string }>;
 
 /** Dependencies for `Outbox`. */
-export interface OutboxParts {
+export interface OutboxDeps {
   readonly outbox: OutboxSettings;
   readonly settings: KronSettings;
   /** Validates a payload against its task's schema. */
   readonly tasks: { check(timer: Registration): Promise<unknown> | undefined };
   readonly recurrences: Recurrences;
   /** Makes a call on the runtime. */
-  readonly ask: <Answer>(question: (runtime: Runtime) => Promise<Answer>) => Promise<Answer>;
+  readonly call: <Result>(request: (runtime: Runtime) => Promise<Result>) => Promise<Result>;
   /** Like `kron.finished`, but takes a tenant-scoped ID. */
   readonly finished: (id: string, options: FinishedOptions) => Promise<RunResult>;
   /** The `start()` in progress, if any. */
@@ -88,14 +88,14 @@ export interface OutboxParts {
 }
 
 /** The polling interval, which doubles while the table is empty. */
-const waitMsMin = 10;
-const waitMsMax = 1_000;
-const connectionsMax = 2;
-const endMsMax = 2_000;
+const minPollIntervalMs = 10;
+const maxPollIntervalMs = 1_000;
+const maxConnections = 2;
+const databaseTimeoutMs = 2_000;
 /** How long a call waits to look up existing timers. The app's transaction is held open in the meantime. */
-const lookupMsMax = 500;
+const lookupTimeoutMs = 500;
 /** Errors caused by the job itself, so a retry would fail too. */
-const refusalCodes: ReadonlySet<KronErrorCode> = new Set([
+const permanentErrorCodes: ReadonlySet<KronErrorCode> = new Set([
   "KRON_FORBIDDEN",
   "KRON_ID_INVALID",
   "KRON_ID_TAKEN",
@@ -110,12 +110,12 @@ type Row = { readonly timer: Registration; readonly isJob: boolean } | { readonl
 
 /** One process's view of the outbox. */
 export class Outbox {
-  readonly #parts: OutboxParts;
+  readonly #deps: OutboxDeps;
   readonly #clock: Clock = systemClock();
   #isOpen = false;
-  #waitMs = waitMsMin;
+  #pollIntervalMs = minPollIntervalMs;
   #cancelWait: CancelWait | undefined;
-  #checking: Promise<void> | undefined;
+  #polling: Promise<void> | undefined;
   #database: Database | undefined;
   /** Connects and creates the table. Reset to undefined on failure. */
   #opening: Promise<Database> | undefined;
@@ -124,36 +124,36 @@ export class Outbox {
   /** The first error in the last completed poll. */
   #lastFailure: unknown;
   /** Whether the last poll failed or timed out. If so, calls don't wait for another. */
-  #isAway = false;
-  #hasTaken = false;
-  #leaveClock: (() => void) | undefined;
+  #isUnavailable = false;
+  #hasDrainedJobs = false;
+  #detachClock: (() => void) | undefined;
 
-  constructor(parts: OutboxParts) {
-    this.#parts = parts;
+  constructor(deps: OutboxDeps) {
+    this.#deps = deps;
   }
 
   /** Returns the API for making calls inside `transaction`, scoped to `tenant`. Throws `KRON_OPTION_INVALID`. */
   within(transaction: Transaction, tenant: Tenant): WithinTransaction {
-    const execute = readTransaction(transaction);
-    const { settings, outbox, tasks } = this.#parts;
+    const execute = createExecutor(transaction);
+    const { settings, outbox, tasks } = this.#deps;
     const write = async (given: readonly RawOptions[], timers: readonly Registration[]): Promise<ScheduleResult[]> => {
       const jobs = given.map((job) => withActiveTrace(tenant === null ? job : { ...job, tenant }));
       for (const timer of timers) await tasks.check(timer);
       const statement = insertIntoOutbox(outbox.schema, jobs.map(toJson));
-      await this.#untilTable();
+      await this.#ensureTable();
       await execute(statement);
-      this.#checkSoon();
+      this.#pollSoon();
       return timers.map(({ id }) => ({ timerId: splitScopedId(id).name, action: "queued" }));
     };
     const enqueue = async (...job: readonly unknown[]) => {
-      const given = readEnqueue(job, settings.random).map(({ id, options }) => ({ id, ...options }));
-      const timers = given.map((one) => this.#read(one, tenant));
-      const asked = (Array.isArray(job[0]) ? job[0] : [job[2]]) as readonly (JobOptions | undefined)[];
-      const named = timers.filter((_, at) => asked[at]?.id !== undefined);
+      const given = parseEnqueueArguments(job, settings.random).map(({ id, options }) => ({ id, ...options }));
+      const timers = given.map((item) => this.#parse(item, tenant));
+      const jobOptions = (Array.isArray(job[0]) ? job[0] : [job[2]]) as readonly (JobOptions | undefined)[];
+      const named = timers.filter((_, at) => jobOptions[at]?.id !== undefined);
       const existing = await this.#lookUp(named);
-      refuseTakenIds(named, (id) => existing.get(id)?.definition);
-      const written = enqueued(await write(given, timers), (name, options) =>
-        this.#parts.finished(lookupId(tenant, name) ?? "", options),
+      rejectTakenIds(named, (id) => existing.get(id)?.definition);
+      const written = toEnqueuedJobs(await write(given, timers), (name, options) =>
+        this.#deps.finished(lookupId(tenant, name) ?? "", options),
       );
       return Array.isArray(job[0]) ? written : written[0];
     };
@@ -161,9 +161,9 @@ export class Outbox {
       enqueue: enqueue as WithinTransaction["enqueue"],
       schedule: async (id, options) => {
         const given = { ...options, id };
-        const timer = this.#read(given, tenant);
+        const timer = this.#parse(given, tenant);
         const existing = (await this.#lookUp([timer])).get(timer.id);
-        if (existing !== undefined) refuseChange(existing.definition, timer);
+        if (existing !== undefined) checkChange(existing.definition, timer);
         const [written] = await write([given], [timer]);
         return written as ScheduleResult;
       },
@@ -172,67 +172,67 @@ export class Outbox {
 
   /**
    * Creates the table. Rejects with `KRON_STORE_UNUSABLE` or `KRON_STORE_FAILED` if the outbox could never work, for example without the
-   * driver. Resolves if the database is only temporarily unavailable, since timers stored on disk don't need it. `end` closes the
+   * driver. Resolves if the database is only temporarily unavailable, since timers stored on disk don't need it. `close` closes the
    * connections.
    */
   async open(): Promise<void> {
     await this.#connect().catch(async (error: unknown) => {
-      const { isServerAway } = await import("../../postgres/database.ts");
-      if (!isServerAway(error)) throw error;
+      const { isServerUnavailable } = await import("../../postgres/database.ts");
+      if (!isServerUnavailable(error)) throw error;
     });
   }
 
   /** Starts polling. */
-  begin(): void {
+  start(): void {
     this.#isOpen = true;
-    this.#wait();
-    this.#leaveClock ??= this.#parts.settings.clock.onQuiet?.(() => this.#fetchForClock());
+    this.#schedulePoll();
+    this.#detachClock ??= this.#deps.settings.clock.onQuiet?.(() => this.#fetchForClock());
   }
 
   /** A virtual clock only advances once every committed job has been picked up. Resolves to whether there were any since the last call. */
   async #fetchForClock(): Promise<boolean> {
-    await this.takeOver();
-    const hasTaken = this.#hasTaken;
-    this.#hasTaken = false;
-    return hasTaken;
+    await this.flush();
+    const hasDrainedJobs = this.#hasDrainedJobs;
+    this.#hasDrainedJobs = false;
+    return hasDrainedJobs;
   }
 
   /**
    * Picks up the jobs committed before this call, or waits for another process to do so. Never rejects, and resolves promptly even if the
    * database is unresponsive. Resolves to the error, if any, that may have left jobs in the table.
    */
-  async takeOver(): Promise<unknown> {
+  async flush(): Promise<unknown> {
     let failure: unknown;
-    const taken = async (): Promise<void> => {
+    const drain = async (): Promise<void> => {
       // A poll that's already in progress may have missed the latest jobs.
-      await this.#checking;
+      await this.#polling;
       if (!this.#isOpen) return;
-      await (this.#checking ?? this.#checkNow(true));
+      await (this.#polling ?? this.#pollNow(true));
       failure = this.#failure;
-      if (this.#database !== undefined) await untilTaken(this.#database, this.#parts.outbox.schema, this.#clock);
+      if (this.#database !== undefined) await waitUntilDrained(this.#database, this.#deps.outbox.schema, this.#clock);
     };
-    if (this.#isAway) return this.#lastFailure;
+    if (this.#isUnavailable) return this.#lastFailure;
     // The next poll will report any database error.
-    const settled = taken().catch(ignore);
-    if (!(await within(this.#clock, settled, endMsMax))) this.#isAway = true;
+    const settled = drain().catch(ignore);
+    if (!(await resolvesWithin(this.#clock, settled, databaseTimeoutMs))) this.#isUnavailable = true;
     return failure;
   }
 
   /** Stops polling. Resolves after the current poll, or promptly if the database is unresponsive. */
-  async end(): Promise<void> {
+  async close(): Promise<void> {
     this.#isOpen = false;
     this.#cancelWait?.();
-    this.#leaveClock?.();
-    this.#leaveClock = undefined;
+    this.#detachClock?.();
+    this.#detachClock = undefined;
     const opening = this.#opening;
     this.#opening = undefined;
     this.#database = undefined;
-    const closed = Promise.resolve(this.#checking).then(() => opening?.then((database) => database.close(), ignore));
-    await within(this.#clock, closed, endMsMax);
+    const closed = Promise.resolve(this.#polling).then(() => opening?.then((database) => database.close(), ignore));
+    await resolvesWithin(this.#clock, closed, databaseTimeoutMs);
   }
 
   #connect(): Promise<Database> {
-    this.#opening ??= openTable(this.#parts.outbox, this.#clock).then(
+    this.#opening ??= openTable(this.#deps.outbox, this.#clock).then(
       (database) => {
         this.#database = database;
         return database;
@@ -248,10 +248,10 @@ export class Outbox {
   /**
    * The table may not exist yet during startup, or if the database was unavailable then. If it's still missing, the insert explains why.
    */
-  async #untilTable(): Promise<void> {
-    await this.#parts.starting()?.catch(ignore);
+  async #ensureTable(): Promise<void> {
+    await this.#deps.starting()?.catch(ignore);
     if (this.#isOpen && this.#database === undefined)
-      await within(this.#clock, this.#connect().catch(ignore), endMsMax);
+      await resolvesWithin(this.#clock, this.#connect().catch(ignore), databaseTimeoutMs);
   }
 
   /**
@@ -261,51 +261,51 @@ export class Outbox {
   async #lookUp(timers: readonly Registration[]): Promise<ReadonlyMap<string, TimerRow>> {
     const existing = new Map<string, TimerRow>();
     const find = async ({ id }: Registration): Promise<void> => {
-      const row = await this.#parts.ask((runtime) => runtime.ask("timer.get", { id, orNull: true })).catch(ignore);
+      const row = await this.#deps.call((runtime) => runtime.execute("timer.get", { id, orNull: true })).catch(ignore);
       if (row && row.timer.state !== "cancelled") existing.set(id, row);
     };
-    if (timers.length > 0) await within(this.#clock, Promise.all(timers.map(find)), lookupMsMax);
+    if (timers.length > 0) await resolvesWithin(this.#clock, Promise.all(timers.map(find)), lookupTimeoutMs);
     return existing;
   }
 
   /** The caller's transaction usually commits within moments. */
-  #checkSoon(): void {
-    this.#isAway = false;
-    this.#waitMs = waitMsMin;
-    if (this.#isOpen && this.#checking === undefined) this.#wait();
+  #pollSoon(): void {
+    this.#isUnavailable = false;
+    this.#pollIntervalMs = minPollIntervalMs;
+    if (this.#isOpen && this.#polling === undefined) this.#schedulePoll();
   }
 
-  #wait(): void {
+  #schedulePoll(): void {
     this.#cancelWait?.();
-    this.#cancelWait = this.#clock.wakeAfter(this.#waitMs, () => void this.#checkNow(false), false);
+    this.#cancelWait = this.#clock.wakeAfter(this.#pollIntervalMs, () => void this.#pollNow(false), false);
   }
 
-  /** Polls now. Never rejects. With `isAsked`, polls even if another process is responsible. */
-  #checkNow(isAsked: boolean): Promise<void> {
+  /** Polls now. Never rejects. With `isForced`, polls even if another process is responsible. */
+  #pollNow(isForced: boolean): Promise<void> {
     this.#cancelWait?.();
-    this.#checking = this.#check(isAsked).finally(() => {
-      this.#checking = undefined;
-      if (this.#isOpen) this.#wait();
+    this.#polling = this.#poll(isForced).finally(() => {
+      this.#polling = undefined;
+      if (this.#isOpen) this.#schedulePoll();
     });
-    return this.#checking;
+    return this.#polling;
   }
 
   /** Never rejects. */
-  async #check(isAsked: boolean): Promise<void> {
-    const { outbox, settings, isResponsible } = this.#parts;
-    if (this.#waitMs === waitMsMax && !isAsked && !this.#isAway && !isResponsible()) return;
-    this.#waitMs = Math.min(this.#waitMs * 2, waitMsMax);
+  async #poll(isForced: boolean): Promise<void> {
+    const { outbox, settings, isResponsible } = this.#deps;
+    if (this.#pollIntervalMs === maxPollIntervalMs && !isForced && !this.#isUnavailable && !isResponsible()) return;
+    this.#pollIntervalMs = Math.min(this.#pollIntervalMs * 2, maxPollIntervalMs);
     this.#failure = undefined;
     try {
-      const count = await takeFromOutbox(await this.#connect(), outbox.schema, (jobs) => this.#take(jobs));
-      if (count > 0) this.#waitMs = waitMsMin;
-      this.#hasTaken ||= count > 0;
+      const count = await drainOutbox(await this.#connect(), outbox.schema, (jobs) => this.#consume(jobs));
+      if (count > 0) this.#pollIntervalMs = minPollIntervalMs;
+      this.#hasDrainedJobs ||= count > 0;
     } catch (error) {
       this.#failure = error;
     }
     const hasFailed = this.#failure !== undefined;
-    this.#isAway = hasFailed;
-    if (hasFailed) this.#waitMs = waitMsMax;
+    this.#isUnavailable = hasFailed;
+    if (hasFailed) this.#pollIntervalMs = maxPollIntervalMs;
     const hadFailed = this.#lastFailure !== undefined;
     if (hasFailed && !hadFailed) {
       settings.logger.warn({ err: this.#failure }, "Cannot read jobs from the outbox table");
@@ -315,21 +315,21 @@ export class Outbox {
     this.#lastFailure = this.#failure;
   }
 
-  #take(jobs: readonly OutboxJob[]): Promise<TakenJob[]> {
-    const rows = jobs.map((job) => this.#readRow(job));
+  #consume(jobs: readonly OutboxJob[]): Promise<OutboxResult[]> {
+    const rows = jobs.map((job) => this.#parseRow(job));
     // If several rows schedule the same one-time timer, only the last counts. Otherwise, reprocessing them would move the timer each time
     // and cause an extra run.
-    const last = new Map(rows.map((row) => [oneShotOf(row), row]));
-    const isReplaced = (row: Row): boolean => oneShotOf(row) !== undefined && last.get(oneShotOf(row)) !== row;
+    const last = new Map(rows.map((row) => [oneShotKey(row), row]));
+    const isReplaced = (row: Row): boolean => oneShotKey(row) !== undefined && last.get(oneShotKey(row)) !== row;
     // Propose them all in one event loop iteration, so that they share a write.
-    return this.#parts.ask((runtime) =>
-      Promise.all(rows.map((row, at) => (isReplaced(row) ? "taken" : this.#takeOne(runtime, row, jobs[at]?.text)))),
+    return this.#deps.call((runtime) =>
+      Promise.all(rows.map((row, at) => (isReplaced(row) ? "taken" : this.#consumeRow(runtime, row, jobs[at]?.text)))),
     );
   }
 
-  #readRow({ key, text, ageMs }: OutboxJob): Row {
+  #parseRow({ key, text, ageMs }: OutboxJob): Row {
     try {
-      if (text === undefined) throw tooLarge();
+      if (text === undefined) throw tooLargeError();
       const job = parseExactJson(text);
       if (!isPlainObject(job)) throw optionError("job", `Expected a job to be an object, got ${describe(job)}`);
       const isJob = !isScheduled(job);
@@ -338,51 +338,51 @@ export class Outbox {
         traceparent,
         ...given
       }: RawOptions = isJob ? { id: `${jobIdPrefix(String(job.task))}:${key}`, ...job } : job;
-      const timer = { ...this.#read(given, tenant as Tenant), traceparent: readTraceparent(traceparent) };
+      const timer = { ...this.#parse(given, tenant as Tenant), traceparent: parseTraceparent(traceparent) };
       if (isJob) return { timer, isJob };
       // A virtual clock hasn't moved since the transaction.
-      const waitedMs = this.#parts.settings.clock.onQuiet === undefined ? ageMs : 0;
-      if (waitedMs > timer.askedAtMs) throw optionError("made", "The row's timestamp is before 1970");
-      return { timer: { ...timer, askedAtMs: timer.askedAtMs - waitedMs, requestId: `row ${key}` }, isJob };
+      const waitedMs = this.#deps.settings.clock.onQuiet === undefined ? ageMs : 0;
+      if (waitedMs > timer.requestedAtMs) throw optionError("made", "The row's timestamp is before 1970");
+      return { timer: { ...timer, requestedAtMs: timer.requestedAtMs - waitedMs, requestId: `row ${key}` }, isJob };
     } catch (error) {
       return { error };
     }
   }
 
-  async #takeOne(runtime: Runtime, row: Row, text: string | undefined): Promise<TakenJob> {
-    const refuse = (error: unknown): TakenJob => {
-      const refusal = messageOf(error);
-      const details = { job: text?.slice(0, 200), reason: refusal };
-      this.#parts.settings.logger.error(details, "Rejected an invalid job, which stays in the outbox table");
-      return { refusal };
+  async #consumeRow(runtime: Runtime, row: Row, text: string | undefined): Promise<OutboxResult> {
+    const reject = (error: unknown): OutboxResult => {
+      const rejection = messageOf(error);
+      const details = { job: text?.slice(0, 200), reason: rejection };
+      this.#deps.settings.logger.error(details, "Rejected an invalid job, which stays in the outbox table");
+      return { rejection };
     };
-    if ("error" in row) return refuse(row.error);
+    if ("error" in row) return reject(row.error);
     const { timer, isJob } = row;
     try {
-      await (isJob ? runtime.enqueue([timer]) : runtime.schedule({ ...timer, isRow: true }, undefined));
+      await (isJob ? runtime.enqueue([timer]) : runtime.schedule({ ...timer, isOutboxRow: true }, undefined));
       return "taken";
     } catch (error) {
-      if (isKronError(error) && refusalCodes.has(error.code)) return refuse(error);
+      if (isKronError(error) && permanentErrorCodes.has(error.code)) return reject(error);
       this.#failure ??= error;
       return "later";
     }
   }
 
   /** Validates the arguments to `enqueue` or `schedule`, and throws the same errors. */
-  #read({ id, ...given }: RawOptions, tenant: Tenant): Registration {
-    const { settings, recurrences } = this.#parts;
+  #parse({ id, ...given }: RawOptions, tenant: Tenant): Registration {
+    const { settings, recurrences } = this.#deps;
     const nowMs = settings.clock.nowMs();
-    if (typeof given.task !== "string" || ownTargets.some((name) => given[name] !== undefined)) {
-      const got = ownTargets.find((name) => given[name] !== undefined) ?? describe(given.task);
+    if (typeof given.task !== "string" || builtInTargets.some((name) => given[name] !== undefined)) {
+      const got = builtInTargets.find((name) => given[name] !== undefined) ?? describe(given.task);
       throw optionError("task", `Expected a task for a job in a transaction, got ${got}`, taskHint);
     }
     // Other programs can write rows too, and must not be able to make the app send HTTP requests.
     if (given.heartbeat !== undefined)
       throw optionError("heartbeat", "The heartbeat option can't be used in a transaction");
     if (given.payload !== undefined) checkJsonPayload(given.payload);
-    const options = withZone(given, settings.timezone) as RawOptions;
-    const read = isScheduled(given) ? readRegistration : readJobTimer;
-    return ofTenant(tenant, read(id, options, recurrences, nowMs));
+    const options = withDefaultZone(given, settings.timezone) as RawOptions;
+    const parse = isScheduled(given) ? parseRegistration : parseJobRegistration;
+    return scopeToTenant(tenant, parse(id, options, recurrences, nowMs));
   }
 }
 
@@ -391,13 +391,13 @@ const taskHint = 'Define a task with kron.task("remind", …), and pass task: "r
 const ignore = (): void => undefined;
 
 async function openTable(outbox: OutboxSettings, clock: Clock): Promise<Database> {
-  const [{ Database }, { makeOutbox }] = await Promise.all([
+  const [{ Database }, { createOutbox }] = await Promise.all([
     import("../../postgres/database.ts"),
     import("../../postgres/tables/schema.ts"),
   ]);
-  const database = Database.open(outbox.place, connectionsMax);
+  const database = Database.open(outbox.connection, maxConnections);
   try {
-    await makeOutbox(database, outbox, clock);
+    await createOutbox(database, outbox, clock);
     return database;
   } catch (error) {
     await database.close();
@@ -406,16 +406,17 @@ async function openTable(outbox: OutboxSettings, clock: Clock): Promise<Database
 }
 
 /** Throws if the engine would reject a `schedule` row because the timer already has the definition `existing`. */
-function refuseChange(existing: TimerDefinition, timer: Registration): void {
+function checkChange(existing: TimerDefinition, timer: Registration): void {
   const { id, definition } = timer;
-  const isRepeated = !isOneShot(definition) && isSameRule(existing, definition);
+  const isRepeated = !isOneShot(definition) && isSameRecurrence(existing, definition);
   const refusal =
-    whyTaken(existing, timer, "schedule") ?? (isRepeated ? undefined : whyRowMayNotChange(id, existing, definition));
+    checkIdConflict(existing, timer, "schedule") ??
+    (isRepeated ? undefined : checkOutboxRowChange(id, existing, definition));
   if (refusal !== undefined) throw refusal;
 }
 
 /** Returns a key made of the ID and task if the row schedules a one-time timer, and undefined otherwise. */
-function oneShotOf(row: Row): string | undefined {
+function oneShotKey(row: Row): string | undefined {
   if (!("timer" in row) || row.isJob || !isOneShot(row.timer.definition)) return undefined;
   return `${row.timer.id}\n${taskOf(row.timer.definition)}`;
 }
@@ -429,15 +430,15 @@ function toJson(job: RawOptions): string {
     if (typeof value !== "function") return value;
     throw optionError(name, `Expected ${name} to be data, got a function`, taskHint);
   });
-  const text = asAscii(json);
-  if (text.length > jobBytesMax) throw tooLarge();
+  const text = escapeNonAscii(json);
+  if (text.length > maxJobBytes) throw tooLargeError();
   return text;
 }
 
-function tooLarge(): KronError {
+function tooLargeError(): KronError {
   return new KronError(
     "KRON_PAYLOAD_INVALID",
-    `The job is too large for the outbox (limit: ${jobBytesMax} bytes of JSON)`,
+    `The job is too large for the outbox (limit: ${maxJobBytes} bytes of JSON)`,
     {
       hint: "Store the data in your database, and pass its ID in the payload",
     },
@@ -473,9 +474,9 @@ const methods = [
 ] as const;
 
 /** Returns a function that executes a statement in `transaction`. Throws `KRON_OPTION_INVALID`. */
-function readTransaction(transaction: unknown): (statement: string) => Promise<void> {
-  const members = Object(transaction) as Readonly<Record<string, unknown>>;
-  const method = methods.find((name) => typeof members[name] === "function");
+function createExecutor(transaction: unknown): (statement: string) => Promise<void> {
+  const properties = Object(transaction) as Readonly<Record<string, unknown>>;
+  const method = methods.find((name) => typeof properties[name] === "function");
   if (method === undefined && typeof transaction !== "function") {
     const expected = `Expected a database transaction, got ${describe(transaction)}`;
     throw optionError(
@@ -488,17 +489,17 @@ function readTransaction(transaction: unknown): (statement: string) => Promise<v
     try {
       if (method === undefined) await (transaction as Statement<string>)(statement);
       else
-        await (members as Record<string, Statement<unknown>>)[method]?.(
-          method === "executeQuery" ? compiled(statement) : statement,
+        await (properties as Record<string, Statement<unknown>>)[method]?.(
+          method === "executeQuery" ? toKyselyQuery(statement) : statement,
         );
     } catch (error) {
-      throw isMissingTable(error) ? missingTable(error) : error;
+      throw isMissingTable(error) ? missingTableError(error) : error;
     }
   };
 }
 
 /** Wraps a statement in the shape of a compiled Kysely query. */
-function compiled(sql: string): object {
+function toKyselyQuery(sql: string): object {
   return { sql, parameters: [], query: { kind: "RawNode", sqlFragments: [sql], parameters: [] } };
 }
 
@@ -511,7 +512,7 @@ function isMissingTable(error: unknown): boolean {
   return false;
 }
 
-function missingTable(cause: unknown): KronError {
+function missingTableError(cause: unknown): KronError {
   return new KronError("KRON_STORE_UNUSABLE", "The outbox table doesn't exist", {
     cause,
     hint: "Start Kron once with the `outbox` or `store` option to create it",

@@ -13,11 +13,11 @@ import type { ApiStatus } from "../../api/telemetry/server-stats.ts";
 import type { ClusterSettings } from "../../cluster/membership.ts";
 import { openNode } from "../../cluster/open-node.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
-import { addressText, type NetworkAddress, optionError } from "../../core/options/option-parser.ts";
+import { formatAddress, type NetworkAddress, optionError } from "../../core/options/option-parser.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import type { KronEvents } from "../../engine/events/events.ts";
-import type { CutRun } from "../../engine/execution/attempt.ts";
+import type { InterruptedRun } from "../../engine/execution/attempt.ts";
 import { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import type { LockRuntimeJournal } from "../../history/runtime-journal.ts";
 import { writePrivateFile } from "../../ipc/endpoint.ts";
@@ -26,13 +26,13 @@ import { voteName } from "../../journal/fs/files.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { timings } from "../../raft/log/node.ts";
-import { AuditWriter, CondensedAudit } from "../../server/audit/audit-writer.ts";
-import { makeRateLimiter } from "../../server/auth/rate-limit.ts";
+import { AuditWriter, ThrottledAuditLog } from "../../server/audit/audit-writer.ts";
+import { createRateLimiter } from "../../server/auth/rate-limit.ts";
 import { tokenFileName } from "../../server/auth/token-entries.ts";
 import { TokenFile } from "../../server/auth/token-file.ts";
 import { HttpServer } from "../../server/http/http-server.ts";
 import {
-  checkIsPrivate,
+  checkTransportSecurity,
   currentCredentials,
   httpLimits,
   isLoopback,
@@ -43,28 +43,28 @@ import {
 } from "../../server/http/node-server.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { packageVersion } from "../../system/version.ts";
-import { within } from "../../system/waiting.ts";
+import { resolvesWithin } from "../../system/waiting.ts";
 import { systemZones } from "../../system/zone-source.ts";
-import { Embedded } from "../local/engine-host.ts";
-import { embeddedService, outputEvents } from "../local/local-service.ts";
-import { serveOwnMetrics } from "../local/metrics-server.ts";
+import { EngineHost } from "../local/engine-host.ts";
+import { createLocalService, createOutputEmitter } from "../local/local-service.ts";
+import { serveRuntimeMetrics } from "../local/metrics-server.ts";
 import { serveRuntime } from "../local/serve.ts";
 import { httpFileName, reserve } from "../storage/service-files.ts";
 import { type ClusterToken, clusterToken, hasWeakToken, type NodeSettings } from "./node-options.ts";
 
 /** A server node's dependencies. */
-export interface ServerNodeParts {
+export interface ServerNodeDeps {
   readonly dataDir: string;
   readonly runtime: KronSettings;
   readonly node: NodeSettings;
   /** Receives the engine's events. */
   readonly events: EventEmitter<KronEvents>;
   /** Whether `events` should also receive routine run events, not just problems. */
-  readonly wantsUsualRuns: boolean;
+  readonly wantsRoutineRuns: boolean;
   /** The drain timeout when a client requests a shutdown. */
   readonly drainMs: number;
   /** Called when a client requests a shutdown. The caller should then call `stop`. */
-  readonly onAskedToStop: (timeoutMs: number) => void;
+  readonly onStopRequested: (timeoutMs: number) => void;
   /** Aborts a start that's waiting for other nodes. */
   readonly signal?: AbortSignal;
   /** A placeholder that responds at the node's address until the real server is listening. */
@@ -73,52 +73,52 @@ export interface ServerNodeParts {
   readonly replay?: Replay;
 }
 
-const dashboardCode = lazily(() => import("../../ui/on-server.ts"));
+const importDashboard = lazily(() => import("../../ui/on-server.ts"));
 
 const clusterFileName = "kron.cluster.json";
 
-const auditFileBytesMax = 64 * 1024 * 1024;
+const maxAuditFileBytes = 64 * 1024 * 1024;
 /** The rate limit for requests without a valid token, per address. */
-const strangersLimit = { perSecond: 5, burst: 50, keysMax: 10_000 };
+const unauthenticatedLimit = { perSecond: 5, burst: 50, maxKeys: 10_000 };
 /** The rate limit for authenticated requests, per token. */
-const callersLimit = { perSecond: 20_000, burst: 40_000, keysMax: 10_000 };
+const authenticatedLimit = { perSecond: 20_000, burst: 40_000, maxKeys: 10_000 };
 /** How long in-flight requests get to finish when the node closes. */
-const closingMs = 5_000;
+const closeTimeoutMs = 5_000;
 
 /** A running server node. */
 export class ServerNode {
-  readonly #parts: ServerNodeParts;
-  readonly #embedded: Embedded;
+  readonly #deps: ServerNodeDeps;
+  readonly #host: EngineHost;
   /** Everything to close besides the engine, in the order it was opened. */
   readonly #closers: (() => Promise<void> | void)[] = [];
   #phase: RuntimePhase = "starting";
-  #ending: Promise<void> | undefined;
+  #stopping: Promise<void> | undefined;
   #token: ClusterToken | undefined;
   #address = "";
-  #listensAt: NetworkAddress | undefined;
+  #listenAddress: NetworkAddress | undefined;
 
-  private constructor(parts: ServerNodeParts, embedded: Embedded) {
-    this.#parts = parts;
-    this.#embedded = embedded;
+  private constructor(deps: ServerNodeDeps, host: EngineHost) {
+    this.#deps = deps;
+    this.#host = host;
   }
 
   /** Opens the directory and starts listening. On failure, closes everything and rejects, for example with `KRON_LISTEN_FAILED`. */
-  static async start(parts: ServerNodeParts): Promise<ServerNode> {
-    const { dataDir, runtime, node: settings } = parts;
+  static async start(deps: ServerNodeDeps): Promise<ServerNode> {
+    const { dataDir, runtime, node: settings } = deps;
     const { credentialFiles, isInsecure, http } = settings;
     const ip = await resolveHost(http.host);
-    checkIsPrivate(ip, credentialFiles !== undefined, isInsecure);
+    checkTransportSecurity(ip, credentialFiles !== undefined, isInsecure);
     if (credentialFiles === undefined && !isLoopback(ip))
       runtime.logger.warn(
-        { address: addressText(http) },
+        { address: formatAddress(http) },
         "NOT ENCRYPTED: anyone on the network can read tokens and payloads",
       );
     if (hasWeakToken(settings, settings.isClustered ? [ip, await resolveHost(settings.raft.host)] : [ip]))
       runtime.logger.warn({}, "The cluster token is short enough to guess. Only use it on this machine");
-    const events = hubTo(parts.events, parts.wantsUsualRuns);
-    const output = outputEvents(events, runtime.logger);
-    const open = (lockJournal?: LockRuntimeJournal): Promise<Embedded> =>
-      Embedded.open(dataDir, {
+    const events = createEventHub(deps.events, deps.wantsRoutineRuns);
+    const output = createOutputEmitter(events, runtime.logger);
+    const open = (lockJournal?: LockRuntimeJournal): Promise<EngineHost> =>
+      EngineHost.open(dataDir, {
         // Run modules in separate processes, so that they can't crash the server.
         settings: { ...runtime, hostModules: true },
         recurrences: new Recurrences(systemZones()),
@@ -127,38 +127,38 @@ export class ServerNode {
         waitsForApps: true,
         lockJournal,
       });
-    const cluster = nodeCluster(dataDir, settings, runtime);
+    const cluster = clusterSettings(dataDir, settings, runtime);
     const { disk = nodeDisk } = runtime;
-    const context = { ...runtime, disk, signal: parts.signal };
-    const embedded = await (cluster === undefined ? open() : openNode(dataDir, cluster, context, open));
+    const context = { ...runtime, disk, signal: deps.signal };
+    const host = await (cluster === undefined ? open() : openNode(dataDir, cluster, context, open));
     reserve(dataDir, "kron server start");
-    const node = new ServerNode(parts, embedded);
-    embedded.onWrittenAnew(() => events.emit("error", filesLostError(dataDir)));
-    const service = embeddedService(embedded, {
+    const node = new ServerNode(deps, host);
+    host.onRecreated(() => events.emit("error", filesLostError(dataDir)));
+    const service = createLocalService(host, {
       dataDir,
       mode: "server",
       events,
       disk: runtime.disk,
       phase: () => node.phase,
-      drainMs: () => parts.drainMs,
-      shutdown: (timeoutMs) => parts.onAskedToStop(timeoutMs),
+      drainMs: () => deps.drainMs,
+      shutdown: (timeoutMs) => deps.onStopRequested(timeoutMs),
     });
     try {
       await node.#serve(service, ip);
       return node;
     } catch (error) {
-      await node.#close(() => embedded.closeNow());
+      await node.#close(() => host.closeNow());
       throw error;
     }
   }
 
   get #name(): string {
-    return this.#parts.node.nodeId ?? `n${this.#embedded.cluster?.view().nodeId ?? 1}`;
+    return this.#deps.node.nodeId ?? `n${this.#host.cluster?.view().nodeId ?? 1}`;
   }
 
   /** The node's base URL. */
   get url(): string {
-    return `${this.#parts.node.credentialFiles === undefined ? "http" : "https"}://${this.#address}`;
+    return `${this.#deps.node.credentialFiles === undefined ? "http" : "https"}://${this.#address}`;
   }
 
   /** The path of the admin token's file. Undefined if the token was passed in or role-based tokens exist. */
@@ -167,18 +167,18 @@ export class ServerNode {
   }
 
   get phase(): RuntimePhase {
-    return this.#embedded.engine.state === "failed" ? "failed" : this.#phase;
+    return this.#host.engine.state === "failed" ? "failed" : this.#phase;
   }
 
   /** The number of timers, and of attempts running in this process and its attached apps. */
-  get figures(): { readonly timers: number; readonly running: number } {
-    const { data, runningCount } = this.#embedded.engine;
+  get stats(): { readonly timers: number; readonly running: number } {
+    const { data, runningCount } = this.#host.engine;
     return { timers: data.timers.size, running: runningCount };
   }
 
   /** The runs that `stop` had to interrupt. */
-  get cutRuns(): readonly CutRun[] {
-    return this.#embedded.engine.cutRuns;
+  get interruptedRuns(): readonly InterruptedRun[] {
+    return this.#host.engine.interruptedRuns;
   }
 
   /**
@@ -187,68 +187,68 @@ export class ServerNode {
    */
   stop(timeoutMs: number): Promise<void> {
     this.#phase = "draining";
-    this.#ending ??= this.#drainAndClose(timeoutMs);
-    return this.#ending;
+    this.#stopping ??= this.#drainAndClose(timeoutMs);
+    return this.#stopping;
   }
 
   async #drainAndClose(timeoutMs: number): Promise<void> {
-    const { clock } = this.#parts.runtime;
-    const endMs = clock.monotonicMs() + timeoutMs;
-    await within(clock, this.#embedded.drain(), timeoutMs);
-    await this.#close(() => this.#embedded.close(Math.max(0, endMs - clock.monotonicMs())));
+    const { clock } = this.#deps.runtime;
+    const deadlineMs = clock.monotonicMs() + timeoutMs;
+    await resolvesWithin(clock, this.#host.drain(), timeoutMs);
+    await this.#close(() => this.#host.close(Math.max(0, deadlineMs - clock.monotonicMs())));
   }
 
   /**
    * Stops immediately so that the directory can be reopened. Resolves to a placeholder server for the meantime, if one could be started.
    */
-  async stepAside(): Promise<UnavailableServer | undefined> {
+  async stopForReopen(): Promise<UnavailableServer | undefined> {
     let unavailable: UnavailableServer | undefined;
     this.#phase = "draining";
-    this.#ending ??= this.#close(async () => {
+    this.#stopping ??= this.#close(async () => {
       unavailable = await this.#openUnavailable().catch(() => undefined);
-      await this.#embedded.close(0);
+      await this.#host.close(0);
     });
     // The leader records any attempts that don't stop as interrupted.
-    await this.#ending.catch(() => undefined);
+    await this.#stopping.catch(() => undefined);
     return unavailable;
   }
 
   async #openUnavailable(): Promise<UnavailableServer | undefined> {
-    const { node, runtime } = this.#parts;
+    const { node, runtime } = this.#deps;
     const { credentialFiles: files } = node;
-    if (this.#listensAt === undefined) return undefined;
+    if (this.#listenAddress === undefined) return undefined;
     return await UnavailableServer.listen(
-      this.#listensAt,
+      this.#listenAddress,
       files === undefined ? undefined : readCredentials(files),
       runtime.clock,
     );
   }
 
   async #serve(service: Required<ServedRuntime>, ip: string): Promise<void> {
-    const { dataDir, runtime, node, replay } = this.#parts;
+    const { dataDir, runtime, node, replay } = this.#deps;
     const api = openApi(service, { leaseMs: node.leaseMs, targets: node.targets, replay });
-    const raft = addressText(node.advertised.raft ?? node.raft);
+    const raft = formatAddress(node.advertised.raft ?? node.raft);
     const status: IpcMethod = {
       kind: "unary",
       call: async () => {
-        const cluster = (await service.cluster?.()?.wholeView()) ?? null;
+        const cluster = (await service.cluster?.()?.leaderView()) ?? null;
         return nodeStatus(api, { nodeId: this.#name, url: this.url, raft, version: packageVersion(), cluster });
       },
     };
     const socket = await serveRuntime(service, runtime.logger, runtime.random, [["server.status", status]]);
-    this.#embedded.beforeClosing(() => socket.close());
+    this.#host.beforeClosing(() => socket.close());
     const server = await this.#listen(service, api, socket.methods, ip);
     // Respond to waiting workers and event subscribers before closing their connections.
     this.#closers.push(() => api.close());
     if (runtime.metrics !== undefined)
-      this.#closers.push(await serveOwnMetrics(runtime.metrics, service, runtime.logger, node.hostNames));
-    this.#listensAt = server.address;
-    this.#address = addressText({ host: node.http.host, port: server.address.port });
+      this.#closers.push(await serveRuntimeMetrics(runtime.metrics, service, runtime.logger, node.hostNames));
+    this.#listenAddress = server.address;
+    this.#address = formatAddress({ host: node.http.host, port: server.address.port });
     this.#phase = "running";
     writePrivateFile(join(dataDir, httpFileName), Buffer.from(`${this.#address}\n`));
     // `kron server status` must not try to contact a server that has exited.
     this.#closers.push(() => rmSync(join(dataDir, httpFileName), { force: true }));
-    const cluster = { http_addr: this.#address, node_id: this.#name, raft_addr: addressText(node.raft) };
+    const cluster = { http_addr: this.#address, node_id: this.#name, raft_addr: formatAddress(node.raft) };
     writePrivateFile(join(dataDir, clusterFileName), Buffer.from(`${JSON.stringify(cluster, null, 2)}\n`));
   }
 
@@ -258,16 +258,16 @@ export class ServerNode {
     methods: ReadonlyMap<string, IpcMethod>,
     ip: string,
   ): Promise<HttpServer> {
-    const { dataDir, runtime, node, unavailable } = this.#parts;
+    const { dataDir, runtime, node, unavailable } = this.#deps;
     const { clock, logger, random } = runtime;
-    const tools = { disk: runtime.disk ?? nodeDisk, clock, logger };
-    const place = {
+    const deps = { disk: runtime.disk ?? nodeDisk, clock, logger };
+    const location = {
       directory: dataDir,
       nodeId: this.#name,
-      fileBytesMax: auditFileBytesMax,
-      bytesMax: node.auditBytesMax,
+      maxFileBytes: maxAuditFileBytes,
+      maxBytes: node.maxAuditBytes,
     };
-    const audit = new CondensedAudit(new AuditWriter({ ...tools, ...place }), clock);
+    const audit = new ThrottledAuditLog(new AuditWriter({ ...deps, ...location }), clock);
     this.#closers.push(() => audit.close());
     this.#token = clusterToken(dataDir, node.clusterToken, random);
     const path = join(dataDir, tokenFileName);
@@ -277,9 +277,9 @@ export class ServerNode {
     const credentials = files === undefined ? undefined : readCredentials(files);
     const version = packageVersion();
     const gate = {
-      authenticator: new TokenFile({ ...tools, path, random, clusterToken: this.#token.token }),
-      strangers: makeRateLimiter(strangersLimit, clock),
-      callers: makeRateLimiter(callersLimit, clock),
+      authenticator: new TokenFile({ ...deps, path, random, clusterToken: this.#token.token }),
+      unauthenticated: createRateLimiter(unauthenticatedLimit, clock),
+      authenticated: createRateLimiter(authenticatedLimit, clock),
       // With TLS, the certificate already verifies the host name.
       hostNames: files === undefined ? new Set(hostNames.map((name) => name.toLowerCase())) : undefined,
     };
@@ -293,14 +293,14 @@ export class ServerNode {
         logger,
         nodeId: this.#name,
         version,
-        httpAddress: addressText(advertised),
-        limits: { ...httpLimits, connectionsPerAddressMax: node.connectionsPerAddressMax },
+        httpAddress: formatAddress(advertised),
+        limits: { ...httpLimits, maxConnectionsPerAddress: node.maxConnectionsPerAddress },
         cluster: service.cluster(),
         removeNode: (id) => clusterOf(service).remove(id),
         gate,
         dashboard: (request, response, closing) => {
-          dashboard ??= dashboardCode().then(({ serverDashboard }) =>
-            serverDashboard({ title: this.#name, dataDir, methods, gate, audit, logger, closing }),
+          dashboard ??= importDashboard().then(({ createServerDashboard }) =>
+            createServerDashboard({ title: this.#name, dataDir, methods, gate, audit, logger, closing }),
           );
           dashboard
             .then((handle) => handle(request, response))
@@ -314,9 +314,9 @@ export class ServerNode {
       },
       { host: ip, port: node.http.port },
     );
-    this.#closers.push(() => server.close(closingMs));
+    this.#closers.push(() => server.close(closeTimeoutMs));
     if (files !== undefined)
-      this.#closers.push(watchCredentials(files, (renewed) => server.renew(renewed), { clock, logger }));
+      this.#closers.push(watchCredentials(files, (renewed) => server.updateCredentials(renewed), { clock, logger }));
     return server;
   }
 
@@ -339,10 +339,10 @@ function filesLostError(dataDir: string): KronError {
   return new KronError("KRON_DIR_LOST", message, { hint: "Restore them from a backup and restart the server" });
 }
 
-function hubTo(emitter: EventEmitter<KronEvents>, wantsUsualRuns: boolean): EventHub {
+function createEventHub(emitter: EventEmitter<KronEvents>, wantsRoutineRuns: boolean): EventHub {
   const listeners = emitter as EventEmitter;
   return new EventHub({
-    has: (name, isUsual = false) => (wantsUsualRuns || !isUsual) && listeners.listenerCount(name) > 0,
+    has: (name, isRoutine = false) => (wantsRoutineRuns || !isRoutine) && listeners.listenerCount(name) > 0,
     emit: (name, event) => {
       // An `error` event with no listener would crash the process.
       if (listeners.listenerCount(name) > 0) listeners.emit(name, event);
@@ -351,21 +351,21 @@ function hubTo(emitter: EventEmitter<KronEvents>, wantsUsualRuns: boolean): Even
 }
 
 /** Returns undefined outside a cluster. Throws `KRON_OPTION_INVALID` if the cluster token is missing, or `KRON_TLS_INVALID`. */
-function nodeCluster(
+function clusterSettings(
   dataDir: string,
   node: NodeSettings,
   { disk = nodeDisk, profile, clock, logger }: KronSettings,
 ): ClusterSettings | undefined {
   if (!node.isClustered && !disk.exists(join(dataDir, voteName))) return undefined;
   if (node.clusterToken === undefined) {
-    const expected = "A cluster node requires a cluster token";
-    throw optionError("--cluster-token", expected, "Set KRON_CLUSTER_TOKEN to the same value on every node");
+    const message = "A cluster node requires a cluster token";
+    throw optionError("--cluster-token", message, "Set KRON_CLUSTER_TOKEN to the same value on every node");
   }
   return {
-    listen: addressText(node.raft),
+    listen: formatAddress(node.raft),
     join: node.join,
-    address: node.advertised.raft && addressText(node.advertised.raft),
-    http: addressText(node.advertised.http ?? node.http),
+    address: node.advertised.raft && formatAddress(node.advertised.raft),
+    http: formatAddress(node.advertised.http ?? node.http),
     // Use a hash, because the token itself is sent with HTTP requests.
     key: new Uint8Array(createHash("sha256").update(`kron-raft\n${node.clusterToken}`).digest()),
     tls: node.raftFiles && currentCredentials(node.raftFiles, { clock, logger }),
@@ -400,7 +400,7 @@ function nodeStatus(
   const { state, reason = null, role, startedAtMs, timers, workers } = api.status();
   const { runningHere, runningWithWorkers, waiting } = api.metrics();
   const running = runningHere + runningWithWorkers;
-  const { cluster, ...place } = node;
-  const own = { state, reason, ...place, role, pid: process.pid, startedAtMs };
+  const { cluster, ...location } = node;
+  const own = { state, reason, ...location, role, pid: process.pid, startedAtMs };
   return { ...own, timers, running, waiting, workers, cluster };
 }

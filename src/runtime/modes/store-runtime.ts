@@ -4,64 +4,64 @@
  * even on a deposed leader or while the database is unavailable.
  */
 
-import type { AnswerOf } from "../../api/contract/operations.ts";
+import type { ResponseOf } from "../../api/contract/operations.ts";
 import { type InputOf, operations, takesRequestId } from "../../api/contract/operations.ts";
-import type { ImplementedName } from "../../api/handlers/handlers.ts";
+import type { HandlerName } from "../../api/handlers/handlers.ts";
 import type { StoreSettings } from "../../config/store-options.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Clock } from "../../ports.ts";
 import { type Database, throwStoreError } from "../../postgres/database.ts";
-import type { ReadAhead } from "../../postgres/standby.ts";
+import type { Standby } from "../../postgres/standby.ts";
 import { StoreClock } from "../../postgres/store-clock.ts";
 import { StoreNode, twoApplicationsHint } from "../../postgres/store-node.ts";
 import { findProblems } from "../../postgres/store-status.ts";
-import { isKronError, isUnanswered, KronError, outcomeUnknown } from "../../primitives/errors.ts";
+import { isKronError, isMissingResponse, KronError, outcomeUnknown } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
 import { randomId, systemClock } from "../../system/system.ts";
-import { pause } from "../../system/waiting.ts";
+import { sleep } from "../../system/waiting.ts";
 import { AppAttempts } from "../attached/app-attempts.ts";
-import { joinOrHold } from "../attached/attach-or-lead.ts";
-import { AttachedEvents } from "../attached/remote-events.ts";
-import { Attached, type Successor, withRequestId } from "../attached/remote-runtime.ts";
-import { shutdownTimeout, stoppedEarly } from "../call-arguments.ts";
+import { attachOrLead } from "../attached/attach-or-lead.ts";
+import { RemoteEvents } from "../attached/remote-events.ts";
+import { RemoteRuntime, type Successor, withRequestId } from "../attached/remote-runtime.ts";
+import { shutdownTimeoutError, stoppedEarlyError } from "../call-arguments.ts";
 import { startLeaderHeartbeat } from "../heartbeat.ts";
-import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "../local/local-runtime.ts";
-import type { NamedFunction, Runtime } from "../runtime.ts";
+import { LocalRuntime, type LocalRuntimeDeps } from "../local/local-runtime.ts";
+import type { Runtime, TaskHandler } from "../runtime.ts";
 
 /** How long a new leader gets to load the state, on top of the lease period. */
-const startMsMax = 20_000;
-const pauseMs = 50;
-const retryMs = 1_000;
+const stateLoadTimeoutMs = 20_000;
+const callRetryDelayMs = 50;
+const rejoinDelayMs = 1_000;
 /** How long after startup we assume that the application is still declaring its timers. */
 const startupMs = 60_000;
 
 /** A `wait` is a read that can take arbitrarily long. A `single change` isn't idempotent, so it's never resent once it may have arrived. */
 type CallKind = "read" | "wait" | "change" | "single change";
 
-/** Makes a call on a runtime. `isRepeated` is true for a retry. */
-type Make<Answer> = (runtime: Runtime, isRepeated: boolean) => Promise<Answer>;
+/** Makes a call on a runtime. `isRetry` is true for a retry. */
+type Call<Result> = (runtime: Runtime, isRetry: boolean) => Promise<Result>;
 
 /** A `Runtime` that follows a store's leadership as it moves between processes. */
 export class StoreRuntime implements Runtime {
   readonly isFailed = false;
-  readonly #parts: EmbeddedRuntimeParts;
+  readonly #deps: LocalRuntimeDeps;
   readonly #node: StoreNode;
   readonly #clock: Clock = systemClock();
-  readonly #tasks = new Map<string, NamedFunction>();
-  readonly #remoteEvents: AttachedEvents;
+  readonly #tasks = new Map<string, TaskHandler>();
+  readonly #remoteEvents: RemoteEvents;
   readonly #attempts: AppAttempts;
-  #current: EmbeddedRuntime | Attached | undefined;
+  #current: LocalRuntime | RemoteRuntime | undefined;
   #isReady = false;
   #isDraining = false;
   readonly #closing = new AbortController();
   /** Aborted when this runtime is closing. */
-  readonly #end: AbortSignal;
-  #moving: Promise<void> | undefined;
+  readonly #closeSignal: AbortSignal;
+  #switching: Promise<void> | undefined;
   /** The backoff for calls that found no leader. They all share it, including new calls, so that they stay in order. */
-  #pausing: Promise<void> | undefined;
-  readonly #readAhead: ReadAhead;
+  #backoff: Promise<void> | undefined;
+  readonly #standby: Standby;
   /** Undefined with a virtual clock. */
   readonly #storeClock: StoreClock | undefined;
   /** IDs that this process has scheduled during startup. Set only while the leader might be a different application. */
@@ -70,21 +70,21 @@ export class StoreRuntime implements Runtime {
   readonly register = this.#relay("register");
   readonly finished = this.#relay("finished", "wait");
   readonly checkpoint = this.#relay("checkpoint");
-  readonly figures = this.#relay("figures");
+  readonly stats = this.#relay("stats");
 
-  private constructor(node: StoreNode, parts: EmbeddedRuntimeParts, signal: AbortSignal) {
-    this.#end = AbortSignal.any([signal, this.#closing.signal]);
+  private constructor(node: StoreNode, deps: LocalRuntimeDeps, signal: AbortSignal) {
+    this.#closeSignal = AbortSignal.any([signal, this.#closing.signal]);
     this.#node = node;
-    this.#attempts = new AppAttempts(parts.settings);
-    this.#parts = { ...parts, store: node, attempts: this.#attempts };
-    this.#readAhead = node.offerToRead(parts.settings.logger);
-    this.#storeClock = parts.settings.clock instanceof StoreClock ? parts.settings.clock : undefined;
-    this.#remoteEvents = AttachedEvents.withLog(parts.events, parts.settings.logger, node.log);
+    this.#attempts = new AppAttempts(deps.settings);
+    this.#deps = { ...deps, store: node, attempts: this.#attempts };
+    this.#standby = node.offerAsStandby(deps.settings.logger);
+    this.#storeClock = deps.settings.clock instanceof StoreClock ? deps.settings.clock : undefined;
+    this.#remoteEvents = RemoteEvents.withLog(deps.events, deps.settings.logger, node.log);
   }
 
   /** Connects to the database, then leads or joins the leader. Rejects like `StoreNode.open` and `leadOrJoin`. */
-  static async open(store: StoreSettings, parts: EmbeddedRuntimeParts, signal: AbortSignal): Promise<StoreRuntime> {
-    const { settings } = parts;
+  static async open(store: StoreSettings, deps: LocalRuntimeDeps, signal: AbortSignal): Promise<StoreRuntime> {
+    const { settings } = deps;
     const { random, durability, logger } = settings;
     const node = await StoreNode.open(store, {
       clock: systemClock(),
@@ -102,8 +102,8 @@ export class StoreRuntime implements Runtime {
         if (durability.kind !== "everysec") await requireSafeCommits(database);
         await clock?.measure();
       };
-      await database.whenThere(check, signal);
-      const withClock = { ...parts, settings: { ...settings, clock: clock ?? settings.clock } };
+      await database.retryWhileUnavailable(check, signal);
+      const withClock = { ...deps, settings: { ...settings, clock: clock ?? settings.clock } };
       const runtime = await StoreRuntime.leadOrJoin(node, withClock, signal);
       if (!runtime.hasEngine && store.application === undefined) runtime.#watchForReplacedTimers();
       return runtime;
@@ -118,9 +118,9 @@ export class StoreRuntime implements Runtime {
    * Becomes the leader, or joins the current one. Closing the runtime closes `node`. Rejects with `KRON_UNREACHABLE`, with `KRON_STOPPED`
    * when `signal` is aborted, and as `StoreNode.lockJournal` does.
    */
-  static async leadOrJoin(node: StoreNode, parts: EmbeddedRuntimeParts, signal: AbortSignal): Promise<StoreRuntime> {
-    const runtime = new StoreRuntime(node, parts, signal);
-    runtime.#continueWith(await runtime.#joinOrHold());
+  static async leadOrJoin(node: StoreNode, deps: LocalRuntimeDeps, signal: AbortSignal): Promise<StoreRuntime> {
+    const runtime = new StoreRuntime(node, deps, signal);
+    runtime.#continueWith(await runtime.#attachOrLead());
     return runtime;
   }
 
@@ -130,7 +130,7 @@ export class StoreRuntime implements Runtime {
   }
 
   get #isClosing(): boolean {
-    return this.#end.aborted;
+    return this.#closeSignal.aborted;
   }
 
   get hasEngine(): boolean {
@@ -142,21 +142,21 @@ export class StoreRuntime implements Runtime {
     const isDeclaration = callback !== undefined && !isOneShot(definition) && this.#startupTimerIds?.has(id) === false;
     if (isDeclaration) this.#startupTimerIds?.add(id);
     // The request ID lets the next leader tell whether the call already took effect.
-    const call = withRequestId(this.#toDatabaseTime(registration), this.#parts.settings.random);
-    const result = await this.#do((runtime) => runtime.schedule(call, callback), "change");
+    const call = withRequestId(this.#toDatabaseTime(registration), this.#deps.settings.random);
+    const result = await this.#call((runtime) => runtime.schedule(call, callback), "change");
     if (isDeclaration && result.action === "updated") this.#warnOfReplacedTimer(id);
     return result;
   }
 
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<readonly ScheduleResult[]> {
     const adjusted = jobs.map((job) => this.#toDatabaseTime(job));
-    return this.#do((runtime, isRepeated) => runtime.enqueue(adjusted, areIdsNew && !isRepeated), "change");
+    return this.#call((runtime, isRetry) => runtime.enqueue(adjusted, areIdsNew && !isRetry), "change");
   }
 
   /** The caller took its timestamp from this machine's clock. */
   #toDatabaseTime(registration: Registration): Registration {
     const aheadMs = this.#storeClock?.aheadMs ?? 0;
-    return aheadMs === 0 ? registration : { ...registration, askedAtMs: registration.askedAtMs - aheadMs };
+    return aheadMs === 0 ? registration : { ...registration, requestedAtMs: registration.requestedAtMs - aheadMs };
   }
 
   /** A process that redefines a running leader's timer at startup may be a second application that shares the schema by accident. */
@@ -172,29 +172,32 @@ export class StoreRuntime implements Runtime {
     if (this.#startupTimerIds === undefined) return;
     this.#startupTimerIds = undefined;
     const message = `This process replaced timer "${timerId}", which a running process had defined. Unless this is a deploy, two apps are sharing schema ${this.#node.table.schema}`;
-    this.#parts.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);
+    this.#deps.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);
   }
 
-  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
     const isOnce = takesRequestId(name);
     // The request ID is stored in the log, so the next leader can tell whether the call already took effect.
-    const asked = isOnce ? { requestId: randomId(this.#parts.settings.random), ...input } : input;
+    const request = isOnce ? { requestId: randomId(this.#deps.settings.random), ...input } : input;
     const change = isOnce ? "change" : "single change";
-    return this.#do((runtime) => runtime.ask(name, asked), operations[name].kind === "change" ? change : "read");
+    return this.#call(
+      (runtime) => runtime.execute(name, request),
+      operations[name].kind === "change" ? change : "read",
+    );
   }
 
-  task(name: string, task: NamedFunction): void {
+  task(name: string, task: TaskHandler): void {
     this.#tasks.set(name, task);
     this.#current?.task(name, task);
   }
 
   async ready(): Promise<void> {
     this.#isReady = true;
-    await this.#do((runtime) => runtime.ready(), "read");
+    await this.#call((runtime) => runtime.ready(), "read");
   }
 
-  noteListeners(): void {
-    this.#current?.noteListeners();
+  onListenersChanged(): void {
+    this.#current?.onListenersChanged();
   }
 
   async drain(): Promise<void> {
@@ -204,29 +207,29 @@ export class StoreRuntime implements Runtime {
   }
 
   async close(timeoutMs: number): Promise<void> {
-    const endMs = this.#clock.monotonicMs() + timeoutMs;
-    const leftMs = (): number => Math.max(0, endMs - this.#clock.monotonicMs());
+    const deadlineMs = this.#clock.monotonicMs() + timeoutMs;
+    const remainingMs = (): number => Math.max(0, deadlineMs - this.#clock.monotonicMs());
     const abandoned: string[] = [];
     this.#isDraining = true;
     // If the database is unavailable, keep looking for a leader that can record our results.
     if (this.#current === undefined) abandoned.push(...(await this.#attempts.finish(timeoutMs, () => true)));
     await this.#close(async (runtime) => {
-      await runtime?.close(leftMs());
+      await runtime?.close(remainingMs());
       // This process may have been deposed in the meantime.
-      abandoned.push(...(await this.#attempts.finish(leftMs(), () => false)));
+      abandoned.push(...(await this.#attempts.finish(remainingMs(), () => false)));
     });
-    if (abandoned.length > 0) throw shutdownTimeout(abandoned);
+    if (abandoned.length > 0) throw shutdownTimeoutError(abandoned);
   }
 
   closeNow(): Promise<void> {
     return this.#close(async (runtime) => runtime?.closeNow());
   }
 
-  async #close(end: (runtime: Runtime | undefined) => Promise<void>): Promise<void> {
+  async #close(closeRuntime: (runtime: Runtime | undefined) => Promise<void>): Promise<void> {
     this.#closing.abort();
     try {
-      await this.#moving;
-      await end(this.#current);
+      await this.#switching;
+      await closeRuntime(this.#current);
     } finally {
       this.#attempts.leave();
       this.#storeClock?.close();
@@ -236,8 +239,8 @@ export class StoreRuntime implements Runtime {
 
   /** Forwards the method `name` to the current runtime. Only for calls that are safe to retry. */
   #relay<Name extends keyof Runtime>(name: Name, kind: CallKind = "read"): Runtime[Name] {
-    type Calls = Record<Name, (...given: readonly unknown[]) => Promise<unknown>>;
-    const call = (...given: readonly unknown[]) => this.#do((runtime) => (runtime as Calls)[name](...given), kind);
+    type Calls = Record<Name, (...args: readonly unknown[]) => Promise<unknown>>;
+    const call = (...args: readonly unknown[]) => this.#call((runtime) => (runtime as Calls)[name](...args), kind);
     return call as Runtime[Name];
   }
 
@@ -245,41 +248,41 @@ export class StoreRuntime implements Runtime {
    * Makes a call as soon as there's a leader, and retries it on the next leader if necessary. If we give up on a change that may have
    * arrived, rejects with `KRON_OUTCOME_UNKNOWN` instead of the last retry's error.
    */
-  #do<Answer>(make: Make<Answer>, kind: CallKind): Promise<Answer> {
+  #call<Answer>(invoke: Call<Answer>, kind: CallKind): Promise<Answer> {
     const calledMs = this.#clock.monotonicMs();
-    if (this.#pausing === undefined) return this.#try(make, kind, calledMs);
-    return this.#pausing.then(() => this.#try(make, kind, calledMs));
+    if (this.#backoff === undefined) return this.#try(invoke, kind, calledMs);
+    return this.#backoff.then(() => this.#try(invoke, kind, calledMs));
   }
 
   /** The first try. Not async, because thousands of calls may be pending, and every garbage collection would copy their frames. */
-  #try<Answer>(make: Make<Answer>, kind: CallKind, calledMs: number): Promise<Answer> {
-    const repeat = (error: unknown): Promise<Answer> => this.#repeat(make, kind, calledMs, error);
+  #try<Answer>(invoke: Call<Answer>, kind: CallKind, calledMs: number): Promise<Answer> {
+    const retry = (error: unknown): Promise<Answer> => this.#retry(invoke, kind, calledMs, error);
     try {
-      return make(this.#requireCurrent(), false).then(undefined, repeat);
+      return invoke(this.#requireCurrent(), false).then(undefined, retry);
     } catch (error) {
-      return repeat(error);
+      return retry(error);
     }
   }
 
   /** Retries until there's a response or time runs out. Uses a loop, because a promise chain would grow with every retry. */
-  async #repeat<Answer>(make: Make<Answer>, kind: CallKind, calledMs: number, firstError: unknown): Promise<Answer> {
-    const waitMsMax = this.#node.table.leaseMs + startMsMax;
-    let [error, sinceMs, askedMs] = [firstError, calledMs, calledMs];
+  async #retry<Answer>(invoke: Call<Answer>, kind: CallKind, calledMs: number, firstError: unknown): Promise<Answer> {
+    const timeoutMs = this.#node.table.leaseMs + stateLoadTimeoutMs;
+    let [error, sinceMs, sentMs] = [firstError, calledMs, calledMs];
     let unknown: KronError | undefined;
-    while (isUnanswered(error) || isNotReceived(error)) {
-      if (isUnanswered(error) && kind.endsWith("change")) unknown ??= outcomeUnknown(error);
+    while (isMissingResponse(error) || isNotReceived(error)) {
+      if (isMissingResponse(error) && kind.endsWith("change")) unknown ??= outcomeUnknown(error);
       const nowMs = this.#clock.monotonicMs();
-      if (kind === "wait" && nowMs - askedMs > waitMsMax / 2) sinceMs = nowMs;
+      if (kind === "wait" && nowMs - sentMs > timeoutMs / 2) sinceMs = nowMs;
       const isLast =
         this.#isClosing ||
         (this.#isDraining && this.hasEngine && isKronError(error, "KRON_STOPPED")) ||
         (kind === "single change" && unknown !== undefined) ||
-        nowMs - sinceMs > waitMsMax;
+        nowMs - sinceMs > timeoutMs;
       if (isLast) throw unknown ?? (isKronError(error, "KRON_UNREACHABLE") ? this.#node.unreachable : error);
-      await (this.#pausing ?? this.#pause());
-      askedMs = this.#clock.monotonicMs();
+      await (this.#backoff ?? this.#startBackoff());
+      sentMs = this.#clock.monotonicMs();
       try {
-        return await make(this.#requireCurrent(), true);
+        return await invoke(this.#requireCurrent(), true);
       } catch (next) {
         error = next;
       }
@@ -292,32 +295,35 @@ export class StoreRuntime implements Runtime {
     return this.#current;
   }
 
-  #pause(): Promise<void> {
-    this.#pausing = pause(this.#clock, pauseMs);
+  #startBackoff(): Promise<void> {
+    this.#backoff = sleep(this.#clock, callRetryDelayMs);
     // The waiting calls resume right after this callback, so no new call can overtake them.
-    void this.#pausing.then(() => {
-      this.#pausing = undefined;
+    void this.#backoff.then(() => {
+      this.#backoff = undefined;
     });
-    return this.#pausing;
+    return this.#backoff;
   }
 
-  #joinOrHold(): Promise<EmbeddedRuntime | Attached> {
-    const ways = { join: () => this.#join(), hold: () => this.#hold() };
+  #attachOrLead(): Promise<LocalRuntime | RemoteRuntime> {
+    const strategies = { join: () => this.#attach(), hold: () => this.#lead() };
     const { database, leaseMs } = this.#node.table;
-    return database.whenThere(() => joinOrHold(ways, this.#end, leaseMs + startMsMax), this.#end);
+    return database.retryWhileUnavailable(
+      () => attachOrLead(strategies, this.#closeSignal, leaseMs + stateLoadTimeoutMs),
+      this.#closeSignal,
+    );
   }
 
-  async #hold(successor?: Successor): Promise<EmbeddedRuntime> {
-    const waitMs = this.#readAhead.waitMs();
-    if (waitMs > 0) await pause(this.#clock, waitMs, this.#end);
-    if (this.#isClosing && this.#attempts.ends.length === 0) throw stoppedEarly();
+  async #lead(successor?: Successor): Promise<LocalRuntime> {
+    const waitMs = this.#standby.waitMs();
+    if (waitMs > 0) await sleep(this.#clock, waitMs, this.#closeSignal);
+    if (this.#isClosing && this.#attempts.results.length === 0) throw stoppedEarlyError();
     const { onReplay } = this.#remoteEvents;
-    return EmbeddedRuntime.open(this.#node.directory, { ...this.#parts, successor, onReplay });
+    return LocalRuntime.open(this.#node.directory, { ...this.#deps, successor, onReplay });
   }
 
-  #join(): Promise<Attached> {
-    const { settings, events } = this.#parts;
-    return Attached.open("the store", {
+  #attach(): Promise<RemoteRuntime> {
+    const { settings, events } = this.#deps;
+    return RemoteRuntime.open("the store", {
       settings,
       events,
       remoteEvents: this.#remoteEvents,
@@ -327,50 +333,50 @@ export class StoreRuntime implements Runtime {
         const { socket, ...route } = await this.#node.dial();
         return { socket, route: { kind: "store", ...route } };
       },
-      takeOver: async (successor) => {
-        const runtime = await this.#hold(successor);
+      promote: async (successor) => {
+        const runtime = await this.#lead(successor);
         // A process that's shutting down only becomes the leader to record its final results.
-        await (this.#isClosing ? runtime.leave() : this.#move(runtime, successor.callbacks));
+        await (this.#isClosing ? runtime.stepDown() : this.#switchTo(runtime, successor.callbacks));
         return runtime;
       },
     });
   }
 
   /** Closes the local engine, then attaches to the new leader, or leads again if there isn't one. */
-  #joinAgain(before: EmbeddedRuntime): void {
-    const moving = this.#leave(before).finally(() => {
+  #rejoin(previous: LocalRuntime): void {
+    const switching = this.#stepDown(previous).finally(() => {
       // The next runtime may have been deposed immediately, starting another switch.
-      if (this.#moving === moving) this.#moving = undefined;
+      if (this.#switching === switching) this.#switching = undefined;
     });
-    this.#moving = moving;
+    this.#switching = switching;
   }
 
-  async #leave(before: EmbeddedRuntime): Promise<void> {
-    const { logger } = this.#parts.settings;
+  async #stepDown(previous: LocalRuntime): Promise<void> {
+    const { logger } = this.#deps.settings;
     this.#current = undefined;
-    await before.closeNow().catch((err: unknown) => logger.warn({ err }, "Failed to close the runtime cleanly"));
+    await previous.closeNow().catch((err: unknown) => logger.warn({ err }, "Failed to close the runtime cleanly"));
     // Read the callbacks after closing, once any pending `schedule` calls have been applied.
-    const { callbacks } = before;
-    this.#remoteEvents.notePassed(before.appliedIndex);
+    const { callbacks } = previous;
+    this.#remoteEvents.markEmitted(previous.appliedIndex);
     let isLogged = false;
     while (!this.#isClosing) {
       try {
-        await this.#move(await this.#joinOrHold(), callbacks);
+        await this.#switchTo(await this.#attachOrLead(), callbacks);
         return;
       } catch (err) {
         if (this.#isClosing) return;
         if (!isLogged) logger.warn({ err }, "The store is unavailable. Kron will keep retrying");
         isLogged = true;
-        await pause(this.#clock, retryMs, this.#end);
+        await sleep(this.#clock, rejoinDelayMs, this.#closeSignal);
       }
     }
   }
 
   /** Switches to another runtime, and closes it if that fails. */
-  async #move(runtime: EmbeddedRuntime | Attached, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
+  async #switchTo(runtime: LocalRuntime | RemoteRuntime, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
     if (this.#isClosing) return runtime.closeNow();
     try {
-      await this.#begin(runtime, callbacks);
+      await this.#activate(runtime, callbacks);
     } catch (error) {
       this.#current = undefined;
       await runtime.closeNow().catch(() => undefined);
@@ -378,9 +384,9 @@ export class StoreRuntime implements Runtime {
     }
   }
 
-  async #begin(runtime: EmbeddedRuntime | Attached, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
-    const { logger } = this.#parts.settings;
-    if (runtime instanceof EmbeddedRuntime) logger.warn({}, "This process is now the store's leader");
+  async #activate(runtime: LocalRuntime | RemoteRuntime, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
+    const { logger } = this.#deps.settings;
+    if (runtime instanceof LocalRuntime) logger.warn({}, "This process is now the store's leader");
     await runtime.register(callbacks);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
     this.#continueWith(runtime);
@@ -390,15 +396,15 @@ export class StoreRuntime implements Runtime {
   }
 
   /** Routes calls to `runtime` until this process is deposed, which may already have happened while it was loading the state. */
-  #continueWith(runtime: EmbeddedRuntime | Attached): void {
+  #continueWith(runtime: LocalRuntime | RemoteRuntime): void {
     this.#current = runtime;
     void this.#reportLoss();
-    if (!(runtime instanceof EmbeddedRuntime)) return;
+    if (!(runtime instanceof LocalRuntime)) return;
     this.#node.onDeposed((error) => {
       if (this.#current !== runtime || this.#isClosing) return;
-      const { logger } = this.#parts.settings;
+      const { logger } = this.#deps.settings;
       logger.warn({ reason: error.message }, "This process is no longer the leader, and is attaching to the new one");
-      this.#joinAgain(runtime);
+      this.#rejoin(runtime);
     });
   }
 
@@ -407,8 +413,8 @@ export class StoreRuntime implements Runtime {
     const loss = await this.#node.table.findLoss(this.hasEngine).catch(() => undefined);
     if (loss === undefined) return;
     const { code, hint, details, message } = loss;
-    this.#parts.settings.logger.warn({ code, hint, ...details }, message);
-    this.#parts.events.emit("warning", loss);
+    this.#deps.settings.logger.warn({ code, hint, ...details }, message);
+    this.#deps.events.emit("warning", loss);
   }
 }
 

@@ -16,22 +16,22 @@ import { RotatingLog } from "../../logs/rotating-log.ts";
 import type { Logger } from "../../ports.ts";
 import { messageOf } from "../../primitives/errors.ts";
 import { AppChannel } from "../../supervisor/app-channel.ts";
-import { AppInstances, Watching } from "../../supervisor/app-instances.ts";
+import { AppInstances, ReloadWatcher } from "../../supervisor/app-instances.ts";
 import { AppOutput, colorVariables } from "../../supervisor/app-output.ts";
 import { type AppProcess, AppProcesses, Preload } from "../../supervisor/app-process.ts";
 import { AppSockets } from "../../supervisor/app-sockets.ts";
 import type { ChildReport } from "../../supervisor/child/child.ts";
-import { reportLevel, reportText } from "../../supervisor/child/child-driver.ts";
+import { formatReport, reportLevel } from "../../supervisor/child/child-driver.ts";
 import type { SuperviseSettings } from "../../supervisor/supervise-options.ts";
-import { fieldsText, type LogFormat } from "../../system/logger.ts";
-import { outliveOwnFiles } from "../../system/process/package-files.ts";
-import { hasOrphans, orphansMsMax, poll, type Reaper } from "../../system/process/reaper.ts";
-import { within } from "../../system/waiting.ts";
+import { formatFields, type LogFormat } from "../../system/logger.ts";
+import { preloadOwnFiles } from "../../system/process/package-files.ts";
+import { hasOrphans, maxOrphanLifetimeMs, poll, type Reaper } from "../../system/process/reaper.ts";
+import { resolvesWithin } from "../../system/waiting.ts";
 import { systemZones } from "../../system/zone-source.ts";
-import type { ColourDepth } from "../../text/palette.ts";
-import { Embedded } from "../local/engine-host.ts";
-import { embeddedService, outputEvents } from "../local/local-service.ts";
-import { serveOwnMetrics } from "../local/metrics-server.ts";
+import type { ColorDepth } from "../../text/palette.ts";
+import { EngineHost } from "../local/engine-host.ts";
+import { createLocalService, createOutputEmitter } from "../local/local-service.ts";
+import { serveRuntimeMetrics } from "../local/metrics-server.ts";
 import { serveRuntime } from "../local/serve.ts";
 import { FailureLog } from "../warnings.ts";
 
@@ -39,14 +39,14 @@ import { FailureLog } from "../warnings.ts";
 export type SupervisorPhase = "ready" | "reloading" | "stopping";
 
 /** A supervisor's dependencies. */
-export interface SupervisorParts {
+export interface SupervisorDeps {
   readonly dataDir: string;
   readonly app: SuperviseSettings;
   readonly runtime: KronSettings;
   readonly stdout: Writable;
   readonly stderr: Writable;
   /** The color depth that both streams support. */
-  readonly colorDepth: ColourDepth;
+  readonly colorDepth: ColorDepth;
   /** The log format for both the supervisor and the app. */
   readonly logFormat: LogFormat;
   /** Prints a line for the operator. The level defaults to `info`. */
@@ -56,22 +56,22 @@ export interface SupervisorParts {
 }
 
 /** How a supervisor exited: normally, because the app or engine failed, or with interrupted runs. */
-export type SupervisorEnd = "clean" | "failed" | "cut-short";
+export type SupervisorExit = "clean" | "failed" | "cut-short";
 
 type Phase = "running" | "draining" | "stopped";
 
-const logBytesMax = 10 * 1024 * 1024;
-const olderLogsMax = 5;
+const maxLogBytes = 10 * 1024 * 1024;
+const maxOlderLogs = 5;
 
 /** A running supervisor. */
 export class Supervisor {
-  readonly #parts: SupervisorParts;
-  readonly #embedded: Embedded;
+  readonly #deps: SupervisorDeps;
+  readonly #host: EngineHost;
   readonly #log: RotatingLog;
   readonly #output: AppOutput;
   readonly #instances: AppInstances;
   readonly #processes: readonly AppProcesses[];
-  readonly #watching: Watching;
+  readonly #watching: ReloadWatcher;
   readonly #sockets: AppSockets;
   readonly #channel: AppChannel;
   readonly #preload = new Preload();
@@ -80,33 +80,33 @@ export class Supervisor {
   #stopMetrics: (() => void) | undefined;
   #phase: Phase = "running";
   /** Whether any runs were interrupted. */
-  #isCutShort = false;
+  #hasInterruptedRuns = false;
   #wasReady = false;
-  #ending: Promise<SupervisorEnd> | undefined;
+  #stopping: Promise<SupervisorExit> | undefined;
   /** The exit result or, until there is one, the callers waiting for it. */
-  #ended: SupervisorEnd | ((end: SupervisorEnd) => void)[] = [];
+  #exit: SupervisorExit | ((exit: SupervisorExit) => void)[] = [];
 
-  private constructor(parts: SupervisorParts, embedded: Embedded, reaper: Reaper) {
-    const { dataDir, runtime, app, print } = parts;
-    this.#parts = parts;
-    this.#embedded = embedded;
+  private constructor(deps: SupervisorDeps, host: EngineHost, reaper: Reaper) {
+    const { dataDir, runtime, app, print } = deps;
+    this.#deps = deps;
+    this.#host = host;
     this.#sockets = new AppSockets(runtime.clock, () => this.#instances.isStarting);
     this.#channel = new AppChannel(runtime.clock, runtime.random, (key, peer) =>
       this.#processOf(String(key))?.accept(peer),
     );
     this.#log = new RotatingLog({
       path: join(dataDir, "logs", "app.log"),
-      bytesMax: logBytesMax,
-      olderMax: olderLogsMax,
+      maxBytes: maxLogBytes,
+      maxRotatedFiles: maxOlderLogs,
       clock: runtime.clock,
-      onTrouble: (error) => print(`cannot save the app's output: ${error.message}`, "warn"),
+      onError: (error) => print(`cannot save the app's output: ${error.message}`, "warn"),
     });
     this.#output = new AppOutput({
-      ...parts,
+      ...deps,
       clock: runtime.clock,
-      useColor: parts.colorDepth !== "none",
-      isJournal: parts.logFormat === "journal",
-      keep: (bytes) => this.#log.write(bytes),
+      useColor: deps.colorDepth !== "none",
+      isJournal: deps.logFormat === "journal",
+      writeToLog: (bytes) => this.#log.write(bytes),
     });
     this.#processes = Array.from({ length: app.instances }, (_, instance) => {
       return new AppProcesses({
@@ -116,9 +116,9 @@ export class Supervisor {
         sockets: this.#sockets,
         environment: {
           ...process.env,
-          ...colorVariables(parts.colorDepth, process.env),
+          ...colorVariables(deps.colorDepth, process.env),
           KRON_HOME: dataDir,
-          KRON_LOG_FORMAT: parts.logFormat,
+          KRON_LOG_FORMAT: deps.logFormat,
           // For compatibility with pm2.
           NODE_APP_INSTANCE: String(instance),
         },
@@ -127,9 +127,9 @@ export class Supervisor {
         random: runtime.random,
         clock: runtime.clock,
         expect: () => reaper.expect("app"),
-        output: (stream, readable) => this.#output.take(instance, stream, readable),
+        output: (stream, readable) => this.#output.consume(instance, stream, readable),
         drain: (key) => this.#service?.drain(key) ?? Promise.resolve(),
-        gone: (key) => this.#service?.gone(key),
+        gone: (key) => this.#service?.onProcessExit(key),
         isStopping: () => this.#phase !== "running",
         warn: (line) => print(line, "warn"),
       });
@@ -139,50 +139,50 @@ export class Supervisor {
       policy: app.policy,
       clock: runtime.clock,
       report: (instance, report, pid) => this.#report(instance, report, pid),
-      awaited: (isAwaited) => embedded.engine.awaitProcess(isAwaited),
+      awaited: (isAwaited) => host.engine.suspendOrphaning(isAwaited),
     });
-    this.#watching = new Watching(this.#instances, { ...parts, reload: () => this.#reloadByItself() });
+    this.#watching = new ReloadWatcher(this.#instances, { ...deps, reload: () => this.#autoReload() });
   }
 
   /** Opens the directory, serves it, and starts the app. Rejects if the directory can't be opened or served. */
-  static async start(parts: SupervisorParts): Promise<Supervisor> {
-    const { runtime, dataDir } = parts;
+  static async start(deps: SupervisorDeps): Promise<Supervisor> {
+    const { runtime, dataDir } = deps;
     const { logger, random } = runtime;
     const previousPid = readHolder(join(dataDir, lockName));
     // Don't retry a command while a killed supervisor's attempt is still running.
-    await poll(runtime.clock, orphansMsMax, () => !hasOrphans(previousPid, "target"));
+    await poll(runtime.clock, maxOrphanLifetimeMs, () => !hasOrphans(previousPid, "target"));
     const recurrences = new Recurrences(systemZones());
     const failures = new FailureLog(logger);
     const events = new EventHub({
       has: (name, isUsual) => name === "error" || name === "writable" || (name === "run" && isUsual === false),
       emit: (name, event) => {
-        if (name === "run") failures.note(event as RunEvent);
-        else supervisor?.noteEvent(name, event);
+        if (name === "run") failures.onRunEvent(event as RunEvent);
+        else supervisor?.onEvent(name, event);
       },
     });
-    const output = outputEvents(events, logger);
-    const tell: Logger["info"] = (fields, message) =>
-      parts.print(`${message.toLowerCase()}: ${fieldsText({ ...fields, dataDir: undefined })}`);
-    const embedded = await Embedded.open(dataDir, {
+    const output = createOutputEmitter(events, logger);
+    const logLifecycle: Logger["info"] = (fields, message) =>
+      deps.print(`${message.toLowerCase()}: ${formatFields({ ...fields, dataDir: undefined })}`);
+    const host = await EngineHost.open(dataDir, {
       // Run modules in separate processes, so that they can't crash the supervisor.
       settings: { ...runtime, hostModules: true },
       recurrences,
       events,
       output,
-      tell,
+      logLifecycle,
       waitsForApps: true,
     });
     let supervisor: Supervisor | undefined;
     try {
-      const started = new Supervisor(parts, embedded, await embedded.reaper());
+      const started = new Supervisor(deps, host, await host.reaper());
       supervisor = started;
-      const service = embeddedService(embedded, {
+      const service = createLocalService(host, {
         dataDir,
         mode: "supervised",
         events,
         disk: runtime.disk,
-        phase: () => (embedded.engine.state === "failed" ? "failed" : started.#phase),
-        drainMs: () => parts.app.policy.stopTimeoutMs,
+        phase: () => (host.engine.state === "failed" ? "failed" : started.#phase),
+        drainMs: () => deps.app.policy.stopTimeoutMs,
         shutdown: (timeoutMs) => void started.stop(timeoutMs),
         isOwn: (key) => started.#processOf(key) !== undefined,
         onReady: (key) => started.#processOf(key)?.ready(),
@@ -193,25 +193,25 @@ export class Supervisor {
         apps: () => started.#apps(),
       });
       if (runtime.metrics !== undefined) {
-        const log = { info: tell, warn: logger.warn.bind(logger) };
-        started.#stopMetrics = await serveOwnMetrics(runtime.metrics, service, log);
+        const log = { info: logLifecycle, warn: logger.warn.bind(logger) };
+        started.#stopMetrics = await serveRuntimeMetrics(runtime.metrics, service, log);
       }
       started.#server = await serveRuntime(service, logger, random, started.#methods());
-      embedded.onWrittenAnew(() => void started.#server?.listenAgain());
-      embedded.beforeClosing(() => started.#closeApps());
+      host.onRecreated(() => void started.#server?.relisten());
+      host.beforeClosing(() => started.#closeApps());
       void started.#startApp(previousPid);
-      void started.#instances.whenOver().then(() => started.#noteOver());
+      void started.#instances.whenFinished().then(() => started.#onAppFinished());
       return started;
     } catch (error) {
-      await embedded.closeNow();
+      await host.closeNow();
       throw error;
     }
   }
 
   /** Resolves once everything is closed. */
-  whenEnded(): Promise<SupervisorEnd> {
-    const ended = this.#ended;
-    return Array.isArray(ended) ? new Promise((resolve) => ended.push(resolve)) : Promise.resolve(ended);
+  whenExited(): Promise<SupervisorExit> {
+    const exit = this.#exit;
+    return Array.isArray(exit) ? new Promise((resolve) => exit.push(resolve)) : Promise.resolve(exit);
   }
 
   /**
@@ -219,11 +219,11 @@ export class Supervisor {
    * `AppInstances` for `mayRestart`.
    */
   async reload(mayRestart = false): Promise<void> {
-    const { onPhase } = this.#parts;
+    const { onPhase } = this.#deps;
     onPhase?.("reloading");
     try {
       await this.#instances.reload(mayRestart);
-      this.#embedded.hosts?.renew();
+      this.#host.hosts?.recycle();
     } finally {
       // We're ready again, with either the new app or the old one.
       if (this.#phase === "running") onPhase?.("ready");
@@ -231,25 +231,25 @@ export class Supervisor {
   }
 
   /** Stops starting runs, drains for up to `timeoutMs`, stops the app, and closes the directory. Never rejects. */
-  stop(timeoutMs: number = this.#parts.app.policy.stopTimeoutMs): Promise<SupervisorEnd> {
-    this.#ending ??= this.#end(timeoutMs);
-    return this.#ending;
+  stop(timeoutMs: number = this.#deps.app.policy.stopTimeoutMs): Promise<SupervisorExit> {
+    this.#stopping ??= this.#shutDown(timeoutMs);
+    return this.#stopping;
   }
 
   /** Kills the app and all runs immediately. The runs are recorded as interrupted. */
   force(): void {
-    const { engine } = this.#embedded;
-    this.#isCutShort = true;
+    const { engine } = this.#host;
+    this.#hasInterruptedRuns = true;
     void this.stop(0);
     this.#instances.force();
     for (const processes of this.#processes) processes.force();
-    engine.cutAll();
+    engine.interruptAll();
     engine.terminateAll();
   }
 
   /** Handles an engine event. */
-  noteEvent(name: string, event: unknown): void {
-    const { print } = this.#parts;
+  onEvent(name: string, event: unknown): void {
+    const { print } = this.#deps;
     if (name === "writable" && event === true) print("the disk is accepting writes again");
     else if (name === "writable")
       print("the disk is rejecting writes, so timers are on hold; the app keeps running", "error");
@@ -265,49 +265,50 @@ export class Supervisor {
    */
   async #startApp(previousPid: number | undefined): Promise<void> {
     // A deploy could replace our files as soon as the app is ready.
-    await outliveOwnFiles(this.#parts.app.workingDirectory);
-    const isOver = (): boolean => this.#phase !== "running" || !hasOrphans(previousPid, "app");
-    if (!isOver()) {
-      this.#parts.print("waiting for the previous supervisor's app to exit");
-      this.#embedded.engine.awaitProcess(true);
-      await poll(this.#parts.runtime.clock, orphansMsMax, isOver);
+    await preloadOwnFiles(this.#deps.app.workingDirectory);
+    const isDoneWaiting = (): boolean => this.#phase !== "running" || !hasOrphans(previousPid, "app");
+    if (!isDoneWaiting()) {
+      this.#deps.print("waiting for the previous supervisor's app to exit");
+      this.#host.engine.suspendOrphaning(true);
+      await poll(this.#deps.runtime.clock, maxOrphanLifetimeMs, isDoneWaiting);
     }
     // Start watching first, so that we don't miss a change to a file that the app has already read.
     if (this.#phase === "running") await this.#watching.start();
     if (this.#phase === "running") this.#instances.start();
   }
 
-  async #end(timeoutMs: number): Promise<SupervisorEnd> {
-    const { print } = this.#parts;
+  async #shutDown(timeoutMs: number): Promise<SupervisorExit> {
+    const { print } = this.#deps;
     this.#phase = "draining";
-    this.#parts.onPhase?.("stopping");
+    this.#deps.onPhase?.("stopping");
     this.#watching.stop();
     this.#instances.prepareStop();
-    const { engine } = this.#embedded;
+    const { engine } = this.#host;
     const hasFailed = engine.state === "failed";
     const { runningCount } = engine;
     if (runningCount > 0)
       print(
         `waiting up to ${timeoutMs} ms for ${runningCount} running ${runningCount === 1 ? "attempt" : "attempts"} to finish`,
       );
-    if (!(await within(engine.clock, this.#embedded.drain(), timeoutMs))) {
+    if (!(await resolvesWithin(engine.clock, this.#host.drain(), timeoutMs))) {
       print(`drain timed out; stopping ${engine.runningCount} ${engine.runningCount === 1 ? "run" : "runs"}`, "warn");
-      this.#isCutShort = true;
+      this.#hasInterruptedRuns = true;
     }
     try {
-      await this.#embedded.close(0);
+      await this.#host.close(0);
     } catch (error) {
       print(messageOf(error), "error");
-      this.#isCutShort = true;
+      this.#hasInterruptedRuns = true;
     }
     await this.#output.close();
-    for (const { timerId, runId } of engine.cutRuns) print(`run ${runId} of ${timerId} was interrupted`, "warn");
+    for (const { timerId, runId } of engine.interruptedRuns)
+      print(`run ${runId} of ${timerId} was interrupted`, "warn");
     this.#log.close();
     this.#phase = "stopped";
-    const end = this.#instances.hasFailed || hasFailed ? "failed" : this.#isCutShort ? "cut-short" : "clean";
-    if (Array.isArray(this.#ended)) for (const resolve of this.#ended) resolve(end);
-    this.#ended = end;
-    return end;
+    const exit = this.#instances.hasFailed || hasFailed ? "failed" : this.#hasInterruptedRuns ? "cut-short" : "clean";
+    if (Array.isArray(this.#exit)) for (const resolve of this.#exit) resolve(exit);
+    this.#exit = exit;
+    return exit;
   }
 
   /** Called before the directory is closed, so that interrupted runs can still be recorded. */
@@ -322,32 +323,32 @@ export class Supervisor {
   }
 
   /** The app has exited or crashed too often. If we're watching its files, the next change restarts it. */
-  #noteOver(): void {
+  #onAppFinished(): void {
     if (this.#phase !== "running") return;
-    if (this.#parts.app.watchPaths === undefined) {
+    if (this.#deps.app.watchPaths === undefined) {
       void this.stop();
       return;
     }
-    this.#parts.print("the app isn't running; it will restart when a file changes");
+    this.#deps.print("the app isn't running; it will restart when a file changes");
   }
 
   #processOf(key: string): AppProcess | undefined {
     return this.#processes.map((processes) => processes.find(key)).find(Boolean);
   }
 
-  #reloadByItself(): void {
+  #autoReload(): void {
     this.reload(true).catch((error: unknown) => {
-      this.#parts.print(messageOf(error), "warn");
+      this.#deps.print(messageOf(error), "warn");
     });
   }
 
   #report(instance: number, report: ChildReport, pid: number | undefined): void {
     // The process itself exited in time. Its children have their own timeout.
-    if (report.what === "killed" && this.#processes[instance]?.withPid(pid)?.hasExited === true) return;
-    this.#parts.print(reportText(instance, report, pid), reportLevel(report));
+    if (report.what === "killed" && this.#processes[instance]?.findByPid(pid)?.hasExited === true) return;
+    this.#deps.print(formatReport(instance, report, pid), reportLevel(report));
     if (report.what !== "ready" || this.#wasReady) return;
     this.#wasReady = true;
-    this.#parts.onPhase?.("ready");
+    this.#deps.onPhase?.("ready");
   }
 
   /** Lists the instances, merged with their connection details, followed by any other attached apps. */
@@ -357,20 +358,20 @@ export class Supervisor {
     const instances = this.#instances.views().map((view) => {
       pids.add(view.pid);
       const app = attached.find(({ pid }) => pid !== null && pid === view.pid);
-      const startedAtMs = this.#processes[view.instance]?.withPid(view.pid)?.startedAtMs ?? null;
+      const startedAtMs = this.#processes[view.instance]?.findByPid(view.pid)?.startedAtMs ?? null;
       return { ...app, ...view, pid: view.pid ?? null, startedAtMs };
     });
     return [...instances, ...attached.filter(({ pid }) => !pids.has(pid ?? undefined))];
   }
 
   #methods(): [name: string, method: IpcMethod][] {
-    const renew = (name: string, call: () => Promise<void>): [string, IpcMethod] => [
+    const createMethod = (name: string, call: () => Promise<void>): [string, IpcMethod] => [
       name,
-      { kind: "unary", call: () => call().then(() => ({ instances: this.#parts.app.instances })) },
+      { kind: "unary", call: () => call().then(() => ({ instances: this.#deps.app.instances })) },
     ];
     return [
-      renew("supervisor.reload", () => this.reload()),
-      renew("supervisor.restart", () => this.#instances.restart().then(() => this.#embedded.hosts?.renew())),
+      createMethod("supervisor.reload", () => this.reload()),
+      createMethod("supervisor.restart", () => this.#instances.restart().then(() => this.#host.hosts?.recycle())),
     ];
   }
 }

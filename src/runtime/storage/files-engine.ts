@@ -3,9 +3,9 @@
  * running, and by a `Kron` instance before it starts.
  */
 
-import type { AnswerOf, InputOf } from "../../api/contract/operations.ts";
-import { carryOut, type ImplementedName } from "../../api/handlers/handlers.ts";
-import type { Asked } from "../../api/handlers/reads.ts";
+import type { InputOf, ResponseOf } from "../../api/contract/operations.ts";
+import { executeOperation, type HandlerName } from "../../api/handlers/handlers.ts";
+import type { QueryContext } from "../../api/handlers/reads.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import type { StoreSettings } from "../../config/store-options.ts";
 import type { Entry } from "../../core/model/record.ts";
@@ -22,23 +22,23 @@ import { systemClock } from "../../system/system.ts";
 import type { TimerCalls } from "../runtime.ts";
 import { historyOfFiles, readDirectory } from "./read-directory.ts";
 
-const nothing = (): void => undefined;
+const noop = (): void => undefined;
 
 /** Creates a query context over a state loaded from storage. Its clock never fires, so nothing runs. */
-export function filesEngine(
-  { state, history, recurrences }: Pick<EngineOptions, "state" | "recurrences"> & Pick<Asked, "history">,
+export function createOfflineContext(
+  { state, history, recurrences }: Pick<EngineOptions, "state" | "recurrences"> & Pick<QueryContext, "history">,
   clock: Clock,
-): Asked {
-  const events = new EventHub({ has: () => false, emit: nothing });
+): QueryContext {
+  const events = new EventHub({ has: () => false, emit: noop });
   const engine = new Engine({
     state,
     history: () => history,
     recurrences,
     events,
     // The real runtime logs any warnings about these changes when it starts.
-    logger: { debug: nothing, info: nothing, warn: nothing, error: nothing },
-    clock: { nowMs: () => clock.nowMs(), monotonicMs: () => clock.monotonicMs(), wakeAfter: () => nothing },
-    runner: { canRun: () => true, start: () => ({ abort: nothing, executingMs: () => 0 }) },
+    logger: { debug: noop, info: noop, warn: noop, error: noop },
+    clock: { nowMs: () => clock.nowMs(), monotonicMs: () => clock.monotonicMs(), wakeAfter: () => noop },
+    runner: { canRun: () => true, start: () => ({ abort: noop, executingMs: () => 0 }) },
     concurrency: 0,
     orphanAfterMs: 0,
     keepAlive: false,
@@ -47,12 +47,12 @@ export function filesEngine(
 }
 
 /** An in-memory copy of a directory or store, loaded on the first call. Changes aren't persisted. Must be closed. */
-export class FilesCopy implements TimerCalls {
+export class InMemoryCopy implements TimerCalls {
   readonly #directory: string;
   readonly #settings: KronSettings;
   readonly #recurrences: Recurrences;
   /** Every call waits on this one promise, which keeps them in order. */
-  #loaded: Promise<Asked> | undefined;
+  #loaded: Promise<QueryContext> | undefined;
   #node: StoreNode | undefined;
 
   constructor(directory: string, settings: KronSettings, recurrences: Recurrences) {
@@ -65,24 +65,24 @@ export class FilesCopy implements TimerCalls {
     return (await this.#load()).commands.schedule(registration);
   }
 
-  async ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
-    return carryOut(await this.#load(), name, input);
+  async execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
+    return executeOperation(await this.#load(), name, input);
   }
 
   async close(): Promise<void> {
-    await this.#loaded?.catch(nothing);
+    await this.#loaded?.catch(noop);
     await this.#node?.close();
   }
 
   /** Rejects like `readDirectory` or `readStoreState`. */
-  #load(): Promise<Asked> {
+  #load(): Promise<QueryContext> {
     const { store } = this.#settings;
     this.#loaded ??= store === undefined ? this.#read(this.#directory) : this.#readStore(store);
     return this.#loaded;
   }
 
   /** History is queried on demand, so the connection stays open until `close`. */
-  async #readStore(store: StoreSettings): Promise<Asked> {
+  async #readStore(store: StoreSettings): Promise<QueryContext> {
     const [{ StoreNode }, { historyOfStore, readStoreState }] = await Promise.all([
       import("../../postgres/store-node.ts"),
       import("../../postgres/read-store.ts"),
@@ -94,7 +94,7 @@ export class FilesCopy implements TimerCalls {
     return this.#createEngine(state, historyOfStore(this.#node.table, { state, retention, clock }));
   }
 
-  async #read(directory: string): Promise<Asked> {
+  async #read(directory: string): Promise<QueryContext> {
     const { disk = nodeDisk, retention, clock } = this.#settings;
     const read = disk.exists(directory)
       ? await readDirectory(directory, disk, systemClock(), { withHistory: true })
@@ -104,22 +104,22 @@ export class FilesCopy implements TimerCalls {
     return this.#createEngine(state, historyOfFiles(directory, disk, { state, retention, clock }));
   }
 
-  #createEngine(state: State, history: Asked["history"]): Asked {
-    const asked = filesEngine({ state, history, recurrences: this.#recurrences }, this.#settings.clock);
-    asked.engine.ledger.open(memoryLog(asked.engine), asked.engine);
-    return asked;
+  #createEngine(state: State, history: QueryContext["history"]): QueryContext {
+    const context = createOfflineContext({ state, history, recurrences: this.#recurrences }, this.#settings.clock);
+    context.engine.logWriter.open(memoryLog(context.engine), context.engine);
+    return context;
   }
 }
 
 /** A log that commits each entry in a microtask, without storing it. */
-function memoryLog({ ledger }: Engine): Log {
+function memoryLog({ logWriter }: Engine): Log {
   return {
     pendingCount: 0,
     pendingBytes: 0,
     propose: (entry: Entry) =>
       queueMicrotask(() => {
-        ledger.committed(ledger.state.appliedIndex + 1, ledger.state.appliedTerm, entry);
-        ledger.settled();
+        logWriter.committed(logWriter.state.appliedIndex + 1, logWriter.state.appliedTerm, entry);
+        logWriter.settled();
       }),
     close: () => Promise.resolve(),
   };

@@ -18,26 +18,26 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { historyPath } from "../../history/history-files.ts";
 import { prepareDirectory } from "../../journal/fs/directory.ts";
-import { lockName, quietly } from "../../journal/fs/files.ts";
+import { ignoreErrors, lockName } from "../../journal/fs/files.ts";
 import { acquireLock, type DirectoryLock, openLocked } from "../../journal/fs/lock.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
-import { changedDisk } from "../../journal/reader.ts";
+import { overrideDisk } from "../../journal/reader.ts";
 import { runLogsPath } from "../../logs/run-log-paths.ts";
 import type { CancelWait, Clock, Disk } from "../../ports.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
-import { isAt, KeptFiles } from "./open-files.ts";
+import { isAt, RetainedFiles } from "./open-files.ts";
 
 /** Something that happened to a directory. `lost` is permanent. */
-export type DirectoryNews =
+export type DirectoryEvent =
   | { readonly kind: "written-anew" }
   | { readonly kind: "away" | "lost"; readonly error: KronError };
 
 /** What's needed to recreate a directory. */
-export interface Renewal {
+export interface RecreateOptions {
   /** Must measure real durations. */
   readonly clock: Clock;
   /** Must not throw or use the journal. */
-  readonly report: (news: DirectoryNews) => void;
+  readonly report: (event: DirectoryEvent) => void;
   /**
    * Whether no other process knows about the directory. If so, its lock file is only watched, since locking it requires the `flock`
    * command.
@@ -46,25 +46,25 @@ export interface Renewal {
 }
 
 /** The OS reports a deleted lock file immediately. Anything else is caught by a check this long after a write. */
-const lookMs = 2_000;
+const checkIntervalMs = 2_000;
 /** The check interval when there are no writes. It's long so that an idle runtime doesn't keep waking the machine. */
-const idleLookMs = 300_000;
+const idleCheckIntervalMs = 300_000;
 /**
  * A recursive delete fails if a new file appears in the directory. We therefore write nothing until the directory has been missing for
  * `goneMs`, or what's left of it has been unchanged for `unchangedMs`.
  */
 const goneMs = 100;
 const unchangedMs = 600;
-const unchangedMsMax = 10_000;
+const maxUnchangedMs = 10_000;
 /** How long we keep accepting writes when the directory can't be recreated, since a deploy may be about to create its parent. */
-const refuseAfterMs = 2_000;
+const rejectAfterMs = 2_000;
 
 interface Locked {
   readonly lock: DirectoryLock;
   readonly descriptor: number;
   readonly file: Stats;
   /** A descriptor for the directory itself, if it can be recreated. */
-  readonly folder: number | undefined;
+  readonly dir: number | undefined;
   readonly watcher: FSWatcher | undefined;
 }
 
@@ -75,7 +75,7 @@ interface Absence {
   remains: string;
   remainsSinceMs: number;
   /** Set once writes are being rejected. */
-  refusal: KronError | undefined;
+  writeError: KronError | undefined;
 }
 
 /** A locked data directory that's monitored for deletion and replacement. */
@@ -84,32 +84,32 @@ export class GuardedDirectory {
   readonly disk: Disk;
   readonly #directory: string;
   readonly #lockPath: string;
-  readonly #renewal: (Renewal & { readonly files: KeptFiles }) | undefined;
+  readonly #recreation: (RecreateOptions & { readonly files: RetainedFiles }) | undefined;
   #locked: Locked | undefined;
   #absence: Absence | undefined;
   #lost: KronError | undefined;
-  #cancelLook: CancelWait | undefined;
+  #cancelPoll: CancelWait | undefined;
   /** Whether the next check is scheduled at the idle interval. */
   #isIdle = false;
 
-  /** `renewal` only applies to the real disk, and not on Windows, which can't delete a directory that has open files. */
-  constructor(directory: string, given: Disk, renewal?: Renewal) {
+  /** `recreation` only applies to the real disk, and not on Windows, which can't delete a directory that has open files. */
+  constructor(directory: string, baseDisk: Disk, recreation?: RecreateOptions) {
     this.#directory = directory;
     this.#lockPath = join(directory, lockName);
-    const isKept = renewal !== undefined && given === nodeDisk && process.platform !== "win32";
-    this.#renewal = isKept ? { ...renewal, files: new KeptFiles(directory) } : undefined;
-    const disk = this.#renewal?.files.disk ?? given;
-    this.disk = changedDisk(disk, {
+    const canRecreate = recreation !== undefined && baseDisk === nodeDisk && process.platform !== "win32";
+    this.#recreation = canRecreate ? { ...recreation, files: new RetainedFiles(directory) } : undefined;
+    const disk = this.#recreation?.files.disk ?? baseDisk;
+    this.disk = overrideDisk(disk, {
       openWrite: (path, options) => {
-        this.#require();
+        this.#ensureIntact();
         return disk.openWrite(path, options);
       },
-      makeDirectory: (path) => {
-        this.#require();
-        disk.makeDirectory(path);
+      createDirectory: (path) => {
+        this.#ensureIntact();
+        disk.createDirectory(path);
       },
       rename: (from, to) => {
-        this.#require();
+        this.#ensureIntact();
         disk.rename(from, to);
       },
       remove: (path) => {
@@ -118,16 +118,16 @@ export class GuardedDirectory {
         disk.remove(path);
       },
       syncDirectory: (path) => {
-        if (path === directory) this.#require();
+        if (path === directory) this.#ensureIntact();
         disk.syncDirectory(path);
       },
       write: (file, from, position) => {
-        if (this.#absence?.refusal !== undefined) throw this.#absence.refusal;
+        if (this.#absence?.writeError !== undefined) throw this.#absence.writeError;
         return disk.write(file, from, position);
       },
       syncData: (file, done) => {
         const error = this.#check();
-        if (this.#isIdle) this.#lookAfter(lookMs);
+        if (this.#isIdle) this.#schedulePoll(checkIntervalMs);
         disk.syncData(file, error === undefined ? done : () => done(error));
       },
     });
@@ -136,14 +136,14 @@ export class GuardedDirectory {
   /** Acquires the lock and starts monitoring. Throws like `acquireLock`. */
   acquireLock(): DirectoryLock {
     this.#lock();
-    this.#renewal?.files.keepAll();
-    this.#lookAfter(lookMs);
+    this.#recreation?.files.retainAll();
+    this.#schedulePoll(checkIntervalMs);
     return {
       release: () => {
-        const isAway = this.#check() === undefined && !this.#isWhole() && this.#writeAnew() !== undefined;
-        if (isAway && this.#lost === undefined) this.#lose();
-        this.#cancelLook?.();
-        this.#renewal?.files.close();
+        const isMissing = this.#check() === undefined && !this.#isIntact() && this.#recreate() !== undefined;
+        if (isMissing && this.#lost === undefined) this.#lose();
+        this.#cancelPoll?.();
+        this.#recreation?.files.close();
         this.#unlock();
       },
     };
@@ -152,37 +152,37 @@ export class GuardedDirectory {
   #lock(): void {
     let descriptor = 0;
     const lock = acquireLock(this.#directory, (path) => {
-      const opened = this.#renewal?.isTemporary === true ? openSync(path, "w", 0o600) : openLocked(path);
+      const opened = this.#recreation?.isTemporary === true ? openSync(path, "w", 0o600) : openLocked(path);
       descriptor = opened ?? 0;
       return opened;
     });
     this.#unlock();
-    let folder: number | undefined;
+    let dir: number | undefined;
     let watcher: FSWatcher | undefined;
-    if (this.#renewal !== undefined) {
+    if (this.#recreation !== undefined) {
       // This can fail if the system is out of watches. The periodic checks are enough.
-      quietly(() => {
-        folder = openSync(this.#directory, "r");
+      ignoreErrors(() => {
+        dir = openSync(this.#directory, "r");
         watcher = watch(this.#lockPath, { persistent: false }, () => this.#check()).on("error", () => undefined);
       });
     }
-    this.#locked = { lock, descriptor, file: fstatSync(descriptor), folder, watcher };
+    this.#locked = { lock, descriptor, file: fstatSync(descriptor), dir, watcher };
   }
 
   #unlock(): void {
     const locked = this.#locked;
     this.#locked = undefined;
     locked?.watcher?.close();
-    if (locked?.folder !== undefined) closeSync(locked.folder);
+    if (locked?.dir !== undefined) closeSync(locked.dir);
     locked?.lock.release();
   }
 
   /** Returns the error if the directory is permanently lost. It runs before every sync, so it normally costs just one system call. */
   #check(): KronError | undefined {
     if (this.#locked === undefined || this.#lost !== undefined || this.#hasLock(this.#locked)) return this.#lost;
-    if (this.#renewal === undefined) this.#lost = lostError(this.#directory);
+    if (this.#recreation === undefined) this.#lost = lostError(this.#directory);
     else if (nodeDisk.exists(this.#lockPath) && !this.#hasLock(this.#locked)) this.#lose();
-    else this.#noteAbsence();
+    else this.#markAbsent();
     return this.#lost;
   }
 
@@ -196,58 +196,58 @@ export class GuardedDirectory {
   }
 
   /** Recreates any missing files immediately, for a caller that can't wait. Throws `KRON_DIR_LOST`. */
-  #require(): void {
+  #ensureIntact(): void {
     if (this.#check() !== undefined) throw this.#lost;
-    if (this.#isWhole()) return;
-    const error = this.#writeAnew();
+    if (this.#isIntact()) return;
+    const error = this.#recreate();
     if (error !== undefined) throw error;
   }
 
-  #isWhole(): boolean {
-    if (this.#locked === undefined || this.#renewal === undefined) return true;
+  #isIntact(): boolean {
+    if (this.#locked === undefined || this.#recreation === undefined) return true;
     try {
-      return this.#hasLock(this.#locked) && this.#renewal.files.isComplete();
+      return this.#hasLock(this.#locked) && this.#recreation.files.isComplete();
     } catch {
       // See `#hasLock`.
       return false;
     }
   }
 
-  #noteAbsence(): Absence {
+  #markAbsent(): Absence {
     if (this.#absence !== undefined) return this.#absence;
-    const sinceMs = this.#renewal?.clock.monotonicMs() ?? 0;
-    this.#absence = { sinceMs, remains: this.#remains(), remainsSinceMs: sinceMs, refusal: undefined };
-    this.#lookAfter(goneMs);
+    const sinceMs = this.#recreation?.clock.monotonicMs() ?? 0;
+    this.#absence = { sinceMs, remains: this.#remains(), remainsSinceMs: sinceMs, writeError: undefined };
+    this.#schedulePoll(goneMs);
     return this.#absence;
   }
 
-  #lookAfter(ms: number): void {
-    this.#isIdle = ms === idleLookMs;
-    this.#cancelLook?.();
-    this.#cancelLook = this.#renewal?.clock.wakeAfter(ms, () => this.#look(), false);
+  #schedulePoll(ms: number): void {
+    this.#isIdle = ms === idleCheckIntervalMs;
+    this.#cancelPoll?.();
+    this.#cancelPoll = this.#recreation?.clock.wakeAfter(ms, () => this.#poll(), false);
   }
 
-  #look(): void {
-    if (this.#renewal === undefined || this.#check() !== undefined) return;
-    const { clock, files } = this.#renewal;
-    if (this.#isWhole()) {
+  #poll(): void {
+    if (this.#recreation === undefined || this.#check() !== undefined) return;
+    const { clock, files } = this.#recreation;
+    if (this.#isIntact()) {
       // It may have been moved back.
       this.#absence = undefined;
-      quietly(() => files.keepSpares());
-      this.#lookAfter(this.#locked?.watcher === undefined ? lookMs : idleLookMs);
+      ignoreErrors(() => files.retainOptional());
+      this.#schedulePoll(this.#locked?.watcher === undefined ? checkIntervalMs : idleCheckIntervalMs);
       return;
     }
-    const absence = this.#noteAbsence();
+    const absence = this.#markAbsent();
     const nowMs = clock.monotonicMs();
     const remains = this.#remains();
     if (remains !== absence.remains) [absence.remains, absence.remainsSinceMs] = [remains, nowMs];
     const isSettled = nowMs - absence.remainsSinceMs >= (remains === "" ? goneMs : unchangedMs);
-    this.#lookAfter(absence.refusal === undefined ? goneMs : lookMs / 2);
-    if (files.isBusy || (!isSettled && nowMs - absence.sinceMs < unchangedMsMax)) return;
-    const error = this.#writeAnew();
-    if (error !== undefined && error !== this.#lost && nowMs - absence.sinceMs >= refuseAfterMs) {
-      if (absence.refusal === undefined) this.#renewal.report({ kind: "away", error });
-      absence.refusal = error;
+    this.#schedulePoll(absence.writeError === undefined ? goneMs : checkIntervalMs / 2);
+    if (files.isBusy || (!isSettled && nowMs - absence.sinceMs < maxUnchangedMs)) return;
+    const error = this.#recreate();
+    if (error !== undefined && error !== this.#lost && nowMs - absence.sinceMs >= rejectAfterMs) {
+      if (absence.writeError === undefined) this.#recreation.report({ kind: "away", error });
+      absence.writeError = error;
     }
   }
 
@@ -267,66 +267,68 @@ export class GuardedDirectory {
   }
 
   /** Recreates the directory. Returns the error if it can't. */
-  #writeAnew(): KronError | undefined {
-    const [directory, locked, renewal] = [this.#directory, this.#locked, this.#renewal];
-    if (locked === undefined || renewal === undefined) return undefined;
-    this.#noteAbsence();
+  #recreate(): KronError | undefined {
+    const [directory, locked, recreation] = [this.#directory, this.#locked, this.#recreation];
+    if (locked === undefined || recreation === undefined) return undefined;
+    this.#markAbsent();
     try {
-      if (renewal.files.hasForeign()) return this.#lose();
+      if (recreation.files.hasForeignFiles()) return this.#lose();
       if (this.#isElsewhere(locked))
-        return awayError(directory, "it was moved, or its disk isn't mounted", "Put it back");
+        return missingDirectoryError(directory, "it was moved, or its disk isn't mounted", "Put it back");
       if (!nodeDisk.exists(dirname(directory))) {
-        return awayError(directory, "its parent directory is gone", `Create ${dirname(directory)}`);
+        return missingDirectoryError(directory, "its parent directory is gone", `Create ${dirname(directory)}`);
       }
-      if (renewal.files.isBusy) return awayError(directory, "a snapshot is being written", "Wait a moment");
+      if (recreation.files.isBusy)
+        return missingDirectoryError(directory, "a snapshot is being written", "Wait a moment");
       prepareDirectory(directory, nodeDisk);
       if (!this.#hasLock(locked)) this.#lock();
       // Another process may have created a journal before we acquired the lock.
-      if (renewal.files.hasForeign()) return this.#lose();
-      renewal.files.putBack();
+      if (recreation.files.hasForeignFiles()) return this.#lose();
+      recreation.files.restore();
     } catch (error) {
       if (isKronError(error, "KRON_DIR_LOCKED")) return this.#lose();
-      return awayError(directory, messageOf(error), "Check the disk and its permissions");
+      return missingDirectoryError(directory, messageOf(error), "Check the disk and its permissions");
     }
     this.#absence = undefined;
-    renewal.report({ kind: "written-anew" });
+    recreation.report({ kind: "written-anew" });
     return undefined;
   }
 
   /** Whether the directory still exists under a different path. */
-  #isElsewhere({ descriptor, folder }: Locked): boolean {
+  #isElsewhere({ descriptor, dir }: Locked): boolean {
     // A backup may hold a hard link to the lock file, but can't hold one to a directory.
     const isLinked = fstatSync(descriptor).nlink > 0;
-    if (folder === undefined || !isLinked) return isLinked;
-    const found = fstatSync(folder);
+    if (dir === undefined || !isLinked) return isLinked;
+    const found = fstatSync(dir);
     return found.nlink > 0 && !isAt(this.#directory, found);
   }
 
   /** Gives up on the path, and saves the files if they've been deleted. */
   #lose(): KronError {
-    const [locked, renewal] = [this.#locked, this.#renewal];
+    const [locked, recreation] = [this.#locked, this.#recreation];
     let savedIn: string | undefined;
-    for (const folder of [dirname(this.#directory), tmpdir()]) {
+    for (const dir of [dirname(this.#directory), tmpdir()]) {
       // Failures are fine here, because the error says whether the files were saved.
-      quietly(() => {
-        if (locked === undefined || renewal === undefined || savedIn !== undefined || this.#isElsewhere(locked)) return;
-        if (renewal.files.isComplete()) return;
-        const copy = mkdtempSync(join(folder, `${basename(this.#directory)}-saved-`));
+      ignoreErrors(() => {
+        if (locked === undefined || recreation === undefined || savedIn !== undefined || this.#isElsewhere(locked))
+          return;
+        if (recreation.files.isComplete()) return;
+        const copy = mkdtempSync(join(dir, `${basename(this.#directory)}-saved-`));
         prepareDirectory(copy, nodeDisk);
-        renewal.files.copyTo(copy);
+        recreation.files.copyTo(copy);
         savedIn = copy;
       });
     }
     this.#lost = lostError(this.#directory, savedIn);
     this.#absence = undefined;
-    this.#cancelLook?.();
-    renewal?.report({ kind: "lost", error: this.#lost });
+    this.#cancelPoll?.();
+    recreation?.report({ kind: "lost", error: this.#lost });
     return this.#lost;
   }
 }
 
-function awayError(directory: string, why: string, remedy: string): KronError {
-  return new KronError("KRON_DIR_LOST", `The data directory ${directory} is gone and can't be recreated: ${why}`, {
+function missingDirectoryError(directory: string, reason: string, remedy: string): KronError {
+  return new KronError("KRON_DIR_LOST", `The data directory ${directory} is gone and can't be recreated: ${reason}`, {
     hint: `${remedy}, and timers will resume automatically`,
   });
 }

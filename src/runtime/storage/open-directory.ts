@@ -8,17 +8,17 @@ import { RecentBlocks } from "../../history/recent-blocks.ts";
 import { SegmentFiles } from "../../history/segment-files.ts";
 import type { JournalNotice } from "../../journal/format/errors.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
-import type { LockedLog, LockLog, OpenedJournal, Replay } from "../../journal/journal.ts";
-import { asOpenError } from "../../journal/opening.ts";
-import { beginJournal, countedDisk } from "../../journal/reader.ts";
+import type { FileJournal, LockedLog, LockLog, Replay } from "../../journal/journal.ts";
+import { toOpenError } from "../../journal/opening.ts";
+import { beginJournalProgress, withReadProgress } from "../../journal/reader.ts";
 import type { Clock, Disk, Logger, Progress } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { olderSnapshotPath } from "../../snapshot/backends/snapshot-files.ts";
-import { type CheckpointedJournal, CheckpointKeeper } from "../../snapshot/checkpointer.ts";
+import { type CheckpointedJournal, Checkpointer } from "../../snapshot/checkpointer.ts";
 import type { SnapshotNotice } from "../../snapshot/errors.ts";
 import { type OpenedSnapshot, openSnapshot, type SnapshotContext } from "../../snapshot/open-snapshot.ts";
 import { systemClock } from "../../system/system.ts";
-import { type DirectoryNews, GuardedDirectory } from "./guarded-directory.ts";
+import { type DirectoryEvent, GuardedDirectory } from "./guarded-directory.ts";
 
 /** Options for opening a data directory. */
 export interface DirectorySettings
@@ -30,8 +30,8 @@ export interface DirectorySettings
   readonly reportJournal: (notice: JournalNotice) => void;
   readonly reportSnapshot: (notice: SnapshotNotice) => void;
   /** If set, a deleted directory is recreated, and this is notified. */
-  readonly reportDirectory?: ((news: DirectoryNews) => void) | undefined;
-  /** See `Renewal`. */
+  readonly reportDirectory?: ((news: DirectoryEvent) => void) | undefined;
+  /** See `RecreateOptions`. */
   readonly isTemporary?: boolean | undefined;
   /** Receives debug logs about segments and checkpoints. */
   readonly logger?: Logger | undefined;
@@ -40,7 +40,7 @@ export interface DirectorySettings
 }
 
 /** A directory that this process has locked and loaded. Its journal hasn't been started yet. */
-export interface OpenedDirectory<Journal = OpenedJournal> {
+export interface OpenedDirectory<Journal = FileJournal> {
   readonly journal: Journal;
   readonly snapshot: OpenedSnapshot;
   readonly history: History;
@@ -49,7 +49,7 @@ export interface OpenedDirectory<Journal = OpenedJournal> {
 }
 
 /** The steps for opening a directory, in order: `lock`, `loadSnapshot`, `recover`. Call `abandon` if any of them fails. */
-export class DirectoryOpening<Journal> {
+export class DirectoryOpener<Journal> {
   readonly #directory: string;
   readonly #settings: DirectorySettings;
   readonly #clock: Clock;
@@ -75,7 +75,7 @@ export class DirectoryOpening<Journal> {
       settings.disk ?? nodeDisk,
       report && { clock: this.#clock, report, isTemporary },
     );
-    this.#disk = countedDisk(this.#guarded.disk, settings.progress);
+    this.#disk = withReadProgress(this.#guarded.disk, settings.progress);
   }
 
   /** Locks the log with `lockLog`, and rejects if that does. */
@@ -90,7 +90,7 @@ export class DirectoryOpening<Journal> {
       profile,
       logger,
       acquireLock: () => this.#guarded.acquireLock(),
-      ...(segmentBytes !== undefined && { limits: { segmentBytesMax: segmentBytes } }),
+      ...(segmentBytes !== undefined && { limits: { maxSegmentBytes: segmentBytes } }),
       report: (notice) => {
         this.#isJournalDamaged ||= notice.kind === "damage-skipped";
         reportJournal(notice);
@@ -108,7 +108,7 @@ export class DirectoryOpening<Journal> {
       disk: this.#disk,
       clock: this.#clock,
       // LMDB writes to the real disk, so it can't be used with the `disk` option.
-      wish: disk === undefined || snapshot !== "auto" ? snapshot : "file",
+      preference: disk === undefined || snapshot !== "auto" ? snapshot : "file",
       report: reportSnapshot,
     };
     this.#snapshot = await openSnapshot(context, found);
@@ -125,7 +125,7 @@ export class DirectoryOpening<Journal> {
     replay: Replay,
     archiveOf?: (journal: Journal) => Archive | undefined,
   ): Promise<OpenedDirectory<Journal>> {
-    beginJournal(this.#settings.progress, this.#directory, this.#disk, snapshot.base);
+    beginJournalProgress(this.#settings.progress, this.#directory, this.#disk, snapshot.base);
     const { state } = snapshot;
     const count = RecentBlocks.of(state).baseCount;
     const files = new SegmentFiles({
@@ -153,7 +153,7 @@ export class DirectoryOpening<Journal> {
     } finally {
       await this.#log?.abandon();
     }
-    throw asOpenError(error, this.#directory);
+    throw toOpenError(error, this.#directory);
   }
 }
 
@@ -163,13 +163,13 @@ function diskClock(clock: Clock): Clock {
 }
 
 /** Creates the checkpointer, which writes snapshots and history. */
-export function keepSnapshots(
+export function createCheckpointer(
   directory: string,
   { journal, snapshot, history, isJournalDamaged }: OpenedDirectory<CheckpointedJournal>,
   { clock, checkpoint, reportSnapshot, progress, logger }: DirectorySettings,
   members?: () => Uint8Array,
-): CheckpointKeeper {
-  return new CheckpointKeeper(
+): Checkpointer {
+  return new Checkpointer(
     {
       state: snapshot.state,
       store: snapshot.store,

@@ -9,34 +9,34 @@ import { fstatSync, lstatSync, type Stats } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
 import { historyPath, isHistoryName, listHistory } from "../../history/history-files.ts";
 import { FileWindow } from "../../journal/fs/file-window.ts";
-import { quietly, removeIfThere, sidecarName } from "../../journal/fs/files.ts";
+import { ignoreErrors, removeIfExists, syncMarkerName } from "../../journal/fs/files.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
-import { changedDisk } from "../../journal/reader.ts";
-import { copyAside } from "../../journal/recovery.ts";
+import { overrideDisk } from "../../journal/reader.ts";
+import { copyToFile } from "../../journal/recovery.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { reservationName } from "./service-files.ts";
 
 /** The files that a running journal and its snapshot depend on. */
-const neededName = /^kron\.(sync|aof(\.[0-9a-f]{16})?|snapshot(\.pages)?(\.1)?)(\.next)?$/;
+const requiredNamePattern = /^kron\.(sync|aof(\.[0-9a-f]{16})?|snapshot(\.pages)?(\.1)?)(\.next)?$/;
 /** Files that other code writes, or that may legitimately be deleted. They're only restored along with a deleted directory. */
-const spareNames = ["kron.snapshot.1", "kron.snapshot.pages.1", "kron.declared.json", reservationName];
+const optionalNames = ["kron.snapshot.1", "kron.snapshot.pages.1", "kron.declared.json", reservationName];
 /** Higher than any real descriptor. */
 const firstHandle = 2 ** 30;
 
-interface KeptFile {
+interface RetainedFile {
   descriptor: FileHandle;
   isWritable: boolean;
   /** A reference count: one for each handle, plus one while the file has a name. */
-  users: number;
+  refCount: number;
 }
 
 /** A directory's open files, on the real disk. */
-export class KeptFiles {
+export class RetainedFiles {
   /** Wraps the real disk to track which files the directory contains. */
   readonly disk: Disk;
   readonly #directory: string;
-  readonly #named = new Map<string, KeptFile>();
-  readonly #handles = new Map<FileHandle, KeptFile>();
+  readonly #named = new Map<string, RetainedFile>();
+  readonly #handles = new Map<FileHandle, RetainedFile>();
   /** LMDB's lock files. While one exists, a thread may be writing to a snapshot by its path. */
   readonly #lmdbLocks = new Set<string>();
   #nextHandle = firstHandle;
@@ -44,7 +44,7 @@ export class KeptFiles {
   constructor(directory: string) {
     this.#directory = directory;
     const real = (file: FileHandle): FileHandle => this.#handles.get(file)?.descriptor ?? file;
-    this.disk = changedDisk(nodeDisk, {
+    this.disk = overrideDisk(nodeDisk, {
       openRead: (path) => this.#handleOf(this.#named.get(path)) ?? nodeDisk.openRead(path),
       openWrite: (path, options) => this.#openWrite(path, options),
       close: (file) => this.#close(file),
@@ -66,31 +66,31 @@ export class KeptFiles {
   }
 
   /** Opens the existing files. The caller must hold the directory's lock. */
-  keepAll(): void {
+  retainAll(): void {
     // If a required file can't be opened, startup reports it.
     const directory = this.#directory;
-    for (const name of nodeDisk.list(directory)) quietly(() => this.#keep(join(directory, name)));
-    for (const name of listHistory(directory, nodeDisk)) quietly(() => this.#keep(historyPath(directory, name)));
+    for (const name of nodeDisk.list(directory)) ignoreErrors(() => this.#retain(join(directory, name)));
+    for (const name of listHistory(directory, nodeDisk)) ignoreErrors(() => this.#retain(historyPath(directory, name)));
   }
 
   /** Tracks the optional files as they're created, replaced and deleted. */
-  keepSpares(): void {
-    for (const path of spareNames.map((name) => join(this.#directory, name))) {
+  retainOptional(): void {
+    for (const path of optionalNames.map((name) => join(this.#directory, name))) {
       if (this.#isInPlace(path)) continue;
-      this.#forget(path);
-      if (nodeDisk.exists(path)) quietly(() => this.#keep(path));
+      this.#untrack(path);
+      if (nodeDisk.exists(path)) ignoreErrors(() => this.#retain(path));
     }
   }
 
   /** Whether every required file is still at its path. */
   isComplete(): boolean {
-    return [...this.#named.keys()].every((path) => spareNames.includes(basename(path)) || this.#isInPlace(path));
+    return [...this.#named.keys()].every((path) => optionalNames.includes(basename(path)) || this.#isInPlace(path));
   }
 
   /** Whether the directory contains a file from a different journal or snapshot. */
-  hasForeign(): boolean {
+  hasForeignFiles(): boolean {
     if (!nodeDisk.exists(this.#directory)) return false;
-    const isFinal = (name: string): boolean => neededName.test(name) && !name.endsWith(".next");
+    const isFinal = (name: string): boolean => requiredNamePattern.test(name) && !name.endsWith(".next");
     const names = nodeDisk.list(this.#directory).filter(isFinal);
     return names
       .map((name) => join(this.#directory, name))
@@ -98,12 +98,12 @@ export class KeptFiles {
   }
 
   /** Copies each missing file back to its path. Throws disk errors, after which the next call picks up where this one stopped. */
-  putBack(): void {
-    for (const [path, file] of this.#inOrder()) {
-      const isThere = spareNames.includes(basename(path)) ? nodeDisk.exists(path) : this.#isInPlace(path);
-      if (isThere) continue;
+  restore(): void {
+    for (const [path, file] of this.#inRestoreOrder()) {
+      const exists = optionalNames.includes(basename(path)) ? nodeDisk.exists(path) : this.#isInPlace(path);
+      if (exists) continue;
       const copy = copyFile(file.descriptor, path);
-      quietly(() => nodeDisk.close(file.descriptor));
+      ignoreErrors(() => nodeDisk.close(file.descriptor));
       file.descriptor = copy;
       file.isWritable = true;
     }
@@ -111,20 +111,20 @@ export class KeptFiles {
 
   /** Copies every file to another directory. Throws disk errors. */
   copyTo(directory: string): void {
-    for (const [path, { descriptor }] of this.#inOrder()) {
+    for (const [path, { descriptor }] of this.#inRestoreOrder()) {
       nodeDisk.close(copyFile(descriptor, join(directory, relative(this.#directory, path))));
     }
   }
 
   /** Closes the files that have no open handles. */
   close(): void {
-    for (const path of [...this.#named.keys()]) this.#forget(path);
+    for (const path of [...this.#named.keys()]) this.#untrack(path);
   }
 
   /** The sync marker goes first. After a crash it shows that entries are missing, so the directory can't be mistaken for a new one. */
-  #inOrder(): [path: string, file: KeptFile][] {
-    const rank = (path: string): number => (basename(path) === sidecarName ? 0 : 1);
-    return [...this.#named].sort(([one], [other]) => rank(one) - rank(other));
+  #inRestoreOrder(): [path: string, file: RetainedFile][] {
+    const rank = (path: string): number => (basename(path) === syncMarkerName ? 0 : 1);
+    return [...this.#named].sort(([a], [b]) => rank(a) - rank(b));
   }
 
   #isInPlace(path: string): boolean {
@@ -132,31 +132,31 @@ export class KeptFiles {
     return file !== undefined && isAt(path, fstatSync(file.descriptor));
   }
 
-  #isKeptName(path: string): boolean {
+  #shouldRetain(path: string): boolean {
     const name = basename(path);
     if (dirname(path) === historyPath(this.#directory)) return isHistoryName(name);
-    return dirname(path) === this.#directory && (neededName.test(name) || spareNames.includes(name));
+    return dirname(path) === this.#directory && (requiredNamePattern.test(name) || optionalNames.includes(name));
   }
 
-  #keep(path: string): void {
-    if (this.#isKeptName(path))
-      this.#named.set(path, { descriptor: nodeDisk.openRead(path), isWritable: false, users: 1 });
+  #retain(path: string): void {
+    if (this.#shouldRetain(path))
+      this.#named.set(path, { descriptor: nodeDisk.openRead(path), isWritable: false, refCount: 1 });
   }
 
-  #forget(path: string): void {
-    this.#leave(this.#named.get(path));
+  #untrack(path: string): void {
+    this.#unref(this.#named.get(path));
     this.#named.delete(path);
   }
 
-  #leave(file: KeptFile | undefined): void {
+  #unref(file: RetainedFile | undefined): void {
     if (file === undefined) return;
-    file.users -= 1;
-    if (file.users === 0) quietly(() => nodeDisk.close(file.descriptor));
+    file.refCount -= 1;
+    if (file.refCount === 0) ignoreErrors(() => nodeDisk.close(file.descriptor));
   }
 
-  #handleOf(file: KeptFile | undefined): FileHandle | undefined {
+  #handleOf(file: RetainedFile | undefined): FileHandle | undefined {
     if (file === undefined) return undefined;
-    file.users += 1;
+    file.refCount += 1;
     this.#nextHandle += 1;
     this.#handles.set(this.#nextHandle, file);
     return this.#nextHandle;
@@ -165,11 +165,11 @@ export class KeptFiles {
   #openWrite(path: string, options: Parameters<Disk["openWrite"]>[1]): FileHandle {
     const descriptor = nodeDisk.openWrite(path, options);
     if (path.endsWith("-lock")) this.#lmdbLocks.add(path);
-    if (!this.#isKeptName(path)) return descriptor;
+    if (!this.#shouldRetain(path)) return descriptor;
     const file = this.#isInPlace(path) ? this.#named.get(path) : undefined;
     if (file === undefined) {
-      this.#forget(path);
-      this.#named.set(path, { descriptor, isWritable: true, users: 1 });
+      this.#untrack(path);
+      this.#named.set(path, { descriptor, isWritable: true, refCount: 1 });
     } else if (file.isWritable) nodeDisk.close(descriptor);
     else {
       nodeDisk.close(file.descriptor);
@@ -183,7 +183,7 @@ export class KeptFiles {
     const file = this.#handles.get(handle);
     if (file === undefined) nodeDisk.close(handle);
     this.#handles.delete(handle);
-    this.#leave(file);
+    this.#unref(file);
   }
 
   #syncData(handle: FileHandle, done: (error: Error | null) => void): void {
@@ -197,16 +197,16 @@ export class KeptFiles {
     nodeDisk.rename(from, to);
     const file = this.#named.get(from);
     this.#named.delete(from);
-    this.#forget(to);
-    if (file === undefined) this.#keep(to);
-    else if (this.#isKeptName(to)) this.#named.set(to, file);
-    else this.#leave(file);
+    this.#untrack(to);
+    if (file === undefined) this.#retain(to);
+    else if (this.#shouldRetain(to)) this.#named.set(to, file);
+    else this.#unref(file);
   }
 
   #remove(path: string): void {
-    if (this.#lmdbLocks.delete(path)) removeIfThere(nodeDisk, path);
+    if (this.#lmdbLocks.delete(path)) removeIfExists(nodeDisk, path);
     else if (!this.#named.has(path) || this.#isInPlace(path)) nodeDisk.remove(path);
-    this.#forget(path);
+    this.#untrack(path);
   }
 }
 
@@ -218,22 +218,22 @@ export function isAt(path: string, file: Pick<Stats, "dev" | "ino">): boolean {
 
 /** Durably and atomically copies an open file to `path`, and opens the copy. */
 function copyFile(from: FileHandle, path: string): FileHandle {
-  const unfinished = join(dirname(path), "kron.copy");
+  const tempPath = join(dirname(path), "kron.copy");
   let copy: FileHandle | undefined;
   try {
-    if (isHistoryName(basename(path))) nodeDisk.makeDirectory(dirname(path));
-    removeIfThere(nodeDisk, unfinished);
+    if (isHistoryName(basename(path))) nodeDisk.createDirectory(dirname(path));
+    removeIfExists(nodeDisk, tempPath);
     const window = new FileWindow(nodeDisk, from);
-    copyAside(nodeDisk, window, 0, window.size, unfinished);
-    copy = nodeDisk.openWrite(unfinished, { create: false });
-    nodeDisk.rename(unfinished, path);
+    copyToFile(nodeDisk, window, 0, window.size, tempPath);
+    copy = nodeDisk.openWrite(tempPath, { create: false });
+    nodeDisk.rename(tempPath, path);
     nodeDisk.syncDirectory(dirname(path));
     return copy;
   } catch (error) {
     const opened = copy;
-    if (opened !== undefined) quietly(() => nodeDisk.close(opened));
+    if (opened !== undefined) ignoreErrors(() => nodeDisk.close(opened));
     // Remove the copy, so that it isn't mistaken for another journal's file.
-    quietly(() => nodeDisk.remove(opened !== undefined && !nodeDisk.exists(unfinished) ? path : unfinished));
+    ignoreErrors(() => nodeDisk.remove(opened !== undefined && !nodeDisk.exists(tempPath) ? path : tempPath));
     throw error;
   }
 }

@@ -6,7 +6,7 @@
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DataOrigin } from "../../engine/maintenance/inherited-hooks.ts";
-import { quietly } from "../../journal/fs/files.ts";
+import { ignoreErrors } from "../../journal/fs/files.ts";
 
 const originName = "kron.origin";
 
@@ -20,7 +20,7 @@ export function directoryOrigin(directory: string, isReplica: () => boolean): Da
   const path = join(directory, originName);
   const inode = (): string => `${statSync(path, { bigint: true }).ino}\n`;
   let state: "unmarked" | "copy" | "original" = "unmarked";
-  quietly(() => {
+  ignoreErrors(() => {
     const content = readFileSync(path, "utf8");
     // A crash while claiming leaves the file empty.
     if (content !== "") state = content === inode() ? "original" : "copy";
@@ -30,7 +30,7 @@ export function directoryOrigin(directory: string, isReplica: () => boolean): Da
     claim() {
       if (state === "original") return;
       state = "original";
-      quietly(() => {
+      ignoreErrors(() => {
         writeFileSync(path, "", { mode: 0o600 });
         writeFileSync(path, inode(), { flush: true });
       });

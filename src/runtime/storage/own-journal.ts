@@ -1,8 +1,8 @@
 /** The log for a runtime that has its data directory to itself. */
 
-import { lostNumbersMax } from "../../core/model/record.ts";
+import { maxLostRecordNumbers } from "../../core/model/record.ts";
 import type { State } from "../../core/state/state.ts";
-import type { Beginning, LockRuntimeJournal } from "../../history/runtime-journal.ts";
+import type { JournalStartContext, LockRuntimeJournal } from "../../history/runtime-journal.ts";
 import { type JournalOptions, lockJournal } from "../../journal/journal.ts";
 
 /** Whether entries for runs that had already started may have been lost, either in a crash under `everysec` or in a repair. */
@@ -12,15 +12,15 @@ function mayLackEntries({ directory, disk, durability }: JournalOptions, { atMs,
 }
 
 /** Locks a single-process journal. */
-export const lockOwnJournal: LockRuntimeJournal = (options) => {
+export const lockLocalJournal: LockRuntimeJournal = (options) => {
   const locked = lockJournal(options);
   return {
     ...locked,
     recover: (base, replay) => {
       const journal = locked.recover(base, replay);
-      const begin = async ({ engine, boot, lead }: Beginning): Promise<void> => {
-        const skipped = mayLackEntries(options, engine.data) ? lostNumbersMax : 0;
-        journal.start(engine.ledger);
+      const begin = async ({ engine, boot, lead }: JournalStartContext): Promise<void> => {
+        const skipped = mayLackEntries(options, engine.data) ? maxLostRecordNumbers : 0;
+        journal.start(engine.logWriter);
         engine.open({ log: journal, boot, skipped });
         lead();
       };

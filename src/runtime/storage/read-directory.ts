@@ -7,20 +7,20 @@ import { apply } from "../../core/apply/apply.ts";
 import type { Entry } from "../../core/model/record.ts";
 import { checkEntry } from "../../core/model/record-shape.ts";
 import { State } from "../../core/state/state.ts";
-import { History, type HistoryParts } from "../../history/history.ts";
+import { History, type HistoryDeps } from "../../history/history.ts";
 import { RecentBlocks } from "../../history/recent-blocks.ts";
 import { SegmentFiles } from "../../history/segment-files.ts";
 import { type Base, emptyBase } from "../../journal/format/base.ts";
-import { sidecarName } from "../../journal/fs/files.ts";
-import { findJournal } from "../../journal/inspect.ts";
-import { beginJournal, countedDisk, type JournalReading, readJournal } from "../../journal/reader.ts";
+import { syncMarkerName } from "../../journal/fs/files.ts";
+import { readJournalInfo } from "../../journal/inspect.ts";
+import { beginJournalProgress, type JournalReadResult, readJournal, withReadProgress } from "../../journal/reader.ts";
 import type { Clock, Disk, Progress } from "../../ports.ts";
-import { storeKinds } from "../../snapshot/backends/snapshot-files.ts";
+import { backendKinds } from "../../snapshot/backends/snapshot-files.ts";
 import { isUnusable } from "../../snapshot/choose-snapshot.ts";
 import {
   baseOf,
-  type ReadingContext,
-  type ReadSnapshot,
+  type LoadedSnapshot,
+  type ReadSnapshotOptions,
   readOlder,
   readSnapshot,
 } from "../../snapshot/read-snapshot.ts";
@@ -30,16 +30,16 @@ export interface DirectoryReading {
   /** The snapshot's state, with the later journal entries applied. */
   readonly state: State;
   /** The snapshot that the replay started from. The caller must close its store. */
-  readonly snapshot: ReadSnapshot;
+  readonly snapshot: LoadedSnapshot;
   /** The part of the journal after the snapshot. */
-  readonly reading: JournalReading;
+  readonly reading: JournalReadResult;
 }
 
 /** Called after each entry is applied. */
 export type OnApplied = (state: State, entry: Entry, applied: Applied) => void;
 
 /** Options for reading a directory. */
-export interface ReadingWatch {
+export interface ReadDirectoryOptions {
   /** Called each time reading starts or restarts. Returns the function to call for each entry after the snapshot. */
   readonly begin?: () => OnApplied;
   readonly progress?: Progress;
@@ -50,7 +50,7 @@ export interface ReadingWatch {
 }
 
 /** How many times to try if a writer keeps dropping the segment we need. */
-const triesMax = 20;
+const maxTries = 20;
 
 /**
  * Reads `directory`. Rejects like `readSnapshot`, with `KRON_DATA_VERSION`, or with a disk error. If the journal is damaged, `verdict` says
@@ -58,19 +58,19 @@ const triesMax = 20;
  */
 export async function readDirectory(
   directory: string,
-  uncounted: Disk,
+  baseDisk: Disk,
   clock: Clock,
-  watch: ReadingWatch = {},
+  options: ReadDirectoryOptions = {},
 ): Promise<DirectoryReading> {
-  const { progress } = watch;
-  const disk = countedDisk(uncounted, progress);
+  const { progress } = options;
+  const disk = withReadProgress(baseDisk, progress);
   const context = { directory, disk, clock };
-  for (let tries = triesMax; ; tries -= 1) {
-    const found = findJournal(directory, disk);
+  for (let tries = maxTries; ; tries -= 1) {
+    const found = readJournalInfo(directory, disk);
     progress?.begin("reading the snapshot", "bytes");
     const snapshot = await readSnapshot(context, found);
     const base = baseOf(snapshot);
-    const read = await replayBehind(context, snapshot, base, watch);
+    const read = await replayAfter(context, snapshot, base, options);
     const { verdict } = read.reading;
     if (verdict.kind !== "dropped") return read;
     // The journal already started there before we chose the snapshot, so this is a real gap and not a race.
@@ -82,29 +82,29 @@ export async function readDirectory(
 
 /**
  * Reads `directory` from its previous snapshot, for when a writer keeps changing the latest one. LMDB updates the latest snapshot in place,
- * whereas the previous one is only ever replaced atomically, and the journal retains everything after it. With `isLongest`, or if there's
+ * whereas the previous one is only ever replaced atomically, and the journal retains everything after it. With `preferFullReplay`, or if there's
  * no previous snapshot, starts from entry 1 if the journal still has it.
  *
  * Resolves to undefined if the data we need has been dropped or is damaged. Rejects like `readDirectory`.
  */
-export async function readByOlder(
+export async function readFromOlderSnapshot(
   directory: string,
-  uncounted: Disk,
+  baseDisk: Disk,
   clock: Clock,
-  watch: ReadingWatch,
-  isLongest = false,
+  options: ReadDirectoryOptions,
+  preferFullReplay = false,
 ): Promise<DirectoryReading | undefined> {
-  const disk = countedDisk(uncounted, watch.progress);
+  const disk = withReadProgress(baseDisk, options.progress);
   const context = { directory, disk, clock };
-  watch.progress?.begin("reading the snapshot", "bytes");
-  const found = findJournal(directory, disk);
-  let snapshot: ReadSnapshot | undefined;
-  if (found.firstIndex > 1 || !isLongest) {
-    for (const kind of storeKinds) snapshot ??= await readOlder(context, kind, found).catch(ignoreUnusable);
+  options.progress?.begin("reading the snapshot", "bytes");
+  const found = readJournalInfo(directory, disk);
+  let snapshot: LoadedSnapshot | undefined;
+  if (found.firstIndex > 1 || !preferFullReplay) {
+    for (const kind of backendKinds) snapshot ??= await readOlder(context, kind, found).catch(ignoreUnusable);
   }
   if (snapshot === undefined && found.firstIndex > 1) return undefined;
   snapshot ??= { state: new State(), file: undefined, cause: undefined };
-  const read = await replayBehind(context, snapshot, baseOf(snapshot) ?? emptyBase(found), watch);
+  const read = await replayAfter(context, snapshot, baseOf(snapshot) ?? emptyBase(found), options);
   const { kind } = read.reading.verdict;
   // The latest snapshot may already cover the damaged entries.
   if (kind !== "dropped" && kind !== "corrupt") return read;
@@ -113,9 +113,9 @@ export async function readByOlder(
 }
 
 /** Returns the history of a directory that was read `withHistory`. It reads the files on demand, and doesn't need to be closed. */
-export function historyOfFiles(directory: string, disk: Disk, parts: Omit<HistoryParts, "archive">): History {
-  const count = RecentBlocks.of(parts.state).baseCount;
-  return new History({ ...parts, archive: new SegmentFiles({ directory, disk, count }) });
+export function historyOfFiles(directory: string, disk: Disk, deps: Omit<HistoryDeps, "archive">): History {
+  const count = RecentBlocks.of(deps.state).baseCount;
+  return new History({ ...deps, archive: new SegmentFiles({ directory, disk, count }) });
 }
 
 function ignoreUnusable(error: unknown): undefined {
@@ -125,23 +125,23 @@ function ignoreUnusable(error: unknown): undefined {
 
 /** Returns the entry that the next start will replay from, or undefined for the start of the journal. Rejects like `readSnapshot`. */
 export async function readBase(directory: string, disk: Disk, clock: Clock): Promise<Base | undefined> {
-  const snapshot = await readSnapshot({ directory, disk, clock }, findJournal(directory, disk));
+  const snapshot = await readSnapshot({ directory, disk, clock }, readJournalInfo(directory, disk));
   await snapshot.file?.store.close();
   return baseOf(snapshot);
 }
 
 /** Applies the journal entries after `snapshot`, and closes the snapshot if that fails. */
-async function replayBehind(
-  { directory, disk }: Pick<ReadingContext, "directory" | "disk">,
-  snapshot: ReadSnapshot,
+async function replayAfter(
+  { directory, disk }: Pick<ReadSnapshotOptions, "directory" | "disk">,
+  snapshot: LoadedSnapshot,
   base: Base | undefined,
-  { begin = () => () => undefined, progress, withUncommitted = false, withHistory = false }: ReadingWatch,
+  { begin = () => () => undefined, progress, withUncommitted = false, withHistory = false }: ReadDirectoryOptions,
 ): Promise<DirectoryReading> {
   const { state } = snapshot;
   if (withHistory) RecentBlocks.of(state);
   let droppedTo: number | undefined;
   try {
-    beginJournal(progress, directory, disk, base);
+    beginJournalProgress(progress, directory, disk, base);
     const onApplied = begin();
     const replay = (index: number, term: number, entry: Entry): void => {
       // Without a snapshot, this is the only sign that the start of the journal was deleted in the meantime.
@@ -158,9 +158,9 @@ async function replayBehind(
 }
 
 /** Reports a gap between the snapshot and the journal as corruption. */
-function withGap(reading: JournalReading, journalFirst: number, base: Base | undefined): JournalReading {
+function withGap(reading: JournalReadResult, journalFirst: number, base: Base | undefined): JournalReadResult {
   const firstIndex = (base?.index ?? 0) + 1;
   const fault = `the journal starts at entry ${journalFirst}, but its snapshot ends at ${firstIndex - 1}`;
-  const damage = { segment: sidecarName, offset: 0, firstIndex, lastIndex: journalFirst - 1, fault };
+  const damage = { segment: syncMarkerName, offset: 0, firstIndex, lastIndex: journalFirst - 1, fault };
   return { ...reading, verdict: { kind: "corrupt", ...damage } };
 }

@@ -13,11 +13,11 @@ import { typeOfEvent } from "../../engine/events/event-hub.ts";
 import { countPositions, type EventPosition, isAfter } from "../../engine/events/event-position.ts";
 import type { EventType } from "../../engine/events/event-types.ts";
 import { type EventSink, emitEntry } from "../../engine/events/events.ts";
-import { quietly } from "../../journal/fs/files.ts";
+import { ignoreErrors } from "../../journal/fs/files.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { visibleTo } from "../../runners/environment.ts";
+import { inheritableEnvironment } from "../../runners/environment.ts";
 import { ownFile } from "../../system/process/package-files.ts";
-import type { DirectoryReading, OnApplied, ReadingWatch } from "./read-directory.ts";
+import type { DirectoryReading, OnApplied, ReadDirectoryOptions } from "./read-directory.ts";
 
 /** Selects the events to replay. An undefined filter matches everything. */
 export interface ReplayQuery {
@@ -48,7 +48,7 @@ export interface ReplayResult<Reading> {
 
 /** Reports each matching event once, oldest first. `read` replays a directory or store with the options it's given. */
 export async function replayEvents<Reading extends DirectoryReading>(
-  read: (watch: ReadingWatch) => Promise<Reading>,
+  read: (watch: ReadDirectoryOptions) => Promise<Reading>,
   { types, timerId, after, untilIndex, sinceMs, limit }: ReplayQuery,
   onEvent: (event: ReplayedEvent) => void,
 ): Promise<ReplayResult<Reading>> {
@@ -103,13 +103,13 @@ export function replayInChildProcess(log: LogLocation): Replay {
   return async ({ types, firstIndex, lastIndex }, onEvent, signal) => {
     const range = ["--after", String(firstIndex - 1), "--to", String(lastIndex), "--type", types.join()];
     const child = spawn(process.execPath, [programPath(), "events", "--jsonl", ...flags, ...range], {
-      env: { ...visibleTo(process.env), ...variables },
+      env: { ...inheritableEnvironment(process.env), ...variables },
       stdio: ["ignore", "pipe", "ignore"],
       signal,
     });
     // Jobs matter more than the replay.
     const { pid } = child;
-    if (pid !== undefined) quietly(() => setPriority(pid, childPriority));
+    if (pid !== undefined) ignoreErrors(() => setPriority(pid, childPriority));
     const exited = new Promise<number | null>((resolve) => {
       child.once("error", () => resolve(null)).once("close", resolve);
     });

@@ -2,7 +2,7 @@
 
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { lockName, quietly } from "../../journal/fs/files.ts";
+import { ignoreErrors, lockName } from "../../journal/fs/files.ts";
 import { isAlive, lockedError, readHolder } from "../../journal/fs/lock.ts";
 import { KronError } from "../../primitives/errors.ts";
 
@@ -24,11 +24,11 @@ export const reservationName = "kron.service";
 export function reserve(directory: string, command: string | undefined): void {
   const path = join(directory, reservationName);
   // The service must start even if the disk is full.
-  quietly(() => (command === undefined ? rmSync(path) : writeFileSync(path, `${command}\n`, { mode: 0o600 })));
+  ignoreErrors(() => (command === undefined ? rmSync(path) : writeFileSync(path, `${command}\n`, { mode: 0o600 })));
 }
 
 /** Throws `KRON_DIR_LOCKED` if a service has reserved `directory`. Doesn't acquire the lock, since the service may be starting. */
-export function refuseIfReserved(directory: string): void {
+export function checkNotReserved(directory: string): void {
   const path = join(directory, reservationName);
   let command: string;
   try {

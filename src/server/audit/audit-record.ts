@@ -80,13 +80,13 @@ export interface ChainEnd {
 /** The `ChainEnd` of an empty log. */
 export const emptyChain: ChainEnd = { seq: 0, hash: "" };
 
-/** Untrusted strings are truncated to this many UTF-16 code units, which keeps every line within `auditLineBytesMax`. */
-const textLengthMax = 1_000;
+/** Untrusted strings are truncated to this many UTF-16 code units, which keeps every line within `maxAuditLineBytes`. */
+const maxStringLength = 1_000;
 /** Kron never writes a line longer than this. */
-export const auditLineBytesMax = 48 * 1024;
+export const maxAuditLineBytes = 48 * 1024;
 
-const texts = ["ts", "node_id", "action", "outcome", "actor", "role", "prev_hash", "hash"] as const;
-const textsOrNull = ["tenant_id", "reason"] as const;
+const stringFields = ["ts", "node_id", "action", "outcome", "actor", "role", "prev_hash", "hash"] as const;
+const nullableFields = ["tenant_id", "reason"] as const;
 
 /** Builds the record that appends `event` to the chain. */
 export function nextRecord(end: ChainEnd, event: AuditEvent, nodeId: string, nowMs: number): AuditRecord {
@@ -94,22 +94,22 @@ export function nextRecord(end: ChainEnd, event: AuditEvent, nodeId: string, now
     seq: end.seq + 1,
     // The Python client expects whole seconds to have no fractional part.
     ts: formatInstant(nowMs).replace(".000Z", "Z"),
-    node_id: cleaned(nodeId),
-    action: cleaned(event.action),
+    node_id: sanitize(nodeId),
+    action: sanitize(event.action),
     outcome: event.outcome,
     status: event.status,
-    actor: cleaned(event.actor),
+    actor: sanitize(event.actor),
     role: event.role,
-    tenant_id: event.tenant === null ? null : cleaned(event.tenant),
-    reason: event.reason === null ? null : cleaned(event.reason),
-    ...(event.target !== undefined && { target: cleaned(event.target) }),
+    tenant_id: event.tenant === null ? null : sanitize(event.tenant),
+    reason: event.reason === null ? null : sanitize(event.reason),
+    ...(event.target !== undefined && { target: sanitize(event.target) }),
     prev_hash: end.hash,
   };
-  return { ...fields, hash: hashOf(fields) };
+  return { ...fields, hash: hashRecord(fields) };
 }
 
 /** Hashes the fields as compact JSON with sorted keys, with the timestamp's `Z` written as `+00:00`. */
-export function hashOf(fields: AuditFields): string {
+export function hashRecord(fields: AuditFields): string {
   const { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, target, tenant_id, ts } = fields;
   const sorted = { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, target, tenant_id };
   return hash("sha256", JSON.stringify({ ...sorted, ts: ts.replace(/Z$/, "+00:00") }), "hex");
@@ -133,12 +133,12 @@ const lineFields: (keyof AuditRecord)[] = [
 ];
 
 /** Serializes a record as one line, without the trailing newline. */
-export function auditLine(record: AuditRecord): string {
+export function formatAuditLine(record: AuditRecord): string {
   return JSON.stringify(record, lineFields);
 }
 
 /** Parses a line, or returns an error message if it's malformed. Doesn't verify hashes; `AuditChain` does that. */
-export function readAuditLine(line: string): AuditRecord | string {
+export function parseAuditLine(line: string): AuditRecord | string {
   let value: unknown;
   try {
     value = JSON.parse(line);
@@ -147,7 +147,7 @@ export function readAuditLine(line: string): AuditRecord | string {
   }
   if (!isRecord(value)) return "invalid record: a field is missing or has the wrong type";
   // Require the canonical form, because the hash wouldn't cover a duplicate or extra field.
-  return auditLine(value) === line ? value : "invalid record: not in canonical form";
+  return formatAuditLine(value) === line ? value : "invalid record: not in canonical form";
 }
 
 function isRecord(value: unknown): value is AuditRecord {
@@ -156,15 +156,15 @@ function isRecord(value: unknown): value is AuditRecord {
   return (
     Number.isSafeInteger(fields.seq) &&
     Number.isSafeInteger(fields.status) &&
-    texts.every((name) => typeof fields[name] === "string") &&
+    stringFields.every((name) => typeof fields[name] === "string") &&
     (fields.target === undefined || typeof fields.target === "string") &&
-    textsOrNull.every((name) => fields[name] === null || typeof fields[name] === "string")
+    nullableFields.every((name) => fields[name] === null || typeof fields[name] === "string")
   );
 }
 
 /** Truncates a string and replaces lone surrogates, which UTF-8 can't encode. */
-function cleaned(text: string): string {
-  return Buffer.from(text.slice(0, textLengthMax), "utf8").toString("utf8");
+function sanitize(text: string): string {
+  return Buffer.from(text.slice(0, maxStringLength), "utf8").toString("utf8");
 }
 
 /** A verified record, or a description of what's wrong with the line. */
@@ -187,23 +187,23 @@ export class AuditChain {
   }
 
   /** Verifies the next line. `number` is its line number, for error messages. A bad line leaves `end` unchanged. */
-  check(line: string, number: number): CheckedLine {
-    const record = readAuditLine(line);
-    if (typeof record === "string") return { kind: "bad", fault: `line=${number} ${record}` };
+  check(line: string, lineNumber: number): CheckedLine {
+    const record = parseAuditLine(line);
+    if (typeof record === "string") return { kind: "bad", fault: `line=${lineNumber} ${record}` };
     const { seq, prev_hash: previous, hash } = record;
     // Older files may have been pruned, so trust the first record's `prev_hash` unless it's record 1.
     const end = this.#end ?? (seq === 1 ? emptyChain : { seq: seq - 1, hash: previous });
     const bad = (what: string): CheckedLine => ({ kind: "bad", fault: `record seq=${seq} ${what}` });
     if (seq !== end.seq + 1) return bad(`sequence mismatch, expected ${end.seq + 1}`);
     if (previous !== end.hash) return bad("prev_hash mismatch");
-    if (hash !== hashOf(record)) return bad("hash mismatch");
+    if (hash !== hashRecord(record)) return bad("hash mismatch");
     this.#end = { seq, hash };
     return { kind: "good", record };
   }
 }
 
 /** Creates the error for a log that fails verification. */
-export function tampered(fault: string, place: string): KronError {
+export function tamperedError(fault: string, place: string): KronError {
   return new KronError("KRON_AUDIT_TAMPERED", `TAMPERED: ${fault}`, {
     hint: "Compare the files with a backup stored elsewhere",
     details: { place },
@@ -252,7 +252,7 @@ export interface FileLine {
   readonly offset: number;
   readonly endOffset: number;
   /** False if the file ends before the line's newline. */
-  readonly isWhole: boolean;
+  readonly isComplete: boolean;
 }
 
 /** Streams lines from `offset`, which must be the start of a line. Memory use is bounded regardless of file size. */
@@ -267,16 +267,16 @@ export function* readLines(disk: Disk, path: string, offset = 0): Generator<File
       const bytes = Buffer.concat([rest, chunk.subarray(0, count)]);
       let start = 0;
       for (let end = bytes.indexOf(newline); end >= 0; end = bytes.indexOf(newline, start)) {
-        const text = textOf(bytes.subarray(start, end));
-        yield { text, offset: at + start, endOffset: at + end + 1, isWhole: true };
+        const text = decodeLine(bytes.subarray(start, end));
+        yield { text, offset: at + start, endOffset: at + end + 1, isComplete: true };
         start = end + 1;
       }
       rest = bytes.subarray(start);
       at += start;
-      const isTooLong = rest.length > auditLineBytesMax;
+      const isTooLong = rest.length > maxAuditLineBytes;
       if (isTooLong || (count < chunkBytes && rest.length > 0)) {
-        const text = isTooLong ? undefined : textOf(rest);
-        yield { text, offset: at, endOffset: at + rest.length, isWhole: isTooLong };
+        const text = isTooLong ? undefined : decodeLine(rest);
+        yield { text, offset: at, endOffset: at + rest.length, isComplete: isTooLong };
       }
       if (isTooLong || count < chunkBytes) return;
     }
@@ -309,6 +309,6 @@ export function findLastLines(disk: Disk, path: string, count: number): { offset
   }
 }
 
-function textOf(bytes: Buffer): string | undefined {
-  return bytes.length <= auditLineBytesMax && isUtf8(bytes) ? bytes.toString("utf8") : undefined;
+function decodeLine(bytes: Buffer): string | undefined {
+  return bytes.length <= maxAuditLineBytes && isUtf8(bytes) ? bytes.toString("utf8") : undefined;
 }

@@ -1,7 +1,7 @@
 /** Describes what a request acts on, for the `target` field of an audit record. */
 
 import { isPlainObject } from "../../core/options/option-parser.ts";
-import { cutText } from "../../primitives/describe.ts";
+import { truncateText } from "../../primitives/describe.ts";
 
 /** Input fields that identify or select something, and their labels. Payloads and definitions may hold secrets, so they're never included. */
 const labels = {
@@ -48,7 +48,7 @@ export function auditTarget(input: unknown, tenant: unknown): string | undefined
 
 function formatPairs(label: string, values: readonly string[]): string[] {
   const pairs = values.slice(0, maxValuesPerLabel).map((value) => {
-    const text = cutText(value, maxValueLength);
+    const text = truncateText(value, maxValueLength);
     return `${label}=${/^[\w.:/@-]+$/.test(text) ? text : JSON.stringify(text)}`;
   });
   return values.length > pairs.length ? [`${label}_count=${values.length}`, ...pairs] : pairs;

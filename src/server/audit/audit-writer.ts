@@ -7,28 +7,28 @@
  */
 
 import { join } from "node:path";
-import { quietly, readFully, writeFully } from "../../journal/fs/files.ts";
+import { ignoreErrors, readFully, writeFully } from "../../journal/fs/files.ts";
 import type { CancelWait, Clock, Disk, FileHandle, Logger } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";
-import { makeRateLimiter, type RateLimiter } from "../auth/rate-limit.ts";
+import { createRateLimiter, type RateLimiter } from "../auth/rate-limit.ts";
 import {
   type AuditEvent,
   type AuditLog,
   auditFileName,
-  auditLine,
   behindFileName,
   type ChainEnd,
+  formatAuditLine,
   nextRecord,
   sealedAuditName,
 } from "./audit-record.ts";
 import {
-  batchBytesMax,
   type ExpiredFiles,
   expireAction,
   expiryReason,
   findExpired,
+  maxBatchBytes,
   type RecoveredAudit,
   recoverAudit,
   removeExpired,
@@ -42,9 +42,9 @@ export interface AuditOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   /** The size at which the active file is rotated. */
-  readonly fileBytesMax: number;
+  readonly maxFileBytes: number;
   /** The total size above which the oldest files are pruned. The active file is never pruned. */
-  readonly bytesMax: number;
+  readonly maxBytes: number;
 }
 
 interface Batch {
@@ -65,7 +65,7 @@ interface Pending {
 
 const retryMs = 1_000;
 /** The queue's limit, in characters. */
-const pendingLengthMax = 4 * 1024 * 1024;
+const maxPendingLength = 4 * 1024 * 1024;
 
 /** Appends to the audit log, and handles rotation and pruning. */
 export class AuditWriter implements AuditLog {
@@ -79,41 +79,41 @@ export class AuditWriter implements AuditLog {
   #lostCount = 0;
   /** The batch being written or awaiting a retry. */
   #batch: Batch | undefined;
-  #isBusy = false;
+  #isWriting = false;
   #isClosed = false;
-  #isRefused = false;
+  #isFailing = false;
   /** The marker file is removed once this record is synced. */
   #behindSeq: number | undefined;
   #waiters: Waiter[] = [];
   #cancelRetry: CancelWait | undefined;
-  #cancelTurn: CancelWait | undefined;
+  #cancelFlush: CancelWait | undefined;
   /** Files to delete once `recordSeq`, the record that announces their removal, is synced. */
   #expired: (ExpiredFiles & { readonly recordSeq: number }) | undefined;
 
   /** Opens or creates the log. Throws `KRON_AUDIT_TAMPERED` or `KRON_DIR_UNUSABLE`. */
   constructor(options: AuditOptions) {
-    const { disk, directory, logger, bytesMax } = options;
+    const { disk, directory, logger, maxBytes } = options;
     // Pruning deletes whole files, so keep each one well below the total limit.
-    const fileBytesMax = Math.min(options.fileBytesMax, Math.ceil(bytesMax / 4));
-    const { end, firstSeq, setAside, isBehind } = recovered(options);
+    const maxFileBytes = Math.min(options.maxFileBytes, Math.ceil(maxBytes / 4));
+    const { end, firstSeq, setAside, isBehind } = recoverOrThrow(options);
     this.#options = options;
     this.#end = end;
     this.#synced = end;
     this.#behindPath = join(directory, behindFileName);
     const onChanged = (): void => {
       logger.error({ directory }, "Another process modified or moved the audit log; continuing at the original path");
-      this.#add(ownEvent("audit.changed", "error", "the file was modified or moved by another process"));
+      this.#add(internalEvent("audit.changed", "error", "the file was modified or moved by another process"));
     };
-    const onFull = (): void => this.#expire();
-    this.#file = new AuditFile({ disk, directory, bytesMax: fileBytesMax, firstSeq, onChanged, onFull });
+    const onRotated = (): void => this.#expire();
+    this.#file = new AuditFile({ disk, directory, maxBytes: maxFileBytes, firstSeq, onChanged, onRotated });
     if (isBehind) {
-      this.record(ownEvent("audit.lost", "error", "the server exited while records could not be written"));
+      this.record(internalEvent("audit.lost", "error", "the server exited while records could not be written"));
       this.#behindSeq = this.#end.seq;
     }
     if (setAside === undefined) return;
     logger.warn(setAside, "Found a torn write at the end of the audit log and moved it to a separate file");
     this.record(
-      ownEvent(
+      internalEvent(
         "audit.recover",
         "ok",
         `moved a torn write of ${setAside.bytes} ${setAside.bytes === 1 ? "byte" : "bytes"} to a separate file`,
@@ -123,22 +123,22 @@ export class AuditWriter implements AuditLog {
 
   record(event: AuditEvent): void {
     assert(!this.#isClosed, "the audit log is still open");
-    if (this.#pendingLength > pendingLengthMax) this.#lostCount += 1;
+    if (this.#pendingLength > maxPendingLength) this.#lostCount += 1;
     else this.#add(event);
     // Batch all the records from this event loop iteration.
-    this.#cancelTurn ??= atEndOfTurn(() => {
-      this.#cancelTurn = undefined;
+    this.#cancelFlush ??= atEndOfTurn(() => {
+      this.#cancelFlush = undefined;
       this.#write();
     });
   }
 
   flushed(): Promise<void> {
-    return this.#isRefused ? Promise.resolve() : this.#untilSynced();
+    return this.#isFailing ? Promise.resolve() : this.#untilSynced();
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#cancelTurn?.();
+    this.#cancelFlush?.();
     // Give a failed write one last try.
     this.#cancelRetry?.();
     this.#cancelRetry = undefined;
@@ -147,7 +147,7 @@ export class AuditWriter implements AuditLog {
       const synced = this.#untilSynced();
       this.#write();
       await synced;
-    } while (!this.#isRefused && this.#synced.seq < this.#end.seq);
+    } while (!this.#isFailing && this.#synced.seq < this.#end.seq);
     const lost = this.#end.seq - this.#synced.seq + this.#lostCount;
     if (lost > 0) this.#options.logger.error({ lost }, "Some audit records couldn't be written before shutdown");
     this.#file.close();
@@ -155,12 +155,12 @@ export class AuditWriter implements AuditLog {
 
   /** If the log is over its size limit, queues the record that announces pruning the oldest files. */
   #expire(): void {
-    const { disk, directory, bytesMax, logger } = this.#options;
+    const { disk, directory, maxBytes, logger } = this.#options;
     if (this.#expired !== undefined || this.#isClosed) return;
     try {
-      const expired = findExpired(disk, directory, bytesMax);
+      const expired = findExpired(disk, directory, maxBytes);
       if (expired === undefined) return;
-      this.#add(ownEvent(expireAction, "ok", expiryReason(expired)));
+      this.#add(internalEvent(expireAction, "ok", expiryReason(expired)));
       this.#expired = { ...expired, recordSeq: this.#end.seq };
     } catch (error) {
       logger.warn({ err: error }, "Cannot read the oldest audit log files, so they won't be pruned");
@@ -176,29 +176,29 @@ export class AuditWriter implements AuditLog {
   #add(event: AuditEvent): void {
     const record = nextRecord(this.#end, event, this.#options.nodeId, this.#options.clock.nowMs());
     this.#end = { seq: record.seq, hash: record.hash };
-    const line = `${auditLine(record)}\n`;
+    const line = `${formatAuditLine(record)}\n`;
     this.#pending.push({ line, end: this.#end });
     this.#pendingLength += line.length;
   }
 
   #write(): void {
-    if (this.#isBusy || this.#cancelRetry !== undefined) return;
+    if (this.#isWriting || this.#cancelRetry !== undefined) return;
     const batch = this.#batch ?? this.#nextBatch();
     if (batch === undefined) return;
     this.#batch = batch;
-    this.#isBusy = true;
+    this.#isWriting = true;
     try {
       this.#file.append(batch.lines, batch.firstSeq);
-      this.#file.sync((error) => this.#wrote(batch, error));
+      this.#file.sync((error) => this.#onWritten(batch, error));
     } catch (error) {
-      this.#wrote(batch, error as Error);
+      this.#onWritten(batch, error as Error);
     }
   }
 
-  #wrote(batch: Batch, error: Error | null): void {
-    this.#isBusy = false;
+  #onWritten(batch: Batch, error: Error | null): void {
+    this.#isWriting = false;
     if (error !== null) {
-      this.#refused(error);
+      this.#onWriteFailed(error);
       return;
     }
     this.#batch = undefined;
@@ -209,7 +209,7 @@ export class AuditWriter implements AuditLog {
     }
     if (this.#lostCount > 0) {
       this.#add(
-        ownEvent(
+        internalEvent(
           "audit.lost",
           "error",
           `${this.#lostCount} ${this.#lostCount === 1 ? "record" : "records"} dropped because the write queue was full`,
@@ -217,13 +217,13 @@ export class AuditWriter implements AuditLog {
       );
       this.#lostCount = 0;
     }
-    if (this.#isRefused) {
+    if (this.#isFailing) {
       this.#options.logger.info({}, "The audit log is writable again");
-      this.#isRefused = false;
+      this.#isFailing = false;
       this.#behindSeq = this.#end.seq;
     }
     if (this.#behindSeq !== undefined && this.#behindSeq <= batch.end.seq) {
-      quietly(() => this.#options.disk.remove(this.#behindPath));
+      ignoreErrors(() => this.#options.disk.remove(this.#behindPath));
       this.#behindSeq = undefined;
     }
     const isDone = ({ seq }: Waiter): boolean => seq <= batch.end.seq;
@@ -233,14 +233,14 @@ export class AuditWriter implements AuditLog {
     this.#write();
   }
 
-  #refused(cause: Error): void {
+  #onWriteFailed(cause: Error): void {
     const { disk, directory, clock, logger } = this.#options;
-    this.#file.cutBack();
-    if (!this.#isRefused)
+    this.#file.rollBack();
+    if (!this.#isFailing)
       logger.error({ err: cause }, "Cannot write to the audit log; the server will keep running and retry");
-    this.#isRefused = true;
+    this.#isFailing = true;
     // If creating the marker fails too, the next failed write tries again.
-    quietly(() => {
+    ignoreErrors(() => {
       if (disk.exists(this.#behindPath)) return;
       disk.close(disk.openWrite(this.#behindPath, { create: true }));
       disk.syncDirectory(directory);
@@ -262,7 +262,7 @@ export class AuditWriter implements AuditLog {
     let length = 0;
     for (const { line } of this.#pending) {
       // A UTF-16 code unit takes at most three bytes in UTF-8.
-      if (count > 0 && (length + line.length) * 3 > batchBytesMax) break;
+      if (count > 0 && (length + line.length) * 3 > maxBatchBytes) break;
       length += line.length;
       count += 1;
     }
@@ -275,7 +275,7 @@ export class AuditWriter implements AuditLog {
   }
 }
 
-function recovered({ disk, directory, clock }: AuditOptions): RecoveredAudit {
+function recoverOrThrow({ disk, directory, clock }: AuditOptions): RecoveredAudit {
   try {
     return recoverAudit(disk, directory, clock.nowMs());
   } catch (cause) {
@@ -286,7 +286,7 @@ function recovered({ disk, directory, clock }: AuditOptions): RecoveredAudit {
 }
 
 /** Creates an event about the audit log itself. */
-function ownEvent(action: string, outcome: "ok" | "error", reason: string): AuditEvent {
+function internalEvent(action: string, outcome: "ok" | "error", reason: string): AuditEvent {
   const status = outcome === "ok" ? 200 : 500;
   return { action, outcome, status, actor: "kron", role: "none", tenant: null, reason };
 }
@@ -296,13 +296,13 @@ interface AuditFileOptions {
   readonly disk: Disk;
   readonly directory: string;
   /** The size at which the file is rotated. The last write may exceed it. */
-  readonly bytesMax: number;
+  readonly maxBytes: number;
   /** The sequence number of the existing file's first record. */
   readonly firstSeq: number;
   /** Called when another process has moved or resized the file. */
   readonly onChanged: () => void;
   /** Called after each rotation. */
-  readonly onFull: () => void;
+  readonly onRotated: () => void;
 }
 
 /** The active file. Each write must be synced or rolled back before the next one. */
@@ -313,7 +313,7 @@ class AuditFile {
   /** The file's size as of the last sync. */
   #bytes = 0;
   /** The size including the unsynced write, if there is one. */
-  #written: number | undefined;
+  #unsyncedBytes: number | undefined;
   #firstSeq: number;
 
   constructor(options: AuditFileOptions) {
@@ -322,59 +322,59 @@ class AuditFile {
     this.#firstSeq = options.firstSeq;
   }
 
-  /** Appends complete lines, starting with record `firstSeq`. Call `cutBack` if this throws or the sync fails. */
+  /** Appends complete lines, starting with record `firstSeq`. Call `rollBack` if this throws or the sync fails. */
   append(lines: Uint8Array, firstSeq: number): void {
     const { disk } = this.#options;
-    const file = this.#fileToWrite(firstSeq);
-    this.#written = this.#bytes + lines.length;
+    const file = this.#ensureOpen(firstSeq);
+    this.#unsyncedBytes = this.#bytes + lines.length;
     writeFully(disk, file, lines, this.#bytes);
   }
 
   /** Syncs the last append. */
   sync(done: (error: Error | null) => void): void {
-    const bytes = this.#written;
+    const bytes = this.#unsyncedBytes;
     assert(this.#file !== undefined && bytes !== undefined, "sync follows an append");
     this.#options.disk.syncData(this.#file, (error) => {
       if (error === null) {
         this.#bytes = bytes;
-        this.#written = undefined;
+        this.#unsyncedBytes = undefined;
       }
       done(error);
     });
   }
 
   /** Rolls back the unsynced write, whose state on disk is unknown after a failure. If that fails too, the next append retries it. */
-  cutBack(): void {
-    quietly(() => this.#cut());
+  rollBack(): void {
+    ignoreErrors(() => this.#truncateUnsynced());
   }
 
   close(): void {
     const file = this.#file;
     this.#file = undefined;
-    this.#written = undefined;
+    this.#unsyncedBytes = undefined;
     // Acknowledged records are already synced, so a close error is harmless.
-    if (file !== undefined) quietly(() => this.#options.disk.close(file));
+    if (file !== undefined) ignoreErrors(() => this.#options.disk.close(file));
   }
 
-  #fileToWrite(firstSeq: number): FileHandle {
-    const { disk, directory, bytesMax, onChanged, onFull } = this.#options;
-    this.#cut();
+  #ensureOpen(firstSeq: number): FileHandle {
+    const { disk, directory, maxBytes, onChanged, onRotated } = this.#options;
+    this.#truncateUnsynced();
     if (this.#file !== undefined && disk.stat(this.#path)?.bytes !== this.#bytes) {
       this.close();
       onChanged();
     }
-    if (this.#file !== undefined && this.#bytes >= bytesMax) {
+    if (this.#file !== undefined && this.#bytes >= maxBytes) {
       disk.rename(this.#path, join(directory, sealedAuditName(this.#firstSeq)));
       this.close();
-      onFull();
+      onRotated();
     }
     return this.#file ?? this.#open(firstSeq);
   }
 
-  #cut(): void {
-    if (this.#written === undefined || this.#file === undefined) return;
+  #truncateUnsynced(): void {
+    if (this.#unsyncedBytes === undefined || this.#file === undefined) return;
     this.#options.disk.truncate(this.#file, this.#bytes);
-    this.#written = undefined;
+    this.#unsyncedBytes = undefined;
   }
 
   #open(firstSeq: number): FileHandle {
@@ -383,7 +383,7 @@ class AuditFile {
     try {
       this.#bytes = this.#prepare(file, firstSeq);
     } catch (error) {
-      quietly(() => disk.close(file));
+      ignoreErrors(() => disk.close(file));
       throw error;
     }
     this.#file = file;
@@ -399,13 +399,13 @@ class AuditFile {
       disk.syncDirectory(directory);
       return 0;
     }
-    if (this.#endsWithLine(file, bytes)) return bytes;
+    if (this.#endsWithNewline(file, bytes)) return bytes;
     // The file ends mid-record. Terminate that line so it doesn't run into the next record.
     writeFully(disk, file, Buffer.from("\n"), bytes);
     return bytes + 1;
   }
 
-  #endsWithLine(file: FileHandle, bytes: number): boolean {
+  #endsWithNewline(file: FileHandle, bytes: number): boolean {
     const last = Buffer.alloc(1);
     readFully(this.#options.disk, file, last, bytes - 1);
     return last[0] === 0x0a;
@@ -414,23 +414,23 @@ class AuditFile {
 
 /** How many unauthenticated requests are recorded individually before the rate limit applies. */
 const burst = 100;
-const everyMs = 60_000;
+const intervalMs = 60_000;
 
 /**
  * Stops unauthenticated requests from flooding the audit log. After the first hundred, it records one per minute, plus a count of the rest,
  * which comes to about a megabyte a day at most. Authenticated requests are always recorded.
  */
-export class CondensedAudit implements AuditLog {
+export class ThrottledAuditLog implements AuditLog {
   readonly #log: AuditLog;
   readonly #clock: Clock;
   readonly #limiter: RateLimiter;
-  #uncounted = 0;
-  #cancelCount: CancelWait | undefined;
+  #suppressedCount = 0;
+  #cancelSummary: CancelWait | undefined;
 
   constructor(log: AuditLog, clock: Clock) {
     this.#log = log;
     this.#clock = clock;
-    this.#limiter = makeRateLimiter({ perSecond: 1_000 / everyMs, burst, keysMax: 1 }, clock);
+    this.#limiter = createRateLimiter({ perSecond: 1_000 / intervalMs, burst, maxKeys: 1 }, clock);
   }
 
   record(event: AuditEvent): void {
@@ -439,8 +439,8 @@ export class CondensedAudit implements AuditLog {
       this.#log.record(event);
       return;
     }
-    this.#uncounted += 1;
-    this.#cancelCount ??= this.#clock.wakeAfter(everyMs, () => this.#recordCount(), false);
+    this.#suppressedCount += 1;
+    this.#cancelSummary ??= this.#clock.wakeAfter(intervalMs, () => this.#recordSummary(), false);
   }
 
   flushed(): Promise<void> {
@@ -448,15 +448,15 @@ export class CondensedAudit implements AuditLog {
   }
 
   async close(): Promise<void> {
-    this.#cancelCount?.();
-    if (this.#uncounted > 0) this.#recordCount();
+    this.#cancelSummary?.();
+    if (this.#suppressedCount > 0) this.#recordSummary();
     await this.#log.close();
   }
 
-  #recordCount(): void {
-    const reason = `${this.#uncounted} more ${this.#uncounted === 1 ? "request" : "requests"} without a valid token`;
-    this.#uncounted = 0;
-    this.#cancelCount = undefined;
+  #recordSummary(): void {
+    const reason = `${this.#suppressedCount} more ${this.#suppressedCount === 1 ? "request" : "requests"} without a valid token`;
+    this.#suppressedCount = 0;
+    this.#cancelSummary = undefined;
     const who = { actor: "anonymous", role: "none", tenant: null } as const;
     this.#log.record({ action: "audit.strangers", outcome: "unauthorized", status: 401, ...who, reason });
   }

@@ -1,22 +1,22 @@
 /** Reads and verifies an audit log, recovers its tail after a crash, and selects files to prune. */
 
 import { join } from "node:path";
-import { quietly, readFully, replaceFile, unusedPath } from "../../journal/fs/files.ts";
+import { ignoreErrors, readFully, replaceFile, unusedPath } from "../../journal/fs/files.ts";
 import type { Disk, Progress } from "../../ports.ts";
 import { isKronError } from "../../primitives/errors.ts";
 import {
   AuditChain,
   type AuditRecord,
   auditFileName,
-  auditLineBytesMax,
   auditPaths,
   behindFileName,
   type ChainEnd,
   emptyChain,
   findLastLines,
-  readAuditLine,
+  maxAuditLineBytes,
+  parseAuditLine,
   readLines,
-  tampered,
+  tamperedError,
 } from "./audit-record.ts";
 
 /** The result of reading a log to its end. */
@@ -46,7 +46,7 @@ export interface AuditReadOptions {
 
 const gapActions: ReadonlySet<string> = new Set(["audit.lost", "audit.recover", "audit.changed"]);
 
-interface RecordPlace {
+interface RecordLocation {
   readonly path: string;
   readonly offset: number;
 }
@@ -66,49 +66,49 @@ export function* readAudit(
   let records = 0;
   let first: AuditRecord | undefined;
   let expiredSeq = 0;
-  let unfinishedBytes = 0;
-  for (const { path, offset } of placesOf(disk, directory, options.last)) {
-    let number = 0;
+  let tornBytes = 0;
+  for (const { path, offset } of readLocations(disk, directory, options.last)) {
+    let lineNumber = 0;
     for (const line of readLines(disk, path, offset)) {
-      number += 1;
+      lineNumber += 1;
       options.progress?.add(line.endOffset - line.offset, "bytes");
-      if (!line.isWhole) unfinishedBytes = line.endOffset - line.offset;
-      if (line.text === "" || !line.isWhole) continue;
-      const checked = chain.check(line.text ?? "", number);
-      if (checked.kind === "bad") throw tampered(checked.fault, path);
+      if (!line.isComplete) tornBytes = line.endOffset - line.offset;
+      if (line.text === "" || !line.isComplete) continue;
+      const checked = chain.check(line.text ?? "", lineNumber);
+      if (checked.kind === "bad") throw tamperedError(checked.fault, path);
       const { record } = checked;
       if (known?.seq === record.seq && known.hash !== record.hash)
-        throw tampered(`record seq=${known.seq} doesn't match the known hash`, path);
+        throw tamperedError(`record seq=${known.seq} doesn't match the known hash`, path);
       if (gapActions.has(record.action)) gaps.push({ seq: record.seq, ts: record.ts, reason: record.reason });
       records += 1;
       first ??= record;
       const expired = expiredEnd(record);
       if (expired?.seq === first.seq - 1 && expired.hash !== first.prev_hash)
-        throw tampered(`record seq=${first.seq} doesn't follow the last pruned record`, path);
+        throw tamperedError(`record seq=${first.seq} doesn't follow the last pruned record`, path);
       expiredSeq = Math.max(expiredSeq, expired?.seq ?? 0);
       yield record;
     }
   }
   const lastSeq = chain.end?.seq ?? 0;
   if (known !== undefined && known.seq > lastSeq)
-    throw tampered(`truncated after record seq=${lastSeq}, but the log had reached seq=${known.seq}`, directory);
+    throw tamperedError(`truncated after record seq=${lastSeq}, but the log had reached seq=${known.seq}`, directory);
   const isBehind = disk.exists(join(directory, behindFileName));
-  return { records, firstSeq: first?.seq ?? 0, expiredSeq, end: chain.end, unfinishedBytes, gaps, isBehind };
+  return { records, firstSeq: first?.seq ?? 0, expiredSeq, end: chain.end, unfinishedBytes: tornBytes, gaps, isBehind };
 }
 
 /** Like `readAudit`, but returns only the summary. */
 export function verifyAudit(disk: Disk, directory: string, options: AuditReadOptions = {}): AuditSummary {
-  const reading = readAudit(disk, directory, options);
+  const reader = readAudit(disk, directory, options);
   for (;;) {
-    const next = reading.next();
+    const next = reader.next();
     if (next.done === true) return next.value;
   }
 }
 
 /** Yields each file to read and the offset to start from. */
-function* placesOf(disk: Disk, directory: string, last: number | undefined): Generator<RecordPlace> {
+function* readLocations(disk: Disk, directory: string, last: number | undefined): Generator<RecordLocation> {
   if (last !== undefined) {
-    yield* lastPlaces(disk, directory, last);
+    yield* tailLocations(disk, directory, last);
     return;
   }
   // File names sort in record order. List them again each time, because a running server may rotate the log.
@@ -121,26 +121,26 @@ function* placesOf(disk: Disk, directory: string, last: number | undefined): Gen
   }
 }
 
-function lastPlaces(disk: Disk, directory: string, last: number): RecordPlace[] {
+function tailLocations(disk: Disk, directory: string, last: number): RecordLocation[] {
   const paths = auditPaths(disk, directory);
-  const places: RecordPlace[] = [];
-  for (let wanted = last; wanted > 0; ) {
+  const locations: RecordLocation[] = [];
+  for (let remaining = last; remaining > 0; ) {
     const path = paths.pop();
     if (path === undefined) break;
-    const { offset, lines } = findLastLines(disk, path, wanted);
-    places.unshift({ path, offset });
-    wanted -= lines;
+    const { offset, lines } = findLastLines(disk, path, remaining);
+    locations.unshift({ path, offset });
+    remaining -= lines;
   }
-  return places;
+  return locations;
 }
 
 // Crash recovery.
 //
-// Each write is at most `batchBytesMax` and is synced before the next one starts, so a crash can damage only that much of the tail. Damage
+// Each write is at most `maxBatchBytes` and is synced before the next one starts, so a crash can damage only that much of the tail. Damage
 // in that range is moved to a separate file, and the next record reports it. Damage further back can't be from a crash.
 
 /** The maximum size of a single write. */
-export const batchBytesMax = 1024 * 1024;
+export const maxBatchBytes = 1024 * 1024;
 
 /** The state of a log after recovery. */
 export interface RecoveredAudit {
@@ -160,66 +160,68 @@ export function recoverAudit(disk: Disk, directory: string, nowMs: number): Reco
   const newest = sealed.at(-1);
   const before = newest === undefined ? undefined : endOfSealed(disk, newest);
   const bytes = disk.stat(path)?.bytes ?? 0;
-  const { end = before ?? emptyChain, goodBytes } =
-    bytes === 0 ? { goodBytes: 0 } : followEnd(disk, path, bytes, before);
-  const setAside = goodBytes === bytes ? undefined : setEndAside(disk, directory, { path, goodBytes, bytes, nowMs });
-  const firstSeq = goodBytes === 0 ? end.seq + 1 : (recordAt(disk, path, 0)?.seq ?? end.seq);
-  return { end, firstSeq, setAside, isBehind: disk.exists(join(directory, behindFileName)) };
+  const { end = before ?? emptyChain, validBytes } =
+    bytes === 0 ? { validBytes: 0 } : verifyTail(disk, path, bytes, before);
+  const quarantined =
+    validBytes === bytes ? undefined : quarantineTail(disk, directory, { path, validBytes, bytes, nowMs });
+  const firstSeq = validBytes === 0 ? end.seq + 1 : (recordAt(disk, path, 0)?.seq ?? end.seq);
+  return { end, firstSeq, setAside: quarantined, isBehind: disk.exists(join(directory, behindFileName)) };
 }
 
 /** Verifies the tail of a file, where the last write may be torn. */
-function followEnd(
+function verifyTail(
   disk: Disk,
   path: string,
   bytes: number,
   before: ChainEnd | undefined,
-): { readonly end: ChainEnd | undefined; readonly goodBytes: number } {
+): { readonly end: ChainEnd | undefined; readonly validBytes: number } {
   // Start far enough back to cover one complete record before the last write, even if we land mid-line.
-  const from = Math.max(0, bytes - batchBytesMax - 2 * auditLineBytesMax);
+  const from = Math.max(0, bytes - maxBatchBytes - 2 * maxAuditLineBytes);
   const chain = new AuditChain(from === 0 ? before : undefined);
-  let goodBytes = from;
+  let validBytes = from;
   for (const line of readLines(disk, path, from)) {
-    const isHalf = from > 0 && line.offset === from;
-    if (!line.isWhole) break;
-    if (!isHalf && line.text !== "" && chain.check(line.text ?? "", 0).kind === "bad") break;
-    goodBytes = line.endOffset;
+    const isPartial = from > 0 && line.offset === from;
+    if (!line.isComplete) break;
+    if (!isPartial && line.text !== "" && chain.check(line.text ?? "", 0).kind === "bad") break;
+    validBytes = line.endOffset;
   }
-  if (from > 0 && chain.end === undefined) throw tampered(`no valid record in the last ${bytes - from} bytes`, path);
-  return { end: chain.end, goodBytes };
+  if (from > 0 && chain.end === undefined)
+    throw tamperedError(`no valid record in the last ${bytes - from} bytes`, path);
+  return { end: chain.end, validBytes };
 }
 
 /** Returns the last record of a rotated file. Throws `KRON_AUDIT_TAMPERED`. */
 function endOfSealed(disk: Disk, path: string): ChainEnd {
   const record = recordAt(disk, path, findLastLines(disk, path, 1).offset);
-  if (record === undefined) throw tampered("the last line isn't a valid record", path);
+  if (record === undefined) throw tamperedError("the last line isn't a valid record", path);
   return { seq: record.seq, hash: record.hash };
 }
 
 function recordAt(disk: Disk, path: string, offset: number): AuditRecord | undefined {
   for (const { text } of readLines(disk, path, offset)) {
-    const record = readAuditLine(text ?? "");
+    const record = parseAuditLine(text ?? "");
     return typeof record === "string" ? undefined : record;
   }
   return undefined;
 }
 
-function setEndAside(
+function quarantineTail(
   disk: Disk,
   directory: string,
-  found: { readonly path: string; readonly goodBytes: number; readonly bytes: number; readonly nowMs: number },
+  found: { readonly path: string; readonly validBytes: number; readonly bytes: number; readonly nowMs: number },
 ): { readonly path: string; readonly bytes: number } {
-  const { path, goodBytes, bytes, nowMs } = found;
-  const aside = unusedPath(disk, join(directory, `kron.audit.torn-${nowMs}`));
-  const spoilt = Buffer.alloc(bytes - goodBytes);
+  const { path, validBytes, bytes, nowMs } = found;
+  const quarantinePath = unusedPath(disk, join(directory, `kron.audit.torn-${nowMs}`));
+  const tornData = Buffer.alloc(bytes - validBytes);
   const file = disk.openWrite(path, { create: false });
   try {
-    replaceFile(disk, aside, spoilt.subarray(0, readFully(disk, file, spoilt, goodBytes)));
-    disk.truncate(file, goodBytes);
+    replaceFile(disk, quarantinePath, tornData.subarray(0, readFully(disk, file, tornData, validBytes)));
+    disk.truncate(file, validBytes);
     disk.syncDataNow(file);
   } finally {
     disk.close(file);
   }
-  return { path: aside, bytes: spoilt.length };
+  return { path: quarantinePath, bytes: tornData.length };
 }
 
 // Pruning. When the log is over its size limit, the oldest files are deleted. A record announces that first, so readers can tell pruning
@@ -237,12 +239,12 @@ export interface ExpiredFiles {
 export const expireAction = "audit.expire";
 
 /**
- * Selects the oldest files to delete to bring the log within `bytesMax`. Never selects the active file. Throws `KRON_AUDIT_TAMPERED` or an
+ * Selects the oldest files to delete to bring the log within `maxBytes`. Never selects the active file. Throws `KRON_AUDIT_TAMPERED` or an
  * I/O error.
  */
-export function findExpired(disk: Disk, directory: string, bytesMax: number): ExpiredFiles | undefined {
+export function findExpired(disk: Disk, directory: string, maxBytes: number): ExpiredFiles | undefined {
   const files = auditPaths(disk, directory).map((path) => ({ path, bytes: disk.stat(path)?.bytes ?? 0 }));
-  let excess = files.reduce((sum, { bytes }) => sum + bytes, 0) - bytesMax;
+  let excess = files.reduce((sum, { bytes }) => sum + bytes, 0) - maxBytes;
   const paths: string[] = [];
   for (const { path, bytes } of files.slice(0, -1)) {
     if (excess <= 0) break;
@@ -255,7 +257,7 @@ export function findExpired(disk: Disk, directory: string, bytesMax: number): Ex
 
 /** Deletes the files. Any that can't be deleted are picked up by the next pruning. */
 export function removeExpired(disk: Disk, { paths }: ExpiredFiles): void {
-  for (const path of paths) quietly(() => disk.remove(path));
+  for (const path of paths) ignoreErrors(() => disk.remove(path));
 }
 
 /** Formats the `reason` of a pruning record. `expiredEnd` parses it, so the wording is part of the file format. */
@@ -271,7 +273,7 @@ function expiredEnd({ action, actor, reason }: AuditRecord): ChainEnd | undefine
 }
 
 /** Calls `read`, and retries once if it fails in a way that a concurrent rotation could explain. */
-export function besideWriter<Result>(read: () => Result): Result {
+export function retryOnRotation<Result>(read: () => Result): Result {
   try {
     return read();
   } catch (error) {

@@ -25,7 +25,7 @@ export interface Identity {
 }
 
 /** A failed authentication. */
-export interface NoIdentity {
+export interface AuthFailure {
   /** The reason, for the audit log only. It must never be sent to the client. */
   readonly refusal: string;
 }
@@ -33,10 +33,10 @@ export interface NoIdentity {
 /** Resolves a bearer token to an identity. */
 export interface Authenticator {
   /** `authorization` is the value of the `Authorization` header. */
-  authenticate(authorization: string | undefined): Identity | NoIdentity;
+  authenticate(authorization: string | undefined): Identity | AuthFailure;
 }
 
-const allowed: Readonly<Record<Role, readonly Role[]>> = {
+const grants: Readonly<Record<Role, readonly Role[]>> = {
   admin: roles,
   operator: ["operator", "reader"],
   reader: ["reader"],
@@ -46,5 +46,5 @@ const allowed: Readonly<Record<Role, readonly Role[]>> = {
 
 /** Whether `role` grants the permissions of `required`. */
 export function allows(role: Role, required: Role): boolean {
-  return allowed[role].includes(required);
+  return grants[role].includes(required);
 }

@@ -8,12 +8,12 @@ import type { Clock } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 
 /** Whether a request is allowed, and if not, when to retry. */
-export type Taken = { readonly ok: true } | { readonly ok: false; readonly retryAfterMs: number };
+export type RateLimitResult = { readonly ok: true } | { readonly ok: false; readonly retryAfterMs: number };
 
 /** Limits the request rate per key. */
 export interface RateLimiter {
   /** Consumes one token from the key's bucket, if one is available. */
-  take(key: string): Taken;
+  take(key: string): RateLimitResult;
 }
 
 /** Rate limiter settings. */
@@ -23,21 +23,21 @@ export interface RateLimit {
   /** The bucket's capacity. */
   readonly burst: number;
   /** The maximum number of keys to track. */
-  readonly keysMax: number;
+  readonly maxKeys: number;
 }
 
 // Can't collide with a real key, since those never contain NUL.
-const strangers = "\0strangers";
+const overflowKey = "\0strangers";
 
 /** Creates a limiter in which every bucket starts full. */
-export function makeRateLimiter({ perSecond, burst, keysMax }: RateLimit, clock: Clock): RateLimiter {
-  assert(perSecond > 0 && burst >= 1 && keysMax >= 1, "the rate, burst, and key limit are positive");
+export function createRateLimiter({ perSecond, burst, maxKeys }: RateLimit, clock: Clock): RateLimiter {
+  assert(perSecond > 0 && burst >= 1 && maxKeys >= 1, "the rate, burst, and key limit are positive");
   const costMs = 1_000 / perSecond;
   const depthMs = burst * costMs;
   // Insertion order doubles as LRU order.
   const fullAtMs = new Map<string, number>();
 
-  const forgetFull = (nowMs: number): void => {
+  const evictFull = (nowMs: number): void => {
     for (const [key, atMs] of fullAtMs) {
       if (atMs > nowMs) return;
       fullAtMs.delete(key);
@@ -47,13 +47,13 @@ export function makeRateLimiter({ perSecond, burst, keysMax }: RateLimit, clock:
   return {
     take(key) {
       const nowMs = clock.monotonicMs();
-      forgetFull(nowMs);
-      const known = fullAtMs.size < keysMax || fullAtMs.has(key) ? key : strangers;
-      const fromMs = Math.max(nowMs, fullAtMs.get(known) ?? nowMs);
+      evictFull(nowMs);
+      const bucketKey = fullAtMs.size < maxKeys || fullAtMs.has(key) ? key : overflowKey;
+      const fromMs = Math.max(nowMs, fullAtMs.get(bucketKey) ?? nowMs);
       const overMs = fromMs - nowMs + costMs - depthMs;
       if (overMs > 0) return { ok: false, retryAfterMs: Math.ceil(overMs) };
-      fullAtMs.delete(known);
-      fullAtMs.set(known, fromMs + costMs);
+      fullAtMs.delete(bucketKey);
+      fullAtMs.set(bucketKey, fromMs + costMs);
       return { ok: true };
     },
   };

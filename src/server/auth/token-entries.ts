@@ -11,7 +11,7 @@ import { parseTimerId } from "../../core/model/ids.ts";
 import { isPlainObject } from "../../core/options/option-parser.ts";
 import { formatInstant, parseInstant } from "../../core/time/instant.ts";
 import { readSmallFile, replaceFile } from "../../journal/fs/files.ts";
-import { userOfProcess } from "../../journal/fs/ownership.ts";
+import { currentUid } from "../../journal/fs/ownership.ts";
 import type { Disk, Random } from "../../ports.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
@@ -32,26 +32,26 @@ export interface TokenEntry {
 }
 
 /** A file's entries, or the reason the whole file was rejected. */
-export type ReadEntries =
+export type TokenFileResult =
   | { readonly kind: "read"; readonly entries: readonly TokenEntry[] }
   | { readonly kind: "refused"; readonly reason: string };
 
-class Refused extends Error {}
+class TokenFileError extends Error {}
 
 /** Applies to both token and tenant names. */
-const tokenNameLengthMax = 100;
+const maxTokenNameLength = 100;
 
 /** Returns a token's SHA-256 in hex. */
-export function digestOf(token: string): string {
+export function hashToken(token: string): string {
   return hash("sha256", token, "hex");
 }
 
 /** Parses a token file. One invalid entry rejects the whole file, because that entry may have been meant as a restriction. */
-export function readTokenEntries(text: string): ReadEntries {
+export function parseTokenEntries(text: string): TokenFileResult {
   try {
-    return { kind: "read", entries: tokensIn(parseJson(text)).map(readEntry) };
+    return { kind: "read", entries: getTokenList(parseJson(text)).map(parseEntry) };
   } catch (error) {
-    if (error instanceof Refused) return { kind: "refused", reason: error.message };
+    if (error instanceof TokenFileError) return { kind: "refused", reason: error.message };
     throw error;
   }
 }
@@ -60,9 +60,9 @@ export function readTokenEntries(text: string): ReadEntries {
  * Returns why `name` isn't a valid token or tenant name, or undefined if it is. The rules are the same as for timer IDs, with a lower
  * length limit.
  */
-export function whyNoName(name: unknown): string | undefined {
-  if (typeof name === "string" && name.length > tokenNameLengthMax) {
-    return `expected at most ${tokenNameLengthMax} characters, got ${quote(name)}`;
+export function checkName(name: unknown): string | undefined {
+  if (typeof name === "string" && name.length > maxTokenNameLength) {
+    return `expected at most ${maxTokenNameLength} characters, got ${quote(name)}`;
   }
   try {
     parseTimerId(name);
@@ -78,14 +78,14 @@ function parseJson(text: string): unknown {
     return JSON.parse(text);
   } catch (cause) {
     // Don't pass on the message from `JSON.parse`, which may quote a secret.
-    const place = /position \d+/.exec((cause as Error).message)?.[0];
-    throw new Refused(`invalid token file: not valid JSON${place === undefined ? "" : ` at ${place}`}`);
+    const position = /position \d+/.exec((cause as Error).message)?.[0];
+    throw new TokenFileError(`invalid token file: not valid JSON${position === undefined ? "" : ` at ${position}`}`);
   }
 }
 
-function tokensIn(file: unknown): unknown[] {
+function getTokenList(file: unknown): unknown[] {
   const tokens = isPlainObject(file) ? file.tokens : undefined;
-  if (!Array.isArray(tokens)) throw new Refused("invalid token file: expected an object with a `tokens` array");
+  if (!Array.isArray(tokens)) throw new TokenFileError("invalid token file: expected an object with a `tokens` array");
   return tokens;
 }
 
@@ -96,48 +96,50 @@ const limitFields = [
   ["not_before", /^not[-_]?before$/i],
 ] as const;
 
-function readEntry(entry: unknown, index: number): TokenEntry {
-  if (!isPlainObject(entry)) throw new Refused(`invalid token file: entry ${index + 1} is ${describe(entry)}`);
+function parseEntry(entry: unknown, index: number): TokenEntry {
+  if (!isPlainObject(entry)) throw new TokenFileError(`invalid token file: entry ${index + 1} is ${describe(entry)}`);
   const { name, role, tenant_id: tenant = null } = entry;
-  const noName = whyNoName(name);
-  if (noName !== undefined) throw new Refused(`invalid token file: name of entry ${index + 1}: ${noName}`);
-  const title = `token entry '${name}'`;
-  if (!isRole(role)) throw new Refused(`${title} has an invalid role; expected one of ${roles.join(", ")}`);
+  const nameError = checkName(name);
+  if (nameError !== undefined) throw new TokenFileError(`invalid token file: name of entry ${index + 1}: ${nameError}`);
+  const label = `token entry '${name}'`;
+  if (!isRole(role)) throw new TokenFileError(`${label} has an invalid role; expected one of ${roles.join(", ")}`);
   for (const [field, pattern] of limitFields) {
     const similar = Object.keys(entry).find((key) => key !== field && pattern.test(key));
-    if (similar !== undefined) throw new Refused(`${title} has an unknown field ${quote(similar)}; expected ${field}`);
+    if (similar !== undefined)
+      throw new TokenFileError(`${label} has an unknown field ${quote(similar)}; expected ${field}`);
   }
-  const noTenant = tenant === null ? undefined : whyNoName(tenant);
-  if (noTenant !== undefined) throw new Refused(`${title} has an invalid tenant_id; ${noTenant}`);
+  const tenantError = tenant === null ? undefined : checkName(tenant);
+  if (tenantError !== undefined) throw new TokenFileError(`${label} has an invalid tenant_id; ${tenantError}`);
   return {
     name: name as string,
-    digest: readDigest(entry, title),
+    digest: parseDigest(entry, label),
     role,
     tenant: tenant === "*" ? null : (tenant as string | null),
-    notBeforeMs: readTime(entry, "not_before", title, Number.NEGATIVE_INFINITY),
-    expiresAtMs: readTime(entry, "expires_at", title, Number.POSITIVE_INFINITY),
-    isPlain: isGiven(entry.token),
+    notBeforeMs: parseTime(entry, "not_before", label, Number.NEGATIVE_INFINITY),
+    expiresAtMs: parseTime(entry, "expires_at", label, Number.POSITIVE_INFINITY),
+    isPlain: isSet(entry.token),
   };
 }
 
-function readDigest({ token, token_sha256: digest }: Readonly<Record<string, unknown>>, title: string): string {
-  if (isGiven(token) === isGiven(digest)) throw new Refused(`${title} must set exactly one of token or token_sha256`);
-  if (isGiven(digest)) {
+function parseDigest({ token, token_sha256: digest }: Readonly<Record<string, unknown>>, label: string): string {
+  if (isSet(token) === isSet(digest))
+    throw new TokenFileError(`${label} must set exactly one of token or token_sha256`);
+  if (isSet(digest)) {
     if (typeof digest === "string" && /^[0-9a-f]{64}$/i.test(digest)) return digest.toLowerCase();
-    throw new Refused(`${title} has invalid token_sha256; expected 64 hex characters`);
+    throw new TokenFileError(`${label} has invalid token_sha256; expected 64 hex characters`);
   }
-  if (typeof token === "string" && /^[\x21-\x7e]+$/.test(token)) return digestOf(token);
-  throw new Refused(`${title} has an invalid token; expected visible ASCII characters without spaces`);
+  if (typeof token === "string" && /^[\x21-\x7e]+$/.test(token)) return hashToken(token);
+  throw new TokenFileError(`${label} has an invalid token; expected visible ASCII characters without spaces`);
 }
 
-function readTime(entry: Readonly<Record<string, unknown>>, field: string, title: string, absent: number): number {
+function parseTime(entry: Readonly<Record<string, unknown>>, field: string, label: string, defaultMs: number): number {
   const value = entry[field];
-  if (!isGiven(value)) return absent;
-  if (typeof value !== "string") throw new Refused(`${title} has an invalid ${field}; expected a string`);
+  if (!isSet(value)) return defaultMs;
+  if (typeof value !== "string") throw new TokenFileError(`${label} has an invalid ${field}; expected a string`);
   try {
     return parseInstant(value, field);
   } catch (error) {
-    if (isKronError(error)) throw new Refused(`${title} has an invalid ${field}; ${error.message}`);
+    if (isKronError(error)) throw new TokenFileError(`${label} has an invalid ${field}; ${error.message}`);
     throw error;
   }
 }
@@ -147,14 +149,14 @@ function isRole(value: unknown): value is Role {
 }
 
 /** Kron for Python writes null for unset fields. */
-function isGiven(value: unknown): boolean {
+function isSet(value: unknown): boolean {
   return value !== undefined && value !== null;
 }
 
 /** The token file's name within the data directory. */
 export const tokenFileName = "kron.tokens.json";
 /** Enough for about 20,000 tokens. */
-const tokenFileBytesMax = 4 * 1024 * 1024;
+const maxTokenFileBytes = 4 * 1024 * 1024;
 
 const writableByOthers = 0o022;
 const readableByOthers = 0o044;
@@ -163,8 +165,8 @@ const readableByOthers = 0o044;
 function readTokenText(
   disk: Disk,
   path: string,
-): { readonly text: string; readonly isOpenToReaders: boolean } | { readonly reason: string } | undefined {
-  const uid = userOfProcess();
+): { readonly text: string; readonly isReadableByOthers: boolean } | { readonly reason: string } | undefined {
+  const uid = currentUid();
   const found = disk.stat(path);
   if (found === undefined) return undefined;
   if (found.kind !== "file") return { reason: "not a regular file (symbolic links aren't followed)" };
@@ -173,13 +175,13 @@ function readTokenText(
   if (hasModes && found.uid !== uid && found.uid !== 0)
     return { reason: `it's owned by another user (UID ${found.uid})` };
   if (hasModes && (found.mode & writableByOthers) !== 0) return { reason: "it's writable by other users" };
-  if (found.bytes > tokenFileBytesMax) return { reason: `it's too large (${found.bytes} bytes)` };
+  if (found.bytes > maxTokenFileBytes) return { reason: `it's too large (${found.bytes} bytes)` };
   const text = readSmallFile(disk, path)?.toString("utf8") ?? "";
-  return { text, isOpenToReaders: hasModes && (found.mode & readableByOthers) !== 0 };
+  return { text, isReadableByOthers: hasModes && (found.mode & readableByOthers) !== 0 };
 }
 
 /** Reads and parses the token file. Returns undefined if it doesn't exist. Never throws. */
-export function readTokenFile(disk: Disk, path: string): ReadEntries | undefined {
+export function readTokenFile(disk: Disk, path: string): TokenFileResult | undefined {
   let read: ReturnType<typeof readTokenText>;
   try {
     read = readTokenText(disk, path);
@@ -188,8 +190,9 @@ export function readTokenFile(disk: Disk, path: string): ReadEntries | undefined
   }
   if (read === undefined) return undefined;
   if ("reason" in read) return { kind: "refused", reason: `unable to read token file: ${read.reason}` };
-  const parsed = readTokenEntries(read.text);
-  const isExposed = read.isOpenToReaders && parsed.kind === "read" && parsed.entries.some(({ isPlain }) => isPlain);
+  const parsed = parseTokenEntries(read.text);
+  const isExposed =
+    read.isReadableByOthers && parsed.kind === "read" && parsed.entries.some(({ isPlain: isPlaintext }) => isPlaintext);
   return isExposed
     ? {
         kind: "refused",
@@ -205,7 +208,7 @@ interface FileVersion {
 }
 
 /** Returns the file's version, or undefined if it's missing or inaccessible. */
-export function versionOf(path: string): FileVersion | undefined {
+export function fileVersion(path: string): FileVersion | undefined {
   try {
     const { ino, size, mtimeNs, ctimeNs, mtimeMs } = lstatSync(path, { bigint: true });
     return { id: `${ino}:${size}:${mtimeNs}:${ctimeNs}`, changedAtMs: Number(mtimeMs) };
@@ -238,7 +241,7 @@ export interface EditableTokens {
 const secretBytes = 32;
 
 /** Generates a secret: `kron_` followed by 43 base64url characters. The prefix lets secret scanners detect leaks. */
-export function makeSecret(random: Random): string {
+export function createSecret(random: Random): string {
   return `kron_${Buffer.from(random.bytes(secretBytes)).toString("base64url")}`;
 }
 
@@ -246,11 +249,11 @@ export function makeSecret(random: Random): string {
 export function readEditable(disk: Disk, path: string): EditableTokens | undefined {
   const read = readTokenText(disk, path);
   if (read === undefined) return undefined;
-  if ("reason" in read) throw unusable(path, read.reason);
-  const parsed = readTokenEntries(read.text);
-  if (parsed.kind === "refused") throw unusable(path, parsed.reason);
+  if ("reason" in read) throw invalidFileError(path, read.reason);
+  const parsed = parseTokenEntries(read.text);
+  if (parsed.kind === "refused") throw invalidFileError(path, parsed.reason);
   const file: unknown = JSON.parse(read.text);
-  if (!isPlainObject(file)) throw unusable(path, "expected an object");
+  if (!isPlainObject(file)) throw invalidFileError(path, "expected an object");
   return { file, raw: file.tokens as readonly Readonly<Record<string, unknown>>[], entries: parsed.entries };
 }
 
@@ -279,36 +282,36 @@ export function withToken(
     const isLonger = (tokens.entries[at]?.expiresAtMs ?? 0) > endMs;
     return isOld(at) && isLonger ? { ...raw, expires_at: formatInstant(endMs) } : raw;
   });
-  return edited(tokens.file, [...kept, rawOf(token, secret)]);
+  return withEntries(tokens.file, [...kept, toRawEntry(token, secret)]);
 }
 
 /** Removes every token named `name`, and returns how many there were. */
 export function withoutToken(tokens: EditableTokens, name: string): { tokens: EditableTokens; removed: number } {
   const kept = tokens.raw.filter((_, at) => tokens.entries[at]?.name !== name);
-  return { tokens: edited(tokens.file, kept), removed: tokens.raw.length - kept.length };
+  return { tokens: withEntries(tokens.file, kept), removed: tokens.raw.length - kept.length };
 }
 
 /** An empty token file. */
-export const noTokens: EditableTokens = { file: {}, raw: [], entries: [] };
+export const emptyTokenFile: EditableTokens = { file: {}, raw: [], entries: [] };
 
 /** Replaces the file atomically, with mode 0600. */
 export function writeTokens(disk: Disk, path: string, { file }: EditableTokens): void {
   replaceFile(disk, path, Buffer.from(`${JSON.stringify(file, undefined, 2)}\n`, "utf8"));
 }
 
-function edited(file: Readonly<Record<string, unknown>>, raw: EditableTokens["raw"]): EditableTokens {
+function withEntries(file: Readonly<Record<string, unknown>>, raw: EditableTokens["raw"]): EditableTokens {
   const next = { ...file, tokens: raw };
-  const parsed = readTokenEntries(JSON.stringify(next));
+  const parsed = parseTokenEntries(JSON.stringify(next));
   if (parsed.kind === "refused") {
     throw new KronError("KRON_OPTION_INVALID", `Cannot save the token: ${parsed.reason}`);
   }
   return { file: next, raw, entries: parsed.entries };
 }
 
-function rawOf(token: NewToken, secret: string): Readonly<Record<string, unknown>> {
+function toRawEntry(token: NewToken, secret: string): Readonly<Record<string, unknown>> {
   return {
     name: token.name,
-    token_sha256: digestOf(secret),
+    token_sha256: hashToken(secret),
     role: token.role,
     ...(token.tenant !== null && { tenant_id: token.tenant }),
     ...(token.notBeforeMs !== undefined && { not_before: formatInstant(token.notBeforeMs) }),
@@ -316,7 +319,7 @@ function rawOf(token: NewToken, secret: string): Readonly<Record<string, unknown
   };
 }
 
-function unusable(path: string, reason: string): KronError {
+function invalidFileError(path: string, reason: string): KronError {
   return new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${reason}`, {
     hint: "Fix the file manually",
     details: { path },

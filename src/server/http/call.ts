@@ -16,7 +16,7 @@ export interface Caller {
   /** Aborted when the client disconnects, its token no longer authorizes the request, or the server shuts down. */
   readonly signal: AbortSignal;
   /** Used to recheck the token. */
-  readonly pass: Pass;
+  readonly pass: OpenSession;
   /** The `Last-Event-ID` header. */
   readonly lastEventId: string | undefined;
   /** Calls `undo` once if the response can't be fully sent. */
@@ -37,12 +37,12 @@ export interface Call<Name extends HttpName> {
 }
 
 /** A list route may also return a single page, or pages that are produced as they're streamed. */
-type ListAnswer<Value> = Value extends readonly (infer Item)[] ? Page<Item> | AsyncIterable<readonly Item[]> : never;
+type ListResponse<Value> = Value extends readonly (infer Item)[] ? Page<Item> | AsyncIterable<readonly Item[]> : never;
 
 /** Handles one route. The result is sent as JSON unless the route declares another media type. */
-export type Handler<Name extends HttpName> = (call: Call<Name>) => AnswerOf<Name> | Promise<AnswerOf<Name>>;
+export type Handler<Name extends HttpName> = (call: Call<Name>) => HandlerResult<Name> | Promise<HandlerResult<Name>>;
 
-type AnswerOf<Name extends HttpName> = RouteOutput<Name> | ListAnswer<RouteOutput<Name>> | Readable;
+type HandlerResult<Name extends HttpName> = RouteOutput<Name> | ListResponse<RouteOutput<Name>> | Readable;
 
 /** A map from route names to handlers. */
 export type Handlers<Names extends HttpName> = { readonly [Name in Names]: Handler<Name> };
@@ -69,33 +69,33 @@ export class WaitingCallers {
   }
 }
 
-/** Options for `waitingCaller`. */
-interface CallerFacts {
-  readonly pass: Pass;
+/** Options for `createCaller`. */
+interface CallerOptions {
+  readonly pass: OpenSession;
   readonly lastEventId: string | undefined;
   readonly waiting: WaitingCallers;
 }
 
 /** Creates the `Caller` for a response. Its signal is set up lazily, since most handlers don't use it. */
-export function waitingCaller(response: ServerResponse, { pass, lastEventId, waiting }: CallerFacts): Caller {
+export function createCaller(response: ServerResponse, { pass, lastEventId, waiting }: CallerOptions): Caller {
   let controller: AbortController | undefined;
   return {
     pass,
     lastEventId,
     get signal() {
-      controller ??= watched(response, pass, waiting);
+      controller ??= watchCaller(response, pass, waiting);
       return controller.signal;
     },
     onUndelivered(undo) {
-      if (isOver(response)) undo();
+      if (isClosed(response)) undo();
       else response.once("close", () => !response.writableFinished && undo());
     },
   };
 }
 
-function watched(response: ServerResponse, pass: Pass, waiting: WaitingCallers): AbortController {
+function watchCaller(response: ServerResponse, pass: OpenSession, waiting: WaitingCallers): AbortController {
   const controller = new AbortController();
-  if (isOver(response)) {
+  if (isClosed(response)) {
     controller.abort();
     return controller;
   }
@@ -113,37 +113,37 @@ function watched(response: ServerResponse, pass: Pass, waiting: WaitingCallers):
   return controller;
 }
 
-function isOver(response: ServerResponse): boolean {
+function isClosed(response: ServerResponse): boolean {
   return response.destroyed || response.closed;
 }
 
 // Error responses are always JSON. `error` is for humans and for Kron for Python clients, and `code` is for programs.
 
 /** What to write to the audit log for a rejected request, or null to skip it. */
-export type Audited = { readonly outcome: AuditOutcome; readonly reason: string } | null;
+export type AuditDetails = { readonly outcome: AuditOutcome; readonly reason: string } | null;
 
 /** An open request's authorization, which can be revoked while the request is in progress. */
-export interface Pass {
+export interface OpenSession {
   /** The token's identity as of the last check. */
   readonly identity: Identity;
   /** Rechecks the token, and returns an error if it no longer authorizes the request. A failure is permanent. */
-  refusal(): Refusal | undefined;
+  refusal(): HttpError | undefined;
   /** Calls `end` once if the token stops authorizing the request. Returns a function that stops watching. */
-  watch(end: (refusal: Refusal) => void): () => void;
+  watch(end: (refusal: HttpError) => void): () => void;
 }
 
 /** An HTTP error response. */
-export class Refusal extends Error {
+export class HttpError extends Error {
   readonly status: number;
   readonly body: Readonly<Record<string, unknown>>;
   readonly headers: Readonly<Record<string, string>>;
-  readonly audited: Audited;
+  readonly audited: AuditDetails;
 
   constructor(
     status: number,
     body: { readonly error: string } & Readonly<Record<string, unknown>>,
     headers: Readonly<Record<string, string>> = {},
-    audited: Audited = { outcome: "error", reason: body.error },
+    audited: AuditDetails = { outcome: "error", reason: body.error },
   ) {
     super(body.error);
     this.status = status;
@@ -155,19 +155,19 @@ export class Refusal extends Error {
 
 /** HTTP statuses for errors that clients can cause or need to handle. Any other code is a 500. */
 const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
-  ...list(400, "KRON_CRON_INVALID", "KRON_DURATION_INVALID", "KRON_ID_INVALID", "KRON_OPTION_INVALID"),
-  ...list(400, "KRON_PAYLOAD_INVALID", "KRON_ZONE_INVALID"),
-  ...list(403, "KRON_FORBIDDEN"),
-  ...list(404, "KRON_RUN_NOT_FOUND", "KRON_TIMER_NOT_FOUND"),
-  ...list(409, "KRON_CONFLICT", "KRON_ID_TAKEN", "KRON_TIMER_STATE", "KRON_TIMERS_FULL", "KRON_WORKERS_FULL"),
-  ...list(429, "KRON_QUEUE_FULL"),
-  ...list(503, "KRON_BACKLOG_FULL", "KRON_DEADLINE", "KRON_DISK_FULL", "KRON_JOURNAL_FAILED"),
-  ...list(503, "KRON_STOPPED", "KRON_WRITE_REFUSED"),
-  ...list(504, "KRON_OUTCOME_UNKNOWN"),
+  ...withStatus(400, "KRON_CRON_INVALID", "KRON_DURATION_INVALID", "KRON_ID_INVALID", "KRON_OPTION_INVALID"),
+  ...withStatus(400, "KRON_PAYLOAD_INVALID", "KRON_ZONE_INVALID"),
+  ...withStatus(403, "KRON_FORBIDDEN"),
+  ...withStatus(404, "KRON_RUN_NOT_FOUND", "KRON_TIMER_NOT_FOUND"),
+  ...withStatus(409, "KRON_CONFLICT", "KRON_ID_TAKEN", "KRON_TIMER_STATE", "KRON_TIMERS_FULL", "KRON_WORKERS_FULL"),
+  ...withStatus(429, "KRON_QUEUE_FULL"),
+  ...withStatus(503, "KRON_BACKLOG_FULL", "KRON_DEADLINE", "KRON_DISK_FULL", "KRON_JOURNAL_FAILED"),
+  ...withStatus(503, "KRON_STOPPED", "KRON_WRITE_REFUSED"),
+  ...withStatus(504, "KRON_OUTCOME_UNKNOWN"),
 ]);
 
 /** The messages Kron for Python uses for rejected worker reports. */
-const reportTexts: Readonly<Record<NonNullable<ReportResult["reason"]>, string>> = {
+const reportMessages: Readonly<Record<NonNullable<ReportResult["reason"]>, string>> = {
   "not-active": "run not active",
   "not-owner": "worker is not run owner",
   "stale-token": "stale fencing token",
@@ -175,12 +175,12 @@ const reportTexts: Readonly<Record<NonNullable<ReportResult["reason"]>, string>>
 };
 
 /** Converts an error to a response. Unexpected errors become `internal error`, so the caller must log them. */
-export function refusalOf(error: unknown): Refusal {
-  if (error instanceof Refusal) return error;
-  if (isOfFramework(error)) return new Refusal(error.statusCode, { error: frameworkText(error) });
-  if (!isKronError(error)) return new Refusal(500, { error: "internal error", code: "KRON_INTERNAL" });
+export function toHttpError(error: unknown): HttpError {
+  if (error instanceof HttpError) return error;
+  if (isFastifyError(error)) return new HttpError(error.statusCode, { error: fastifyMessage(error) });
+  if (!isKronError(error)) return new HttpError(500, { error: "internal error", code: "KRON_INTERNAL" });
   const { code, message, hint, details } = error;
-  if (code === "KRON_NOT_LEADER") return notLeader(details);
+  if (code === "KRON_NOT_LEADER") return notLeaderError(details);
   const status = statuses.get(code) ?? 500;
   const retry = status === 429 || status === 503 ? { "retry-after": "1" } : {};
   const outcome = code === "KRON_FORBIDDEN" ? "forbidden" : "error";
@@ -188,20 +188,20 @@ export function refusalOf(error: unknown): Refusal {
     outcome,
     reason: typeof details?.requiredRole === "string" ? details.requiredRole : message,
   } as const;
-  return new Refusal(status, { error: message, code, ...defined({ hint, details }) }, retry, audited);
+  return new HttpError(status, { error: message, code, ...omitUndefined({ hint, details }) }, retry, audited);
 }
 
 /** Uses the same format as Kron for Python, whose clients then retry on the leader. */
-function notLeader(details: KronError["details"]): Refusal {
+function notLeaderError(details: KronError["details"]): HttpError {
   const { leaderId = null, leaderHttp = null } = details ?? {};
-  return new Refusal(409, { error: "not_leader", leader_id: leaderId, leader_http: leaderHttp });
+  return new HttpError(409, { error: "not_leader", leader_id: leaderId, leader_http: leaderHttp });
 }
 
 /** The error for a worker report that came too late or from the wrong worker. */
-export function refusedReport(reason: keyof typeof reportTexts): Refusal {
+export function rejectedReportError(reason: keyof typeof reportMessages): HttpError {
   const hint = "This worker no longer holds the run, and another worker may execute it again";
-  return new Refusal(400, {
-    error: reportTexts[reason],
+  return new HttpError(400, {
+    error: reportMessages[reason],
     code: "KRON_CONFLICT",
     hint,
     details: { reason },
@@ -209,25 +209,25 @@ export function refusedReport(reason: keyof typeof reportTexts): Refusal {
 }
 
 /** The error for a timer with no ID, or with an `id` and `name` that differ. */
-export function noId(): Refusal {
+export function missingIdError(): HttpError {
   const hint = 'Set "id"; "name" is only for Kron for Python clients';
-  return new Refusal(422, { error: "the body must specify exactly one timer ID", code: "KRON_OPTION_INVALID", hint });
+  return new HttpError(422, { error: "the body must specify exactly one timer ID", code: "KRON_OPTION_INVALID", hint });
 }
 
 /** The error for a timer that doesn't have exactly one schedule. */
-export function noSchedule(): Refusal {
+export function invalidScheduleError(): HttpError {
   const error = "expected exactly one of cron, every, after, at";
-  return new Refusal(400, { error, code: "KRON_OPTION_INVALID" });
+  return new HttpError(400, { error, code: "KRON_OPTION_INVALID" });
 }
 
 /** The error for a request that specifies a tenant other than its token's. */
-export function otherTenant(): Refusal {
+export function tenantMismatchError(): HttpError {
   const error = "token tenant does not match requested tenant";
-  return new Refusal(400, { error, code: "KRON_OPTION_INVALID" });
+  return new HttpError(400, { error, code: "KRON_OPTION_INVALID" });
 }
 
 /** Whether Fastify rejected the request, such as for an oversized or malformed body. */
-function isOfFramework(error: unknown): error is Error & { readonly code: string; readonly statusCode: number } {
+function isFastifyError(error: unknown): error is Error & { readonly code: string; readonly statusCode: number } {
   const { code, statusCode } = error as { readonly code?: unknown; readonly statusCode?: unknown };
   // For malformed JSON, Fastify adds a status code to the parser's `SyntaxError`.
   return (
@@ -235,17 +235,17 @@ function isOfFramework(error: unknown): error is Error & { readonly code: string
   );
 }
 
-function frameworkText({ statusCode, message }: { readonly statusCode: number; readonly message: string }): string {
+function fastifyMessage({ statusCode, message }: { readonly statusCode: number; readonly message: string }): string {
   if (statusCode === 413) return "the body is too large";
   if (statusCode === 415) return "the body must be application/json";
   return message;
 }
 
-/** Returns `members` without its undefined properties. */
-function defined(members: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
-  return Object.fromEntries(Object.entries(members).filter(([, value]) => value !== undefined));
+/** Returns `object` without its undefined properties. */
+function omitUndefined(object: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
+  return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined));
 }
 
-function list(status: number, ...codes: readonly KronErrorCode[]): (readonly [KronErrorCode, number])[] {
+function withStatus(status: number, ...codes: readonly KronErrorCode[]): (readonly [KronErrorCode, number])[] {
   return codes.map((code) => [code, status]);
 }

@@ -7,13 +7,13 @@ import { isIP, type Socket } from "node:net";
 import type { Route } from "../../api/contract/routes.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { addressKey } from "../../system/net/address-key.ts";
-import { type Authenticator, allows, type Identity, type NoIdentity, type Role } from "../auth/identity.ts";
+import { type Authenticator, type AuthFailure, allows, type Identity, type Role } from "../auth/identity.ts";
 import type { RateLimiter } from "../auth/rate-limit.ts";
-import { type Pass, Refusal } from "./call.ts";
+import { HttpError, type OpenSession } from "./call.ts";
 import { markAuthenticated } from "./connection-limits.ts";
 
 /** The parts of a request that admission depends on. */
-interface Arrival {
+interface IncomingRequest {
   readonly headers: {
     readonly host?: string | undefined;
     readonly origin?: string | undefined;
@@ -23,12 +23,12 @@ interface Arrival {
 }
 
 /** Dependencies of `admit`. */
-export interface GateParts {
+export interface GateDeps {
   readonly authenticator: Authenticator;
   /** Limits unauthenticated requests by IP address. */
-  readonly strangers: RateLimiter;
+  readonly unauthenticated: RateLimiter;
   /** Limits authenticated requests by token name. */
-  readonly callers: RateLimiter;
+  readonly authenticated: RateLimiter;
   /** Allowed host names, in addition to IP addresses and localhost. Undefined allows any name, for when the server uses TLS. */
   readonly hostNames: ReadonlySet<string> | undefined;
 }
@@ -36,7 +36,7 @@ export interface GateParts {
 /** The admission decision. The request is accepted unless `refusal` is set. A rejected request may still have an identity. */
 export interface Admission {
   readonly identity: Identity | undefined;
-  readonly refusal: Refusal | undefined;
+  readonly refusal: HttpError | undefined;
 }
 
 /** The identity used for public routes. */
@@ -44,58 +44,67 @@ const anonymous: Identity = { actor: "anonymous", role: "reader", tenant: null }
 
 /** Decides whether to accept a request. `route` is undefined if no route matches. */
 export function admit(
-  parts: GateParts,
-  { headers, socket }: Arrival,
+  deps: GateDeps,
+  { headers, socket }: IncomingRequest,
   route: Pick<Route, "role" | "scope"> | undefined,
 ): Admission {
-  const { hostNames, authenticator, strangers, callers } = parts;
-  if (hostNames !== undefined && !isOurHost(headers.host, hostNames)) {
+  const { hostNames, authenticator, unauthenticated, authenticated } = deps;
+  if (hostNames !== undefined && !isAllowedHostName(headers.host, hostNames)) {
     const hint = "Use the server's IP address, or start it with --host-name";
-    return refused(421, "unknown host name", { hint });
+    return rejectWith(421, "unknown host name", { hint });
   }
-  if (!isOwnOrigin(headers.origin, headers.host)) return refused(403, "cross-site requests aren't allowed");
+  if (!isOwnOrigin(headers.origin, headers.host)) return rejectWith(403, "cross-site requests aren't allowed");
   // Don't rate limit public routes. Unauthenticated clients may share a load balancer's address, and could make its health checks fail.
   if (route?.role === "anyone") return { identity: anonymous, refusal: undefined };
   const found = authenticator.authenticate(headers.authorization);
   if ("refusal" in found) {
     // Rate-limited requests aren't audited, since they would flood the log.
-    const { refusal } = takeTurn(strangers, `address:${addressKey(socket.remoteAddress ?? "unknown")}`, anonymous);
+    const { refusal } = applyRateLimit(
+      unauthenticated,
+      `address:${addressKey(socket.remoteAddress ?? "unknown")}`,
+      anonymous,
+    );
     if (refusal !== undefined) return { identity: undefined, refusal };
     return { identity: undefined, refusal: unauthorized(found.refusal) };
   }
-  const turn = takeTurn(callers, `token:${found.actor}`, found);
-  if (turn.refusal !== undefined) return turn;
+  const limited = applyRateLimit(authenticated, `token:${found.actor}`, found);
+  if (limited.refusal !== undefined) return limited;
   if (!markAuthenticated(socket, found.tenant)) {
-    return refused(429, "too many open connections for this tenant", {}, { "retry-after": "1", connection: "close" });
+    return rejectWith(
+      429,
+      "too many open connections for this tenant",
+      {},
+      { "retry-after": "1", connection: "close" },
+    );
   }
-  if (route === undefined) return turn;
+  if (route === undefined) return limited;
   const { role, scope } = route;
   const isInScope = scope !== "server" || found.tenant === null;
-  if (allows(found.role, role) && isInScope) return turn;
+  if (allows(found.role, role) && isInScope) return limited;
   const body = { error: "forbidden", required_role: role, ...(!isInScope && { hint: "Use a token without a tenant" }) };
-  return { identity: found, refusal: new Refusal(403, body, {}, { outcome: "forbidden", reason: role }) };
+  return { identity: found, refusal: new HttpError(403, body, {}, { outcome: "forbidden", reason: role }) };
 }
 
 /** Creates a 401 response. The reason goes only to the audit log. */
-export function unauthorized(reason: string): Refusal {
+export function unauthorized(reason: string): HttpError {
   const headers = { "www-authenticate": 'Bearer realm="kron"' };
-  return new Refusal(401, { error: "unauthorized" }, headers, { outcome: "unauthorized", reason });
+  return new HttpError(401, { error: "unauthorized" }, headers, { outcome: "unauthorized", reason });
 }
 
-function takeTurn(limiter: RateLimiter, key: string, identity: Identity): Admission {
-  const turn = limiter.take(key);
-  if (turn.ok) return { identity, refusal: undefined };
-  const seconds = Math.max(1, Math.ceil(turn.retryAfterMs / 1_000));
-  return refused(429, "too many requests", {}, { "retry-after": String(seconds) });
+function applyRateLimit(limiter: RateLimiter, key: string, identity: Identity): Admission {
+  const limited = limiter.take(key);
+  if (limited.ok) return { identity, refusal: undefined };
+  const seconds = Math.max(1, Math.ceil(limited.retryAfterMs / 1_000));
+  return rejectWith(429, "too many requests", {}, { "retry-after": String(seconds) });
 }
 
-function refused(
+function rejectWith(
   status: number,
   error: string,
-  more: Readonly<Record<string, unknown>> = {},
+  extra: Readonly<Record<string, unknown>> = {},
   headers: Readonly<Record<string, string>> = {},
 ): Admission {
-  return { identity: undefined, refusal: new Refusal(status, { error, ...more }, headers, null) };
+  return { identity: undefined, refusal: new HttpError(status, { error, ...extra }, headers, null) };
 }
 
 /**
@@ -103,7 +112,7 @@ function refused(
  * points its own name at this machine to reach a local server. The browser still sends that name as `Host`, and IP addresses can't be
  * rebound.
  */
-export function isOurHost(host: string | undefined, names: ReadonlySet<string>): boolean {
+export function isAllowedHostName(host: string | undefined, names: ReadonlySet<string>): boolean {
   // Only HTTP/1.0 can omit `Host`, and no browser uses it.
   if (host === undefined) return true;
   const name = /^(\[[^\]]*\]|[^:]*)(?::\d+)?$/.exec(host)?.[1]?.toLowerCase() ?? "";
@@ -121,17 +130,17 @@ export function isOwnOrigin(origin: string | undefined, host: string | undefined
 // permissions. We recheck it before acting or sending anything, and periodically while the request is idle.
 
 /** A check stays valid this long, so most requests never need a second one. */
-const freshMs = 1;
+const checkTtlMs = 1;
 /** How often idle requests are rechecked. */
-const watchMs = 250;
+const recheckIntervalMs = 250;
 
-type Found = Map<string | undefined, Identity | NoIdentity>;
+type AuthCache = Map<string | undefined, Identity | AuthFailure>;
 
-/** Issues a server's `Pass` objects and rechecks the ones being watched. */
-export class Passes {
+/** Issues a server's `OpenSession` objects and rechecks the ones being watched. */
+export class OpenSessions {
   readonly #authenticator: Authenticator;
   readonly #clock: Clock;
-  readonly #watched = new Set<(found: Found) => void>();
+  readonly #watchers = new Set<(found: AuthCache) => void>();
   #cancelWait: CancelWait | undefined;
 
   constructor(authenticator: Authenticator, clock: Clock) {
@@ -139,16 +148,16 @@ export class Passes {
     this.#clock = clock;
   }
 
-  /** Issues the `Pass` for a request that was just admitted to a route requiring the `required` role. */
-  issue({ headers: { authorization } }: Arrival, admitted: Identity, required: Role | "anyone"): Pass {
+  /** Issues the `OpenSession` for a request that was just admitted to a route requiring the `required` role. */
+  issue({ headers: { authorization } }: IncomingRequest, admitted: Identity, required: Role | "anyone"): OpenSession {
     let checkedAtMs = this.#clock.monotonicMs();
-    let refusal: Refusal | undefined;
-    const check = (known?: Found): Refusal | undefined => {
+    let refusal: HttpError | undefined;
+    const check = (cache?: AuthCache): HttpError | undefined => {
       const nowMs = this.#clock.monotonicMs();
-      if (refusal !== undefined || required === "anyone" || nowMs - checkedAtMs < freshMs) return refusal;
+      if (refusal !== undefined || required === "anyone" || nowMs - checkedAtMs < checkTtlMs) return refusal;
       checkedAtMs = nowMs;
-      const found = known?.get(authorization) ?? this.#authenticator.authenticate(authorization);
-      known?.set(authorization, found);
+      const found = cache?.get(authorization) ?? this.#authenticator.authenticate(authorization);
+      cache?.set(authorization, found);
       if ("refusal" in found) refusal = unauthorized(found.refusal);
       else if (allows(found.role, required) && [null, admitted.tenant].includes(found.tenant)) {
         // The request stays scoped to its tenant, even if the token now covers all tenants.
@@ -159,14 +168,14 @@ export class Passes {
     const pass = {
       identity: admitted,
       refusal: () => check(),
-      watch: (end: (refusal: Refusal) => void) => {
-        const watcher = (known: Found): void => {
-          const found = check(known);
-          if (found !== undefined && this.#watched.delete(watcher)) end(found);
+      watch: (end: (refusal: HttpError) => void) => {
+        const watcher = (cache: AuthCache): void => {
+          const found = check(cache);
+          if (found !== undefined && this.#watchers.delete(watcher)) end(found);
         };
-        this.#watched.add(watcher);
+        this.#watchers.add(watcher);
         this.#checkLater();
-        return () => void this.#watched.delete(watcher);
+        return () => void this.#watchers.delete(watcher);
       },
     };
     return pass;
@@ -176,16 +185,16 @@ export class Passes {
     const checkAll = (): void => {
       this.#cancelWait = undefined;
       // Authenticate each token only once per sweep, since thousands of workers may share one.
-      const known: Found = new Map();
-      for (const watcher of this.#watched) watcher(known);
-      if (this.#watched.size > 0) this.#checkLater();
+      const cache: AuthCache = new Map();
+      for (const watcher of this.#watchers) watcher(cache);
+      if (this.#watchers.size > 0) this.#checkLater();
     };
-    this.#cancelWait ??= this.#clock.wakeAfter(watchMs, checkAll, false);
+    this.#cancelWait ??= this.#clock.wakeAfter(recheckIntervalMs, checkAll, false);
   }
 }
 
 /** Throws if the token no longer authorizes the request. */
-export function confirm(pass: Pick<Pass, "refusal">): void {
+export function ensureAuthorized(pass: Pick<OpenSession, "refusal">): void {
   const refusal = pass.refusal();
   if (refusal !== undefined) throw refusal;
 }

@@ -11,25 +11,25 @@ import type { Clock, Logger } from "../../ports.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
 import { checkIntegers } from "../../primitives/exact-json.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
-import { Refusal, refusalOf, WaitingCallers } from "./call.ts";
-import { admit, type GateParts, Passes } from "./gate.ts";
+import { HttpError, toHttpError, WaitingCallers } from "./call.ts";
+import { admit, type GateDeps, OpenSessions } from "./gate.ts";
 import {
   type Credentials,
   type HttpLimits,
   httpLimits,
-  limitEachAddress,
+  limitConnectionsPerAddress,
   makeServer,
   tlsOptions,
 } from "./node-server.ts";
-import { type RouteParts, refuse, ServedRoute, Validator } from "./served-route.ts";
-import { RequestTally, serverHandlers } from "./server-handlers.ts";
+import { type RouteDeps, ServedRoute, sendError, Validator } from "./served-route.ts";
+import { RequestCounters, serverHandlers } from "./server-handlers.ts";
 import { timerHandlers } from "./timer-handlers.ts";
 import { workHandlers } from "./work-handlers.ts";
 
 /** Dependencies of `HttpServer`. */
-export interface HttpServerParts {
+export interface HttpServerDeps {
   readonly api: ServerApi;
-  readonly gate: GateParts;
+  readonly gate: GateDeps;
   readonly audit: AuditLog;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -38,7 +38,7 @@ export interface HttpServerParts {
   readonly httpAddress?: string;
   readonly version: string;
   /** Forwards requests with `forward=true` to the leader. Undefined outside a cluster. */
-  readonly cluster?: RouteParts["cluster"];
+  readonly cluster?: RouteDeps["cluster"];
   /** Permanently removes a node from the cluster. */
   readonly removeNode: (id: number) => Promise<void>;
   /** Handles requests to `/ui`. `closing` is aborted at shutdown to end open streams. */
@@ -50,13 +50,13 @@ export interface HttpServerParts {
 
 /** A running HTTP server. */
 export class HttpServer {
-  readonly #app: ReturnType<typeof makeApp>;
+  readonly #app: ReturnType<typeof createApp>;
   readonly #clock: Clock;
   readonly #waiting: WaitingCallers;
   readonly #connections: ReadonlySet<Socket>;
 
   private constructor(
-    app: ReturnType<typeof makeApp>,
+    app: ReturnType<typeof createApp>,
     clock: Clock,
     waiting: WaitingCallers,
     connections: ReadonlySet<Socket>,
@@ -68,27 +68,27 @@ export class HttpServer {
   }
 
   /** Starts the server. Rejects with `KRON_LISTEN_FAILED`. */
-  static async listen(parts: HttpServerParts, address: NetworkAddress): Promise<HttpServer> {
-    const { api, gate, audit, clock, logger, credentials, limits = httpLimits } = parts;
-    const tally = new RequestTally();
+  static async listen(deps: HttpServerDeps, address: NetworkAddress): Promise<HttpServer> {
+    const { api, gate, audit, clock, logger, credentials, limits = httpLimits } = deps;
+    const tally = new RequestCounters();
     const waiting = new WaitingCallers();
     const connections = new Set<Socket>();
-    const figures = () => ({ requests: tally, connections: connections.size });
-    const facts = { ...parts, httpAddress: parts.httpAddress, figures };
-    const passes = new Passes(gate.authenticator, clock);
-    const app = makeApp({
+    const stats = () => ({ requests: tally, connections: connections.size });
+    const handlerDeps = { ...deps, httpAddress: deps.httpAddress, stats };
+    const sessions = new OpenSessions(gate.authenticator, clock);
+    const app = createApp({
       gate,
-      passes,
+      sessions,
       audit,
       tally,
       logger,
       waiting,
-      cluster: parts.cluster,
-      caughtUp: () => api.caughtUp(),
-      handlers: { ...timerHandlers(api, clock), ...workHandlers(api), ...serverHandlers(facts) },
-      makeServer: (handle) => {
-        const server = makeServer(withDashboard(handle, parts, waiting), credentials, limits);
-        limitEachAddress(server, limits.connectionsPerAddressMax, (address) =>
+      cluster: deps.cluster,
+      caughtUp: () => api.catchUp(),
+      handlers: { ...timerHandlers(api, clock), ...workHandlers(api), ...serverHandlers(handlerDeps) },
+      createServer: (handle) => {
+        const server = makeServer(withDashboard(handle, deps, waiting), credentials, limits);
+        limitConnectionsPerAddress(server, limits.maxConnectionsPerAddress, (address) =>
           logger.warn({ address }, "Connection limit reached for an address; rejecting its new connections"),
         );
         server.on("connection", (socket: Socket) => {
@@ -114,7 +114,7 @@ export class HttpServer {
   }
 
   /** Switches to new TLS credentials for new connections. Throws if they're invalid. */
-  renew(credentials: Credentials): void {
+  updateCredentials(credentials: Credentials): void {
     const server = this.#app.server as unknown as { setSecureContext(options: object): void };
     server.setSecureContext(tlsOptions(credentials));
   }
@@ -125,10 +125,10 @@ export class HttpServer {
    */
   async close(graceMs: number): Promise<void> {
     this.#waiting.close();
-    const end = (): void => {
+    const destroyAll = (): void => {
       for (const socket of this.#connections) socket.destroy();
     };
-    const cancel = this.#clock.wakeAfter(graceMs, end, false);
+    const cancel = this.#clock.wakeAfter(graceMs, destroyAll, false);
     await this.#app.close();
     cancel();
   }
@@ -137,7 +137,7 @@ export class HttpServer {
 /** Routes `/ui` around Fastify, so the dashboard uses the same handler here as everywhere else. */
 function withDashboard(
   handle: RequestListener,
-  { dashboard }: HttpServerParts,
+  { dashboard }: HttpServerDeps,
   waiting: WaitingCallers,
 ): RequestListener {
   if (dashboard === undefined) return handle;
@@ -150,22 +150,22 @@ function withDashboard(
 }
 
 function listenFailed({ host, port }: NetworkAddress, cause: unknown): KronError {
-  const why = messageOf(cause);
-  return new KronError("KRON_LISTEN_FAILED", `Cannot listen on ${host}:${port}: ${why}`, {
+  const reason = messageOf(cause);
+  return new KronError("KRON_LISTEN_FAILED", `Cannot listen on ${host}:${port}: ${reason}`, {
     cause,
     hint: "Another server may be using that port. Stop it, or choose another port with --http",
   });
 }
 
-/** Dependencies of `makeApp`. */
-interface AppParts extends RouteParts {
-  readonly makeServer: (handle: (request: IncomingMessage, response: ServerResponse) => void) => Server;
+/** Dependencies of `createApp`. */
+interface AppDeps extends RouteDeps {
+  readonly createServer: (handle: (request: IncomingMessage, response: ServerResponse) => void) => Server;
 }
 
 /** The request body limit, which matches Kron for Python's. */
-export const bodyBytesMax = 2 * 1024 * 1024;
+export const maxBodyBytes = 2 * 1024 * 1024;
 /** Long enough for any URL-encoded ID. */
-const paramCharsMax = 2_000;
+const maxParamLength = 2_000;
 
 const pathPatterns = Object.values(routes).map(({ method, path }) => ({
   method,
@@ -173,60 +173,60 @@ const pathPatterns = Object.values(routes).map(({ method, path }) => ({
 }));
 
 /** Creates the Fastify app without starting it. */
-function makeApp(parts: AppParts): FastifyInstance {
+function createApp(deps: AppDeps): FastifyInstance {
   const app = fastify({
     logger: false,
     return503OnClosing: false,
     forceCloseConnections: "idle" as const,
-    bodyLimit: bodyBytesMax,
-    routerOptions: { maxParamLength: paramCharsMax },
-    serverFactory: parts.makeServer,
+    bodyLimit: maxBodyBytes,
+    routerOptions: { maxParamLength: maxParamLength },
+    serverFactory: deps.createServer,
     // `makeServer` already responds to malformed HTTP.
     clientErrorHandler: () => undefined,
-    frameworkErrors: (error, _request, reply) => void refuse(reply, refusalOf(error)),
+    frameworkErrors: (error, _request, reply) => void sendError(reply, toHttpError(error)),
   });
-  readJson(app);
+  installJsonParser(app);
   const validator = new Validator();
-  for (const name of Object.keys(routes)) new ServedRoute(parts, validator, name as HttpName).serve(app);
+  for (const name of Object.keys(routes)) new ServedRoute(deps, validator, name as HttpName).serve(app);
   app.addHook("onRequest", (request, _reply, done) => {
     // Authenticate 404s too, so unauthenticated clients can't probe for paths.
-    done(request.is404 ? admit(parts.gate, request, undefined).refusal : undefined);
+    done(request.is404 ? admit(deps.gate, request, undefined).refusal : undefined);
   });
-  app.setNotFoundHandler((request, reply) => refuse(reply, notFound(request)));
-  app.setErrorHandler((error, _request, reply) => void refuse(reply, refusalOf(error)));
+  app.setNotFoundHandler((request, reply) => sendError(reply, notFound(request)));
+  app.setErrorHandler((error, _request, reply) => void sendError(reply, toHttpError(error)));
   app.addHook("onResponse", (request, reply, done) => {
-    if (request.is404) parts.tally.add("none", reply.statusCode, reply.elapsedTime);
+    if (request.is404) deps.tally.add("none", reply.statusCode, reply.elapsedTime);
     done();
   });
   return app;
 }
 
 /** Returns a 404, or a 405 with an `Allow` header if the path supports other methods. */
-function notFound({ url }: FastifyRequest): Refusal {
+function notFound({ url }: FastifyRequest): HttpError {
   const [path = ""] = url.split("?", 1);
   const methods = pathPatterns.filter(({ pattern }) => pattern.test(path)).map(({ method }) => method);
-  if (methods.length === 0) return new Refusal(404, { error: "not found" });
-  return new Refusal(405, { error: "method not allowed" }, { allow: methods.join(", ") });
+  if (methods.length === 0) return new HttpError(404, { error: "not found" });
+  return new HttpError(405, { error: "method not allowed" }, { allow: methods.join(", ") });
 }
 
 /** A payload can nest 28 levels deep, and the request envelope adds a few more. */
-const depthMax = 64;
+const maxDepth = 64;
 /** Each array or object costs about 56 bytes of memory but as little as 3 bytes of body. A valid payload can have up to 262,000. */
-const containersMax = 300_000;
+const maxContainers = 300_000;
 
 /**
  * Installs a strict JSON body parser. It rejects invalid UTF-8, prototype pollution, and integers that would lose precision. An empty body
  * is treated as no body.
  */
-function readJson(app: FastifyInstance): void {
+function installJsonParser(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
   const parse = app.getDefaultJsonParser("error", "ignore");
   app.addContentTypeParser("application/json", { parseAs: "buffer" }, (request, body, done) => {
     const bytes = body as Buffer;
     if (bytes.length === 0) done(null, undefined);
-    else if (!isUtf8(bytes)) done(new Refusal(400, { error: "the body isn't valid UTF-8" }));
-    else if (isHostile(bytes))
-      done(new Refusal(400, { error: "the body has too many arrays and objects, or is nested too deeply" }));
+    else if (!isUtf8(bytes)) done(new HttpError(400, { error: "the body isn't valid UTF-8" }));
+    else if (isTooComplex(bytes))
+      done(new HttpError(400, { error: "the body has too many arrays and objects, or is nested too deeply" }));
     else {
       const text = bytes.toString("utf8");
       try {
@@ -241,19 +241,19 @@ function readJson(app: FastifyInstance): void {
 }
 
 /** Whether parsing this JSON would nest too deeply or take far more memory than the text itself. */
-function isHostile(bytes: Buffer): boolean {
+function isTooComplex(bytes: Buffer): boolean {
   let depth = 0;
   let containers = 0;
   for (let at = 0; at < bytes.length; at += 1) {
     switch (bytes[at]) {
       case quote:
-        at = endOfText(bytes, at);
+        at = findStringEnd(bytes, at);
         break;
       case 0x5b:
       case 0x7b:
         depth += 1;
         containers += 1;
-        if (depth > depthMax || containers > containersMax) return true;
+        if (depth > maxDepth || containers > maxContainers) return true;
         break;
       case 0x5d:
       case 0x7d:
@@ -269,11 +269,15 @@ const quote = 0x22;
 const backslash = 0x5c;
 
 /** Returns the index of the quote that closes the string at `start`. A quote after an odd number of backslashes is escaped. */
-function endOfText(bytes: Buffer, start: number): number {
-  for (let end = bytes.indexOf(quote, start + 1); end >= 0; end = bytes.indexOf(quote, end + 1)) {
-    let first = end;
+function findStringEnd(bytes: Buffer, start: number): number {
+  for (
+    let destroyAll = bytes.indexOf(quote, start + 1);
+    destroyAll >= 0;
+    destroyAll = bytes.indexOf(quote, destroyAll + 1)
+  ) {
+    let first = destroyAll;
     while (bytes[first - 1] === backslash) first -= 1;
-    if ((end - first) % 2 === 0) return end;
+    if ((destroyAll - first) % 2 === 0) return destroyAll;
   }
   return bytes.length;
 }

@@ -4,10 +4,10 @@
 
 import type { IncomingMessage } from "node:http";
 import type { RouteInput, RouteOutput } from "../../api/contract/routes.ts";
-import type { TimerAnswer } from "../../api/contract/timer-schemas.ts";
+import type { TimerResponse } from "../../api/contract/timer-schemas.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../../core/views/views.ts";
 import { unreachable } from "../../primitives/assert.ts";
-import { noId, noSchedule, otherTenant, Refusal } from "./call.ts";
+import { HttpError, invalidScheduleError, missingIdError, tenantMismatchError } from "./call.ts";
 
 /**
  * Detects Kron for Python by the headers it always sends, including `Content-Length` on a GET. A missing `User-Agent` isn't enough, since
@@ -29,7 +29,7 @@ export function fromPython({
   timezone,
   ...body
 }: RouteInput<"timer.create">): RouteInput<"timer.define"> {
-  if (id === undefined || (name !== undefined && name !== id)) throw noId();
+  if (id === undefined || (name !== undefined && name !== id)) throw missingIdError();
   return {
     ...body,
     id,
@@ -41,28 +41,28 @@ export function fromPython({
 }
 
 /** The prefixes Kron for Python puts on its error messages, keyed by our code or message. */
-const beginnings: ReadonlyMap<unknown, string> = new Map([
+const errorPrefixes: ReadonlyMap<unknown, string> = new Map([
   ["KRON_CRON_INVALID", "invalid cron expression: "],
   ["KRON_DURATION_INVALID", "invalid cron expression: "],
-  [noSchedule().message, "invalid cron expression: "],
+  [invalidScheduleError().message, "invalid cron expression: "],
   ["KRON_ZONE_INVALID", "invalid timezone: "],
   ["KRON_CONFLICT", "IPC unavailable: "],
-  [otherTenant().message, "IPC unavailable: "],
+  [tenantMismatchError().message, "IPC unavailable: "],
 ]);
 
 /** Adds the message prefix that Kron for Python uses for this error. */
-export function pythonRefusal({ status, body, headers }: Refusal): Refusal {
-  const beginning = beginnings.get(body.error) ?? beginnings.get(body.code) ?? "";
-  return new Refusal(status, { ...body, error: beginning + body.error }, headers);
+export function toPythonError({ status, body, headers }: HttpError): HttpError {
+  const beginning = errorPrefixes.get(body.error) ?? errorPrefixes.get(body.code) ?? "";
+  return new HttpError(status, { ...body, error: beginning + body.error }, headers);
 }
 
 /** Returns the timer fields that are added or overridden for Kron for Python clients. */
-export function pythonMembers(row: TimerRow): Pick<TimerAnswer, "state" | "target" | "lastStatus"> {
-  return { state: oldState(row.timer.state), target: viewTarget(row), lastStatus: latestEvent(row) };
+export function pythonFields(row: TimerRow): Pick<TimerResponse, "state" | "target" | "lastStatus"> {
+  return { state: toPythonState(row.timer.state), target: toPythonTarget(row), lastStatus: latestEvent(row) };
 }
 
 /** Kron for Python has no waiting, completed, or missed state, so map those to the closest one. */
-function oldState(state: TimerState): TimerAnswer["state"] {
+function toPythonState(state: TimerState): TimerResponse["state"] {
   switch (state) {
     case "scheduled":
     case "waiting":
@@ -95,7 +95,7 @@ function latestEvent({ definition, timer: { state, runningCount, lastOutcome } }
   return lastOutcome === undefined ? "TIMER_CREATED" : `RUN_${lastOutcome}`;
 }
 
-function viewTarget({ definition: { target }, timer: { id, payload = null } }: TimerRow): TimerAnswer["target"] {
+function toPythonTarget({ definition: { target }, timer: { id, payload = null } }: TimerRow): TimerResponse["target"] {
   switch (target.kind) {
     case "task":
       return { kind: "worker_task", task: target.task, payload };
@@ -113,7 +113,7 @@ function viewTarget({ definition: { target }, timer: { id, payload = null } }: T
 }
 
 type TimerEvent = RouteOutput<"timer.events">[number];
-type OwnEvent = Omit<TimerEvent, "timer" | "tenantId">;
+type PartialEvent = Omit<TimerEvent, "timer" | "tenantId">;
 
 /** Reconstructs a timer's events, oldest first, from its `finished` occurrences (newest first) and `live` runs. */
 export function historyEvents(
@@ -121,45 +121,45 @@ export function historyEvents(
   finished: readonly HistoryEntry[],
   live: readonly RunView[],
 ): readonly TimerEvent[] {
-  const events: OwnEvent[] = [
+  const events: PartialEvent[] = [
     { type: "TIMER_CREATED", atMs: timer.createdAtMs },
-    ...finished.toReversed().flatMap(ofOccurrence),
-    ...live.flatMap(ofRun),
+    ...finished.toReversed().flatMap(occurrenceEvents),
+    ...live.flatMap(runEvents),
   ];
   return events.map((event) => ({ ...event, atMs: Math.round(event.atMs), timer: timer.id, tenantId: timer.tenant }));
 }
 
-function ofOccurrence(item: HistoryEntry): OwnEvent[] {
+function occurrenceEvents(item: HistoryEntry): PartialEvent[] {
   const { outcome, runId, finishedAtMs } = item;
   if (runId === undefined) return [{ type: `RUN_${outcome}`, atMs: item.lastScheduledAtMs }];
-  const failures = item.failures.flatMap((failure) => ofFailure(runId, failure));
+  const failures = item.failures.flatMap((failure) => failureEvents(runId, failure));
   const owner = { workerId: item.workerId, fencingToken: item.fencingToken };
   if (outcome !== "SUCCEEDED") return [...failures, { type: `RUN_${outcome}`, runId, atMs: finishedAtMs }];
-  const beganAtMs = finishedAtMs - (item.durationMs ?? 0);
+  const startedAtMs = finishedAtMs - (item.durationMs ?? 0);
   const attempt = { runId, attempt: item.attempts, ...owner };
   return [
     ...failures,
-    { type: beginning(item.workerId), atMs: beganAtMs, ...attempt },
+    { type: beginning(item.workerId), atMs: startedAtMs, ...attempt },
     { type: "RUN_SUCCEEDED", atMs: finishedAtMs, ...attempt },
   ];
 }
 
-function ofFailure(runId: string, failure: AttemptView): OwnEvent[] {
+function failureEvents(runId: string, failure: AttemptView): PartialEvent[] {
   const { attempt, workerId, fencingToken, endedAtMs, durationMs, error, outcome } = failure;
-  const own = { runId, attempt, workerId, fencingToken };
+  const fields = { runId, attempt, workerId, fencingToken };
   // Kron for Python's name for this event.
   const end = outcome === "LOST" && workerId !== undefined ? "LEASE_EXPIRED" : outcome;
   return [
-    { type: beginning(workerId), atMs: endedAtMs - durationMs, ...own },
-    { type: `RUN_${end}`, atMs: endedAtMs, ...own, error: error.message },
+    { type: beginning(workerId), atMs: endedAtMs - durationMs, ...fields },
+    { type: `RUN_${end}`, atMs: endedAtMs, ...fields, error: error.message },
   ];
 }
 
-function ofRun({ runId, attempt, state, startedAtMs, workerId, fencingToken, failures }: RunView): OwnEvent[] {
-  const events = failures.flatMap((failure) => ofFailure(runId, failure));
+function runEvents({ runId, attempt, state, startedAtMs, workerId, fencingToken, failures }: RunView): PartialEvent[] {
+  const events = failures.flatMap((failure) => failureEvents(runId, failure));
   if (state !== "running" || startedAtMs === undefined) return events;
-  const own = { runId, attempt, workerId, fencingToken };
-  return [...events, { type: beginning(workerId), atMs: startedAtMs, ...own }];
+  const fields = { runId, attempt, workerId, fencingToken };
+  return [...events, { type: beginning(workerId), atMs: startedAtMs, ...fields }];
 }
 
 function beginning(workerId: string | undefined): string {

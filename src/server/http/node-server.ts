@@ -17,7 +17,7 @@ import { KronError, messageOf } from "../../primitives/errors.ts";
 import { addressKey } from "../../system/net/address-key.ts";
 import { markOwnServer } from "../../system/net/http-activity.ts";
 import type { UnauthenticatedLimits } from "../../system/net/unauthenticated-connections.ts";
-import { pause } from "../../system/waiting.ts";
+import { sleep } from "../../system/waiting.ts";
 import { ConnectionLimits } from "./connection-limits.ts";
 
 /** TLS keys and certificates, in PEM format. */
@@ -28,35 +28,35 @@ export interface Credentials extends Pick<SecureContextOptions, "key" | "cert" |
 
 /** Size, time, and connection limits for a server. */
 export interface HttpLimits {
-  readonly headerBytesMax: number;
-  readonly headersMax: number;
+  readonly maxHeaderBytes: number;
+  readonly maxHeaders: number;
   /** The timeout for receiving all headers. */
-  readonly headersMs: number;
+  readonly headersTimeoutMs: number;
   /** The timeout for receiving an entire request. */
-  readonly requestMs: number;
+  readonly requestTimeoutMs: number;
   /** The keep-alive timeout between requests. */
-  readonly idleMs: number;
-  readonly handshakeMs: number;
-  readonly connectionsMax: number;
+  readonly idleTimeoutMs: number;
+  readonly handshakeTimeoutMs: number;
+  readonly maxConnections: number;
   /** Loopback connections are exempt, since they may come from a proxy that serves every client. */
-  readonly connectionsPerAddressMax: number;
+  readonly maxConnectionsPerAddress: number;
   readonly unauthenticated: UnauthenticatedLimits;
   /** How often timeouts are checked. */
-  readonly lookEveryMs: number;
+  readonly checkIntervalMs: number;
 }
 
 /** The default limits. */
 export const httpLimits: HttpLimits = {
-  headerBytesMax: 8 * 1024,
-  headersMax: 100,
-  headersMs: 5_000,
-  requestMs: 30_000,
-  idleMs: 10_000,
-  handshakeMs: 5_000,
-  connectionsMax: 4_096,
-  connectionsPerAddressMax: 1_024,
+  maxHeaderBytes: 8 * 1024,
+  maxHeaders: 100,
+  headersTimeoutMs: 5_000,
+  requestTimeoutMs: 30_000,
+  idleTimeoutMs: 10_000,
+  handshakeTimeoutMs: 5_000,
+  maxConnections: 4_096,
+  maxConnectionsPerAddress: 1_024,
   unauthenticated: { maxConnections: 512, timeoutMs: 30_000 },
-  lookEveryMs: 1_000,
+  checkIntervalMs: 1_000,
 };
 
 /** An HTTP parser error, with the packet that caused it. */
@@ -64,90 +64,100 @@ type ParseError = NodeJS.ErrnoException & { readonly rawPacket?: Buffer };
 
 type Handle = (request: IncomingMessage, response: ServerResponse) => void;
 
-const refusals: Readonly<Record<string, readonly [status: string, error: string]>> = {
+const parserErrors: Readonly<Record<string, readonly [status: string, error: string]>> = {
   HPE_HEADER_OVERFLOW: ["431 Request Header Fields Too Large", "the headers are too large"],
   ERR_HTTP_REQUEST_TIMEOUT: ["408 Request Timeout", "the request took too long to arrive"],
 };
 
 /** Creates a server that calls `handle` for each request. With `credentials`, it requires TLS 1.3. */
 export function makeServer(handle: Handle, credentials: Credentials | undefined, limits = httpLimits): Server {
-  const { headersMax, handshakeMs, connectionsMax } = limits;
+  const { maxHeaders, handshakeTimeoutMs, maxConnections } = limits;
   const options = serverOptions(limits);
-  const connections = new ConnectionLimits(limits.unauthenticated, limits.connectionsMax);
-  const take: Handle = (request, response) => {
+  const connections = new ConnectionLimits(limits.unauthenticated, limits.maxConnections);
+  const onRequest: Handle = (request, response) => {
     if (!connections.onRequest(request, response)) return;
-    if (request.rawHeaders.length <= 2 * headersMax) handle(request, response);
-    else refuseHeaders(response);
+    if (request.rawHeaders.length <= 2 * maxHeaders) handle(request, response);
+    else rejectTooManyHeaders(response);
   };
   const server =
     credentials === undefined
-      ? createServer(options, take)
-      : secureServer({ ...options, ...tlsOptions(credentials), handshakeTimeout: handshakeMs }, take);
+      ? createServer(options, onRequest)
+      : secureServer({ ...options, ...tlsOptions(credentials), handshakeTimeout: handshakeTimeoutMs }, onRequest);
   markOwnServer(server);
   // Node silently drops headers beyond its own limit, so disable that and enforce ours above.
   server.maxHeadersCount = 0;
-  server.maxConnections = connectionsMax;
+  server.maxConnections = maxConnections;
   server.on("connection", (socket) => connections.onConnection(socket));
   server.on("clientError", (error: ParseError, socket) => {
     // Node reports the error again for each further packet. Replaying only a connection's first packet gives it at most one more parser.
     const isFirstPacket = socket instanceof Socket && socket.bytesRead === error.rawPacket?.length;
     const repaired = credentials === undefined && isFirstPacket ? withEncodedUrl(error) : undefined;
-    if (repaired === undefined) refuseBytes(error, socket);
+    if (repaired === undefined) rejectMalformed(error, socket);
     else server.emit("connection", replay(repaired, socket as Socket));
   });
   return server;
 }
 
-function serverOptions({ headerBytesMax, headersMs, requestMs, idleMs, lookEveryMs }: HttpLimits): ServerOptions {
+function serverOptions({
+  maxHeaderBytes,
+  headersTimeoutMs,
+  requestTimeoutMs,
+  idleTimeoutMs,
+  checkIntervalMs,
+}: HttpLimits): ServerOptions {
   return {
-    maxHeaderSize: headerBytesMax,
-    headersTimeout: headersMs,
-    requestTimeout: requestMs,
-    keepAliveTimeout: idleMs,
-    connectionsCheckingInterval: lookEveryMs,
+    maxHeaderSize: maxHeaderBytes,
+    headersTimeout: headersTimeoutMs,
+    requestTimeout: requestTimeoutMs,
+    keepAliveTimeout: idleTimeoutMs,
+    connectionsCheckingInterval: checkIntervalMs,
     noDelay: true,
     insecureHTTPParser: false,
   };
 }
 
 /**
- * Closes new connections from an address that already has `max`, so one client can't use them all. `onRefused` is called once per address,
+ * Closes new connections from an address that already has `max`, so one client can't use them all. `onRejected` is called once per address,
  * and not again until all of its connections have closed.
  */
-export function limitEachAddress(server: NetServer, max: number, onRefused: (address: string) => void): void {
+export function limitConnectionsPerAddress(
+  server: NetServer,
+  max: number,
+  onRejected: (address: string) => void,
+): void {
   const open = new Map<string, { count: number; isReported: boolean }>();
   server.on("connection", (socket: Socket) => {
     const { remoteAddress } = socket;
     if (remoteAddress === undefined || isLoopback(remoteAddress)) return;
     const address = addressKey(remoteAddress);
-    const counted = open.get(address) ?? { count: 0, isReported: false };
-    if (counted.count >= max) {
+    const entry = open.get(address) ?? { count: 0, isReported: false };
+    if (entry.count >= max) {
       socket.destroy();
-      if (!counted.isReported) onRefused(address);
-      counted.isReported = true;
+      if (!entry.isReported) onRejected(address);
+      entry.isReported = true;
       return;
     }
-    counted.count += 1;
-    open.set(address, counted);
+    entry.count += 1;
+    open.set(address, entry);
     socket.once("close", () => {
-      counted.count -= 1;
-      if (counted.count === 0) open.delete(address);
+      entry.count -= 1;
+      if (entry.count === 0) open.delete(address);
     });
   });
 }
 
 /** Returns the TLS server options for `credentials`. */
-export function tlsOptions({ key, cert, ca, requiresClient }: Credentials): TlsOptions {
+export function tlsOptions({ key, cert, ca, requiresClient: requiresClientCert }: Credentials): TlsOptions {
   const own = { key, cert, ...(ca !== undefined && { ca }) };
-  return { ...own, minVersion: "TLSv1.3", requestCert: requiresClient, rejectUnauthorized: requiresClient };
+  return { ...own, minVersion: "TLSv1.3", requestCert: requiresClientCert, rejectUnauthorized: requiresClientCert };
 }
 
-function secureServer(options: SecureServerOptions, take: Handle): Server {
+function secureServer(options: SecureServerOptions, onRequest: Handle): Server {
   // An HTTPS server has the same methods as an HTTP server, but the types don't reflect that.
-  return createSecureServer(options, take) as unknown as Server;
+  return createSecureServer(options, onRequest) as unknown as Server;
 }
 
-function refuseHeaders(response: ServerResponse): void {
+function rejectTooManyHeaders(response: ServerResponse): void {
   const body = JSON.stringify({ error: "too many headers" });
   const headers = { "content-type": "application/json", "content-length": body.length, connection: "close" };
   response.writeHead(431, headers).end(body);
@@ -158,16 +168,16 @@ function refuseHeaders(response: ServerResponse): void {
  * request with its URL encoded, provided it's complete, has no body, and has `Connection: close`.
  */
 function withEncodedUrl({ code, rawPacket }: ParseError): Buffer | undefined {
-  if (code === undefined || !urlFaults.has(code) || rawPacket === undefined) return undefined;
+  if (code === undefined || !urlErrorCodes.has(code) || rawPacket === undefined) return undefined;
   const text = rawPacket.toString("latin1");
   const [, url = "", rest = ""] = /^GET (\/v1\/[^\r\n]*)( HTTP\/1\.1\r\n[\s\S]*)$/.exec(text) ?? [];
-  const isWhole = rest.indexOf("\r\n\r\n") === rest.length - 4 && /^connection: close\r$/im.test(rest);
+  const isComplete = rest.indexOf("\r\n\r\n") === rest.length - 4 && /^connection: close\r$/im.test(rest);
   const encoded = url.replace(/[ \x80-\xff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`);
-  return isWhole && encoded !== url ? Buffer.from(`GET ${encoded}${rest}`, "latin1") : undefined;
+  return isComplete && encoded !== url ? Buffer.from(`GET ${encoded}${rest}`, "latin1") : undefined;
 }
 
 /** The parser's error codes for non-ASCII bytes and spaces in a URL. */
-const urlFaults: ReadonlySet<string> = new Set(["HPE_INVALID_URL", "HPE_INVALID_CONSTANT"]);
+const urlErrorCodes: ReadonlySet<string> = new Set(["HPE_INVALID_URL", "HPE_INVALID_CONSTANT"]);
 
 /** Returns a fake connection that delivers `request` and writes the response to `socket`. */
 function replay(request: Buffer, socket: Socket): Duplex {
@@ -187,9 +197,9 @@ function replay(request: Buffer, socket: Socket): Duplex {
 }
 
 /** Responds to malformed HTTP with a JSON error and closes the connection, since there's no way to find the next request. */
-function refuseBytes(error: NodeJS.ErrnoException, socket: Duplex): void {
+function rejectMalformed(error: NodeJS.ErrnoException, socket: Duplex): void {
   if (error.code === "ECONNRESET" || !socket.writable) return void socket.destroy();
-  const [status, text] = refusals[error.code ?? ""] ?? ["400 Bad Request", "malformed HTTP request"];
+  const [status, text] = parserErrors[error.code ?? ""] ?? ["400 Bad Request", "malformed HTTP request"];
   const body = JSON.stringify({ error: text });
   const head = `HTTP/1.1 ${status}\r\ncontent-type: application/json\r\ncontent-length: ${body.length}\r\n`;
   socket.end(`${head}connection: close\r\n\r\n${body}`);
@@ -212,7 +222,7 @@ export function isLoopback(ip: string): boolean {
 }
 
 /** Throws `KRON_LISTEN_FAILED` if tokens would cross the network unencrypted and the user hasn't opted in. */
-export function checkIsPrivate(ip: string, isEncrypted: boolean, isInsecure: boolean): void {
+export function checkTransportSecurity(ip: string, isEncrypted: boolean, isInsecure: boolean): void {
   if (isEncrypted || isInsecure || isLoopback(ip)) return;
   const message = `Listening on ${ip} requires TLS, because others on the network could read tokens`;
   throw new KronError("KRON_LISTEN_FAILED", message, {
@@ -227,16 +237,16 @@ const retryAfterSeconds = 1;
  * Opening the directory blocks the event loop. Before closing, the placeholder yields this many times to serve the requests that queued up
  * meanwhile.
  */
-const answeringTurns = 5;
+const drainIterations = 5;
 const pauseMs = 5;
 /** The grace period for open requests at close. */
-const closingMs = 200;
-const notNow = JSON.stringify({
+const closeGraceMs = 200;
+const unavailableBody = JSON.stringify({
   error: "this node is loading the cluster's state",
   code: "KRON_NODE_BEHIND",
   hint: "Try another node, or retry in a moment",
 });
-const healthy = JSON.stringify({ status: "ok" });
+const healthyBody = JSON.stringify({ status: "ok" });
 
 /** A placeholder server that returns 200 for `/healthz` and 503 for everything else. */
 export class UnavailableServer {
@@ -254,7 +264,7 @@ export class UnavailableServer {
     credentials: Credentials | undefined,
     clock: Clock,
   ): Promise<UnavailableServer> {
-    const server = makeServer(answer, credentials);
+    const server = makeServer(respondUnavailable, credentials);
     server.listen(port, host);
     await once(server, "listening");
     // Don't keep the process alive if the directory fails to open.
@@ -264,18 +274,18 @@ export class UnavailableServer {
 
   /** Serves any queued requests, then releases the port. */
   async close(): Promise<void> {
-    for (let turn = 0; turn < answeringTurns; turn += 1) await pause(this.#clock, pauseMs);
+    for (let turn = 0; turn < drainIterations; turn += 1) await sleep(this.#clock, pauseMs);
     const closed = once(this.#server, "close");
     this.#server.close();
-    const cancel = this.#clock.wakeAfter(closingMs, () => this.#server.closeAllConnections());
+    const cancel = this.#clock.wakeAfter(closeGraceMs, () => this.#server.closeAllConnections());
     await closed;
     cancel();
   }
 }
 
-function answer({ url }: IncomingMessage, response: ServerResponse): void {
+function respondUnavailable({ url }: IncomingMessage, response: ServerResponse): void {
   const isAlive = url === "/healthz";
-  const body = isAlive ? healthy : notNow;
+  const body = isAlive ? healthyBody : unavailableBody;
   response.writeHead(isAlive ? 200 : 503, {
     "content-type": "application/json",
     "content-length": Buffer.byteLength(body),
@@ -300,25 +310,30 @@ export interface CredentialFiles {
 const lookEveryMs = 5_000;
 
 /** Dependencies for polling the files. */
-interface CredentialTools {
+interface CredentialDeps {
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
 /** Reads the TLS files. Throws `KRON_TLS_INVALID` if one is missing or invalid, or if the key doesn't match the certificate. */
-export function readCredentials({ certPath, keyPath, caPath, requiresClient }: CredentialFiles): Credentials {
+export function readCredentials({
+  certPath,
+  keyPath,
+  caPath,
+  requiresClient: requiresClientCert,
+}: CredentialFiles): Credentials {
   try {
     const credentials = {
       cert: readFileSync(certPath),
       key: readFileSync(keyPath),
-      requiresClient,
+      requiresClient: requiresClientCert,
       ...(caPath !== undefined && { ca: readFileSync(caPath) }),
     };
     createSecureContext(tlsOptions(credentials));
     return credentials;
   } catch (cause) {
-    const why = messageOf(cause);
-    const message = `Cannot load the TLS certificate ${certPath} and key ${keyPath}: ${why}`;
+    const reason = messageOf(cause);
+    const message = `Cannot load the TLS certificate ${certPath} and key ${keyPath}: ${reason}`;
     throw new KronError("KRON_TLS_INVALID", message, {
       cause,
       hint: "Both files must be PEM, with the server's certificate first, followed by any intermediates",
@@ -333,15 +348,15 @@ export function readCredentials({ certPath, keyPath, caPath, requiresClient }: C
 export function watchCredentials(
   files: CredentialFiles,
   renew: (credentials: Credentials) => void,
-  { clock, logger }: CredentialTools,
+  { clock, logger }: CredentialDeps,
 ): () => void {
-  const check = lookAt(files, renew, logger);
+  const check = createChangeCheck(files, renew, logger);
   let cancel: CancelWait = () => undefined;
-  const lookAgain = (): void => {
+  const poll = (): void => {
     check();
-    cancel = clock.wakeAfter(lookEveryMs, lookAgain, false);
+    cancel = clock.wakeAfter(lookEveryMs, poll, false);
   };
-  cancel = clock.wakeAfter(lookEveryMs, lookAgain, false);
+  cancel = clock.wakeAfter(lookEveryMs, poll, false);
   return () => cancel();
 }
 
@@ -349,17 +364,17 @@ export function watchCredentials(
  * Returns a getter for the current credentials, for code that needs them per connection. It checks the files at most every few seconds. The
  * initial load throws like `readCredentials`; after that, invalid files leave the old credentials in use.
  */
-export function currentCredentials(files: CredentialFiles, { clock, logger }: CredentialTools): () => Credentials {
+export function currentCredentials(files: CredentialFiles, { clock, logger }: CredentialDeps): () => Credentials {
   let current = readCredentials(files);
-  let lookedMs = clock.monotonicMs();
+  let checkedAtMs = clock.monotonicMs();
   const renew = (credentials: Credentials): void => {
     current = credentials;
   };
-  const check = lookAt(files, renew, logger);
+  const check = createChangeCheck(files, renew, logger);
   return () => {
     const nowMs = clock.monotonicMs();
-    if (nowMs - lookedMs >= lookEveryMs) {
-      lookedMs = nowMs;
+    if (nowMs - checkedAtMs >= lookEveryMs) {
+      checkedAtMs = nowMs;
       check();
     }
     return current;
@@ -367,10 +382,14 @@ export function currentCredentials(files: CredentialFiles, { clock, logger }: Cr
 }
 
 /** Returns a function that calls `renew` if the files have changed since its last call. */
-function lookAt(files: CredentialFiles, renew: (credentials: Credentials) => void, logger: Logger): () => void {
-  let seen = stampOf(files);
+function createChangeCheck(
+  files: CredentialFiles,
+  renew: (credentials: Credentials) => void,
+  logger: Logger,
+): () => void {
+  let seen = fingerprintFiles(files);
   return () => {
-    const stamp = stampOf(files);
+    const stamp = fingerprintFiles(files);
     // The certificate and key are replaced separately, so a mismatch now may be resolved by the next check.
     if (stamp !== seen) {
       try {
@@ -385,11 +404,11 @@ function lookAt(files: CredentialFiles, renew: (credentials: Credentials) => voi
 }
 
 /** Returns a fingerprint that changes whenever one of the files is modified or replaced. */
-function stampOf({ certPath, keyPath, caPath }: CredentialFiles): string {
-  return [certPath, keyPath, ...(caPath === undefined ? [] : [caPath])].map(stampOfFile).join(" ");
+function fingerprintFiles({ certPath, keyPath, caPath }: CredentialFiles): string {
+  return [certPath, keyPath, ...(caPath === undefined ? [] : [caPath])].map(fingerprintFile).join(" ");
 }
 
-function stampOfFile(path: string): string {
+function fingerprintFile(path: string): string {
   const found = statSync(path, { throwIfNoEntry: false, bigint: true });
   return found === undefined ? "none" : `${found.ino}:${found.size}:${found.mtimeNs}:${found.ctimeNs}`;
 }

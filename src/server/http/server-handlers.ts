@@ -2,24 +2,17 @@
 
 import { Readable } from "node:stream";
 import { jsonSchemaOf, toJson } from "../../api/contract/json-codec.ts";
-import type {
-  ApiEvent,
-  ApiEventType,
-  EventFeed,
-  EventsQuery,
-  Sample,
-  TakenEvents,
-} from "../../api/contract/results.ts";
+import type { ApiEvent, ApiEventType, EventBatch, EventFeed, EventsQuery, Sample } from "../../api/contract/results.ts";
 import { type HttpName, querySchema, type Route, routes } from "../../api/contract/routes.ts";
 import type { JsonSchema } from "../../api/contract/schema.ts";
-import { event, refusal } from "../../api/contract/server-schemas.ts";
+import { errorResponse, event } from "../../api/contract/server-schemas.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import {
   counter,
+  formatMetrics,
   gauge,
   histogram,
   loadMetrics,
-  metricsText,
   processMetrics,
   readyMetric,
   roleMetrics,
@@ -28,10 +21,10 @@ import { type ApiStatus, Buckets } from "../../api/telemetry/server-stats.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { type Handlers, type Pass, Refusal } from "./call.ts";
+import { type Handlers, HttpError, type OpenSession } from "./call.ts";
 
 /** Dependencies of `serverHandlers`. */
-export interface ServerFacts {
+export interface ServerHandlerDeps {
   readonly api: ServerApi;
   readonly clock: Clock;
   readonly nodeId: string;
@@ -40,7 +33,7 @@ export interface ServerFacts {
   readonly version: string;
   /** Permanently removes a node from the cluster. */
   readonly removeNode: (id: number) => Promise<void>;
-  readonly figures: () => HttpFigures;
+  readonly stats: () => HttpStats;
 }
 
 const roles: Readonly<Record<ApiStatus["role"], "Leader" | "Follower" | "Learner">> = {
@@ -52,22 +45,22 @@ const roles: Readonly<Record<ApiStatus["role"], "Leader" | "Follower" | "Learner
 type ServerRoute = Extract<HttpName, `server.${string}` | `cluster.${string}` | `runtime.${string}` | "events">;
 
 /** Creates the handlers for the server, cluster, and event routes. */
-export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
-  const { api, clock, nodeId, httpAddress = null, version, figures, removeNode } = facts;
+export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
+  const { api, clock, nodeId, httpAddress = null, version, stats, removeNode } = deps;
   return {
     "server.health": () => ({ status: "ok" }),
     "server.readiness"() {
       const { state, reason = null } = api.status();
       if (state === "ready") return { state, reason };
-      throw new Refusal(503, { error: `the server is ${state}`, state, reason }, { "retry-after": "1" });
+      throw new HttpError(503, { error: `the server is ${state}`, state, reason }, { "retry-after": "1" });
     },
-    "server.metrics": ({ tenant, input }) => serverMetrics(api, figures(), tenant, input.maxTimers),
+    "server.metrics": ({ tenant, input }) => serverMetrics(api, stats(), tenant, input.maxTimers),
     "server.openapi": () => openApiDocument(version),
     async events({ tenant, input, caller }) {
       const { type, timerId: name, after: since = caller.lastEventId } = input;
       // The client may have seen events on another node that this one hasn't applied yet. If there's no leader, carry on anyway, because
       // browsers don't reconnect after an error response.
-      if (since !== undefined) await api.caughtUp().catch(() => undefined);
+      if (since !== undefined) await api.catchUp().catch(() => undefined);
       // Unknown types simply match nothing.
       const types = type === undefined ? undefined : (type.split(",") as ApiEventType[]);
       const stream = new EventStream({ api, clock, pass: caller.pass }, { tenant, types, name, since });
@@ -77,11 +70,11 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
     },
     async "cluster.status"({ tenant }) {
       const status = api.status();
-      const own = tenant === undefined ? undefined : await api.tenantFigures(tenant);
+      const own = tenant === undefined ? undefined : await api.tenantStats(tenant);
       const { timers, workers } = own === undefined ? status : { ...own, workers: own.workersAlive };
       const { state, reason = null, startedAtMs } = status;
       const index = own === undefined ? status.appliedIndex : null;
-      const ownId = status.cluster?.nodeId ?? digitsOf(nodeId);
+      const ownId = status.cluster?.nodeId ?? numericNodeId(nodeId);
       const [leaderId, leaderHttp] =
         status.role === "leader" ? [ownId, httpAddress] : [status.leaderId, status.leaderHttp];
       return {
@@ -95,7 +88,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
         startedAtMs,
         timers,
         workers,
-        pauses: await api.ask("pause.list", { tenant: tenant ?? undefined }),
+        pauses: await api.call("pause.list", { tenant: tenant ?? undefined }),
         uptimeMs: Math.max(0, clock.nowMs() - startedAtMs),
         lastLogIndex: index,
         lastApplied: index === null ? null : { index, term: status.appliedTerm },
@@ -113,7 +106,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
     },
     async "cluster.leave"({ input: { nodeId } }) {
       // Parse strictly, since a misread ID would permanently remove the wrong node.
-      const id = /^\D*\d+$/.test(nodeId) ? digitsOf(nodeId) : null;
+      const id = /^\D*\d+$/.test(nodeId) ? numericNodeId(nodeId) : null;
       if (id === null) throw new KronError("KRON_OPTION_INVALID", `Expected a numeric node ID, got ${nodeId}`);
       await removeNode(id);
       return { left: true };
@@ -126,13 +119,13 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
 }
 
 /** Derives a numeric node ID the way Kron for Python does, from the digits in the node's name. */
-function digitsOf(nodeId: string): number | null {
+function numericNodeId(nodeId: string): number | null {
   const digits = Number(nodeId.replace(/\D/g, "") || Number.NaN);
   return Number.isSafeInteger(digits) ? digits : null;
 }
 
 const json = "application/json";
-const refusals: Readonly<Record<string, string>> = {
+const errorDescriptions: Readonly<Record<string, string>> = {
   400: "Invalid request, such as a malformed cron expression or a stale fencing token",
   401: "Missing or invalid token",
   403: "The token doesn't have the required role",
@@ -165,7 +158,7 @@ function openApiDocument(version: string): JsonSchema {
     },
     components: {
       securitySchemes: { token: { type: "http", scheme: "bearer" } },
-      schemas: { Refusal: jsonSchemaOf(refusal.json) },
+      schemas: { Refusal: jsonSchemaOf(errorResponse.json) },
     },
     security: [{ token: [] }],
     paths,
@@ -173,8 +166,10 @@ function openApiDocument(version: string): JsonSchema {
 }
 
 function operation(route: Route): JsonSchema {
-  const { id, role, summary, body, answer, mediaType = json } = route;
-  const refused = Object.entries(refusals).filter(([status]) => body !== undefined || !["413", "415"].includes(status));
+  const { id, role, summary, body, response, mediaType = json } = route;
+  const errors = Object.entries(errorDescriptions).filter(
+    ([status]) => body !== undefined || !["413", "415"].includes(status),
+  );
   return {
     operationId: id,
     summary,
@@ -189,9 +184,9 @@ function operation(route: Route): JsonSchema {
     responses: {
       200: {
         description: "Success",
-        content: { [mediaType]: { schema: jsonSchemaOf(answer.json) } },
+        content: { [mediaType]: { schema: jsonSchemaOf(response.json) } },
       },
-      ...Object.fromEntries(refused.map(([status, description]) => [status, refusalAnswer(description)])),
+      ...Object.fromEntries(errors.map(([status, description]) => [status, refusalAnswer(description)])),
     },
   };
 }
@@ -220,43 +215,43 @@ function refusalAnswer(description: string): JsonSchema {
 // events and is told how many, without holding up anyone else.
 
 /** The heartbeat interval, which shows proxies and clients that the connection is alive. */
-const beatMs = 15_000;
+const heartbeatMs = 15_000;
 /** A client that reads nothing for this many heartbeats is disconnected. */
-const idleBeatsMax = 4;
+const maxIdleHeartbeats = 4;
 
 /** Dependencies of `EventStream`. */
-export interface EventStreamParts {
+export interface EventStreamDeps {
   readonly api: ServerApi;
   readonly clock: Clock;
   /** Used to recheck the client's token before each send. */
-  readonly pass: Pick<Pass, "refusal">;
+  readonly pass: Pick<OpenSession, "refusal">;
 }
 
 /** Streams events until the client disconnects or its token is no longer valid. */
 export class EventStream extends Readable {
-  readonly #parts: EventStreamParts;
+  readonly #deps: EventStreamDeps;
   readonly #feed: EventFeed;
-  #cancelBeat: CancelWait;
-  #hasRoom = false;
-  #idleBeats = 0;
+  #cancelHeartbeat: CancelWait;
+  #canPush = false;
+  #idleHeartbeats = 0;
 
-  constructor(parts: EventStreamParts, query: EventsQuery) {
+  constructor(deps: EventStreamDeps, query: EventsQuery) {
     super();
-    this.#parts = parts;
-    this.#feed = parts.api.events(query, () => this.#pass());
-    this.#cancelBeat = this.#nextBeat();
+    this.#deps = deps;
+    this.#feed = deps.api.events(query, () => this.#flush());
+    this.#cancelHeartbeat = this.#scheduleHeartbeat();
     // Send the position immediately, so the client knows where its feed starts.
-    this.push(`retry: 1000\n${positionText(this.#feed.position())}`);
+    this.push(`retry: 1000\n${formatPosition(this.#feed.position())}`);
   }
 
   override _read(): void {
-    this.#hasRoom = true;
-    this.#idleBeats = 0;
-    this.#pass();
+    this.#canPush = true;
+    this.#idleHeartbeats = 0;
+    this.#flush();
   }
 
   override _destroy(error: Error | null, done: (error?: Error | null) => void): void {
-    this.#cancelBeat();
+    this.#cancelHeartbeat();
     this.#feed.close();
     done(error);
   }
@@ -265,77 +260,77 @@ export class EventStream extends Readable {
   finish(): void {
     if (this.destroyed || this.readableEnded) return;
     // Prevent any push after the end of the stream.
-    this.#hasRoom = false;
+    this.#canPush = false;
     this.#feed.close();
     this.push(null);
   }
 
-  #pass(): void {
-    if (!this.#hasRoom || this.destroyed) return;
+  #flush(): void {
+    if (!this.#canPush || this.destroyed) return;
     const taken = this.#feed.take();
     const { events, lostCount } = taken;
     if (events.length === 0 && lostCount === 0) return;
-    this.#send((lostCount > 0 ? lostText(taken) : "") + events.map(eventText).join(""));
+    this.#send((lostCount > 0 ? formatLostEvent(taken) : "") + events.map(formatEvent).join(""));
   }
 
   #send(text: string): void {
     // The client will get the error when it reconnects.
-    if (this.#parts.pass.refusal() !== undefined) {
+    if (this.#deps.pass.refusal() !== undefined) {
       this.finish();
       return;
     }
-    this.#hasRoom = false;
+    this.#canPush = false;
     this.push(text);
   }
 
-  #nextBeat(): CancelWait {
-    return this.#parts.clock.wakeAfter(beatMs, () => this.#beat(), false);
+  #scheduleHeartbeat(): CancelWait {
+    return this.#deps.clock.wakeAfter(heartbeatMs, () => this.#onHeartbeat(), false);
   }
 
-  #beat(): void {
-    this.#cancelBeat = this.#nextBeat();
-    this.#idleBeats += 1;
-    if (this.#hasRoom) this.#send(positionText(this.#feed.position()));
-    else if (this.#idleBeats > idleBeatsMax) this.destroy();
+  #onHeartbeat(): void {
+    this.#cancelHeartbeat = this.#scheduleHeartbeat();
+    this.#idleHeartbeats += 1;
+    if (this.#canPush) this.#send(formatPosition(this.#feed.position()));
+    else if (this.#idleHeartbeats > maxIdleHeartbeats) this.destroy();
   }
 }
 
 /** Formats an event. Clients send its `id` back as `Last-Event-ID` when they reconnect. */
-function eventText(one: ApiEvent): string {
-  return `id: ${one.id}\nevent: ${one.type}\ndata: ${JSON.stringify(toJson(event, one))}\n\n`;
+function formatEvent(apiEvent: ApiEvent): string {
+  return `id: ${apiEvent.id}\nevent: ${apiEvent.type}\ndata: ${JSON.stringify(toJson(event, apiEvent))}\n\n`;
 }
 
 /** Formats the `LOST` event, which tells the client how many events it missed. */
-function lostText({ lostCount: count, isExact }: TakenEvents): string {
+function formatLostEvent({ lostCount: count, isExact }: EventBatch): string {
   return `event: LOST\ndata: ${JSON.stringify(isExact ? { count } : { count, is_exact: false })}\n\n`;
 }
 
 /** Formats a message that only updates the client's resume position. */
-function positionText(position: string | undefined): string {
+function formatPosition(position: string | undefined): string {
   return position === undefined ? ":\n\n" : `id: ${position}\n\n`;
 }
 
 // Prometheus metrics for the scheduler and the HTTP server. See docs/operations/metrics.md.
 
 /** HTTP server stats. */
-interface HttpFigures {
-  readonly requests: RequestTally;
+interface HttpStats {
+  readonly requests: RequestCounters;
   readonly connections: number;
 }
 
 /** Renders metrics in the Prometheus text format, restricted to `tenant` if there is one. */
 async function serverMetrics(
   api: ServerApi,
-  own: HttpFigures,
+  own: HttpStats,
   tenant: Tenant | undefined,
   maxTimers?: number,
 ): Promise<string> {
-  const metrics = await api.ask("runtime.metrics", { tenant: tenant === null ? "" : tenant, maxTimers });
+  const metrics = await api.call("runtime.metrics", { tenant: tenant === null ? "" : tenant, maxTimers });
   const { state, role, startedAtMs } = api.status();
   if (tenant !== undefined) {
-    return metricsText([readyMetric(state === "ready"), ...loadMetrics(await api.tenantFigures(tenant)), ...metrics]);
+    return formatMetrics([readyMetric(state === "ready"), ...loadMetrics(await api.tenantStats(tenant)), ...metrics]);
   }
-  return metricsText([
+  return formatMetrics([
     ...roleMetrics(state === "ready", role === "leader"),
     ...metrics,
     counter("kron_http_requests_total", "HTTP requests by route and status.", own.requests.counts),
@@ -351,21 +346,21 @@ async function serverMetrics(
 
 const boundsSeconds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 5] as const;
 /** Long polls and streams would skew the latency histogram. */
-const waiting: ReadonlySet<string> = new Set([routes["worker.poll"].id, routes.events.id]);
+const longLivedRoutes: ReadonlySet<string> = new Set([routes["worker.poll"].id, routes.events.id]);
 
 /** Counts requests by route and status. */
-export class RequestTally {
+export class RequestCounters {
   readonly #counts = new Map<string, { readonly route: string; readonly status: number; count: number }>();
   /** Request durations, excluding worker polls and event streams. */
   readonly seconds = new Buckets(boundsSeconds);
 
   /** Records a request. `route` is its OpenAPI operation ID, or `none` if no route matched. */
-  add(route: string, status: number, tookMs: number): void {
+  add(route: string, status: number, durationMs: number): void {
     const key = `${route} ${status}`;
-    const counted = this.#counts.get(key);
-    if (counted === undefined) this.#counts.set(key, { route, status, count: 1 });
-    else counted.count += 1;
-    if (!waiting.has(route)) this.seconds.add(tookMs / 1_000);
+    const entry = this.#counts.get(key);
+    if (entry === undefined) this.#counts.set(key, { route, status, count: 1 });
+    else entry.count += 1;
+    if (!longLivedRoutes.has(route)) this.seconds.add(durationMs / 1_000);
   }
 
   /** The counts as labeled samples. */

@@ -5,25 +5,29 @@ import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
 import { claims as claimsForm } from "../../api/contract/run-schemas.ts";
 import type { Claim, ClaimRequest, Report } from "../../api/contract/work-api.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
-import type { ImplementedName } from "../../api/handlers/handlers.ts";
+import type { HandlerName } from "../../api/handlers/handlers.ts";
 import type { Tenant } from "../../core/model/ids.ts";
-import { processText } from "../../core/model/run-details.ts";
-import { readTags } from "../../core/model/tags.ts";
-import { readTaskName } from "../../core/options/target-options.ts";
-import { readTaskLimit } from "../../core/policy/task-limit.ts";
-import { type Handlers, type Pass, refusedReport } from "./call.ts";
+import { formatProcess } from "../../core/model/run-details.ts";
+import { parseTags } from "../../core/model/tags.ts";
+import { parseTaskName } from "../../core/options/target-options.ts";
+import { parseTaskLimit } from "../../core/policy/task-limit.ts";
+import { type Handlers, type OpenSession, rejectedReportError } from "./call.ts";
 
 /** Kron for Python workers time out after 20 seconds and treat that as an error. */
-const waitMsUnlessGiven = 15_000;
+const defaultPollWaitMs = 15_000;
 
-type WorkRoute = Exclude<Extract<HttpName, `run.${string}` | `worker.${string}`>, ImplementedName>;
+type WorkRoute = Exclude<Extract<HttpName, `run.${string}` | `worker.${string}`>, HandlerName>;
 
 /** Creates the handlers for the worker routes. */
 export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
   /** Reports one attempt's result. Throws if the report is rejected. */
-  const end = async (tenant: Tenant | undefined, workerId: string, report: Report): Promise<{ readonly ok: true }> => {
+  const reportResult = async (
+    tenant: Tenant | undefined,
+    workerId: string,
+    report: Report,
+  ): Promise<{ readonly ok: true }> => {
     const [result] = await api.report(workerId, tenant, [report]);
-    if (result?.ok === false) throw refusedReport(result.reason ?? "not-active");
+    if (result?.ok === false) throw rejectedReportError(result.reason ?? "not-active");
     return { ok: true };
   };
   return {
@@ -31,15 +35,15 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
     async "worker.register"({ tenant = null, input }) {
       const { workerId: id, tasks, leaseSeconds, limits = [], tags = [], process } = input;
       const { leaseMs = typeof leaseSeconds === "number" ? Math.round(leaseSeconds * 1_000) : undefined } = input;
-      const read = limits.map(({ task, ...limit }) => readTaskLimit(task, limit));
+      const parsedLimits = limits.map(({ task, ...limit }) => parseTaskLimit(task, limit));
       await api.registerWorker({
         id,
         tenant,
         tasks,
         leaseMs,
-        process: process && processText(process),
-        limits: read.filter((limit) => limit !== undefined),
-        tags: tags.map((one) => [readTaskName(one.task, "task"), ...readTags(one.tags)]),
+        process: process && formatProcess(process),
+        limits: parsedLimits.filter((limit) => limit !== undefined),
+        tags: tags.map((one) => [parseTaskName(one.task, "task"), ...parseTags(one.tags)]),
       });
       return { registered: true };
     },
@@ -50,36 +54,36 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
       return { ok: true, ...(await api.heartbeat(workerId, tenant, [report])) };
     },
     async "worker.poll"({ tenant, input, caller }) {
-      const { max, waitMs = waitMsUnlessGiven } = input;
-      const wish = { ...input, tenant, max: max ?? 1, waitMs, signal: caller.signal };
-      const claims = await claimRuns(api, wish, caller.pass);
-      if (claims.length > 0) caller.onUndelivered(() => void giveBack(api, wish, claims));
-      const answer = toJson(claimsForm, { runs: claims }) as RouteOutput<"worker.poll">;
-      if (max !== undefined) return answer;
+      const { max, waitMs = defaultPollWaitMs } = input;
+      const request = { ...input, tenant, max: max ?? 1, waitMs, signal: caller.signal };
+      const claims = await claimRuns(api, request, caller.pass);
+      if (claims.length > 0) caller.onUndelivered(() => void release(api, request, claims));
+      const response = toJson(claimsForm, { runs: claims }) as RouteOutput<"worker.poll">;
+      if (max !== undefined) return response;
       // Kron for Python workers claim one run at a time. They expect a `timer` field, and a null `payload` if there is none.
-      const [run] = (answer as { readonly runs: readonly object[] }).runs;
-      return run === undefined ? null : ({ timer: claims[0]?.timerId, payload: null, ...run } as typeof answer);
+      const [run] = (response as { readonly runs: readonly object[] }).runs;
+      return run === undefined ? null : ({ timer: claims[0]?.timerId, payload: null, ...run } as typeof response);
     },
     async "run.complete"({ tenant, input: { workerId, requestId, runs } }) {
       return { runs: await api.report(workerId, tenant, runs, requestId) };
     },
     "run.succeed": ({ tenant, input: { workerId, ...report } }) =>
-      end(tenant, workerId, { ...report, outcome: "succeeded" }),
+      reportResult(tenant, workerId, { ...report, outcome: "succeeded" }),
     "run.fail": ({ tenant, input: { workerId, error: message, ...report } }) =>
-      end(tenant, workerId, { ...report, outcome: "failed", error: { message } }),
+      reportResult(tenant, workerId, { ...report, outcome: "failed", error: { message } }),
   };
 }
 
 /** Long-polls for runs. If the worker disconnected or its token was revoked during the wait, releases them and returns none. */
-async function claimRuns(api: ServerApi, wish: ClaimRequest, pass: Pass): Promise<readonly Claim[]> {
-  const claims = await api.claim(wish);
-  if (claims.length === 0 || (!wish.signal.aborted && pass.refusal() === undefined)) return claims;
-  await giveBack(api, wish, claims);
+async function claimRuns(api: ServerApi, request: ClaimRequest, pass: OpenSession): Promise<readonly Claim[]> {
+  const claims = await api.claim(request);
+  if (claims.length === 0 || (!request.signal.aborted && pass.refusal() === undefined)) return claims;
+  await release(api, request, claims);
   return [];
 }
 
 /** Releases runs that the worker never received, so other workers can claim them immediately. */
-async function giveBack(api: ServerApi, { workerId, tenant }: ClaimRequest, claims: readonly Claim[]): Promise<void> {
+async function release(api: ServerApi, { workerId, tenant }: ClaimRequest, claims: readonly Claim[]): Promise<void> {
   const released = claims.map(({ runId, fencingToken }) => ({ outcome: "released", runId, fencingToken }) as const);
   // If this fails, the runs become available when their leases expire.
   await api.report(workerId, tenant, released).catch(() => undefined);

@@ -5,16 +5,16 @@
 
 import { createHash } from "node:crypto";
 import { dirname } from "node:path";
-import { quietly, removeIfThere, synced, writeFully } from "../../journal/fs/files.ts";
+import { ignoreErrors, removeIfExists, syncFile, writeFully } from "../../journal/fs/files.ts";
 import { isInUse } from "../../journal/fs/node-disk.ts";
-import type { Clock, Disk, FileHandle, SnapshotBatch, SnapshotRange, SnapshotStore } from "../../ports.ts";
+import type { Clock, Disk, FileHandle, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import { corruptError, writeError } from "../errors.ts";
 import { hashBytes, openPagesFile, type PagesFile, PagesWriter } from "./pages-file.ts";
-import { discard, nextPath, OneAtATime, placeFile } from "./snapshot-files.ts";
+import { commitFile, discard, nextPath, WriteGuard } from "./snapshot-files.ts";
 
-/** Options for `openFileStore`. */
-export interface FileStoreOptions {
+/** Options for `openFileBackend`. */
+export interface FileBackendOptions {
   readonly disk: Disk;
   readonly clock: Clock;
 }
@@ -25,25 +25,25 @@ export interface FileStoreOptions {
  *
  * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
  */
-export async function openFileStore(path: string, options: FileStoreOptions): Promise<SnapshotStore> {
+export async function openFileBackend(path: string, options: FileBackendOptions): Promise<SnapshotBackend> {
   const { disk, clock } = options;
   const file = disk.exists(path) ? await openPagesFile(disk, clock, path) : undefined;
-  return new FileStore(path, options, file);
+  return new FileBackend(path, options, file);
 }
 
-class FileStore implements SnapshotStore {
+class FileBackend implements SnapshotBackend {
   readonly kind = "file";
   readonly #path: string;
   readonly #disk: Disk;
   readonly #clock: Clock;
-  readonly #turn: OneAtATime;
+  readonly #guard: WriteGuard;
   #file: PagesFile | undefined;
 
-  constructor(path: string, { disk, clock }: FileStoreOptions, file: PagesFile | undefined) {
+  constructor(path: string, { disk, clock }: FileBackendOptions, file: PagesFile | undefined) {
     this.#path = path;
     this.#disk = disk;
     this.#clock = clock;
-    this.#turn = new OneAtATime(path);
+    this.#guard = new WriteGuard(path);
     this.#file = file;
   }
 
@@ -52,24 +52,24 @@ class FileStore implements SnapshotStore {
   }
 
   get(key: Uint8Array): Uint8Array | undefined {
-    this.#turn.requireOpen();
+    this.#guard.throwIfClosed();
     const value = this.#file?.get(key);
     return value === undefined ? undefined : new Uint8Array(value);
   }
 
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
-    this.#turn.requireOpen();
+    this.#guard.throwIfClosed();
     this.#file?.visit(range, visit);
   }
 
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void> {
-    return this.#turn.run(async () => {
+    return this.#guard.run(async () => {
       const writer = new PagesWriter(this.#disk, this.#path);
       try {
-        await fill(this.#turn.guard(writer));
+        await fill(this.#guard.guard(writer));
         const slice = new TimeSlice(this.#clock);
-        await this.#keepOthers(writer, slice);
-        this.#turn.requireOpen();
+        await this.#copyUnchanged(writer, slice);
+        this.#guard.throwIfClosed();
         this.#replace(await writer.finish(slice));
       } catch (error) {
         writer.discard();
@@ -79,19 +79,19 @@ class FileStore implements SnapshotStore {
   }
 
   copyTo(path: string): Promise<void> {
-    return this.#turn.run(async () => {
+    return this.#guard.run(async () => {
       const file = this.#file;
       const next = nextPath(path);
       let copy: FileHandle | undefined;
       try {
         if (file === undefined) throw new Error("There is nothing to copy yet");
-        removeIfThere(this.#disk, next);
+        removeIfExists(this.#disk, next);
         copy = this.#disk.openWrite(next, { create: true, exclusive: true });
         await this.#copy(file, copy);
-        await synced(this.#disk, copy);
+        await syncFile(this.#disk, copy);
         this.#disk.close(copy);
         copy = undefined;
-        placeFile(this.#disk, path);
+        commitFile(this.#disk, path);
       } catch (error) {
         discard(this.#disk, copy, next);
         throw writeError(path, error);
@@ -100,23 +100,23 @@ class FileStore implements SnapshotStore {
   }
 
   async close(): Promise<void> {
-    await this.#turn.close();
+    await this.#guard.close();
     this.#file?.close();
     this.#file = undefined;
   }
 
   /** Copies over the values that this write didn't touch. */
-  async #keepOthers(writer: PagesWriter, slice: TimeSlice): Promise<void> {
+  async #copyUnchanged(writer: PagesWriter, slice: TimeSlice): Promise<void> {
     const file = this.#file;
     if (file === undefined) return;
     const read = file.reader();
-    for (const [index, text] of file.keys.entries()) {
-      if (writer.decides(text)) continue;
+    for (const [index, keyString] of file.keys.entries()) {
+      if (writer.hasChanged(keyString)) continue;
       const sealed = read(index);
-      writer.putSealed(text, sealed);
+      writer.putSealed(keyString, sealed);
       if (slice.spend(sealed.length)) {
         await slice.next();
-        this.#turn.requireOpen();
+        this.#guard.throwIfClosed();
       }
     }
   }
@@ -141,7 +141,7 @@ class FileStore implements SnapshotStore {
       throw writeError(this.#path, error);
     }
     this.#file = written;
-    if (old !== undefined && !mustClose) quietly(() => old.close());
+    if (old !== undefined && !mustClose) ignoreErrors(() => old.close());
   }
 
   /** Copies the whole file, verifying its digest along the way. */
@@ -151,7 +151,7 @@ class FileStore implements SnapshotStore {
     const hashAt = file.bytes - hashBytes;
     let at = 0;
     await file.stream(new TimeSlice(this.#clock), (bytes) => {
-      this.#turn.requireOpen();
+      this.#guard.throwIfClosed();
       writeFully(this.#disk, copy, bytes, at);
       const before = Math.min(bytes.length, Math.max(0, hashAt - at));
       hash.update(bytes.subarray(0, before));

@@ -10,22 +10,22 @@
 
 import { constants as copying } from "node:fs";
 import { copyFile } from "node:fs/promises";
-import { quietly, synced } from "../../journal/fs/files.ts";
-import type { Disk, SnapshotBatch, SnapshotRange, SnapshotStore } from "../../ports.ts";
+import { ignoreErrors, syncFile } from "../../journal/fs/files.ts";
+import type { Disk, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";
-import { openSealed } from "../codec/keys.ts";
+import { unsealValue } from "../codec/keys.ts";
 import { corruptError, writeError } from "../errors.ts";
 import { type Mapping, mapPrivateCopy } from "./lmdb-copy.ts";
 import type { Database } from "./lmdb-database.ts";
 import { type Header, readHeader } from "./lmdb-header.ts";
 import { appendPut, appendRemoval, type BatchChunk } from "./lmdb-job.ts";
 import { openVerified, verifyLmdb } from "./lmdb-verify.ts";
-import { makeEmptyFile, writeLmdb } from "./lmdb-write.ts";
-import { discard, nextPath, OneAtATime, placeFile } from "./snapshot-files.ts";
+import { createEmptyFile, writeLmdb } from "./lmdb-write.ts";
+import { commitFile, discard, nextPath, WriteGuard } from "./snapshot-files.ts";
 
-/** Options for `openLmdbStore`. */
-export interface LmdbStoreOptions {
+/** Options for `openLmdbBackend`. */
+export interface LmdbBackendOptions {
   /** LMDB itself bypasses this, so it must be backed by the real file system. */
   readonly disk: Disk;
   /** For readers without the directory lock. They see the content as of opening, and write nothing to the directory. */
@@ -36,40 +36,40 @@ export interface LmdbStoreOptions {
  * Verifies and opens the LMDB file at `path`. If there is none, the first write creates it. Rejects with `KRON_SNAPSHOT_CORRUPT` or
  * `KRON_SNAPSHOT_FAILED`.
  */
-export async function openLmdbStore(path: string, options: LmdbStoreOptions): Promise<SnapshotStore> {
+export async function openLmdbBackend(path: string, options: LmdbBackendOptions): Promise<SnapshotBackend> {
   const { disk, readOnly = false } = options;
-  if (!disk.exists(path)) return new LmdbStore(path, options, "missing");
+  if (!disk.exists(path)) return new LmdbBackend(path, options, "missing");
   if (!readOnly) {
     try {
       await verifyLmdb(disk, path);
-      return new LmdbStore(path, options, "verified");
+      return new LmdbBackend(path, options, "verified");
     } catch (error) {
       // There's no room for LMDB's lock file, but there may be in the temporary directory.
       if (!isKronError(error, "KRON_DISK_FULL")) throw error;
     }
   }
-  return new LmdbStore(path, options, "verified", await mapPrivateCopy(disk, path));
+  return new LmdbBackend(path, options, "verified", await mapPrivateCopy(disk, path));
 }
 
 /** `verified` is safe to read, and `own` also to update. A failed update leaves the file `suspect` until it's verified again. */
 type FileState = "missing" | "verified" | "own" | "suspect";
 
-class LmdbStore implements SnapshotStore {
+class LmdbBackend implements SnapshotBackend {
   readonly kind = "lmdb";
   readonly #path: string;
-  readonly #options: LmdbStoreOptions;
+  readonly #options: LmdbBackendOptions;
   readonly #disk: Disk;
-  readonly #turn: OneAtATime;
+  readonly #guard: WriteGuard;
   #state: FileState;
   #mapping: Mapping | undefined;
   #isCommitting = false;
   #bytes = 0;
 
-  constructor(path: string, options: LmdbStoreOptions, state: FileState, copy?: Mapping) {
+  constructor(path: string, options: LmdbBackendOptions, state: FileState, copy?: Mapping) {
     this.#path = path;
     this.#options = options;
     this.#disk = options.disk;
-    this.#turn = new OneAtATime(path);
+    this.#guard = new WriteGuard(path);
     this.#state = state;
     this.#mapping = copy;
     this.#updateSize();
@@ -93,12 +93,12 @@ class LmdbStore implements SnapshotStore {
   }
 
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void> {
-    return this.#turn.run(async () => {
+    return this.#guard.run(async () => {
       this.#requireWritable();
       const chunks: BatchChunk[] = [];
       const batch = { put: appendPut.bind(undefined, chunks), remove: appendRemoval.bind(undefined, chunks) };
-      await fill(this.#turn.guard(batch));
-      this.#turn.requireOpen();
+      await fill(this.#guard.guard(batch));
+      this.#guard.throwIfClosed();
       if (chunks.length === 0 && this.#state !== "missing") return;
       this.#unmap();
       this.#isCommitting = true;
@@ -112,14 +112,14 @@ class LmdbStore implements SnapshotStore {
   }
 
   copyTo(path: string): Promise<void> {
-    return this.#turn.run(async () => {
+    return this.#guard.run(async () => {
       this.#requireWritable();
       const next = nextPath(path);
       try {
         if (this.#state === "missing") throw new Error("There is nothing to copy yet");
         await copyFile(this.#path, next, copying.COPYFILE_FICLONE);
         await verifyLmdb(this.#disk, next, this.#path);
-        await this.#place(next, path);
+        await this.#commitFile(next, path);
       } catch (error) {
         discard(this.#disk, undefined, next);
         throw writeError(path, error);
@@ -128,13 +128,13 @@ class LmdbStore implements SnapshotStore {
   }
 
   async close(): Promise<void> {
-    await this.#turn.close();
+    await this.#guard.close();
     this.#unmap();
   }
 
   /** Maps the file until the end of this event loop iteration, so that its pages don't stay in our resident memory. */
   #database(): Database | undefined {
-    this.#turn.requireOpen();
+    this.#guard.throwIfClosed();
     if (this.#state === "missing") return undefined;
     if (this.#isCommitting) throw new KronError("KRON_SNAPSHOT_FAILED", `Cannot read ${this.#path} during a commit`);
     if (this.#mapping === undefined) {
@@ -155,13 +155,13 @@ class LmdbStore implements SnapshotStore {
   }
 
   #unseal(key: Uint8Array, sealed: Uint8Array): Uint8Array {
-    const value = openSealed(key, sealed);
+    const value = unsealValue(key, sealed);
     if (value === undefined) throw corruptError(this.#path, "Checksum mismatch");
     return value;
   }
 
   #updateSize(): void {
-    quietly(() => {
+    ignoreErrors(() => {
       this.#bytes = this.#disk.stat(this.#path)?.bytes ?? this.#bytes;
     });
   }
@@ -171,9 +171,9 @@ class LmdbStore implements SnapshotStore {
     if (this.#state === "suspect") await verifyLmdb(this.#disk, this.#path);
     const next = nextPath(this.#path);
     try {
-      makeEmptyFile(this.#disk, next);
+      createEmptyFile(this.#disk, next);
       await writeLmdb(this.#disk, { path: next, source: this.#state === "missing" ? undefined : this.#path, chunks });
-      await this.#place(next, this.#path);
+      await this.#commitFile(next, this.#path);
       this.#state = "own";
     } catch (error) {
       discard(this.#disk, undefined, next);
@@ -188,7 +188,7 @@ class LmdbStore implements SnapshotStore {
     } catch (error) {
       // Replacing the file takes more space than updating it, which is the last thing a full disk needs.
       if (!isKronError(error, "KRON_DISK_FULL")) this.#state = "suspect";
-      quietly(() => this.#truncate(before));
+      ignoreErrors(() => this.#truncate(before));
       throw writeError(this.#path, error);
     }
   }
@@ -206,14 +206,14 @@ class LmdbStore implements SnapshotStore {
   }
 
   /** Syncs `next` and renames it to `path`. */
-  async #place(next: string, path: string): Promise<void> {
+  async #commitFile(next: string, path: string): Promise<void> {
     const handle = this.#disk.openWrite(next, { create: false });
     try {
-      await synced(this.#disk, handle);
+      await syncFile(this.#disk, handle);
     } finally {
       this.#disk.close(handle);
     }
-    placeFile(this.#disk, path);
+    commitFile(this.#disk, path);
   }
 
   #requireWritable(): void {

@@ -9,7 +9,7 @@ import { constants, mkdtempSync, rmSync } from "node:fs";
 import { copyFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { quietly } from "../../journal/fs/files.ts";
+import { ignoreErrors } from "../../journal/fs/files.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import type { Disk } from "../../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../../primitives/errors.ts";
@@ -29,7 +29,7 @@ const maxCopyAttempts = 20;
 /** Copies, verifies and maps the file at `path`. Rejects with `KRON_SNAPSHOT_CORRUPT` or `KRON_SNAPSHOT_FAILED`. */
 export async function mapPrivateCopy(disk: Disk, path: string): Promise<Mapping> {
   let directory: string | undefined;
-  const removeCopy = (): void => quietly(() => directory && rmSync(directory, { recursive: true, force: true }));
+  const removeCopy = (): void => ignoreErrors(() => directory && rmSync(directory, { recursive: true, force: true }));
   try {
     directory = mkdtempSync(join(tmpdir(), "kron-read-"));
     const copy = join(directory, "kron.snapshot");

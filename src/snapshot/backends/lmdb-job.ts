@@ -1,7 +1,7 @@
 /** The protocol between the main thread and the LMDB writer thread. */
 
 import { viewOf } from "../../primitives/bytes.ts";
-import { requireKey, sealBytes, sealValue } from "../codec/keys.ts";
+import { sealBytes, sealValue, validateKey } from "../codec/keys.ts";
 
 /** Changes to commit to the file at `path`. */
 export interface LmdbWrite {
@@ -18,15 +18,15 @@ export interface LmdbJob extends LmdbWrite {
 }
 
 /** The thread hasn't started yet. */
-export const gateOpen = 0;
+export const gateIdle = 0;
 /** The thread is loading or using lmdb, so the process must not exit. */
 export const gateBusy = 1;
 /** The thread is done with lmdb. */
-export const gateOver = 2;
+export const gateDone = 2;
 /** The process is exiting, so the thread must not start. */
-export const gateShut = 3;
+export const gateClosed = 3;
 /** The process is exiting and is waiting for the current transaction. The thread must not start another. */
-export const gateEnding = 4;
+export const gateExiting = 4;
 
 /** What the writer thread reports back. */
 export type LmdbResult =
@@ -55,13 +55,13 @@ export interface Change {
 
 const headerBytes = 5;
 const removal = 0xffff_ffff;
-const chunkBytesMin = 1024 * 1024;
+const minChunkBytes = 1024 * 1024;
 
 /** Appends a put, copying both `key` and `value`. */
 export function appendPut(chunks: BatchChunk[], key: Uint8Array, value: Uint8Array): void {
-  requireKey(key);
+  validateKey(key);
   const sealedBytes = sealBytes + value.length;
-  const chunk = roomFor(chunks, headerBytes + key.length + sealedBytes);
+  const chunk = chunkWithRoom(chunks, headerBytes + key.length + sealedBytes);
   const at = appendHeader(chunk, key, sealedBytes);
   sealValue(chunk.bytes, at, key, value);
   chunk.used = at + sealedBytes;
@@ -69,8 +69,8 @@ export function appendPut(chunks: BatchChunk[], key: Uint8Array, value: Uint8Arr
 
 /** Appends a removal. */
 export function appendRemoval(chunks: BatchChunk[], key: Uint8Array): void {
-  requireKey(key);
-  const chunk = roomFor(chunks, headerBytes + key.length);
+  validateKey(key);
+  const chunk = chunkWithRoom(chunks, headerBytes + key.length);
   chunk.used = appendHeader(chunk, key, removal);
 }
 
@@ -95,10 +95,10 @@ function appendHeader(chunk: BatchChunk, key: Uint8Array, size: number): number 
   return used + headerBytes + key.length;
 }
 
-function roomFor(chunks: BatchChunk[], bytes: number): BatchChunk {
+function chunkWithRoom(chunks: BatchChunk[], bytes: number): BatchChunk {
   const last = chunks.at(-1);
   if (last !== undefined && last.bytes.length - last.used >= bytes) return last;
-  const chunk = { bytes: new Uint8Array(Math.max(chunkBytesMin, bytes)), used: 0 };
+  const chunk = { bytes: new Uint8Array(Math.max(minChunkBytes, bytes)), used: 0 };
   chunks.push(chunk);
   return chunk;
 }

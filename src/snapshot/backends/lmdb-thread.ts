@@ -12,7 +12,7 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { messageOf } from "../../primitives/errors.ts";
 import { type Database, type Lmdb, loadLmdb, openDatabase } from "./lmdb-database.ts";
-import { changesOf, gateBusy, gateOpen, gateOver, type LmdbJob, type LmdbResult } from "./lmdb-job.ts";
+import { changesOf, gateBusy, gateDone, gateIdle, type LmdbJob, type LmdbResult } from "./lmdb-job.ts";
 
 /** LMDB buffers a whole transaction in memory, so a large file is copied in batches. */
 const copyBatchBytes = 16 * 1024 * 1024;
@@ -20,14 +20,14 @@ const copyBatchBytes = 16 * 1024 * 1024;
 const { path, source, chunks, gate } = workerData as LmdbJob;
 let result: LmdbResult | undefined;
 // From here on, the process must not exit. Terminating a thread while it loads lmdb aborts the process.
-if (Atomics.compareExchange(gate, 0, gateOpen, gateBusy) === gateOpen) {
+if (Atomics.compareExchange(gate, 0, gateIdle, gateBusy) === gateIdle) {
   try {
     const lmdb = loadLmdb(import.meta.url);
     if (typeof lmdb === "string") result = { kind: "unavailable", reason: lmdb };
     // Don't start a write if the process is exiting.
     else if (Atomics.load(gate, 0) === gateBusy) result = writeAll(lmdb);
   } finally {
-    Atomics.store(gate, 0, gateOver);
+    Atomics.store(gate, 0, gateDone);
     Atomics.notify(gate, 0);
   }
 }

@@ -2,7 +2,7 @@
 
 import { writeSync } from "node:fs";
 import { messageOf } from "../../primitives/errors.ts";
-import { openSealed } from "../codec/keys.ts";
+import { unsealValue } from "../codec/keys.ts";
 import { type Database, loadLmdb, openDatabase } from "./lmdb-database.ts";
 import type { VerifierReport } from "./lmdb-verify.ts";
 
@@ -28,7 +28,7 @@ function verifyEntries(database: Database): void {
   let count = 0;
   let previous: Uint8Array = new Uint8Array(0);
   for (const { key, value } of database.getRange()) {
-    if (openSealed(key, value) === undefined) throw new Error("checksum mismatch");
+    if (unsealValue(key, value) === undefined) throw new Error("checksum mismatch");
     if (Buffer.compare(previous, key) >= 0) throw new Error("keys are out of order");
     // Unlike a scan, a lookup depends on the keys in branch pages.
     const found = database.getBinaryFast(key);

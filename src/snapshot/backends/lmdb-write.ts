@@ -2,19 +2,19 @@
 
 import { execFile } from "node:child_process";
 import { Worker } from "node:worker_threads";
-import { createFile, quietly, removeIfThere } from "../../journal/fs/files.ts";
+import { createFile, ignoreErrors, removeIfExists } from "../../journal/fs/files.ts";
 import type { Disk } from "../../ports.ts";
 import { messageOf } from "../../primitives/errors.ts";
-import { leaveDeletedFolder, ownFile } from "../../system/process/package-files.ts";
-import { isDiskTrouble, lmdbFailure, writeError } from "../errors.ts";
+import { leaveDeletedDirectory, ownFile } from "../../system/process/package-files.ts";
+import { isDiskError, lmdbWriteError, writeError } from "../errors.ts";
 import { emptyLmdbFile } from "./lmdb-header.ts";
 import {
   appendPut,
   type BatchChunk,
   gateBusy,
-  gateEnding,
-  gateOpen,
-  gateShut,
+  gateClosed,
+  gateExiting,
+  gateIdle,
   type LmdbJob,
   type LmdbResult,
   type LmdbWrite,
@@ -22,7 +22,7 @@ import {
 import { lmdbLockPath, nextPath, snapshotPath } from "./snapshot-files.ts";
 
 /** How long an exiting process waits for a transaction to finish. */
-const exitWaitMsMax = 30_000;
+const maxExitWaitMs = 30_000;
 
 /** Enough for LMDB's lock file on every platform. */
 const lockBytes = 16_384;
@@ -35,7 +35,7 @@ export async function writeLmdb(disk: Disk, write: LmdbWrite): Promise<void> {
   const { path, source } = write;
   const run = (): Promise<LmdbResult> => withLockFile(disk, path, () => runLmdb(write));
   const result = await (source === undefined ? run() : withLockFile(disk, source, run));
-  if (result.kind !== "done") throw lmdbFailure(path, result);
+  if (result.kind !== "done") throw lmdbWriteError(path, result);
 }
 
 /** Runs `work` while the LMDB file at `path` has a lock file. */
@@ -54,7 +54,7 @@ export async function withLockFile<T>(disk: Disk, path: string, work: () => Prom
  */
 export function createLockFile(disk: Disk, path: string): () => void {
   const lock = lmdbLockPath(path);
-  const remove = (): void => quietly(() => removeIfThere(disk, lock));
+  const remove = (): void => ignoreErrors(() => removeIfExists(disk, lock));
   try {
     writeFile(disk, lock, new Uint8Array(lockBytes));
   } catch (error) {
@@ -65,12 +65,12 @@ export function createLockFile(disk: Disk, path: string): () => void {
 }
 
 /** Creates an empty LMDB file ourselves, because LMDB crashes the process if it fails to create one. */
-export function makeEmptyFile(disk: Disk, path: string): void {
+export function createEmptyFile(disk: Disk, path: string): void {
   writeFile(disk, path, emptyLmdbFile());
 }
 
 function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
-  removeIfThere(disk, path);
+  removeIfExists(disk, path);
   createFile(disk, path, bytes);
 }
 
@@ -79,13 +79,13 @@ async function runLmdb(write: LmdbWrite): Promise<LmdbResult> {
   const gate = new Int32Array(new SharedArrayBuffer(4));
   const job: LmdbJob = { ...write, gate };
   const onExit = (): void => {
-    if (Atomics.compareExchange(gate, 0, gateOpen, gateShut) !== gateBusy) return;
-    Atomics.compareExchange(gate, 0, gateBusy, gateEnding);
-    Atomics.wait(gate, 0, gateEnding, exitWaitMsMax);
+    if (Atomics.compareExchange(gate, 0, gateIdle, gateClosed) !== gateBusy) return;
+    Atomics.compareExchange(gate, 0, gateBusy, gateExiting);
+    Atomics.wait(gate, 0, gateExiting, maxExitWaitMs);
   };
   process.on("exit", onExit);
   try {
-    return await resultOf(job);
+    return await runInWorker(job);
   } finally {
     process.off("exit", onExit);
   }
@@ -93,12 +93,12 @@ async function runLmdb(write: LmdbWrite): Promise<LmdbResult> {
 
 /** Why LMDB is unavailable when the entry points of our threads and processes are missing. */
 export const bundledReason = "Kron is bundled into this application";
-const bundled: LmdbResult = { kind: "unavailable", reason: bundledReason };
+const bundledResult: LmdbResult = { kind: "unavailable", reason: bundledReason };
 
-async function resultOf(job: LmdbJob): Promise<LmdbResult> {
+async function runInWorker(job: LmdbJob): Promise<LmdbResult> {
   const entry = ownFile("./lmdb-thread.js", () => import.meta.url);
-  if (entry === undefined) return bundled;
-  leaveDeletedFolder();
+  if (entry === undefined) return bundledResult;
+  leaveDeletedDirectory();
   return new Promise((resolve) => {
     let result: LmdbResult = { kind: "failed", message: "The writer thread exited without a result", code: undefined };
     const worker = new Worker(entry, {
@@ -122,7 +122,7 @@ async function resultOf(job: LmdbJob): Promise<LmdbResult> {
 // Whether LMDB works can't be inferred from the platform, so we probe by writing a small file.
 
 /** Generous, because starting a process takes several seconds on the slowest machines. */
-const probeMsMax = 60_000;
+const maxProbeMs = 60_000;
 
 /**
  * Resolves to the reason LMDB doesn't work in `directory`, or undefined if it does. Its binary has to load, the file system has to support
@@ -136,16 +136,16 @@ export async function probeLmdb(directory: string, disk: Disk): Promise<string |
   const target = snapshotPath(directory, "lmdb");
   const path = nextPath(target);
   try {
-    makeEmptyFile(disk, path);
+    createEmptyFile(disk, path);
     const result = await withLockFile(disk, path, () => (disk.exists(target) ? runProbe(path) : spawnProbe(path)));
     if (result.kind === "unavailable") return result.reason;
     if (result.kind === "done") return undefined;
-    if (isDiskTrouble(result)) throw lmdbFailure(path, result);
+    if (isDiskError(result)) throw lmdbWriteError(path, result);
     return result.message;
   } catch (error) {
     throw writeError(path, error);
   } finally {
-    quietly(() => removeIfThere(disk, path));
+    ignoreErrors(() => removeIfExists(disk, path));
   }
 }
 
@@ -159,8 +159,8 @@ export function runProbe(path: string): Promise<LmdbResult> {
 /** Runs the probe in a child process. A crash means LMDB is unavailable. */
 async function spawnProbe(path: string): Promise<LmdbResult> {
   const script = ownFile("./lmdb-probe-process.js", () => import.meta.url);
-  if (script === undefined) return bundled;
-  const { report, exit } = await runChild<LmdbResult>(script, path, probeMsMax);
+  if (script === undefined) return bundledResult;
+  const { report, exit } = await runChild<LmdbResult>(script, path, maxProbeMs);
   return report !== undefined && exit === 0
     ? report
     : { kind: "unavailable", reason: `the probe process exited with ${exit || "no result"}` };
@@ -176,7 +176,7 @@ interface ChildResult<Report> {
 /** Runs one of our scripts on the file at `path`. Never rejects. */
 export async function runChild<Report>(script: string, path: string, timeoutMs: number): Promise<ChildResult<Report>> {
   try {
-    leaveDeletedFolder();
+    leaveDeletedDirectory();
     return await new Promise((resolve) => {
       execFile(process.execPath, [script, path], { timeout: timeoutMs, killSignal: "SIGKILL" }, (error, stdout) => {
         // Code that NODE_OPTIONS preloads may print too.

@@ -9,35 +9,35 @@
  * durable.
  */
 
-import { quietly, removeIfThere } from "../../journal/fs/files.ts";
-import type { Disk, SnapshotBatch, SnapshotRange, SnapshotStore } from "../../ports.ts";
+import { ignoreErrors, removeIfExists } from "../../journal/fs/files.ts";
+import type { Disk, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import { keyBytesMax } from "../codec/keys.ts";
-import type { FileStoreOptions } from "./file-backend.ts";
-import type { LmdbStoreOptions } from "./lmdb-backend.ts";
-import { OneAtATime, removeLeftovers, snapshotPath, storeKinds } from "./snapshot-files.ts";
+import { maxKeyBytes } from "../codec/keys.ts";
+import type { FileBackendOptions } from "./file-backend.ts";
+import type { LmdbBackendOptions } from "./lmdb-backend.ts";
+import { backendKinds, removeLeftovers, snapshotPath, WriteGuard } from "./snapshot-files.ts";
 
-const fileStoreCode = lazily(() => import("./file-backend.ts"));
-const lmdbStoreCode = lazily(() => import("./lmdb-backend.ts"));
-const probeCode = lazily(() => import("./lmdb-write.ts"));
+const loadFileBackend = lazily(() => import("./file-backend.ts"));
+const loadLmdbBackend = lazily(() => import("./lmdb-backend.ts"));
+const loadLmdbProbe = lazily(() => import("./lmdb-write.ts"));
 
 /** In `auto` mode, snapshots smaller than this are plain files. */
-export const plainBytesMax = 4 * 1024 * 1024;
+export const maxPlainBytes = 4 * 1024 * 1024;
 
 /** The requested backend. `auto` uses a plain file while the snapshot is small, then switches to LMDB if it's available. */
-export type StoreWish = "auto" | "lmdb" | "file";
+export type BackendPreference = "auto" | "lmdb" | "file";
 
-/** Options for `openStore`. */
-export interface OpenStoreOptions extends FileStoreOptions {
-  readonly wish: StoreWish;
+/** Options for `openSnapshotBackend`. */
+export interface OpenBackendOptions extends FileBackendOptions {
+  readonly wish: BackendPreference;
   /** Returns a number that's higher for newer content, such as the applied index. Breaks the tie if both kinds of file exist. */
-  readonly age: (store: SnapshotStore) => number;
+  readonly age: (backend: SnapshotBackend) => number;
   /** Called once if LMDB doesn't work and we fall back to the plain file. */
   readonly onPlainFile?: (reason: string) => void;
-  /** For tests. Defaults to `plainBytesMax`. */
-  readonly plainBytesMax?: number;
+  /** For tests. Defaults to `maxPlainBytes`. */
+  readonly maxPlainBytes?: number;
   /** For tests. Defaults to `probeLmdb`. */
   readonly probe?: (directory: string, disk: Disk) => Promise<string | undefined>;
 }
@@ -48,149 +48,149 @@ export interface OpenStoreOptions extends FileStoreOptions {
  * Rejects with `KRON_SNAPSHOT_CORRUPT` (`details.path` names the file), `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`, which includes LMDB
  * being requested but unavailable.
  */
-export async function openStore(directory: string, options: OpenStoreOptions): Promise<SnapshotStore> {
-  const { disk, wish } = options;
+export async function openSnapshotBackend(directory: string, options: OpenBackendOptions): Promise<SnapshotBackend> {
+  const { disk, wish: preference } = options;
   removeLeftovers(disk, directory);
-  const found = await openNewest(directory, { ...options, open: (path, kind) => openKind(path, kind, options) });
+  const found = await openNewest(directory, { ...options, open: (path, kind) => openBackend(path, kind, options) });
 
-  const store = new SwitchingStore(directory, options, found);
-  if (wish === "lmdb") await store.decide();
-  return store;
+  const backend = new SwitchingBackend(directory, options, found);
+  if (preference === "lmdb") await backend.chooseBackend();
+  return backend;
 }
 
-/** Opens the file at `path` with the given backend. See `openLmdbStore` and `openFileStore` for errors. */
-export async function openKind(
+/** Opens the file at `path` with the given backend. See `openLmdbBackend` and `openFileBackend` for errors. */
+export async function openBackend(
   path: string,
-  kind: SnapshotStore["kind"],
-  options: FileStoreOptions & LmdbStoreOptions,
-): Promise<SnapshotStore> {
+  kind: SnapshotBackend["kind"],
+  options: FileBackendOptions & LmdbBackendOptions,
+): Promise<SnapshotBackend> {
   // Loaded lazily, since a directory usually needs only one of them.
-  if (kind === "lmdb") return (await lmdbStoreCode()).openLmdbStore(path, options);
-  return (await fileStoreCode()).openFileStore(path, options);
+  if (kind === "lmdb") return (await loadLmdbBackend()).openLmdbBackend(path, options);
+  return (await loadFileBackend()).openFileBackend(path, options);
 }
 
-interface NewestOptions extends Pick<OpenStoreOptions, "disk" | "age"> {
-  readonly open: (path: string, kind: SnapshotStore["kind"]) => Promise<SnapshotStore>;
+interface NewestOptions extends Pick<OpenBackendOptions, "disk" | "age"> {
+  readonly open: (path: string, kind: SnapshotBackend["kind"]) => Promise<SnapshotBackend>;
 }
 
 /** Opens the snapshot with the newest content. Both kinds exist only if a switch between backends was interrupted. */
 export async function openNewest(
   directory: string,
-  { disk, age, open }: NewestOptions,
-): Promise<SnapshotStore | undefined> {
-  const stores: SnapshotStore[] = [];
+  { disk, age: recency, open }: NewestOptions,
+): Promise<SnapshotBackend | undefined> {
+  const backends: SnapshotBackend[] = [];
   try {
-    for (const kind of storeKinds) {
+    for (const kind of backendKinds) {
       const path = snapshotPath(directory, kind);
-      if (disk.exists(path)) stores.push(await open(path, kind));
+      if (disk.exists(path)) backends.push(await open(path, kind));
     }
-    const [first, second] = stores;
+    const [first, second] = backends;
     if (first === undefined || second === undefined) return first;
-    const isSecondNewer = age(second) > age(first);
+    const isSecondNewer = recency(second) > recency(first);
     await (isSecondNewer ? first : second).close();
     return isSecondNewer ? second : first;
   } catch (error) {
-    for (const store of stores) await store.close();
+    for (const backend of backends) await backend.close();
     throw error;
   }
 }
 
-class SwitchingStore implements SnapshotStore {
+class SwitchingBackend implements SnapshotBackend {
   readonly #directory: string;
-  readonly #options: OpenStoreOptions;
-  readonly #turn: OneAtATime;
-  #store: SnapshotStore | undefined;
+  readonly #options: OpenBackendOptions;
+  readonly #guard: WriteGuard;
+  #backend: SnapshotBackend | undefined;
   /** The backend for large snapshots. Undefined until LMDB has been probed. */
-  #choice: SnapshotStore["kind"] | undefined;
+  #largeSnapshotKind: SnapshotBackend["kind"] | undefined;
   /** The backend that the last write used. The other backend's file has been deleted. */
-  #settled: SnapshotStore["kind"] | undefined;
+  #lastWrittenKind: SnapshotBackend["kind"] | undefined;
   /** The new backend, while a switch is in progress. */
-  #target: SnapshotStore | undefined;
+  #target: SnapshotBackend | undefined;
 
-  constructor(directory: string, options: OpenStoreOptions, found: SnapshotStore | undefined) {
+  constructor(directory: string, options: OpenBackendOptions, found: SnapshotBackend | undefined) {
     this.#directory = directory;
     this.#options = options;
-    this.#turn = new OneAtATime(directory);
-    this.#store = found;
-    this.#choice = options.wish === "file" ? "file" : undefined;
+    this.#guard = new WriteGuard(directory);
+    this.#backend = found;
+    this.#largeSnapshotKind = options.wish === "file" ? "file" : undefined;
   }
 
   get kind(): "lmdb" | "file" {
-    return this.#store?.kind ?? this.#choice ?? "lmdb";
+    return this.#backend?.kind ?? this.#largeSnapshotKind ?? "lmdb";
   }
 
   get bytes(): number {
-    return this.#store?.bytes ?? 0;
+    return this.#backend?.bytes ?? 0;
   }
 
   get(key: Uint8Array): Uint8Array | undefined {
-    this.#turn.requireOpen();
-    return this.#store?.get(key);
+    this.#guard.throwIfClosed();
+    return this.#backend?.get(key);
   }
 
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
-    this.#turn.requireOpen();
-    this.#store?.visit(range, visit);
+    this.#guard.throwIfClosed();
+    this.#backend?.visit(range, visit);
   }
 
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void> {
-    return this.#turn.run(async () => {
-      const old = this.#store;
-      const { wish, plainBytesMax: smallMax = plainBytesMax } = this.#options;
-      const isSmall = wish === "auto" && old?.kind !== "lmdb" && this.bytes < smallMax;
-      const kind = isSmall ? "file" : await this.decide();
-      this.#turn.requireOpen();
+    return this.#guard.run(async () => {
+      const old = this.#backend;
+      const { wish: preference, maxPlainBytes: threshold = maxPlainBytes } = this.#options;
+      const isSmall = preference === "auto" && old?.kind !== "lmdb" && this.bytes < threshold;
+      const kind = isSmall ? "file" : await this.chooseBackend();
+      this.#guard.throwIfClosed();
       if (old?.kind === kind) await old.write(fill);
-      else await this.#carryOver(old, kind, fill);
-      if (this.#settled === kind) return;
+      else await this.#switchBackend(old, kind, fill);
+      if (this.#lastWrittenKind === kind) return;
       // Any file from the other backend is now stale.
       const other = snapshotPath(this.#directory, kind === "lmdb" ? "file" : "lmdb");
-      quietly(() => removeIfThere(this.#options.disk, other));
-      this.#settled = kind;
+      ignoreErrors(() => removeIfExists(this.#options.disk, other));
+      this.#lastWrittenKind = kind;
     });
   }
 
   copyTo(path: string): Promise<void> {
-    return this.#turn.run(async () => {
-      if (this.#store !== undefined) return this.#store.copyTo(path);
+    return this.#guard.run(async () => {
+      if (this.#backend !== undefined) return this.#backend.copyTo(path);
       throw new KronError("KRON_SNAPSHOT_FAILED", `There is no snapshot to copy in ${this.#directory}`);
     });
   }
 
   async close(): Promise<void> {
-    const isOver = this.#turn.close();
+    const closing = this.#guard.close();
     // Closing the backends aborts the running work at its next step.
     await this.#target?.close();
-    await this.#store?.close();
-    await isOver;
+    await this.#backend?.close();
+    await closing;
   }
 
   /** Probes LMDB on the first call, and resolves to the backend for large snapshots. */
-  async decide(): Promise<SnapshotStore["kind"]> {
-    if (this.#choice !== undefined) return this.#choice;
-    const { wish, disk, probe = (await probeCode()).probeLmdb } = this.#options;
-    const trouble = await probe(this.#directory, disk);
-    if (trouble !== undefined && wish === "lmdb") {
-      throw new KronError("KRON_SNAPSHOT_FAILED", `LMDB was requested but doesn't work here: ${trouble}`, {
+  async chooseBackend(): Promise<SnapshotBackend["kind"]> {
+    if (this.#largeSnapshotKind !== undefined) return this.#largeSnapshotKind;
+    const { wish: preference, disk, probe = (await loadLmdbProbe()).probeLmdb } = this.#options;
+    const unavailableReason = await probe(this.#directory, disk);
+    if (unavailableReason !== undefined && preference === "lmdb") {
+      throw new KronError("KRON_SNAPSHOT_FAILED", `LMDB was requested but doesn't work here: ${unavailableReason}`, {
         hint: 'Use `snapshot: "auto"` or `snapshot: "file"`, or install lmdb for this platform',
       });
     }
-    this.#choice = trouble === undefined ? "lmdb" : "file";
-    if (trouble !== undefined) this.#options.onPlainFile?.(trouble);
-    return this.#choice;
+    this.#largeSnapshotKind = unavailableReason === undefined ? "lmdb" : "file";
+    if (unavailableReason !== undefined) this.#options.onPlainFile?.(unavailableReason);
+    return this.#largeSnapshotKind;
   }
 
   /** Switches backends, by writing the contents of `old` and then the changes to a new file. */
-  async #carryOver(
-    old: SnapshotStore | undefined,
+  async #switchBackend(
+    old: SnapshotBackend | undefined,
     kind: "lmdb" | "file",
     fill: (batch: SnapshotBatch) => Promise<void>,
   ): Promise<void> {
-    const target = await openKind(snapshotPath(this.#directory, kind), kind, this.#options);
+    const target = await openBackend(snapshotPath(this.#directory, kind), kind, this.#options);
     this.#target = target;
     try {
       await target.write(async (batch) => {
-        this.#turn.requireOpen();
+        this.#guard.throwIfClosed();
         if (old !== undefined) await copyAll(old, target, batch, new TimeSlice(this.#options.clock));
         await fill(batch);
       });
@@ -200,19 +200,19 @@ class SwitchingStore implements SnapshotStore {
     } finally {
       this.#target = undefined;
     }
-    this.#store = target;
+    this.#backend = target;
     await old?.close();
   }
 }
 
 /** Clears anything that an interrupted switch left in `target`, then copies every entry in `from`, in time slices. */
 async function copyAll(
-  from: SnapshotStore,
-  target: SnapshotStore,
+  from: SnapshotBackend,
+  target: SnapshotBackend,
   batch: SnapshotBatch,
   slice: TimeSlice,
 ): Promise<void> {
-  const end = new Uint8Array(keyBytesMax + 1).fill(0xff);
+  const end = new Uint8Array(maxKeyBytes + 1).fill(0xff);
   const all = { from: new Uint8Array(0), to: end };
   target.visit(all, (key) => {
     batch.remove(key);

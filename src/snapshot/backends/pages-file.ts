@@ -10,12 +10,12 @@
  */
 
 import { createHash, type Hash } from "node:crypto";
-import { laterVersionError } from "../../core/model/format.ts";
-import { removeIfThere, synced, writeFully } from "../../journal/fs/files.ts";
+import { newerVersionError } from "../../core/model/format.ts";
+import { removeIfExists, syncFile, writeFully } from "../../journal/fs/files.ts";
 import type { Clock, Disk, FileHandle, SnapshotRange } from "../../ports.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import { keyBytesMax, openSealed, requireKey, sealBytes, sealValue } from "../codec/keys.ts";
+import { maxKeyBytes, sealBytes, sealValue, unsealValue, validateKey } from "../codec/keys.ts";
 import { corruptError, readError, writeError } from "../errors.ts";
 import { discard, nextPath, openToRead, ReadWindow, readUpTo } from "./snapshot-files.ts";
 
@@ -30,7 +30,7 @@ const version = 1;
 const entryBytes = 13;
 
 /** A sealed value's location in the file. */
-interface ValuePlace {
+interface ValueLocation {
   readonly position: number;
   readonly bytes: number;
 }
@@ -38,22 +38,22 @@ interface ValuePlace {
 /** The in-memory index. Keys are sorted Latin-1 strings, which compare the same way as their bytes. */
 interface PagesIndex {
   readonly keys: readonly string[];
-  readonly places: readonly ValuePlace[];
+  readonly locations: readonly ValueLocation[];
 }
 
 /** A range bound can be longer than any key, but one extra byte is enough to compare it correctly. */
-const keyBuffer = Buffer.alloc(keyBytesMax + 1);
+const keyBuffer = Buffer.alloc(maxKeyBytes + 1);
 
 /** Converts a key to a Latin-1 string. */
-export function textOfKey(key: Uint8Array): string {
+export function keyToString(key: Uint8Array): string {
   // Faster than creating a `Buffer` for each key.
   for (let at = 0; at < key.length; at += 1) keyBuffer[at] = key[at] as number;
   return keyBuffer.toString("latin1", 0, key.length);
 }
 
-/** The inverse of `textOfKey`. */
-function keyOfText(text: string): Uint8Array {
-  return Buffer.from(text, "latin1");
+/** The inverse of `keyToString`. */
+function keyFromString(keyString: string): Uint8Array {
+  return Buffer.from(keyString, "latin1");
 }
 
 /** Encodes the file header. */
@@ -65,16 +65,16 @@ export function packHeader(): Uint8Array {
 }
 
 /** Returns the size of a key's index entry. */
-export function entryBytesOf(text: string): number {
-  return entryBytes + text.length;
+export function entryBytesOf(keyString: string): number {
+  return entryBytes + keyString.length;
 }
 
 /** Writes an index entry to `into` at `at`. */
-export function writeEntry(into: Buffer, at: number, text: string, { position, bytes }: ValuePlace): void {
-  into[at] = text.length;
-  for (let i = 0; i < text.length; i += 1) into[at + 1 + i] = text.charCodeAt(i);
-  writeU64(into, at + 1 + text.length, position);
-  into.writeUInt32LE(bytes, at + 9 + text.length);
+export function writeEntry(into: Buffer, at: number, keyString: string, { position, bytes }: ValueLocation): void {
+  into[at] = keyString.length;
+  for (let i = 0; i < keyString.length; i += 1) into[at + 1 + i] = keyString.charCodeAt(i);
+  writeU64(into, at + 1 + keyString.length, position);
+  into.writeUInt32LE(bytes, at + 9 + keyString.length);
 }
 
 /** Encodes the footer, except for the digest. */
@@ -86,7 +86,7 @@ export function packFooter(indexAt: number, entries: number): Uint8Array {
 }
 
 /** Classifies a header as this version ("ours"), another version, or not a snapshot file at all ("foreign"). */
-function judgeHeader(bytes: Uint8Array): "ours" | { readonly version: number } | "foreign" {
+function classifyHeader(bytes: Uint8Array): "ours" | { readonly version: number } | "foreign" {
   const header = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (header.length < headerBytes || !header.subarray(0, 8).equals(magic)) return "foreign";
   const found = header.readUInt32LE(8);
@@ -94,40 +94,40 @@ function judgeHeader(bytes: Uint8Array): "ours" | { readonly version: number } |
 }
 
 /** Decodes the index position and entry count. Out-of-range values become NaN. */
-function readFooter(bytes: Uint8Array): { readonly indexAt: number; readonly entries: number } {
+function unpackFooter(bytes: Uint8Array): { readonly indexAt: number; readonly entries: number } {
   const footer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   return { indexAt: readU64(footer, 0), entries: readU64(footer, 8) };
 }
 
 /** Decodes the index that was read from offset `indexAt`, or returns a description of its fault. */
-export function readIndex(bytes: Buffer, indexAt: number, entries: number): PagesIndex | string {
+export function unpackIndex(bytes: Buffer, indexAt: number, entries: number): PagesIndex | string {
   const keys: string[] = [];
-  const places: ValuePlace[] = [];
+  const locations: ValueLocation[] = [];
   let at = 0;
   for (let left = entries; left > 0; left -= 1) {
     const keyBytes = bytes[at] ?? 0;
     const end = at + entryBytes + keyBytes;
-    if (keyBytes === 0 || keyBytes > keyBytesMax || end > bytes.length) return "invalid entry size";
-    const text = bytes.toString("latin1", at + 1, at + 1 + keyBytes);
+    if (keyBytes === 0 || keyBytes > maxKeyBytes || end > bytes.length) return "invalid entry size";
+    const keyString = bytes.toString("latin1", at + 1, at + 1 + keyBytes);
     const last = keys.at(-1);
-    if (last !== undefined && last >= text) return "keys out of order";
+    if (last !== undefined && last >= keyString) return "keys out of order";
     const position = readU64(bytes, at + 1 + keyBytes);
     const size = bytes.readUInt32LE(at + 9 + keyBytes);
     if (!(position >= headerBytes && size >= sealBytes && position + size <= indexAt)) return "value out of bounds";
-    keys.push(text);
-    places.push({ position, bytes: size });
+    keys.push(keyString);
+    locations.push({ position, bytes: size });
     at = end;
   }
-  return at === bytes.length ? { keys, places } : "trailing bytes";
+  return at === bytes.length ? { keys, locations } : "trailing bytes";
 }
 
-/** Binary search for the first key that's greater than or equal to `text`. */
-function firstNotBelow(keys: readonly string[], text: string): number {
+/** Binary search for the first key that's greater than or equal to `keyString`. */
+function lowerBound(keys: readonly string[], keyString: string): number {
   let low = 0;
   let high = keys.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if ((keys[middle] as string) < text) low = middle + 1;
+    if ((keys[middle] as string) < keyString) low = middle + 1;
     else high = middle;
   }
   return low;
@@ -153,7 +153,7 @@ export class PagesFile {
   readonly bytes: number;
   /** Sorted Latin-1 strings. */
   readonly keys: readonly string[];
-  readonly #places: readonly ValuePlace[];
+  readonly #locations: readonly ValueLocation[];
   readonly #disk: Disk;
   #file: FileHandle;
 
@@ -164,28 +164,28 @@ export class PagesFile {
     this.#file = file;
     this.bytes = bytes;
     this.keys = index.keys;
-    this.#places = index.places;
+    this.#locations = index.locations;
   }
 
   /** Returns the value at `key`, or undefined. Throws `KRON_SNAPSHOT_CORRUPT`. */
   get(key: Uint8Array): Uint8Array | undefined {
-    const text = textOfKey(key);
-    const index = firstNotBelow(this.keys, text);
-    if (this.keys[index] !== text) return undefined;
-    const value = openSealed(key, this.reader()(index));
-    if (value === undefined) throw this.#fault();
+    const keyString = keyToString(key);
+    const index = lowerBound(this.keys, keyString);
+    if (this.keys[index] !== keyString) return undefined;
+    const value = unsealValue(key, this.reader()(index));
+    if (value === undefined) throw this.#checksumError();
     return value;
   }
 
-  /** See `SnapshotStore.visit`. */
+  /** See `SnapshotBackend.visit`. */
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
-    const first = firstNotBelow(this.keys, textOfKey(range.from));
-    const end = firstNotBelow(this.keys, textOfKey(range.to));
+    const first = lowerBound(this.keys, keyToString(range.from));
+    const end = lowerBound(this.keys, keyToString(range.to));
     const read = this.reader();
     for (let index = first; index < end; index += 1) {
-      const key = keyOfText(this.keys[index] as string);
-      const value = openSealed(key, read(index));
-      if (value === undefined) throw this.#fault();
+      const key = keyFromString(this.keys[index] as string);
+      const value = unsealValue(key, read(index));
+      if (value === undefined) throw this.#checksumError();
       if (!visit(key, value)) return;
     }
   }
@@ -194,16 +194,16 @@ export class PagesFile {
   reader(): (index: number) => Uint8Array {
     const window = new ReadWindow((into, position) => readUpTo(this.#disk, this.path, this.#file, into, position));
     return (index) => {
-      const { position, bytes } = this.#places[index] as ValuePlace;
+      const { position, bytes } = this.#locations[index] as ValueLocation;
       const sealed = window.bytes(position, bytes);
-      if (sealed === undefined) throw endsEarly(this.path, position, bytes);
+      if (sealed === undefined) throw unexpectedEofError(this.path, position, bytes);
       return sealed;
     };
   }
 
-  /** Passes the entire file to `take`, in chunks. */
-  async stream(slice: TimeSlice, take: (bytes: Uint8Array) => void): Promise<void> {
-    await streamBytes(this.#disk, this.path, this.#file, this.bytes, slice, take);
+  /** Passes the entire file to `onChunk`, in chunks. */
+  async stream(slice: TimeSlice, onChunk: (bytes: Uint8Array) => void): Promise<void> {
+    await streamBytes(this.#disk, this.path, this.#file, this.bytes, slice, onChunk);
   }
 
   /** Closes the file and runs `work`. Reopens the file if `work` throws. */
@@ -221,7 +221,7 @@ export class PagesFile {
     this.#disk.close(this.#file);
   }
 
-  #fault(): KronError {
+  #checksumError(): KronError {
     return corruptError(this.path, "Checksum mismatch");
   }
 }
@@ -231,34 +231,40 @@ export async function openPagesFile(disk: Disk, clock: Clock, path: string): Pro
   const file = openToRead(disk, path);
   try {
     const bytes = disk.size(file);
-    return new PagesFile(disk, path, file, bytes, await judgeFile(disk, clock, path, file, bytes));
+    return new PagesFile(disk, path, file, bytes, await verifyFile(disk, clock, path, file, bytes));
   } catch (error) {
     disk.close(file);
     throw readError(path, error);
   }
 }
 
-async function judgeFile(disk: Disk, clock: Clock, path: string, file: FileHandle, bytes: number): Promise<PagesIndex> {
+async function verifyFile(
+  disk: Disk,
+  clock: Clock,
+  path: string,
+  file: FileHandle,
+  bytes: number,
+): Promise<PagesIndex> {
   if (bytes < headerBytes + footerBytes) throw corruptError(path, `Truncated data (file size: ${bytes})`);
   const hash = createHash("sha256");
   await streamBytes(disk, path, file, bytes - hashBytes, new TimeSlice(clock), (slice) => hash.update(slice));
   const footer = Buffer.alloc(footerBytes);
   readExactly(disk, path, file, footer, bytes - footerBytes);
-  const isWhole = hash.digest().equals(footer.subarray(footerBytes - hashBytes));
-  if (!isWhole) throw corruptError(path, "SHA-256 mismatch");
+  const isIntact = hash.digest().equals(footer.subarray(footerBytes - hashBytes));
+  if (!isIntact) throw corruptError(path, "SHA-256 mismatch");
   const header = new Uint8Array(headerBytes);
   readExactly(disk, path, file, header, 0);
-  const judgement = judgeHeader(header);
-  if (judgement === "foreign") throw corruptError(path, "Invalid snapshot header");
-  if (judgement !== "ours") {
-    throw laterVersionError(`a version ${judgement.version} snapshot file at ${path}`);
+  const headerKind = classifyHeader(header);
+  if (headerKind === "foreign") throw corruptError(path, "Invalid snapshot header");
+  if (headerKind !== "ours") {
+    throw newerVersionError(`a version ${headerKind.version} snapshot file at ${path}`);
   }
-  const { indexAt, entries } = readFooter(footer);
+  const { indexAt, entries } = unpackFooter(footer);
   const indexBytes = bytes - footerBytes - indexAt;
   if (!(indexAt >= headerBytes && indexBytes >= 0)) throw corruptError(path, "Invalid index position");
   const packed = Buffer.alloc(indexBytes);
   readExactly(disk, path, file, packed, indexAt);
-  const index = readIndex(packed, indexAt, entries);
+  const index = unpackIndex(packed, indexAt, entries);
   if (typeof index === "string") throw corruptError(path, `Invalid index (${index})`);
   return index;
 }
@@ -269,23 +275,23 @@ async function streamBytes(
   file: FileHandle,
   bytes: number,
   slice: TimeSlice,
-  take: (bytes: Uint8Array) => void,
+  onChunk: (bytes: Uint8Array) => void,
 ): Promise<void> {
   const buffer = new Uint8Array(Math.min(sliceBytes, bytes));
   for (let at = 0; at < bytes; at += buffer.length) {
     const chunk = buffer.subarray(0, Math.min(buffer.length, bytes - at));
     readExactly(disk, path, file, chunk, at);
-    take(chunk);
+    onChunk(chunk);
     if (slice.spend(chunk.length)) await slice.next();
   }
 }
 
 function readExactly(disk: Disk, path: string, file: FileHandle, into: Uint8Array, position: number): void {
-  const got = readUpTo(disk, path, file, into, position);
-  if (got < into.length) throw endsEarly(path, position, into.length);
+  const bytesRead = readUpTo(disk, path, file, into, position);
+  if (bytesRead < into.length) throw unexpectedEofError(path, position, into.length);
 }
 
-function endsEarly(path: string, position: number, bytes: number): KronError {
+function unexpectedEofError(path: string, position: number, bytes: number): KronError {
   return corruptError(path, `Unexpected end of file (offset ${position}, length ${bytes})`);
 }
 
@@ -301,7 +307,7 @@ export class PagesWriter {
   readonly #hash: Hash = createHash("sha256");
   readonly #buffer = Buffer.alloc(bufferBytes);
   /** By key. Undefined marks a removed value. */
-  readonly #places = new Map<string, ValuePlace | undefined>();
+  readonly #locations = new Map<string, ValueLocation | undefined>();
   #buffered = 0;
   #written = 0;
   /** Remembered so that `finish` fails even if the caller of `put` swallowed the error. */
@@ -312,7 +318,7 @@ export class PagesWriter {
     this.#disk = disk;
     this.#path = path;
     try {
-      removeIfThere(disk, nextPath(path));
+      removeIfExists(disk, nextPath(path));
       this.#file = disk.openWrite(nextPath(path), { create: true, exclusive: true });
     } catch (error) {
       throw writeError(path, error);
@@ -321,7 +327,7 @@ export class PagesWriter {
   }
 
   put(key: Uint8Array, value: Uint8Array): void {
-    requireKey(key);
+    validateKey(key);
     const bytes = sealBytes + value.length;
     const at = this.#reserve(bytes);
     if (at !== undefined) sealValue(this.#buffer, at, key, value);
@@ -330,23 +336,23 @@ export class PagesWriter {
       sealValue(sealed, 0, key, value);
       this.#append(sealed);
     }
-    this.#places.set(textOfKey(key), { position: this.#position - bytes, bytes });
+    this.#locations.set(keyToString(key), { position: this.#position - bytes, bytes });
   }
 
   /** Adds a value that's already sealed. */
-  putSealed(text: string, sealed: Uint8Array): void {
+  putSealed(keyString: string, sealed: Uint8Array): void {
     this.#append(sealed);
-    this.#places.set(text, { position: this.#position - sealed.length, bytes: sealed.length });
+    this.#locations.set(keyString, { position: this.#position - sealed.length, bytes: sealed.length });
   }
 
   remove(key: Uint8Array): void {
-    requireKey(key);
-    this.#places.set(textOfKey(key), undefined);
+    validateKey(key);
+    this.#locations.set(keyToString(key), undefined);
   }
 
   /** Whether this key has already been written or removed. */
-  decides(text: string): boolean {
-    return this.#places.has(text);
+  hasChanged(keyString: string): boolean {
+    return this.#locations.has(keyString);
   }
 
   /** Writes the index and footer, syncs the file, and returns it open for reading. It still has its temporary name. */
@@ -354,22 +360,22 @@ export class PagesWriter {
     if (this.#failure !== undefined) throw this.#failure;
     try {
       const keys: string[] = [];
-      for (const [text, place] of this.#places) if (place !== undefined) keys.push(text);
+      for (const [keyString, location] of this.#locations) if (location !== undefined) keys.push(keyString);
       keys.sort();
-      const places: ValuePlace[] = [];
+      const locations: ValueLocation[] = [];
       const indexAt = this.#position;
-      for (const text of keys) {
-        const place = this.#places.get(text) as ValuePlace;
-        const bytes = entryBytesOf(text);
-        writeEntry(this.#buffer, this.#reserve(bytes) as number, text, place);
-        places.push(place);
+      for (const keyString of keys) {
+        const location = this.#locations.get(keyString) as ValueLocation;
+        const bytes = entryBytesOf(keyString);
+        writeEntry(this.#buffer, this.#reserve(bytes) as number, keyString, location);
+        locations.push(location);
         if (slice.spend(bytes)) await slice.next();
       }
       this.#append(packFooter(indexAt, keys.length));
       this.#flush();
       writeFully(this.#disk, this.#file, this.#hash.digest(), this.#written);
-      await synced(this.#disk, this.#file);
-      return new PagesFile(this.#disk, this.#path, this.#file, this.#written + hashBytes, { keys, places });
+      await syncFile(this.#disk, this.#file);
+      return new PagesFile(this.#disk, this.#path, this.#file, this.#written + hashBytes, { keys, locations });
     } catch (error) {
       throw writeError(this.#path, error);
     }

@@ -9,21 +9,21 @@
  */
 
 import { dirname, join } from "node:path";
-import { quietly, readFully, removeIfThere, unusedPath } from "../../journal/fs/files.ts";
-import type { Disk, FileHandle, SnapshotBatch, SnapshotStore } from "../../ports.ts";
+import { ignoreErrors, readFully, removeIfExists, unusedPath } from "../../journal/fs/files.ts";
+import type { Disk, FileHandle, SnapshotBackend, SnapshotBatch } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { readError, writeError } from "../errors.ts";
 
 /** The backend kinds, in order of preference. */
-export const storeKinds = ["lmdb", "file"] as const;
+export const backendKinds = ["lmdb", "file"] as const;
 
 /** Returns the path of the newest snapshot for a backend kind. */
-export function snapshotPath(directory: string, kind: SnapshotStore["kind"]): string {
+export function snapshotPath(directory: string, kind: SnapshotBackend["kind"]): string {
   return join(directory, kind === "lmdb" ? "kron.snapshot" : "kron.snapshot.pages");
 }
 
 /** Returns the path of the older generation for a backend kind. */
-export function olderSnapshotPath(directory: string, kind: SnapshotStore["kind"]): string {
+export function olderSnapshotPath(directory: string, kind: SnapshotBackend["kind"]): string {
   return `${snapshotPath(directory, kind)}.1`;
 }
 
@@ -33,15 +33,15 @@ export function nextPath(path: string): string {
 }
 
 /** Durably renames an unusable file to `<path>.damaged-<time>`, and returns the new path. Throws on a disk error. */
-export function setAside(disk: Disk, path: string, nowMs: number): string {
-  const aside = unusedPath(disk, `${path}.damaged-${nowMs}`);
-  disk.rename(path, aside);
+export function quarantine(disk: Disk, path: string, nowMs: number): string {
+  const quarantinePath = unusedPath(disk, `${path}.damaged-${nowMs}`);
+  disk.rename(path, quarantinePath);
   disk.syncDirectory(dirname(path));
-  return aside;
+  return quarantinePath;
 }
 
 /** Durably renames `nextPath(path)` to `path`. */
-export function placeFile(disk: Disk, path: string): void {
+export function commitFile(disk: Disk, path: string): void {
   try {
     disk.rename(nextPath(path), path);
     disk.syncDirectory(dirname(path));
@@ -52,10 +52,10 @@ export function placeFile(disk: Disk, path: string): void {
 
 /** Deletes temporary files left in `directory` by interrupted writes. */
 export function removeLeftovers(disk: Disk, directory: string): void {
-  for (const kind of storeKinds) {
+  for (const kind of backendKinds) {
     const next = nextPath(snapshotPath(directory, kind));
     for (const path of [next, lmdbLockPath(next), nextPath(olderSnapshotPath(directory, kind))]) {
-      removeIfThere(disk, path);
+      removeIfExists(disk, path);
     }
   }
 }
@@ -67,15 +67,15 @@ export function lmdbLockPath(path: string): string {
 
 /** Closes and deletes an unfinished file, ignoring errors. */
 export function discard(disk: Disk, file: FileHandle | undefined, path: string): void {
-  if (file !== undefined) quietly(() => disk.close(file));
-  quietly(() => removeIfThere(disk, path));
+  if (file !== undefined) ignoreErrors(() => disk.close(file));
+  ignoreErrors(() => removeIfExists(disk, path));
 }
 
 // A snapshot has many small values, so one system call per value would dominate the load time.
 
 const windowBytes = 2 ** 15;
 /** A read that skips less than this still counts as sequential. */
-const gapBytesMax = 2 ** 12;
+const maxGapBytes = 2 ** 12;
 
 /** Reads ranges of a file, reading ahead when access is sequential. Reuses one buffer to avoid garbage. */
 export class ReadWindow {
@@ -97,16 +97,16 @@ export class ReadWindow {
    * propagate.
    */
   bytes(position: number, count: number): Uint8Array | undefined {
-    if (!this.#holds(position, count)) this.#fill(position, count);
+    if (!this.#contains(position, count)) this.#fill(position, count);
     this.#end = position + count;
-    if (!this.#holds(position, count)) return undefined;
+    if (!this.#contains(position, count)) return undefined;
     const at = position - this.#from;
     return this.#filled.subarray(at, at + count);
   }
 
   #fill(position: number, count: number): void {
-    const isNext = position >= this.#end && position - this.#end < gapBytesMax;
-    if (isNext && count < windowBytes) {
+    const isSequential = position >= this.#end && position - this.#end < maxGapBytes;
+    if (isSequential && count < windowBytes) {
       try {
         this.#load(position, windowBytes);
         return;
@@ -119,12 +119,12 @@ export class ReadWindow {
 
   #load(position: number, count: number): void {
     if (this.#buffer.length < count) this.#buffer = new Uint8Array(count);
-    const got = this.#read(this.#buffer.subarray(0, count), position);
-    this.#filled = this.#buffer.subarray(0, got);
+    const bytesRead = this.#read(this.#buffer.subarray(0, count), position);
+    this.#filled = this.#buffer.subarray(0, bytesRead);
     this.#from = position;
   }
 
-  #holds(position: number, count: number): boolean {
+  #contains(position: number, count: number): boolean {
     return position >= this.#from && position + count <= this.#from + this.#filled.length;
   }
 }
@@ -148,7 +148,7 @@ export function openToRead(disk: Disk, path: string): FileHandle {
 }
 
 /** Enforces the rules for every backend: one write or copy at a time, and none after `close`. */
-export class OneAtATime {
+export class WriteGuard {
   readonly #path: string;
   #running: Promise<void> | undefined;
   #isClosed = false;
@@ -159,7 +159,7 @@ export class OneAtATime {
 
   /** Runs `work`. Doesn't queue: rejects with `KRON_SNAPSHOT_FAILED` if something is already running. */
   async run(work: () => Promise<void>): Promise<void> {
-    this.requireOpen();
+    this.throwIfClosed();
     if (this.#running !== undefined) {
       throw new KronError("KRON_SNAPSHOT_FAILED", `Cannot write ${this.#path}: another write is in progress`);
     }
@@ -174,7 +174,7 @@ export class OneAtATime {
   }
 
   /** Throws `KRON_STOPPED` once `close` has been called. */
-  requireOpen(): void {
+  throwIfClosed(): void {
     if (this.#isClosed) throw new KronError("KRON_STOPPED", `The snapshot ${this.#path} has been closed`);
   }
 
@@ -182,11 +182,11 @@ export class OneAtATime {
   guard(batch: SnapshotBatch): SnapshotBatch {
     return {
       put: (key, value) => {
-        this.requireOpen();
+        this.throwIfClosed();
         batch.put(key, value);
       },
       remove: (key) => {
-        this.requireOpen();
+        this.throwIfClosed();
         batch.remove(key);
       },
     };

@@ -4,13 +4,13 @@ import { unpackValue } from "../../journal/format/codec.ts";
 import { viewOf } from "../../primitives/bytes.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-const firstBytes = 16 * 1024;
+const initialBufferBytes = 16 * 1024;
 const two28 = 2 ** 28;
-const numberBytesMax = 8;
+const maxNumberBytes = 8;
 
 /** An append-only byte buffer. */
 export class ByteWriter {
-  #buffer = Buffer.alloc(firstBytes);
+  #buffer = Buffer.alloc(initialBufferBytes);
   #view = viewOf(this.#buffer);
   #length = 0;
 
@@ -35,7 +35,7 @@ export class ByteWriter {
 
   /** Writes an integer from 0 to 2^53 - 1 as an unsigned LEB128 varint. */
   number(value: number): void {
-    if (this.#length + numberBytesMax > this.#buffer.length) this.#reserve(numberBytesMax);
+    if (this.#length + maxNumberBytes > this.#buffer.length) this.#reserve(maxNumberBytes);
     const buffer = this.#buffer;
     let at = this.#length;
     let rest = value;
@@ -64,17 +64,17 @@ export class ByteWriter {
   }
 
   /** Writes the deltas between consecutive integers in `numbers[from, to)`, each encoded like `signed`. */
-  steps(numbers: Float64Array, from: number, to: number): void {
-    this.#reserve(numberBytesMax * (to - from));
+  deltas(numbers: Float64Array, from: number, to: number): void {
+    this.#reserve(maxNumberBytes * (to - from));
     const buffer = this.#buffer;
     let end = this.#length;
     for (let at = from + 1; at < to; at++) {
-      const step = (numbers[at] as number) - (numbers[at - 1] as number);
+      const delta = (numbers[at] as number) - (numbers[at - 1] as number);
       // Inline the common case of a one-byte delta.
-      if (step >= -64 && step < 64) buffer[end++] = (step << 1) ^ (step >> 31);
+      if (delta >= -64 && delta < 64) buffer[end++] = (delta << 1) ^ (delta >> 31);
       else {
         this.#length = end;
-        this.signed(step);
+        this.signed(delta);
         end = this.#length;
       }
     }
@@ -113,7 +113,7 @@ export class ByteWriter {
 /** The number of value bits in a varint's first four bytes. */
 const halfBits = 28;
 const halfUnit = 2 ** halfBits;
-const highMax = 2 ** (53 - halfBits);
+const highLimit = 2 ** (53 - halfBits);
 /** The continuation bit of each byte in a word. It's clear only in a varint's last byte. */
 const topBits = 0x80808080;
 const topBit = 1 << 31;
@@ -122,14 +122,14 @@ const topBit = 1 << 31;
 export class ByteReader {
   readonly bytes: Uint8Array;
   readonly view: DataView;
-  readonly #what: string;
+  readonly #description: string;
   #at = 0;
 
-  /** `what` describes the value in error messages. */
-  constructor(bytes: Uint8Array, what: string) {
+  /** `description` describes the value in error messages. */
+  constructor(bytes: Uint8Array, description: string) {
     this.bytes = bytes;
     this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    this.#what = what;
+    this.#description = description;
   }
 
   get isAtEnd(): boolean {
@@ -155,31 +155,31 @@ export class ByteReader {
       this.#at += 1;
       return first;
     }
-    const isNearEnd = this.#at + numberBytesMax > this.bytes.length;
-    const view = isNearEnd ? this.#rest() : this.view;
+    const isNearEnd = this.#at + maxNumberBytes > this.bytes.length;
+    const view = isNearEnd ? this.#paddedTail() : this.view;
     const at = isNearEnd ? 0 : this.#at;
     const low = view.getInt32(at, true);
     const lowEnd = lastByteOf(low);
     if (lowEnd !== 0) {
-      this.#pass(bytesTo(lowEnd));
+      this.#advance(bytesTo(lowEnd));
       return sevenBits(low, lowEnd);
     }
     const high = view.getInt32(at + 4, true);
     const highEnd = lastByteOf(high);
     const value = sevenBits(high, highEnd);
-    this.#pass(4 + bytesTo(highEnd));
-    if (highEnd === 0 || value >= highMax) throw this.corrupt("contains a number larger than 53 bits");
+    this.#advance(4 + bytesTo(highEnd));
+    if (highEnd === 0 || value >= highLimit) throw this.corrupt("contains a number larger than 53 bits");
     return value * halfUnit + sevenBits(low, topBit);
   }
 
   /** Returns the remaining bytes, zero-padded to the size of the longest varint. */
-  #rest(): DataView {
-    const rest = new Uint8Array(numberBytesMax);
+  #paddedTail(): DataView {
+    const rest = new Uint8Array(maxNumberBytes);
     rest.set(this.bytes.subarray(this.#at));
     return new DataView(rest.buffer);
   }
 
-  #pass(count: number): void {
+  #advance(count: number): void {
     this.#at += count;
     if (this.#at > this.bytes.length) throw this.corrupt("is truncated");
   }
@@ -213,7 +213,7 @@ export class ByteReader {
   }
 
   corrupt(fault: string, cause?: unknown): KronError {
-    return new KronError("KRON_SNAPSHOT_CORRUPT", `The snapshot is damaged: ${this.#what} ${fault}`, {
+    return new KronError("KRON_SNAPSHOT_CORRUPT", `The snapshot is damaged: ${this.#description} ${fault}`, {
       cause,
       hint: "Run `kron doctor`, or restore the latest backup with `kron restore`",
     });

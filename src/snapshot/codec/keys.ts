@@ -12,7 +12,7 @@
  *     61 group:5                the tombstones for a range of 4,096 history rows
  */
 
-import { crc32, crc32OfShort, getU32 } from "../../journal/format/frame.ts";
+import { crc32, crc32Bytewise, getU32 } from "../../journal/format/frame.ts";
 import type { SnapshotRange } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 
@@ -45,10 +45,10 @@ export function isHistoryKey(key: Uint8Array): boolean {
 }
 
 /** The key for the tombstone header. */
-export const idsHeadKey: Uint8Array = Uint8Array.of(kind.idsHead);
+export const tombstoneHeaderKey: Uint8Array = Uint8Array.of(kind.idsHead);
 
 /** Returns the key for a group of tombstones. */
-export function idsGroupKeyOf(group: number): Uint8Array {
+export function tombstoneGroupKeyOf(group: number): Uint8Array {
   return keyOf(kind.idsGroup, group, 5);
 }
 
@@ -63,14 +63,14 @@ export function pageKeyOf(page: number): Uint8Array {
 }
 
 /** Returns the key for a timer's large payload. */
-export function payloadKeyOf(slot: number): Uint8Array {
-  return keyOf(kind.payload, slot, 4);
+export function payloadKeyOf(timerIndex: number): Uint8Array {
+  return keyOf(kind.payload, timerIndex, 4);
 }
 
-/** Returns the key for the history block in `series` whose last row is `lastN`. */
-export function blockKeyOf(series: number, lastN: number): Uint8Array {
+/** Returns the key for the history block in `series` whose last row is `lastSeq`. */
+export function blockKeyOf(series: number, lastSeq: number): Uint8Array {
   const key = Uint8Array.of(kind.history, series, ...new Uint8Array(7));
-  writeNumber(key, 2, 7, lastN);
+  writeNumber(key, 2, 7, lastSeq);
   return key;
 }
 
@@ -80,12 +80,12 @@ export function numberOfKey(key: Uint8Array): number {
 }
 
 /** Returns the range that covers every key of a kind. */
-export function allOf(name: KeyKind): SnapshotRange {
+export function keyRangeOf(name: KeyKind): SnapshotRange {
   return { from: Uint8Array.of(kind[name]), to: Uint8Array.of(kind[name] + 1) };
 }
 
 /** The range that covers all definitions, followed by all pages. */
-export const definitionsAndPages: SnapshotRange = { from: allOf("definition").from, to: allOf("page").to };
+export const definitionsAndPages: SnapshotRange = { from: keyRangeOf("definition").from, to: keyRangeOf("page").to };
 
 /** Whether a key holds a definition. */
 export function isDefinitionKey(key: Uint8Array): boolean {
@@ -93,7 +93,7 @@ export function isDefinitionKey(key: Uint8Array): boolean {
 }
 
 /** The range that covers every key. */
-export const everything: SnapshotRange = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
+export const allKeys: SnapshotRange = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
 
 function keyOf(first: number, number: number, bytes: number): Uint8Array {
   const key = new Uint8Array(1 + bytes);
@@ -117,12 +117,12 @@ function readNumber(key: Uint8Array, at: number, bytes: number): number {
 }
 
 /** Maximum key size. */
-export const keyBytesMax = 64;
+export const maxKeyBytes = 64;
 
 /** Throws `KRON_SNAPSHOT_FAILED` if a key is empty or too long. */
-export function requireKey(key: Uint8Array): void {
-  if (key.length > 0 && key.length <= keyBytesMax) return;
-  throw new KronError("KRON_SNAPSHOT_FAILED", `Expected a key of 1 to ${keyBytesMax} bytes, got ${key.length}`);
+export function validateKey(key: Uint8Array): void {
+  if (key.length > 0 && key.length <= maxKeyBytes) return;
+  throw new KronError("KRON_SNAPSHOT_FAILED", `Expected a key of 1 to ${maxKeyBytes} bytes, got ${key.length}`);
 }
 
 // Values are stored "sealed" with checksums, because neither LMDB nor the disk provides any.
@@ -141,14 +141,14 @@ export const sealBytes = 8;
 export function sealValue(into: Uint8Array, at: number, key: Uint8Array, value: Uint8Array): void {
   const start = at + sealBytes;
   into.set(value, start);
-  putU32(into, at, crc32OfShort(key));
+  putU32(into, at, crc32Bytewise(key));
   // Checksumming the copy is faster, because many values share `into` and its cached view.
   putU32(into, at + 4, crc32(into, start, start + value.length));
 }
 
 /** Returns a view of the value in `sealed`, or undefined if either checksum doesn't match. */
-export function openSealed(key: Uint8Array, sealed: Uint8Array): Uint8Array | undefined {
-  if (sealed.length < sealBytes || getU32(sealed, 0) !== crc32OfShort(key)) return undefined;
+export function unsealValue(key: Uint8Array, sealed: Uint8Array): Uint8Array | undefined {
+  if (sealed.length < sealBytes || getU32(sealed, 0) !== crc32Bytewise(key)) return undefined;
   return getU32(sealed, 4) === crc32(sealed, sealBytes, sealed.length) ? sealed.subarray(sealBytes) : undefined;
 }
 

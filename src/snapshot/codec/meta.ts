@@ -1,7 +1,7 @@
 /** Snapshot metadata: the snapshot's position in the log, and the counts used to check that it's complete. */
 
-import { refuseUnreleased, requireFormat } from "../../core/model/format.ts";
-import { isWhole } from "../../core/options/option-parser.ts";
+import { rejectPrerelease, requireFormat } from "../../core/model/format.ts";
+import { isNonNegativeInteger } from "../../core/options/option-parser.ts";
 import { packCopy, unpackValue, uuidBytes } from "../../journal/format/codec.ts";
 import { KronError } from "../../primitives/errors.ts";
 
@@ -68,26 +68,26 @@ export function encodeMeta(meta: SnapshotMeta): Uint8Array {
 /** Throws `KRON_DATA_VERSION` for an unsupported format, or `KRON_SNAPSHOT_CORRUPT` for an invalid value. */
 export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
   const fields = unpackValue(bytes, 0, bytes.length);
-  refuseUnreleased(fields);
-  if (!Array.isArray(fields)) throw corruptMeta();
-  const { 1: written } = fields as unknown[];
-  if (!isWhole(written) || written === 0) throw corruptMeta();
-  requireFormat(written, "a snapshot");
-  const [members, ...others] = fields.slice(names.length) as unknown[];
-  if (others.length > 0 || (members !== undefined && !(members instanceof Uint8Array))) throw corruptMeta();
-  if (!names.every((name, index) => isRight(name, fields[index]))) throw corruptMeta();
+  rejectPrerelease(fields);
+  if (!Array.isArray(fields)) throw corruptMetaError();
+  const { 1: formatVersion } = fields as unknown[];
+  if (!isNonNegativeInteger(formatVersion) || formatVersion === 0) throw corruptMetaError();
+  requireFormat(formatVersion, "a snapshot");
+  const [members, ...extraFields] = fields.slice(names.length) as unknown[];
+  if (extraFields.length > 0 || (members !== undefined && !(members instanceof Uint8Array))) throw corruptMetaError();
+  if (!names.every((name, index) => isValidField(name, fields[index]))) throw corruptMetaError();
   const meta = Object.fromEntries(names.map((name, index) => [name, fields[index]])) as unknown as SnapshotMeta;
   return { ...meta, ...(members !== undefined && { members }) };
 }
 
-function isRight(name: string, value: unknown): boolean {
+function isValidField(name: string, value: unknown): boolean {
   if (name === "uuid") return value instanceof Uint8Array && value.length === uuidBytes;
   if (name === "boot" || name === "process") return typeof value === "string";
   if (name === "isRunning") return typeof value === "boolean";
-  return isWhole(value);
+  return isNonNegativeInteger(value);
 }
 
-function corruptMeta(): KronError {
+function corruptMetaError(): KronError {
   const message = "The snapshot's metadata is damaged";
   return new KronError("KRON_SNAPSHOT_CORRUPT", message, {
     hint: "Run `kron doctor`, or restore the latest backup with `kron restore`",

@@ -12,9 +12,9 @@
 import { attemptOutcomeCode, attemptOutcomeOf, isEnding } from "../../core/model/outcome.ts";
 import type { LoggedError } from "../../core/model/record.ts";
 import type { AttemptRecord, Run, RunState } from "../../core/model/run.ts";
-import { slotsPerPage } from "../../core/state/changes.ts";
-import { slabEntryBytesMax } from "../../core/state/id-slab.ts";
-import { copiedBytesMax } from "../../core/state/payload-table.ts";
+import { timersPerPage } from "../../core/state/changes.ts";
+import { maxSlabEntryBytes } from "../../core/state/id-slab.ts";
+import { maxCopiedBytes } from "../../core/state/payload-table.ts";
 import type { State } from "../../core/state/state.ts";
 import { packCopy, packValue } from "../../journal/format/codec.ts";
 import { assert } from "../../primitives/assert.ts";
@@ -26,17 +26,17 @@ const pageVersion = 1;
 
 /** Row flags. The lower bits say which numeric fields are present. */
 const bit = { retired: 1 << 28, extras: 1 << 29, payload: 1 << 30, tags: 1 << 31 } as const;
-const numbersMax = 28;
+const maxNumberFields = 28;
 const msgpack = { twoItems: 0x92, none: 0xc0 } as const;
-const payloadView = new DataView(new ArrayBuffer(copiedBytesMax));
+const payloadView = new DataView(new ArrayBuffer(maxCopiedBytes));
 const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
 
 /**
- * Receives the live runs of any timer that has more than `runsMax`. The encoder leaves them out, to be spliced into the page at `at` later.
+ * Receives the live runs of any timer that has more than `maxRuns`. The encoder leaves them out, to be spliced into the page at `at` later.
  */
-export interface BacklogTaker {
-  readonly runsMax: number;
-  add(slot: number, runs: readonly Run[], at: number): void;
+export interface BacklogSink {
+  readonly maxRuns: number;
+  add(timerIndex: number, runs: readonly Run[], at: number): void;
 }
 
 /** Encodes a state's timers as pages. */
@@ -44,70 +44,70 @@ export class PageEncoder {
   readonly #state: State;
   readonly #writer: ByteWriter;
   readonly #numbers: Float64Array;
-  readonly #backlogs: BacklogTaker;
+  readonly #backlogs: BacklogSink;
 
-  constructor(state: State, writer: ByteWriter, backlogs: BacklogTaker) {
+  constructor(state: State, writer: ByteWriter, backlogs: BacklogSink) {
     this.#state = state;
     this.#writer = writer;
     this.#backlogs = backlogs;
     this.#numbers = new Float64Array(state.timers.numberCount);
-    assert(this.#numbers.length <= numbersMax, "every numeric field has a presence bit");
+    assert(this.#numbers.length <= maxNumberFields, "every numeric field has a presence bit");
   }
 
   /**
    * Appends a page to the writer. Large payloads go to `onLargePayload` to be stored under their own keys, so they aren't rewritten every
    * time their timer runs.
    */
-  encode(page: number, onLargePayload: (slot: number, bytes: Uint8Array) => void): void {
+  encode(page: number, onLargePayload: (timerIndex: number, bytes: Uint8Array) => void): void {
     const { timers } = this.#state;
     this.#writer.byte(pageVersion);
-    const end = Math.min((page + 1) * slotsPerPage, timers.slotCount);
-    for (let slot = page * slotsPerPage; slot < end; slot++) {
-      if (timers.has(slot)) this.#encodeTimer(slot, onLargePayload);
-      else this.#encodeEmpty(slot);
+    const end = Math.min((page + 1) * timersPerPage, timers.indexCount);
+    for (let timerIndex = page * timersPerPage; timerIndex < end; timerIndex++) {
+      if (timers.has(timerIndex)) this.#encodeTimer(timerIndex, onLargePayload);
+      else this.#encodeEmpty(timerIndex);
     }
   }
 
-  #encodeEmpty(slot: number): void {
+  #encodeEmpty(timerIndex: number): void {
     const { timers } = this.#state;
     this.#writer.byte(0);
-    this.#writer.number(timers.generationOf(slot));
-    this.#writer.number(timers.freePosition(slot));
+    this.#writer.number(timers.generationOf(timerIndex));
+    this.#writer.number(timers.freePosition(timerIndex));
   }
 
-  #encodeTimer(slot: number, onLargePayload: (slot: number, bytes: Uint8Array) => void): void {
+  #encodeTimer(timerIndex: number, onLargePayload: (timerIndex: number, bytes: Uint8Array) => void): void {
     const { timers, retired, runs } = this.#state;
     const writer = this.#writer;
     const numbers = this.#numbers;
-    timers.copyNumbers(slot, numbers);
-    const isLarge = timers.payloads.hasLarge(slot);
-    if (isLarge) onLargePayload(slot, packCopy(timers.payload(slot)));
-    const hasSmall = !isLarge && timers.payloads.has(slot);
-    const retries = timers.retryNumbers(slot);
-    const error = timers.lastErrors.get(slot);
-    const traceparent = timers.traceparents.get(slot);
-    const live = runs.ofSlot(slot);
-    const retiredBy = retired.get(slot);
+    timers.copyNumbers(timerIndex, numbers);
+    const isLarge = timers.payloads.hasLarge(timerIndex);
+    if (isLarge) onLargePayload(timerIndex, packCopy(timers.payload(timerIndex)));
+    const hasSmall = !isLarge && timers.payloads.has(timerIndex);
+    const retries = timers.retryNumbers(timerIndex);
+    const error = timers.lastErrors.get(timerIndex);
+    const traceparent = timers.traceparents.get(timerIndex);
+    const live = runs.ofTimer(timerIndex);
+    const retiredBy = retired.get(timerIndex);
     const hasMore = retries.length > 0 || (error ?? traceparent) !== undefined;
     const hasExtras = hasSmall || hasMore || live.length > 0;
     let bits = (retiredBy === undefined ? 0 : bit.retired) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
-    if (timers.tags.has(slot)) bits |= bit.tags;
+    if (timers.tags.has(timerIndex)) bits |= bit.tags;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
     writer.byte(1);
     for (let shift = 0; shift < 32; shift += 8) writer.byte((bits >>> shift) & 0xff);
-    writer.filled(timers.ids.byteLengthOf(slot), (target, at) => timers.ids.copyInto(slot, target, at));
+    writer.filled(timers.ids.byteLengthOf(timerIndex), (target, at) => timers.ids.copyInto(timerIndex, target, at));
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) writer.number(numbers[i] as number);
     if (retiredBy !== undefined) writer.number(retiredBy);
-    if (timers.tags.has(slot)) this.#block(timers.ownTags(slot));
+    if (timers.tags.has(timerIndex)) this.#block(timers.ownTags(timerIndex));
     if (!hasExtras) return;
-    if (hasSmall && !hasMore) this.#onlyPayload(slot);
+    if (hasSmall && !hasMore) this.#encodePayloadOnly(timerIndex);
     else {
-      const extras = [hasSmall ? timers.payload(slot) : null, retries.length === 0 ? null : retries];
+      const extras = [hasSmall ? timers.payload(timerIndex) : null, retries.length === 0 ? null : retries];
       if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
       else this.#block(error === undefined ? extras : [...extras, error]);
     }
     writer.number(live.length);
-    if (live.length > this.#backlogs.runsMax) this.#backlogs.add(slot, live, writer.length);
+    if (live.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, live, writer.length);
     else for (const run of live) writer.block(packRun(run));
   }
 
@@ -115,8 +115,8 @@ export class PageEncoder {
    * Fast path for `[payload, null]`, the extras of most jobs. Copies the payload's bytes, because decoding and re-encoding it would
    * dominate the cost of a page.
    */
-  #onlyPayload(slot: number): void {
-    const size = this.#state.timers.payloads.copyInto(slot, payloadView);
+  #encodePayloadOnly(timerIndex: number): void {
+    const size = this.#state.timers.payloads.copyInto(timerIndex, payloadView);
     this.#writer.filled(size + 2, (target, at) => {
       target.setUint8(at, msgpack.twoItems);
       copyBytes(payloadView, 0, target, at + 1, size);
@@ -130,26 +130,26 @@ export class PageEncoder {
   }
 }
 
-interface PageTaker {
+interface PageSink {
   /** Called if the timer's payload is stored under its own key. */
-  largePayload(slot: number): void;
-  retired(slot: number, retiredBy: number): void;
+  largePayload(timerIndex: number): void;
+  retired(timerIndex: number, retiredBy: number): void;
   run(run: Run): void;
 }
 
 /** Restores pages into a state. */
 export class PageDecoder {
   readonly #state: State;
-  readonly #taker: PageTaker;
+  readonly #sink: PageSink;
   /** The page's numeric fields, in column-major order. */
   readonly #numbers: Float64Array;
   readonly #numberBits: number;
 
-  constructor(state: State, taker: PageTaker) {
+  constructor(state: State, sink: PageSink) {
     const { numberCount } = state.timers;
     this.#state = state;
-    this.#taker = taker;
-    this.#numbers = new Float64Array(numberCount * slotsPerPage);
+    this.#sink = sink;
+    this.#numbers = new Float64Array(numberCount * timersPerPage);
     this.#numberBits = 2 ** numberCount - 1;
   }
 
@@ -157,52 +157,52 @@ export class PageDecoder {
   decode(page: number, reader: ByteReader): void {
     if (reader.byte() !== pageVersion) throw reader.corrupt("has an unknown version");
     const { timers } = this.#state;
-    const first = page * slotsPerPage;
+    const first = page * timersPerPage;
     this.#numbers.fill(0);
     let seen = 0;
     let row = 0;
     for (; !reader.isAtEnd; row++) {
-      if (row === slotsPerPage) throw reader.corrupt("has too many rows");
-      const form = reader.byte();
-      if (form === 0) timers.restoreEmpty(first + row, reader.number(), reader.number());
-      else if (form === 1) seen |= this.#decodeTimer(first + row, row, reader);
+      if (row === timersPerPage) throw reader.corrupt("has too many rows");
+      const rowType = reader.byte();
+      if (rowType === 0) timers.restoreEmpty(first + row, reader.number(), reader.number());
+      else if (rowType === 1) seen |= this.#decodeTimer(first + row, row, reader);
       else throw reader.corrupt("has an unknown row type");
     }
     for (let left = seen & this.#numberBits & ~1; left !== 0; left &= left - 1) {
-      const place = lowestBit(left);
-      timers.restoreNumbers(place, first, this.#numbers, place * slotsPerPage, place * slotsPerPage + row);
+      const column = lowestBit(left);
+      timers.restoreNumbers(column, first, this.#numbers, column * timersPerPage, column * timersPerPage + row);
     }
   }
 
   /** Decodes a timer and returns its row's bits. Numeric fields are buffered, then restored for the whole page at once. */
-  #decodeTimer(slot: number, row: number, reader: ByteReader): number {
+  #decodeTimer(timerIndex: number, row: number, reader: ByteReader): number {
     const { timers } = this.#state;
     const numbers = this.#numbers;
     const bits = reader.bits();
     const idBytes = reader.number();
     const idAt = reader.skip(idBytes);
-    if (idBytes === 0 || idBytes > slabEntryBytesMax) throw reader.corrupt("has a timer ID with an invalid length");
+    if (idBytes === 0 || idBytes > maxSlabEntryBytes) throw reader.corrupt("has a timer ID with an invalid length");
     const generation = (bits & 1) === 0 ? 0 : reader.number();
-    timers.restore(slot, generation, reader.view, idAt, idAt + idBytes);
+    timers.restore(timerIndex, generation, reader.view, idAt, idAt + idBytes);
     for (let left = bits & this.#numberBits & ~1; left !== 0; left &= left - 1) {
-      numbers[lowestBit(left) * slotsPerPage + row] = reader.number();
+      numbers[lowestBit(left) * timersPerPage + row] = reader.number();
     }
-    if ((bits & bit.retired) !== 0) this.#taker.retired(slot, reader.number());
-    if ((bits & bit.tags) !== 0) this.#decodeTags(slot, reader);
-    if ((bits & bit.payload) !== 0) this.#taker.largePayload(slot);
-    if ((bits & bit.extras) !== 0) this.#decodeExtras(slot, reader);
+    if ((bits & bit.retired) !== 0) this.#sink.retired(timerIndex, reader.number());
+    if ((bits & bit.tags) !== 0) this.#decodeTags(timerIndex, reader);
+    if ((bits & bit.payload) !== 0) this.#sink.largePayload(timerIndex);
+    if ((bits & bit.extras) !== 0) this.#decodeExtras(timerIndex, reader);
     return bits;
   }
 
-  #decodeTags(slot: number, reader: ByteReader): void {
+  #decodeTags(timerIndex: number, reader: ByteReader): void {
     const { timers } = this.#state;
     const length = reader.number();
     const start = reader.skip(length);
-    if (timers.tags.restore(slot, reader.view, start, start + length)) return;
-    timers.setTags(slot, asArray(reader.unpack(start, length), undefined, reader) as string[]);
+    if (timers.tags.restore(timerIndex, reader.view, start, start + length)) return;
+    timers.setTags(timerIndex, asArray(reader.unpack(start, length), undefined, reader) as string[]);
   }
 
-  #decodeExtras(slot: number, reader: ByteReader): void {
+  #decodeExtras(timerIndex: number, reader: ByteReader): void {
     const { timers } = this.#state;
     const { bytes } = reader;
     const length = reader.number();
@@ -210,16 +210,16 @@ export class PageDecoder {
     const end = start + length;
     // Fast path: if the extras are just a small payload, store it without decoding it.
     const mayBePlain = bytes[start] === msgpack.twoItems && bytes[end - 1] === msgpack.none;
-    if (!mayBePlain || !timers.payloads.restore(slot, reader.view, start + 1, end - 1)) {
+    if (!mayBePlain || !timers.payloads.restore(timerIndex, reader.view, start + 1, end - 1)) {
       const [payload, retries, error = null, traceparent] = asArray(reader.unpack(start, length), 2, reader, 4);
-      if (typeof traceparent === "string") timers.setTraceparent(slot, traceparent);
-      if (error !== null) timers.lastErrors.set(slot, asArray(error, 4, reader, 5) as unknown as LoggedError);
-      if (payload !== null) restorePayload(this.#state, slot, payload, false);
-      if (retries !== null) timers.restoreRetries(slot, asArray(retries, undefined, reader) as number[]);
+      if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);
+      if (error !== null) timers.lastErrors.set(timerIndex, asArray(error, 4, reader, 5) as unknown as LoggedError);
+      if (payload !== null) restorePayload(this.#state, timerIndex, payload, false);
+      if (retries !== null) timers.restoreRetries(timerIndex, asArray(retries, undefined, reader) as number[]);
     }
     for (let left = reader.number(); left > 0; left--) {
-      const fields = asArray(reader.packed(), runFields, reader, runFieldsMax);
-      this.#taker.run(decodeRun(slot, timers.reference(slot), fields, reader));
+      const fields = asArray(reader.packed(), minRunFields, reader, maxRunFields);
+      this.#sink.run(decodeRun(timerIndex, timers.reference(timerIndex), fields, reader));
     }
   }
 }
@@ -228,16 +228,16 @@ export class PageDecoder {
  * Restores a payload. Its in-memory size depends on which property names this process has interned, so it may now be on the other side of
  * the large-payload threshold. If so, we mark it dirty and the next checkpoint moves it.
  */
-export function restorePayload(state: State, slot: number, payload: unknown, hasOwnKey: boolean): void {
-  state.timers.payloads.set(slot, payload);
-  if (state.timers.payloads.hasLarge(slot) === hasOwnKey) return;
-  state.changes.touch(slot);
-  state.changes.touchLargePayload(slot);
+export function restorePayload(state: State, timerIndex: number, payload: unknown, hasOwnKey: boolean): void {
+  state.timers.payloads.set(timerIndex, payload);
+  if (state.timers.payloads.hasLarge(timerIndex) === hasOwnKey) return;
+  state.changes.touch(timerIndex);
+  state.changes.touchLargePayload(timerIndex);
 }
 
-const runFields = 12;
+const minRunFields = 12;
 /** The optional fields are the worker number (13th), the interruption count (14th), and then `process`, `waitedFor`, and `notes`. */
-const runFieldsMax = 17;
+const maxRunFields = 17;
 
 /** Encodes a live run. The result is valid until the next call. */
 export function packRun(run: Run): Uint8Array {
@@ -268,13 +268,13 @@ function encodeRun(run: Run): unknown[] {
   return run.worker === 0 ? fields : [...fields, run.worker];
 }
 
-function decodeRun(slot: number, timer: number, fields: readonly unknown[], reader: ByteReader): Run {
+function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[], reader: ByteReader): Run {
   const state = runStates[fields[6] as number];
   if (state === undefined) throw reader.corrupt("has a run in an unknown state");
   return {
     kind: "run",
     id: fields[0] as number,
-    slot,
+    timerIndex,
     timer,
     isManual: fields[1] as boolean,
     scheduledAtMs: fields[2] as number,
@@ -332,15 +332,15 @@ function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
   });
 }
 
-/** Returns `value` if it's an array, with `length` to `lengthMax` elements if given. Otherwise throws `KRON_SNAPSHOT_CORRUPT`. */
+/** Returns `value` if it's an array, with `length` to `maxLength` elements if given. Otherwise throws `KRON_SNAPSHOT_CORRUPT`. */
 function asArray(
   value: unknown,
   length: number | undefined,
   reader: ByteReader,
-  lengthMax: number | undefined = length,
+  maxLength: number | undefined = length,
 ): readonly unknown[] {
   if (!Array.isArray(value)) throw reader.corrupt("has malformed fields");
   const count = value.length;
-  if (count < (length ?? count) || count > (lengthMax ?? count)) throw reader.corrupt("has malformed fields");
+  if (count < (length ?? count) || count > (maxLength ?? count)) throw reader.corrupt("has malformed fields");
   return value;
 }

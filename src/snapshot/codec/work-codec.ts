@@ -18,20 +18,25 @@ import type { AlertLists } from "../../core/state/alerts.ts";
 import { type DistrustFields, distrustFields, type Span } from "../../core/state/clock-history.ts";
 import { type Pause, pauseOf } from "../../core/state/pauses.ts";
 import type { Restart } from "../../core/state/restarts.ts";
-import type { NotedRequest, Starts, State } from "../../core/state/state.ts";
-import { type EndedIds, type EndedIdsHead, gatherGroups, type IdChanges } from "../../core/state/tombstones.ts";
+import type { AppliedRequest, Starts, State } from "../../core/state/state.ts";
+import {
+  buildGroups,
+  type TombstoneChanges,
+  type Tombstones,
+  type TombstonesHead,
+} from "../../core/state/tombstones.ts";
 import type { Worker } from "../../core/state/worker-table.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
-import type { SnapshotBatch, SnapshotStore } from "../../ports.ts";
+import type { SnapshotBackend, SnapshotBatch } from "../../ports.ts";
 import type { TimeSlice } from "../../system/time-slice.ts";
-import { missing } from "../errors.ts";
-import { allOf, idsGroupKeyOf, idsHeadKey, numberOfKey } from "./keys.ts";
+import { incompleteSnapshotError } from "../errors.ts";
+import { keyRangeOf, numberOfKey, tombstoneGroupKeyOf, tombstoneHeaderKey } from "./keys.ts";
 import type { SnapshotMeta } from "./meta.ts";
 
 /** A point-in-time copy of the state other than timers and runs. */
 export interface FrozenWork {
   readonly workers: readonly Readonly<Worker>[];
-  readonly requests: readonly (readonly [id: string, request: NotedRequest])[];
+  readonly requests: readonly (readonly [id: string, request: AppliedRequest])[];
   readonly spans: readonly Span[];
   readonly starts: readonly (readonly [task: string, starts: Starts])[];
   readonly pauses: readonly Pause[];
@@ -42,11 +47,11 @@ export interface FrozenWork {
 
 /** Copies that state, so it can be encoded later while the engine keeps running. */
 export function freezeWork(state: State): FrozenWork {
-  const { workers, requests, lived, taskStarts, pauses, alerts, restarts, distrust } = state;
+  const { workers, requests, clockHistory, taskStarts, pauses, alerts, restarts, distrust } = state;
   return {
     workers: Array.from(workers.values(), (worker) => ({ ...worker })),
     requests: [...requests.entries()],
-    spans: [...lived.spans],
+    spans: [...clockHistory.spans],
     pauses: pauses.all,
     alerts: alerts.lists(),
     restarts: [restarts.stoppedAtMs, ...restarts.all],
@@ -117,7 +122,7 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
     DistrustFields?,
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount)
-    throw missing("some workers or requests");
+    throw incompleteSnapshotError("some workers or requests");
   state.workers.restore(
     workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags]) => {
       return {
@@ -135,12 +140,12 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
       };
     }),
   );
-  for (const [id, atMs, runs] of requests) state.requests.note(id, { atMs, runs });
+  for (const [id, atMs, runs] of requests) state.requests.add(id, { atMs, runs });
   for (const [task, withinMs, timesMs] of starts) state.taskStarts.restore(task, { withinMs, timesMs });
   for (const fields of pauses) state.pauses.set(pauseOf(...fields));
   if (alerts) state.alerts.restore(alerts);
   [state.restarts.stoppedAtMs, ...state.restarts.all] = restarts;
-  state.lived.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
+  state.clockHistory.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
   if (distrust === undefined) return;
   const [untilMs, shiftMs, timers, runs] = distrust;
   state.distrust = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };
@@ -149,34 +154,38 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
 // Tombstones (see `core/state/tombstones.ts`) are stored as a msgpack header plus one value per group.
 
 /** A point-in-time copy of the tombstone header, and the changes since the last checkpoint. */
-export interface FrozenIds extends IdChanges {
-  readonly head: EndedIdsHead;
+export interface FrozenTombstones extends TombstoneChanges {
+  readonly head: TombstonesHead;
 }
 
 /** Writes the changed tombstones. Writes nothing if there has never been one. */
-export async function writeEndedIds(batch: SnapshotBatch, ids: FrozenIds, slice: TimeSlice): Promise<void> {
-  if (ids.head.some((value) => value !== 0)) batch.put(idsHeadKey, packCopy(ids.head));
-  const gathering = gatherGroups(ids);
+export async function writeTombstones(
+  batch: SnapshotBatch,
+  tombstones: FrozenTombstones,
+  slice: TimeSlice,
+): Promise<void> {
+  if (tombstones.head.some((value) => value !== 0)) batch.put(tombstoneHeaderKey, packCopy(tombstones.head));
+  const gathering = buildGroups(tombstones);
   let step = gathering.next();
   for (; step.done !== true; step = gathering.next()) if (slice.spend(step.value)) await slice.next();
   for (const [number, bytes] of step.value) {
-    if (bytes.length === 0) batch.remove(idsGroupKeyOf(number));
-    else batch.put(idsGroupKeyOf(number), bytes);
+    if (bytes.length === 0) batch.remove(tombstoneGroupKeyOf(number));
+    else batch.put(tombstoneGroupKeyOf(number), bytes);
     if (slice.spend(bytes.length)) await slice.next();
   }
 }
 
-/** Loads the tombstones into `ids`, which must be empty. Throws `KRON_SNAPSHOT_CORRUPT` if any are missing. */
-export function loadEndedIds(store: SnapshotStore, ids: EndedIds): void {
-  const bytes = store.get(idsHeadKey);
+/** Loads the tombstones into `tombstones`, which must be empty. Throws `KRON_SNAPSHOT_CORRUPT` if any are missing. */
+export function loadTombstones(backend: SnapshotBackend, tombstones: Tombstones): void {
+  const bytes = backend.get(tombstoneHeaderKey);
   // The checksum matched, so we can trust the value's shape.
-  const head = bytes === undefined ? ids.head : (unpackValue(bytes, 0, bytes.length) as EndedIdsHead);
-  ids.restore(head, (take) =>
-    store.visit(allOf("idsGroup"), (key, value) => {
-      take(numberOfKey(key), value);
+  const head = bytes === undefined ? tombstones.head : (unpackValue(bytes, 0, bytes.length) as TombstonesHead);
+  tombstones.restore(head, (onGroup) =>
+    backend.visit(keyRangeOf("idsGroup"), (key, value) => {
+      onGroup(numberOfKey(key), value);
       return true;
     }),
   );
   const { 4: size } = head;
-  if (ids.size !== size) throw missing("a tombstone");
+  if (tombstones.size !== size) throw incompleteSnapshotError("a tombstone");
 }

@@ -15,7 +15,7 @@ import {
   type ChildReport,
   type ChildState,
   type ExitInfo,
-  newChild,
+  initialChild,
   type ReloadFailure,
 } from "./child.ts";
 import { stepChild } from "./child-table.ts";
@@ -58,7 +58,7 @@ interface Waiter {
 /** Keeps one child process alive. */
 export class ChildDriver {
   readonly #options: ChildDriverOptions;
-  #child: Child = newChild;
+  #child: Child = initialChild;
   #current: ChildProcessHandle | undefined;
   #next: ChildProcessHandle | undefined;
   /** Replaced processes that haven't exited, each with the timeout that will kill it. */
@@ -67,7 +67,7 @@ export class ChildDriver {
   #cancelFinish: CancelWait | undefined;
   /** Callers waiting for a new process to become ready. */
   #reloads: Waiter[] = [];
-  #gone: (() => void)[] = [];
+  #finishWaiters: (() => void)[] = [];
 
   constructor(options: ChildDriverOptions) {
     this.#options = options;
@@ -87,7 +87,7 @@ export class ChildDriver {
   }
 
   /** Whether no processes are left and none will be restarted. */
-  get isOver(): boolean {
+  get isFinished(): boolean {
     const { state } = this;
     return (state === "stopped" || state === "failed") && this.#retired.size === 0;
   }
@@ -100,7 +100,7 @@ export class ChildDriver {
   /** Asks the process to exit, and resolves once no processes are left. */
   stop(): Promise<void> {
     this.#step({ kind: "stopAsked" });
-    return this.whenOver();
+    return this.whenFinished();
   }
 
   /** Kills the process and its children. */
@@ -109,9 +109,9 @@ export class ChildDriver {
   }
 
   /** Resolves once no processes are left and none will be restarted. */
-  whenOver(): Promise<void> {
-    if (this.isOver) return Promise.resolve();
-    return new Promise((resolve) => this.#gone.push(resolve));
+  whenFinished(): Promise<void> {
+    if (this.isFinished) return Promise.resolve();
+    return new Promise((resolve) => this.#finishWaiters.push(resolve));
   }
 
   /**
@@ -119,21 +119,21 @@ export class ChildDriver {
    * with `KRON_APP_FAILED`.
    */
   reload(): Promise<void> {
-    return this.#renew({ kind: "reloadAsked" });
+    return this.#replace({ kind: "reloadAsked" });
   }
 
   /** Stops the process, then starts another. Settles like `reload`, but there's no old process to fall back on. */
   restart(): Promise<void> {
-    return this.#renew({ kind: "restartAsked" });
+    return this.#replace({ kind: "restartAsked" });
   }
 
   /** Reports that the process is over its memory limit, which triggers a reload if it's ready. Resolves to the reload's error, if any. */
-  async noteMemoryHigh(bytes: number): Promise<unknown> {
+  async onMemoryHigh(bytes: number): Promise<unknown> {
     if (this.state !== "ready") return undefined;
-    return this.#renew({ kind: "memoryHigh", bytes }).catch((error: unknown) => error);
+    return this.#replace({ kind: "memoryHigh", bytes }).catch((error: unknown) => error);
   }
 
-  #renew(event: ChildEvent): Promise<void> {
+  #replace(event: ChildEvent): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#reloads.push({ resolve, reject });
       this.#step(event);
@@ -144,11 +144,11 @@ export class ChildDriver {
     const { policy, clock } = this.#options;
     const { child, actions } = stepChild(this.#child, event, policy, clock.monotonicMs());
     this.#child = child;
-    for (const action of actions) this.#do(action);
-    this.#checkOver();
+    for (const action of actions) this.#execute(action);
+    this.#checkFinished();
   }
 
-  #do(action: ChildAction): void {
+  #execute(action: ChildAction): void {
     switch (action.do) {
       case "spawn":
         this.#spawn(action.role);
@@ -160,7 +160,7 @@ export class ChildDriver {
         if (this.#current !== undefined) void this.#finish(this.#current);
         break;
       case "promote":
-        if (this.#current !== undefined) void this.#drainAndEnd(this.#current);
+        if (this.#current !== undefined) void this.#drainAndStop(this.#current);
         this.#current = this.#next;
         this.#next = undefined;
         break;
@@ -194,13 +194,13 @@ export class ChildDriver {
         if (process === this.#current) this.#step({ kind: "ready" });
         else if (process === this.#next) this.#step({ kind: "nextReady" });
       },
-      exited: (exit) => this.#exited(process, exit),
+      exited: (exit) => this.#onExit(process, exit),
     });
     if (role === "current") this.#current = process;
     else this.#next = process;
   }
 
-  #exited(process: ChildProcessHandle, exit: ExitInfo): void {
+  #onExit(process: ChildProcessHandle, exit: ExitInfo): void {
     if (process === this.#current) {
       this.#current = undefined;
       this.#cancelFinish?.();
@@ -211,7 +211,7 @@ export class ChildDriver {
     } else {
       this.#retired.get(process)?.();
       this.#retired.delete(process);
-      this.#checkOver();
+      this.#checkFinished();
     }
   }
 
@@ -226,7 +226,7 @@ export class ChildDriver {
   }
 
   /** Lets a replaced process finish its work for up to the stop timeout, then stops it. */
-  async #drainAndEnd(process: ChildProcessHandle): Promise<void> {
+  async #drainAndStop(process: ChildProcessHandle): Promise<void> {
     const { clock, policy, processes } = this.#options;
     await new Promise<void>((resolve) => {
       this.#retired.set(process, clock.wakeAfter(policy.stopTimeoutMs, resolve));
@@ -280,29 +280,29 @@ export class ChildDriver {
       : reason?.kind === "not-ready"
         ? ". If it now listens on fewer ports than before, use `kron restart`"
         : "";
-    const error = new KronError("KRON_APP_FAILED", `The app didn't become ready: ${whyNot(report)}`, {
+    const error = new KronError("KRON_APP_FAILED", `The app didn't become ready: ${formatNotReady(report)}`, {
       hint: `See its output in logs/app.log${advice}`,
       details: { isBlocked },
     });
     for (const { reject } of this.#reloads.splice(0)) reject(error);
   }
 
-  #checkOver(): void {
-    if (!this.isOver) return;
-    for (const resolve of this.#gone.splice(0)) resolve();
+  #checkFinished(): void {
+    if (!this.isFinished) return;
+    for (const resolve of this.#finishWaiters.splice(0)) resolve();
   }
 }
 
 /** Describes how a process exited. */
-export function exitText({ code, signal, error }: ExitInfo): string {
+export function formatExit({ code, signal, error }: ExitInfo): string {
   if (error !== undefined) return `failed to start: ${error.message}`;
   return signal !== undefined ? `was killed by ${signal}` : `exited with code ${code ?? "?"}`;
 }
 
-function whyNot(report: ChildReport): string {
+function formatNotReady(report: ChildReport): string {
   switch (report.what) {
     case "reload-failed":
-      return whyNotReplaced(report.reason);
+      return formatReloadFailure(report.reason);
     case "not-ready":
       return `it took longer than ${formatDuration(report.timeoutMs)}`;
     case "stopped":
@@ -313,13 +313,13 @@ function whyNot(report: ChildReport): string {
 }
 
 /** Formats a report as a log line. */
-export function reportText(instance: number, report: ChildReport, pid: number | undefined): string {
+export function formatReport(instance: number, report: ChildReport, pid: number | undefined): string {
   const who = pid === undefined ? `app-${instance}` : `app-${instance} (pid ${pid})`;
   switch (report.what) {
     case "ready":
       return `${who} is ready`;
     case "exited":
-      return `app-${instance} ${exitText(report.exit)}`;
+      return `app-${instance} ${formatExit(report.exit)}`;
     case "restarting":
       return report.delayMs === 0
         ? `restarting app-${instance}`
@@ -331,7 +331,7 @@ export function reportText(instance: number, report: ChildReport, pid: number | 
     case "reloaded":
       return `${who} is ready and has replaced the previous process`;
     case "reload-failed":
-      return `app-${instance} wasn't reloaded: ${whyNotReplaced(report.reason)}`;
+      return `app-${instance} wasn't reloaded: ${formatReloadFailure(report.reason)}`;
     case "restart-instead":
       return `restarting ${who} instead`;
     case "killed":
@@ -362,10 +362,10 @@ export function reportLevel(report: ChildReport): "info" | "warn" | "error" {
   }
 }
 
-function whyNotReplaced(reason: ReloadFailure): string {
+function formatReloadFailure(reason: ReloadFailure): string {
   switch (reason.kind) {
     case "exited":
-      return `the new process ${exitText(reason.exit)}`;
+      return `the new process ${formatExit(reason.exit)}`;
     case "not-ready":
       return `the new process wasn't ready within ${formatDuration(reason.timeoutMs)}`;
     default:

@@ -24,25 +24,25 @@ import {
   type ChildState,
   type ChildStep,
   type ExitInfo,
-  noteRestart,
   type ReloadFailure,
+  recordRestart,
   restartVerdict,
 } from "./child.ts";
 
 /** Returns the new state and the actions for `event`. `nowMs` is on the monotonic clock. */
 export function stepChild(child: Child, event: ChildEvent, policy: ChildPolicy, nowMs: number): ChildStep {
   // The cell is selected by the event's kind, so the cast is safe.
-  const cell = table[child.state.kind][event.kind] as (scene: Scene, event: ChildEvent) => ChildStep;
+  const cell = table[child.state.kind][event.kind] as (context: StepContext, event: ChildEvent) => ChildStep;
   return cell({ child, policy, nowMs }, event);
 }
 
-interface Scene {
+interface StepContext {
   readonly child: Child;
   readonly policy: ChildPolicy;
   readonly nowMs: number;
 }
 
-type Row = { readonly [Kind in ChildEvent["kind"]]: (scene: Scene, event: never) => ChildStep };
+type Row = { readonly [Kind in ChildEvent["kind"]]: (context: StepContext, event: never) => ChildStep };
 type Exited = Extract<ChildEvent, { readonly exit: ExitInfo }>;
 
 const term: ChildAction = { do: "signal", how: "term" };
@@ -51,23 +51,23 @@ const finish: ChildAction = { do: "finish" };
 const discard: ChildAction = { do: "discard" };
 const killRetired: ChildAction = { do: "killRetired" };
 const disarm: ChildAction = { do: "disarm" };
-const refusal = report({ what: "reload-failed", reason: { kind: "not-running" } });
+const notRunningReport = report({ what: "reload-failed", reason: { kind: "not-running" } });
 
 /** A no-op: we're already in the target state, or the event is about a process that no longer exists. */
-const stay = ({ child }: Scene): ChildStep => ({ child, actions: [] });
-const refuse = ({ child }: Scene): ChildStep => ({ child, actions: [refusal] });
-const begin = (scene: Scene): ChildStep => started(fresh(scene), [disarm]);
-const end = ({ child }: Scene): ChildStep => stopped(child, [disarm]);
-const endAll = ({ child }: Scene): ChildStep => stopped(child, [disarm, killRetired]);
-const askToStop = (scene: Scene): ChildStep => stopping(scene, "stop", [term]);
-const force = (scene: Scene): ChildStep => stopping(scene, "stop", [kill, killRetired]);
-const becomeReady = ({ child, nowMs }: Scene): ChildStep => ({
+const stay = ({ child }: StepContext): ChildStep => ({ child, actions: [] });
+const rejectReload = ({ child }: StepContext): ChildStep => ({ child, actions: [notRunningReport] });
+const begin = (context: StepContext): ChildStep => started(resetFailures(context), [disarm]);
+const end = ({ child }: StepContext): ChildStep => stopped(child, [disarm]);
+const endAll = ({ child }: StepContext): ChildStep => stopped(child, [disarm, killRetired]);
+const requestStop = (context: StepContext): ChildStep => stopping(context, "stop", [term]);
+const force = (context: StepContext): ChildStep => stopping(context, "stop", [kill, killRetired]);
+const becomeReady = ({ child, nowMs }: StepContext): ChildStep => ({
   child: { ...child, state: { kind: "ready" }, readyAtMs: nowMs },
   actions: [disarm, report({ what: "ready" })],
 });
-const replaceSlowly = (scene: Scene): ChildStep => stopping(scene, "start", [term]);
-const finishAndReplace = (scene: Scene): ChildStep => stopping(scene, "start", [finish]);
-const judge = (scene: Scene, { exit }: Exited): ChildStep => judged(scene, exit);
+const stopThenStart = (context: StepContext): ChildStep => stopping(context, "start", [term]);
+const finishAndReplace = (context: StepContext): ChildStep => stopping(context, "start", [finish]);
+const onExited = (context: StepContext, { exit }: Exited): ChildStep => applyRestartPolicy(context, exit);
 
 /** None of these events can happen when there's no process or timer. */
 const noProcess = {
@@ -82,31 +82,31 @@ const noProcess = {
 };
 
 const idle: Row = {
-  startAsked: (scene) => started(scene, []),
+  startAsked: (context) => started(context, []),
   stopAsked: end,
   forceAsked: endAll,
-  reloadAsked: refuse,
-  restartAsked: refuse,
+  reloadAsked: rejectReload,
+  restartAsked: rejectReload,
   ...noProcess,
 };
 
 const starting: Row = {
   startAsked: stay,
-  stopAsked: askToStop,
+  stopAsked: requestStop,
   forceAsked: force,
   // The process is starting with old code, and a reload should pick up the latest.
-  reloadAsked: replaceSlowly,
-  restartAsked: replaceSlowly,
+  reloadAsked: stopThenStart,
+  restartAsked: stopThenStart,
   memoryHigh: stay,
   ready: becomeReady,
-  exited: judge,
+  exited: onExited,
   nextReady: stay,
   nextExited: stay,
-  readyTimeout: (scene) => {
-    const { readyTimeoutMs, waitReady } = scene.policy;
+  readyTimeout: (context) => {
+    const { readyTimeoutMs, waitReady } = context.policy;
     // A running process counts as ready unless it's required to say so.
-    if (!waitReady) return becomeReady(scene);
-    return stopping(scene, "judge", [report({ what: "not-ready", timeoutMs: readyTimeoutMs }), term]);
+    if (!waitReady) return becomeReady(context);
+    return stopping(context, "judge", [report({ what: "not-ready", timeoutMs: readyTimeoutMs }), term]);
   },
   stopTimeout: stay,
   restartDue: stay,
@@ -114,14 +114,14 @@ const starting: Row = {
 
 const ready: Row = {
   startAsked: stay,
-  stopAsked: askToStop,
+  stopAsked: requestStop,
   forceAsked: force,
-  reloadAsked: (scene) => reloading(scene, []),
+  reloadAsked: (context) => reloading(context, []),
   restartAsked: finishAndReplace,
-  memoryHigh: (scene, { bytes }: Extract<ChildEvent, { kind: "memoryHigh" }>) =>
-    reloading(scene, [report({ what: "memory-high", bytes })]),
+  memoryHigh: (context, { bytes }: Extract<ChildEvent, { kind: "memoryHigh" }>) =>
+    reloading(context, [report({ what: "memory-high", bytes })]),
   ready: stay,
-  exited: judge,
+  exited: onExited,
   nextReady: stay,
   nextExited: stay,
   readyTimeout: stay,
@@ -131,11 +131,11 @@ const ready: Row = {
 
 const reloadingRow: Row = {
   startAsked: stay,
-  stopAsked: (scene) => stopping(scene, "stop", [discard, term]),
-  forceAsked: (scene) => stopping(scene, "stop", [discard, kill, killRetired]),
+  stopAsked: (context) => stopping(context, "stop", [discard, term]),
+  forceAsked: (context) => stopping(context, "stop", [discard, kill, killRetired]),
   // The next process is already running outdated code.
-  reloadAsked: (scene) => reloading(scene, [discard]),
-  restartAsked: (scene) => stopping(scene, "start", [discard, finish]),
+  reloadAsked: (context) => reloading(context, [discard]),
+  restartAsked: (context) => stopping(context, "start", [discard, finish]),
   memoryHigh: stay,
   ready: stay,
   // The next process is promoted while it's still starting, and its ready timeout keeps running.
@@ -147,23 +147,23 @@ const reloadingRow: Row = {
     child: { ...child, state: { kind: "ready" }, readyAtMs: nowMs },
     actions: [disarm, { do: "promote" }, report({ what: "reloaded" })],
   }),
-  nextExited: (scene, { exit }: Exited) => reloadFailed(scene, { kind: "exited", exit }, []),
-  readyTimeout: (scene) =>
-    reloadFailed(scene, { kind: "not-ready", timeoutMs: scene.policy.readyTimeoutMs }, [discard]),
+  nextExited: (context, { exit }: Exited) => reloadFailed(context, { kind: "exited", exit }, []),
+  readyTimeout: (context) =>
+    reloadFailed(context, { kind: "not-ready", timeoutMs: context.policy.readyTimeoutMs }, [discard]),
   stopTimeout: stay,
   restartDue: stay,
 };
 
 const stoppingRow: Row = {
-  startAsked: (scene) => redirected(scene, "start"),
-  stopAsked: (scene) => redirected(scene, "stop"),
+  startAsked: (context) => withGoal(context, "start"),
+  stopAsked: (context) => withGoal(context, "stop"),
   forceAsked: force,
-  reloadAsked: (scene) => (isEnding(scene.child) ? refuse(scene) : redirected(scene, "start")),
-  restartAsked: (scene) => (isEnding(scene.child) ? refuse(scene) : redirected(scene, "start")),
+  reloadAsked: (context) => (isShuttingDown(context.child) ? rejectReload(context) : withGoal(context, "start")),
+  restartAsked: (context) => (isShuttingDown(context.child) ? rejectReload(context) : withGoal(context, "start")),
   memoryHigh: stay,
   // It was asked to exit before it became ready.
   ready: stay,
-  exited: ended,
+  exited: onStopped,
   nextReady: stay,
   nextExited: stay,
   readyTimeout: stay,
@@ -182,7 +182,7 @@ const backoff: Row = {
   reloadAsked: begin,
   restartAsked: begin,
   ...noProcess,
-  restartDue: (scene) => started(scene, []),
+  restartDue: (context) => started(context, []),
 };
 
 const failed: Row = {
@@ -199,8 +199,8 @@ const stoppedRow: Row = {
   startAsked: begin,
   stopAsked: stay,
   forceAsked: ({ child }) => ({ child, actions: [killRetired] }),
-  reloadAsked: refuse,
-  restartAsked: refuse,
+  reloadAsked: rejectReload,
+  restartAsked: rejectReload,
   ...noProcess,
 };
 
@@ -220,18 +220,18 @@ function report(event: ChildReport): ChildAction {
 }
 
 /** Clears the failure history, because this start was explicitly requested. */
-function fresh(scene: Scene): Scene {
-  return { ...scene, child: { ...scene.child, restartsAtMs: [], failures: 0 } };
+function resetFailures(context: StepContext): StepContext {
+  return { ...context, child: { ...context.child, restartsAtMs: [], failures: 0 } };
 }
 
-function started({ child, policy }: Scene, before: readonly ChildAction[]): ChildStep {
+function started({ child, policy }: StepContext, before: readonly ChildAction[]): ChildStep {
   return {
     child: { ...child, state: { kind: "starting" }, readyAtMs: undefined },
     actions: [...before, { do: "spawn", role: "current" }, armReady(policy)],
   };
 }
 
-function reloading({ child, policy }: Scene, before: readonly ChildAction[]): ChildStep {
+function reloading({ child, policy }: StepContext, before: readonly ChildAction[]): ChildStep {
   return {
     child: { ...child, state: { kind: "reloading" } },
     actions: [...before, { do: "spawn", role: "next" }, armReady(policy)],
@@ -242,14 +242,18 @@ function armReady(policy: ChildPolicy): ChildAction {
   return { do: "arm", timer: "readyTimeout", delayMs: policy.readyTimeoutMs };
 }
 
-function reloadFailed({ child }: Scene, reason: ReloadFailure, before: readonly ChildAction[]): ChildStep {
+function reloadFailed({ child }: StepContext, reason: ReloadFailure, before: readonly ChildAction[]): ChildStep {
   return {
     child: { ...child, state: { kind: "ready" } },
     actions: [disarm, ...before, report({ what: "reload-failed", reason })],
   };
 }
 
-function stopping({ child, policy }: Scene, goal: "stop" | "start" | "judge", how: readonly ChildAction[]): ChildStep {
+function stopping(
+  { child, policy }: StepContext,
+  goal: "stop" | "start" | "judge",
+  how: readonly ChildAction[],
+): ChildStep {
   // Draining and exiting each get a full stop timeout.
   const delayMs = how.includes(finish) ? 2 * policy.stopTimeoutMs : policy.stopTimeoutMs;
   return {
@@ -258,11 +262,11 @@ function stopping({ child, policy }: Scene, goal: "stop" | "start" | "judge", ho
   };
 }
 
-function redirected({ child }: Scene, goal: "stop" | "start"): ChildStep {
+function withGoal({ child }: StepContext, goal: "stop" | "start"): ChildStep {
   return { child: { ...child, state: { kind: "stopping", goal } }, actions: [] };
 }
 
-function isEnding({ state }: Child): boolean {
+function isShuttingDown({ state }: Child): boolean {
   return state.kind === "stopping" && state.goal === "stop";
 }
 
@@ -273,17 +277,17 @@ function stopped(child: Child, before: readonly ChildAction[]): ChildStep {
   };
 }
 
-function ended(scene: Scene, { exit }: Exited): ChildStep {
-  const { state } = scene.child;
+function onStopped(context: StepContext, { exit }: Exited): ChildStep {
+  const { state } = context.child;
   const reports = report({ what: "exited", exit });
-  if (state.kind !== "stopping" || state.goal === "stop") return stopped(scene.child, [disarm, reports]);
-  if (state.goal === "start") return started(scene, [disarm, reports]);
+  if (state.kind !== "stopping" || state.goal === "stop") return stopped(context.child, [disarm, reports]);
+  if (state.goal === "start") return started(context, [disarm, reports]);
   // We stopped it because of a failure, so even exit code 0 counts as one.
-  return judged(scene, { ...exit, isFailure: true });
+  return applyRestartPolicy(context, { ...exit, isFailure: true });
 }
 
 /** Handles an unrequested exit. The policy decides whether to restart now, restart later or give up. */
-function judged({ child, policy, nowMs }: Scene, exit: ExitInfo): ChildStep {
+function applyRestartPolicy({ child, policy, nowMs }: StepContext, exit: ExitInfo): ChildStep {
   const reports = [disarm, report({ what: "exited", exit })];
   const verdict = restartVerdict(child, exit, policy, nowMs);
   switch (verdict.kind) {
@@ -297,7 +301,7 @@ function judged({ child, policy, nowMs }: Scene, exit: ExitInfo): ChildStep {
     default: {
       const { delayMs, failures } = verdict;
       return {
-        child: { ...noteRestart(child, policy, nowMs), failures, state: { kind: "backoff" }, readyAtMs: undefined },
+        child: { ...recordRestart(child, policy, nowMs), failures, state: { kind: "backoff" }, readyAtMs: undefined },
         actions: [
           ...reports,
           report({ what: "restarting", delayMs, failures }),

@@ -121,7 +121,7 @@ export interface ChildStep {
 }
 
 /** A child that hasn't been started. */
-export const newChild: Child = { state: { kind: "idle" }, restartsAtMs: [], failures: 0, readyAtMs: undefined };
+export const initialChild: Child = { state: { kind: "idle" }, restartsAtMs: [], failures: 0, readyAtMs: undefined };
 
 /** The valid values of `restart`. */
 export const restartPolicies: readonly ChildPolicy["restart"][] = ["always", "on-failure", "never"];
@@ -143,7 +143,7 @@ export interface ChildPolicy {
   readonly backoffCapMs: number;
   readonly stableMs: number;
   /** We give up on a child that needs more than this many restarts within `windowMs`. */
-  readonly restartsMax: number;
+  readonly maxRestarts: number;
   readonly windowMs: number;
 }
 
@@ -156,7 +156,7 @@ export const defaultChildPolicy: ChildPolicy = {
   backoffBaseMs: 1_000,
   backoffCapMs: 60_000,
   stableMs: 10_000,
-  restartsMax: 10,
+  maxRestarts: 10,
   windowMs: 300_000,
 };
 
@@ -170,7 +170,7 @@ export type RestartVerdict =
 export function restartVerdict(child: Child, exit: ExitInfo, policy: ChildPolicy, nowMs: number): RestartVerdict {
   if (policy.restart !== "always" && !exit.isFailure) return { kind: "stop" };
   if (policy.restart === "never") return { kind: "fail", reason: "not-to-be-restarted" };
-  if (recentRestarts(child, policy, nowMs).length >= policy.restartsMax) return { kind: "fail", reason: "too-often" };
+  if (recentRestarts(child, policy, nowMs).length >= policy.maxRestarts) return { kind: "fail", reason: "too-often" };
   const wasStable = child.readyAtMs !== undefined && nowMs - child.readyAtMs >= policy.stableMs;
   const failures = wasStable ? 1 : child.failures + 1;
   // The first restart is immediate.
@@ -179,7 +179,7 @@ export function restartVerdict(child: Child, exit: ExitInfo, policy: ChildPolicy
 }
 
 /** Returns the child with a restart recorded at `nowMs`. */
-export function noteRestart(child: Child, policy: ChildPolicy, nowMs: number): Child {
+export function recordRestart(child: Child, policy: ChildPolicy, nowMs: number): Child {
   return { ...child, restartsAtMs: [...recentRestarts(child, policy, nowMs), nowMs] };
 }
 

@@ -78,13 +78,13 @@ export class HttpConnections {
         if (!wasSent) fail(connecting?.reason as Error);
       };
       sent.once("socket", (socket) => {
-        const note = (): void => {
+        const markSent = (): void => {
           this.#connected.add(socket);
           wasSent = true;
         };
         // A queued request can get a reused connection without Node setting `reusedSocket`.
-        if (sent.reusedSocket || this.#connected.has(socket)) note();
-        else socket.once(isSecure ? "secureConnect" : "connect", note);
+        if (sent.reusedSocket || this.#connected.has(socket)) markSent();
+        else socket.once(isSecure ? "secureConnect" : "connect", markSent);
       });
       if (timeout > 0) {
         sent.once("timeout", () => {
@@ -100,9 +100,9 @@ export class HttpConnections {
         signal.removeEventListener("abort", cancel);
         connecting?.removeEventListener("abort", cancelUnsent);
       });
-      sent.once("response", (begun) => {
-        response = begun;
-        resolve(begun);
+      sent.once("response", (incoming) => {
+        response = incoming;
+        resolve(incoming);
       });
       // Without this listener, Node drops the connection after a 101 and emits neither `response` nor `error`.
       sent.once("upgrade", (_response, socket) => {
@@ -124,27 +124,27 @@ export class HttpConnections {
 }
 
 /** A response with its body buffered. */
-export interface HttpAnswer {
+export interface HttpResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly body: Buffer;
   /** Whether the body exceeded the limit, in which case the connection was closed. */
-  readonly isCut: boolean;
+  readonly isTruncated: boolean;
 }
 
-/** Buffers a response, up to `bytesMax` of its body. Rejects with the same errors as `send`. */
-export function readAnswer(response: IncomingMessage, bytesMax: number): Promise<HttpAnswer> {
+/** Buffers a response, up to `maxBytes` of its body. Rejects with the same errors as `send`. */
+export function readResponse(response: IncomingMessage, maxBytes: number): Promise<HttpResponse> {
   const { statusCode: status = 0, headers } = response;
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     let bytes = 0;
-    const finish = (isCut: boolean): void => {
-      resolve({ status, headers, body: Buffer.concat(chunks).subarray(0, bytesMax), isCut });
+    const finish = (isTruncated: boolean): void => {
+      resolve({ status, headers, body: Buffer.concat(chunks).subarray(0, maxBytes), isTruncated });
     };
     response.on("data", (chunk: Buffer) => {
       chunks.push(chunk);
       bytes += chunk.length;
-      if (bytes <= bytesMax) return;
+      if (bytes <= maxBytes) return;
       finish(true);
       response.destroy();
     });

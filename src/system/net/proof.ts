@@ -23,8 +23,8 @@ export function proofOf(
 }
 
 /** Compares two proofs in constant time. */
-export function isSameProof(one: Uint8Array, other: Uint8Array): boolean {
+export function isSameProof(a: Uint8Array, b: Uint8Array): boolean {
   // `timingSafeEqual` throws if the lengths differ, so compare fixed-length digests.
   const digest = (bytes: Uint8Array): Buffer => createHash("sha256").update(bytes).digest();
-  return timingSafeEqual(digest(one), digest(other));
+  return timingSafeEqual(digest(a), digest(b));
 }

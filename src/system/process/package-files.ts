@@ -11,14 +11,14 @@ import { loadCronParser } from "../../core/time/load-cron-parser.cts";
 const installedPath = "node_modules/kron-scheduler/dist/lib";
 const loaders = new Set<() => Promise<unknown>>([async () => loadCronParser()]);
 /** The application's directory. The path may go through a symlink to the latest release. */
-let latestFolder: string | undefined;
+let appDirectory: string | undefined;
 
 /** Resolves `name` relative to the module at `here()`. Returns undefined if a bundler left the file out, or it has been deleted. */
 export function ownFile(name: string, here: () => string): string | undefined {
   try {
     const path = fileURLToPath(new URL(name, here()));
-    return [path, latestFolder && join(latestFolder, installedPath, name)].find(
-      (one) => one !== undefined && existsSync(one),
+    return [path, appDirectory && join(appDirectory, installedPath, name)].find(
+      (candidate) => candidate !== undefined && existsSync(candidate),
     );
   } catch {
     // A CommonJS bundle has no `import.meta.url`.
@@ -39,21 +39,21 @@ export function lazily<Module>(load: () => Promise<Module>): () => Promise<Modul
 
 /**
  * For a process that outlives deployments: preloads every `lazily` module. If Kron's directory is deleted later, new threads and processes
- * use the copy of Kron installed in `appFolder`. Never rejects.
+ * use the copy of Kron installed in `directory`. Never rejects.
  */
-export async function outliveOwnFiles(appFolder: string): Promise<void> {
-  latestFolder = appFolder;
+export async function preloadOwnFiles(directory: string): Promise<void> {
+  appDirectory = directory;
   // The first real use retries and reports the error.
   for (const loader of loaders) await loader().catch(() => undefined);
 }
 
-/** A thread can't start in a deleted working directory. If `outliveOwnFiles` was called, this moves the process to the latest release. */
-export function leaveDeletedFolder(): void {
-  if (latestFolder === undefined) return;
+/** A thread can't start in a deleted working directory. If `preloadOwnFiles` was called, this moves the process to the latest release. */
+export function leaveDeletedDirectory(): void {
+  if (appDirectory === undefined) return;
   try {
     // `process.cwd()` is cached, so it wouldn't notice.
     realpathSync.native(".");
   } catch {
-    process.chdir(existsSync(latestFolder) ? latestFolder : "/");
+    process.chdir(existsSync(appDirectory) ? appDirectory : "/");
   }
 }

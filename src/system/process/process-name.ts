@@ -5,7 +5,7 @@ import { basename, dirname, extname } from "node:path";
 import type { ProcessName } from "../../core/views/views.ts";
 
 /** The properties of `process` that we derive names from. */
-type Own = Pick<NodeJS.Process, "env" | "argv" | "argv0" | "title" | "platform" | "pid">;
+type ProcessInfo = Pick<NodeJS.Process, "env" | "argv" | "argv0" | "title" | "platform" | "pid">;
 
 /** Environment variables that hosting platforms use for a container's service name. */
 const serviceVariables = [
@@ -18,11 +18,11 @@ const serviceVariables = [
 ];
 
 /** Matches a container ID or a UUID. */
-const numberPattern = /^[0-9a-f]{12}[0-9a-f]*$|^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+const opaqueHostPattern = /^[0-9a-f]{12}[0-9a-f]*$|^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 
 /** Returns the names of this process and its host. */
-export function processName(own: Own = process, host = hostname()): ProcessName {
-  return { name: own.env.KRON_PROCESS_NAME || nameOf(own), host: hostOf(own, host), pid: own.pid };
+export function processName(info: ProcessInfo = process, host = hostname()): ProcessName {
+  return { name: info.env.KRON_PROCESS_NAME || nameOf(info), host: hostOf(info, host), pid: info.pid };
 }
 
 /** Returns the current user as `ada@web-1`, seeing through sudo. */
@@ -40,7 +40,7 @@ function accountName(): string {
   }
 }
 
-function nameOf({ env, argv, argv0, title, platform }: Own): string {
+function nameOf({ env, argv, argv0, title, platform }: ProcessInfo): string {
   if (env.pm_id !== undefined && env.name) return env.name;
   // On Windows, `title` is the console's title.
   if (platform !== "win32" && title && !argv0.includes(title) && !title.includes(basename(argv0))) return title;
@@ -52,7 +52,7 @@ function nameOf({ env, argv, argv0, title, platform }: Own): string {
   return project && project !== file ? `${project}/${file}` : file;
 }
 
-function hostOf({ env }: Own, host: string): string {
+function hostOf({ env }: ProcessInfo, host: string): string {
   if (env.KRON_HOST_NAME) return env.KRON_HOST_NAME;
-  return (numberPattern.test(host) && serviceVariables.map((name) => env[name]).find(Boolean)) || host;
+  return (opaqueHostPattern.test(host) && serviceVariables.map((name) => env[name]).find(Boolean)) || host;
 }

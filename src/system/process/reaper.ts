@@ -14,7 +14,7 @@ import { assert } from "../../primitives/assert.ts";
 import { randomId } from "../system.ts";
 
 /** The dependencies of `Reaper`. */
-export interface ReaperParts {
+export interface ReaperDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -26,7 +26,7 @@ export interface ReaperParts {
 type ChildKind = "app" | "target";
 
 /** A process that's about to be spawned. Call either `watch` or `drop` immediately after spawning it. */
-export interface Expected {
+export interface PendingChild {
   /** An environment variable to pass to the process. */
   readonly variable: readonly [name: string, value: string];
   /** Call if the process started, as the leader of group `pgid`. Returns a function to call once the group has exited. */
@@ -36,9 +36,9 @@ export interface Expected {
 }
 
 /** The delay between SIGTERM and SIGKILL. */
-const graceMsDefault = 5_000;
+const defaultGraceMs = 5_000;
 /** If the shell exits sooner than this, its restart is delayed. */
-const lifeMsMin = 1_000;
+const minUptimeMs = 1_000;
 
 /** Kills process groups when this process exits. */
 export class Reaper {
@@ -54,13 +54,13 @@ export class Reaper {
   #startedMs = Number.NEGATIVE_INFINITY;
   #isWaiting = false;
   #isClosed = false;
-  #hasSaid = false;
+  #hasWarned = false;
 
-  constructor(parts: ReaperParts, platform: string = process.platform) {
-    this.#clock = parts.clock;
-    this.#random = parts.random;
-    this.#logger = parts.logger;
-    this.#graceMs = parts.graceMs ?? graceMsDefault;
+  constructor(deps: ReaperDeps, platform: string = process.platform) {
+    this.#clock = deps.clock;
+    this.#random = deps.random;
+    this.#logger = deps.logger;
+    this.#graceMs = deps.graceMs ?? defaultGraceMs;
     this.#isPosix = platform !== "win32";
   }
 
@@ -73,7 +73,7 @@ export class Reaper {
    * Announces a process before it's spawned, so that it can be found even if this process is killed before reporting its group. For an app,
    * the reaper also kills descendants that have left the group.
    */
-  expect(kind: ChildKind = "target"): Expected {
+  expect(kind: ChildKind = "target"): PendingChild {
     const mark = `${markPrefix(process.pid, kind)}${randomId(this.#random)}`;
     const drop = (): void => {
       this.#marks.delete(mark);
@@ -136,14 +136,14 @@ export class Reaper {
   #start(): void {
     if (this.#isClosed || this.#isWaiting || this.#groups.size + this.#marks.size === 0) return;
     if (!this.#isPosix) {
-      this.#sayOnce(
+      this.#warnOnce(
         undefined,
         "This platform has no process groups, so grandchild processes will keep running if this process is killed",
       );
       return;
     }
-    const livedMs = this.#clock.monotonicMs() - this.#startedMs;
-    if (livedMs < lifeMsMin) this.#startLater(lifeMsMin - livedMs);
+    const uptimeMs = this.#clock.monotonicMs() - this.#startedMs;
+    if (uptimeMs < minUptimeMs) this.#startLater(minUptimeMs - uptimeMs);
     else this.#startNow();
   }
 
@@ -175,22 +175,22 @@ export class Reaper {
     if (shell.stdin instanceof Socket) shell.stdin.unref();
     // A broken pipe is always followed by `exit`.
     shell.stdin.on("error", () => undefined);
-    shell.once("error", (error) => this.#gone(shell, error));
-    shell.once("exit", (code, signal) => this.#gone(shell, new Error(`Exited with ${signal ?? code}`)));
+    shell.once("error", (error) => this.#onShellExit(shell, error));
+    shell.once("exit", (code, signal) => this.#onShellExit(shell, new Error(`Exited with ${signal ?? code}`)));
     for (const mark of this.#marks) shell.stdin.write(`? ${mark}\n`);
     for (const [pgid, watchers] of this.#groups) shell.stdin.write(`+ ${pgid}\n`.repeat(watchers));
   }
 
-  #gone(shell: ChildProcess, error: Error): void {
+  #onShellExit(shell: ChildProcess, error: Error): void {
     if (this.#shell !== shell) return;
     this.#shell = undefined;
-    this.#sayOnce(error, "The child process reaper exited; restarting it");
+    this.#warnOnce(error, "The child process reaper exited; restarting it");
     this.#start();
   }
 
-  #sayOnce(err: Error | undefined, message: string): void {
-    if (!this.#hasSaid) this.#logger.warn({ err }, message);
-    this.#hasSaid = true;
+  #warnOnce(err: Error | undefined, message: string): void {
+    if (!this.#hasWarned) this.#logger.warn({ err }, message);
+    this.#hasWarned = true;
   }
 }
 
@@ -323,11 +323,11 @@ export function signalGroup(pgid: number, signal: NodeJS.Signals | 0): boolean {
   }
 }
 
-/** Resolves to true once `isOver` returns true, or to false after `timeoutMs`. */
-export async function poll(clock: Clock, timeoutMs: number, isOver: () => boolean): Promise<boolean> {
-  const beginMs = clock.monotonicMs();
-  while (!isOver()) {
-    const waitedMs = clock.monotonicMs() - beginMs;
+/** Resolves to true once `isDone` returns true, or to false after `timeoutMs`. */
+export async function poll(clock: Clock, timeoutMs: number, isDone: () => boolean): Promise<boolean> {
+  const startMs = clock.monotonicMs();
+  while (!isDone()) {
+    const waitedMs = clock.monotonicMs() - startMs;
     if (waitedMs >= timeoutMs) return false;
     // Each check reads a file for every process on the machine, so back off.
     const delayMs = Math.min(Math.max(checkMs, waitedMs / 10), timeoutMs - waitedMs);
@@ -345,7 +345,7 @@ export function hasOrphans(ownerPid: number | undefined, kind: ChildKind): boole
 }
 
 /** How long orphans can survive. Their reaper counts its grace period in sleeps, which take longer on a busy machine. */
-export const orphansMsMax = 2 * graceMsDefault;
+export const maxOrphanLifetimeMs = 2 * defaultGraceMs;
 
 interface LiveProcess {
   readonly pid: number;

@@ -19,9 +19,9 @@ export function writeStandard(file: StandardFile, bytes: Uint8Array): void {
   write(file, bytes);
 }
 
-/** Redirects `writeStandard` to `instead`, for a process that must not block on whoever reads its output. */
-export function divertStandard(instead: Write): void {
-  write = instead;
+/** Redirects `writeStandard` to `replacement`, for a process that must not block on whoever reads its output. */
+export function redirectStandard(replacement: Write): void {
+  write = replacement;
 }
 
 /** Blocks this thread briefly, to give the reader of a full pipe time to drain it. */

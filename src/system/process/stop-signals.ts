@@ -4,12 +4,12 @@ import { constants } from "node:os";
 import type { Logger } from "../../ports.ts";
 import { nextTurn, systemClock } from "../system.ts";
 
-/** Callbacks for `listenToSignals`. */
+/** Callbacks for `listenForSignals`. */
 export interface SignalActions {
   /** Called on the first signal. A second signal exits the process immediately, with status 128 + the signal number. */
   readonly stop: (signal: StopSignal) => void;
   /** Return true to ignore a repeated signal. By default, none is ignored. */
-  readonly ignores?: (signal: StopSignal) => boolean;
+  readonly shouldIgnore?: (signal: StopSignal) => boolean;
   /** Called on the second signal, just before the process exits. */
   readonly force?: (signal: StopSignal) => void;
 }
@@ -18,11 +18,11 @@ export interface SignalActions {
 export type StopSignal = "SIGTERM" | "SIGINT";
 
 /** Installs the signal listeners, and returns a function that removes them. */
-export function listenToSignals({ stop, ignores, force }: SignalActions): () => void {
+export function listenForSignals({ stop, shouldIgnore, force }: SignalActions): () => void {
   let isStopping = false;
-  const ask = (signal: StopSignal) => (): void => {
+  const listenerFor = (signal: StopSignal) => (): void => {
     if (isStopping) {
-      if (ignores?.(signal)) return;
+      if (shouldIgnore?.(signal)) return;
       force?.(signal);
       process.exit(128 + constants.signals[signal]);
     }
@@ -30,8 +30,8 @@ export function listenToSignals({ stop, ignores, force }: SignalActions): () => 
     stop(signal);
   };
   const listeners: [NodeJS.Signals, () => void][] = [
-    ["SIGTERM", ask("SIGTERM")],
-    ["SIGINT", ask("SIGINT")],
+    ["SIGTERM", listenerFor("SIGTERM")],
+    ["SIGINT", listenerFor("SIGINT")],
   ];
   // Prepend, so that we run while `once` listeners are still registered and can count them.
   for (const [signal, listener] of listeners) process.prependListener(signal, listener);
@@ -40,7 +40,7 @@ export function listenToSignals({ stop, ignores, force }: SignalActions): () => 
   };
 }
 
-const startEndMs = 2_000;
+const startupExitDelayMs = 2_000;
 
 /**
  * Exits the process with its current exit code after 2 s, unless the returned function is called first. Use it for a signal during startup,
@@ -48,21 +48,21 @@ const startEndMs = 2_000;
  * crash.
  */
 export function exitSoon(): () => void {
-  return systemClock().wakeAfter(startEndMs, () => process.exit(), false);
+  return systemClock().wakeAfter(startupExitDelayMs, () => process.exit(), false);
 }
 
-/** The subset of `Kron` that `endBySignals` uses. */
+/** The subset of `Kron` that `shutDownOnSignals` uses. */
 interface Stoppable {
   runtime(): Promise<{ readonly running: number }>;
   shutdown(): Promise<void>;
 }
 
 /** Event loop iterations to allow for a process to receive a signal that it sent to itself. */
-const turnsToSend = 5;
+const signalDeliveryTurns = 5;
 /** The number of runtimes in this process that are handling signals. The last one to shut down exits the process. */
-let listening = 0;
+let listeningRuntimeCount = 0;
 
-/** The Next.js listeners that are held back while `listening` is above zero. */
+/** The Next.js listeners that are held back while `listeningRuntimeCount` is above zero. */
 const heldListeners = new Map<StopSignal, NodeJS.SignalsListener>();
 
 /**
@@ -72,7 +72,9 @@ const heldListeners = new Map<StopSignal, NodeJS.SignalsListener>();
  */
 function holdNextListeners(): void {
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
-    const listener = process.listeners(signal).find((one) => String(one).includes("start-server process cleanup"));
+    const listener = process
+      .listeners(signal)
+      .find((candidate) => String(candidate).includes("start-server process cleanup"));
     if (listener === undefined || heldListeners.has(signal)) continue;
     heldListeners.set(signal, listener);
     process.off(signal, listener);
@@ -85,13 +87,13 @@ function restoreNextListeners(): void {
 }
 
 /** Counts the application's listeners for `signal`. Excludes those from the signal-exit package, which only observe the exit. */
-function ownListeners(signal: StopSignal): number {
+function countAppListeners(signal: StopSignal): number {
   const versions: unknown[] = [
     Reflect.get(globalThis, Symbol.for("signal-exit emitter")),
     Reflect.get(process, "__signal_exit_emitter__"),
   ];
   const waiting = versions.map((emitter) => (emitter as { readonly count?: number } | undefined)?.count ?? 0);
-  return waiting.reduce((count, more) => count - more, process.listenerCount(signal) - listening);
+  return waiting.reduce((count, more) => count - more, process.listenerCount(signal) - listeningRuntimeCount);
 }
 
 /**
@@ -101,34 +103,34 @@ function ownListeners(signal: StopSignal): number {
  *
  * Returns a function that waits for a signal-triggered shutdown, if one is in progress.
  */
-export function endBySignals(
+export function shutDownOnSignals(
   runtime: Stoppable,
   started: Promise<void>,
   logger: Logger,
-  onSignal: (isLeftToOthers: () => boolean) => void,
+  onSignal: (appControlsExit: () => boolean) => void,
 ): () => Promise<void> {
   let isStarting = true;
   let isLeftToOthers = false;
   /** The application's listeners that are still registered after the first signal. */
-  let staying: { readonly signal: StopSignal; readonly count: number } | undefined;
-  let stopNoting = (): void => undefined;
+  let remaining: { readonly signal: StopSignal; readonly count: number } | undefined;
+  let stopWatchingRemovals = (): void => undefined;
   const stop = async (signal: StopSignal): Promise<void> => {
-    isLeftToOthers = ownListeners(signal) > 0;
+    isLeftToOthers = countAppListeners(signal) > 0;
     queueMicrotask(() => {
-      staying = { signal, count: ownListeners(signal) };
+      remaining = { signal, count: countAppListeners(signal) };
     });
     // A listener that has finished re-sends the signal right away. Any later signal must be from the user.
-    const noteSoon = async (): Promise<void> => {
-      for (let turn = 0; turn < turnsToSend; turn += 1) await nextTurn();
-      noteRemovals(signal);
+    const onListenerRemoved = async (): Promise<void> => {
+      for (let turn = 0; turn < signalDeliveryTurns; turn += 1) await nextTurn();
+      checkRemovals(signal);
     };
-    process.on("removeListener", noteSoon);
-    stopNoting = () => void process.off("removeListener", noteSoon);
+    process.on("removeListener", onListenerRemoved);
+    stopWatchingRemovals = () => void process.off("removeListener", onListenerRemoved);
     // Don't force an exit if the application or another runtime is listening too, since they may need more time.
-    const stay = isStarting && !isLeftToOthers && listening === 1 ? exitSoon() : undefined;
+    const cancelExit = isStarting && !isLeftToOthers && listeningRuntimeCount === 1 ? exitSoon() : undefined;
     const warn = ({ running }: { readonly running: number }): void => {
       if (running === 0) return;
-      stay?.();
+      cancelExit?.();
       const runs = running === 1 ? "1 run" : `${running} runs`;
       logger.warn({}, `Waiting for ${runs} to finish; send ${signal} again to exit immediately`);
     };
@@ -144,10 +146,10 @@ export function endBySignals(
       process.exitCode = 1;
     }
     const exitNext = heldListeners.get(signal);
-    forget();
+    detach();
     // The last listener may have only just finished, in which case its re-sent signal would arrive after we've stopped listening.
-    noteRemovals(signal);
-    if (listening > 0) return;
+    checkRemovals(signal);
+    if (listeningRuntimeCount > 0) return;
     if (exitNext !== undefined) exitNext(signal);
     // Re-sending the signal wouldn't terminate PID 1 in a container.
     else if (!isLeftToOthers) process.exit();
@@ -156,34 +158,34 @@ export function endBySignals(
    * Returns whether any listeners were removed since the last check. NestJS and terminus remove theirs when they finish, then re-send the
    * signal to terminate the process.
    */
-  const noteRemovals = (signal: StopSignal): boolean => {
-    const count = ownListeners(signal);
-    if (staying?.signal !== signal || count >= staying.count) return false;
-    staying = { signal, count };
+  const checkRemovals = (signal: StopSignal): boolean => {
+    const count = countAppListeners(signal);
+    if (remaining?.signal !== signal || count >= remaining.count) return false;
+    remaining = { signal, count };
     isLeftToOthers = count > 0;
     return true;
   };
   let stopping = Promise.resolve();
-  const ignore = listenToSignals({
-    ignores: noteRemovals,
+  const removeListeners = listenForSignals({
+    shouldIgnore: checkRemovals,
     stop: (signal) => {
       stopping = stop(signal);
     },
   });
-  let isForgotten = false;
-  const forget = (): void => {
-    if (isForgotten) return;
-    isForgotten = true;
-    stopNoting();
-    ignore();
-    listening -= 1;
-    if (listening === 0) restoreNextListeners();
+  let isDetached = false;
+  const detach = (): void => {
+    if (isDetached) return;
+    isDetached = true;
+    stopWatchingRemovals();
+    removeListeners();
+    listeningRuntimeCount -= 1;
+    if (listeningRuntimeCount === 0) restoreNextListeners();
   };
   holdNextListeners();
-  listening += 1;
+  listeningRuntimeCount += 1;
   // If startup fails, restore the default signal behavior.
   started.then(() => {
     isStarting = false;
-  }, forget);
+  }, detach);
   return () => stopping;
 }

@@ -1,21 +1,21 @@
 /** Renders the model as rows of styled text. Pure: the output depends only on the model and the terminal size. */
 
-import { pauseText } from "../../core/state/pauses.ts";
+import { formatPause } from "../../core/state/pauses.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { displayWidth } from "../../text/format.ts";
-import { frameRows, type Hit, type Model, tabsOf } from "../model/model.ts";
+import { type ClickTarget, frameRows, type Model, visibleTabs } from "../model/model.ts";
 import { detailRows, eventsRows } from "./detail.ts";
 import { runsRows, searchRows, timersRows } from "./lists.ts";
-import { keysOf, overlayRows } from "./overlays.ts";
+import { keyHints, overlayRows } from "./overlays.ts";
 import { overviewRows } from "./overview.ts";
 import { appsRows, clusterRows } from "./processes.ts";
-import { clockTime, filled, type Row, row, type Span, span, textOf } from "./row.ts";
+import { clockTime, fitRow, type Row, row, rowText, type Span, span } from "./row.ts";
 import { timelineRows } from "./timeline.ts";
 
 /** Renders a frame of exactly `rows` by `columns` cells. */
 export function layout(model: Model, columns: number, rows: number): Row[] {
   const height = Math.max(1, rows - frameRows);
-  const body = bodyOf(model, columns, height).slice(0, height);
+  const body = renderBody(model, columns, height).slice(0, height);
   while (body.length < height) body.push(row());
   const screen = [
     header(model, columns),
@@ -24,10 +24,10 @@ export function layout(model: Model, columns: number, rows: number): Row[] {
     messageRow(model),
     footer(model, columns),
   ];
-  return screen.slice(0, rows).map((line) => filled(line, columns));
+  return screen.slice(0, rows).map((line) => fitRow(line, columns));
 }
 
-function bodyOf(model: Model, columns: number, height: number): Row[] {
+function renderBody(model: Model, columns: number, height: number): Row[] {
   switch (model.view) {
     case "overview":
       return overviewRows(model, columns, height);
@@ -53,41 +53,40 @@ function bodyOf(model: Model, columns: number, height: number): Row[] {
 }
 
 function header(model: Model, columns: number): Row {
-  const { stats, nowMs, zone, link } = model;
+  const { stats, nowMs, zone, connection } = model;
   const status = stats?.status;
-  const right: Span[] = [[` ${clockTime(nowMs, zone)} `, "plain"], linkSpan(model), [" ", "plain"]];
-  const width = Math.max(0, columns - displayWidth(textOf({ spans: right })));
+  const right: Span[] = [[` ${clockTime(nowMs, zone)} `, "plain"], connectionSpan(model), [" ", "plain"]];
+  const width = Math.max(0, columns - displayWidth(rowText({ spans: right })));
   const left: Span[] = [[" kron ", "strong"]];
   if (status !== undefined) {
-    const facts =
-      link.kind === "files"
+    const details =
+      connection.kind === "files"
         ? []
         : [`  pid ${status.pid}`, `  up ${span(nowMs - status.startedAtMs)}`, `  ${status.mode}`];
-    const room = width - 6;
+    const available = width - 6;
     // Drop whole details that don't fit, and keep the end of a long path, since that's the most useful part.
-    while (facts.length > 0 && displayWidth(status.dataDir + facts.join("")) > room) facts.pop();
-    left.push([ending(status.dataDir, room), "plain"], [facts.join(""), "dim"]);
+    while (details.length > 0 && displayWidth(status.dataDir + details.join("")) > available) details.pop();
+    left.push([truncateStart(status.dataDir, available), "plain"], [details.join(""), "dim"]);
   }
-  return { spans: [...filled({ spans: left }, width).spans, ...right], look: "bar" };
+  return { spans: [...fitRow({ spans: left }, width).spans, ...right], look: "bar" };
 }
 
 /** Truncates `text` from the left to fit `width`. */
-function ending(text: string, width: number): string {
-  const letters = [...text];
-  while (letters.length > 1 && displayWidth(letters.join("")) > width)
-    letters.splice(0, letters[0] === "…" ? 2 : 1, "…");
-  return letters.join("");
+function truncateStart(text: string, width: number): string {
+  const chars = [...text];
+  while (chars.length > 1 && displayWidth(chars.join("")) > width) chars.splice(0, chars[0] === "…" ? 2 : 1, "…");
+  return chars.join("");
 }
 
 /** Stats arrive every second. After this long without any, the scheduler is suspended or hung. */
-const silentMsMin = 5_000;
+const unresponsiveAfterMs = 5_000;
 
-function linkSpan({ link, stats, statsMs, nowMs }: Model): Span {
-  if (link.kind === "connecting") return ["◌ connecting", "info"];
-  if (link.kind === "files" && link.holder !== undefined) return ["✗ unresponsive", "bad"];
-  if (link.kind === "lost" || link.kind === "files") return ["✗ not running", "bad"];
-  const silentMs = nowMs - statsMs;
-  if (silentMs >= silentMsMin) return [`✗ no response for ${span(silentMs)}`, "bad"];
+function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
+  if (connection.kind === "connecting") return ["◌ connecting", "info"];
+  if (connection.kind === "files" && connection.holder !== undefined) return ["✗ unresponsive", "bad"];
+  if (connection.kind === "lost" || connection.kind === "files") return ["✗ not running", "bad"];
+  const sinceStatsMs = nowMs - statsAtMs;
+  if (sinceStatsMs >= unresponsiveAfterMs) return [`✗ no response for ${span(sinceStatsMs)}`, "bad"];
   if (stats?.status.isWritable === false) return ["✗ disk full", "bad"];
   if (stats?.status.pauses.some(({ tenant }) => tenant === null)) return ["● paused", "warn"];
   const state = stats?.status.state ?? "running";
@@ -96,16 +95,16 @@ function linkSpan({ link, stats, statsMs, nowMs }: Model): Span {
 
 function tabRow(model: Model): Row {
   const spans: Span[] = [];
-  const hits: (readonly [number, number, Hit])[] = [];
+  const hits: (readonly [number, number, ClickTarget])[] = [];
   let at = 0;
-  const add = (text: string, tone: Span[1], hit?: Hit): void => {
+  const add = (text: string, tone: Span[1], hit?: ClickTarget): void => {
     if (hit !== undefined) hits.push([at, at + displayWidth(text), hit]);
     spans.push([text, tone]);
     at += displayWidth(text);
   };
-  for (const [number, [view, title]] of tabsOf(model).entries()) {
-    const isHere = model.view === view;
-    add(isHere ? `[${number + 1} ${title}]` : ` ${number + 1} ${title} `, isHere ? "title" : "dim", {
+  for (const [number, [view, title]] of visibleTabs(model).entries()) {
+    const isActive = model.view === view;
+    add(isActive ? `[${number + 1} ${title}]` : ` ${number + 1} ${title} `, isActive ? "title" : "dim", {
       kind: "view",
       view,
     });
@@ -117,26 +116,27 @@ function tabRow(model: Model): Row {
 
 /** The status line: a text prompt, a connection problem, an action's result, or the selected timer. */
 function messageRow(model: Model): Row {
-  const { overlay, link, notice, zone, nowMs, timers } = model;
+  const { overlay, connection, notice, zone, nowMs, timers } = model;
   if (overlay.kind === "filter") return row(["/", "accent"], [`${timers.filter}▏`, "strong"]);
   if (overlay.kind === "search") {
     const example = overlay.text === "" ? " e.g. dead mail since:yesterday" : "";
     return row(["/", "accent"], [`${overlay.text}▏`, "strong"], [example, "dim"]);
   }
-  if (link.kind === "lost") {
-    const since = `since ${clockTime(link.sinceMs, zone)} (${span(nowMs - link.sinceMs)})`;
+  if (connection.kind === "lost") {
+    const since = `since ${clockTime(connection.sinceMs, zone)} (${span(nowMs - connection.sinceMs)})`;
     const shown = model.stats === undefined ? "" : "Showing last known state. ";
-    return row([` Disconnected ${since}. ${shown}Retrying. ${link.why}`, "bad"]);
+    return row([` Disconnected ${since}. ${shown}Retrying. ${connection.why}`, "bad"]);
   }
-  if (link.kind === "files" && notice === undefined) {
-    const why = link.holder === undefined ? "Kron isn't running" : `Process ${link.holder} isn't responding`;
-    return row([` ${why}. Showing saved data.`, "warn"]);
+  if (connection.kind === "files" && notice === undefined) {
+    const reason =
+      connection.holder === undefined ? "Kron isn't running" : `Process ${connection.holder} isn't responding`;
+    return row([` ${reason}. Showing saved data.`, "warn"]);
   }
-  if (notice !== undefined) return row([` ${notice.text}`, notice.isBad ? "bad" : "good"]);
-  if (link.kind === "connecting") return row([" Connecting…", "info"]);
+  if (notice !== undefined) return row([` ${notice.text}`, notice.isError ? "bad" : "good"]);
+  if (connection.kind === "connecting") return row([" Connecting…", "info"]);
   const [pause] = model.stats?.status.pauses ?? [];
   if (pause !== undefined)
-    return row([` ${pauseText(pause, (ms) => `${clockTime(ms, zone)} (in ${span(ms - nowMs)})`)}`, "warn"]);
+    return row([` ${formatPause(pause, (ms) => `${clockTime(ms, zone)} (in ${span(ms - nowMs)})`)}`, "warn"]);
   const timer = model.view === "timers" ? timers.rows[timers.cursor] : undefined;
   // The list may truncate these, so show them in full.
   if (timer !== undefined) return row([` ${timer.id}  ${timer.schedule}`, "dim"]);
@@ -146,15 +146,15 @@ function messageRow(model: Model): Row {
 /** Renders the key hints. If they don't all fit, view-specific hints are dropped, last first. */
 function footer(model: Model, columns: number): Row {
   const spans: Span[] = [[" ", "plain"]];
-  const hits: (readonly [number, number, Hit])[] = [];
+  const hits: (readonly [number, number, ClickTarget])[] = [];
   let at = 1;
-  const keys = [...keysOf(model)];
-  const widthOf = (): number => keys.reduce((sum, [key, what]) => sum + displayWidth(key + what) + 3, 1) - 2;
+  const keys = [...keyHints(model)];
+  const widthOf = (): number => keys.reduce((sum, [key, label]) => sum + displayWidth(key + label) + 3, 1) - 2;
   while (keys.length > 3 && widthOf() > columns) keys.splice(-4, 1);
-  for (const [key, what] of keys) {
-    const width = displayWidth(key) + 1 + displayWidth(what);
+  for (const [key, label] of keys) {
+    const width = displayWidth(key) + 1 + displayWidth(label);
     hits.push([at, at + width, { kind: "key", key: keyNames.get(key) ?? key }]);
-    spans.push([key, "accent"], [` ${what}  `, "dim"]);
+    spans.push([key, "accent"], [` ${label}  `, "dim"]);
     at += width + 2;
   }
   return { spans, hits };

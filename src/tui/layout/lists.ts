@@ -1,11 +1,11 @@
 /** Renders the list views: timers, unfinished runs, and search results. */
 
 import type { RunOutcome } from "../../core/model/outcome.ts";
-import { displayWidth, groupedNumber, tookText } from "../../text/format.ts";
+import { displayWidth, formatCount, formatElapsed } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import { type Model, runKey, timerRows } from "../model/model.ts";
-import type { RunFacts, TimerFacts } from "../source.ts";
-import { bar, cell, clockTime, countdown, dayTime, listRow, type Row, row, type Span, span, textOf } from "./row.ts";
+import type { RunInfo, TimerInfo } from "../source.ts";
+import { bar, cell, clockTime, countdown, dayTime, listRow, type Row, row, rowText, type Span, span } from "./row.ts";
 
 interface TimerWidths {
   readonly id: number;
@@ -34,35 +34,35 @@ export function timersRows(model: Model, columns: number, height: number): Row[]
   const widths = timerWidths(columns, shown);
   const lines = shown.map((timer, at) => timerRow(model, timer, top + at, widths, top + at === cursor));
   if (!isLoaded) lines.splice(0, lines.length, row(["  …", "dim"]));
-  else if (total === 0) lines.push(row([emptyText(model), "dim"]));
+  else if (total === 0) lines.push(row([emptyMessage(model), "dim"]));
   return [titleRow(model, columns), timerHeadings(model, widths), ...lines];
 }
 
-function emptyText({ timers }: Model): string {
-  const isNarrowed = timers.filter !== "" || timers.state !== undefined;
-  return isNarrowed ? "  No matching timers (press Esc to clear the filter)" : "  No timers yet";
+function emptyMessage({ timers }: Model): string {
+  const isFiltered = timers.filter !== "" || timers.state !== undefined;
+  return isFiltered ? "  No matching timers (press Esc to clear the filter)" : "  No timers yet";
 }
 
 function titleRow({ timers, stats }: Model, columns: number): Row {
   const { filter, state, sort, descending, offset, top, cursor, total, rows } = timers;
   const all = stats?.status.timers ?? total;
   const at = rows.length === 0 ? 0 : offset + cursor + 1;
-  const left: Span[] = [[` ${groupedNumber(at)} of ${groupedNumber(total)}`, "strong"]];
-  if (total !== all) left.push([` (${groupedNumber(all)} total)`, "dim"]);
-  left.push([`  ${sortTitles[sort]} ${arrowOf(descending)}`, "dim"]);
+  const left: Span[] = [[` ${formatCount(at)} of ${formatCount(total)}`, "strong"]];
+  if (total !== all) left.push([` (${formatCount(all)} total)`, "dim"]);
+  left.push([`  ${sortTitles[sort]} ${sortArrow(descending)}`, "dim"]);
   if (filter !== "") left.push(["  /", "dim"], [filter, "accent"]);
   if (state !== undefined) left.push(["  only ", "dim"], [state, toneOf(state)]);
-  const share = total <= rows.length ? "" : `${Math.round(((offset + top) / Math.max(1, total)) * 100)}%`;
-  const rest = columns - displayWidth(textOf(row(...left))) - 1;
-  return row(...left, [cell(share, Math.max(0, rest), "right"), "dim"]);
+  const scrollPercent = total <= rows.length ? "" : `${Math.round(((offset + top) / Math.max(1, total)) * 100)}%`;
+  const rest = columns - displayWidth(rowText(row(...left))) - 1;
+  return row(...left, [cell(scrollPercent, Math.max(0, rest), "right"), "dim"]);
 }
 
-function arrowOf(descending: boolean): string {
+function sortArrow(descending: boolean): string {
   return descending ? "▼" : "▲";
 }
 
 /** Computes column widths, dropping the least important columns on narrow terminals. Schedules get any space that IDs don't need. */
-function timerWidths(columns: number, shown: readonly TimerFacts[]): TimerWidths {
+function timerWidths(columns: number, shown: readonly TimerInfo[]): TimerWidths {
   const outcomes = columns >= 100 ? 20 : columns >= 72 ? 10 : 0;
   const last = columns >= 120 ? 26 : 0;
   const fixed = { state: 9, next: columns >= 120 ? 22 : 12, last, took: columns >= 60 ? 7 : 0, outcomes };
@@ -78,7 +78,7 @@ function timerWidths(columns: number, shown: readonly TimerFacts[]): TimerWidths
 /** The header row, with an arrow on the sort column. */
 function timerHeadings({ timers: { sort, descending } }: Model, widths: TimerWidths): Row {
   const name = (text: string, by: Model["timers"]["sort"]): string =>
-    by === sort ? `${text} ${arrowOf(descending)}` : text;
+    by === sort ? `${text} ${sortArrow(descending)}` : text;
   const names = [
     cell(name("TIMER", "id"), widths.id),
     ...(widths.schedule > 0 ? [cell("SCHEDULE", widths.schedule)] : []),
@@ -93,17 +93,17 @@ function timerHeadings({ timers: { sort, descending } }: Model, widths: TimerWid
   return row([`  ${names.join(" ")}`, "dim"]);
 }
 
-function timerRow(model: Model, timer: TimerFacts, index: number, widths: TimerWidths, isSelected: boolean): Row {
+function timerRow(model: Model, timer: TimerInfo, index: number, widths: TimerWidths, isSelected: boolean): Row {
   const spans: Span[] = [[cell(timer.id, widths.id), "plain"]];
   const add = (text: string, width: number, tone: Span[1], align: "left" | "right" = "left"): void => {
     if (width > 0) spans.push([` ${cell(text, width, align)}`, tone]);
   };
   add(timer.schedule, widths.schedule, "dim");
   add(timer.state, widths.state, toneOf(timer.state));
-  add(nextText(model, timer, widths.next), widths.next, timer.nextRetryAtMs === undefined ? "plain" : "warn");
-  add(lastText(model, timer), widths.last, toneOf(timer.lastOutcome ?? ""));
+  add(formatNextRun(model, timer, widths.next), widths.next, timer.nextRetryAtMs === undefined ? "plain" : "warn");
+  add(formatLastRun(model, timer), widths.last, toneOf(timer.lastOutcome ?? ""));
   add(
-    timer.lastDurationMs === undefined ? "" : tookText(timer.lastDurationMs),
+    timer.lastDurationMs === undefined ? "" : formatElapsed(timer.lastDurationMs),
     widths.took,
     widths.last > 0 ? "plain" : toneOf(timer.lastOutcome ?? ""),
     "right",
@@ -112,19 +112,23 @@ function timerRow(model: Model, timer: TimerFacts, index: number, widths: TimerW
   return listRow(index, isSelected, ...spans);
 }
 
-function nextText({ zone, nowMs }: Model, { nextRunAtMs, nextRetryAtMs, state }: TimerFacts, width: number): string {
+function formatNextRun(
+  { zone, nowMs }: Model,
+  { nextRunAtMs, nextRetryAtMs, state }: TimerInfo,
+  width: number,
+): string {
   const atMs = nextRetryAtMs ?? nextRunAtMs;
   if (atMs === undefined || state === "paused") return "-";
   const text = countdown(atMs, nowMs);
   return width > 15 ? `${clockTime(atMs, zone)} ${text}` : text;
 }
 
-function lastText({ nowMs }: Model, { lastFinishedAtMs, lastOutcome }: TimerFacts): string {
+function formatLastRun({ nowMs }: Model, { lastFinishedAtMs, lastOutcome }: TimerInfo): string {
   if (lastFinishedAtMs === undefined || lastOutcome === undefined) return "";
   return `${lastOutcome} ${span(nowMs - lastFinishedAtMs)} ago`;
 }
 
-const outcomeSigns: Readonly<Record<RunOutcome, string>> = {
+const outcomeIcons: Readonly<Record<RunOutcome, string>> = {
   SUCCEEDED: "●",
   DEAD: "✗",
   CANCELLED: "◌",
@@ -136,7 +140,7 @@ function outcomeSpans(outcomes: readonly RunOutcome[], width: number): Span[] {
   if (width === 0) return [];
   const shown = outcomes.slice(-width);
   const spans: Span[] = [[" ".repeat(1 + width - shown.length), "plain"]];
-  for (const outcome of shown) spans.push([outcomeSigns[outcome], toneOf(outcome)]);
+  for (const outcome of shown) spans.push([outcomeIcons[outcome], toneOf(outcome)]);
   return spans;
 }
 
@@ -148,8 +152,8 @@ export function runsRows(model: Model, columns: number, height: number): Row[] {
   const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
   const widths = runWidths(columns);
   const all = stats === undefined || !isPart ? items.length : Math.max(items.length, stats.liveRuns);
-  const title = ` ${groupedNumber(items.length === 0 ? 0 : cursor + 1)} of ${groupedNumber(all)} unfinished`;
-  const note = isPart ? ` (showing the first ${groupedNumber(items.length)})` : "";
+  const title = ` ${formatCount(items.length === 0 ? 0 : cursor + 1)} of ${formatCount(all)} unfinished`;
+  const note = isPart ? ` (showing the first ${formatCount(items.length)})` : "";
   const lines = items.slice(top, top + visible).map((run, at) => runRow(model, run, top + at, widths));
   if (!isLoaded) lines.push(row(["  …", "dim"]));
   else if (items.length === 0) lines.push(row(["  No unfinished runs", "dim"]));
@@ -177,7 +181,7 @@ function runHeadings({ timer, runId, runner, progress }: RunWidths): Row {
   return row([`  ${[...names, cell("AGE", 11), cell("RUNNER", runner), cell("PROGRESS", progress)].join(" ")}`, "dim"]);
 }
 
-function runRow(model: Model, run: RunFacts, index: number, widths: RunWidths): Row {
+function runRow(model: Model, run: RunInfo, index: number, widths: RunWidths): Row {
   const { runs } = model;
   const isSelected = index === runs.cursor;
   const fraction = runs.progress.get(runKey(run));
@@ -187,7 +191,7 @@ function runRow(model: Model, run: RunFacts, index: number, widths: RunWidths): 
     [widths.runId === 0 ? "" : ` ${cell(run.runId, widths.runId)}`, "dim"],
     [` ${cell(run.state, 9)}`, toneOf(run.state)],
     [` ${cell(`${run.attempt} of ${run.maxAttempts}`, 8)}`, run.attempt > 1 ? "warn" : "plain"],
-    [` ${cell(ageText(model, run), 11)}`, "plain"],
+    [` ${cell(formatAge(model, run), 11)}`, "plain"],
     [` ${cell(run.isManual ? `${run.target}*` : run.target, widths.runner)} `, "dim"],
     [fraction === undefined ? "" : bar(fraction, widths.progress - 6), "good"],
     [cell(percent, 6, "right"), "plain"],
@@ -196,16 +200,16 @@ function runRow(model: Model, run: RunFacts, index: number, widths: RunWidths): 
 }
 
 /** Returns how long the run has been running or waiting, or a countdown to its retry. */
-function ageText({ nowMs }: Model, { state, startedAtMs, dueAtMs, retryAtMs }: RunFacts): string {
+function formatAge({ nowMs }: Model, { state, startedAtMs, dueAtMs, retryAtMs }: RunInfo): string {
   if (state === "retrying" && retryAtMs !== undefined) return countdown(retryAtMs, nowMs);
   return span(nowMs - (state === "running" && startedAtMs !== undefined ? startedAtMs : dueAtMs));
 }
 
 /** Renders the search results. */
 export function searchRows({ search, zone }: Model, columns: number, height: number): Row[] {
-  const { words, found, cursor } = search;
-  if (found === undefined) return [row([` ${words}`, "strong"]), row(["  …", "dim"])];
-  const { items, isPart, gap, trouble } = found;
+  const { words, results, cursor } = search;
+  if (results === undefined) return [row([` ${words}`, "strong"]), row(["  …", "dim"])];
+  const { items, isPart, gap, trouble } = results;
   if (trouble !== undefined) return [row([` ${words}`, "strong"]), row([`  ${trouble}`, "bad"])];
   const visible = Math.max(1, height - 2);
   const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
@@ -223,7 +227,7 @@ export function searchRows({ search, zone }: Model, columns: number, height: num
         [payload, "dim"],
       ),
     );
-  const count = `${isPart ? "first " : ""}${groupedNumber(items.length)} ${items.length === 1 ? "result" : "results"}${gap === undefined ? "" : `; some history is ${gap}`}`;
+  const count = `${isPart ? "first " : ""}${formatCount(items.length)} ${items.length === 1 ? "result" : "results"}${gap === undefined ? "" : `; some history is ${gap}`}`;
   const headings = `  ${cell("WHEN", 14)} ${cell("TIMER", idWidth)} ${cell("STATE", 9)} DETAIL, PAYLOAD`;
   return [row([` ${words || "everything"}`, "strong"], [`: ${count}`, "dim"]), row([headings, "dim"]), ...lines];
 }

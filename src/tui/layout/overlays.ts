@@ -1,21 +1,21 @@
 /** Key hints for the footer, and the overlays: help, command palette, confirmation, and error details. */
 
-import { displayWidth, wrapped } from "../../text/format.ts";
+import { displayWidth, wrapText } from "../../text/format.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
 import type { Model } from "../model/model.ts";
-import { cell, filled, type Row, row, type Span, textOf } from "./row.ts";
+import { cell, fitRow, type Row, row, rowText, type Span } from "./row.ts";
 
-type KeyHint = readonly [key: string, what: string];
+type KeyHint = readonly [key: string, label: string];
 
 const timerHints = timerKeys.map(([key, , hint]) => [key, hint] as const);
-const everywhere: readonly KeyHint[] = [
+const globalHints: readonly KeyHint[] = [
   [":", "more"],
   ["?", "help"],
   ["q", "quit"],
 ];
 
 /** Returns the footer's key hints, most useful first. */
-export function keysOf({ view, overlay, events }: Model): readonly KeyHint[] {
+export function keyHints({ view, overlay, events }: Model): readonly KeyHint[] {
   switch (overlay.kind) {
     case "confirm":
       return [
@@ -42,7 +42,7 @@ export function keysOf({ view, overlay, events }: Model): readonly KeyHint[] {
     case "error":
       return [...(view === "detail" ? [] : [["↵", "timer"] as const]), ["Esc", "close"]];
     default:
-      return [...viewKeys(view, events.isPaused), ...everywhere];
+      return [...viewKeys(view, events.isPaused), ...globalHints];
   }
 }
 
@@ -93,7 +93,7 @@ function viewKeys(view: Model["view"], isPaused: boolean): readonly KeyHint[] {
 }
 
 /** The help overlay's contents, by section. */
-const allKeys: readonly (readonly [about: string, keys: readonly KeyHint[]])[] = [
+const helpSections: readonly (readonly [section: string, keys: readonly KeyHint[]])[] = [
   [
     "Global",
     [
@@ -125,13 +125,13 @@ const allKeys: readonly (readonly [about: string, keys: readonly KeyHint[]])[] =
 export function overlayRows(model: Model, body: readonly Row[], columns: number): Row[] {
   switch (model.overlay.kind) {
     case "help":
-      return boxed(body, helpRows(columns), columns, "Keys");
+      return drawBox(body, helpRows(columns), columns, "Keys");
     case "error":
-      return boxed(body, errorRows(model, body.length - 2, columns - 4), columns, model.overlay.timerId);
+      return drawBox(body, errorRows(model, body.length - 2, columns - 4), columns, model.overlay.timerId);
     case "palette":
-      return boxed(body, paletteRows(model, body.length), columns, "Commands");
+      return drawBox(body, paletteRows(model, body.length), columns, "Commands");
     case "confirm":
-      return boxed(
+      return drawBox(
         body,
         [row([model.overlay.question, "strong"]), row(), row(["y", "accent"], " yes   ", ["n", "accent"], " no")],
         columns,
@@ -143,23 +143,23 @@ export function overlayRows(model: Model, body: readonly Row[], columns: number)
 }
 
 /** Returns the lines of an error that fit, starting at the scroll position. */
-function errorRows({ overlay, view }: Model, room: number, width: number): Row[] {
+function errorRows({ overlay, view }: Model, maxRows: number, width: number): Row[] {
   if (overlay.kind !== "error") return [];
   const lines = overlay.lines.slice(overlay.scroll).flatMap((line, at) => {
     const isFirst = overlay.scroll + at === 0 && view !== "search";
-    return wrapped(line, width, true).map((part) => row([part, isFirst ? "bad" : "plain"]));
+    return wrapText(line, width, true).map((part) => row([part, isFirst ? "bad" : "plain"]));
   });
-  return lines.slice(0, Math.max(1, room));
+  return lines.slice(0, Math.max(1, maxRows));
 }
 
 function helpRows(columns: number): Row[] {
   const columnWidth = Math.max(20, Math.min(38, Math.floor((columns - 6) / 2)));
-  const [left = [], right = []] = allKeys.map(([about, keys]) => [
-    row([about, "title"]),
-    ...keys.map(([key, what]) => row([cell(key, 15), "accent"], [what, "plain"])),
+  const [left = [], right = []] = helpSections.map(([section, keys]) => [
+    row([section, "title"]),
+    ...keys.map(([key, label]) => row([cell(key, 15), "accent"], [label, "plain"])),
   ]);
   return Array.from({ length: Math.max(left.length, right.length) }, (_, at) => ({
-    spans: [...filled(left[at] ?? row(), columnWidth).spans, ...filled(right[at] ?? row(), columnWidth).spans],
+    spans: [...fitRow(left[at] ?? row(), columnWidth).spans, ...fitRow(right[at] ?? row(), columnWidth).spans],
   }));
 }
 
@@ -167,28 +167,28 @@ function paletteRows(model: Model, height: number): Row[] {
   const { overlay } = model;
   if (overlay.kind !== "palette") return [];
   const matches = paletteMatches(model, overlay.text);
-  const room = Math.max(1, height - 4);
-  const top = Math.max(0, Math.min(overlay.chosen - Math.floor(room / 2), matches.length - room));
-  const lines = matches.slice(top, top + room).map(({ name, what }, at): Row => {
-    const isChosen = top + at === overlay.chosen;
-    const line = row([isChosen ? "› " : "  ", "accent"], cell(name, 22), [cell(what, 38), "dim"]);
-    return isChosen ? { ...line, look: "selected" } : line;
+  const maxRows = Math.max(1, height - 4);
+  const top = Math.max(0, Math.min(overlay.selected - Math.floor(maxRows / 2), matches.length - maxRows));
+  const lines = matches.slice(top, top + maxRows).map(({ name, description: label }, at): Row => {
+    const isSelected = top + at === overlay.selected;
+    const line = row([isSelected ? "› " : "  ", "accent"], cell(name, 22), [cell(label, 38), "dim"]);
+    return isSelected ? { ...line, look: "selected" } : line;
   });
   if (matches.length === 0) lines.push(row([cell("  No matching commands", 62), "dim"]));
   return [row([":", "accent"], [cell(`${overlay.text}▏`, 61), "strong"]), ...lines];
 }
 
 /** Draws `content` in a box centered over `body`. */
-function boxed(body: readonly Row[], content: readonly Row[], columns: number, title: string): Row[] {
+function drawBox(body: readonly Row[], content: readonly Row[], columns: number, title: string): Row[] {
   const inner = Math.min(
     Math.max(0, columns - 4),
-    Math.max(displayWidth(title) + 4, ...content.map((line) => displayWidth(textOf(line)))),
+    Math.max(displayWidth(title) + 4, ...content.map((line) => displayWidth(rowText(line)))),
   );
   const top: Span = [`┌ ${title} ${"─".repeat(Math.max(0, inner - displayWidth(title)))}┐`, "accent"];
   const framed: Row[] = [
     row(top),
     ...content.map((line): Row => {
-      const spans: Span[] = [["│ ", "accent"], ...filled(line, inner).spans, [" │", "accent"]];
+      const spans: Span[] = [["│ ", "accent"], ...fitRow(line, inner).spans, [" │", "accent"]];
       return line.look === undefined ? { spans } : { spans, look: line.look };
     }),
     row([`└${"─".repeat(inner + 2)}┘`, "accent"]),
@@ -196,11 +196,11 @@ function boxed(body: readonly Row[], content: readonly Row[], columns: number, t
   const left = Math.max(0, Math.floor((columns - inner - 4) / 2));
   const first = Math.max(0, Math.floor((body.length - framed.length) / 2));
   return body.map((line, at) => {
-    const over = framed[at - first];
-    if (over === undefined) return { spans: line.spans };
+    const boxRow = framed[at - first];
+    if (boxRow === undefined) return { spans: line.spans };
     return {
-      spans: [...filled({ spans: line.spans }, left, true).spans, ...over.spans],
-      ...(over.look !== undefined && { look: over.look }),
+      spans: [...fitRow({ spans: line.spans }, left, true).spans, ...boxRow.spans],
+      ...(boxRow.look !== undefined && { look: boxRow.look }),
     };
   });
 }

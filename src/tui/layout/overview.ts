@@ -2,16 +2,15 @@
 
 import type { RuntimeStats } from "../../api/contract/results.ts";
 import { timerStates } from "../../core/views/views.ts";
-import { bytesText, displayWidth, groupedNumber, tookText } from "../../text/format.ts";
+import { displayWidth, formatBytes, formatCount, formatElapsed } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
 import {
   bar,
-  beside,
   cell,
   chartLines,
   clockTime,
-  gathered,
+  downsample,
   gist,
   heading,
   listRow,
@@ -19,6 +18,7 @@ import {
   rate,
   row,
   type Span,
+  sideBySide,
   span,
 } from "./row.ts";
 
@@ -30,9 +30,9 @@ export function overviewRows(model: Model, columns: number, height: number): Row
   if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
   const left = Math.floor(columns * 0.34);
   const right = columns - left - 2;
-  const upper = beside(statesPart(stats, left), left, figuresPart(model, stats, right));
+  const upper = sideBySide(statesSection(stats, left), left, statsSection(model, stats, right));
   // Each chart gets at least one line, and they split whatever space is left.
-  const failures = failuresPart(model, columns, Math.max(1, height - upper.length - 6));
+  const failures = failuresSection(model, columns, Math.max(1, height - upper.length - 6));
   const chartRows = Math.max(1, Math.min(14, Math.floor((height - upper.length - failures.length - 3) / 2)));
   return [
     ...upper,
@@ -44,14 +44,14 @@ export function overviewRows(model: Model, columns: number, height: number): Row
 }
 
 /** The timers that failed most recently, with their errors. */
-function failuresPart({ failures, nowMs }: Model, columns: number, room: number): Row[] {
+function failuresSection({ failures, nowMs }: Model, columns: number, maxRows: number): Row[] {
   const title = "Recent errors";
   if (failures === undefined) return [heading(title, columns), row()];
   const { items, cursor } = failures;
   if (items.length === 0) return [heading(title, columns), row(["  No errors", "good"])];
-  const top = Math.max(0, Math.min(cursor, items.length - 1) - room + 1);
+  const top = Math.max(0, Math.min(cursor, items.length - 1) - maxRows + 1);
   const idWidth = Math.min(Math.floor(columns * 0.4), Math.max(...items.map(({ timer }) => displayWidth(timer.id))));
-  const lines = items.slice(top, top + room).map(({ timer, atMs, error }, at): Row => {
+  const lines = items.slice(top, top + maxRows).map(({ timer, atMs, error }, at): Row => {
     const tone = timer.lastOutcome === "SUCCEEDED" && timer.state !== "retrying" ? "warn" : "bad";
     const ago = cell(`${gist(nowMs - atMs)} ago`, 8, "right");
     return listRow(top + at, top + at === cursor, cell(timer.id, idWidth), [` ${ago}  `, "dim"], [error, tone]);
@@ -59,7 +59,7 @@ function failuresPart({ failures, nowMs }: Model, columns: number, room: number)
   return [heading(title, columns), ...lines];
 }
 
-function statesPart({ states, status, isWhole }: RuntimeStats, width: number): Row[] {
+function statesSection({ states, status, isComplete }: RuntimeStats, width: number): Row[] {
   const total = Math.max(1, status.timers);
   const lines = timerStates.map((name): Row => {
     const count = states[name];
@@ -67,15 +67,15 @@ function statesPart({ states, status, isWhole }: RuntimeStats, width: number): R
     const shown = count === 0 ? "" : bar(count / total, barWidth).replaceAll("░", " ");
     return row(
       [cell(name, labelWidth), count === 0 ? "dim" : toneOf(name)],
-      cell(groupedNumber(count), 9, "right"),
+      cell(formatCount(count), 9, "right"),
       "  ",
       [shown, toneOf(name)],
     );
   });
-  return [heading(isWhole ? "Timers" : "Timers (counting…)", width, groupedNumber(status.timers)), ...lines];
+  return [heading(isComplete ? "Timers" : "Timers (counting…)", width, formatCount(status.timers)), ...lines];
 }
 
-function figuresPart(model: Model, stats: RuntimeStats, width: number): Row[] {
+function statsSection(model: Model, stats: RuntimeStats, width: number): Row[] {
   const { status, lateness, sizes, freeBytes, clock, totals } = stats;
   const line = (label: string, ...spans: readonly (Span | string)[]): Row =>
     row([cell(label, labelWidth), "dim"], ...spans);
@@ -83,33 +83,33 @@ function figuresPart(model: Model, stats: RuntimeStats, width: number): Row[] {
   const inFlight = bar(status.running / Math.max(1, status.concurrency), Math.min(20, Math.max(4, width - 44)));
   return [
     heading("Runs", width, `${status.mode} ${status.version}`),
-    line("running", `${groupedNumber(status.running)} of ${groupedNumber(status.concurrency)}  `, [inFlight, "good"]),
+    line("running", `${formatCount(status.running)} of ${formatCount(status.concurrency)}  `, [inFlight, "good"]),
     line(
       "queued",
-      `${groupedNumber(status.waiting)} waiting, ${groupedNumber(status.due)} due`,
-      ...abandoned(status.abandoned),
+      `${formatCount(status.waiting)} waiting, ${formatCount(status.due)} due`,
+      ...abandonedSpans(status.abandoned),
     ),
     line(
       "rate",
       perSecond === undefined ? "-" : `${rate(perSecond)}/s`,
-      [`   ${groupedNumber(totals.succeeded)} succeeded, `, "dim"],
-      [`${groupedNumber(totals.dead)} dead`, totals.dead > 0 ? "bad" : "dim"],
+      [`   ${formatCount(totals.succeeded)} succeeded, `, "dim"],
+      [`${formatCount(totals.dead)} dead`, totals.dead > 0 ? "bad" : "dim"],
     ),
     line("start delay", ...latenessSpans(lateness)),
-    line("missed", `${groupedNumber(totals.missed)} missed, ${groupedNumber(totals.skipped)} skipped`),
-    line("journal", `${bytesText(sizes.journalBytes)}, entry ${groupedNumber(status.lastIndex)}`),
-    line("snapshot", bytesText(sizes.snapshotBytes), ...freeSpans(freeBytes)),
+    line("missed", `${formatCount(totals.missed)} missed, ${formatCount(totals.skipped)} skipped`),
+    line("journal", `${formatBytes(sizes.journalBytes)}, entry ${formatCount(status.lastIndex)}`),
+    line("snapshot", formatBytes(sizes.snapshotBytes), ...freeSpans(freeBytes)),
     line(
       "memory",
-      model.link.kind === "files" ? "-" : bytesText(status.rssBytes),
+      model.connection.kind === "files" ? "-" : formatBytes(status.rssBytes),
       ...(status.isWritable ? [] : [["   disk full", "bad"] as const]),
     ),
     line("clock", ...clockSpans(model, clock)),
   ];
 }
 
-function abandoned(count: number): Span[] {
-  return count === 0 ? [] : [[`, ${groupedNumber(count)} abandoned`, "warn"]];
+function abandonedSpans(count: number): Span[] {
+  return count === 0 ? [] : [[`, ${formatCount(count)} abandoned`, "warn"]];
 }
 
 function latenessSpans({ count, p50Ms, p99Ms }: RuntimeStats["lateness"]): Span[] {
@@ -118,17 +118,17 @@ function latenessSpans({ count, p50Ms, p99Ms }: RuntimeStats["lateness"]): Span[
   return [
     [`p50 ${ms(p50Ms)}  p99 `, "plain"],
     [ms(p99Ms), tone],
-    [`  ${groupedNumber(count)} runs/min`, "dim"],
+    [`  ${formatCount(count)} runs/min`, "dim"],
   ];
 }
 
 function ms(value: number): string {
-  return value < 1_000 ? `${value}ms` : tookText(value);
+  return value < 1_000 ? `${value}ms` : formatElapsed(value);
 }
 
 function freeSpans(freeBytes: number | null): Span[] {
   if (freeBytes === null) return [];
-  return [[`, ${bytesText(freeBytes)} free on disk`, freeBytes < 256 * 1024 * 1024 ? "bad" : "dim"]];
+  return [[`, ${formatBytes(freeBytes)} free on disk`, freeBytes < 256 * 1024 * 1024 ? "bad" : "dim"]];
 }
 
 function clockSpans({ zone }: Model, { count, lastAtMs, lastDeltaMs }: RuntimeStats["clock"]): Span[] {
@@ -136,17 +136,17 @@ function clockSpans({ zone }: Model, { count, lastAtMs, lastDeltaMs }: RuntimeSt
   const by = `${lastDeltaMs < 0 ? "-" : "+"}${ms(Math.abs(lastDeltaMs))}`;
   return [
     [`stepped ${by} at ${clockTime(lastAtMs, zone)}`, "warn"],
-    [`, ${groupedNumber(count)} total`, "dim"],
+    [`, ${formatCount(count)} total`, "dim"],
   ];
 }
 
 /** A full-width chart, `rows` lines tall. If there are more seconds than columns, each column averages several. */
 function chart(title: string, values: readonly number[], columns: number, rows: number, tone: Span[1]): Row[] {
   const width = columns - 2;
-  const secondsEach = Math.max(1, Math.ceil(values.length / width));
-  const points = gathered(values, secondsEach);
+  const secondsPerColumn = Math.max(1, Math.ceil(values.length / width));
+  const points = downsample(values, secondsPerColumn);
   const max = Math.max(0, ...points);
-  const over = `last ${span(values.length * 1_000)}, peak ${rate(max)}`;
+  const caption = `last ${span(values.length * 1_000)}, peak ${rate(max)}`;
   const lines = chartLines(points, width, rows, max).map((bars) => row(" ", [bars, tone]));
-  return [heading(title, columns, over), ...lines];
+  return [heading(title, columns, caption), ...lines];
 }

@@ -1,10 +1,10 @@
 /** Renders the Apps view (the scheduler, attached apps, tasks, and module hosts) and the Cluster view. */
 
 import type { ProcessView } from "../../api/contract/results.ts";
-import { bytesText, groupedNumber } from "../../text/format.ts";
+import { formatBytes, formatCount } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
-import type { NodeFacts, TaskFacts } from "../source.ts";
+import type { NodeInfo, TaskInfo } from "../source.ts";
 import { cell, heading, type Row, row, type Span, span } from "./row.ts";
 
 /** Renders the Apps view. */
@@ -20,33 +20,33 @@ export function appsRows(model: Model, columns: number): Row[] {
       ["  state ", "dim"],
       [status.state, toneOf(status.state)],
       ["  memory ", "dim"],
-      bytesText(status.rssBytes),
+      formatBytes(status.rssBytes),
       ["  up ", "dim"],
       span(nowMs - status.startedAtMs),
       ["  runs ", "dim"],
-      `${groupedNumber(status.running)} of ${groupedNumber(status.concurrency)}`,
+      `${formatCount(status.running)} of ${formatCount(status.concurrency)}`,
     ),
     row(),
-    ...processes("Apps", status.apps, columns, nowMs, "None attached; handlers run in the scheduler process"),
+    ...processTable("Apps", status.apps, columns, nowMs, "None attached; handlers run in the scheduler process"),
     row(),
     ...taskRows(model.tasks, columns),
-    ...processes("Module hosts", status.hosts, columns, nowMs, "None running; hosts start on demand"),
+    ...processTable("Module hosts", status.hosts, columns, nowMs, "None running; hosts start on demand"),
   ];
 }
 
 /** The task table: job counts, and which processes have registered each task. */
-function taskRows(tasks: readonly TaskFacts[], columns: number): Row[] {
+function taskRows(tasks: readonly TaskInfo[], columns: number): Row[] {
   if (tasks.length === 0) return [];
   const nameWidth = Math.min(24, Math.max(10, columns - 62));
-  const heads = ["WAITING", "RUNNING", "RETRYING", "DEAD"].map((head) => cell(head, 8)).join(" ");
+  const headers = ["WAITING", "RUNNING", "RETRYING", "DEAD"].map((head) => cell(head, 8)).join(" ");
   return [
-    heading("Tasks", columns, groupedNumber(tasks.length)),
-    row([`  ${cell("TASK", nameWidth)} ${heads} DELAYED BY     PROCESSES`, "dim"]),
+    heading("Tasks", columns, formatCount(tasks.length)),
+    row([`  ${cell("TASK", nameWidth)} ${headers} DELAYED BY     PROCESSES`, "dim"]),
     ...tasks.map(({ task, holders, waitingCount, runningCount, retryingCount, deadCount, delayedBy }) =>
       row(
-        `  ${cell(task, nameWidth)} ${cell(groupedNumber(waitingCount), 8)} ${cell(groupedNumber(runningCount), 8)} `,
-        [`${cell(groupedNumber(retryingCount), 8)} `, retryingCount > 0 ? "warn" : "plain"],
-        [`${cell(groupedNumber(deadCount), 8)} `, deadCount > 0 ? "bad" : "plain"],
+        `  ${cell(task, nameWidth)} ${cell(formatCount(waitingCount), 8)} ${cell(formatCount(runningCount), 8)} `,
+        [`${cell(formatCount(retryingCount), 8)} `, retryingCount > 0 ? "warn" : "plain"],
+        [`${cell(formatCount(deadCount), 8)} `, deadCount > 0 ? "bad" : "plain"],
         [`${cell(delayedBy ?? "-", 14)} `, delayedBy === null ? "plain" : "warn"],
         holders.length > 0 ? holders.join(", ") : ["none", "bad"],
       ),
@@ -58,7 +58,7 @@ function taskRows(tasks: readonly TaskFacts[], columns: number): Row[] {
 type ProcessColumn = readonly [
   heading: string,
   width: number,
-  value: (one: ProcessView, at: number, nowMs: number) => string | number | null | undefined,
+  value: (process: ProcessView, at: number, nowMs: number) => string | number | null | undefined,
 ];
 
 const processColumns: readonly ProcessColumn[] = [
@@ -68,23 +68,31 @@ const processColumns: readonly ProcessColumn[] = [
   ["RESTARTS", 8, ({ restarts }) => restarts],
   ["CALLBACKS", 9, ({ callbacks }) => callbacks],
   ["RUNNING", 7, ({ running }) => running],
-  ["MEMORY", 10, ({ rssBytes }) => rssBytes && bytesText(rssBytes)],
+  ["MEMORY", 10, ({ rssBytes }) => rssBytes && formatBytes(rssBytes)],
   ["ATTACHED", 9, ({ attachedAtMs }, _at, nowMs) => attachedAtMs && span(nowMs - attachedAtMs)],
 ];
 
 /** A process table. Columns that are empty for every process are omitted. */
-function processes(title: string, list: readonly ProcessView[], columns: number, nowMs: number, none: string): Row[] {
-  if (list.length === 0) return [heading(title, columns), row([`  ${none}`, "dim"])];
-  const used = processColumns.filter(([, , value]) => list.some((one, at) => (value(one, at, nowMs) ?? null) !== null));
-  const lines = list.map((one, at) => {
+function processTable(
+  title: string,
+  list: readonly ProcessView[],
+  columns: number,
+  nowMs: number,
+  emptyMessage: string,
+): Row[] {
+  if (list.length === 0) return [heading(title, columns), row([`  ${emptyMessage}`, "dim"])];
+  const used = processColumns.filter(([, , value]) =>
+    list.some((process, at) => (value(process, at, nowMs) ?? null) !== null),
+  );
+  const lines = list.map((process, at) => {
     const spans = used.map(([, width, value]): Span => {
-      const text = String(value(one, at, nowMs) ?? "-");
+      const text = String(value(process, at, nowMs) ?? "-");
       return [`${cell(text, width)} `, toneOf(text)];
     });
     return row("  ", ...spans);
   });
-  const heads = row([`  ${used.map(([head, width]) => cell(head, width)).join(" ")}`, "dim"]);
-  return [heading(title, columns, groupedNumber(list.length)), heads, ...lines];
+  const headers = row([`  ${used.map(([head, width]) => cell(head, width)).join(" ")}`, "dim"]);
+  return [heading(title, columns, formatCount(list.length)), headers, ...lines];
 }
 
 /** Renders the Cluster view, as seen by the connected node. */
@@ -96,25 +104,25 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
   const leader: Span = leaderId === null ? ["no leader", "bad"] : [`led by node ${leaderId}`, "good"];
   const hint = "  Only the leader has the missing values. Connect to it to see them.";
   return [
-    heading("Cluster", columns, `${groupedNumber(nodes.length)} ${nodes.length === 1 ? "node" : "nodes"}`),
+    heading("Cluster", columns, `${formatCount(nodes.length)} ${nodes.length === 1 ? "node" : "nodes"}`),
     row(
       "  ",
       leader,
       ["  term ", "dim"],
-      groupedNumber(term),
+      formatCount(term),
       ["  committed ", "dim"],
-      groupedNumber(commitIndex),
+      formatCount(commitIndex),
       ["  applied ", "dim"],
-      groupedNumber(appliedIndex),
+      formatCount(appliedIndex),
     ),
     row(),
-    row([`  ${columnsOf.map(([head, width]) => cell(head, width)).join(" ")} ADDRESS`, "dim"]),
+    row([`  ${nodeColumns.map(([head, width]) => cell(head, width)).join(" ")} ADDRESS`, "dim"]),
     ...nodes.map((node) => nodeRow(node, nodeId, columns)),
     ...(nodeId === leaderId ? [] : [row(), row([hint, "dim"])]),
   ];
 }
 
-const columnsOf: readonly (readonly [heading: string, width: number])[] = [
+const nodeColumns: readonly (readonly [heading: string, width: number])[] = [
   ["NODE", 8],
   ["ROLE", 7],
   ["HEALTH", 6],
@@ -124,7 +132,7 @@ const columnsOf: readonly (readonly [heading: string, width: number])[] = [
   ["CLOCK", 8],
 ];
 
-function nodeRow(node: NodeFacts, ownId: number, columns: number): Row {
+function nodeRow(node: NodeInfo, ownId: number, columns: number): Row {
   const { id, role, health, term, match, lag, clockOffsetMs, address, http } = node;
   const values: readonly Span[] = [
     [id === ownId ? `${id} (here)` : String(id), "strong"],
@@ -133,20 +141,20 @@ function nodeRow(node: NodeFacts, ownId: number, columns: number): Row {
     [countText(term), "plain"],
     [countText(match), "plain"],
     [countText(lag), lag !== null && lag > 0 ? "warn" : "plain"],
-    [clockText(clockOffsetMs), Math.abs(clockOffsetMs ?? 0) >= 1_000 ? "warn" : "plain"],
+    [formatClockSkew(clockOffsetMs), Math.abs(clockOffsetMs ?? 0) >= 1_000 ? "warn" : "plain"],
   ];
-  const spans = values.map(([text, tone], at): Span => [`${cell(text, columnsOf[at]?.[1] ?? 0)} `, tone]);
+  const spans = values.map(([text, tone], at): Span => [`${cell(text, nodeColumns[at]?.[1] ?? 0)} `, tone]);
   const where = columns >= 110 && http !== "" ? `${address}  http ${http}` : address;
   return row("  ", ...spans, [where, "dim"]);
 }
 
 function countText(count: number | null): string {
-  return count === null ? "" : groupedNumber(count);
+  return count === null ? "" : formatCount(count);
 }
 
-function clockText(offsetMs: number | null): string {
+function formatClockSkew(offsetMs: number | null): string {
   if (offsetMs === null) return "";
   const sign = offsetMs < 0 ? "-" : offsetMs > 0 ? "+" : "";
   const sizeMs = Math.abs(offsetMs);
-  return sizeMs < 10_000 ? `${sign}${sizeMs}ms` : `${sign}${groupedNumber(sizeMs / 1_000)}s`;
+  return sizeMs < 10_000 ? `${sign}${sizeMs}ms` : `${sign}${formatCount(sizeMs / 1_000)}s`;
 }

@@ -6,9 +6,9 @@
 import { formatInstant } from "../../core/time/instant.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import { unsafeOnTerminal } from "../../primitives/describe.ts";
-import { displayWidth, durationText, fitted, groupedNumber } from "../../text/format.ts";
-import type { RowLook, Tone } from "../../text/palette.ts";
-import type { Hit } from "../model/model.ts";
+import { displayWidth, formatCount, formatShortDuration, truncateToWidth } from "../../text/format.ts";
+import type { RowStyle, Tone } from "../../text/palette.ts";
+import type { ClickTarget } from "../model/model.ts";
 
 /** A run of text with a single tone. */
 export type Span = readonly [text: string, tone: Tone];
@@ -16,9 +16,9 @@ export type Span = readonly [text: string, tone: Tone];
 /** One line of the screen. `look` highlights the whole row, as a header (`bar`) or as the current selection (`selected`). */
 export interface Row {
   readonly spans: readonly Span[];
-  readonly look?: RowLook;
+  readonly look?: RowStyle;
   /** Click targets, as half-open column ranges. */
-  readonly hits?: readonly (readonly [from: number, to: number, hit: Hit])[];
+  readonly hits?: readonly (readonly [from: number, to: number, hit: ClickTarget])[];
 }
 
 /** Builds a row. Bare strings get the plain tone. */
@@ -30,19 +30,19 @@ export function row(...spans: readonly (Span | string)[]): Row {
 export function cell(text: string, width: number, align: "left" | "right" = "left"): string {
   if (width <= 0) return "";
   const clean = text.replace(unsafeOnTerminal, "·");
-  const short = fitted(clean, width);
+  const short = truncateToWidth(clean, width);
   const padding = " ".repeat(Math.max(0, width - displayWidth(short)));
   return align === "right" ? padding + short : short + padding;
 }
 
 /** Pads or truncates a row to exactly `width` columns. Pass `isCovered` to omit the ellipsis when an overlay hides the rest. */
-export function filled(line: Row, width: number, isCovered = false): Row {
+export function fitRow(line: Row, width: number, isCovered = false): Row {
   const spans: Span[] = [];
   let left = width;
   for (const [text, tone] of line.spans) {
     if (left === 0) break;
     const clean = text.replace(unsafeOnTerminal, "·");
-    const part = displayWidth(clean) <= left ? clean : isCovered ? covered(clean, left) : cell(clean, left);
+    const part = displayWidth(clean) <= left ? clean : isCovered ? clip(clean, left) : cell(clean, left);
     if (part !== "") spans.push([part, tone]);
     left -= displayWidth(part);
   }
@@ -51,31 +51,31 @@ export function filled(line: Row, width: number, isCovered = false): Row {
 }
 
 /** Truncates without an ellipsis. */
-function covered(text: string, width: number): string {
-  const short = fitted(text, width + 1).slice(0, -1);
+function clip(text: string, width: number): string {
+  const short = truncateToWidth(text, width + 1).slice(0, -1);
   return short + " ".repeat(Math.max(0, width - displayWidth(short)));
 }
 
 /** Returns a row's plain text. */
-export function textOf({ spans }: Row): string {
+export function rowText({ spans }: Row): string {
   return spans.map(([text]) => text).join("");
 }
 
-/** A section heading with a rule that extends to the right edge. `more` is an optional caption at the right. */
-export function heading(title: string, width: number, more = ""): Row {
-  const rest = width - displayWidth(title) - displayWidth(more) - (more === "" ? 4 : 6);
+/** A section heading with a rule that extends to the right edge. `caption` is an optional caption at the right. */
+export function heading(title: string, width: number, caption = ""): Row {
+  const rest = width - displayWidth(title) - displayWidth(caption) - (caption === "" ? 4 : 6);
   const line = "─".repeat(Math.max(0, rest));
-  return row(["─ ", "dim"], [title, "title"], [` ${line}`, "dim"], more === "" ? "" : [` ${more} `, "dim"], [
+  return row(["─ ", "dim"], [title, "title"], [` ${line}`, "dim"], caption === "" ? "" : [` ${caption} `, "dim"], [
     "─",
     "dim",
   ]);
 }
 
 /** Places two blocks side by side. The left one is `width` columns wide. */
-export function beside(left: readonly Row[], width: number, right: readonly Row[]): Row[] {
+export function sideBySide(left: readonly Row[], width: number, right: readonly Row[]): Row[] {
   const count = Math.max(left.length, right.length);
   return Array.from({ length: count }, (_, at) => {
-    const one = filled(left[at] ?? row(), width);
+    const one = fitRow(left[at] ?? row(), width);
     return { spans: [...one.spans, ["  ", "plain"], ...(right[at]?.spans ?? [])] };
   });
 }
@@ -104,7 +104,7 @@ function local(ms: number, zone: Zone): string {
 
 /** Formats a duration using its two largest units: `2d 4h`, `3m 02s`, `45s`. */
 export function span(ms: number): string {
-  return durationText(ms, true);
+  return formatShortDuration(ms, true);
 }
 
 /** Formats a duration using only its largest unit: `2d`, `3m`. */
@@ -121,7 +121,7 @@ export function countdown(ms: number, nowMs: number): string {
 
 /** Formats a rate compactly: `0`, `0.4`, `12.3`, `9,876`. */
 export function rate(perSecond: number): string {
-  return perSecond === 0 || perSecond >= 100 ? groupedNumber(perSecond) : perSecond.toFixed(1);
+  return perSecond === 0 || perSecond >= 100 ? formatCount(perSecond) : perSecond.toFixed(1);
 }
 
 const bars = "▁▂▃▄▅▆▇█";
@@ -144,7 +144,7 @@ export function bar(fraction: number, width: number): string {
 }
 
 /** Averages `values` in groups of `size`, counting from the end, so only the first group can be short. */
-export function gathered(values: readonly number[], size: number): number[] {
+export function downsample(values: readonly number[], size: number): number[] {
   const means: number[] = [];
   for (let end = values.length; end > 0; end -= size) {
     const part = values.slice(Math.max(0, end - size), end);

@@ -1,12 +1,12 @@
 /** The Timeline view: a chart of upcoming runs, and the seconds in which the most timers are due. */
 
-import { displayWidth, groupedNumber } from "../../text/format.ts";
+import { displayWidth, formatCount } from "../../text/format.ts";
 import { horizonsMs, type Model } from "../model/model.ts";
 import { cell, chartLines, clockTime, countdown, dayTime, heading, type Row, row, type Span, span } from "./row.ts";
 
 const axisWidth = 8;
 /** This many timers due in the same second is highlighted as a thundering herd. */
-const stampede = 100;
+const herdThreshold = 100;
 
 /** Renders the Timeline view. */
 export function timelineRows(model: Model, columns: number, height: number): Row[] {
@@ -15,22 +15,22 @@ export function timelineRows(model: Model, columns: number, height: number): Row
   if (timeline === undefined) return [heading(title, columns), row(["  …", "dim"])];
   const { counts, overdue, bucketMs } = timeline;
   const total = counts.reduce((sum, count) => sum + count, 0);
-  const more = `${groupedNumber(total)} ${total === 1 ? "run" : "runs"}${overdue > 0 ? `, ${groupedNumber(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : span(bucketMs)} per column`;
+  const more = `${formatCount(total)} ${total === 1 ? "run" : "runs"}${overdue > 0 ? `, ${formatCount(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : span(bucketMs)} per column`;
   const chartRows = Math.max(3, Math.min(12, Math.floor(height * 0.4)));
   return [
     heading(title, columns, more),
-    ...chartOf(model, chartRows),
+    ...renderChart(model, chartRows),
     ...axis(model),
     row(),
     ...peakRows(model, columns, height - chartRows - 5),
   ];
 }
 
-function chartOf({ timeline }: Model, rows: number): Row[] {
+function renderChart({ timeline }: Model, rows: number): Row[] {
   const counts = timeline?.counts ?? [];
   const max = Math.max(1, ...counts);
   return chartLines(counts, counts.length, rows, max).map((bars, at) => {
-    const label = at === 0 ? groupedNumber(max) : at === rows - 1 ? "0" : "";
+    const label = at === 0 ? formatCount(max) : at === rows - 1 ? "0" : "";
     return row([`${cell(label, axisWidth - 2, "right")} │`, "dim"], [bars, "info"]);
   });
 }
@@ -53,27 +53,27 @@ function axis({ timeline, zone }: Model): Row[] {
   ];
 }
 
-function peakRows(model: Model, columns: number, room: number): Row[] {
+function peakRows(model: Model, columns: number, maxRows: number): Row[] {
   const { timeline, zone, nowMs } = model;
   const peaks = timeline?.peaks ?? [];
   const lines: Row[] = [heading("Busiest seconds", columns)];
   if (peaks.length === 0) return [...lines, row(["  No two timers are due in the same second", "dim"])];
-  const most = Math.max(...peaks.map(({ count }) => count));
+  const maxCount = Math.max(...peaks.map(({ count }) => count));
   // If the peaks don't all fit, drop the smallest.
-  const least = [...peaks].sort((a, b) => b.count - a.count)[Math.max(0, room - 1)]?.count ?? 0;
-  const shown = peaks.filter(({ count }) => count >= least).slice(0, Math.max(1, room));
+  const minCount = [...peaks].sort((a, b) => b.count - a.count)[Math.max(0, maxRows - 1)]?.count ?? 0;
+  const shown = peaks.filter(({ count }) => count >= minCount).slice(0, Math.max(1, maxRows));
   const barWidth = Math.max(5, Math.floor(columns * 0.25) - 10);
   const idsWidth = columns - barWidth - 43;
   for (const { atMs, count, ids } of shown) {
-    const tone: Span[1] = count >= stampede ? "bad" : "plain";
-    const bar = "█".repeat(Math.max(1, Math.round((count / most) * barWidth)));
+    const tone: Span[1] = count >= herdThreshold ? "bad" : "plain";
+    const bar = "█".repeat(Math.max(1, Math.round((count / maxCount) * barWidth)));
     lines.push(
       row(
         `  ${dayTime(atMs, zone)}  `,
         [cell(countdown(atMs, nowMs), 12), "dim"],
-        [cell(groupedNumber(count), 8, "right"), tone],
+        [cell(formatCount(count), 8, "right"), tone],
         [` ${cell(bar, barWidth)}  `, tone === "bad" ? "bad" : "info"],
-        [idsText(ids, count, idsWidth), "dim"],
+        [formatIds(ids, count, idsWidth), "dim"],
       ),
     );
   }
@@ -81,9 +81,9 @@ function peakRows(model: Model, columns: number, room: number): Row[] {
 }
 
 /** Lists as many IDs as fit, followed by a count of the rest. */
-function idsText(ids: readonly string[], count: number, width: number): string {
+function formatIds(ids: readonly string[], count: number, width: number): string {
   const textOf = (shown: number): string => {
-    const more = shown < count ? ` and ${groupedNumber(count - shown)} more` : "";
+    const more = shown < count ? ` and ${formatCount(count - shown)} more` : "";
     return ids.slice(0, shown).join(", ") + more;
   };
   let shown = ids.length;

@@ -2,91 +2,91 @@
 
 import { selectionActions, timerChanges } from "../../api/contract/operations.ts";
 import type { TimerState } from "../../core/views/views.ts";
-import type { Action, RunFacts, TimerAction, TimerFacts, TimerSort } from "../source.ts";
+import type { Action, RunInfo, TimerAction, TimerInfo, TimerSort } from "../source.ts";
 import {
   bodyRows,
   type Effect,
-  errorShown,
-  eventsKept,
   horizonsMs,
   type Model,
-  opened,
-  type Step,
+  maxEvents,
+  openTimer,
+  showError,
+  switchView,
   tabAfter,
-  tabsOf,
+  type UpdateResult,
   type ViewName,
-  viewChanged,
+  visibleTabs,
 } from "./model.ts";
-import { filterStates, jumped, moved, reordered, timerSorts } from "./timers-pane.ts";
+import { filterStates, jumpTo, moveCursor, resetList, timerSorts } from "./timers-pane.ts";
 
-const filterLengthMax = 100;
+const maxInputLength = 100;
 
 /** Actions with a fixed confirmation prompt. Bulk actions get theirs from a dry run. */
-type OneAction = Exclude<Action, { readonly input: object }>;
+type SingleAction = Exclude<Action, { readonly input: object }>;
 
 /** Handles a key press. */
-export function pressed(model: Model, key: string): Step {
+export function handleKey(model: Model, key: string): UpdateResult {
   if (key === "ctrl-c") return { model, effects: [{ kind: "quit" }] };
   if (key === "ctrl-z") return { model, effects: [{ kind: "suspend" }] };
   switch (model.overlay.kind) {
     case "help":
-      return only({ ...model, overlay: { kind: "none" } });
+      return withoutEffects({ ...model, overlay: { kind: "none" } });
     case "error":
-      return only(readError(model, key));
+      return withoutEffects(handleErrorKey(model, key));
     case "confirm":
-      return answered(model, key);
+      return handleConfirmKey(model, key);
     case "filter":
-      return only(typedFilter(model, key));
+      return withoutEffects(handleFilterKey(model, key));
     case "search":
-      return only(typedSearch(model, model.overlay.text, key));
+      return withoutEffects(handleSearchInputKey(model, model.overlay.text, key));
     case "palette":
-      return typedCommand(model, key);
+      return handlePaletteKey(model, key);
     default:
-      return anywhere(model, key) ?? inView(model, key);
+      return handleGlobalKey(model, key) ?? handleViewKey(model, key);
   }
 }
 
-function only(model: Model): Step {
+function withoutEffects(model: Model): UpdateResult {
   return { model, effects: [] };
 }
 
 /** Handles keys in the error overlay: movement keys scroll, Enter opens the timer, and anything else closes it. */
-function readError(model: Model, key: string): Model {
+function handleErrorKey(model: Model, key: string): Model {
   const { overlay } = model;
   if (overlay.kind !== "error") return model;
-  const by = distance(model, key);
-  const scroll = Math.max(0, Math.min(overlay.lines.length - 1, overlay.scroll + by));
-  if (by !== 0) return { ...model, overlay: { ...overlay, scroll } };
+  const delta = scrollDelta(model, key);
+  const scroll = Math.max(0, Math.min(overlay.lines.length - 1, overlay.scroll + delta));
+  if (delta !== 0) return { ...model, overlay: { ...overlay, scroll } };
   return key === "enter" && model.view !== "detail"
-    ? opened(model, overlay.timerId)
+    ? openTimer(model, overlay.timerId)
     : { ...model, overlay: { kind: "none" } };
 }
 
-function answered(model: Model, key: string): Step {
+function handleConfirmKey(model: Model, key: string): UpdateResult {
   const { overlay } = model;
-  if (overlay.kind !== "confirm") return only(model);
-  if (key === "y" || key === "Y") return acting(model, overlay.action);
+  if (overlay.kind !== "confirm") return withoutEffects(model);
+  if (key === "y" || key === "Y") return runAction(model, overlay.action);
   // Any other key means no.
-  return noticed({ ...model, overlay: { kind: "none" } }, "No changes made", false);
+  return showNotice({ ...model, overlay: { kind: "none" } }, "No changes made", false);
 }
 
-function typedFilter(model: Model, key: string): Model {
+function handleFilterKey(model: Model, key: string): Model {
   const { filter } = model.timers;
   const before = model.overlay.kind === "filter" ? model.overlay.before : "";
   if (key === "enter" || key === "down") return { ...model, overlay: { kind: "none" } };
-  if (key === "escape") return { ...filtered(model, before), overlay: { kind: "none" } };
-  const text = typed(filter, key);
-  return text === filter ? model : filtered(model, text);
+  if (key === "escape") return { ...withFilter(model, before), overlay: { kind: "none" } };
+  const text = editText(filter, key);
+  return text === filter ? model : withFilter(model, text);
 }
 
-function filtered(model: Model, filter: string): Model {
-  return { ...model, timers: reordered(model.timers, { filter }) };
+function withFilter(model: Model, filter: string): Model {
+  return { ...model, timers: resetList(model.timers, { filter }) };
 }
 
 /** A search may scan the whole history, so it runs on Enter rather than on every keystroke. */
-function typedSearch(model: Model, text: string, key: string): Model {
+function handleSearchInputKey(model: Model, text: string, key: string): Model {
   if (key === "escape") return { ...model, overlay: { kind: "none" } };
-  if (key !== "enter") return { ...model, overlay: { kind: "search", text: typed(text, key) } };
+  if (key !== "enter") return { ...model, overlay: { kind: "search", text: editText(text, key) } };
   const { view, search, detail } = model;
   // Esc should return to a view that has a tab.
   const from =
@@ -94,104 +94,107 @@ function typedSearch(model: Model, text: string, key: string): Model {
       (one) => one !== undefined && one !== "search" && one !== "detail",
     ) ?? "overview";
   return {
-    ...viewChanged(model, "search"),
-    search: { words: text, serial: search.serial + 1, found: undefined, cursor: 0, from },
+    ...switchView(model, "search"),
+    search: { words: text, serial: search.serial + 1, results: undefined, cursor: 0, from },
   };
 }
 
-function inSearch(model: Model, key: string, by: number): Model {
+function handleSearchKey(model: Model, key: string, delta: number): Model {
   const { search } = model;
-  if (key === "escape" || key === "backspace") return viewChanged(model, search.from);
-  if (key === "enter") return errorShown(model);
-  const cursor = Math.max(0, Math.min((search.found?.items.length ?? 0) - 1, search.cursor + by));
+  if (key === "escape" || key === "backspace") return switchView(model, search.from);
+  if (key === "enter") return showError(model);
+  const cursor = Math.max(0, Math.min((search.results?.items.length ?? 0) - 1, search.cursor + delta));
   return cursor === search.cursor ? model : { ...model, search: { ...search, cursor } };
 }
 
-function typedCommand(model: Model, key: string): Step {
+function handlePaletteKey(model: Model, key: string): UpdateResult {
   const { overlay } = model;
-  if (overlay.kind !== "palette") return only(model);
+  if (overlay.kind !== "palette") return withoutEffects(model);
   const matches = paletteMatches(model, overlay.text);
   const closed: Model = { ...model, overlay: { kind: "none" } };
-  if (key === "escape") return only(closed);
+  if (key === "escape") return withoutEffects(closed);
   if (key === "enter") {
-    const entry = matches[overlay.chosen];
-    return entry === undefined ? noticed(closed, `Unknown command: ${overlay.text}`, true) : entry.run(closed);
+    const entry = matches[overlay.selected];
+    return entry === undefined ? showNotice(closed, `Unknown command: ${overlay.text}`, true) : entry.run(closed);
   }
-  const by = key === "up" || key === "shift-tab" ? -1 : key === "down" || key === "tab" ? 1 : 0;
-  if (by !== 0) {
-    const chosen = Math.max(0, Math.min(matches.length - 1, overlay.chosen + by));
-    return only({ ...model, overlay: { ...overlay, chosen } });
+  const delta = key === "up" || key === "shift-tab" ? -1 : key === "down" || key === "tab" ? 1 : 0;
+  if (delta !== 0) {
+    const selected = Math.max(0, Math.min(matches.length - 1, overlay.selected + delta));
+    return withoutEffects({ ...model, overlay: { ...overlay, selected } });
   }
-  if (key === "backspace" && overlay.text === "") return only(closed);
-  return only({ ...model, overlay: { kind: "palette", text: typed(overlay.text, key), chosen: 0 } });
+  if (key === "backspace" && overlay.text === "") return withoutEffects(closed);
+  return withoutEffects({ ...model, overlay: { kind: "palette", text: editText(overlay.text, key), selected: 0 } });
 }
 
 /** Applies a key press to the text in an input. */
-function typed(text: string, key: string): string {
+function editText(text: string, key: string): string {
   if (key === "backspace") return [...text].slice(0, -1).join("");
   if (key === "ctrl-u") return "";
-  if ([...key].length !== 1 || text.length >= filterLengthMax) return text;
+  if ([...key].length !== 1 || text.length >= maxInputLength) return text;
   return text + key;
 }
 
-function anywhere(model: Model, key: string): Step | undefined {
-  const tab = /^[1-7]$/.test(key) ? tabsOf(model)[Number(key) - 1] : undefined;
-  if (tab !== undefined) return only(viewChanged(model, tab[0]));
+function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
+  const tab = /^[1-7]$/.test(key) ? visibleTabs(model)[Number(key) - 1] : undefined;
+  if (tab !== undefined) return withoutEffects(switchView(model, tab[0]));
   switch (key) {
     case "q":
       return { model, effects: [{ kind: "quit" }] };
     case "?":
     case "f1":
-      return only({ ...model, overlay: { kind: "help" } });
+      return withoutEffects({ ...model, overlay: { kind: "help" } });
     case ":":
-      return only({ ...model, overlay: { kind: "palette", text: "", chosen: 0 } });
+      return withoutEffects({ ...model, overlay: { kind: "palette", text: "", selected: 0 } });
     case "tab":
     case "right":
-      return only(viewChanged(model, tabAfter(model, 1)));
+      return withoutEffects(switchView(model, tabAfter(model, 1)));
     case "shift-tab":
     case "left":
-      return only(viewChanged(model, tabAfter(model, -1)));
+      return withoutEffects(switchView(model, tabAfter(model, -1)));
     case "/":
       return model.view === "timers"
-        ? only({ ...model, overlay: { kind: "filter", before: model.timers.filter } })
-        : askWords(model);
+        ? withoutEffects({ ...model, overlay: { kind: "filter", before: model.timers.filter } })
+        : openSearch(model);
     case "C":
-      return asked(model, { kind: "journal.compact" });
+      return confirmAction(model, { kind: "journal.compact" });
     case "L":
-      return asked(model, { kind: "supervisor.reload" });
+      return confirmAction(model, { kind: "supervisor.reload" });
     default:
       return undefined;
   }
 }
 
-function askWords(model: Model): Step {
-  return only({ ...model, overlay: { kind: "search", text: model.view === "search" ? model.search.words : "" } });
+function openSearch(model: Model): UpdateResult {
+  return withoutEffects({
+    ...model,
+    overlay: { kind: "search", text: model.view === "search" ? model.search.words : "" },
+  });
 }
 
-function inView(model: Model, key: string): Step {
-  const by = distance(model, key);
+function handleViewKey(model: Model, key: string): UpdateResult {
+  const delta = scrollDelta(model, key);
   switch (model.view) {
     case "overview":
-      return only(inOverview(model, key, by));
+      return withoutEffects(handleOverviewKey(model, key, delta));
     case "timers":
-      return inTimers(model, key, by);
+      return handleTimersKey(model, key, delta);
     case "detail":
-      return inDetail(model, key, by);
+      return handleDetailKey(model, key, delta);
     case "timeline":
-      return only(inTimeline(model, key, by));
+      return withoutEffects(handleTimelineKey(model, key, delta));
     case "runs":
-      return inRuns(model, key, by);
+      return handleRunsKey(model, key, delta);
     case "search":
-      return only(inSearch(model, key, by));
+      return withoutEffects(handleSearchKey(model, key, delta));
     case "events":
-      return only(inEvents(model, key, by));
+      return withoutEffects(handleEventsKey(model, key, delta));
     default:
-      return only(model);
+      return withoutEffects(model);
   }
 }
 
 /** Returns how many rows a key moves the cursor, or ±Infinity for Home and End. */
-function distance(model: Model, key: string): number {
+function scrollDelta(model: Model, key: string): number {
   const page = Math.max(1, bodyRows(model) - 3);
   switch (key) {
     case "up":
@@ -221,104 +224,107 @@ function distance(model: Model, key: string): number {
   }
 }
 
-function inOverview(model: Model, key: string, by: number): Model {
+function handleOverviewKey(model: Model, key: string, delta: number): Model {
   const { failures } = model;
   if (failures === undefined) return model;
-  if (key === "enter") return errorShown(model);
-  const cursor = Math.max(0, Math.min(failures.items.length - 1, failures.cursor + by));
+  if (key === "enter") return showError(model);
+  const cursor = Math.max(0, Math.min(failures.items.length - 1, failures.cursor + delta));
   return cursor === failures.cursor ? model : { ...model, failures: { ...failures, cursor } };
 }
 
-function inTimers(model: Model, key: string, by: number): Step {
+function handleTimersKey(model: Model, key: string, delta: number): UpdateResult {
   const { timers } = model;
-  if (by === Number.NEGATIVE_INFINITY) return only({ ...model, timers: jumped(model, "start") });
-  if (by === Number.POSITIVE_INFINITY) return only({ ...model, timers: jumped(model, "end") });
-  if (by !== 0) return only({ ...model, timers: moved(model, by) });
+  if (delta === Number.NEGATIVE_INFINITY) return withoutEffects({ ...model, timers: jumpTo(model, "start") });
+  if (delta === Number.POSITIVE_INFINITY) return withoutEffects({ ...model, timers: jumpTo(model, "end") });
+  if (delta !== 0) return withoutEffects({ ...model, timers: moveCursor(model, delta) });
   switch (key) {
     case "enter": {
       const timer = selectedTimer(model);
-      return only(timer === undefined ? model : opened(model, timer.id));
+      return withoutEffects(timer === undefined ? model : openTimer(model, timer.id));
     }
     case "escape":
-      return only({ ...model, timers: reordered(timers, { filter: "", state: undefined }) });
+      return withoutEffects({ ...model, timers: resetList(timers, { filter: "", state: undefined }) });
     case "s": {
       const sort = timerSorts[(timerSorts.indexOf(timers.sort) + 1) % timerSorts.length] ?? "id";
       // Last run and duration sort in descending order by default.
-      return only({
+      return withoutEffects({
         ...model,
-        timers: reordered(timers, { sort, descending: sort === "last" || sort === "duration" }),
+        timers: resetList(timers, { sort, descending: sort === "last" || sort === "duration" }),
       });
     }
     case "S":
-      return only({ ...model, timers: reordered(timers, { descending: !timers.descending }) });
+      return withoutEffects({ ...model, timers: resetList(timers, { descending: !timers.descending }) });
     case "f": {
       const state = filterStates[(filterStates.indexOf(timers.state) + 1) % filterStates.length];
-      return only({ ...model, timers: reordered(timers, { state }) });
+      return withoutEffects({ ...model, timers: resetList(timers, { state }) });
     }
     default:
-      return onTimer(model, key);
+      return handleTimerActionKey(model, key);
   }
 }
 
-function onTimer(model: Model, pressedKey: string): Step {
+function handleTimerActionKey(model: Model, pressedKey: string): UpdateResult {
   const [, action] = timerKeys.find(([key]) => key === pressedKey) ?? [];
-  return action === undefined ? only(model) : actOnTimer(model, action);
+  return action === undefined ? withoutEffects(model) : actOnTimer(model, action);
 }
 
-function inDetail(model: Model, key: string, by: number): Step {
+function handleDetailKey(model: Model, key: string, delta: number): UpdateResult {
   const { detail } = model;
-  if (detail === undefined) return only(viewChanged(model, "timers"));
-  if (key === "escape" || key === "backspace") return only(viewChanged(model, detail.from));
+  if (detail === undefined) return withoutEffects(switchView(model, "timers"));
+  if (key === "escape" || key === "backspace") return withoutEffects(switchView(model, detail.from));
   if (key === "x") return cancelRun(model);
-  if (key === "enter") return only(errorShown(model));
-  if (by === 0) return onTimer(model, key);
-  const rowsMax = detailRowsMax(model);
-  return only({ ...model, detail: { ...detail, scroll: Math.max(0, Math.min(rowsMax, detail.scroll + by)) } });
+  if (key === "enter") return withoutEffects(showError(model));
+  if (delta === 0) return handleTimerActionKey(model, key);
+  const maxScroll = historyLineCount(model);
+  return withoutEffects({
+    ...model,
+    detail: { ...detail, scroll: Math.max(0, Math.min(maxScroll, detail.scroll + delta)) },
+  });
 }
 
 /** Returns the number of history lines, which bounds the scroll position. */
-function detailRowsMax({ detail }: Model): number {
+function historyLineCount({ detail }: Model): number {
   const entries = detail?.facts?.history ?? [];
   return entries.reduce((sum, { failures }) => sum + 1 + failures.length, 0);
 }
 
-function inTimeline(model: Model, key: string, by: number): Model {
-  const step = key === "+" || key === "=" || by < 0 ? -1 : key === "-" || by > 0 ? 1 : 0;
+function handleTimelineKey(model: Model, key: string, delta: number): Model {
+  const step = key === "+" || key === "=" || delta < 0 ? -1 : key === "-" || delta > 0 ? 1 : 0;
   const horizon = Math.max(0, Math.min(horizonsMs.length - 1, model.horizon + step));
   return horizon === model.horizon ? model : { ...model, horizon, timeline: undefined };
 }
 
-function inRuns(model: Model, key: string, by: number): Step {
+function handleRunsKey(model: Model, key: string, delta: number): UpdateResult {
   const { runs } = model;
-  if (by !== 0) {
-    const cursor = Math.max(0, Math.min(runs.items.length - 1, runs.cursor + by));
-    return only({ ...model, runs: { ...runs, cursor } });
+  if (delta !== 0) {
+    const cursor = Math.max(0, Math.min(runs.items.length - 1, runs.cursor + delta));
+    return withoutEffects({ ...model, runs: { ...runs, cursor } });
   }
   const run = runs.items[runs.cursor];
-  if (key === "enter" && run !== undefined) return only(opened(model, run.timerId));
-  return key === "x" ? cancelRun(model) : only(model);
+  if (key === "enter" && run !== undefined) return withoutEffects(openTimer(model, run.timerId));
+  return key === "x" ? cancelRun(model) : withoutEffects(model);
 }
 
-function inEvents(model: Model, key: string, by: number): Model {
+function handleEventsKey(model: Model, key: string, delta: number): Model {
   const { events } = model;
-  if (key === " ") return { ...model, events: { ...events, isPaused: !events.isPaused, unseen: 0, back: 0 } };
-  if (by === 0) return model;
-  const back = Math.max(0, Math.min(eventsKept, events.items.length - 1, events.back - by));
+  if (key === " ") return { ...model, events: { ...events, isPaused: !events.isPaused, unseen: 0, scrollback: 0 } };
+  if (delta === 0) return model;
+  const scrollback = Math.max(0, Math.min(maxEvents, events.items.length - 1, events.scrollback - delta));
   // Scrolling back pauses the feed, so the lines hold still.
-  return { ...model, events: { ...events, back, isPaused: events.isPaused || back > 0 } };
+  return { ...model, events: { ...events, scrollback, isPaused: events.isPaused || scrollback > 0 } };
 }
 
 /** A command in the palette. */
 export interface PaletteEntry {
   readonly name: string;
-  readonly what: string;
-  readonly run: (model: Model) => Step;
+  readonly description: string;
+  readonly run: (model: Model) => UpdateResult;
 }
 
-const nothing: readonly Effect[] = [];
+const noEffects: readonly Effect[] = [];
 
 /** Returns the timer that actions apply to. */
-function selectedTimer(model: Model): TimerFacts | undefined {
+function selectedTimer(model: Model): TimerInfo | undefined {
   if (model.view === "detail") return model.detail?.facts?.timer;
   if (model.view !== "timers") return undefined;
   const { rows, cursor, isLoaded } = model.timers;
@@ -326,7 +332,7 @@ function selectedTimer(model: Model): TimerFacts | undefined {
 }
 
 /** Returns the run that actions apply to. */
-function selectedRun(model: Model): RunFacts | undefined {
+function selectedRun(model: Model): RunInfo | undefined {
   if (model.view === "runs") return model.runs.items[model.runs.cursor];
   return model.view === "detail" ? model.detail?.facts?.runs[0] : undefined;
 }
@@ -340,41 +346,44 @@ export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint
 ];
 
 /** Runs an action on the selected timer. Pause and resume are immediate, and the rest ask for confirmation. */
-function actOnTimer(model: Model, kind: TimerAction): Step {
+function actOnTimer(model: Model, kind: TimerAction): UpdateResult {
   const timer = selectedTimer(model);
-  if (timer === undefined) return noticed(model, "Select a timer first (press 2 to list timers)", true);
+  if (timer === undefined) return showNotice(model, "Select a timer first (press 2 to list timers)", true);
   const { id: timerId, state } = timer;
-  if (kind === "timer.pause" && state === "paused") return acting(model, { kind: "timer.resume", timerId });
-  return (kind === "timer.pause" ? acting : asked)(model, { kind, timerId });
+  if (kind === "timer.pause" && state === "paused") return runAction(model, { kind: "timer.resume", timerId });
+  return (kind === "timer.pause" ? runAction : confirmAction)(model, { kind, timerId });
 }
 
 /** Asks for confirmation to cancel the selected run. */
-export function cancelRun(model: Model): Step {
+export function cancelRun(model: Model): UpdateResult {
   const run = selectedRun(model);
-  if (run === undefined) return noticed(model, "Select a run first (press 4 to list runs)", true);
-  return asked(model, { kind: "run.cancel", timerId: run.timerId, runId: run.runId });
+  if (run === undefined) return showNotice(model, "Select a run first (press 4 to list runs)", true);
+  return confirmAction(model, { kind: "run.cancel", timerId: run.timerId, runId: run.runId });
 }
 
 /** Opens a confirmation prompt for `action`. */
-export function asked(model: Model, action: OneAction): Step {
-  if (model.link.kind !== "live") return noticed(model, "Kron isn't running", true);
-  return { model: { ...model, overlay: { kind: "confirm", question: questionOf(action), action } }, effects: nothing };
+export function confirmAction(model: Model, action: SingleAction): UpdateResult {
+  if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
+  return {
+    model: { ...model, overlay: { kind: "confirm", question: confirmationPrompt(action), action } },
+    effects: noEffects,
+  };
 }
 
 /** Closes any overlay and runs `action`. */
-function acting(model: Model, action: Action): Step {
-  if (model.link.kind !== "live") return noticed(model, "Kron isn't running", true);
+function runAction(model: Model, action: Action): UpdateResult {
+  if (model.connection.kind !== "live") return showNotice(model, "Kron isn't running", true);
   return { model: { ...model, overlay: { kind: "none" } }, effects: [{ kind: "act", action }] };
 }
 
 /** Shows a message in the status line for `noticeMs`. */
-export function noticed(model: Model, text: string, isBad: boolean): Step {
-  return { model: { ...model, notice: { text, isBad, untilMs: model.nowMs + noticeMs } }, effects: nothing };
+export function showNotice(model: Model, text: string, isError: boolean): UpdateResult {
+  return { model: { ...model, notice: { text, isError, untilMs: model.nowMs + noticeMs } }, effects: noEffects };
 }
 
 const noticeMs = 6_000;
 
-function questionOf(action: OneAction): string {
+function confirmationPrompt(action: SingleAction): string {
   switch (action.kind) {
     case "timer.trigger":
       return `Run ${action.timerId} now?`;
@@ -393,17 +402,17 @@ function questionOf(action: OneAction): string {
   }
 }
 
-const goTo = (name: string, view: ViewName, what: string): PaletteEntry => ({
+const goTo = (name: string, view: ViewName, description: string): PaletteEntry => ({
   name,
-  what,
-  run: (model) => ({ model: viewChanged(model, view), effects: nothing }),
+  description,
+  run: (model) => ({ model: switchView(model, view), effects: noEffects }),
 });
 const sortBy = (sort: TimerSort): PaletteEntry => ({
   name: `sort ${sort}`,
-  what: `sort timers by ${sort}`,
+  description: `sort timers by ${sort}`,
   run: (model) => ({
-    model: { ...viewChanged(model, "timers"), timers: reordered(model.timers, { sort }) },
-    effects: nothing,
+    model: { ...switchView(model, "timers"), timers: resetList(model.timers, { sort }) },
+    effects: noEffects,
   }),
 });
 
@@ -416,55 +425,59 @@ const palette: readonly PaletteEntry[] = [
   goTo("apps", "apps", "list apps, tasks, and module hosts"),
   goTo("events", "events", "show live events"),
   goTo("cluster", "cluster", "list cluster nodes"),
-  { name: "search", what: "search runs and jobs", run: askWords },
-  { name: "trigger", what: "run the selected timer now", run: (model) => actOnTimer(model, "timer.trigger") },
-  { name: "retry", what: "retry the last run", run: (model) => actOnTimer(model, "timer.retry") },
+  { name: "search", description: "search runs and jobs", run: openSearch },
+  { name: "trigger", description: "run the selected timer now", run: (model) => actOnTimer(model, "timer.trigger") },
+  { name: "retry", description: "retry the last run", run: (model) => actOnTimer(model, "timer.retry") },
   ...timerChanges
     .filter(({ needsMore }) => !needsMore)
     .map(({ name, verb, does }) => ({
       name: `${verb} timer`,
-      what: does.replace(/;.*/, ""),
+      description: does.replace(/;.*/, ""),
       run: (model: Model) => actOnTimer(model, name),
     })),
   ...selectionActions.map((action) => ({
     name: `${action} many`,
-    what: "by ID, prefix, tag, task, state, error",
+    description: "by ID, prefix, tag, task, state, error",
     run: (model: Model) => {
       const state = model.view === "timers" && model.timers.state !== undefined ? `state:${model.timers.state} ` : "";
-      return only({ ...model, overlay: { kind: "palette", text: `${action} many ${state}`, chosen: 0 } });
+      return withoutEffects({ ...model, overlay: { kind: "palette", text: `${action} many ${state}`, selected: 0 } });
     },
   })),
   {
     name: "pause all",
-    what: "pause everything; for: reason:",
-    run: (model) => only({ ...model, overlay: { kind: "palette", text: "pause all ", chosen: 0 } }),
+    description: "pause everything; for: reason:",
+    run: (model) => withoutEffects({ ...model, overlay: { kind: "palette", text: "pause all ", selected: 0 } }),
   },
   {
     name: "resume all",
-    what: "undo pause all",
-    run: (model) => acting(model, { kind: "all.resume", input: { dryRun: true } }),
+    description: "undo pause all",
+    run: (model) => runAction(model, { kind: "all.resume", input: { dryRun: true } }),
   },
-  { name: "cancel run", what: "cancel the selected run", run: cancelRun },
+  { name: "cancel run", description: "cancel the selected run", run: cancelRun },
   {
     name: "compact",
-    what: "delete obsolete journal files",
-    run: (model) => asked(model, { kind: "journal.compact" }),
+    description: "delete obsolete journal files",
+    run: (model) => confirmAction(model, { kind: "journal.compact" }),
   },
-  { name: "reload", what: "reload a supervised app", run: (model) => asked(model, { kind: "supervisor.reload" }) },
+  {
+    name: "reload",
+    description: "reload a supervised app",
+    run: (model) => confirmAction(model, { kind: "supervisor.reload" }),
+  },
   ...timerSorts.map(sortBy),
   {
     name: "help",
-    what: "show keyboard shortcuts",
-    run: (model) => ({ model: { ...model, overlay: { kind: "help" } }, effects: nothing }),
+    description: "show keyboard shortcuts",
+    run: (model) => ({ model: { ...model, overlay: { kind: "help" } }, effects: noEffects }),
   },
-  { name: "quit", what: "exit", run: (model) => ({ model, effects: [{ kind: "quit" }] }) },
+  { name: "quit", description: "exit", run: (model) => ({ model, effects: [{ kind: "quit" }] }) },
 ];
 
 /** Parses a bulk command such as `retry many task:mail error:"no route"`. Returns undefined for any other text. */
 function selectionEntry(text: string): PaletteEntry | undefined {
   const action = selectionActions.find((one) => text.startsWith(`${one} many `));
   if (action === undefined) return undefined;
-  return entryWithWords(text, `${action} many`, "id: prefix: tag: task: state: error: all:", (valuesOf) => {
+  return entryWithArgs(text, `${action} many`, "id: prefix: tag: task: state: error: all:", (valuesOf) => {
     const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
     // The scheduler validates the states, and rejects an empty selection.
     const state = valuesOf("state") as TimerState[] | undefined;
@@ -476,35 +489,39 @@ function selectionEntry(text: string): PaletteEntry | undefined {
 /** Parses a command such as `pause all for:2h reason:move`. Returns undefined for any other text. */
 function pauseEntry(text: string): PaletteEntry | undefined {
   if (!text.startsWith("pause all ")) return undefined;
-  return entryWithWords(text, "pause all", "for: until: reason:", (valuesOf) => {
+  return entryWithArgs(text, "pause all", "for: until: reason:", (valuesOf) => {
     const [length, until, reason] = ["for", "until", "reason"].map((key) => valuesOf(key)?.at(-1));
     return { kind: "all.pause", input: { for: length, until, reason, dryRun: true } };
   });
 }
 
 /**
- * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `dryRunOf` builds the action from their values.
+ * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `createDryRun` builds the action from their values.
  */
-function entryWithWords(
+function entryWithArgs(
   text: string,
   name: string,
   keys: string,
-  dryRunOf: (valuesOf: (key: string) => string[] | undefined) => Action,
+  createDryRun: (valuesOf: (key: string) => string[] | undefined) => Action,
 ): PaletteEntry {
-  const words = [...text.slice(name.length).matchAll(/(?:(\w+):)?(?:"([^"]*)"|(\S+))/g)];
-  const wrong = words.find(([, key = "none"]) => !keys.split(" ").includes(`${key}:`));
-  if (wrong !== undefined) {
+  const args = [...text.slice(name.length).matchAll(/(?:(\w+):)?(?:"([^"]*)"|(\S+))/g)];
+  const invalid = args.find(([, key = "none"]) => !keys.split(" ").includes(`${key}:`));
+  if (invalid !== undefined) {
     return {
       name,
-      what: keys,
-      run: (model) => noticed(model, `Expected one of ${keys.replaceAll(" ", ", ")}, got ${wrong[0]}`, true),
+      description: keys,
+      run: (model) => showNotice(model, `Expected one of ${keys.replaceAll(" ", ", ")}, got ${invalid[0]}`, true),
     };
   }
-  const action = dryRunOf((key) => {
-    const values = words.filter(([, own]) => own === key).map(([, , quoted, plain]) => quoted ?? plain ?? "");
+  const action = createDryRun((key) => {
+    const values = args.filter(([, own]) => own === key).map(([, , quoted, plain]) => quoted ?? plain ?? "");
     return values.length === 0 ? undefined : values;
   });
-  return { name, what: words.length === 0 ? keys : "preview, then confirm", run: (model) => acting(model, action) };
+  return {
+    name,
+    description: args.length === 0 ? keys : "preview, then confirm",
+    run: (model) => runAction(model, action),
+  };
 }
 
 /** Returns the commands that match `text`: prefix matches first, then substring matches, then up to five timers. */
@@ -512,15 +529,15 @@ export function paletteMatches(model: Model, text: string): readonly PaletteEntr
   const selection = selectionEntry(text) ?? pauseEntry(text);
   if (selection !== undefined) return [selection];
   const word = text.trim().toLowerCase();
-  const begin = palette.filter(({ name }) => name.startsWith(word));
-  const contain = palette.filter(({ name }) => !name.startsWith(word) && name.includes(word));
+  const prefixMatches = palette.filter(({ name }) => name.startsWith(word));
+  const substringMatches = palette.filter(({ name }) => !name.startsWith(word) && name.includes(word));
   const timers = model.timers.rows.filter(({ id }) => word !== "" && id.toLowerCase().includes(word)).slice(0, 5);
   const found = timers.map(
     ({ id }): PaletteEntry => ({
       name: id,
-      what: "open timer",
-      run: (now) => ({ model: opened(now, id), effects: nothing }),
+      description: "open timer",
+      run: (now) => ({ model: openTimer(now, id), effects: noEffects }),
     }),
   );
-  return [...begin, ...contain, ...found];
+  return [...prefixMatches, ...substringMatches, ...found];
 }

@@ -5,17 +5,17 @@ import type { Zone } from "../../core/time/zone.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type {
   Action,
-  Answer,
-  DataName,
-  DetailFacts,
-  EventFacts,
-  FailureFacts,
+  Confirmation,
+  EventInfo,
+  FailureInfo,
   Forecast,
-  FoundList,
   Query,
-  Question,
-  RunFacts,
-  TaskFacts,
+  QueryName,
+  QueryResult,
+  RunInfo,
+  SearchResults,
+  TaskInfo,
+  TimerDetail,
   TimerListRow,
   TimerSort,
 } from "../source.ts";
@@ -33,7 +33,7 @@ export type ViewName =
   | "search";
 
 /** The state of the connection to the scheduler. */
-export type Link =
+export type ConnectionState =
   | { readonly kind: "connecting" }
   | { readonly kind: "live" }
   /** Reading from disk because no scheduler is responding. `holder` is the PID that holds the data directory's lock, if any. */
@@ -57,7 +57,7 @@ export interface TimersPane {
   readonly cursor: number;
   readonly selectedId: string | undefined;
   readonly isLoaded: boolean;
-  readonly outcomes: Answer<"outcomes">;
+  readonly outcomes: QueryResult<"outcomes">;
 }
 
 /** A list that's loaded all at once. */
@@ -67,7 +67,7 @@ export interface ListPane<Item> {
 }
 
 /** The list of unfinished runs. */
-export interface RunsPane extends ListPane<RunFacts> {
+export interface RunsPane extends ListPane<RunInfo> {
   readonly isPart: boolean;
   readonly isLoaded: boolean;
   /** Each run's reported progress, keyed by `runKey`. */
@@ -75,27 +75,27 @@ export interface RunsPane extends ListPane<RunFacts> {
 }
 
 /** Returns a unique key for a run. On PostgreSQL, runs in different tenants can share a run ID. */
-export function runKey(run: Pick<EventFacts, "timerId" | "runId"> | undefined): string {
+export function runKey(run: Pick<EventInfo, "timerId" | "runId"> | undefined): string {
   return `${run?.runId} ${run?.timerId}`;
 }
 
 /** The event feed, oldest first. */
 export interface EventsPane {
-  readonly items: readonly EventFacts[];
+  readonly items: readonly EventInfo[];
   readonly isPaused: boolean;
   /** Events received while paused. */
   readonly unseen: number;
   /** How many lines the view is scrolled back. */
-  readonly back: number;
+  readonly scrollback: number;
 }
 
 /** The timer detail view. */
 export interface DetailPane {
   readonly id: string;
-  readonly facts: DetailFacts | undefined;
+  readonly facts: TimerDetail | undefined;
   /** Why the timer couldn't be loaded. */
-  readonly trouble: string | undefined;
-  readonly log: readonly EventFacts[];
+  readonly error: string | undefined;
+  readonly log: readonly EventInfo[];
   readonly scroll: number;
   readonly from: ViewName;
 }
@@ -106,7 +106,7 @@ export interface SearchPane {
   /** Increments with each search. 0 before the first. */
   readonly serial: number;
   /** Undefined while loading. */
-  readonly found: FoundList | undefined;
+  readonly results: SearchResults | undefined;
   readonly cursor: number;
   readonly from: ViewName;
 }
@@ -118,8 +118,8 @@ export type Overlay =
   | { readonly kind: "error"; readonly timerId: string; readonly lines: readonly string[]; readonly scroll: number }
   | { readonly kind: "filter"; readonly before: string }
   | { readonly kind: "search"; readonly text: string }
-  | { readonly kind: "palette"; readonly text: string; readonly chosen: number }
-  | ({ readonly kind: "confirm" } & Question);
+  | { readonly kind: "palette"; readonly text: string; readonly selected: number }
+  | ({ readonly kind: "confirm" } & Confirmation);
 
 /** The complete UI state. */
 export interface Model {
@@ -127,26 +127,26 @@ export interface Model {
   readonly rows: number;
   readonly zone: Zone;
   readonly nowMs: number;
-  readonly link: Link;
+  readonly connection: ConnectionState;
   readonly stats: RuntimeStats | undefined;
   /** When the latest stats arrived, or when the connection was established. */
-  readonly statsMs: number;
+  readonly statsAtMs: number;
   /** Runs started per second, oldest first. `failuresPerSecond` is the same for failed attempts. */
   readonly runsPerSecond: readonly number[];
   readonly failuresPerSecond: readonly number[];
   readonly view: ViewName;
   /** The timers that failed most recently. Undefined until loaded. */
-  readonly failures: ListPane<FailureFacts> | undefined;
+  readonly failures: ListPane<FailureInfo> | undefined;
   readonly timers: TimersPane;
   readonly horizon: number;
   readonly timeline: Forecast | undefined;
   readonly runs: RunsPane;
-  readonly tasks: readonly TaskFacts[];
+  readonly tasks: readonly TaskInfo[];
   readonly events: EventsPane;
   readonly detail: DetailPane | undefined;
   readonly search: SearchPane;
   readonly overlay: Overlay;
-  readonly notice: { readonly text: string; readonly isBad: boolean; readonly untilMs: number } | undefined;
+  readonly notice: { readonly text: string; readonly isError: boolean; readonly untilMs: number } | undefined;
 }
 
 /** A side effect for the main loop to perform. */
@@ -156,7 +156,7 @@ export type Effect =
   | { readonly kind: "act"; readonly action: Action };
 
 /** The result of handling an event. */
-export interface Step {
+export interface UpdateResult {
   readonly model: Model;
   readonly effects: readonly Effect[];
 }
@@ -165,9 +165,9 @@ export interface Step {
 export const horizonsMs: readonly number[] = [10 * 60_000, 3_600_000, 6 * 3_600_000, 24 * 3_600_000, 7 * 86_400_000];
 
 /** How many seconds of rate history to retain. */
-export const secondsKept = 600;
+export const maxRateSamples = 600;
 /** How many events to retain. */
-export const eventsKept = 500;
+export const maxEvents = 500;
 /** Lines used by the header, tabs, status line, and footer. */
 export const frameRows = 4;
 
@@ -178,9 +178,9 @@ export function initialModel(zone: Zone, nowMs: number, columns: number, rows: n
     rows,
     zone,
     nowMs,
-    link: { kind: "connecting" },
+    connection: { kind: "connecting" },
     stats: undefined,
-    statsMs: nowMs,
+    statsAtMs: nowMs,
     runsPerSecond: [],
     failuresPerSecond: [],
     view: "overview",
@@ -204,9 +204,9 @@ export function initialModel(zone: Zone, nowMs: number, columns: number, rows: n
     timeline: undefined,
     runs: { items: [], cursor: 0, isPart: false, isLoaded: false, progress: new Map() },
     tasks: [],
-    events: { items: [], isPaused: false, unseen: 0, back: 0 },
+    events: { items: [], isPaused: false, unseen: 0, scrollback: 0 },
     detail: undefined,
-    search: { words: "", serial: 0, found: undefined, cursor: 0, from: "overview" },
+    search: { words: "", serial: 0, results: undefined, cursor: 0, from: "overview" },
     overlay: { kind: "none" },
     notice: undefined,
   };
@@ -223,7 +223,7 @@ export function timerRows(model: Pick<Model, "rows">): number {
 }
 
 /** What a click landed on. */
-export type Hit =
+export type ClickTarget =
   | { readonly kind: "view"; readonly view: ViewName }
   | { readonly kind: "row"; readonly index: number }
   | { readonly kind: "key"; readonly key: string };
@@ -231,28 +231,28 @@ export type Hit =
 /** An input to `update`. A key is either the character typed or a name such as `up`, `pagedown`, `enter`, `escape`, or `ctrl-c`. */
 export type TuiEvent =
   | { readonly kind: "key"; readonly key: string }
-  | { readonly kind: "hit"; readonly hit: Hit }
+  | { readonly kind: "hit"; readonly hit: ClickTarget }
   | { readonly kind: "resize"; readonly columns: number; readonly rows: number }
   | { readonly kind: "tick"; readonly nowMs: number }
   | { readonly kind: "connected" }
   | { readonly kind: "files"; readonly holder: number | undefined }
   | { readonly kind: "lost"; readonly why: string }
   | { readonly kind: "stats"; readonly stats: RuntimeStats }
-  | Answered
+  | ResponseEvent
   | { readonly kind: "noDetail"; readonly id: string; readonly why: string }
-  | { readonly kind: "events"; readonly timerId: string | undefined; readonly items: readonly EventFacts[] }
+  | { readonly kind: "events"; readonly timerId: string | undefined; readonly items: readonly EventInfo[] }
   | { readonly kind: "done"; readonly text: string }
-  | ({ readonly kind: "question" } & Question)
+  | ({ readonly kind: "question" } & Confirmation)
   | { readonly kind: "failed"; readonly text: string };
 
 /** An event carrying a query's response. */
-export type Answered = {
-  [Name in DataName]: { readonly kind: Name; readonly query: Query<Name>; readonly answer: Answer<Name> };
-}[DataName];
+export type ResponseEvent = {
+  [Name in QueryName]: { readonly kind: Name; readonly query: Query<Name>; readonly answer: QueryResult<Name> };
+}[QueryName];
 
 type Tab = readonly [view: ViewName, title: string];
 
-const everywhere: readonly Tab[] = [
+const baseTabs: readonly Tab[] = [
   ["overview", "Overview"],
   ["timers", "Timers"],
   ["timeline", "Timeline"],
@@ -260,29 +260,29 @@ const everywhere: readonly Tab[] = [
   ["apps", "Apps"],
   ["events", "Events"],
 ];
-const inClusters: readonly Tab[] = [...everywhere, ["cluster", "Cluster"]];
+const clusterTabs: readonly Tab[] = [...baseTabs, ["cluster", "Cluster"]];
 
 /** Returns the tabs in order. The Cluster tab appears only on cluster nodes. */
-export function tabsOf({ stats }: Pick<Model, "stats">): readonly Tab[] {
-  return (stats?.status.cluster ?? null) === null ? everywhere : inClusters;
+export function visibleTabs({ stats }: Pick<Model, "stats">): readonly Tab[] {
+  return (stats?.status.cluster ?? null) === null ? baseTabs : clusterTabs;
 }
 
 /** Switches views and closes any overlay. */
-export function viewChanged(model: Model, view: ViewName): Model {
+export function switchView(model: Model, view: ViewName): Model {
   return { ...model, view, overlay: { kind: "none" } };
 }
 
 /** Opens a timer's detail view. */
-export function opened(model: Model, id: string): Model {
+export function openTimer(model: Model, id: string): Model {
   const from = model.view === "detail" ? (model.detail?.from ?? "timers") : model.view;
-  const detail = { id, facts: undefined, trouble: undefined, log: [], scroll: 0, from };
-  return { ...viewChanged(model, "detail"), detail };
+  const detail = { id, facts: undefined, error: undefined, log: [], scroll: 0, from };
+  return { ...switchView(model, "detail"), detail };
 }
 
 /** Returns the tab `by` positions away, wrapping around. */
 export function tabAfter(model: Model, by: number): ViewName {
   const { view } = model;
-  const tabs = tabsOf(model);
+  const tabs = visibleTabs(model);
   const at = Math.max(
     0,
     tabs.findIndex(([name]) => name === (view === "detail" ? "timers" : view)),
@@ -294,11 +294,11 @@ export function tabAfter(model: Model, by: number): ViewName {
  * Opens an overlay with the full error for the current timer, or the details of the selected search result. Does nothing if there's nothing
  * to show.
  */
-export function errorShown(model: Model): Model {
+export function showError(model: Model): Model {
   const { view, failures, detail } = model;
   const failure = view === "overview" ? failures?.items[failures.cursor] : undefined;
-  const found = view === "search" ? model.search.found?.items[model.search.cursor] : undefined;
-  const timerId = failure?.timer.id ?? found?.timerId ?? detail?.id ?? "";
-  const lines = (failure ?? found)?.lines ?? (view === "detail" ? detail?.facts?.errorLines : undefined) ?? [];
+  const results = view === "search" ? model.search.results?.items[model.search.cursor] : undefined;
+  const timerId = failure?.timer.id ?? results?.timerId ?? detail?.id ?? "";
+  const lines = (failure ?? results)?.lines ?? (view === "detail" ? detail?.facts?.errorLines : undefined) ?? [];
   return lines.length === 0 ? model : { ...model, overlay: { kind: "error", timerId, lines, scroll: 0 } };
 }

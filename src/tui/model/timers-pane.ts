@@ -21,7 +21,7 @@ export const filterStates: readonly (TimerState | undefined)[] = [
   "cancelled" as const,
 ];
 /** The most rows the scheduler returns per request. */
-const windowRowsMax = 500;
+const maxWindowRows = 500;
 
 /** Returns the query for the window to load: about three screens of rows, centered on the visible one. */
 export function timersQuery(model: Model): TimersQuery {
@@ -38,7 +38,7 @@ function rowsAbove(visible: number): number {
 }
 
 function windowRows(visible: number): number {
-  return Math.min(windowRowsMax, 3 * visible);
+  return Math.min(maxWindowRows, 3 * visible);
 }
 
 /** Whether two queries are identical. */
@@ -47,7 +47,7 @@ export function isSameQuery(a: TimersQuery, b: TimersQuery): boolean {
 }
 
 /** Returns the visible rows. */
-export function shownTimers(model: Model): readonly TimerListRow[] {
+export function visibleTimers(model: Model): readonly TimerListRow[] {
   const { rows, top } = model.timers;
   return rows.slice(top, top + timerRows(model));
 }
@@ -58,39 +58,43 @@ export function withWindow(model: Model, { rows, offset, total }: Omit<TimersWin
   const line = pane.cursor - pane.top;
   const found = rows.findIndex(({ id }) => id === pane.selectedId);
   const isAtStart = pane.anchor === undefined && pane.offset + pane.top === 0;
-  const oldAt = pane.offset + pane.cursor - offset;
-  const cursor = clamp(found >= 0 ? found : pane.anchor === "end" ? rows.length - 1 : oldAt, 0, rows.length - 1);
+  const previousIndex = pane.offset + pane.cursor - offset;
+  const cursor = clamp(
+    found >= 0 ? found : pane.anchor === "end" ? rows.length - 1 : previousIndex,
+    0,
+    rows.length - 1,
+  );
   const visible = timerRows(model);
   const top = isAtStart && cursor < visible ? 0 : clamp(cursor - line, 0, rows.length - visible);
-  return settled({ ...pane, rows, offset, total, cursor, top, isLoaded: true }, visible);
+  return clampCursor({ ...pane, rows, offset, total, cursor, top, isLoaded: true }, visible);
 }
 
 /** Moves the cursor by `by` rows, and re-anchors the window if that gets close to its edge. */
-export function moved(model: Model, by: number): TimersPane {
+export function moveCursor(model: Model, by: number): TimersPane {
   const pane = model.timers;
   const visible = timerRows(model);
   const cursor = clamp(pane.cursor + by, 0, pane.rows.length - 1);
   const top = clamp(pane.top, cursor - visible + 1, cursor);
-  return centred(settled({ ...pane, cursor, top }, visible), visible);
+  return recenter(clampCursor({ ...pane, cursor, top }, visible), visible);
 }
 
 /** Jumps to the start or end of the list. */
-export function jumped(model: Model, to: "start" | "end"): TimersPane {
+export function jumpTo(model: Model, to: "start" | "end"): TimersPane {
   const pane = model.timers;
-  const isHere = to === "start" ? pane.offset === 0 : pane.offset + pane.rows.length >= pane.total;
+  const isLoadedThere = to === "start" ? pane.offset === 0 : pane.offset + pane.rows.length >= pane.total;
   const cursor = to === "start" ? 0 : pane.rows.length - 1;
   const visible = timerRows(model);
   const anchor = to === "start" ? undefined : "end";
-  const there = { ...pane, anchor };
-  if (!isHere) {
+  const anchored = { ...pane, anchor };
+  if (!isLoadedThere) {
     const offset = to === "start" ? 0 : pane.offset;
-    return { ...there, offset, selectedId: undefined, cursor, top: Math.max(0, cursor - visible + 1) };
+    return { ...anchored, offset, selectedId: undefined, cursor, top: Math.max(0, cursor - visible + 1) };
   }
-  return settled({ ...there, cursor, top: Math.max(0, cursor - visible + 1) }, visible);
+  return clampCursor({ ...anchored, cursor, top: Math.max(0, cursor - visible + 1) }, visible);
 }
 
 /** Applies a new sort or filter, and resets to the top of the list. */
-export function reordered(pane: TimersPane, change: Partial<TimersPane>): TimersPane {
+export function resetList(pane: TimersPane, change: Partial<TimersPane>): TimersPane {
   return {
     ...pane,
     ...change,
@@ -104,7 +108,7 @@ export function reordered(pane: TimersPane, change: Partial<TimersPane>): Timers
 }
 
 /** Clamps the cursor to a loaded row, and scrolls that row into view. */
-function settled(pane: TimersPane, visible: number): TimersPane {
+function clampCursor(pane: TimersPane, visible: number): TimersPane {
   const cursor = clamp(pane.cursor, 0, pane.rows.length - 1);
   const lowest = Math.max(0, pane.rows.length - visible);
   const top = clamp(clamp(pane.top, cursor - visible + 1, cursor), 0, lowest);
@@ -112,7 +116,7 @@ function settled(pane: TimersPane, visible: number): TimersPane {
 }
 
 /** Re-anchors the window on the visible rows when they're near its edge and there's more to load. */
-function centred(pane: TimersPane, visible: number): TimersPane {
+function recenter(pane: TimersPane, visible: number): TimersPane {
   const { top, rows, offset, total } = pane;
   const hasMoreAbove = offset > 0 && top < visible / 2;
   const hasMoreBelow = offset + rows.length < total && rows.length - top - visible < visible / 2;

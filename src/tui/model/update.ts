@@ -1,76 +1,76 @@
 /**
- * `update` applies an event to the model, and `wantsOf` returns the data that the current view needs. Both are pure, so the UI's behavior
+ * `update` applies an event to the model, and `subscriptionsFor` returns the data that the current view needs. Both are pure, so the UI's behavior
  * can be tested without a terminal.
  */
 
 import type { RuntimeStats } from "../../api/contract/results.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import type {
-  Answer,
-  DataName,
-  EventFacts,
+  EventInfo,
   EventsQuery,
-  FailureFacts,
+  FailureInfo,
   Query,
+  QueryName,
+  QueryResult,
   TimersQuery,
   TimersWindow,
 } from "../source.ts";
-import { noticed, pressed } from "./commands.ts";
+import { handleKey, showNotice } from "./commands.ts";
 import {
-  errorShown,
-  eventsKept,
-  type Hit,
+  type ClickTarget,
   horizonsMs,
   type Model,
-  opened,
+  maxEvents,
+  maxRateSamples,
+  openTimer,
   type RunsPane,
   runKey,
-  type Step,
-  secondsKept,
+  showError,
+  switchView,
   type TuiEvent,
-  viewChanged,
+  type UpdateResult,
 } from "./model.ts";
-import { isSameQuery, shownTimers, timersQuery, withWindow } from "./timers-pane.ts";
+import { isSameQuery, timersQuery, visibleTimers, withWindow } from "./timers-pane.ts";
 
-const logKept = 200;
-const progressKept = 1_000;
+const maxLogLines = 200;
+const maxProgressEntries = 1_000;
 /** Don't compute a rate from two stats samples further apart than this, since updates must have stalled. */
-const gapMsMax = 3_000;
+const maxSampleGapMs = 3_000;
 
 /** Applies an event to the model. */
-export function update(model: Model, event: TuiEvent): Step {
+export function update(model: Model, event: TuiEvent): UpdateResult {
   switch (event.kind) {
     case "key":
-      return pressed(model, event.key);
+      return handleKey(model, event.key);
     case "hit":
-      return hit(model, event.hit);
+      return handleClick(model, event.hit);
     case "done":
-      return noticed(model, event.text, false);
+      return showNotice(model, event.text, false);
     case "question":
       // Don't let a key press meant for another overlay confirm the action.
-      if (model.overlay.kind !== "none") return noticed(model, "No changes made", false);
+      if (model.overlay.kind !== "none") return showNotice(model, "No changes made", false);
       return { model: { ...model, overlay: { ...event, kind: "confirm" } }, effects: [] };
     case "failed":
-      return noticed(model, event.text, true);
+      return showNotice(model, event.text, true);
     default:
-      return { model: withNews(model, event), effects: [] };
+      return { model: applyDataEvent(model, event), effects: [] };
   }
 }
 
-type News = Exclude<TuiEvent, { readonly kind: "key" | "hit" | "done" | "question" | "failed" }>;
+type DataEvent = Exclude<TuiEvent, { readonly kind: "key" | "hit" | "done" | "question" | "failed" }>;
 
-function withNews(model: Model, event: News): Model {
+function applyDataEvent(model: Model, event: DataEvent): Model {
   switch (event.kind) {
     case "resize":
       return resized(model, event.columns, event.rows);
     case "tick":
-      return ticked(model, event.nowMs);
+      return handleTick(model, event.nowMs);
     case "connected":
-      return { ...model, link: { kind: "live" }, statsMs: model.nowMs };
+      return { ...model, connection: { kind: "live" }, statsAtMs: model.nowMs };
     case "files":
-      return { ...model, link: event };
+      return { ...model, connection: event };
     case "lost":
-      return lost(model, event.why);
+      return handleDisconnect(model, event.why);
     case "stats":
       return withStats(model, event.stats);
     case "timers":
@@ -88,18 +88,18 @@ function withNews(model: Model, event: News): Model {
     case "detail": {
       const { detail } = model;
       if (detail?.id !== event.query) return model;
-      return { ...model, detail: { ...detail, facts: event.answer, trouble: undefined } };
+      return { ...model, detail: { ...detail, facts: event.answer, error: undefined } };
     }
     case "search": {
       const { search } = model;
       const cursor = Math.max(0, Math.min(search.cursor, event.answer.items.length - 1));
       return search.serial === event.query.serial
-        ? { ...model, search: { ...search, found: event.answer, cursor } }
+        ? { ...model, search: { ...search, results: event.answer, cursor } }
         : model;
     }
     case "noDetail": {
       const { detail } = model;
-      return detail?.id === event.id ? { ...model, detail: { ...detail, trouble: event.why } } : model;
+      return detail?.id === event.id ? { ...model, detail: { ...detail, error: event.why } } : model;
     }
     case "events":
       return withEvents(model, event.timerId, event.items);
@@ -108,39 +108,39 @@ function withNews(model: Model, event: News): Model {
   }
 }
 
-function hit(model: Model, { ...place }: Hit): Step {
-  switch (place.kind) {
+function handleClick(model: Model, { ...target }: ClickTarget): UpdateResult {
+  switch (target.kind) {
     case "view":
-      return { model: viewChanged(model, place.view), effects: [] };
+      return { model: switchView(model, target.view), effects: [] };
     case "key":
-      return pressed(model, place.key);
+      return handleKey(model, target.key);
     default:
-      return { model: clicked(model, place.index), effects: [] };
+      return { model: handleRowClick(model, target.index), effects: [] };
   }
 }
 
 /** Clicking a row selects it, and clicking it again opens it. */
-function clicked(model: Model, index: number): Model {
+function handleRowClick(model: Model, index: number): Model {
   if (model.view === "runs") {
     const { runs } = model;
     const run = runs.items[index];
     if (run === undefined) return model;
-    return runs.cursor === index ? opened(model, run.timerId) : { ...model, runs: { ...runs, cursor: index } };
+    return runs.cursor === index ? openTimer(model, run.timerId) : { ...model, runs: { ...runs, cursor: index } };
   }
   if (model.view === "search") {
     const { search } = model;
-    return search.cursor === index ? errorShown(model) : { ...model, search: { ...search, cursor: index } };
+    return search.cursor === index ? showError(model) : { ...model, search: { ...search, cursor: index } };
   }
   if (model.view === "overview") {
     const { failures } = model;
     const failure = failures?.items[index];
     if (failures === undefined || failure === undefined) return model;
-    return failures.cursor === index ? errorShown(model) : { ...model, failures: { ...failures, cursor: index } };
+    return failures.cursor === index ? showError(model) : { ...model, failures: { ...failures, cursor: index } };
   }
   const { timers } = model;
   const timer = timers.rows[index];
   if (model.view !== "timers" || timer === undefined) return model;
-  if (timers.cursor === index) return opened(model, timer.id);
+  if (timers.cursor === index) return openTimer(model, timer.id);
   return { ...model, timers: { ...timers, cursor: index, selectedId: timer.id } };
 }
 
@@ -153,28 +153,28 @@ function resized(model: Model, columns: number, rows: number): Model {
   };
 }
 
-function ticked(model: Model, nowMs: number): Model {
+function handleTick(model: Model, nowMs: number): Model {
   const { notice } = model;
-  const isOver = notice !== undefined && nowMs >= notice.untilMs;
-  return { ...model, nowMs, ...(isOver && { notice: undefined }) };
+  const isExpired = notice !== undefined && nowMs >= notice.untilMs;
+  return { ...model, nowMs, ...(isExpired && { notice: undefined }) };
 }
 
-function lost(model: Model, why: string): Model {
+function handleDisconnect(model: Model, reason: string): Model {
   // Keep the original `sinceMs` across failed reconnection attempts.
-  if (model.link.kind === "lost") return { ...model, link: { ...model.link, why } };
-  return { ...model, link: { kind: "lost", sinceMs: model.nowMs, why } };
+  if (model.connection.kind === "lost") return { ...model, connection: { ...model.connection, why: reason } };
+  return { ...model, connection: { kind: "lost", sinceMs: model.nowMs, why: reason } };
 }
 
 function withStats(model: Model, stats: RuntimeStats): Model {
   const before = model.stats;
-  const isSame = before !== undefined && before.status.pid === stats.status.pid;
-  const ms = isSame ? stats.monotonicMs - before.monotonicMs : 0;
-  const link = model.link.kind === "files" ? model.link : ({ kind: "live" } as const);
-  const next: Model = { ...model, stats, statsMs: model.nowMs, link };
+  const isSameProcess = before !== undefined && before.status.pid === stats.status.pid;
+  const ms = isSameProcess ? stats.monotonicMs - before.monotonicMs : 0;
+  const connection = model.connection.kind === "files" ? model.connection : ({ kind: "live" } as const);
+  const next: Model = { ...model, stats, statsAtMs: model.nowMs, connection };
   // Totals reset to zero after a restart or when counting starts over, so skip that sample.
-  if (!isSame || ms <= 0 || ms > gapMsMax || stats.totals.started < before.totals.started) return next;
+  if (!isSameProcess || ms <= 0 || ms > maxSampleGapMs || stats.totals.started < before.totals.started) return next;
   const perSecond = (count: number): number => (Math.max(0, count) * 1_000) / ms;
-  const series = (values: readonly number[], value: number): number[] => [...values, value].slice(-secondsKept);
+  const series = (values: readonly number[], value: number): number[] => [...values, value].slice(-maxRateSamples);
   const { started, failed } = stats.totals;
   return {
     ...next,
@@ -189,7 +189,7 @@ function withTimers(model: Model, query: TimersQuery, window: TimersWindow): Mod
   return { ...model, timers: withWindow(model, window) };
 }
 
-function withFailures(model: Model, items: readonly FailureFacts[]): Model {
+function withFailures(model: Model, items: readonly FailureInfo[]): Model {
   const selected = model.failures?.items[model.failures.cursor]?.timer.id;
   const cursor = Math.max(
     0,
@@ -198,7 +198,7 @@ function withFailures(model: Model, items: readonly FailureFacts[]): Model {
   return { ...model, failures: { items, cursor } };
 }
 
-function withRuns(model: Model, { runs: items, isPart }: Answer<"runs">): Model {
+function withRuns(model: Model, { runs: items, isPart }: QueryResult<"runs">): Model {
   const { runs } = model;
   const selected = runKey(runs.items[runs.cursor]);
   const found = items.findIndex((run) => runKey(run) === selected);
@@ -208,33 +208,33 @@ function withRuns(model: Model, { runs: items, isPart }: Answer<"runs">): Model 
   return { ...model, runs: { items, cursor, isPart, isLoaded: true, progress } };
 }
 
-function withEvents(model: Model, timerId: string | undefined, items: readonly EventFacts[]): Model {
+function withEvents(model: Model, timerId: string | undefined, items: readonly EventInfo[]): Model {
   const next = { ...model, runs: withProgress(model.runs, items) };
   if (timerId !== undefined) {
     const { detail } = model;
     if (detail?.id !== timerId) return next;
-    const log = [...detail.log, ...items.filter(({ type }) => type !== "PROGRESS")].slice(-logKept);
+    const log = [...detail.log, ...items.filter(({ type }) => type !== "PROGRESS")].slice(-maxLogLines);
     return { ...next, detail: { ...detail, log } };
   }
   if (model.view !== "events") return next;
   const { events } = model;
   if (events.isPaused) return { ...next, events: { ...events, unseen: events.unseen + items.length } };
-  return { ...next, events: { ...events, items: [...events.items, ...items].slice(-eventsKept) } };
+  return { ...next, events: { ...events, items: [...events.items, ...items].slice(-maxEvents) } };
 }
 
-function withProgress(runs: RunsPane, items: readonly EventFacts[]): RunsPane {
+function withProgress(runs: RunsPane, items: readonly EventInfo[]): RunsPane {
   const reported = items.filter(({ fraction, runId }) => fraction !== undefined && runId !== undefined);
   if (reported.length === 0) return runs;
   const progress = new Map(runs.progress);
   for (const item of reported) progress.set(runKey(item), item.fraction ?? 0);
-  return { ...runs, progress: new Map([...progress].slice(-progressKept)) };
+  return { ...runs, progress: new Map([...progress].slice(-maxProgressEntries)) };
 }
 
 /** The queries to poll. Omitted keys aren't requested. Stats are always streamed. */
-export type Wants = { readonly [Name in DataName]?: Query<Name> } & { readonly events?: EventsQuery };
+export type Subscriptions = { readonly [Name in QueryName]?: Query<Name> } & { readonly events?: EventsQuery };
 
 /** Maximum number of failed timers on the overview. */
-const failuresShown = 10;
+const maxFailures = 10;
 const logTypes = [
   "LOG",
   "PROGRESS",
@@ -252,14 +252,14 @@ const logTypes = [
 ];
 
 /** Returns the queries that the current view needs. */
-export function wantsOf(model: Model): Wants {
+export function subscriptionsFor(model: Model): Subscriptions {
   switch (model.view) {
     case "timers": {
-      const ids = shownTimers(model).map(({ id }) => id);
+      const ids = visibleTimers(model).map(({ id }) => id);
       return { timers: timersQuery(model), ...(ids.length > 0 && { outcomes: ids }) };
     }
     case "overview":
-      return { failures: failuresShown };
+      return { failures: maxFailures };
     case "timeline":
       return {
         timeline: { horizonMs: horizonsMs[model.horizon] ?? 3_600_000, buckets: timelineBuckets(model.columns) },

@@ -2,34 +2,34 @@
 
 import * as assert from "uvu/assert";
 import { fromJson, jsonSchemaOf, toJson } from "../../../src/api/contract/json-codec.ts";
-import { requestOf, routes } from "../../../src/api/contract/routes.ts";
-import { instant, list, nullable, object, optional, text } from "../../../src/api/contract/schema.ts";
+import { buildRequest, routes } from "../../../src/api/contract/routes.ts";
+import { array, instant, nullable, object, optional, string } from "../../../src/api/contract/schema.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("HTTP routes");
 
-test("requestOf() maps input fields to the route's path, query string and body", () => {
-  assert.equal(requestOf("timer.cancel", { id: "a/b", abort: true }), {
+test("buildRequest() maps input fields to the route's path, query string and body", () => {
+  assert.equal(buildRequest("timer.cancel", { id: "a/b", abort: true }), {
     method: "DELETE",
     path: "/v1/timers/a%2Fb?abort=true",
     body: undefined,
   });
-  assert.equal(requestOf("run.retry", { runId: "run_1", requestId: "r" }, "shop"), {
+  assert.equal(buildRequest("run.retry", { runId: "run_1", requestId: "r" }, "shop"), {
     method: "POST",
     path: "/v1/runs/run_1/retry?tenant_id=shop",
     body: { request_id: "r" },
   });
   const definition = { id: "a", ifAbsent: true, every: "1h", retry: { maxAttempts: 2 }, payload: { aB: 1 } };
-  assert.equal(requestOf("timer.define", definition), {
+  assert.equal(buildRequest("timer.define", definition), {
     method: "PUT",
     path: "/v1/timers/a?if_absent=true",
     body: { every: "1h", retry: { max_attempts: 2 }, payload: { aB: 1 } },
   });
 });
 
-test("requestOf() passes unknown fields through so the server can reject them", () => {
-  const { body } = requestOf("timer.update", { id: "a", evry: "1h" } as { id: string });
+test("buildRequest() passes unknown fields through so the server can reject them", () => {
+  const { body } = buildRequest("timer.update", { id: "a", evry: "1h" } as { id: string });
   assert.equal(body, { evry: "1h" });
 });
 
@@ -38,19 +38,19 @@ test("route IDs are unique", () => {
   assert.is(new Set(ids).size, ids.length);
 });
 
-const item = object({ runId: text(), endedAtMs: nullable(instant()), noteText: optional(text()) });
+const item = object({ runId: string(), endedAtMs: nullable(instant()), noteText: optional(string()) });
 
 test("values round-trip through toJson() and fromJson()", () => {
   const value = [
     { runId: "1", endedAtMs: 1_000 },
     { runId: "2", endedAtMs: undefined, noteText: "x" },
   ];
-  const json = toJson(list(item), value);
+  const json = toJson(array(item), value);
   assert.equal(json, [
     { run_id: "1", ended_at: "1970-01-01T00:00:01.000Z" },
     { run_id: "2", ended_at: null, note_text: "x" },
   ]);
-  assert.equal(fromJson(list(item), json), value);
+  assert.equal(fromJson(array(item), json), value);
   assert.equal(jsonSchemaOf(item.json).required, ["run_id", "ended_at"]);
 });
 

@@ -2,14 +2,20 @@
 
 import { EventEmitter, once } from "node:events";
 import * as assert from "uvu/assert";
-import type { AnswerOf, InputOf } from "../../../src/api/contract/operations.ts";
-import { FollowedSum, kept, unlessFirstIsLate, WaitLimit, walked } from "../../../src/api/dashboard/aggregates.ts";
-import { Subjects } from "../../../src/api/dashboard/groups.ts";
-import { Prefixes } from "../../../src/api/dashboard/prefixes.ts";
-import type { Watched } from "../../../src/api/dashboard/processes.ts";
-import type { InsightName } from "../../../src/api/dashboard/queries.ts";
+import type { InputOf, ResponseOf } from "../../../src/api/contract/operations.ts";
+import {
+  cachedScan,
+  Deadline,
+  IncrementalAggregate,
+  kept,
+  withFirstRequestDeadline,
+} from "../../../src/api/dashboard/aggregates.ts";
+import { TimerGrouping } from "../../../src/api/dashboard/groups.ts";
+import { PrefixIndex } from "../../../src/api/dashboard/prefixes.ts";
+import type { DashboardContext } from "../../../src/api/dashboard/processes.ts";
+import type { DashboardQueryName } from "../../../src/api/dashboard/queries.ts";
 import type { FailureGroup, StepCounts } from "../../../src/api/dashboard/responses.ts";
-import { carryOut } from "../../../src/api/handlers/handlers.ts";
+import { executeOperation } from "../../../src/api/handlers/handlers.ts";
 import { EngineWorkApi } from "../../../src/api/workers/engine-work-api.ts";
 import type { FinishedRun, HistorySource } from "../../../src/core/model/history.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
@@ -32,17 +38,17 @@ class Shop {
   #jobCount = 0;
 
   constructor() {
-    this.#giveTask();
+    this.#defineTask();
   }
 
-  get watched(): Watched {
+  get context(): DashboardContext {
     const { engine, commands, source: history } = this.rig;
     return { ...this.#service.runtime, engine, commands, history };
   }
 
-  ask<Name extends InsightName>(name: Name, input = {} as InputOf<Name>): Promise<AnswerOf<Name>> {
+  query<Name extends DashboardQueryName>(name: Name, input = {} as InputOf<Name>): Promise<ResponseOf<Name>> {
     // The dashboard queries the default tenant.
-    return carryOut(this.watched, name, { tenant: "", ...input });
+    return executeOperation(this.context, name, { tenant: "", ...input });
   }
 
   add(id: string, options: ScheduleOptions): Promise<unknown> {
@@ -60,19 +66,19 @@ class Shop {
     return id;
   }
 
-  async restart(offMs = 0): Promise<void> {
+  async restart(downtimeMs = 0): Promise<void> {
     this.rig.crash();
-    await this.rig.clock.advance(offMs);
+    await this.rig.clock.advance(downtimeMs);
     this.rig.start();
-    this.#giveTask();
+    this.#defineTask();
     await this.rig.clock.settle();
   }
 
   async group(): Promise<FailureGroup> {
-    return (await this.ask("failure.list")).groups[0] as FailureGroup;
+    return (await this.query("failure.list")).groups[0] as FailureGroup;
   }
 
-  #giveTask(): void {
+  #defineTask(): void {
     this.rig.task("mail", ({ payload }) => {
       if (payload !== "") throw new Error(String(payload));
     });
@@ -87,11 +93,11 @@ function sums(counts: StepCounts): Record<string, number> {
 
 test("the overview starts empty and reports no issues for healthy timers", async () => {
   const shop = new Shop();
-  assert.is((await shop.ask("overview")).isEmpty, true);
+  assert.is((await shop.query("overview")).isEmpty, true);
   await shop.add("report", { cron: "*/20 * * * *", timezone: "Europe/Rome" });
   await shop.rig.clock.advance("125m");
-  const { isEmpty, timerCount, troubledCount, needs, lastHour, zones } = await shop.ask("overview");
-  assert.equal([isEmpty, timerCount, troubledCount, needs], [false, 1, 0, []]);
+  const { isEmpty, timerCount, unhealthyCount, issues, lastHour, zones } = await shop.query("overview");
+  assert.equal([isEmpty, timerCount, unhealthyCount, issues], [false, 1, 0, []]);
   assert.equal(lastHour, { count: 3, p50Ms: 0, p99Ms: 0 });
   assert.equal(
     zones.map(({ timezone, timers }) => [timezone, timers[0]?.id]),
@@ -105,17 +111,17 @@ test("a failed timer needs attention until it succeeds, even days later", async 
   shop.errors.set("weekly", "no space");
   for (const wait of ["3h", "3d"]) {
     await shop.rig.clock.advance(wait);
-    const { needs, troubledCount, failureKeys } = await shop.ask("overview");
+    const { issues, unhealthyCount, failureKeys } = await shop.query("overview");
     assert.equal(
-      [needs.map((need) => need.kind === "dead" && need.subject.id), troubledCount, failureKeys.length],
+      [issues.map((need) => need.kind === "dead" && need.subject.id), unhealthyCount, failureKeys.length],
       [["weekly"], 1, 1],
     );
   }
-  assert.is((await shop.ask("failure.list")).count, 0);
+  assert.is((await shop.query("failure.list")).count, 0);
   shop.errors.clear();
   await shop.rig.settle(shop.rig.commands.trigger("weekly", null, 0, undefined));
   await shop.rig.clock.settle();
-  assert.equal((await shop.ask("overview")).needs, []);
+  assert.equal((await shop.query("overview")).issues, []);
 });
 
 test("groups failures by error and reports when a timer recovered", async () => {
@@ -126,18 +132,18 @@ test("groups failures by error and reports when a timer recovered", async () => 
   shop.errors.set("import", "connect ETIMEDOUT 10.0.0.1:22 twice").set("sync", "connect ETIMEDOUT 10.0.0.2:22 twice");
   await shop.rig.clock.advance("1h");
   assert.equal(
-    (await shop.group()).subjects.map(({ succeedsSinceMs }) => succeedsSinceMs),
+    (await shop.group()).subjects.map(({ recoveredAtMs }) => recoveredAtMs),
     [undefined, undefined],
   );
   shop.errors.clear();
   await shop.rig.clock.advance("3h");
   await shop.mail("mailbox is full");
-  const { count, groups } = await shop.ask("failure.list");
+  const { count, groups } = await shop.query("failure.list");
   const [group] = groups as [FailureGroup];
   assert.equal([count, groups.length, group.count, group.openIds], [4, 2, 3, ["import"]]);
   assert.equal(group.parts, ["connect ETIMEDOUT ", "10.0.0.2:22", " twice"]);
   assert.equal(
-    group.subjects.map(({ id, count, succeedsSinceMs }) => [id, count, succeedsSinceMs]),
+    group.subjects.map(({ id, count, recoveredAtMs }) => [id, count, recoveredAtMs]),
     [
       ["import", 1, undefined],
       ["sync", 2, startMs + 3 * hour],
@@ -147,7 +153,7 @@ test("groups failures by error and reports when a timer recovered", async () => 
   await shop.rig.clock.advance("30m");
   shop.errors.clear();
   await shop.rig.clock.advance("30m");
-  assert.is((await shop.group()).subjects[1]?.succeedsSinceMs, undefined, "it has failed again since recovering");
+  assert.is((await shop.group()).subjects[1]?.recoveredAtMs, undefined, "it has failed again since recovering");
 });
 
 test("a recovered job doesn't hide other jobs that are still dead", async () => {
@@ -167,15 +173,15 @@ test("an error becomes the baseline after five days, unless its rate more than d
   for (let days = 0; days < 6; days++) {
     await shop.rig.clock.advance(day + 2 * hour);
     await shop.mail(`550 <user${days}@example.org> is unknown`);
-    usual.push((await shop.group()).isUsual);
+    usual.push((await shop.group()).isBaseline);
   }
   assert.equal(usual, [false, false, false, false, false, true]);
   await shop.mail("550 <a@example.org> is unknown");
-  assert.equal([(await shop.ask("overview")).needs, sums((await shop.ask("timeline")).all)], [[], { usual: 2 }]);
+  assert.equal([(await shop.query("overview")).issues, sums((await shop.query("timeline")).all)], [[], { usual: 2 }]);
   await shop.mail("550 <b@example.org> is unknown");
-  const { isUsual, needsSomebody, subjects } = await shop.group();
+  const { isBaseline, needsAttention, subjects } = await shop.group();
   assert.equal(
-    [isUsual, needsSomebody, subjects.map(({ kind, id, openCount }) => [kind, id, openCount])],
+    [isBaseline, needsAttention, subjects.map(({ kind, id, openCount }) => [kind, id, openCount])],
     [false, true, [["task", "mail", 3]]],
   );
 });
@@ -187,12 +193,12 @@ test("waiting jobs point to the unresponsive worker until another worker handles
   await register("worker-2");
   await shop.rig.add("order", { task: "erp", after: "1m" });
   await shop.rig.clock.advance("5m");
-  const [need] = (await shop.ask("overview")).needs;
+  const [need] = (await shop.query("overview")).issues;
   assert.equal(need?.kind === "waiting" && need.silent.map(({ name, silentSinceMs }) => [name, silentSinceMs]), [
     ["worker-2", startMs],
   ]);
   await register("worker-3");
-  const { processes, starts } = await shop.ask("process.list");
+  const { processes, starts } = await shop.query("process.list");
   assert.equal(
     [processes.map(({ kind }) => kind), processes[1]?.name, starts[0]?.name],
     [["runtime", "worker"], "worker-3", "worker-3"],
@@ -204,7 +210,7 @@ test("concurrent requests share one scan when there are many timers", async () =
   const counts = async (size: number): Promise<number> => {
     const engine = { data: { timers: { size } } } as Engine;
     let count = 0;
-    await Promise.all([1, 2].map(() => walked(engine, null, [], async () => ++count)));
+    await Promise.all([1, 2].map(() => cachedScan(engine, null, [], async () => ++count)));
     return count;
   };
   assert.equal([await counts(19_999), await counts(20_000)], [2, 1]);
@@ -212,17 +218,17 @@ test("concurrent requests share one scan when there are many timers", async () =
 
 test("allows at most 64 distinct concurrent scans when there are many timers", async () => {
   const engine = { data: { timers: { size: 20_000 } } } as Engine;
-  const ask = async (key: number): Promise<number> => walked(engine, null, [key], async () => key);
-  const first = Array.from({ length: 64 }, (_, key) => ask(key));
-  const [shared, refused] = [ask(63), codeOf(() => ask(64))];
+  const query = async (key: number): Promise<number> => cachedScan(engine, null, [key], async () => key);
+  const first = Array.from({ length: 64 }, (_, key) => query(key));
+  const [shared, rejected] = [query(63), codeOf(() => query(64))];
   await Promise.all(first);
-  assert.equal([await shared, await refused, await ask(64)], [63, "KRON_QUEUE_FULL", 64]);
+  assert.equal([await shared, await rejected, await query(64)], [63, "KRON_QUEUE_FULL", 64]);
 });
 
 test("one tenant can't monopolize scans or evict another tenant's cache", async () => {
   const engine = { data: { timers: { size: 20_000 } } } as Engine;
   const cached = kept(engine, "b", [], () => ({}));
-  const scan = (tenant: string, key: number) => codeOf(async () => walked(engine, tenant, [key], async () => key));
+  const scan = (tenant: string, key: number) => codeOf(async () => cachedScan(engine, tenant, [key], async () => key));
   const codes = await Promise.all([...Array.from({ length: 64 }, (_, key) => scan("a", key)), scan("b", 0)]);
   assert.equal([codes[31], codes[32], codes[64]], ["none", "KRON_QUEUE_FULL", "none"]);
   assert.is(
@@ -234,9 +240,9 @@ test("one tenant can't monopolize scans or evict another tenant's cache", async 
 test("only the first request stops waiting for a slow scan", async () => {
   const engine = { data: { timers: { size: 20_000 } } } as Engine;
   const walk = new EventEmitter();
-  const walking = once(walk, "end");
-  const ask = () => unlessFirstIsLate(engine, null, [], walking, new WaitLimit(-1_000));
-  const [first, second] = [ask(), ask()];
+  const scanning = once(walk, "end");
+  const query = () => withFirstRequestDeadline(engine, null, [], scanning, new Deadline(-1_000));
+  const [first, second] = [query(), query()];
   assert.is(await first, undefined);
   walk.emit("end", 1);
   assert.equal(await second, [1]);
@@ -244,8 +250,8 @@ test("only the first request stops waiting for a slow scan", async () => {
 
 test("a request stops waiting for a scan at its deadline", async () => {
   const endless = new Promise(() => undefined);
-  assert.is(await new WaitLimit(0).within(endless, 0), undefined);
-  assert.is(await new WaitLimit(2_000).within(Promise.resolve(1), 0), 1);
+  assert.is(await new Deadline(0).race(endless, 0), undefined);
+  assert.is(await new Deadline(2_000).race(Promise.resolve(1), 0), 1);
 });
 
 test("a timer that fails every night still needs attention", async () => {
@@ -253,8 +259,8 @@ test("a timer that fails every night still needs attention", async () => {
   await shop.add("backup", { cron: "0 2 * * *" });
   shop.errors.set("backup", "no space");
   await shop.rig.clock.advance(7 * day + 3 * hour);
-  const { isUsual, needsSomebody } = await shop.group();
-  assert.equal([isUsual, needsSomebody], [true, true]);
+  const { isBaseline, needsAttention } = await shop.group();
+  assert.equal([isBaseline, needsAttention], [true, true]);
 });
 
 test("blames a restart only for a new error that appears soon after it in previously healthy work", async () => {
@@ -280,7 +286,7 @@ test("shows downtime along with the occurrences it missed", async () => {
   await shop.restart(2 * hour);
   await shop.add("feed", { cron: "0 * * * *", misfire: "skip" });
   await shop.rig.clock.advance("1m");
-  const { off, starts, rows } = await shop.ask("timeline");
+  const { off, starts, rows } = await shop.query("timeline");
   assert.equal(off, [{ fromMs: startMs + hour, toMs: startMs + 210 * minute, isExact: false }]);
   assert.equal(starts, [{ kind: "runtime", atMs: startMs + 210 * minute }]);
   assert.equal(
@@ -290,10 +296,10 @@ test("shows downtime along with the occurrences it missed", async () => {
       ["MISSED", 2],
     ],
   );
-  assert.equal((await shop.ask("overview")).needs, [
+  assert.equal((await shop.query("overview")).issues, [
     { kind: "missed", subject: { kind: "timer", id: "feed" }, count: 1, atMs: startMs + 3 * hour },
   ]);
-  assert.equal((await shop.ask("run.explain", { id: "feed" })).off, off[0]);
+  assert.equal((await shop.query("run.explain", { id: "feed" })).off, off[0]);
 });
 
 test("occurrences missed during a pause don't need attention", async () => {
@@ -302,23 +308,23 @@ test("occurrences missed during a pause don't need attention", async () => {
   await shop.rig.settle(shop.rig.commands.pause("feed"));
   await shop.rig.clock.advance("150m");
   await shop.rig.settle(shop.rig.commands.resume("feed"));
-  assert.equal([(await shop.ask("overview")).needs, (await shop.ask("timeline")).all.missed], [[], undefined]);
+  assert.equal([(await shop.query("overview")).issues, (await shop.query("timeline")).all.missed], [[], undefined]);
 });
 
 test("reports jobs that have waited over a minute, with the reason", async () => {
   const shop = new Shop();
   for (const id of ["a", "b"]) await shop.rig.add(id, { task: "erp", after: 0 });
   await shop.rig.clock.advance(minute);
-  assert.equal((await shop.ask("overview")).needs, []);
+  assert.equal((await shop.query("overview")).issues, []);
   await shop.rig.clock.advance(1);
-  const { needs, jobCount } = await shop.ask("overview");
-  const why = { delayedBy: 'no process handles task "erp"', isOrphaned: false, silent: [] };
+  const { issues, jobCount } = await shop.query("overview");
+  const blocker = { delayedBy: 'no process handles task "erp"', isOrphaned: false, silent: [] };
   assert.equal(
-    [jobCount, needs],
-    [2, [{ kind: "waiting", subject: { kind: "task", id: "erp" }, count: 2, sinceMs: startMs, ...why }]],
+    [jobCount, issues],
+    [2, [{ kind: "waiting", subject: { kind: "task", id: "erp" }, count: 2, sinceMs: startMs, ...blocker }]],
   );
-  const [row] = (await shop.ask("timeline")).rows;
-  assert.equal([row?.waitingCount, row?.needsSomebody], [2, true]);
+  const [row] = (await shop.query("timeline")).rows;
+  assert.equal([row?.waitingCount, row?.needsAttention], [2, true]);
 });
 
 test("the timeline counts each run and due time once, by row and step", async () => {
@@ -330,9 +336,9 @@ test("the timeline counts each run and due time once, by row and step", async ()
   await shop.add("dense", { cron: "* * * * * *" });
   await shop.mail();
   await shop.mail("boom");
-  const picture = { since: startMs, span: 4 * hour - 10 * minute, steps: 23 };
+  const range = { since: startMs, span: 4 * hour - 10 * minute, steps: 23 };
   for (const time of ["first", "again"]) {
-    const { rows, stepMs, steps, all } = await shop.ask("timeline", picture);
+    const { rows, stepMs, steps, all } = await shop.query("timeline", range);
     assert.equal([stepMs, steps], [10 * minute, 24]);
     assert.equal(
       rows.map(({ id, counts }) => [id, sums(counts)]),
@@ -352,20 +358,20 @@ test("the timeline counts each run and due time once, by row and step", async ()
   }
   await shop.mail();
   assert.equal(
-    (await shop.ask("timeline", { ...picture, match: "MAI" })).rows.map(({ runCount }) => runCount),
+    (await shop.query("timeline", { ...range, match: "MAI" })).rows.map(({ runCount }) => runCount),
     [3],
   );
-  assert.is(sums((await shop.ask("timeline", picture)).all).succeeded, 4);
-  assert.equal((await shop.ask("overview")).crowd, { atMs: startMs + 3 * hour, count: 50, prefix: "renew:" });
+  assert.is(sums((await shop.query("timeline", range)).all).succeeded, 4);
+  assert.equal((await shop.query("overview")).peak, { atMs: startMs + 3 * hour, count: 50, prefix: "renew:" });
 });
 
 test("a past timeline shows all of its runs, however many ran later", async () => {
   const shop = new Shop();
   await shop.add("often", { every: "10s" });
   await shop.rig.clock.advance("70m");
-  const [row] = (await shop.ask("timeline", { since: startMs, span: "1m", steps: 6 })).rows;
+  const [row] = (await shop.query("timeline", { since: startMs, span: "1m", steps: 6 })).rows;
   assert.equal([row?.runCount, row?.hasAllMarks, row?.marks.length], [6, true, 6]);
-  assert.equal((await shop.ask("timeline", { since: "70m", span: "1m", steps: 6 })).rows, [row]);
+  assert.equal((await shop.query("timeline", { since: "70m", span: "1m", steps: 6 })).rows, [row]);
 });
 
 test("the timeline merges overflow timers into one row, except those that need attention", async () => {
@@ -374,7 +380,7 @@ test("the timeline merges overflow timers into one row, except those that need a
   await shop.add("last", { cron: "0 1 * * *" });
   shop.errors.set("last", "boom");
   await shop.rig.clock.advance("2h");
-  const { rows, all } = await shop.ask("timeline");
+  const { rows, all } = await shop.query("timeline");
   assert.equal([rows.length, rows[0]?.id, rows.at(-1)?.kind], [121, "last", "others"]);
   assert.equal(sums(all), { succeeded: 300, dead: 1, due: 301 });
 });
@@ -391,7 +397,7 @@ test("the timer table sorts failed timers first and supports grouping, filtering
   shop.errors.set("broken", "boom");
   await shop.rig.settle(shop.rig.commands.pause("renew-3"));
   const table = (input: InputOf<"timer.table">) =>
-    shop.ask("timer.table", { sort: "attention", summary: true, lastRuns: true, ...input });
+    shop.query("timer.table", { sort: "attention", summary: true, lastRuns: true, ...input });
   const idsOf = async (input: InputOf<"timer.table">) => (await table(input)).rows.map(({ id }) => id);
   for (const runCount of [2, 4]) {
     await shop.rig.clock.advance("2h");
@@ -413,8 +419,8 @@ test("the timer table loads recent runs incrementally when it runs out of time",
   await shop.rig.add("job", { task: "mail", after: "1d" });
   await shop.rig.clock.advance("2h");
   const readCount = async () => {
-    const { isWhole, summary, rows } = await shop.ask("timer.table", { summary: true, lastRuns: true, wait: 0 });
-    return [isWhole, summary?.jobCount, rows.filter(({ lastRuns }) => lastRuns.length > 0).length];
+    const { isComplete, summary, rows } = await shop.query("timer.table", { summary: true, lastRuns: true, wait: 0 });
+    return [isComplete, summary?.jobCount, rows.filter(({ lastRuns }) => lastRuns.length > 0).length];
   };
   assert.equal(
     [await readCount(), await readCount()],
@@ -426,28 +432,28 @@ test("the timer table loads recent runs incrementally when it runs out of time",
 });
 
 test("cached groups don't mistake a new timer for the previous holder of its index", async () => {
-  const { rig, watched: asked } = new Shop();
+  const { rig, context: asked } = new Shop();
   await rig.add("first", { task: "mail", cron: "0 1 * * *" });
-  const subjects = await Subjects.of(asked, null);
+  const subjects = await TimerGrouping.of(asked, null);
   const { timers } = rig.engine.data;
   const walk = async (): Promise<number> => {
     let count = 0;
-    await subjects.walk(asked, () => count++);
+    await subjects.forEachTimer(asked, () => count++);
     return count;
   };
   await rig.add("later", { task: "mail", cron: "0 1 * * *" });
   assert.is(await walk(), 2);
-  const slot = timers.slotOf("first") as number;
-  timers.remove([slot]);
-  assert.equal([timers.insert("acme\u241fother"), await walk()], [slot, 1]);
+  const timerIndex = timers.indexOf("first") as number;
+  timers.remove([timerIndex]);
+  assert.equal([timers.insert("acme\u241fother"), await walk()], [timerIndex, 1]);
 });
 
 test("unnamed processes get a default name based on their kind", async () => {
   const view = { pid: 7, state: "ready" };
   const apps = () => [{ ...view, instance: 2 }];
   const hosts = () => ["0 /jobs/send mail.js", "0"].map((key) => ({ ...view, key }));
-  const watched = { ...new Shop().watched, apps, hosts };
-  const { processes } = await carryOut(watched, "process.list", {});
+  const context = { ...new Shop().context, apps, hosts };
+  const { processes } = await executeOperation(context, "process.list", {});
   assert.equal(
     processes.slice(1).map(({ name }) => name),
     ["instance 2", "send mail.js", "modules"],
@@ -456,10 +462,10 @@ test("unnamed processes get a default name based on their kind", async () => {
 
 test("detects ID prefixes within a tenant, even if the tenant's name contains a separator", () => {
   const prefixOf = (tenant: string | null, id: string): string | undefined => {
-    const prefixes = new Prefixes(tenant);
-    prefixes.readText(id);
+    const prefixes = new PrefixIndex(tenant);
+    prefixes.loadString(id);
     prefixes.count();
-    return prefixes.found()?.text;
+    return prefixes.lookup()?.text;
   };
   const names = ["a:b:1", "größe/1:2", "daily-report-17", "report17", "-1", "a1-2", "plain"];
   const expected = ["a:", "größe/", "daily-report-", undefined, undefined, undefined, undefined];
@@ -480,32 +486,32 @@ test("run.explain includes the runs before and after", async () => {
   await shop.rig.clock.advance("3d");
   shop.errors.set("import", "boom");
   await shop.rig.clock.advance("3h");
-  const { entry, payload, succeededBefore, group, latest } = await shop.ask("run.explain", { id: "import" });
+  const { entry, payload, succeededBefore, group, latest } = await shop.query("run.explain", { id: "import" });
   assert.equal(
     [entry?.outcome, payload, succeededBefore, group?.parts, latest],
     ["DEAD", { mode: "full" }, 3, ["boom"], undefined],
   );
   shop.errors.clear();
   await shop.rig.clock.advance("5d");
-  const later = await shop.ask("run.explain", { id: "import", runId: entry?.runId });
+  const later = await shop.query("run.explain", { id: "import", runId: entry?.runId });
   assert.equal(
-    [later.latest?.outcome, later.group?.subjects[0]?.succeedsSinceMs],
+    [later.latest?.outcome, later.group?.subjects[0]?.recoveredAtMs],
     ["SUCCEEDED", startMs + 4 * day + 2 * hour],
   );
-  assert.is(await codeOf(() => shop.ask("run.explain", { id: "import", runId: "run_x" })), "KRON_RUN_NOT_FOUND");
+  assert.is(await codeOf(() => shop.query("run.explain", { id: "import", runId: "run_x" })), "KRON_RUN_NOT_FOUND");
 });
 
 test("a running attempt appears in the overview, the timeline and run.explain", async () => {
   const shop = new Shop();
   await shop.rig.add("slow", { after: "1m" }, () => new Promise(() => undefined));
   await shop.rig.clock.advance("5m");
-  const { running, needs } = await shop.ask("overview");
-  assert.equal([needs, running.map(({ id, startedAtMs }) => [id, startedAtMs])], [[], [["slow", startMs + minute]]]);
+  const { running, issues } = await shop.query("overview");
+  assert.equal([issues, running.map(({ id, startedAtMs }) => [id, startedAtMs])], [[], [["slow", startMs + minute]]]);
   assert.equal(
-    (await shop.ask("timeline")).rows[0]?.marks.map(({ outcome, toMs }) => [outcome, toMs]),
+    (await shop.query("timeline")).rows[0]?.marks.map(({ outcome, toMs }) => [outcome, toMs]),
     [["RUNNING", startMs + 5 * minute]],
   );
-  assert.is((await shop.ask("run.explain", { id: "slow" })).run?.runId, running[0]?.runId);
+  assert.is((await shop.query("run.explain", { id: "slow" })).run?.runId, running[0]?.runId);
 });
 
 test("an aggregate reads a long history incrementally, newest first, visiting each row once", async () => {
@@ -522,9 +528,9 @@ test("an aggregate reads a long history incrementally, newest first, visiting ea
     },
   };
   const seen: number[] = [];
-  const followed = new FollowedSum({ add: ({ n }: FinishedRun) => void seen.push(n) }, {});
+  const aggregate = new IncrementalAggregate({ add: ({ n }: FinishedRun) => void seen.push(n) }, {});
   const catchUp = (): Promise<boolean> =>
-    followed.catchUp({ history: history as unknown as HistorySource }, new WaitLimit(0));
+    aggregate.catchUp({ history: history as unknown as HistorySource }, new Deadline(0));
   assert.equal([await catchUp(), seen.length, seen[0]], [false, 1_000, 50_000]);
   history.count += 7;
   assert.is((await Promise.all([catchUp(), catchUp()]))[0], false);

@@ -10,7 +10,7 @@ const test = suite("timer table and timeline");
 const seconds = [40, 10, 30, 20, 50, 90, 80, 70, 60, 99];
 
 /** Creates timers `t0` to `t9`, with the intervals in `seconds`. */
-async function ten(): Promise<ServiceRig> {
+async function withTenTimers(): Promise<ServiceRig> {
   const service = new ServiceRig();
   for (const [at, second] of seconds.entries()) await service.rig.add(`t${at}`, { every: second * 1_000 });
   return service;
@@ -22,7 +22,7 @@ async function page(service: ServiceRig, params: object): Promise<TimerTable & {
 }
 
 test("timer.table returns one page of the sorted list", async () => {
-  const service = await ten();
+  const service = await withTenTimers();
   const first = await page(service, { limit: 3 });
   equal([first.ids, first.offset, first.total], ["t0 t1 t2", 0, 10]);
   equal((await page(service, { sort: "next", limit: 4 })).ids, "t1 t3 t2 t0");
@@ -31,7 +31,7 @@ test("timer.table returns one page of the sorted list", async () => {
 });
 
 test("timer.table pages in both directions from a cursor, and stops at the ends", async () => {
-  const service = await ten();
+  const service = await withTenTimers();
   const { rows } = await page(service, { sort: "next", limit: 5 });
   const from = async (cursor: string | undefined, before: number, limit = 3) => {
     const { ids, offset } = await page(service, { sort: "next", cursor, before, limit });
@@ -47,7 +47,7 @@ test("timer.table pages in both directions from a cursor, and stops at the ends"
 });
 
 test("a cursor stays valid when its timer no longer exists", async () => {
-  const found = await page(await ten(), { cursor: "0,t4x", limit: 2 });
+  const found = await page(await withTenTimers(), { cursor: "0,t4x", limit: 2 });
   equal([found.ids, found.offset], ["t5 t6", 5]);
 });
 
@@ -74,7 +74,7 @@ test("timer.table covers every tenant unless one is named", async () => {
 });
 
 test("timer.table filters by ID, ignoring case, and by state", async () => {
-  const service = await ten();
+  const service = await withTenTimers();
   await service.rig.settle(service.rig.commands.pause("t7"));
   equal((await page(service, { state: ["paused"] })).ids, "t7");
   equal((await page(service, { sort: "state" })).ids.slice(0, 5), "t7 t0");
@@ -84,7 +84,7 @@ test("timer.table filters by ID, ignoring case, and by state", async () => {
 });
 
 test("timer.table lists the latest failures, including those awaiting a retry", async () => {
-  const service = await ten();
+  const service = await withTenTimers();
   const boom = (): never => {
     throw new Error("boom");
   };
@@ -106,7 +106,7 @@ test("timer.table lists the latest failures, including those awaiting a retry", 
 });
 
 test("timer.table sorts by finish time and duration, with unfinished timers last", async () => {
-  const service = await ten();
+  const service = await withTenTimers();
   const wait = (ms: number) => () => new Promise<void>((resolve) => service.rig.clock.wakeAfter(ms, resolve));
   await service.rig.add("slow", { after: "1s" }, wait(3_000));
   await service.rig.add("fast", { after: "2s" }, wait(10));
@@ -119,8 +119,8 @@ test("timer.table sorts by finish time and duration, with unfinished timers last
 test("every timer.table page matches a full sort of the timers", async () => {
   const service = new ServiceRig();
   const all = Array.from({ length: 300 }, (_, at) => ({ id: `x${(at * 7_919) % 300}`, second: 1 + ((at * 31) % 17) }));
-  const made = all.map(({ id, second }) => service.rig.schedule(id, { every: second * 1_000 }));
-  await service.rig.settle(Promise.all(made));
+  const scheduled = all.map(({ id, second }) => service.rig.schedule(id, { every: second * 1_000 }));
+  await service.rig.settle(Promise.all(scheduled));
   const sorted = [...all].sort((a, b) => a.second - b.second || (a.id < b.id ? -1 : 1)).map(({ id }) => id);
   const { rows } = await page(service, { sort: "next", limit: 300 });
   for (const [at, { cursor }] of rows.entries()) {
@@ -132,7 +132,7 @@ test("every timer.table page matches a full sort of the timers", async () => {
 });
 
 test("timer.table rejects invalid options", async () => {
-  const service = await ten();
+  const service = await withTenTimers();
   for (const params of [{ sort: "size" }, { limit: 501 }, { cursor: "x" }, { before: -1 }, { order: 1 }]) {
     try {
       await page(service, params);

@@ -28,14 +28,14 @@ function schedule(
   options: Record<string, unknown>,
   more: object = {},
 ): Promise<ScheduleResult> {
-  return api.ask("timer.schedule", { id, options, targets: api.targets, ...more });
+  return api.call("timer.schedule", { id, options, targets: api.targets, ...more });
 }
 
 async function timerOf(api: ServerApi, id: string): Promise<TimerView | undefined> {
-  return (await api.ask("timer.get", { id, orNull: true }))?.timer;
+  return (await api.call("timer.get", { id, orNull: true }))?.timer;
 }
 
-async function refuses(promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
+async function assertRejects(promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
   const error: unknown = await promise.then(
     () => "expected a rejection",
     (thrown: unknown) => thrown,
@@ -48,9 +48,9 @@ test("schedule() reports its action, accepts only task targets, and rejects an e
   assert.equal(await rig.settle(schedule(api, "a", mail)), { timerId: "a", action: "created" });
   assert.is((await rig.settle(schedule(api, "a", mail))).action, "unchanged");
   assert.is((await rig.settle(schedule(api, "a", { ...mail, payload: 1 }))).action, "updated");
-  await refuses(rig.settle(schedule(api, "a", mail, { ifAbsent: true })), "KRON_CONFLICT");
-  await refuses(rig.settle(schedule(api, "b", { every: "1s" })), "KRON_OPTION_INVALID");
-  await refuses(rig.settle(schedule(api, "b", { every: "1s", command: ["rm", "-rf", "/"] })), "KRON_FORBIDDEN");
+  await assertRejects(rig.settle(schedule(api, "a", mail, { ifAbsent: true })), "KRON_CONFLICT");
+  await assertRejects(rig.settle(schedule(api, "b", { every: "1s" })), "KRON_OPTION_INVALID");
+  await assertRejects(rig.settle(schedule(api, "b", { every: "1s", command: ["rm", "-rf", "/"] })), "KRON_FORBIDDEN");
   assert.is(await timerOf(api, "b"), undefined);
 });
 
@@ -60,7 +60,7 @@ test("tenants can reuse IDs and can't access each other's timers", async () => {
     await rig.settle(schedule(api, scopedId(tenant, "report"), { ...mail, payload: tenant }));
   }
   assert.is((await timerOf(api, "acme␟report"))?.payload, "acme");
-  assert.is((await rig.settle(api.ask("timer.cancel", { id: "other␟report" }))).changed, true);
+  assert.is((await rig.settle(api.call("timer.cancel", { id: "other␟report" }))).changed, true);
   assert.is((await timerOf(api, "report"))?.state, "scheduled");
   await rig.clock.advance("10s");
   const claim = { workerId: "w", tasks: ["mail"], max: 9, waitMs: 0, signal };
@@ -71,8 +71,8 @@ test("tenants can reuse IDs and can't access each other's timers", async () => {
   );
   const [run] = own;
   assert.ok(run !== undefined);
-  assert.is(await api.ask("run.status", { runId: run.runId, tenant: "other" }), null);
-  await refuses(api.ask("run.cancel", { runId: run.runId, tenant: "other" }), "KRON_RUN_NOT_FOUND");
+  assert.is(await api.call("run.status", { runId: run.runId, tenant: "other" }), null);
+  await assertRejects(api.call("run.cancel", { runId: run.runId, tenant: "other" }), "KRON_RUN_NOT_FOUND");
   const report = { runId: run.runId, fencingToken: run.fencingToken, outcome: "succeeded" } as const;
   assert.equal(await rig.settle(api.report("w", "other", [report])), [{ ok: false, reason: "other-tenant" }]);
   // The same worker ID without a tenant is a different worker, which can claim runs from any tenant.
@@ -100,11 +100,12 @@ test("pages() returns timers sorted by ID and applies filters", async () => {
   ] as const) {
     await rig.settle(schedule(api, scopedId(tenant, name), name === "b" ? { ...mail, task: "print" } : mail));
   }
-  const form = { itemsMax: 2, bytesMax: 1_000, write: ({ id }: TimerRow) => id };
+  const pageOptions = { maxItems: 2, maxBytes: 1_000, serialize: ({ id }: TimerRow) => id };
   const pages: string[] = [];
-  for await (const { items, next } of api.pages("timer.list", {}, form)) pages.push(`${items.join(" ")}, ${next}`);
+  for await (const { items, next } of api.pages("timer.list", {}, pageOptions))
+    pages.push(`${items.join(" ")}, ${next}`);
   assert.equal(pages, ["a a␟b, a␟b", "b c, c", "z␟a, undefined"]);
-  const found = async (query: object) => (await api.ask("timer.list", query)).map(({ timer }) => timer.id);
+  const found = async (query: object) => (await api.call("timer.list", query)).map(({ timer }) => timer.id);
   assert.equal(await found({ tenant: "" }), ["a", "b", "c"]);
   assert.equal(await found({ task: "print" }), ["b", "b"]);
   assert.equal(await found({ prefix: "a" }), ["a", "a"]);
@@ -118,17 +119,17 @@ test("trigger() deduplicates concurrent and repeated calls with the same request
   await rig.settle(schedule(api, "a", { ...mail, overlap: "allow" }));
   const both = await rig.settle(
     Promise.all([
-      api.ask("timer.trigger", { id: "a", payload: 1, requestId: "r" }),
-      api.ask("timer.trigger", { id: "a", payload: 1, requestId: "r" }),
+      api.call("timer.trigger", { id: "a", payload: 1, requestId: "r" }),
+      api.call("timer.trigger", { id: "a", payload: 1, requestId: "r" }),
     ]),
   );
   assert.equal(both[0], both[1]);
-  assert.equal(await rig.settle(api.ask("timer.trigger", { id: "a", payload: 1, requestId: "r" })), both[0]);
+  assert.equal(await rig.settle(api.call("timer.trigger", { id: "a", payload: 1, requestId: "r" })), both[0]);
   assert.is.not(
-    (await rig.settle(api.ask("timer.trigger", { id: "a", payload: 1, requestId: "s" }))).runId,
+    (await rig.settle(api.call("timer.trigger", { id: "a", payload: 1, requestId: "s" }))).runId,
     both[0]?.runId,
   );
-  const items = await api.ask("run.list", {});
+  const items = await api.call("run.list", {});
   assert.equal(
     items.map(({ state, task }) => [state, task]),
     [
@@ -136,10 +137,10 @@ test("trigger() deduplicates concurrent and repeated calls with the same request
       ["waiting", "mail"],
     ],
   );
-  await refuses(api.ask("timer.trigger", { id: "a", payload: 1, requestId: "" }), "KRON_OPTION_INVALID");
+  await assertRejects(api.call("timer.trigger", { id: "a", payload: 1, requestId: "" }), "KRON_OPTION_INVALID");
   await rig.settle(schedule(api, "b", mail));
-  const other = await rig.settle(api.ask("timer.trigger", { id: "b", payload: 1, requestId: "r" }));
-  assert.is((await api.ask("run.status", { runId: other.runId }))?.timerId, "b", "request IDs are scoped to a timer");
+  const other = await rig.settle(api.call("timer.trigger", { id: "b", payload: 1, requestId: "r" }));
+  assert.is((await api.call("run.status", { runId: other.runId }))?.timerId, "b", "request IDs are scoped to a timer");
 });
 
 test("run.retry starts a retrying run's next attempt immediately", async () => {
@@ -149,14 +150,14 @@ test("run.retry starts a retrying run's next attempt immediately", async () => {
   const [first] = await rig.settle(api.claim({ ...claim, waitMs: 0 }));
   assert.ok(first !== undefined);
   const own = { runId: first.runId, tenant: undefined };
-  await refuses(api.ask("run.retry", own), "KRON_TIMER_STATE");
+  await assertRejects(api.call("run.retry", own), "KRON_TIMER_STATE");
   const error = { name: "Error", message: "boom" };
   await rig.settle(api.report("w", undefined, [{ ...first, outcome: "failed", error }]));
   const next = api.claim({ ...claim, waitMs: 60_000 });
-  const answer = { timerId: "a", runId: first.runId, state: "waiting", isNewRun: false };
-  assert.equal(await rig.settle(api.ask("run.retry", { ...own, requestId: "r" })), answer);
+  const response = { timerId: "a", runId: first.runId, state: "waiting", isNewRun: false };
+  assert.equal(await rig.settle(api.call("run.retry", { ...own, requestId: "r" })), response);
   assert.is((await rig.settle(next))[0]?.attempt, 2);
-  assert.equal(await api.ask("run.retry", { ...own, requestId: "r" }), { ...answer, state: "running" });
+  assert.equal(await api.call("run.retry", { ...own, requestId: "r" }), { ...response, state: "running" });
 });
 
 test("Kron for Python's history format includes each attempt's fencing token", async () => {
@@ -173,7 +174,7 @@ test("Kron for Python's history format includes each attempt's fencing token", a
   }
   const timer = await timerOf(api, "a");
   assert.ok(timer !== undefined);
-  const told = historyEvents(timer, await api.ask("timer.history", { id: "a" }), []);
+  const told = historyEvents(timer, await api.call("timer.history", { id: "a" }), []);
   const ofEach = (type: string) => told.filter((event) => event.type === type).map((event) => event.fencingToken);
   assert.equal([ofEach("RUN_CLAIMED"), ofEach("RUN_FAILED")], [tokens, tokens.slice(0, 2)]);
   api.close();
@@ -200,13 +201,13 @@ test("events() filters by query and tells slow or late subscribers how many even
   );
   const later = api.events({ since: events[0]?.id }, () => undefined);
   assert.equal([later.take().events.length, later.take().events.length], [1, 0]);
-  const stranger = api.events({ since: "0000-5" }, () => undefined);
-  assert.equal([stranger.take().lostCount, stranger.take().lostCount], [1, 0]);
+  const unknownCursor = api.events({ since: "0000-5" }, () => undefined);
+  assert.equal([unknownCursor.take().lostCount, unknownCursor.take().lostCount], [1, 0]);
   for (let n = 0; n < 5_000; n++)
-    void api.ask("timer.pause", { id: "a" }).then(() => api.ask("timer.resume", { id: "a" }));
+    void api.call("timer.pause", { id: "a" }).then(() => api.call("timer.resume", { id: "a" }));
   await rig.clock.settle();
   for (let n = 0; n < 9_000; n++)
-    rig.engine.ledger.propose([n % 2 === 0 ? 12 : 13, rig.engine.data.timers.reference(0)]);
+    rig.engine.logWriter.propose([n % 2 === 0 ? 12 : 13, rig.engine.data.timers.reference(0)]);
   await rig.clock.settle();
   const slow = all.take();
   assert.ok(slow.lostCount > 0 && slow.events.length === 1_000);
@@ -258,31 +259,31 @@ test("events() replays missed events after reconnecting to another process, or r
   runtime.events.subscribe(new Set(["run", "missed", "timer", "worker"]), (_, event) => {
     journal.push({ kind: "event", index: rig.engine.data.appliedIndex, event: event as never });
   });
-  let readings = 0;
-  const replay: Replay = async ({ firstIndex, lastIndex }, tell) => {
-    readings += 1;
+  let replayCount = 0;
+  const replay: Replay = async ({ firstIndex, lastIndex }, emit) => {
+    replayCount += 1;
     for (const told of journal) {
-      if (told.kind === "dropped" || (told.index >= firstIndex && told.index <= lastIndex)) tell(told);
+      if (told.kind === "dropped" || (told.index >= firstIndex && told.index <= lastIndex)) emit(told);
     }
   };
   const first = openApi(runtime, { replay });
   const reader = first.events({}, () => undefined);
-  const place = reader.position();
+  const position = reader.position();
   await rig.settle(schedule(first, "a", mail));
   assert.is(reader.position(), undefined, "there are unread events");
   const [seen] = reader.take().events;
   first.close();
 
-  await rig.settle(first.ask("timer.pause", { id: "a" }));
+  await rig.settle(first.call("timer.pause", { id: "a" }));
   await rig.settle(schedule(first, "acme␟b", mail));
   const second = openApi(runtime, { replay });
   const notified: string[] = [];
   const open = (query: EventsQuery) => second.events(query, () => notified.push(JSON.stringify(query)));
-  const readers = [{ since: place }, { since: seen?.id }, { since: place, tenant: "acme" }].map(open);
+  const readers = [{ since: position }, { since: seen?.id }, { since: position, tenant: "acme" }].map(open);
   assert.equal(readers[0]?.take(), { events: [], lostCount: 0, isExact: true });
-  await rig.settle(second.ask("timer.resume", { id: "a" }));
+  await rig.settle(second.call("timer.resume", { id: "a" }));
   await rig.clock.settle();
-  assert.is(readings, 1, "simultaneous reconnects share one replay");
+  assert.is(replayCount, 1, "simultaneous reconnects share one replay");
   assert.is(notified.length, 3);
   const allOf = (feed: EventFeed): string[] => {
     const taken = [...feed.take().events, ...feed.take().events];
@@ -293,12 +294,12 @@ test("events() replays missed events after reconnecting to another process, or r
 
   for (let n = 0; n < 20_000; n++) journal.push({ kind: "event", index: 2, event: timerEvent });
   journal.sort((one, other) => ("index" in one && "index" in other ? one.index - other.index : 0));
-  const late = open({ since: place });
+  const late = open({ since: position });
   await rig.clock.settle();
   const { lostCount, isExact } = late.take();
   assert.equal([lostCount > 8_000, isExact], [true, true]);
   journal.push({ kind: "dropped", firstIndex: 1, lastIndex: 9 });
-  const tooLate = open({ since: place });
+  const tooLate = open({ since: position });
   await rig.clock.settle();
   assert.is(tooLate.take().isExact, false);
   second.close();
@@ -345,7 +346,7 @@ test("metrics() and status() count past and current runs", async () => {
   assert.equal([events.RUN_CLAIMED, events.RUN_SUCCEEDED, workersAlive], [1, 1, 1]);
   assert.equal([latenessSeconds.sum, attemptSeconds.sum], [2, 3]);
   assert.equal([api.status().state, api.status().timers, api.status().workers], ["ready", 1, 1]);
-  const items = await api.ask("timer.history", { id: "a" });
+  const items = await api.call("timer.history", { id: "a" });
   assert.equal(
     items.map(({ outcome, workerId, fencingToken }) => [outcome, workerId, fencingToken]),
     [["SUCCEEDED", "w", claim.fencingToken]],
@@ -353,7 +354,7 @@ test("metrics() and status() count past and current runs", async () => {
   await rig.clock.advance("12s");
   const [last] = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
   assert.ok(last !== undefined);
-  await rig.settle(api.ask("timer.cancel", { id: "a" }));
+  await rig.settle(api.call("timer.cancel", { id: "a" }));
   await rig.settle(
     api.report("w", undefined, [{ ...last, outcome: "failed", error: { name: "Error", message: "no" } }]),
   );
@@ -365,8 +366,8 @@ test("rejects a time filter that is neither a string nor a number", async () => 
   const { api, rig } = open();
   await rig.settle(schedule(api, "a", mail));
   for (const since of [{ toString: 1, valueOf: 1 }, [], true] as never[]) {
-    await refuses(api.ask("timer.list", { since }), "KRON_OPTION_INVALID");
-    await refuses(api.ask("timer.history", { id: "a", since }), "KRON_OPTION_INVALID");
+    await assertRejects(api.call("timer.list", { since }), "KRON_OPTION_INVALID");
+    await assertRejects(api.call("timer.history", { id: "a", since }), "KRON_OPTION_INVALID");
   }
 });
 

@@ -1,64 +1,70 @@
 import { rejects } from "node:assert/strict";
 import { equal, is } from "uvu/assert";
-import { LeaderAnswers } from "../../../src/api/handlers/leader-handlers.ts";
+import { LeaderGuard } from "../../../src/api/handlers/leader-handlers.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("leader-only requests");
-const elsewhere = new KronError("KRON_NOT_LEADER", "Another one leads");
+const notLeader = new KronError("KRON_NOT_LEADER", "Another one leads");
 const isWritten = (result: string): boolean => result === "written";
 
 /** Creates a node that calls `caughtUp` to confirm its leadership with the cluster. */
-function node(caughtUp: (lose: () => void) => Promise<void>): { answers: LeaderAnswers; lose: () => void } {
-  let why: KronError | undefined;
+function node(caughtUp: (loseLeadership: () => void) => Promise<void>): {
+  answers: LeaderGuard;
+  loseLeadership: () => void;
+} {
+  let notLeaderError: KronError | undefined;
   const lose = (): void => {
-    why = elsewhere;
+    notLeaderError = notLeader;
   };
-  return { answers: new LeaderAnswers({ whyNotHere: () => why, caughtUp: () => caughtUp(lose) }), lose };
+  return {
+    answers: new LeaderGuard({ checkLeader: () => notLeaderError, catchUp: () => caughtUp(lose) }),
+    loseLeadership: lose,
+  };
 }
 
 test("a follower never responds from its local state", async () => {
-  const { answers, lose } = node(async () => undefined);
-  lose();
-  let asked = 0;
+  const { answers, loseLeadership } = node(async () => undefined);
+  loseLeadership();
+  let callCount = 0;
   const change = async (): Promise<string> => {
-    asked += 1;
+    callCount += 1;
     return "written";
   };
-  await rejects(answers.of(change, isWritten), elsewhere);
-  is(asked, 0);
+  await rejects(answers.run(change, isWritten), notLeader);
+  is(callCount, 0);
 });
 
 test("a write returns immediately, but a no-op or rejection first confirms leadership", async () => {
-  let questions = 0;
+  let confirmations = 0;
   const { answers } = node(async () => {
-    questions += 1;
+    confirmations += 1;
   });
   const missing = new KronError("KRON_TIMER_NOT_FOUND", "There is none");
   const unknown = new KronError("KRON_OUTCOME_UNKNOWN", "Nobody knows");
-  is(await answers.of(async () => "written", isWritten), "written");
+  is(await answers.run(async () => "written", isWritten), "written");
   await rejects(
-    answers.of(() => Promise.reject<string>(unknown), isWritten),
+    answers.run(() => Promise.reject<string>(unknown), isWritten),
     unknown,
   );
-  is(questions, 0);
-  is(await answers.of(async () => "unchanged", isWritten), "unchanged");
+  is(confirmations, 0);
+  is(await answers.run(async () => "unchanged", isWritten), "unchanged");
   await rejects(
-    answers.of(() => Promise.reject<string>(missing), isWritten),
+    answers.run(() => Promise.reject<string>(missing), isWritten),
     missing,
   );
-  is(questions, 2);
+  is(confirmations, 2);
 });
 
 test("a partitioned leader redirects its callers once it loses leadership", async () => {
   const missing = new KronError("KRON_TIMER_NOT_FOUND", "There is none");
   for (const change of [() => Promise.resolve("unchanged"), () => Promise.reject<string>(missing)]) {
-    const { answers } = node(async (lose) => {
-      lose();
+    const { answers } = node(async (loseLeadership) => {
+      loseLeadership();
       throw new KronError("KRON_DEADLINE", "No majority has answered");
     });
-    const outcome = await answers.of(change, isWritten).catch((error: unknown) => error);
-    equal(outcome, elsewhere);
+    const outcome = await answers.run(change, isWritten).catch((error: unknown) => error);
+    equal(outcome, notLeader);
   }
 });
 

@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
 import { Client, Worker } from "../../../src/client.ts";
-import { kronBeside } from "../../bin/kron-process.ts";
+import { kronAsync } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { until } from "../../support/deadline.ts";
 import { quiet } from "../../support/quiet.ts";
@@ -13,9 +13,9 @@ import { suite } from "../../support/suite.ts";
 const test = suite("global pause");
 const rig = new ServerRig();
 const dataDir = join(rig.directory, "data");
-const kron = (...words: string[]) => kronBeside([...words, "--data-dir", dataDir, "--utc"]);
+const kron = (...args: string[]) => kronAsync([...args, "--data-dir", dataDir, "--utc"]);
 
-test.after(() => rig.end());
+test.after(() => rig.dispose());
 
 test("a global pause is visible on every transport, blocks workers, and can be lifted offline", async () => {
   await rig.start();
@@ -43,8 +43,8 @@ test("a global pause is visible on every transport, blocks workers, and can be l
     /would resume.*\n.*1 during the pause: 1 to run now, 0 missed/,
   );
   match((await kron("resume", "--all")).stdout, /^resumed all timers and jobs\n/);
-  const wrong = await kron("pause", "job");
-  equal([wrong.exitCode, wrong.stderr.includes("kron timer pause job")], [2, true]);
+  const usageError = await kron("pause", "job");
+  equal([usageError.exitCode, usageError.stderr.includes("kron timer pause job")], [2, true]);
   await rig.start();
   await root.pauseAll();
   const next = new Worker(rig.address, { token: adminToken, id: "next", logger: quiet }).task("mail", () => "sent");

@@ -11,7 +11,7 @@ const test = suite("run output");
 const { path: dataDir, dispose } = logDirectory();
 const limits = { runBytes: 1 << 20, runs: 20, ageMs: 86_400_000, bytes: 1 << 26 };
 const logger = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
-const logs = new RunLogs({ dataDir, limits, clock: systemClock(), settledMs: Date.now, logger });
+const logs = new RunLogs({ dataDir, limits, clock: systemClock(), trustedNowMs: Date.now, logger });
 
 test.after(() => {
   logs.close();
@@ -19,21 +19,21 @@ test.after(() => {
 });
 
 /** Creates a service with one active run, and a writer for that run's log. */
-async function oneRun() {
+async function withActiveRun() {
   const service = new ServiceRig({ dataDir });
   let finish = (): void => undefined;
   await service.rig.add("t", { every: "1h" }, () => new Promise<void>((resolve) => (finish = resolve)));
   const triggered = await service.rig.settle(service.rig.commands.trigger("t", undefined, 0));
   const { runId } = triggered;
-  const file = logs.fileOf("t", runId);
-  const writer = new RunLogWriter(file, { attempt: 1, startedAtMs: 0, onTrouble: () => undefined });
+  const file = logs.fileFor("t", runId);
+  const writer = new RunLogWriter(file, { attempt: 1, startedAtMs: 0, onError: () => undefined });
   return { service, runId, writer, finish: () => finish() };
 }
 
 const textOf = (items: readonly unknown[]): string => Buffer.concat(items as Uint8Array[]).toString();
 
 test("streams existing output in chunks", async () => {
-  const { service, runId, writer } = await oneRun();
+  const { service, runId, writer } = await withActiveRun();
   const text = "a line of output\n".repeat(20_000);
   writer.write(Buffer.from(text));
   writer.close();
@@ -45,22 +45,22 @@ test("streams existing output in chunks", async () => {
 });
 
 test("follow streams new output until the run finishes", async () => {
-  const { service, runId, writer, finish } = await oneRun();
+  const { service, runId, writer, finish } = await withActiveRun();
   const stream = service.open("run.output", { timerId: "t", runId, follow: true });
   writer.write(Buffer.from("first\n"));
   while (!textOf(stream.items).includes("first")) await new Promise((resolve) => setImmediate(resolve));
-  is(stream.isOver, false);
+  is(stream.isClosed, false);
   writer.write(Buffer.from("last\n"));
   writer.close();
   finish();
   await service.rig.clock.advance("1s");
-  while (!stream.isOver) await new Promise((resolve) => setImmediate(resolve));
+  while (!stream.isClosed) await new Promise((resolve) => setImmediate(resolve));
   is(stream.error, undefined);
   ok(textOf(stream.items).endsWith("first\nlast\n"));
 });
 
 test("applies backpressure to a slow client and stops when it disconnects", async () => {
-  const { service, runId, writer } = await oneRun();
+  const { service, runId, writer } = await withActiveRun();
   writer.write(Buffer.alloc(300_000, "x"));
   writer.close();
   const stream = service.open("run.output", { timerId: "t", runId, follow: true }, 1);

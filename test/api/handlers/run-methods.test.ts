@@ -11,7 +11,7 @@ async function runs(service: ServiceRig, params: unknown = null) {
   return pages.flatMap((page) => page.items);
 }
 
-async function refused(promise: Promise<unknown>, code: KronErrorCode): Promise<KronError> {
+async function assertRejects(promise: Promise<unknown>, code: KronErrorCode): Promise<KronError> {
   const error: unknown = await promise.then(
     () => undefined,
     (thrown: unknown) => thrown,
@@ -21,7 +21,7 @@ async function refused(promise: Promise<unknown>, code: KronErrorCode): Promise<
 }
 
 /** Creates three runs: one running until it's aborted, one retrying, and one waiting for its first attempt. */
-async function threeRuns(): Promise<ServiceRig> {
+async function withThreeRuns(): Promise<ServiceRig> {
   const service = new ServiceRig();
   const { rig } = service;
   const untilAborted = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
@@ -35,7 +35,7 @@ async function threeRuns(): Promise<ServiceRig> {
 }
 
 test("run.list returns every unfinished run", async () => {
-  const service = await threeRuns();
+  const service = await withThreeRuns();
   const found = await runs(service);
   equal(
     found.map(({ timerId, state, attempt }) => [timerId, state, attempt]),
@@ -49,8 +49,8 @@ test("run.list returns every unfinished run", async () => {
   is(found[2]?.startedAtMs, undefined);
   is((await runs(service, { state: ["waiting", "retrying"] })).length, 2);
   is((await runs(service, { timerId: "flaky" })).length, 1);
-  await refused(runs(service, { timerId: "flakey" }), "KRON_TIMER_NOT_FOUND");
-  await refused(runs(service, { state: ["finished"] }), "KRON_OPTION_INVALID");
+  await assertRejects(runs(service, { timerId: "flakey" }), "KRON_TIMER_NOT_FOUND");
+  await assertRejects(runs(service, { state: ["finished"] }), "KRON_OPTION_INVALID");
 });
 
 test("run.list paginates thousands of runs", async () => {
@@ -66,33 +66,33 @@ test("run.list paginates thousands of runs", async () => {
 });
 
 test("run.cancel cancels pending runs and aborts active ones", async () => {
-  const service = await threeRuns();
+  const service = await withThreeRuns();
   const [running, retrying, waiting] = await runs(service);
   for (const run of [waiting, retrying]) {
     const { runId, timerId } = run ?? { runId: "", timerId: "" };
     equal(await service.call("run.cancel", { runId }), { timerId, runId, state: "cancelled" });
   }
-  const asked = await service.call("run.cancel", { runId: running?.runId });
-  equal(asked, { timerId: "busy", runId: running?.runId, state: "stopping" });
+  const response = await service.call("run.cancel", { runId: running?.runId });
+  equal(response, { timerId: "busy", runId: running?.runId, state: "stopping" });
   await service.rig.clock.settle();
   equal(await runs(service), []);
-  const ends = [...service.rig.history("busy"), ...service.rig.history("flaky")];
-  ok(ends.every(({ outcome, reason }) => outcome === "CANCELLED" && reason === "requested"));
-  is(ends.length, 3);
+  const results = [...service.rig.history("busy"), ...service.rig.history("flaky")];
+  ok(results.every(({ outcome, reason }) => outcome === "CANCELLED" && reason === "requested"));
+  is(results.length, 3);
   const next = service.rig.view("flaky").nextRunAtMs ?? 0;
   is(next - service.rig.clock.nowMs(), 60_000, "the interval restarts from the cancellation");
 });
 
 test("run.cancel rejects unknown run IDs", async () => {
-  const service = await threeRuns();
+  const service = await withThreeRuns();
   for (const runId of ["run_00000000zz", "run_1", "x", ""]) {
-    const error = await refused(service.call("run.cancel", { runId }), "KRON_RUN_NOT_FOUND");
+    const error = await assertRejects(service.call("run.cancel", { runId }), "KRON_RUN_NOT_FOUND");
     match(error.hint ?? "", /kron run list/);
   }
 });
 
 test("timer.retry starts the next attempt early", async () => {
-  const service = await threeRuns();
+  const service = await withThreeRuns();
   const [, retrying] = await runs(service);
   const answer = await service.call("timer.retry", { id: "flaky" });
   equal(answer, { timerId: "flaky", runId: retrying?.runId, state: "running", isNewRun: false });
@@ -108,14 +108,14 @@ test("timer.retry starts a new run only if the last one is dead", async () => {
     if (calls === 1) throw new Error("boom");
   });
   await service.rig.add("fine", { every: "1m" });
-  await refused(service.call("timer.retry", { id: "once" }), "KRON_TIMER_STATE");
+  await assertRejects(service.call("timer.retry", { id: "once" }), "KRON_TIMER_STATE");
   await service.rig.clock.advance("61s");
   is(service.rig.view("once").state, "dead");
   const answer = (await service.call("timer.retry", { id: "once" })) as Record<string, unknown>;
   equal([answer.timerId, answer.state, answer.isNewRun], ["once", "running", true]);
   await service.rig.clock.settle();
   is(service.rig.history("once")[0]?.outcome, "SUCCEEDED");
-  const error = await refused(service.call("timer.retry", { id: "fine" }), "KRON_TIMER_STATE");
+  const error = await assertRejects(service.call("timer.retry", { id: "fine" }), "KRON_TIMER_STATE");
   match(error.hint ?? "", /kron timer trigger/);
 });
 
@@ -127,7 +127,7 @@ test("timer.retry rejects when every slot is busy", async () => {
   await service.rig.clock.advance("61s");
   await service.rig.add("long", { after: "1s" }, () => new Promise(() => undefined));
   await service.rig.clock.advance("2s");
-  await refused(service.call("timer.retry", { id: "flaky" }), "KRON_TIMER_STATE");
+  await assertRejects(service.call("timer.retry", { id: "flaky" }), "KRON_TIMER_STATE");
   is(service.rig.view("flaky").state, "retrying");
 });
 
@@ -140,7 +140,7 @@ test("run.wait returns the result whether it's called before or after the run fi
   const entry = (await waiting) as HistoryEntry;
   equal([entry.runId, entry.outcome, entry.result], [runId, "SUCCEEDED", "done"]);
   equal(await service.call("run.wait", { id: "slow", runId }), entry);
-  await refused(service.call("run.wait", { id: "slow", runId: "run_00000000zz" }), "KRON_RUN_NOT_FOUND");
+  await assertRejects(service.call("run.wait", { id: "slow", runId: "run_00000000zz" }), "KRON_RUN_NOT_FOUND");
 });
 
 test("run.wait aborts when the caller disconnects", async () => {
@@ -150,7 +150,7 @@ test("run.wait aborts when the caller disconnects", async () => {
   const controller = new AbortController();
   const waiting = service.call("run.wait", { id: "endless", runId }, controller.signal);
   controller.abort(new KronError("KRON_CANCELLED", "Not wanted any more"));
-  await refused(waiting, "KRON_CANCELLED");
+  await assertRejects(waiting, "KRON_CANCELLED");
   is(service.runtime.events.has("run"), false, "the listener is removed");
 });
 

@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
 import type { InputOf } from "../../../src/api/contract/operations.ts";
-import { fillPage, readSearchQuery, type SearchQuery } from "../../../src/api/contract/search-query.ts";
+import { fillPage, parseSearchQuery, type SearchQuery } from "../../../src/api/contract/search-query.ts";
 import { search } from "../../../src/api/handlers/search.ts";
-import { ofTenant } from "../../../src/core/model/ids.ts";
+import { scopeToTenant } from "../../../src/core/model/ids.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import type { SearchPage } from "../../../src/core/views/views.ts";
 import { systemClock } from "../../../src/system/system.ts";
@@ -25,18 +25,18 @@ class Shop extends ServiceRig {
   }
 
   async job(id: string, options: object = {}, tenant: string | null = null): Promise<void> {
-    const given = { task: "mail", after: 0, retry: false, ...options } as ScheduleOptions;
-    await this.rig.settle(this.rig.commands.schedule(ofTenant(tenant, this.rig.registrationOf(id, given))));
+    const merged = { task: "mail", after: 0, retry: false, ...options } as ScheduleOptions;
+    await this.rig.settle(this.rig.commands.schedule(scopeToTenant(tenant, this.rig.registrationOf(id, merged))));
     await this.rig.clock.advance("1ms");
   }
 
   async page(input: InputOf<"search">): Promise<SearchPage> {
-    const members = Object.entries(input).filter(([, value]) => value !== undefined);
-    return (await this.call("search", Object.fromEntries(members))) as SearchPage;
+    const fields = Object.entries(input).filter(([, value]) => value !== undefined);
+    return (await this.call("search", Object.fromEntries(fields))) as SearchPage;
   }
 
   async ids(query: string | SearchQuery, tenant?: string): Promise<string> {
-    const { items } = await fillPage((input) => this.page(input), { ...readSearchQuery(query), tenant });
+    const { items } = await fillPage((input) => this.page(input), { ...parseSearchQuery(query), tenant });
     return items.map(({ timerId }) => timerId).join(" ");
   }
 }
@@ -49,7 +49,7 @@ async function fill({ rig }: Shop): Promise<void> {
 }
 
 test("finds a customer's failed job from three weeks ago, along with its error", async () => {
-  const shop = new Shop({ limits: { retiredMax: 2 } });
+  const shop = new Shop({ limits: { maxRetired: 2 } });
   const payload = { customer: 4711, to: "gone@example.org" };
   await shop.job("mail:1", { payload, tags: ["shop"] });
   await shop.rig.clock.advance("21d");
@@ -216,19 +216,19 @@ test("ends a page with a cursor at its time or size limit, and yields to the eve
   await fill(shop);
   let [nowMs, pageCount, turnCount] = [0, 0, 0];
   const slow = { ...systemClock(), monotonicMs: () => (nowMs += 1_000) };
-  const ask = (input: InputOf<"search">) => {
+  const fetchPage = (input: InputOf<"search">) => {
     assert.ok(pageCount++ < 100, "every page makes progress");
     setImmediate(() => turnCount++);
     return search(shop.runtime, input, never, slow);
   };
-  const { items, searchedToMs } = await fillPage(ask, { words: "j0" });
+  const { items, searchedToMs } = await fillPage(fetchPage, { words: "j0" });
   assert.equal([items.length, searchedToMs], [1, items[0]?.atMs]);
   assert.ok(pageCount > 1 && turnCount > 0);
 });
 
 test("rejects an invalid query with a helpful message", async () => {
   const shop = new Shop();
-  const wrong: readonly (readonly [query: object, message: RegExp])[] = [
+  const invalid: readonly (readonly [query: object, message: RegExp])[] = [
     [{ cursor: "7" }, /Invalid cursor/],
     [{ runId: "a1" }, /run ID such as/],
     [{ outcome: "dead" }, /outcome to be/],
@@ -238,7 +238,7 @@ test("rejects an invalid query with a helpful message", async () => {
     [{ since: "soon" }, /since to be an instant/],
     [{ words: "task:a", task: "b" }, /one task/],
   ];
-  for (const [query, message] of wrong) assert.match(await shop.ids(query).catch(String), message);
+  for (const [query, message] of invalid) assert.match(await shop.ids(query).catch(String), message);
 });
 
 test.run();

@@ -2,7 +2,7 @@ import { equal, instance, is, match, ok } from "uvu/assert";
 import type { InputOf, OutputOf } from "../../../src/api/contract/operations.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { until } from "../../support/deadline.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -13,20 +13,20 @@ type Input = InputOf<"selection.change">;
 
 /** Drives both clocks, because the search yields in real time while the log commits in virtual time. */
 async function change(service: ServiceRig, input: Input): Promise<OutputOf<"selection.change">> {
-  let isOver = false;
-  const answer = service.call("selection.change", input).finally(() => {
-    isOver = true;
+  let isDone = false;
+  const response = service.call("selection.change", input).finally(() => {
+    isDone = true;
   });
-  answer.catch(() => undefined);
-  await until(() => service.rig.clock.settle().then(() => isOver), "the change completes");
-  return (await answer) as OutputOf<"selection.change">;
+  response.catch(() => undefined);
+  await until(() => service.rig.clock.settle().then(() => isDone), "the change completes");
+  return (await response) as OutputOf<"selection.change">;
 }
 
 async function changedIds(service: ServiceRig, input: Input): Promise<string[]> {
   return (await change(service, input)).timers.filter(({ changed }) => changed).map(({ timerId }) => timerId);
 }
 
-async function refusalOf(service: ServiceRig, input: Input): Promise<KronError> {
+async function rejectionOf(service: ServiceRig, input: Input): Promise<KronError> {
   const error = await change(service, input).catch((thrown: unknown) => thrown);
   instance(error, KronError);
   return error as KronError;
@@ -87,7 +87,7 @@ test("a dry run writes nothing and lists the same timers as the real change", as
     ok(planned.length > 0, action);
     equal(await changedIds(service, { action, all: true }), planned, action);
   }
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("changes thousands of timers in one log entry, even while one keeps coming due", async () => {
@@ -101,8 +101,8 @@ test("changes thousands of timers in one log entry, even while one keeps coming 
   rig.log.isHeld = true;
   await rig.clock.advance(100);
   let changedCount = 0;
-  const changing = service.call("selection.change", { action: "cancel", prefix: "t" }).then((answer) => {
-    ({ changedCount } = answer as OutputOf<"selection.change">);
+  const changing = service.call("selection.change", { action: "cancel", prefix: "t" }).then((response) => {
+    ({ changedCount } = response as OutputOf<"selection.change">);
   });
   await until(async () => {
     await rig.clock.advance(30);
@@ -115,10 +115,10 @@ test("changes thousands of timers in one log entry, even while one keeps coming 
     .entries()
     .map(([, ...records]) => records.filter(([kind]) => kind === Kind.TIMER_CANCELLED).length);
   equal(
-    cancels.filter((one) => one > 0),
+    cancels.filter((cancelCount) => cancelCount > 0),
     [count + 1],
   );
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("retry reruns dead jobs with their payloads and starts pending retries early", async () => {
@@ -131,7 +131,7 @@ test("retry reruns dead jobs with their payloads and starts pending retries earl
   match(timers[0]?.runId ?? "", /^run_/);
   equal([timers[3]?.timerId, timers[3]?.code], ["report:a", "KRON_TIMER_STATE"]);
   equal(await changedIds(world.service, { action: "retry", all: true }), []);
-  assertAuditFindsNothing(world.rig.store.entries());
+  assertLogVerifies(world.rig.store.entries());
 });
 
 test("retry reuses the payload that a run was triggered with", async () => {
@@ -151,7 +151,7 @@ test("retry starts a callback's pending retry early", async () => {
   await rig.clock.advance("1s");
   await change(service, { action: "retry", state: ["retrying"] });
   await rig.clock.advance("1s");
-  equal(rig.account("t"), ["SUCCEEDED @0"]);
+  equal(rig.historySummary("t"), ["SUCCEEDED @0"]);
 });
 
 test("trigger honors each timer's overlap policy", async () => {
@@ -174,7 +174,7 @@ test("trigger honors each timer's overlap policy", async () => {
   equal(await trigger(), ["allow", "delay", "replace"]);
   equal(await trigger(), ["allow", "replace"]);
   equal(
-    rig.account("replace").map((line) => line.split(" ")[0]),
+    rig.historySummary("replace").map((line) => line.split(" ")[0]),
     ["CANCELLED(replaced)", "CANCELLED(replaced)"],
   );
   await change(service, { action: "cancel", all: true, abort: true });
@@ -194,7 +194,7 @@ test("resume records paused occurrences as missed unless catchUp is set, and run
   await rig.clock.advance("1s");
   equal(timers[2], { timerId: "catches", changed: false, reason: "Not paused" });
   equal(
-    ["plain", "catches", "once"].map((id) => rig.account(id)),
+    ["plain", "catches", "once"].map((id) => rig.historySummary(id)),
     [["MISSED(paused) 2x@60"], ["SUCCEEDED @60", "SUCCEEDED @120"], ["SUCCEEDED @60"]],
   );
 });
@@ -202,13 +202,13 @@ test("resume records paused occurrences as missed unless catchUp is set, and run
 test("repeating a request ID creates no extra runs", async () => {
   const { service, rig } = await shop();
   const input = { action: "trigger", prefix: "report:", requestId: "r" } as const;
-  const answers = [
+  const responses = [
     ...(await Promise.all([change(service, input), change(service, input)])),
     await change(service, input),
   ];
   await rig.clock.advance("1s");
   equal(
-    answers.map(({ changedCount }) => changedCount),
+    responses.map(({ changedCount }) => changedCount),
     [2, 2, 2],
   );
   equal([rig.history("report:a").length, rig.history("report:b").length], [1, 1]);
@@ -238,7 +238,7 @@ test("passing next as the cursor resumes after the timers already changed", asyn
   equal(await pagesOf({ action: "trigger", prefix: "report:", limit: 1 }), ["report:a", "report:b"]);
   const ids = ["report:b", "mail:fine", "report:a"];
   equal(await pagesOf({ action: "trigger", ids, limit: 2, dryRun: true }), ["report:b,mail:fine", "report:a"]);
-  match((await refusalOf(service, { action: "trigger", ids, cursor: "mail:dns" })).message, "Invalid cursor");
+  match((await rejectionOf(service, { action: "trigger", ids, cursor: "mail:dns" })).message, "Invalid cursor");
 });
 
 test("an invalid, unknown or oversized selection changes nothing", async () => {
@@ -246,18 +246,18 @@ test("an invalid, unknown or oversized selection changes nothing", async () => {
   const ids = Array.from({ length: 10_001 }, (_, at) => `many:${at}`);
   await rig.settle(Promise.all(ids.map((id) => rig.schedule(id, { every: "1h" }, () => undefined))));
   const before = rig.engine.data.appliedIndex;
-  is((await refusalOf(service, { action: "cancel", tags: [] })).code, "KRON_OPTION_INVALID");
+  is((await rejectionOf(service, { action: "cancel", tags: [] })).code, "KRON_OPTION_INVALID");
   match(
-    (await refusalOf(service, { action: "pause", prefix: "r", abort: true })).message,
+    (await rejectionOf(service, { action: "pause", prefix: "r", abort: true })).message,
     "abort only applies to cancel",
   );
   match(
-    (await refusalOf(service, { action: "pause", prefix: "r", catchUp: true })).message,
+    (await rejectionOf(service, { action: "pause", prefix: "r", catchUp: true })).message,
     "catchUp only applies to resume",
   );
-  is((await refusalOf(service, { action: "cancel", ids: ["report:a", "reprot:b"] })).code, "KRON_TIMER_NOT_FOUND");
+  is((await rejectionOf(service, { action: "cancel", ids: ["report:a", "reprot:b"] })).code, "KRON_TIMER_NOT_FOUND");
   is(
-    (await refusalOf(service, { action: "cancel", prefix: "many:" })).message,
+    (await rejectionOf(service, { action: "cancel", prefix: "many:" })).message,
     "too large for one change: 10001 timers (limit: 10000)",
   );
   is(rig.engine.data.appliedIndex, before);

@@ -16,9 +16,9 @@ function open() {
   const api = openApi(runtime);
   /** Resolves with "ok", or with the error code. */
   const settle = (call: Promise<unknown>) => rig.settle(call.then(() => "ok", codeOf));
-  const schedule = (options: Record<string, unknown>) => api.ask("timer.schedule", { id, options });
-  const trigger = (payload?: string) => api.ask("timer.trigger", { id, payload, targets: ["task"] });
-  const commandPayloads = () => rig.targets.attempts.map(({ order }) => order.payload);
+  const schedule = (options: Record<string, unknown>) => api.call("timer.schedule", { id, options });
+  const trigger = (payload?: string) => api.call("timer.trigger", { id, payload, targets: ["task"] });
+  const commandPayloads = () => rig.targets.attempts.map(({ spec }) => spec.payload);
   return { rig, api, settle, schedule, trigger, commandPayloads };
 }
 
@@ -28,7 +28,7 @@ test("a task timer can't become a command while a run has its own payload", asyn
   const { runId } = await rig.settle(trigger("injected"));
   const code = await settle(schedule(command));
   assert.equal([code, commandPayloads()], ["KRON_TIMER_STATE", []]);
-  await rig.settle(api.ask("run.cancel", { runId }));
+  await rig.settle(api.call("run.cancel", { runId }));
   await rig.settle(trigger());
   assert.is(await settle(schedule(command)), "ok");
   assert.equal(commandPayloads(), [undefined]);
@@ -46,7 +46,7 @@ test("a job's payload doesn't reach a command that takes over its ID", async () 
   rig.task("slow", () => new Promise(() => undefined));
   await rig.settle(schedule({ after: 0, task: "slow", payload: "injected" }));
   assert.is(await settle(schedule(command)), "KRON_TIMER_STATE");
-  await rig.settle(api.ask("timer.cancel", { id }));
+  await rig.settle(api.call("timer.cancel", { id }));
   assert.is(await settle(schedule(command)), "KRON_TIMER_STATE");
   assert.equal(commandPayloads(), []);
 });
@@ -56,9 +56,9 @@ test("a task's dead run can't be retried as a command, even during the change", 
   rig.task("failing", () => Promise.reject(new Error("Failed")));
   await rig.settle(schedule({ every: "1h", task: "failing", retry: false }));
   await rig.settle(trigger("injected"));
-  const code = await settle(Promise.all([schedule(command), api.ask("timer.retry", { id })]));
+  const code = await settle(Promise.all([schedule(command), api.call("timer.retry", { id })]));
   assert.equal([code, commandPayloads()], ["KRON_TIMER_STATE", []]);
-  const { timers } = await rig.settle(api.ask("selection.change", { action: "retry", ids: [id] }));
+  const { timers } = await rig.settle(api.call("selection.change", { action: "retry", ids: [id] }));
   assert.equal([timers[0]?.code, commandPayloads()], ["KRON_TIMER_STATE", []]);
 });
 

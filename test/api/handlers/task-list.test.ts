@@ -19,7 +19,7 @@ test("task.list shows each task's processes and its waiting, running, retrying a
     return payload;
   });
   rig.task("idle", () => undefined);
-  rig.engine.ledger.propose([Kind.WORKER_REGISTERED, "acme\u241fw", ["mail"], 60_000]);
+  rig.engine.logWriter.propose([Kind.WORKER_REGISTERED, "acme\u241fw", ["mail"], 60_000]);
   const jobs = ["hang", "hang", "never", "later", "done"].map((payload) => ({ task: "mail", payload }));
   await service.call("job.enqueue", { jobs: [...jobs, { task: "print" }] });
   await rig.add("tomorrow", { after: "1d", task: "print" });

@@ -1,6 +1,6 @@
 import { equal, is, ok } from "uvu/assert";
 import type { Page } from "../../../src/api/contract/results.ts";
-import { wholeList } from "../../../src/api/handlers/reads.ts";
+import { listAll } from "../../../src/api/handlers/reads.ts";
 import type { TimerRow } from "../../../src/core/views/views.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
@@ -119,34 +119,34 @@ test("rejects invalid parameters and suggests corrections", async () => {
 test("adding or removing timers during a scan doesn't affect the others", async () => {
   const service = await withTimers(2_000);
   const stream = service.open("timer.list", null, 1);
-  while (stream.items.length < 1) await turn();
+  while (stream.items.length < 1) await nextTick();
   is(stream.credit, 0, "the stream is out of credit");
   await service.rig.settle(Promise.all([0, 600, 1_999].map((i) => service.rig.commands.cancel(`timer-${i}`, false))));
   await service.rig.add("late", { every: "1h" });
-  while (!stream.isOver) {
+  while (!stream.isClosed) {
     stream.grant(1);
-    await turn();
+    await nextTick();
   }
   const ids = idsOf(stream.items as TimerPage[]);
   is(new Set(ids).size, ids.length);
-  const stayed = Array.from({ length: 2_000 }, (_, i) => `timer-${i}`);
-  ok(stayed.every((id) => ids.includes(id)));
+  const originalIds = Array.from({ length: 2_000 }, (_, i) => `timer-${i}`);
+  ok(originalIds.every((id) => ids.includes(id)));
 });
 
 test("stops scanning when the client disconnects", async () => {
   const service = await withTimers(2_000);
   const stream = service.open("timer.list", null, 1);
-  while (stream.items.length < 1) await turn();
+  while (stream.items.length < 1) await nextTick();
   stream.cancel();
   stream.credit = 100;
-  for (let turns = 0; turns < 10; turns++) await turn();
+  for (let turns = 0; turns < 10; turns++) await nextTick();
   is(stream.items.length, 1);
 });
 
 test("in-process results share identical options objects, but not across different at values", async () => {
   const service = await withTimers(501);
   for (const year of [2090, 2091]) await service.rig.add(`at ${year}`, { at: `${year}-01-01T00:00:00.000Z` });
-  const own = await wholeList(service.runtime, "timer.list", {});
+  const own = await listAll(service.runtime, "timer.list", {});
   const [first, second, ...others] = own.map(({ timer }) => timer.options);
   equal([first?.at, second?.at], ["2090-01-01T00:00:00.000Z", "2091-01-01T00:00:00.000Z"]);
   is(new Set(others).size, 1);
@@ -154,7 +154,7 @@ test("in-process results share identical options objects, but not across differe
   equal(rowsOf(await list(service)), own);
 });
 
-function turn(): Promise<void> {
+function nextTick(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 

@@ -6,7 +6,12 @@ import { suite } from "../../support/suite.ts";
 const test = suite("timer operations");
 
 /** Asserts that the call rejects with `code`, and returns the error's message and hint. */
-async function refusal(service: ServiceRig, name: string, params: unknown, code: KronErrorCode): Promise<string> {
+async function rejectionMessage(
+  service: ServiceRig,
+  name: string,
+  params: unknown,
+  code: KronErrorCode,
+): Promise<string> {
   try {
     await service.call(name, params);
   } catch (error) {
@@ -28,12 +33,15 @@ test("suggests the closest match for an unknown ID", async () => {
   const service = new ServiceRig();
   await service.rig.add("nightly", { every: "1h" });
   for (const name of ["timer.get", "timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.next"]) {
-    const said = await refusal(service, name, { id: "nigthly" }, "KRON_TIMER_NOT_FOUND");
-    is(said, 'Timer "nigthly" not found; Did you mean "nightly"?', name);
+    const message = await rejectionMessage(service, name, { id: "nigthly" }, "KRON_TIMER_NOT_FOUND");
+    is(message, 'Timer "nigthly" not found; Did you mean "nightly"?', name);
   }
-  match(await refusal(service, "timer.get", { id: "?" }, "KRON_TIMER_NOT_FOUND"), /`kron timer list`/);
-  match(await refusal(service, "timer.get", { id: 5 }, "KRON_OPTION_INVALID"), /Expected id to be a string, got 5/);
-  match(await refusal(service, "timer.get", null, "KRON_OPTION_INVALID"), /got undefined/);
+  match(await rejectionMessage(service, "timer.get", { id: "?" }, "KRON_TIMER_NOT_FOUND"), /`kron timer list`/);
+  match(
+    await rejectionMessage(service, "timer.get", { id: 5 }, "KRON_OPTION_INVALID"),
+    /Expected id to be a string, got 5/,
+  );
+  match(await rejectionMessage(service, "timer.get", null, "KRON_OPTION_INVALID"), /got undefined/);
 });
 
 test("pause, resume and cancel change existing timers", async () => {
@@ -45,16 +53,16 @@ test("pause, resume and cancel change existing timers", async () => {
   equal(await service.call("timer.resume", { id: "a" }), { timerId: "a", changed: true });
   equal(await service.call("timer.cancel", { id: "a" }), { timerId: "a", changed: true });
   is(service.rig.view("a").state, "cancelled");
-  match(await refusal(service, "timer.cancel", { id: "a", abort: "yes" }, "KRON_OPTION_INVALID"), /abort/);
+  match(await rejectionMessage(service, "timer.cancel", { id: "a", abort: "yes" }, "KRON_OPTION_INVALID"), /abort/);
 });
 
 test("a change sent right after a timer's creation waits for the creation", async () => {
   const service = new ServiceRig();
   const options = { every: "1h", command: ["true"] };
-  const answers = ["schedule", "pause"].map((what) =>
+  const responses = ["schedule", "pause"].map((what) =>
     service.call(`timer.${what}`, what === "pause" ? { id: "a" } : { id: "a", options }),
   );
-  equal(await Promise.all(answers), [
+  equal(await Promise.all(responses), [
     { timerId: "a", action: "created" },
     { timerId: "a", changed: true },
   ]);
@@ -81,9 +89,12 @@ test("trigger can override the payload", async () => {
   const service = new ServiceRig();
   const payloads: unknown[] = [];
   await service.rig.add("a", { every: "1h", payload: { own: 1 } }, ({ payload }) => payloads.push(payload));
-  const answer = (await service.call("timer.trigger", { id: "a", payload: { mine: [1n] } })) as Record<string, unknown>;
-  equal([answer.timerId, answer.state], ["a", "running"]);
-  match(String(answer.runId), /^run_[0-9a-z]{10}$/);
+  const response = (await service.call("timer.trigger", { id: "a", payload: { mine: [1n] } })) as Record<
+    string,
+    unknown
+  >;
+  equal([response.timerId, response.state], ["a", "running"]);
+  match(String(response.runId), /^run_[0-9a-z]{10}$/);
   await service.call("timer.trigger", { id: "a" });
   equal(payloads, [{ mine: [1n] }, { own: 1 }]);
 });
@@ -95,12 +106,17 @@ test("schedule accepts timers with a target and rejects callbacks with a hint", 
   equal(await service.call("timer.schedule", { id: "c", options }), { timerId: "c", action: "unchanged" });
   const changed = { ...options, cron: "5 * * * *" };
   equal(await service.call("timer.schedule", { id: "c", options: changed }), { timerId: "c", action: "updated" });
-  const said = await refusal(service, "timer.schedule", { id: "d", options: { every: "1h" } }, "KRON_OPTION_INVALID");
-  match(said, /module, command or http.*Only an app /);
+  const message = await rejectionMessage(
+    service,
+    "timer.schedule",
+    { id: "d", options: { every: "1h" } },
+    "KRON_OPTION_INVALID",
+  );
+  match(message, /module, command or http.*Only an app /);
   const bad = { id: "d", options: { cron: "99 * * * *", command: ["x"] } };
-  match(await refusal(service, "timer.schedule", bad, "KRON_CRON_INVALID"), /minute/);
-  await refusal(service, "timer.schedule", { id: " ", options }, "KRON_ID_INVALID");
-  await refusal(service, "timer.schedule", { id: "d" }, "KRON_OPTION_INVALID");
+  match(await rejectionMessage(service, "timer.schedule", bad, "KRON_CRON_INVALID"), /minute/);
+  await rejectionMessage(service, "timer.schedule", { id: " ", options }, "KRON_ID_INVALID");
+  await rejectionMessage(service, "timer.schedule", { id: "d" }, "KRON_OPTION_INVALID");
 });
 
 test("next returns the requested number of due times", async () => {
@@ -112,7 +128,7 @@ test("next returns the requested number of due times", async () => {
   ok(next.every((atMs, i) => i === 0 || atMs - (next[i - 1] ?? 0) === 3_600_000));
   is(((await service.call("timer.next", { id: "hourly" })) as number[]).length, 10);
   is(((await service.call("timer.next", { id: "once", count: 3 })) as number[]).length, 1);
-  await refusal(service, "timer.next", { id: "once", count: 10_001 }, "KRON_OPTION_INVALID");
+  await rejectionMessage(service, "timer.next", { id: "once", count: 10_001 }, "KRON_OPTION_INVALID");
 });
 
 test("job.enqueue is atomic and deduplicates by ID", async () => {
@@ -122,14 +138,14 @@ test("job.enqueue is atomic and deduplicates by ID", async () => {
   equal([a, other?.action], [{ timerId: "a", action: "created" }, "created"]);
   match(other?.timerId ?? "", /^mail:[\w-]{12}$/);
   equal(await service.call("job.enqueue", { jobs: jobs.slice(0, 1) }), [{ timerId: "a", action: "unchanged" }]);
-  const half = [
+  const partlyInvalid = [
     { task: "mail", id: "b" },
     { task: "mail", timeout: "soon" },
   ];
-  match(await refusal(service, "job.enqueue", { jobs: half }, "KRON_DURATION_INVALID"), /timeout/);
-  match(await refusal(service, "timer.get", { id: "b" }, "KRON_TIMER_NOT_FOUND"), /"b"/);
+  match(await rejectionMessage(service, "job.enqueue", { jobs: partlyInvalid }, "KRON_DURATION_INVALID"), /timeout/);
+  match(await rejectionMessage(service, "timer.get", { id: "b" }, "KRON_TIMER_NOT_FOUND"), /"b"/);
   match(
-    await refusal(service, "job.enqueue", null, "KRON_OPTION_INVALID"),
+    await rejectionMessage(service, "job.enqueue", null, "KRON_OPTION_INVALID"),
     /an array of at most 1000 items, got undefined/,
   );
 });

@@ -77,7 +77,7 @@ test("with begin, events reports the starting log index and each event's index",
   await Promise.resolve();
   service.runtime.events.emit("writable", true);
   await service.rig.settle(service.rig.commands.pause("a"));
-  service.rig.engine.ledger.propose([Kind.WORKER_REGISTERED, "w", ["mail"], 1_000]);
+  service.rig.engine.logWriter.propose([Kind.WORKER_REGISTERED, "w", ["mail"], 1_000]);
   await service.rig.clock.settle();
   const [begin, ...items] = stream.items as (FeedItem & { readonly index?: number })[];
   equal(begin, { kind: "begin", index });
@@ -99,9 +99,9 @@ test("sends log lines and progress even if their fields can't be serialized", ()
   const base = { timerId: "a", runId: "run_0", attempt: 1, atMs: 5 };
   return Promise.resolve().then(() => {
     const { events } = service.runtime;
-    const around: { self?: unknown } = {};
-    around.self = around;
-    events.emit("log", { ...base, level: "info", message: "half \ud800", fields: around });
+    const circular: { self?: unknown } = {};
+    circular.self = circular;
+    events.emit("log", { ...base, level: "info", message: "half \ud800", fields: circular });
     events.emit("log", { ...base, level: "warn", message: "plain", fields: { at: [1] } });
     events.emit("progress", { ...base, fraction: 0.5, note: "\udc00" });
     events.emit("writable", false);

@@ -2,15 +2,15 @@
 
 import * as assert from "uvu/assert";
 import type { ServedRuntime } from "../../../src/api/handlers/served-runtime.ts";
-import { idsMax, packRegistration } from "../../../src/api/workers/app-requests.ts";
-import { readRegistration } from "../../../src/engine/commands/registration.ts";
+import { maxIdsPerRequest, packRegistration } from "../../../src/api/workers/app-requests.ts";
+import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { Kron } from "../../../src/index.ts";
 import { IpcClient, type IpcClientOptions } from "../../../src/ipc/client.ts";
 import type { IpcPeer } from "../../../src/ipc/methods.ts";
 import type { Link } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { newAppId } from "../../../src/runtime/attached/app-processes.ts";
+import { createAppId } from "../../../src/runtime/attached/app-processes.ts";
 import { lazyMethods } from "../../../src/runtime/local/serve.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
@@ -22,14 +22,14 @@ import { suite } from "../../support/suite.ts";
 const test = suite("attached app protocol");
 
 const dataDir = scratchDirectory();
-const holder = new Kron({ dataDir, logger: quiet, snapshot: "file" });
+const leader = new Kron({ dataDir, logger: quiet, snapshot: "file" });
 const clients: IpcClient[] = [];
-const tuple = packRegistration(read("t", { cron: "0 9 * * *", payload: { n: 1 } }), 0);
+const tuple = packRegistration(parse("t", { cron: "0 9 * * *", payload: { n: 1 } }), 0);
 
-test.before(() => holder.start());
+test.before(() => leader.start());
 test.after(async () => {
   await Promise.all(clients.map((client) => client.close()));
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("app.attach must be sent once, before any other app request", async () => {
@@ -37,8 +37,8 @@ test("app.attach must be sent once, before any other app request", async () => {
   for (const method of ["app.schedule", "app.register", "app.ready", "app.drain"]) {
     assert.is(await codeOf(() => client.call(method, null)), "KRON_IPC_PROTOCOL", method);
   }
-  await client.link("app.attach", request());
-  assert.is(await codeOf(() => client.link("app.attach", request())), "KRON_IPC_PROTOCOL");
+  await client.link("app.attach", attachParams());
+  assert.is(await codeOf(() => client.link("app.attach", attachParams())), "KRON_IPC_PROTOCOL");
   // The service is loaded now, so this exercises its own check that the connection has attached.
   const other = await connect();
   assert.is(await codeOf(() => other.call("app.ready")), "KRON_IPC_PROTOCOL");
@@ -53,8 +53,8 @@ test("connections that arrive while the service is loading share one instance", 
   const attach = lazyMethods(runtime, quiet).get("app.attach");
   assert.ok(attach?.kind === "link");
   // Both requests are invalid, so the service rejects them.
-  const asked = [1, 2].map(() => attach.open("nobody", {} as Link, {} as IpcPeer));
-  for (const answer of asked) assert.is(await codeOf(async () => answer), "KRON_IPC_PROTOCOL");
+  const responses = [1, 2].map(() => attach.open("nobody", {} as Link, {} as IpcPeer));
+  for (const response of responses) assert.is(await codeOf(async () => response), "KRON_IPC_PROTOCOL");
   assert.is(services, 1);
 });
 
@@ -65,12 +65,12 @@ test("validates app.attach parameters", async () => {
     "x",
     [],
     {},
-    { ...request(), id: "worker" },
-    { ...request(), id: newAppId() + "n".repeat(200) },
-    { ...request(), tokens: ["1"] },
-    { ...request(), key: 1, instance: 0 },
-    { ...request(), key: "k", instance: "0" },
-    { ...request(), key: "k".repeat(101), instance: 0 },
+    { ...attachParams(), id: "worker" },
+    { ...attachParams(), id: createAppId() + "n".repeat(200) },
+    { ...attachParams(), tokens: ["1"] },
+    { ...attachParams(), key: 1, instance: 0 },
+    { ...attachParams(), key: "k", instance: "0" },
+    { ...attachParams(), key: "k".repeat(101), instance: 0 },
   ]) {
     assert.is(await codeOf(() => client.link("app.attach", params)), "KRON_IPC_PROTOCOL", JSON.stringify(params));
   }
@@ -94,33 +94,33 @@ test("validates an attached app's registration like a local one", async () => {
   ];
   for (const [params, code] of codes) assert.is(await codeOf(() => client.call("app.schedule", params)), code);
   assert.equal(await client.call("app.schedule", tuple), { timerId: "t", action: "created" });
-  assert.equal((await holder.status("t"))?.payload, { n: 1 });
+  assert.equal((await leader.status("t"))?.payload, { n: 1 });
 });
 
 test("app.register accepts active timers and returns the IDs it doesn't recognize", async () => {
   const client = await attach();
-  await holder.schedule("here", { every: "1h" }, () => "here");
-  await holder.schedule("over", { every: "1h" }, () => "here");
-  await holder.cancel("over");
+  await leader.schedule("here", { every: "1h" }, () => "here");
+  await leader.schedule("over", { every: "1h" }, () => "here");
+  await leader.cancel("over");
   assert.equal(await client.call("app.register", { ids: ["here", "over", "none"] }), { unknown: ["over", "none"] });
-  for (const ids of [undefined, "here", [5], Array(idsMax + 1).fill("here")]) {
+  for (const ids of [undefined, "here", [5], Array(maxIdsPerRequest + 1).fill("here")]) {
     assert.is(await codeOf(() => client.call("app.register", { ids: ids ?? null })), "KRON_IPC_PROTOCOL");
   }
 });
 
 test("a disconnecting app loses its active run and takes no new ones after draining", async () => {
   const client = await attach();
-  await client.call("app.schedule", packRegistration(read("away", { every: "1h" }), 0));
+  await client.call("app.schedule", packRegistration(parse("away", { every: "1h" }), 0));
   await client.call("app.ready", { concurrency: 1 });
   const lost = new Promise((resolve) =>
-    holder.on("run", ({ type, timerId }) => {
+    leader.on("run", ({ type, timerId }) => {
       if (type === "RUN_LOST" && timerId === "away") resolve(undefined);
     }),
   );
   // The client never responds on this link, so the run stays active.
-  await holder.trigger("away");
+  await leader.trigger("away");
   await client.call("app.drain");
-  const { state } = await holder.trigger("away");
+  const { state } = await leader.trigger("away");
   assert.is(state, "waiting", "a draining app takes no new runs");
   await client.close();
   await lost;
@@ -130,12 +130,12 @@ test("a disconnecting app loses its active run and takes no new ones after drain
 test.run();
 
 /** Returns `app.attach` parameters for a local process that doesn't exist. */
-function request(): object {
-  return { id: newAppId().replace(`/${process.pid}/`, `/${2 ** 22 + 1}/`), tokens: [], format: 1 };
+function attachParams(): object {
+  return { id: createAppId().replace(`/${process.pid}/`, `/${2 ** 22 + 1}/`), tokens: [], format: 1 };
 }
 
-function read(id: string, options: object) {
-  return readRegistration(id, options, new Recurrences(systemZones()), 1_700_000_000_000);
+function parse(id: string, options: object) {
+  return parseRegistration(id, options, new Recurrences(systemZones()), 1_700_000_000_000);
 }
 
 async function connect(): Promise<IpcClient> {
@@ -147,6 +147,6 @@ async function connect(): Promise<IpcClient> {
 
 async function attach(): Promise<IpcClient> {
   const client = await connect();
-  await client.link("app.attach", request());
+  await client.link("app.attach", attachParams());
   return client;
 }

@@ -7,7 +7,7 @@ import { viewRun } from "../../../src/engine/views.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
-import { nameOf, WorkerRig } from "../../support/worker-rig.ts";
+import { attemptRefOf, WorkerRig } from "../../support/worker-rig.ts";
 
 const test = suite("worker API");
 
@@ -37,18 +37,18 @@ test("claim() long-polls, and a due run goes straight to the longest-waiting wor
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { every: "10s", task: "mail" });
-  const answers: string[] = [];
+  const responses: string[] = [];
   const ask = (name: string, tasks: string[]) =>
-    work.ask(name, { waitMs: 60_000, tasks }).then((claims) => {
-      answers.push(`${name} ${claims.length}@${(rig.clock.nowMs() - Date.parse("2026-01-01")) / 1_000}`);
+    work.requestWork(name, { waitMs: 60_000, tasks }).then((claims) => {
+      responses.push(`${name} ${claims.length}@${(rig.clock.nowMs() - Date.parse("2026-01-01")) / 1_000}`);
     });
   const all = [ask("other", ["print"]), ask("first", ["print", "mail"]), ask("second", ["mail"])];
   await rig.clock.advance("10s");
-  assert.equal(answers, ["first 1@10"]);
+  assert.equal(responses, ["first 1@10"]);
   await rig.clock.advance("60s");
   await Promise.all(all);
   // The first worker let its lease expire, so the run moved to the second.
-  assert.equal(answers, ["first 1@10", "second 1@40", "other 0@60"]);
+  assert.equal(responses, ["first 1@10", "second 1@40", "other 0@60"]);
 });
 
 test("an expired lease retries the run immediately and invalidates the old fencing token", async () => {
@@ -65,8 +65,8 @@ test("an expired lease retries the run immediately and invalidates the old fenci
   const claim = await work.claimOne("w");
   assert.equal([claim.runId, claim.attempt, claim.idempotencyKey], [lost.runId, 2, lost.idempotencyKey]);
   assert.ok(claim.fencingToken > lost.fencingToken);
-  assert.equal(await work.report("frozen", { ...nameOf(lost), outcome: "succeeded" }), ["not-owner"]);
-  assert.equal(await work.report("w", { ...nameOf(lost), outcome: "succeeded" }), ["stale-token"]);
+  assert.equal(await work.report("frozen", { ...attemptRefOf(lost), outcome: "succeeded" }), ["not-owner"]);
+  assert.equal(await work.report("w", { ...attemptRefOf(lost), outcome: "succeeded" }), ["stale-token"]);
   assert.equal(await work.fail("w", claim), ["ok"]);
   const [row] = rig.history("t");
   assert.is(row?.outcome, "DEAD");
@@ -108,8 +108,8 @@ test("a worker with an expired lease gets no runs from its pending poll", async 
   await rig.add("t", { after: "1s", task: "mail", retry: { maxAttempts: 2, backoff: "fixed", base: "1s" } });
   await rig.clock.advance("1s");
   await work.claimOne("frozen");
-  const frozen = work.ask("frozen", { waitMs: 60_000 });
-  const alive = work.ask("alive", { waitMs: 60_000 });
+  const frozen = work.requestWork("frozen", { waitMs: 60_000 });
+  const alive = work.requestWork("alive", { waitMs: 60_000 });
   await rig.clock.advance("40s");
   assert.is((await frozen).length, 0);
   assert.is((await alive)[0]?.attempt, 2);
@@ -119,12 +119,12 @@ test("re-registering with a shorter lease also applies to a worker's current run
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail" });
-  const introduce = (leaseMs: number) =>
+  const register = (leaseMs: number) =>
     rig.settle(work.api.registerWorker({ id: "w", tenant: null, tasks: ["mail"], leaseMs }));
-  await introduce(3_600_000);
+  await register(3_600_000);
   await work.claimOne("w");
   await rig.clock.advance("1m");
-  await introduce(10_000);
+  await register(10_000);
   await rig.clock.advance("9s");
   assert.is(rig.view("t").state, "running", "registering counts as a heartbeat");
   await rig.clock.advance("2s");
@@ -138,13 +138,13 @@ test("re-registering with a shorter lease also applies to a worker's current run
 test("workers that went unresponsive while the disk was full are marked lost once it's writable", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
-  const introduce = (id: string, tasks: string[]) =>
+  const register = (id: string, tasks: string[]) =>
     rig.settle(work.api.registerWorker({ id, tenant: null, tasks, leaseMs: 30_000 }));
-  for (const id of ["back", "gone"]) await introduce(id, ["mail"]);
+  for (const id of ["back", "gone"]) await register(id, ["mail"]);
   rig.log.isFull = true;
   await rig.clock.advance("31s");
   rig.log.isFull = false;
-  await introduce("back", ["mail", "print"]);
+  await register("back", ["mail", "print"]);
   await rig.clock.advance("10s");
   assert.equal(
     (await work.api.workers()).map(({ id, state }) => `${id} ${state}`),
@@ -173,12 +173,12 @@ test("runs claimed by a disconnected worker go to other workers", async () => {
   const work = new WorkerRig(rig);
   await rig.add("t", { every: "10s", task: "mail" });
   const gone = new AbortController();
-  const waiting = work.ask("gone", { waitMs: 60_000, signal: gone.signal });
+  const waiting = work.requestWork("gone", { waitMs: 60_000, signal: gone.signal });
   gone.abort();
   assert.equal(await rig.settle(waiting), []);
   await rig.clock.advance("10s");
   const late = new AbortController();
-  const claiming = work.ask("late", { signal: late.signal });
+  const claiming = work.requestWork("late", { signal: late.signal });
   // Abort while the claim is being written to the log.
   queueMicrotask(() => queueMicrotask(() => queueMicrotask(() => late.abort())));
   assert.equal(await rig.settle(claiming), []);
@@ -207,9 +207,9 @@ test("repeating a claim() request ID omits runs that are being released", async 
   const claim = await work.claimOne("w", { requestId: "r" });
   rig.log.isHeld = true;
   // The connection drops before the response arrives, and the worker retries on a new one.
-  const released = work.report("w", { ...nameOf(claim), outcome: "released" });
+  const released = work.report("w", { ...attemptRefOf(claim), outcome: "released" });
   await rig.clock.settle();
-  const again = work.ask("w", { requestId: "r" });
+  const again = work.requestWork("w", { requestId: "r" });
   await rig.clock.settle();
   rig.log.release();
   assert.equal([await released, await rig.settle(again)], [["ok"], []]);
@@ -225,8 +225,8 @@ test("a duplicate claim() sent while the first is in flight gets the same respon
   await rig.clock.advance("10s");
   const running = await work.claimOne("other", { tasks: ["print"] });
   rig.log.isHeld = true;
-  const wish = { tasks: ["mail", "print"], requestId: "r" };
-  const [first, again] = [work.ask("w", wish), work.ask("w", { ...wish, waitMs: 60_000 })];
+  const request = { tasks: ["mail", "print"], requestId: "r" };
+  const [first, again] = [work.requestWork("w", request), work.requestWork("w", { ...request, waitMs: 60_000 })];
   await rig.clock.settle();
   rig.log.release();
   const claims = await rig.settle(first);
@@ -247,7 +247,7 @@ test("repeating a report() request ID accepts the remaining results, across mult
   const send = async (count: number): Promise<number> => {
     const reports = claims
       .slice(0, count)
-      .map((claim) => ({ ...nameOf(claim), outcome: "succeeded", result }) as const);
+      .map((claim) => ({ ...attemptRefOf(claim), outcome: "succeeded", result }) as const);
     const results = await rig.settle(work.api.report("w", undefined, reports, "r"));
     return results.filter(({ ok }) => ok).length;
   };
@@ -268,7 +268,7 @@ test("claim() distributes due runs among the waiting workers", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   for (let n = 0; n < 6; n++) await rig.add(`t${n}`, { every: "10s", task: "mail" });
-  const all = ["a", "b", "c"].map((name) => work.ask(name, { max: 6, waitMs: 60_000 }));
+  const all = ["a", "b", "c"].map((name) => work.requestWork(name, { max: 6, waitMs: 60_000 }));
   await rig.clock.advance("10s");
   assert.equal(
     (await Promise.all(all)).map(({ length }) => length),
@@ -283,9 +283,9 @@ test("a worker is told to stop a cancelled or timed-out run, and gets its grace 
   await rig.add("u", { after: 0, task: "mail", grace: "5s" });
   const claims = await work.claim("w", { max: 2 });
   await rig.clock.advance("10s");
-  const told = await rig.settle(work.api.heartbeat("w", null));
+  const response = await rig.settle(work.api.heartbeat("w", null));
   assert.equal(
-    told.stop.map(({ reason }) => reason),
+    response.stop.map(({ reason }) => reason),
     ["timeout"],
   );
   await rig.clock.advance("5s");
@@ -294,7 +294,7 @@ test("a worker is told to stop a cancelled or timed-out run, and gets its grace 
   assert.ok(second !== undefined);
   await rig.settle(rig.commands.cancel("u", true));
   const { stop } = await rig.settle(work.api.heartbeat("w", null));
-  assert.equal(stop, [{ ...nameOf(second), reason: "timer-cancelled" }]);
+  assert.equal(stop, [{ ...attemptRefOf(second), reason: "timer-cancelled" }]);
   assert.equal(await work.fail("w", second), ["ok"]);
   assert.is(rig.history("u")[0]?.outcome, "CANCELLED");
 });
@@ -306,7 +306,7 @@ test("a cancelled run isn't reassigned when it's released", async () => {
   const claim = await work.claimOne("w");
   const { state } = await new RunCommands(rig.engine, rig.commands, rig.source).cancel(claim.runId);
   assert.is(state, "stopping");
-  assert.equal(await work.report("w", { ...nameOf(claim), outcome: "released" }), ["ok"]);
+  assert.equal(await work.report("w", { ...attemptRefOf(claim), outcome: "released" }), ["ok"]);
   assert.equal(await work.claim("other"), []);
   assert.equal([rig.history("t")[0]?.outcome, rig.history("t")[0]?.reason], ["CANCELLED", "requested"]);
   assert.equal(checkState(rig.engine.data), []);
@@ -320,11 +320,11 @@ test("heartbeat() renews only the leases of the runs that the worker lists", asy
   assert.ok(a !== undefined && b !== undefined);
   for (let n = 0; n < 3; n++) {
     await rig.clock.advance("15s");
-    await rig.settle(work.api.heartbeat("w", null, [{ ...nameOf(a), progress: n }], [a.runId]));
+    await rig.settle(work.api.heartbeat("w", null, [{ ...attemptRefOf(a), progress: n }], [a.runId]));
   }
   assert.equal([rig.view("a").state, rig.view("b").state], ["running", "retrying"]);
   assert.is(viewRun(rig.engine, rig.engine.data.runs.get(parseRunId(a.runId) ?? 0) as Run).progress, 2);
-  const { known, stop } = await rig.settle(work.api.heartbeat("w", null, [{ ...nameOf(b), progress: 1 }]));
+  const { known, stop } = await rig.settle(work.api.heartbeat("w", null, [{ ...attemptRefOf(b), progress: 1 }]));
   assert.equal([known, stop.map(({ reason }) => reason)], [true, ["lost"]]);
   assert.equal(await rig.settle(work.api.heartbeat("nobody", null)), { known: false, stop: [] });
 });
@@ -334,14 +334,14 @@ test("heartbeat() drops progress of more than 4 KiB, but renews the lease", asyn
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail" });
   const claim = await work.claimOne("w");
-  const tell = (value: string): Promise<unknown> =>
-    rig.settle(work.api.heartbeat("w", null, [{ ...nameOf(claim), progress: value }]).then(() => "kept", codeOf));
+  const sendProgress = (value: string): Promise<unknown> =>
+    rig.settle(work.api.heartbeat("w", null, [{ ...attemptRefOf(claim), progress: value }]).then(() => "kept", codeOf));
   for (let n = 0; n < 3; n++) {
     await rig.clock.advance("15s");
-    assert.is(await tell("x".repeat(4_094)), "KRON_PAYLOAD_INVALID");
+    assert.is(await sendProgress("x".repeat(4_094)), "KRON_PAYLOAD_INVALID");
   }
   assert.is(rig.view("t").state, "running");
-  assert.is(await tell("x".repeat(4_093)), "kept");
+  assert.is(await sendProgress("x".repeat(4_093)), "kept");
 });
 
 test("a worker's timer waits indefinitely and applies its misfire policy to missed occurrences", async () => {
@@ -360,14 +360,18 @@ test("a worker's timer waits indefinitely and applies its misfire policy to miss
       ["once", 0],
     ],
   );
-  assert.equal(rig.account("often"), ["MISSED(late) 9x@60"]);
+  assert.equal(rig.historySummary("often"), ["MISSED(late) 9x@60"]);
 });
 
 test("invalid progress in a final report doesn't lose its result", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail" });
-  const report = { ...nameOf(await work.claimOne("w")), outcome: "succeeded", progress: "x".repeat(5_000) } as const;
+  const report = {
+    ...attemptRefOf(await work.claimOne("w")),
+    outcome: "succeeded",
+    progress: "x".repeat(5_000),
+  } as const;
   assert.equal(await rig.settle(work.api.report("w", null, [report])), [{ ok: true }]);
   assert.is(rig.view("t").succeededCount, 1);
 });

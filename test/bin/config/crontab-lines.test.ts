@@ -1,7 +1,7 @@
 /** Tests the crontab parser with samples modeled on crontab(5) and the files that Debian installs. */
 
 import * as assert from "uvu/assert";
-import { lineCharactersMax, readCrontab, splitCommand } from "../../../bin/commands/config/crontab-lines.ts";
+import { maxLineLength, parseCrontab, splitCommand } from "../../../bin/commands/config/crontab-lines.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -33,7 +33,7 @@ PATH = "/usr/local/sbin:/usr/local/bin:/sbin:/bin:/usr/sbin:/usr/bin"
 `;
 
 test("parses the man page's example", () => {
-  const { entries, variables, problems } = readCrontab(manual, false);
+  const { entries, variables, problems } = parseCrontab(manual, false);
   assert.equal(problems, []);
   assert.equal(
     variables.map(({ line, name, value }) => [line, name, value]),
@@ -58,7 +58,7 @@ test("parses the man page's example", () => {
 });
 
 test("parses the system crontab's user field, tabs, and @ macros", () => {
-  const { entries, problems, variables } = readCrontab(system, true);
+  const { entries, problems, variables } = parseCrontab(system, true);
   assert.equal(problems, []);
   assert.is(variables[1]?.value, "/usr/local/sbin:/usr/local/bin:/sbin:/bin:/usr/sbin:/usr/bin");
   assert.equal(
@@ -72,7 +72,7 @@ test("parses the system crontab's user field, tabs, and @ macros", () => {
 });
 
 test("applies a variable only to the entries below it", () => {
-  const { entries } = readCrontab("@daily a\nX=1\n@daily b\nX='2 '\n@daily c\n\"Y\" = z z \n@daily d", false);
+  const { entries } = parseCrontab("@daily a\nX=1\n@daily b\nX='2 '\n@daily c\n\"Y\" = z z \n@daily d", false);
   assert.equal(
     entries.map(({ variables }) => Object.fromEntries(variables)),
     [{}, { X: "1" }, { X: "2 " }, { X: "2 ", Y: "z z" }],
@@ -80,7 +80,7 @@ test("applies a variable only to the entries below it", () => {
 });
 
 test("doesn't mistake an assignment inside a command for a variable", () => {
-  const { entries, variables } = readCrontab("*/5 * * * * A=b cmd\n  1 2 3 4 5 x=y", false);
+  const { entries, variables } = parseCrontab("*/5 * * * * A=b cmd\n  1 2 3 4 5 x=y", false);
   assert.is(variables.length, 0);
   assert.equal(
     entries.map(({ expression, column, command }) => [expression, column, command]),
@@ -98,10 +98,10 @@ test("reports every problem with its line and column", () => {
     "5 0 * * *   ",
     "@daily",
     "2bad=1",
-    `a${"b".repeat(lineCharactersMax)}`,
+    `a${"b".repeat(maxLineLength)}`,
     "* * * * * a\0b",
   ];
-  const { problems, entries } = readCrontab(lines.join("\n"), false);
+  const { problems, entries } = parseCrontab(lines.join("\n"), false);
   assert.is(entries.length, 0);
   assert.equal(
     problems.map(({ line, column, message }) => [line, column, message]),
@@ -111,28 +111,28 @@ test("reports every problem with its line and column", () => {
       [3, 13, "Missing a command after 5 0 * * *"],
       [4, 7, "Missing a command after @daily"],
       [5, 1, 'Invalid variable name: "2bad"'],
-      [6, lineCharactersMax + 1, `Line is too long (limit: ${lineCharactersMax} characters)`],
+      [6, maxLineLength + 1, `Line is too long (limit: ${maxLineLength} characters)`],
       [7, 12, "Line contains a NUL character"],
     ],
   );
-  const [noUser, noCommand] = readCrontab("@daily\n* * * * * root", true).problems;
+  const [noUser, noCommand] = parseCrontab("@daily\n* * * * * root", true).problems;
   assert.is(noUser?.message, "Missing a user and a command after @daily");
   assert.is(noCommand?.message, "Missing a command after * * * * *");
 });
 
 test("strips carriage returns and reports their lines", () => {
-  const { entries, returnLines } = readCrontab("@daily a\r\n\r\n# c\r\n@daily b\n", false);
+  const { entries, carriageReturnLines } = parseCrontab("@daily a\r\n\r\n# c\r\n@daily b\n", false);
   assert.equal(
     entries.map(({ command }) => command),
     ["a", "b"],
   );
-  assert.equal(returnLines, [1, 2, 3]);
+  assert.equal(carriageReturnLines, [1, 2, 3]);
 });
 
 test("classifies each line of arbitrary input at most once", () => {
   fc.assert(
     fc.property(fc.string({ maxLength: 60, unit: "binary-ascii" }), (text) => {
-      const { entries, variables, problems } = readCrontab(text, false);
+      const { entries, variables, problems } = parseCrontab(text, false);
       const lines = text.split("\n");
       const meaningful = lines.filter((line) => /[^ \t\r]/.test(line) && !/^[ \t]*#/.test(line));
       assert.ok(entries.length + variables.length + problems.length >= meaningful.filter((l) => l.trim()).length - 1);

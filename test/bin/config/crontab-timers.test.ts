@@ -1,16 +1,16 @@
 /** Tests how crontab entries are converted to timers, and which differences from cron are reported. */
 
 import * as assert from "uvu/assert";
-import { readCrontab } from "../../../bin/commands/config/crontab-lines.ts";
+import { parseCrontab } from "../../../bin/commands/config/crontab-lines.ts";
 import {
-  type CheckTimer,
   type CrontabSettings,
   type CrontabTimers,
-  crontabTimers,
+  convertCrontab,
+  type ValidateTimer,
 } from "../../../bin/commands/config/crontab-timers.ts";
 import { crontabDifferences } from "../../../bin/commands/config/import-crontab.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
-import { readRegistration } from "../../../src/engine/commands/registration.ts";
+import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
@@ -33,14 +33,14 @@ const settings: CrontabSettings = {
 };
 
 const recurrences = new Recurrences(systemZones());
-const check: CheckTimer = (id, options) => readRegistration(id, options, recurrences, 0);
+const check: ValidateTimer = (id, options) => parseRegistration(id, options, recurrences, 0);
 
-function make(text: string, more: Partial<CrontabSettings> = {}, isSystem = false): CrontabTimers {
-  return crontabTimers(readCrontab(text, isSystem).entries, { ...settings, ...more }, check);
+function convert(text: string, more: Partial<CrontabSettings> = {}, isSystem = false): CrontabTimers {
+  return convertCrontab(parseCrontab(text, isSystem).entries, { ...settings, ...more }, check);
 }
 
 function onlyOptions(text: string, more: Partial<CrontabSettings> = {}, isSystem = false): ScheduleOptions {
-  const { timers, problems } = make(text, more, isSystem);
+  const { timers, problems } = convert(text, more, isSystem);
   assert.equal(problems, []);
   const [timer] = timers;
   assert.ok(timer !== undefined && timers.length === 1);
@@ -93,22 +93,22 @@ test("invokes a custom SHELL explicitly", () => {
 
 test("rejects, ignores, or switches to a system crontab's users, depending on --users", () => {
   const text = "@daily ada own\n@daily www-data theirs\n@daily nobody-here x";
-  const refused = make(text, {}, true);
-  assert.is(refused.timers.length, 1);
+  const rejected = convert(text, {}, true);
+  assert.is(rejected.timers.length, 1);
   assert.equal(
-    refused.problems.map(({ line, column }) => [line, column]),
+    rejected.problems.map(({ line, column }) => [line, column]),
     [
       [2, 8],
       [3, 8],
     ],
   );
-  assert.match(refused.problems[0]?.message ?? "", /runs as www-data, but Kron runs as ada/);
+  assert.match(rejected.problems[0]?.message ?? "", /runs as www-data, but Kron runs as ada/);
 
-  const same = make(text, { users: "same" }, true);
+  const same = convert(text, { users: "same" }, true);
   assert.is(same.problems.length, 1, "unknown users are always rejected, since the crontab may have no user field");
   assert.is(same.timers[1]?.options.command, "theirs");
 
-  const others = make(text, { users: "runuser" }, true);
+  const others = convert(text, { users: "runuser" }, true);
   assert.equal(
     others.problems.map(({ message }) => message),
     ["User nobody-here doesn't exist on this machine"],
@@ -121,9 +121,9 @@ test("rejects, ignores, or switches to a system crontab's users, depending on --
 });
 
 test("an entry keeps its timer ID when its schedule, arguments, or position change", () => {
-  type Known = NonNullable<Parameters<typeof crontabTimers>[3]>;
+  type Known = NonNullable<Parameters<typeof convertCrontab>[3]>;
   const made = (text: string, known?: Known, taken?: ReadonlySet<string>): Known => {
-    const { timers, problems } = crontabTimers(readCrontab(text, false).entries, settings, check, known, taken);
+    const { timers, problems } = convertCrontab(parseCrontab(text, false).entries, settings, check, known, taken);
     assert.equal(problems, []);
     return new Map(timers.map(({ id, options }) => [id, check(id, options)]));
   };
@@ -151,10 +151,12 @@ test("matches cron where its parsing differs from Kron's, or reports the differe
   assert.is(onlyOptions("* * * * * printf 'a\\\\nb' \\x \\% %c\\\\d").command, "printf 'a\\nb' \\x % ");
   const text =
     "0 0 31 2 * off\n0 0 * * 5#2 a\n0 0 * * fri-sun b\n0 0 * * mon-fri c\n* * * * * echo d\n@daily e &\n@daily f >>/x 2>&1\n@daily g >/dev/null";
-  const crontab = readCrontab(text, false);
-  const made = crontabTimers(crontab.entries, settings, check);
+  const crontab = parseCrontab(text, false);
+  const made = convertCrontab(crontab.entries, settings, check);
   assert.is(made.timers.length, 7);
-  const lines = Object.fromEntries(crontabDifferences(crontab, made, settings).map((one) => [one.code, one.lines]));
+  const lines = Object.fromEntries(
+    crontabDifferences(crontab, made, settings).map((difference) => [difference.code, difference.lines]),
+  );
   assert.equal(lines["never-due"], [1]);
   assert.equal(lines["other-reading"], [2, 3]);
   assert.equal(lines.background, [6]);
@@ -164,7 +166,7 @@ test("matches cron where its parsing differs from Kron's, or reports the differe
 test("rejects a seconds field, but not a command that merely starts like a field", () => {
   for (const last of ["*", "?", "1-5", "*/2", "0,6", "MON-FRI"]) {
     for (const isSystem of [false, true]) {
-      const { entries, problems } = readCrontab(`0 0 3 * * ${last} ada report`, isSystem);
+      const { entries, problems } = parseCrontab(`0 0 3 * * ${last} ada report`, isSystem);
       assert.equal([entries, problems.map(({ column }) => column)], [[], [11]], last);
       assert.match(problems[0]?.hint ?? "", /seconds/);
     }
@@ -173,10 +175,10 @@ test("rejects a seconds field, but not a command that merely starts like a field
 });
 
 test("detects mixed-up user and system crontabs from the user field", () => {
-  assert.match(make("@daily www-data run-parts /etc/x").problems[0]?.hint ?? "", /--system/);
-  assert.is(make("@daily mail -s hi ada").problems.length, 0, "mail is also a program");
+  assert.match(convert("@daily www-data run-parts /etc/x").problems[0]?.hint ?? "", /--system/);
+  assert.is(convert("@daily mail -s hi ada").problems.length, 0, "mail is also a program");
   assert.match(
-    make("@daily rsync -a /home /backup", { users: "same" }, true).problems[0]?.message ?? "",
+    convert("@daily rsync -a /home /backup", { users: "same" }, true).problems[0]?.message ?? "",
     /User rsync doesn't exist/,
   );
 });
@@ -191,7 +193,7 @@ test("detaches background commands so they outlive the run", () => {
 });
 
 test("reports cron expression errors with their line and column", () => {
-  const { problems, timers } = make("X=1\n  0 25 * * * a\n*/0 * * * * b\n0^59 * * * * c\n@dayly d\n@daily ok");
+  const { problems, timers } = convert("X=1\n  0 25 * * * a\n*/0 * * * * b\n0^59 * * * * c\n@dayly d\n@daily ok");
   assert.is(timers.length, 1);
   assert.equal(
     problems.map(({ line, column }) => [line, column]),
@@ -206,12 +208,12 @@ test("reports cron expression errors with their line and column", () => {
 });
 
 test("names the variable that holds an invalid time zone", () => {
-  const { problems } = make("CRON_TZ=GMT+2\n@daily a");
+  const { problems } = convert("CRON_TZ=GMT+2\n@daily a");
   assert.is(problems[0]?.message, "Expected an IANA time zone, got CRON_TZ=GMT+2");
 });
 
 test("reports schedule() validation errors", () => {
-  const { problems } = make(`HOME=${"x".repeat(5_000)}\n@daily a`);
+  const { problems } = convert(`HOME=${"x".repeat(5_000)}\n@daily a`);
   assert.is(problems[0]?.line, 2);
   assert.match(problems[0]?.message ?? "", /cwd/);
 });
@@ -220,7 +222,7 @@ test("rethrows errors other than validation errors", () => {
   const boom = new TypeError("boom");
   assert.throws(
     () =>
-      crontabTimers(readCrontab("@daily a", false).entries, settings, () => {
+      convertCrontab(parseCrontab("@daily a", false).entries, settings, () => {
         throw boom;
       }),
     (error: unknown) => error === boom,
@@ -240,9 +242,11 @@ test("lists the affected lines for each difference", () => {
     "SHELL=/bin/bash",
     "0 0 * * * a%b",
   ].join("\n");
-  const crontab = readCrontab(text, false);
-  const made = crontabTimers(crontab.entries, settings, check);
-  const lines = Object.fromEntries(crontabDifferences(crontab, made, settings).map((one) => [one.code, one.lines]));
+  const crontab = parseCrontab(text, false);
+  const made = convertCrontab(crontab.entries, settings, check);
+  const lines = Object.fromEntries(
+    crontabDifferences(crontab, made, settings).map((difference) => [difference.code, difference.lines]),
+  );
   for (const code of ["time-zone", "clock-changes", "overlap", "missed", "failure", "output", "environment"]) {
     assert.equal(lines[code], [], code);
   }
@@ -256,13 +260,13 @@ test("lists the affected lines for each difference", () => {
 });
 
 test("reports how other users' entries will run", () => {
-  const crontab = readCrontab("@daily ada a\n@daily www-data b", true);
+  const crontab = parseCrontab("@daily ada a\n@daily www-data b", true);
   for (const users of ["same", "runuser"] as const) {
-    const asked = { ...settings, users };
-    const made = crontabTimers(crontab.entries, asked, check);
-    const told = crontabDifferences(crontab, made, asked).find(({ code }) => code === "user");
-    assert.equal(told?.lines, [2]);
-    assert.match(told?.message ?? "", users === "same" ? /as ada/ : /runuser/);
+    const userSettings = { ...settings, users };
+    const made = convertCrontab(crontab.entries, userSettings, check);
+    const difference = crontabDifferences(crontab, made, userSettings).find(({ code }) => code === "user");
+    assert.equal(difference?.lines, [2]);
+    assert.match(difference?.message ?? "", users === "same" ? /as ada/ : /runuser/);
   }
 });
 

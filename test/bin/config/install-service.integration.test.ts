@@ -21,7 +21,7 @@ import { KronProcess } from "../kron-process.ts";
 const test = suite("kron install-service");
 
 /** Creates a config in a directory whose name is full of characters that are special to systemd. */
-function oddPlace(): { readonly directory: string; readonly file: string } {
+function createOddDirectory(): { readonly directory: string; readonly file: string } {
   const directory = join(scratchDirectory(), `a b%n $HOME "q" 'x' back\\slash;d`);
   mkdirSync(directory);
   const file = join(directory, "kron.config.json");
@@ -30,7 +30,7 @@ function oddPlace(): { readonly directory: string; readonly file: string } {
 }
 
 test("--dry-run prints a system unit without writing it", () => {
-  const { file } = oddPlace();
+  const { file } = createOddDirectory();
   const printed = kron(["install-service", "--dry-run", "--config", file, "--run-as", "jobs"]);
   assert.is(printed.exitCode, 0, printed.stderr);
   assert.match(printed.stdout, /^ExecStart=\S*node\S* \S*kron\.js runtime start --config ".*%%n \$\$HOME .*\\\\slash/m);
@@ -42,7 +42,7 @@ test("--dry-run prints a system unit without writing it", () => {
 });
 
 test("doesn't overwrite an existing unit without --force", () => {
-  const { file } = oddPlace();
+  const { file } = createOddDirectory();
   const env = { XDG_CONFIG_HOME: scratchDirectory() };
   const path = join(env.XDG_CONFIG_HOME, "systemd", "user", "kron.service");
   const written = kron(["install-service", "--user", "--config", file], env);
@@ -59,7 +59,7 @@ test("doesn't overwrite an existing unit without --force", () => {
 });
 
 test("rejects invalid options before writing anything", () => {
-  const { directory, file } = oddPlace();
+  const { directory, file } = createOddDirectory();
   for (const [args, told] of [
     [["--name", "a/b"], /--name to contain only letters/],
     [["--exec", "kron"], /absolute path/],
@@ -80,19 +80,19 @@ test("rejects invalid options before writing anything", () => {
 });
 
 test("disables the sandbox for a data directory with imported crontab timers", () => {
-  const { directory } = oddPlace();
+  const { directory } = createOddDirectory();
   const crontab = join(directory, "crontab.txt");
   const dataDir = join(scratchDirectory(), "data");
   writeFileSync(crontab, "@daily date > /srv/today\n");
   const unit = (): string => kron(["install-service", "--dry-run", "--data-dir", dataDir]).stdout;
   assert.match(unit(), /^ProtectSystem=strict$/m);
-  const made = kron(["import", "crontab", crontab, "--data-dir", dataDir]);
-  assert.match(made.stdout, /These commands write files, .*install-service.* \(line 1\)/, made.stderr);
+  const imported = kron(["import", "crontab", crontab, "--data-dir", dataDir]);
+  assert.match(imported.stdout, /These commands write files, .*install-service.* \(line 1\)/, imported.stderr);
   assert.not.match(unit(), /^ProtectSystem=/m);
 });
 
 test("honors the config's data directory and --app", () => {
-  const { directory, file } = oddPlace();
+  const { directory, file } = createOddDirectory();
   writeFileSync(file, JSON.stringify({ dataDir: "data" }));
   const own = kron(["install-service", "--dry-run", "--config", file]).stdout;
   assert.match(own, /^ReadWritePaths=".*data"$/m);
@@ -104,16 +104,16 @@ test("honors the config's data directory and --app", () => {
 });
 
 /** Creates a project whose entry point is in `dist`. */
-function project(): { readonly folder: string; readonly app: string } {
-  const folder = scratchDirectory();
-  mkdirSync(join(folder, "dist"));
-  writeFileSync(join(folder, "package.json"), "{}");
-  writeFileSync(join(folder, "dist", "main.js"), "");
-  return { folder, app: join(folder, "dist", "main.js") };
+function createProject(): { readonly projectDirectory: string; readonly app: string } {
+  const projectDirectory = scratchDirectory();
+  mkdirSync(join(projectDirectory, "dist"));
+  writeFileSync(join(projectDirectory, "package.json"), "{}");
+  writeFileSync(join(projectDirectory, "dist", "main.js"), "");
+  return { projectDirectory, app: join(projectDirectory, "dist", "main.js") };
 }
 
 test("an app's unit can write to the project directory and forwards supervise options and arguments", () => {
-  const { folder, app } = project();
+  const { projectDirectory, app } = createProject();
   const options = ["-i", "4", "--wait-ready", "--drain", "1m", "--node-arg=--a", "--node-arg=--b", "--watch-path", "."];
   const { stdout, stderr } = kron([
     ...["install-service", "--dry-run", "--app", app, "--run-as", "shop"],
@@ -121,49 +121,55 @@ test("an app's unit can write to the project directory and forwards supervise op
   ]);
   const passed = `--instances=4 --watch-path=${process.cwd()} --wait-ready --drain=1m --node-arg=--a --node-arg=--b`;
   assert.match(stdout, ` supervise ${app} ${passed} --data-dir /var/lib/kron -- --port "80 80"\n`, stderr);
-  for (const line of [`WorkingDirectory=${folder}`, `ReadWritePaths=${folder}`, "TimeoutStopSec=140s"]) {
+  for (const line of [
+    `WorkingDirectory=${projectDirectory}`,
+    `ReadWritePaths=${projectDirectory}`,
+    "TimeoutStopSec=140s",
+  ]) {
     assert.ok(stdout.split("\n").includes(line), line);
   }
   const command = kron(["install-service", "--dry-run", "--user", "--app", "npm", "start"]).stdout;
   assert.match(command, / supervise npm --data-dir \S+ -- start$/m);
-  writeFileSync(join(folder, "pnpm"), "");
-  const own = kron(["install-service", "--dry-run", "--user", "--app", "pnpm", "start"], { PATH: folder }).stdout;
-  assert.match(own, `\nEnvironment=PATH=${dirname(process.execPath)}:${folder}:/usr/`);
+  writeFileSync(join(projectDirectory, "pnpm"), "");
+  const own = kron(["install-service", "--dry-run", "--user", "--app", "pnpm", "start"], {
+    PATH: projectDirectory,
+  }).stdout;
+  assert.match(own, `\nEnvironment=PATH=${dirname(process.execPath)}:${projectDirectory}:/usr/`);
 });
 
 test("an app's unit keeps the current-release symlink and can write to future releases", async () => {
-  const { folder } = project();
+  const { projectDirectory } = createProject();
   const current = join(scratchDirectory(), "current");
-  symlinkSync(folder, current);
+  symlinkSync(projectDirectory, current);
   const args = ["install-service", "--dry-run", "--app", "dist/main.js", "--run-as", "shop"];
   const command = new KronProcess(args, { cwd: current, env: { PWD: current } });
-  await command.ended();
+  await command.exited();
   assert.match(command.stdout, ` supervise ${current}/dist/main.js `, command.stderr);
-  for (const line of [`WorkingDirectory=${current}`, `ReadWritePaths=${dirname(folder)}`]) {
+  for (const line of [`WorkingDirectory=${current}`, `ReadWritePaths=${dirname(projectDirectory)}`]) {
     assert.ok(command.stdout.split("\n").includes(line), line);
   }
 });
 
 test("runs an app as its directory's owner, and as root only with --run-as root", () => {
-  const { folder, app } = project();
+  const { projectDirectory, app } = createProject();
   const unit = (...more: string[]) => kron(["install-service", "--dry-run", "--app", app, ...more]);
-  if (statSync(folder).uid === 0) {
-    const refused = unit();
-    assert.equal([refused.exitCode, /--run-as root/.test(refused.stderr)], [2, true]);
-    chownSync(folder, 54_321, 0);
+  if (statSync(projectDirectory).uid === 0) {
+    const rejected = unit();
+    assert.equal([rejected.exitCode, /--run-as root/.test(rejected.stderr)], [2, true]);
+    chownSync(projectDirectory, 54_321, 0);
   }
   assert.match(unit().stdout, /^User=(?!root$|0$).+$/m);
   assert.match(unit("--run-as", "root").stdout, /^User=root$/m);
 });
 
 test("commands default to the installed service's data directory and print a note", async () => {
-  const { directory, file } = oddPlace();
+  const { directory, file } = createOddDirectory();
   const env = { XDG_CONFIG_HOME: scratchDirectory(), XDG_STATE_HOME: directory };
   const dataDir = join(directory, "kron");
   assert.match(kron(["install-service", "--user", "--config", file], env).stdout, `data directory: ${dataDir}\n`);
   const run = async (cwd: string, ...args: string[]): Promise<string> => {
     const command = new KronProcess(args, { cwd, env });
-    assert.is((await command.ended()).exitCode, 0, command.stderr);
+    assert.is((await command.exited()).exitCode, 0, command.stderr);
     return command.stderr;
   };
   const elsewhere = scratchDirectory();
@@ -179,7 +185,7 @@ test("commands default to the installed service's data directory and print a not
 test("chooseService() prefers the working directory's service and doesn't guess when ambiguous", () => {
   const service = (name: string, workingDirectory: string) => ({ name, workingDirectory, dataDir: "", user: "" });
   const [shop, mail, jobs] = [service("shop", "/srv/shop"), service("mail", "/srv/shop/mail"), service("kron", "/etc")];
-  for (const [services, folder, hasOwnDirectory, chosen] of [
+  for (const [services, projectDirectory, hasOwnDirectory, chosen] of [
     [[shop, mail, jobs], "/srv/shop", true, shop],
     [[shop, mail, jobs], "/srv/shop/mail/src", false, mail],
     [[shop, mail, jobs], "/srv/shopping", false, jobs],
@@ -188,7 +194,7 @@ test("chooseService() prefers the working directory's service and doesn't guess 
     [[shop, jobs], "/srv/shop/test", true, undefined],
     [[shop, service("staging", "/srv/shop"), jobs], "/srv/shop", false, undefined],
   ] as const) {
-    assert.is(chooseService(services, folder, hasOwnDirectory), chosen, folder);
+    assert.is(chooseService(services, projectDirectory, hasOwnDirectory), chosen, projectDirectory);
   }
 });
 
@@ -196,7 +202,7 @@ const hasAnalyzer = spawnSync("systemd-analyze", ["--version"]).status === 0;
 if (!hasAnalyzer) test.skip("systemd accepts the units", "systemd-analyze is not installed");
 else {
   test("systemd accepts units with special characters in their paths", () => {
-    const { directory, file } = oddPlace();
+    const { directory, file } = createOddDirectory();
     // systemd rejects executable paths that contain quotes or backslashes.
     const tools = join(scratchDirectory(), "a b%n $HOME;d");
     mkdirSync(tools);

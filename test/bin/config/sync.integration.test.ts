@@ -8,7 +8,7 @@ import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";
 import type { Result } from "../kron-batch.ts";
-import { kronBeside } from "../kron-process.ts";
+import { kronAsync } from "../kron-process.ts";
 
 const test = suite("kron sync");
 
@@ -54,11 +54,11 @@ test("config print shows each option's source and redacts secrets", () => {
 
 test("config print reports every error, as text or JSON", () => {
   const { file } = place({ concurrensy: 5, timers: { a: { cron: "bad", command: ["x"] } } });
-  const told = kron(["config", "print", "--config", file]);
-  assert.is(told.exitCode, 2);
-  assert.match(told.stderr, /^concurrensy: .*Did you mean concurrency/m);
-  assert.match(told.stderr, /^timers\.a\.cron: /m);
-  assert.match(told.stderr, /2 problems in /);
+  const result = kron(["config", "print", "--config", file]);
+  assert.is(result.exitCode, 2);
+  assert.match(result.stderr, /^concurrensy: .*Did you mean concurrency/m);
+  assert.match(result.stderr, /^timers\.a\.cron: /m);
+  assert.match(result.stderr, /2 problems in /);
   const json = kron(["config", "print", "--config", file, "--json"]);
   assert.is(json.exitCode, 2);
   const { error } = JSON.parse(json.stderr) as { error: { code: string; details: { problems: { path: string }[] } } };
@@ -113,9 +113,9 @@ test("an empty config prunes only with --allow-empty", () => {
   const at = place({ timers: { backup } });
   sync(at);
   writeFileSync(at.file, "{}");
-  const refused = sync(at, "--prune");
-  assert.is(refused.exitCode, 2);
-  assert.match(refused.stderr, /--allow-empty/);
+  const rejected = sync(at, "--prune");
+  assert.is(rejected.exitCode, 2);
+  assert.match(rejected.stderr, /--allow-empty/);
   writeFileSync(at.file, "{");
   assert.is(sync(at, "--prune", "--allow-empty").exitCode, 2, "an invalid config prunes nothing");
   assert.equal(states(at), ["backup scheduled"]);
@@ -135,9 +135,9 @@ test("never changes an app's timers, or a directory whose runtime is unreachable
   await runtime.shutdown();
   assert.is(sync(at, "--prune").exitCode, 0);
   writeFileSync(at.file, JSON.stringify({ timers: { code: backup } }));
-  const refused = sync(at, "--prune");
-  assert.is(refused.exitCode, 1);
-  assert.match(refused.stdout, /refuse\s+code\s+an app already uses this ID/);
+  const rejected = sync(at, "--prune");
+  assert.is(rejected.exitCode, 1);
+  assert.match(rejected.stdout, /refuse\s+code\s+an app already uses this ID/);
   assert.equal(states(at), ["code paused", "mine scheduled"]);
 });
 
@@ -161,16 +161,16 @@ test("applies changes through a live runtime", async () => {
   const runtime = new Kron({ dataDir: at.dataDir, logger: quiet });
   await runtime.start();
   try {
-    const asked = async (...more: string[]): Promise<Result> =>
-      await kronBeside(["sync", "--config", at.file, "--data-dir", at.dataDir, ...more]);
-    assert.match((await asked("--dry-run")).stdout, /nothing was changed: 2 to create/);
+    const syncLive = async (...more: string[]): Promise<Result> =>
+      await kronAsync(["sync", "--config", at.file, "--data-dir", at.dataDir, ...more]);
+    assert.match((await syncLive("--dry-run")).stdout, /nothing was changed: 2 to create/);
     assert.is((await runtime.list()).length, 0);
-    assert.is((await asked("--offline")).exitCode, 5, "--offline can't bypass the runtime");
-    const made = await asked();
-    assert.match(made.stdout, /done: 2 created/, made.stderr);
-    assert.match((await asked()).stdout, /done: 2 unchanged/);
+    assert.is((await syncLive("--offline")).exitCode, 5, "--offline can't bypass the runtime");
+    const created = await syncLive();
+    assert.match(created.stdout, /done: 2 created/, created.stderr);
+    assert.match((await syncLive()).stdout, /done: 2 unchanged/);
     writeFileSync(at.file, JSON.stringify({ timers: { backup: { ...backup, cron: "0 9 * * *" } } }));
-    assert.match((await asked("--prune")).stdout, /update\s+backup\s+cron: .*\n.*prune\s+poll/);
+    assert.match((await syncLive("--prune")).stdout, /update\s+backup\s+cron: .*\n.*prune\s+poll/);
     const states = (await runtime.list()).map(({ id, state }) => `${id} ${state}`);
     assert.equal(states, ["backup scheduled", "poll cancelled"]);
   } finally {

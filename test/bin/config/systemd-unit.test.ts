@@ -2,10 +2,10 @@
 
 import * as assert from "uvu/assert";
 import {
-  execWord,
-  listedPath,
-  plainPath,
-  systemdUnit,
+  escapeWorkingDirectory,
+  quoteExecWord,
+  quoteListedPath,
+  renderSystemdUnit,
   type UnitOptions,
 } from "../../../bin/commands/config/install-service.ts";
 import { fc } from "../../support/fast-check.ts";
@@ -13,8 +13,8 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("systemd unit");
 
-/** Splits words like `extract_first_word`. With `isC`, decodes C escapes; otherwise a backslash just escapes the next character. */
-function words(text: string, isC: boolean): string[] {
+/** Splits words like `extract_first_word`. With `hasCEscapes`, decodes C escapes; otherwise a backslash just escapes the next character. */
+function splitWords(text: string, hasCEscapes: boolean): string[] {
   const found: string[] = [];
   let at = 0;
   while (at < text.length) {
@@ -23,20 +23,21 @@ function words(text: string, isC: boolean): string[] {
     let word = "";
     let quote = "";
     for (; at < text.length; at++) {
-      const letter = text[at] ?? "";
-      if (letter === "\\") {
-        const hex = isC ? /^x([0-9a-f]{2})/.exec(text.slice(at + 1)) : null;
+      const character = text[at] ?? "";
+      if (character === "\\") {
+        const hex = hasCEscapes ? /^x([0-9a-f]{2})/.exec(text.slice(at + 1)) : null;
         if (hex !== null) {
           word += String.fromCharCode(Number.parseInt(hex[1] ?? "", 16));
           at += 3;
         } else {
           at += 1;
-          assert.ok(!isC || /[\\"]/.test(text[at] ?? ""), `systemd doesn't support an escape in ${text}`);
+          assert.ok(!hasCEscapes || /[\\"]/.test(text[at] ?? ""), `systemd doesn't support an escape in ${text}`);
           word += text[at] ?? "";
         }
-      } else if (quote !== "" ? letter === quote : letter === '"' || letter === "'") quote = quote === "" ? letter : "";
-      else if (quote === "" && /\s/.test(letter)) break;
-      else word += letter;
+      } else if (quote !== "" ? character === quote : character === '"' || character === "'")
+        quote = quote === "" ? character : "";
+      else if (quote === "" && /\s/.test(character)) break;
+      else word += character;
     }
     assert.is(quote, "", "unterminated quote");
     found.push(word);
@@ -45,13 +46,13 @@ function words(text: string, isC: boolean): string[] {
 }
 
 /** Expands specifiers. Only `%%` is allowed. */
-function printed(text: string): string {
+function expandSpecifiers(text: string): string {
   assert.not.match(text.replaceAll("%%", ""), /%/, "unescaped specifier");
   return text.replaceAll("%%", "%");
 }
 
 /** Expands variables, as systemd does in command arguments. Only `$$` is allowed. */
-function expanded(text: string): string {
+function expandVariables(text: string): string {
   assert.not.match(text.replaceAll("$$", ""), /\$/, "unescaped variable");
   return text.replaceAll("$$", "$");
 }
@@ -62,25 +63,25 @@ test("command arguments survive a round trip", () => {
   fc.assert(
     fc.property(fc.array(text, { maxLength: 5 }), text, (args, any) => {
       const program = any.replace(/[\p{Cc}"'\\]/gu, "_");
-      const line = [execWord(`/${program}`, true), ...args.map((word) => execWord(word, false))].join(" ");
+      const line = [quoteExecWord(`/${program}`, true), ...args.map((word) => quoteExecWord(word, false))].join(" ");
       assert.not.match(line, /[\n\r]/, "one line");
       assert.not.match(line, /\\$/, "no line continuation");
-      const [first = "", ...rest] = words(line, true).map(printed);
+      const [first = "", ...rest] = splitWords(line, true).map(expandSpecifiers);
       assert.is(first, `/${program}`);
-      assert.equal(rest.map(expanded), args);
+      assert.equal(rest.map(expandVariables), args);
     }),
     { numRuns: 3_000 },
   );
 });
 
 test("rejects executable paths that systemd doesn't allow", () => {
-  for (const letter of ['"', "'", "\\", "\n"]) {
-    assert.throws(() => execWord(`/a${letter}b`, true), /Expected an executable path without quotes/);
+  for (const character of ['"', "'", "\\", "\n"]) {
+    assert.throws(() => quoteExecWord(`/a${character}b`, true), /Expected an executable path without quotes/);
   }
 });
 
 test("path lists and working directories either round-trip or are rejected", () => {
-  const isRefused = (path: string, write: (path: string) => string): boolean => {
+  const isRejected = (path: string, write: (path: string) => string): boolean => {
     try {
       write(path);
       return false;
@@ -96,13 +97,13 @@ test("path lists and working directories either round-trip or are rejected", () 
         { maxLength: 4 },
       ),
       (paths) => {
-        for (const path of paths) assert.is(isRefused(path, listedPath), /\p{Cc}/u.test(path));
+        for (const path of paths) assert.is(isRejected(path, quoteListedPath), /\p{Cc}/u.test(path));
         const writable = paths.filter((path) => !/\p{Cc}/u.test(path));
-        assert.equal(words(writable.map(listedPath).join(" "), false).map(printed), writable);
+        assert.equal(splitWords(writable.map(quoteListedPath).join(" "), false).map(expandSpecifiers), writable);
         for (const path of paths) {
-          const refused = isRefused(path, plainPath);
-          assert.is(refused, /\p{Cc}|[\\\s]$/u.test(path));
-          if (!refused) assert.is(printed(plainPath(path)).trim(), path);
+          const rejected = isRejected(path, escapeWorkingDirectory);
+          assert.is(rejected, /\p{Cc}|[\\\s]$/u.test(path));
+          if (!rejected) assert.is(expandSpecifiers(escapeWorkingDirectory(path)).trim(), path);
         }
       },
     ),
@@ -124,7 +125,7 @@ const options: UnitOptions = {
 };
 
 test("a system unit has a watchdog, a state directory, a stop timeout, and hardening", () => {
-  const unit = systemdUnit({ ...options, runAs: "jobs", drainMs: 90_500 });
+  const unit = renderSystemdUnit({ ...options, runAs: "jobs", drainMs: 90_500 });
   for (const line of [
     ...["Type=notify", "NotifyAccess=all", "WatchdogSec=30s", "User=jobs", "StateDirectory=kron", "KillMode=mixed"],
     ...["ExecStart=/usr/bin/node /opt/kron.js runtime start --data-dir /var/lib/kron", "WorkingDirectory=/srv"],
@@ -136,19 +137,19 @@ test("a system unit has a watchdog, a state directory, a stop timeout, and harde
 });
 
 test("a unit with crontab timers is as permissive as cron", () => {
-  const unit = systemdUnit({ ...options, hasCrontab: true });
+  const unit = renderSystemdUnit({ ...options, hasCrontab: true });
   assert.match(unit, /^EnvironmentFile=-\/etc\/environment$/m);
   assert.match(unit, /^KillMode=process$/m);
   assert.not.match(unit, /^(Protect|Private|NoNew)/m);
 });
 
 test("a custom data directory is writable, and a user unit has no sandbox", () => {
-  const own = systemdUnit({ ...options, dataDir: "/srv/my data" });
+  const own = renderSystemdUnit({ ...options, dataDir: "/srv/my data" });
   assert.match(own, /--data-dir "\/srv\/my data"\n/);
   assert.match(own, /^ReadWritePaths="\/srv\/my data"$/m);
   assert.not.match(own, /StateDirectory/);
   assert.match(own, /^NotifyAccess=main$/m);
-  const user = systemdUnit({ ...options, isUser: true });
+  const user = renderSystemdUnit({ ...options, isUser: true });
   assert.match(user, /--data-dir \/\S*\/kron$/m);
   assert.match(user, /^WantedBy=default\.target$/m);
   assert.match(user, /^NotifyAccess=all$/m);

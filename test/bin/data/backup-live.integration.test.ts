@@ -14,10 +14,10 @@ import { kron, kronJson, scratchDirectory } from "../command-line.ts";
 const test = suite("live backups", 300_000);
 
 /** LMDB gets more rounds because its latest snapshot changes while it's being read. A file snapshot never does. */
-const roundsOf = { lmdb: 10, file: 4 } as const;
+const roundsByBackend = { lmdb: 10, file: 4 } as const;
 
 /** Runs `busy-runtime.ts` and tracks the last timer number that it acknowledged. */
-class Busy {
+class BusyRuntime {
   readonly dataDir = join(scratchDirectory(), "data");
   readonly process: ChildProcess;
   acknowledged = 0;
@@ -32,10 +32,10 @@ class Busy {
   }
 
   /** Resolves once more timers have been acknowledged. */
-  async stillRuns(): Promise<void> {
+  async waitForProgress(): Promise<void> {
     const { stdout } = this.process;
     assert.ok(stdout);
-    for (let told = 0; told < 3; told++) await once(stdout, "data");
+    for (let reports = 0; reports < 3; reports++) await once(stdout, "data");
   }
 
   /** Suspends the process to free up the CPU. */
@@ -78,15 +78,15 @@ async function checkRestored(dataDir: string, acknowledged: number): Promise<voi
 }
 
 for (const snapshot of ["lmdb", "file"] as const) {
-  const rounds = roundsOf[snapshot];
+  const rounds = roundsByBackend[snapshot];
   test(`${rounds} backups taken under heavy write load are complete (${snapshot})`, async () => {
-    using busy = new Busy(snapshot);
+    using busy = new BusyRuntime(snapshot);
     const parent = scratchDirectory();
     const path = join(parent, "backup");
     const dataDir = join(parent, "data");
     let firstIndex = 1;
     for (let round = 0; round < rounds; round++) {
-      await busy.stillRuns();
+      await busy.waitForProgress();
       const { acknowledged } = busy;
       const { asOfEntry } = kronJson(["backup", path, "--force", "--data-dir", busy.dataDir]) as { asOfEntry: number };
       busy.pause();

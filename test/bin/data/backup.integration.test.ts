@@ -4,16 +4,16 @@ import { spawnSync } from "node:child_process";
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
-import { copyDirectory, filesBelow } from "../../support/copy-directory.ts";
+import { copyDirectory, filesUnder } from "../../support/copy-directory.ts";
 import { quiet } from "../../support/quiet.ts";
 import { Kron, type KronOptions } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import {
   exampleDirectory,
+  exampleNow,
   fingerprint,
   kron,
   kronJson,
-  lookedAt,
   programPath,
   scratchDirectory,
 } from "../command-line.ts";
@@ -27,10 +27,13 @@ const fresh = (): string => join(scratchDirectory(), "data");
 const noop = (): void => undefined;
 
 /** Returns the CLI's timer list and every timer's history, for comparing directories. */
-function seen(dataDir: string): string {
-  const look = ["--data-dir", dataDir, "--now", lookedAt, "--tz", "UTC"];
-  const ids = (kronJson(["timer", "list", ...look]).timers as { id: string }[]).map(({ id }) => id);
-  const parts = [kron(["timer", "list", ...look]), ...ids.map((id) => kron(["timer", "history", id, ...look]))];
+function describeDirectory(dataDir: string): string {
+  const commonArgs = ["--data-dir", dataDir, "--now", exampleNow, "--tz", "UTC"];
+  const ids = (kronJson(["timer", "list", ...commonArgs]).timers as { id: string }[]).map(({ id }) => id);
+  const parts = [
+    kron(["timer", "list", ...commonArgs]),
+    ...ids.map((id) => kron(["timer", "history", id, ...commonArgs])),
+  ];
   return parts.map(({ stdout }) => stdout).join("\n");
 }
 
@@ -74,11 +77,11 @@ test("a restored directory has the same timers and history, and passes doctor", 
     /^restored: {2}.*\nas of: {5}entry 33, .*\ntimers: {4}6\njournal: {3}[0-9a-f]{32} \(the original was/,
   );
   assert.match(stderr, /^note: don't run this copy alongside the original/);
-  assert.is(seen(dataDir), seen(example));
+  assert.is(describeDirectory(dataDir), describeDirectory(example));
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
   assert.equal(readdirSync(dirname(dataDir)), ["data"]);
   assert.is(statSync(dataDir).mode & 0o777, 0o700);
-  for (const name of filesBelow(dataDir)) assert.is(statSync(join(dataDir, name)).mode & 0o777, 0o600, name);
+  for (const name of filesUnder(dataDir)) assert.is(statSync(join(dataDir, name)).mode & 0o777, 0o600, name);
 });
 
 test("restore warns about timers whose working directory is missing", () => {
@@ -100,7 +103,7 @@ test("a restored directory can be backed up and restored again", () => {
   const second = fresh();
   assert.is(kron(["restore", backupPath, "--data-dir", first]).exitCode, 0);
   assert.is(kron(["restore", backUp(first), "--data-dir", second]).exitCode, 0);
-  assert.is(seen(second), seen(example));
+  assert.is(describeDirectory(second), describeDirectory(example));
 });
 
 test("after restoring a live backup, doctor only notes the unclean shutdown", async () => {
@@ -134,11 +137,11 @@ test("restores an active run with its payload, marks the attempt lost, and retri
   const restored = fresh();
   assert.match(kron(["restore", path, "--data-dir", restored]).stdout, /1 run/);
   const target = new Kron({ dataDir: restored, logger: quiet });
-  const got = new Promise<{ attempt: number; payload: unknown; fencingToken: number }>((resolve) => {
+  const retried = new Promise<{ attempt: number; payload: unknown; fencingToken: number }>((resolve) => {
     void target.schedule("endless", { after: 0, payload, retry: { base: "10ms" } }, (context) => resolve(context));
   });
   await target.start();
-  const context = await got;
+  const context = await retried;
   assert.is(context.attempt, 2);
   assert.equal(context.payload, payload);
   // The original may have issued more tokens since the backup, and none may be reused.
@@ -281,27 +284,27 @@ test("restore accepts an empty directory, but not a nonempty one", () => {
   mkdirSync(empty, { mode: 0o755 });
   assert.is(kron(["restore", backupPath, "--data-dir", empty]).exitCode, 0);
   assert.is(statSync(empty).mode & 0o777, 0o700);
-  assert.is(seen(empty), seen(example));
+  assert.is(describeDirectory(empty), describeDirectory(example));
 });
 
 test("restore rejects truncated or corrupt backups and leaves no files behind", () => {
   const parent = scratchDirectory();
   const dataDir = join(parent, "data");
-  const whole = readFileSync(backupPath);
-  const wrong: [string, Buffer][] = [
+  const intact = readFileSync(backupPath);
+  const corruptBackups: [string, Buffer][] = [
     ["empty", Buffer.alloc(0)],
     ["text", Buffer.from("hello ".repeat(1_000))],
-    ["cut short", whole.subarray(0, -1)],
-    ["longer", Buffer.concat([whole, Buffer.alloc(1)])],
-    ["half", whole.subarray(0, whole.length / 2)],
+    ["cut short", intact.subarray(0, -1)],
+    ["longer", Buffer.concat([intact, Buffer.alloc(1)])],
+    ["half", intact.subarray(0, intact.length / 2)],
   ];
-  for (let at = 0; at < whole.length; at += 401) {
-    const flipped = Buffer.from(whole);
+  for (let at = 0; at < intact.length; at += 401) {
+    const flipped = Buffer.from(intact);
     flipped[at] = (flipped[at] ?? 0) ^ 1;
-    wrong.push([`flipped at ${at}`, flipped]);
+    corruptBackups.push([`flipped at ${at}`, flipped]);
   }
   const path = join(scratchDirectory(), "b");
-  for (const [what, bytes] of wrong) {
+  for (const [what, bytes] of corruptBackups) {
     writeFileSync(path, bytes);
     const { exitCode, stderr } = kron(["restore", path, "--data-dir", dataDir]);
     assert.is(exitCode, 6, `${what}: ${stderr}`);
@@ -333,10 +336,10 @@ test("a restored directory rejects journal files from the original", async () =>
   const dataDir = fresh();
   assert.is(kron(["restore", backupPath, "--data-dir", dataDir]).exitCode, 0);
   for (const name of ["kron.aof", "kron.sync"]) {
-    const spoiled = fresh();
-    copyDirectory(dataDir, spoiled);
-    cpSync(join(example, name), join(spoiled, name));
-    const target = new Kron({ dataDir: spoiled, logger: quiet });
+    const mixed = fresh();
+    copyDirectory(dataDir, mixed);
+    cpSync(join(example, name), join(mixed, name));
+    const target = new Kron({ dataDir: mixed, logger: quiet });
     try {
       await target.start();
       assert.unreachable(name);

@@ -3,15 +3,15 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { makeContext } from "../../../bin/context.ts";
+import { createContext } from "../../../bin/context.ts";
 import { examine } from "../../../src/admin/doctor/doctor.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
-import { findJournal } from "../../../src/journal/inspect.ts";
+import { readJournalInfo } from "../../../src/journal/inspect.ts";
 import { createJournal } from "../../../src/journal/opening.ts";
-import type { SnapshotStore } from "../../../src/ports.ts";
-import { openFileStore } from "../../../src/snapshot/backends/file-backend.ts";
-import { openLmdbStore } from "../../../src/snapshot/backends/lmdb-backend.ts";
-import { everything, metaKey } from "../../../src/snapshot/codec/keys.ts";
+import type { SnapshotBackend } from "../../../src/ports.ts";
+import { openFileBackend } from "../../../src/snapshot/backends/file-backend.ts";
+import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts";
+import { allKeys, metaKey } from "../../../src/snapshot/codec/keys.ts";
 import { encodeMeta, type SnapshotMeta } from "../../../src/snapshot/codec/meta.ts";
 import { readMeta } from "../../../src/snapshot/load.ts";
 import { systemClock } from "../../../src/system/system.ts";
@@ -31,7 +31,7 @@ interface Finding {
 }
 
 /** Runs `kron doctor`, asserts the problem codes, and returns the report. */
-function examined(directory: string, problems: readonly string[]): Record<string, unknown> {
+function runDoctor(directory: string, problems: readonly string[]): Record<string, unknown> {
   const report = kronJson(["doctor", "--data-dir", directory], problems.length > 0 ? 6 : 0);
   const codes = (report.problems as Finding[]).map(({ code }) => code);
   assert.equal(codes, problems, JSON.stringify(report.problems));
@@ -47,10 +47,13 @@ const startOf = (report: Record<string, unknown>): unknown => {
 };
 
 /** Writes to the snapshot in `directory` as a checkpoint would. */
-async function rewrite(directory: string, change: (store: SnapshotStore, meta: SnapshotMeta) => Change): Promise<void> {
+async function rewrite(
+  directory: string,
+  change: (store: SnapshotBackend, meta: SnapshotMeta) => Change,
+): Promise<void> {
   const path = join(directory, snapshotName(directory));
   const options = { disk: nodeDisk, clock: systemClock() };
-  const store = path.endsWith("pages") ? await openFileStore(path, options) : await openLmdbStore(path, options);
+  const store = path.endsWith("pages") ? await openFileBackend(path, options) : await openLmdbBackend(path, options);
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
   const { put = [], remove = [] } = change(store, meta);
@@ -69,7 +72,7 @@ interface Change {
 test("replays a healthy directory from the older snapshot and confirms that the latest one matches", () => {
   for (const directory of directories) {
     const before = fingerprint(directory);
-    const report = examined(directory, []);
+    const report = runDoctor(directory, []);
     const { snapshots, replay } = report as unknown as { snapshots: Snapshot[]; replay: Record<string, unknown> };
     const [newest, older] = snapshots;
     assert.equal([newest?.generation, older?.generation], ["newest", "older"]);
@@ -99,7 +102,7 @@ test("reports a damaged latest snapshot and explains the fallback", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     damageFile(join(copy, snapshotName(copy)));
-    const report = examined(copy, ["snapshot-damaged"]);
+    const report = runDoctor(copy, ["snapshot-damaged"]);
     assert.match(messageOf(report), /nothing is lost: the next start will use the older snapshot/);
     assert.is(startOf(report), "older-snapshot");
   }
@@ -109,7 +112,7 @@ test("reports a damaged older snapshot, which doesn't prevent startup", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     damageFile(join(copy, `${snapshotName(copy)}.1`));
-    const report = examined(copy, ["older-snapshot-damaged"]);
+    const report = runDoctor(copy, ["older-snapshot-damaged"]);
     assert.match(messageOf(report), /`kron journal compact` to recreate it$/);
     assert.is(startOf(report), "snapshot");
   }
@@ -119,7 +122,7 @@ test("reports missing entries and an impossible startup when both snapshots are 
   for (const directory of directories) {
     const copy = copyOf(directory);
     for (const name of [snapshotName(copy), `${snapshotName(copy)}.1`]) damageFile(join(copy, name));
-    const report = examined(copy, ["entries-missing", "snapshot-damaged", "older-snapshot-damaged"]);
+    const report = runDoctor(copy, ["entries-missing", "snapshot-damaged", "older-snapshot-damaged"]);
     assert.match(messageOf(report), /no usable snapshot covers entries 1 to \d+\. Restore a backup/);
     assert.is(startOf(report), false);
   }
@@ -129,7 +132,7 @@ test("reports a missing latest snapshot that the journal depends on", () => {
   for (const directory of directories) {
     const copy = copyOf(directory);
     rmSync(join(copy, snapshotName(copy)));
-    assert.is(startOf(examined(copy, ["snapshot-missing"])), "older-snapshot");
+    assert.is(startOf(runDoctor(copy, ["snapshot-missing"])), "older-snapshot");
   }
 });
 
@@ -139,7 +142,7 @@ test("reports another journal's snapshot as foreign rather than damaged", async 
     await rewrite(foreign, (_store, meta) => ({
       put: [[metaKey, encodeMeta({ ...meta, uuid: new Uint8Array(16).fill(1) })]],
     }));
-    assert.is(startOf(examined(foreign, ["snapshot-foreign"])), false);
+    assert.is(startOf(runDoctor(foreign, ["snapshot-foreign"])), false);
   }
 });
 
@@ -147,7 +150,7 @@ test("detects a snapshot that disagrees with the replayed journal", async () => 
   for (const directory of directories) {
     const copy = copyOf(directory);
     await rewrite(copy, (_store, meta) => ({ put: [[metaKey, encodeMeta({ ...meta, boot: "another" })]] }));
-    const report = examined(copy, ["snapshot-differs"]);
+    const report = runDoctor(copy, ["snapshot-differs"]);
     assert.is((report.replay as { snapshotAgrees: boolean }).snapshotAgrees, false);
   }
 });
@@ -158,18 +161,18 @@ test("reports leftover files, set-aside files, and a second backend's snapshot a
   for (const name of ["kron.snapshot.next", "kron.snapshot-lock", "kron.snapshot.damaged-17"]) {
     writeFileSync(join(copy, name), "x", { mode: 0o600 });
   }
-  const byCode = noteCodes(examined(copy, [])).sort();
+  const byCode = noteCodes(runDoctor(copy, [])).sort();
   assert.equal(byCode, ["leftover", "leftover", "set-aside"]);
   const both = copyOf(lmdb);
-  const older = await openLmdbStore(join(both, "kron.snapshot.1"), { disk: nodeDisk, readOnly: true });
-  const plain = await openFileStore(join(both, "kron.snapshot.pages"), { disk: nodeDisk, clock: systemClock() });
+  const older = await openLmdbBackend(join(both, "kron.snapshot.1"), { disk: nodeDisk, readOnly: true });
+  const plain = await openFileBackend(join(both, "kron.snapshot.pages"), { disk: nodeDisk, clock: systemClock() });
   await plain.write(async (batch) => {
-    older.visit(everything, (key, value) => {
+    older.visit(allKeys, (key, value) => {
       batch.put(key, value);
       return true;
     });
   });
-  const report = examined(both, []);
+  const report = runDoctor(both, []);
   assert.equal(noteCodes(report), ["leftover"]);
   assert.is((report.replay as { snapshotAgrees: boolean }).snapshotAgrees, true);
 });
@@ -178,13 +181,13 @@ test("reports a journal that ends before the snapshot, and needs the sync marker
   for (const directory of directories) {
     const copy = copyOf(directory);
     rmSync(join(copy, "kron.aof"));
-    assert.is(startOf(examined(copy, ["spare-damaged"])), "snapshot");
+    assert.is(startOf(runDoctor(copy, ["spare-damaged"])), "snapshot");
   }
   const [lmdb] = directories as [string, string];
   const copy = copyOf(lmdb);
   // Remove both files that record where the journal ended.
   for (const name of ["kron.aof", "kron.sync"]) rmSync(join(copy, name));
-  assert.is(startOf(examined(copy, ["journal-behind-snapshot"])), false);
+  assert.is(startOf(runDoctor(copy, ["journal-behind-snapshot"])), false);
 });
 
 test("an older snapshot whose later entries are gone is only a note", () => {
@@ -194,7 +197,7 @@ test("an older snapshot whose later entries are gone is only a note", () => {
   const uuid = Buffer.from(kronJson(["journal", "verify", "--data-dir", copy]).uuid as string, "hex");
   for (const name of nodeDisk.list(copy)) if (/aof|sync/.test(name)) rmSync(join(copy, name));
   createJournal(copy, nodeDisk, { uuid, firstIndex: last + 1 });
-  const report = examined(copy, []);
+  const report = runDoctor(copy, []);
   assert.equal(noteCodes(report), ["older-snapshot-apart"]);
   assert.is(startOf(report), "snapshot");
 });
@@ -207,12 +210,12 @@ test("rereads a journal that's compacted while doctor is running", async () => {
   await runtime.start();
   const early = copyOf(dataDir);
   const payload = "p".repeat(30_000);
-  while (findJournal(dataDir, nodeDisk).firstIndex === 1) {
+  while (readJournalInfo(dataDir, nodeDisk).firstIndex === 1) {
     await Promise.all(Array.from({ length: 50 }, () => runtime.trigger("big", { payload })));
     await runtime.checkpoint();
   }
   await runtime.shutdown();
-  const context = makeContext({ dataDir: early });
+  const context = createContext({ dataDir: early });
   let isChanged = false;
   const begin = (what: string): void => {
     if (what !== "verifying snapshots" || isChanged) return;

@@ -13,32 +13,32 @@ import { copyDirectory } from "../../support/copy-directory.ts";
 import { fillDisk, mountDisk } from "../../support/small-disk.ts";
 import { boom, cronOf, definitionOf, onceOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
-import { exampleDirectory, kron, kronJson, lookedAt, scratchDirectory } from "../command-line.ts";
+import { exampleDirectory, exampleNow, kron, kronJson, scratchDirectory } from "../command-line.ts";
 
 const test = suite("kron doctor");
 const minuteMs = 60_000;
 
 /** Creates a data directory whose journal holds exactly these handwritten entries. */
-async function forged(...entries: Entry[]): Promise<string> {
+async function directoryWithEntries(...entries: Entry[]): Promise<string> {
   const directory = join(scratchDirectory(), "data");
   const options = { clock: systemClock(), random: systemRandom(), report: () => undefined };
   const rest = { durability: { kind: "always" }, profile: "standard" } as const;
   const journal = await openJournal({ directory, disk: nodeDisk, ...options, ...rest }, () => undefined);
   const ignore = (): void => undefined;
-  journal.start({ committed: ignore, settled: ignore, refused: ignore, failed: ignore });
+  journal.start({ committed: ignore, settled: ignore, rejected: ignore, failed: ignore });
   for (const entry of entries) journal.propose(entry);
   await journal.close();
   return directory;
 }
 
 const everyMinute = encodeDefinition(cronOf("* * * * *"));
-const look = (directory: string, nowMs: number): string[] => [
+const doctorArgs = (directory: string, nowMs: number): string[] => [
   ...["doctor", "--data-dir", directory, "--tz", "UTC", "--now", new Date(nowMs).toISOString()],
 ];
 
 test("accounts for every run and occurrence in a healthy directory", async () => {
   const directory = await exampleDirectory();
-  const { exitCode, stdout } = kron(["doctor", "--data-dir", directory, "--now", lookedAt]);
+  const { exitCode, stdout } = kron(["doctor", "--data-dir", directory, "--now", exampleNow]);
   assert.is(exitCode, 0, stdout);
   assert.match(stdout, /\nruntime {6}stopped, started once, 0 times after a crash\n/);
   assert.match(stdout, /\njournal {6}1 segment, \d+ entries, 1\.0 MiB: clean, all checksums match\n/);
@@ -49,7 +49,7 @@ test("accounts for every run and occurrence in a healthy directory", async () =>
     /\nunfinished \(0 runs, 1 timer due\)\n {2}TIMER .*\n {2}paused .* {2}336 {2}- {4}the timer is paused\n/,
   );
   assert.match(stdout, /\n\nno problems found\n$/);
-  const report = kronJson(["doctor", "--data-dir", directory, "--now", lookedAt]);
+  const report = kronJson(["doctor", "--data-dir", directory, "--now", exampleNow]);
   assert.equal(Object.keys(report), [
     ...[
       "version",
@@ -88,7 +88,7 @@ else {
     const directory = join(disk, "data");
     copyDirectory(await exampleDirectory(), directory);
     const found = () => {
-      const { exitCode, stdout } = kron(["doctor", "--data-dir", directory, "--now", lookedAt]);
+      const { exitCode, stdout } = kron(["doctor", "--data-dir", directory, "--now", exampleNow]);
       return [exitCode, /disk-(?:full|nearly).*/.exec(stdout)?.[0]];
     };
     assert.equal(found(), [0, undefined]);
@@ -103,39 +103,43 @@ else {
     assert.match(String(problem), /^disk-full: /);
     execFileSync("mount", ["-o", "remount,ro", disk]);
     assert.equal(found(), [0, undefined]);
-    assert.is(kronJson(["doctor", "--data-dir", directory, "--now", lookedAt]).disk, null);
+    assert.is(kronJson(["doctor", "--data-dir", directory, "--now", exampleNow]).disk, null);
   });
 }
 
 test("detects an unaccounted-for occurrence", async () => {
-  const directory = await forged(
+  const directory = await directoryWithEntries(
     [0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "evil\n\u001b[2J", everyMinute, 0, minuteMs, null]],
     [minuteMs, [Kind.RUN_DUE, 0, minuteMs, 3 * minuteMs, 0, 1], [Kind.RUN_SUCCEEDED, 3, 3, 9, 0, null, null]],
     [3 * minuteMs, [Kind.RUN_MISSED, 0, 3 * minuteMs, 4 * minuteMs, 5, 5 * minuteMs, "late"], [Kind.RUNTIME_STOPPED]],
   );
-  const { exitCode, stdout } = kron(look(directory, 4.5 * minuteMs));
+  const { exitCode, stdout } = kron(doctorArgs(directory, 4.5 * minuteMs));
   assert.is(exitCode, 6);
   assert.match(
     stdout,
     /\nproblems \(2\)\n {2}occurrence-left-out \[evil\\n\\u001b\[2J, entry 2\]: Expected 1970-01-01T00:02:00\.000Z to follow .*\n {2}wrong-count \[.*, entry 3\]: .*\n$/,
   );
-  const { problems, problemCount, verdict } = kronJson(look(directory, 4.5 * minuteMs), 6);
+  const { problems, problemCount, verdict } = kronJson(doctorArgs(directory, 4.5 * minuteMs), 6);
   assert.equal([verdict, problemCount], ["problems", 2]);
   assert.equal((problems as { code: string; index: number }[])[0]?.index, 2);
 });
 
 test("names the task that a job is waiting for while Kron is stopped", async () => {
   const mail = encodeDefinition(onceOf({ target: { kind: "task", task: "mail" } }));
-  const directory = await forged([0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "job", mail, 5, 5, null]]);
+  const directory = await directoryWithEntries([
+    0,
+    [Kind.RUNTIME_STARTED, "a"],
+    [Kind.TIMER_CREATED, "job", mail, 5, 5, null],
+  ]);
   assert.match(
-    kron(look(directory, minuteMs)).stdout,
+    kron(doctorArgs(directory, minuteMs)).stdout,
     /\n {2}job .* the next start runs it if a process has the task "mail"\n/,
   );
 });
 
 test("explains why each unfinished occurrence has no outcome yet", async () => {
   const at = encodeDefinition(onceOf());
-  const directory = await forged(
+  const directory = await directoryWithEntries(
     [0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "due", everyMinute, 0, minuteMs, null]],
     [0, [Kind.TIMER_CREATED, "running", at, 5, 5, null], [Kind.TIMER_CREATED, "retrying", at, 5, 5, null]],
     [0, [Kind.TIMER_CREATED, "waiting", at, 5, 5, null]],
@@ -145,7 +149,7 @@ test("explains why each unfinished occurrence has no outcome yet", async () => {
     [7, [Kind.RUN_DUE, 4, 5, 0, 0, 1]],
     [8, [Kind.RUN_LOST, 11, 11, 1, minuteMs, 0, boom, null, 1]],
   );
-  const { exitCode, stdout } = kron(look(directory, 2 * minuteMs));
+  const { exitCode, stdout } = kron(doctorArgs(directory, 2 * minuteMs));
   assert.is(exitCode, 0, stdout);
   assert.match(stdout, /unfinished \(4 runs, 1 timer due\)/);
   assert.match(
@@ -157,7 +161,7 @@ test("explains why each unfinished occurrence has no outcome yet", async () => {
   assert.match(stdout, /\n {2}waiting .* waits for a slot, or for an earlier run\n/);
   assert.match(stdout, /\n {2}due +1970-01-01 00:01:00 UTC +1m +2 +- .* the next start applies the misfire policy\n/);
   assert.match(stdout, /notes \(1\)\n {2}runtime-ended: /);
-  const { pending } = kronJson(look(directory, 2 * minuteMs));
+  const { pending } = kronJson(doctorArgs(directory, 2 * minuteMs));
   const { runs, due } = pending as { runs: { timerId: string; state: string }[]; due: { lateMs: number }[] };
   assert.equal(
     runs.map(({ timerId, state }) => `${timerId} ${state}`),
@@ -180,7 +184,7 @@ test("explains why each unfinished occurrence has no outcome yet", async () => {
 });
 
 test("a timer paused mid-run still counts as running when the process exited", async () => {
-  const directory = await forged(
+  const directory = await directoryWithEntries(
     [0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "t", everyMinute, 0, minuteMs, null]],
     [minuteMs, [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1], [Kind.TIMER_PAUSED, 0]],
   );
@@ -194,13 +198,13 @@ test("notes timers that can't run on this machine", async () => {
     definitionOf({ target: { kind: "command", command: ["x"], env: {}, shell: false, cwd } });
   const module = { kind: "module", path: "/no/such/mail.js", export: "default", isolate: "thread" } as const;
   const mail = definitionOf({ target: { ...module, maxHeapMb: 0, maxRunsPerThread: 0, maxMemoryBytes: 0 } });
-  const directory = await forged(
+  const directory = await directoryWithEntries(
     [0, [Kind.RUNTIME_STARTED, "a"]],
     [0, [Kind.TIMER_CREATED, "here", encodeDefinition(timer("/")), 0, 1_000, null]],
     [0, [Kind.TIMER_CREATED, "there", encodeDefinition(timer("/no/such/folder")), 0, 1_000, null]],
     [0, [Kind.TIMER_CREATED, "mail", encodeDefinition(mail), 0, 1_000, null]],
   );
-  const { exitCode, stdout } = kron(look(directory, 1));
+  const { exitCode, stdout } = kron(doctorArgs(directory, 1));
   assert.is(exitCode, 0);
   assert.match(stdout, /missing: Timer "there" cannot run on this machine: directory \/no\/such\/folder not found\n/);
   assert.match(stdout, /missing: Timer "mail" cannot run on this machine: module \/no\/such\/mail\.js not found\n/);
@@ -212,15 +216,15 @@ test("truncates long lists", async () => {
     { length: 150 },
     (_, at) => [Kind.TIMER_CREATED, `t${at}`, everyMinute, 0, minuteMs, null] as const,
   );
-  const directory = await forged([0, ...timers]);
-  const { stdout } = kron(look(directory, minuteMs));
+  const directory = await directoryWithEntries([0, ...timers]);
+  const { stdout } = kron(doctorArgs(directory, minuteMs));
   assert.match(stdout, /0 runs, 150 timers due/);
   assert.match(stdout, /\n {2}… and 130 more\n/);
-  assert.is((kronJson(look(directory, minuteMs)).pending as { due: unknown[] }).due.length, 100);
+  assert.is((kronJson(doctorArgs(directory, minuteMs)).pending as { due: unknown[] }).due.length, 100);
 });
 
 test("checks for loose permissions and for missing, tampered, or unexpected files", async () => {
-  const directory = await forged([0, [Kind.RUNTIME_STARTED, "a"], [Kind.RUNTIME_STOPPED]]);
+  const directory = await directoryWithEntries([0, [Kind.RUNTIME_STARTED, "a"], [Kind.RUNTIME_STOPPED]]);
   const codes = (exitCode: number): string[] => {
     const { problems, notes } = kronJson(["doctor", "--data-dir", directory], exitCode);
     return [...(problems as { code: string }[]), ...(notes as { code: string }[])].map(({ code }) => code);

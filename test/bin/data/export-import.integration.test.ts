@@ -4,8 +4,8 @@ import * as assert from "uvu/assert";
 import { quiet } from "../../support/quiet.ts";
 import { Kron, type ScheduleOptions } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
-import { exampleDirectory, fingerprint, kron, kronJson, lookedAt, scratchDirectory } from "../command-line.ts";
-import { kronBeside } from "../kron-process.ts";
+import { exampleDirectory, exampleNow, fingerprint, kron, kronJson, scratchDirectory } from "../command-line.ts";
+import { kronAsync } from "../kron-process.ts";
 
 const test = suite("export and import");
 
@@ -31,7 +31,7 @@ function fileOf(text: string): string {
   return path;
 }
 
-function head(more: object = {}): string {
+function header(more: object = {}): string {
   return JSON.stringify({ kind: "export", format: 1, ...more });
 }
 
@@ -50,7 +50,7 @@ test.before(async () => {
 
 test("export prints a header and the timers sorted by ID, without modifying the directory", () => {
   const before = fingerprint(example);
-  const { exitCode, stdout, stderr } = kron(["export", "--jsonl", "--data-dir", example, "--now", lookedAt]);
+  const { exitCode, stdout, stderr } = kron(["export", "--jsonl", "--data-dir", example, "--now", exampleNow]);
   assert.equal([exitCode, stderr], [0, ""]);
   const [first, ...rest] = linesOf(stdout);
   assert.match(String(first?.source), /^[0-9a-f]{32}$/);
@@ -63,7 +63,7 @@ test("export prints a header and the timers sorted by ID, without modifying the 
       source: "",
       asOfEntry: 33,
       asOfMs: 1_774_834_200_000,
-      exportedAtMs: Date.parse(lookedAt),
+      exportedAtMs: Date.parse(exampleNow),
       timers: 6,
       history: false,
     },
@@ -125,11 +125,11 @@ test("import restores every pending timer and passes doctor", () => {
   const { exitCode, stdout, stderr } = importText(dataDir, exportOf(example, "--history"));
   assert.equal([exitCode, stdout], [0, "imported: 4 created, 0 replaced, 0 skipped\n"]);
   assert.match(stderr, /^note: ignored 2 timers that had already finished .*\nnote: ignored \d+ lines of history; /);
-  const kept = (text: string): object[] =>
+  const pendingTimers = (text: string): object[] =>
     timersOf(text)
       .filter(({ status }) => status === "active" || status === "paused")
       .map(({ id, status, options, nextAtMs }) => ({ id, status, options, nextAtMs }));
-  assert.equal(kept(exportOf(dataDir)), kept(exported));
+  assert.equal(pendingTimers(exportOf(dataDir)), pendingTimers(exported));
   const { verdict } = kronJson(["doctor", "--data-dir", dataDir]);
   assert.is(verdict, "ok");
 });
@@ -176,18 +176,18 @@ test("applies the misfire policy to occurrences that came due before the import"
   const dataDir = fresh();
   const late = Date.now() - 65 * 60_000;
   const text = [
-    head(),
+    header(),
     timer("late", { every: "20m", overlap: "skip", misfire: "skip" }, { nextAtMs: late }),
     timer("once", { after: "1m", misfire: { mode: "once", within: "1d" } }, { anchorMs: late }),
   ].join("\n");
   assert.is(importText(dataDir, text).exitCode, 0);
   const target = new Kron({ dataDir, logger: quiet });
-  const ended = new Promise<string>((resolve) => {
+  const didRun = new Promise<string>((resolve) => {
     void target.schedule("once", { after: "1m", misfire: { mode: "once", within: "1d" } }, () => resolve("ran"));
   });
   await target.schedule("late", { every: "20m", overlap: "skip", misfire: "skip" }, noop);
   await target.start();
-  assert.is(await ended, "ran");
+  assert.is(await didRun, "ran");
   const [missed] = await target.history("late");
   assert.equal([missed?.outcome, missed?.count], ["MISSED", 4]);
   await target.shutdown();
@@ -197,9 +197,9 @@ test("applies the misfire policy to occurrences that came due before the import"
 test("runs long-overdue one-time timers after an import, including replacements", async () => {
   const dataDir = fresh();
   const at = Date.now() - 3 * 86_400_000;
-  assert.is(importText(dataDir, [head(), timer("old", { after: "1h", task: "mail" })].join("\n")).exitCode, 0);
+  assert.is(importText(dataDir, [header(), timer("old", { after: "1h", task: "mail" })].join("\n")).exitCode, 0);
   const text = [
-    head(),
+    header(),
     timer("at", { at, task: "mail" }, { createdAtMs: at }),
     timer("after", { after: 0, task: "mail" }, { anchorMs: at }),
     timer("old", { at, task: "mail" }),
@@ -216,7 +216,7 @@ test("runs long-overdue one-time timers after an import, including replacements"
 
 test("import preserves a null payload", () => {
   const dataDir = fresh();
-  const text = [head(), timer("none", { every: "1h" }), timer("null", { every: "1h", payload: null })].join("\n");
+  const text = [header(), timer("none", { every: "1h" }), timer("null", { every: "1h", payload: null })].join("\n");
   assert.is(importText(dataDir, text).exitCode, 0);
   const payloads = timersOf(exportOf(dataDir)).map(({ options }) => (options as { payload?: unknown }).payload);
   assert.equal(payloads, [undefined, null]);
@@ -224,7 +224,7 @@ test("import preserves a null payload", () => {
 
 test("import reports every error with its line number and changes nothing", () => {
   const dataDir = fresh();
-  const wrong: [string, RegExp][] = [
+  const invalidLines: [string, RegExp][] = [
     ["{", /Invalid JSON: /],
     ["[]", /a JSON object/],
     [JSON.stringify({ kind: "run" }), /kind to be "timer" or "history", got "run"/],
@@ -245,13 +245,13 @@ test("import reports every error with its line number and changes nothing", () =
     [timer("n", { every: "1h" }), /./],
     [timer("n", { every: "2h" }), /Duplicate timer ID \(first used on line 20\)/],
   ];
-  const text = [head(), "", ...wrong.map(([line]) => line)].join("\n");
+  const text = [header(), "", ...invalidLines.map(([line]) => line)].join("\n");
   const { exitCode, stdout, stderr } = importText(dataDir, text);
   assert.equal([exitCode, stdout], [2, ""]);
-  for (const [at, [line, expected]] of wrong.entries()) {
-    const told = stderr.split("\n").find((said) => said.startsWith(`line ${at + 3}: `));
-    if (line === wrong[17]?.[0]) assert.is(told, undefined);
-    else assert.match(told ?? stderr, expected);
+  for (const [at, [line, expected]] of invalidLines.entries()) {
+    const message = stderr.split("\n").find((errorLine) => errorLine.startsWith(`line ${at + 3}: `));
+    if (line === invalidLines[17]?.[0]) assert.is(message, undefined);
+    else assert.match(message ?? stderr, expected);
   }
   assert.match(stderr, /\nkron: 18 problems in the import; nothing was changed\n$/);
   assert.not(existsSync(dataDir));
@@ -262,7 +262,7 @@ test("import reports every error with its line number and changes nothing", () =
 
 test("import lists the first 20 problems and counts the rest", () => {
   const lines = Array.from({ length: 30 }, (_, n) => timer(`t${n}`, {}));
-  const { stderr } = importText(fresh(), [head(), ...lines].join("\n"));
+  const { stderr } = importText(fresh(), [header(), ...lines].join("\n"));
   assert.is(stderr.match(/^line \d+: /gm)?.length, 20);
   assert.match(stderr, /\n… and 10 more\nkron: 30 problems/);
 });
@@ -274,7 +274,7 @@ test("import rejects an incomplete or malformed export", () => {
     [timer("a", { every: "1h" }), /"export" in the first line, got "timer"/],
     [JSON.stringify({ kind: "export", format: 2 }), /format 1/],
     [`${exported.trim().split("\n").slice(0, -1).join("\n")}\n`, /the header lists 6 timers, but the file has 5/],
-    [`${head()}\n${"x".repeat(4 * 1024 * 1024 + 1)}`, /Line 2 is too long \(limit: 4194304 bytes\)/],
+    [`${header()}\n${"x".repeat(4 * 1024 * 1024 + 1)}`, /Line 2 is too long \(limit: 4194304 bytes\)/],
   ];
   for (const [text, expected] of cases) {
     const { exitCode, stderr } = importText(dataDir, text);
@@ -282,7 +282,7 @@ test("import rejects an incomplete or malformed export", () => {
     assert.match(stderr, expected);
   }
   const path = join(scratchDirectory(), "latin1");
-  writeFileSync(path, Buffer.from(`${head()}\n{"kind":"timer","id":"\xe4"}`, "latin1"));
+  writeFileSync(path, Buffer.from(`${header()}\n{"kind":"timer","id":"\xe4"}`, "latin1"));
   assert.match(kron(["import", path, "--data-dir", dataDir]).stderr, /Line 2 isn't valid UTF-8/);
   const missing = kron(["import", join(scratchDirectory(), "nowhere"), "--data-dir", dataDir]);
   assert.is(missing.exitCode, 3, missing.stderr);
@@ -294,7 +294,7 @@ test("--on-conflict fails, skips, or replaces existing timers", () => {
   assert.is(importText(dataDir, exported).exitCode, 0);
   const before = exportOf(dataDir).split("\n").slice(1).join("\n");
   const more = [
-    head(),
+    header(),
     timer("nightly", { cron: "30 3 * * *", timezone: "Europe/Riga", payload: "other" }, { nextAtMs: 5_000 }),
     timer("fixed", { cron: "0 0 * * *" }),
     timer("paused", { every: "1h" }),
@@ -342,7 +342,7 @@ test("import doesn't rerun an occurrence that has already run", async () => {
   await ran;
   await source.shutdown();
   assert.is(importText(dataDir, text, "--on-conflict", "replace").exitCode, 0);
-  const after = [head(), timer("once", { after: 1 }, { anchorMs: at - 1 })].join("\n");
+  const after = [header(), timer("once", { after: 1 }, { anchorMs: at - 1 })].join("\n");
   assert.match(importText(dataDir, after, "--on-conflict", "replace").stdout, /0 replaced, 1 skipped/);
   const target = new Kron({ dataDir, logger: quiet });
   await target.start();
@@ -359,13 +359,13 @@ test("imports into a live runtime without running paused timers that are due", a
   runtime.task("mail", noop);
   await runtime.start();
   const due = (id: string, status: string): string => timer(id, { after: "1m", task: "mail" }, { anchorMs: 1, status });
-  const importBeside = (...lines: string[]) =>
-    kronBeside(["import", fileOf([head(), ...lines].join("\n")), "--data-dir", dataDir, "--on-conflict", "replace"]);
-  const { exitCode, stderr } = await importBeside(due("a", "paused"), due("b", "active"));
+  const importLive = (...lines: string[]) =>
+    kronAsync(["import", fileOf([header(), ...lines].join("\n")), "--data-dir", dataDir, "--on-conflict", "replace"]);
+  const { exitCode, stderr } = await importLive(due("a", "paused"), due("b", "active"));
   assert.is(exitCode, 0, stderr);
   assert.is((await runtime.finished("b")).outcome, "SUCCEEDED");
   assert.equal([(await runtime.status("a"))?.state, await runtime.history("a")], ["paused", []]);
-  assert.is((await importBeside(due("a", "active"))).exitCode, 0);
+  assert.is((await importLive(due("a", "active"))).exitCode, 0);
   assert.is((await runtime.finished("a")).outcome, "SUCCEEDED");
   await runtime.shutdown();
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
@@ -383,7 +383,7 @@ test("a replacement schedule resumes after the occurrences that have already run
   await runtime.shutdown();
   const lines = Object.entries(schedules).map(([id, options]) => timer(id, options, { nextAtMs: 7_200_000 }));
   const beforeMs = Date.now() - 60_000;
-  assert.is(importText(dataDir, [head(), ...lines].join("\n"), "--on-conflict", "replace").exitCode, 0);
+  assert.is(importText(dataDir, [header(), ...lines].join("\n"), "--on-conflict", "replace").exitCode, 0);
   for (const { id, nextAtMs } of timersOf(exportOf(dataDir))) assert.ok((nextAtMs as number) > beforeMs, id);
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
 });
@@ -393,7 +393,7 @@ test("imports 100,000 timers and preserves their paused state", () => {
   const lines = Array.from({ length: 100_000 }, (_, n) =>
     timer(`timer-${n}`, { every: "1h", payload: { n } }, { status: n % 10 === 0 ? "paused" : "active" }),
   );
-  const { exitCode, stderr } = importText(dataDir, [head({ timers: 100_000 }), ...lines].join("\n"));
+  const { exitCode, stderr } = importText(dataDir, [header({ timers: 100_000 }), ...lines].join("\n"));
   assert.is(exitCode, 0, stderr);
   const paused = kronJson(["timer", "list", "--state", "paused", "--data-dir", dataDir]).timers as { id: string }[];
   assert.is(paused.length, 10_000);
@@ -425,22 +425,22 @@ test("export redacts secrets with a note, and import rejects the placeholders", 
       ["request", ["http.url", "http.headers.authorization", "http.headers.accept"]],
     ],
   );
-  const refused = importText(fresh(), stdout);
-  assert.is(refused.exitCode, 2);
+  const rejected = importText(fresh(), stdout);
+  assert.is(rejected.exitCode, 2);
   assert.match(
-    refused.stderr,
+    rejected.stderr,
     /line 2: env\.DB_PASSWORD contains \[redacted\] instead of its secret value \(Fill it in/,
   );
   const filled = importText(fresh(), stdout.replaceAll("[redacted]", "found"));
   assert.is(filled.exitCode, 0, filled.stderr);
 
-  const whole = kron(["export", "--secrets", "--data-dir", dataDir]);
-  assert.is(whole.stderr, "");
-  assert.is(whole.stdout.split("hunter2").length, 4);
+  const withSecrets = kron(["export", "--secrets", "--data-dir", dataDir]);
+  assert.is(withSecrets.stderr, "");
+  assert.is(withSecrets.stdout.split("hunter2").length, 4);
   const copy = fresh();
-  assert.is(importText(copy, whole.stdout).exitCode, 0);
+  assert.is(importText(copy, withSecrets.stdout).exitCode, 0);
   const options = (text: string): unknown[] => timersOf(text).map((line) => line.options);
-  assert.equal(options(exportOf(copy, "--secrets")), options(whole.stdout));
+  assert.equal(options(exportOf(copy, "--secrets")), options(withSecrets.stdout));
 
   for (const args of [
     ["timer", "status", "request"],

@@ -106,9 +106,9 @@ test("--offline fails while a runtime holds the directory", async () => {
   const child = spawn(process.execPath, [program, directory], { stdio: ["pipe", "pipe", "inherit"] });
   await new Promise<void>((resolve) => child.stdout.once("data", () => resolve()));
   const { exitCode, stderr } = kron(["journal", "compact", "--offline", "--data-dir", directory]);
-  const ended = new Promise<void>((resolve) => child.once("exit", () => resolve()));
+  const exited = new Promise<void>((resolve) => child.once("exit", () => resolve()));
   child.kill("SIGKILL");
-  await ended;
+  await exited;
   assert.is(exitCode, 5);
   assert.match(stderr, /in use by process \d+\nhint: Kron compacts automatically/);
 });

@@ -130,9 +130,9 @@ test("commands show the entries before the damage and exit with 6", () => {
     listed.stderr,
     new RegExp(`^note: .*\nkron: acknowledged ${range} are unreadable .*\nhint: run \`kron doctor\`\n$`),
   );
-  const examined = kron(["doctor", "--data-dir", directory]);
-  assert.is(examined.exitCode, 6);
-  assert.match(examined.stdout, /problems \(1\)\n {2}journal-damaged: DAMAGED/);
+  const doctor = kron(["doctor", "--data-dir", directory]);
+  assert.is(doctor.exitCode, 6);
+  assert.match(doctor.stdout, /problems \(1\)\n {2}journal-damaged: DAMAGED/);
   assert.equal(fingerprint(directory), before);
 });
 
@@ -140,17 +140,20 @@ test("repair requires --accept-loss, then moves the damaged bytes to a separate 
   const directory = copy();
   rmSync(join(directory, "kron.snapshot.pages"));
   const { index, last } = damage(directory);
-  const asked = kron(["journal", "repair", "--data-dir", directory]);
-  assert.is(asked.exitCode, 6);
-  assert.match(asked.stdout, new RegExp(`damage: {4}entries ${index} to ${last}, .*\n.*\nnothing was changed\n$`));
-  assert.match(asked.stderr, /hint: .* --accept-loss/);
+  const unconfirmed = kron(["journal", "repair", "--data-dir", directory]);
+  assert.is(unconfirmed.exitCode, 6);
+  assert.match(
+    unconfirmed.stdout,
+    new RegExp(`damage: {4}entries ${index} to ${last}, .*\n.*\nnothing was changed\n$`),
+  );
+  assert.match(unconfirmed.stderr, /hint: .* --accept-loss/);
   const { outcome, setAside, lastIndex } = kronJson(["journal", "repair", "--accept-loss", "--data-dir", directory]);
   assert.equal([outcome, lastIndex], ["repaired", index - 1]);
   for (const path of setAside as string[]) assert.ok(existsSync(path), path);
   assert.ok((setAside as string[]).length > 0);
-  const examined = kron(["doctor", "--data-dir", directory]);
-  assert.is(examined.exitCode, 0, examined.stdout);
-  assert.match(examined.stdout, /set-aside: kron\.aof\.torn-\d+ contains data/);
+  const doctor = kron(["doctor", "--data-dir", directory]);
+  assert.is(doctor.exitCode, 0, doctor.stdout);
+  assert.match(doctor.stdout, /set-aside: kron\.aof\.torn-\d+ contains data/);
   const again = kron(["journal", "repair", "--data-dir", directory]);
   assert.equal([again.exitCode, again.stdout], [0, "nothing to repair: no acknowledged changes are missing\n"]);
 });
@@ -158,7 +161,7 @@ test("repair requires --accept-loss, then moves the damaged bytes to a separate 
 test("commands and startup skip damaged entries that the snapshot covers, with a warning", async () => {
   const directory = copy();
   const { last } = damage(directory);
-  const said = /the journal is damaged at kron\.aof:\d+ \(.*\), but that part is no longer needed/;
+  const damageNote = /the journal is damaged at kron\.aof:\d+ \(.*\), but that part is no longer needed/;
   const file = join(scratchDirectory(), "backup");
   for (const args of [
     ["journal", "repair", "--accept-loss"],
@@ -167,7 +170,7 @@ test("commands and startup skip damaged entries that the snapshot covers, with a
   ]) {
     const { exitCode, stderr } = kron([...args, "--data-dir", directory]);
     assert.is(exitCode, 0, stderr);
-    assert.match(stderr, said);
+    assert.match(stderr, damageNote);
   }
   const verified = kron(["journal", "verify", "--data-dir", directory]);
   assert.is(verified.exitCode, 6);
@@ -179,7 +182,7 @@ test("commands and startup skip damaged entries that the snapshot covers, with a
   );
   assert.equal(start, { possible: true, from: "snapshot", behindEntry: last, why: null });
   const warnings: unknown[] = [];
-  const warn = (_facts: unknown, message: unknown): void => void warnings.push(message);
+  const warn = (_fields: unknown, message: unknown): void => void warnings.push(message);
   const started = new Kron({ dataDir: directory, logger: { ...quiet, warn } });
   await started.start();
   assert.is((await started.list()).length, 6);
@@ -204,9 +207,9 @@ test("a torn write at the end isn't treated as damage", () => {
   const verified = kron(["journal", "verify", "--data-dir", directory]);
   assert.is(verified.exitCode, 0);
   assert.match(verified.stdout, /verdict: {3}intact up to a torn write at kron\.aof:\d+/);
-  const examined = kron(["doctor", "--data-dir", directory]);
-  assert.is(examined.exitCode, 0);
-  assert.match(examined.stdout, /notes \(\d\)\n {2}torn-tail: /);
+  const doctor = kron(["doctor", "--data-dir", directory]);
+  assert.is(doctor.exitCode, 0);
+  assert.match(doctor.stdout, /notes \(\d\)\n {2}torn-tail: /);
   assert.equal(
     readdirSync(directory).filter((name) => name.includes("torn")),
     [],

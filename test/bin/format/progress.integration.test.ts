@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { ProgressLine, progressLine, type WorkDone } from "../../../bin/format/progress.ts";
+import { formatProgressLine, ProgressLine, type ProgressState } from "../../../bin/format/progress.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { displayWidth } from "../../../src/text/format.ts";
 import { suite } from "../../support/suite.ts";
@@ -12,7 +12,7 @@ import { exampleDirectory, kron, scratchDirectory } from "../command-line.ts";
 const test = suite("progress indicator");
 
 const mebibyte = 1024 * 1024;
-const journal: WorkDone = {
+const journal: ProgressState = {
   what: "reading the journal",
   unit: "bytes",
   done: 450 * mebibyte,
@@ -22,7 +22,7 @@ const journal: WorkDone = {
 
 test("shows the label, percentage, amount, rate, and time remaining, as space allows", () => {
   assert.equal(
-    [120, 79, 59, 58, 40, 20].map((width) => progressLine(journal, width, true)),
+    [120, 79, 59, 58, 40, 20].map((width) => formatProgressLine(journal, width, true)),
     [
       `reading the journal   45%  ${"█".repeat(18)}${"░".repeat(22)}  450.0 MiB of 1000.0 MiB  100.0 MiB/s  5s left`,
       `reading the journal   45%  ${"█".repeat(13)}${"░".repeat(17)}  100.0 MiB/s  5s left`,
@@ -36,24 +36,27 @@ test("shows the label, percentage, amount, rate, and time remaining, as space al
 
 test("shows the amount, rate, and elapsed time when the total is unknown", () => {
   const work = { what: "writing timers", unit: "timers", done: 123_456, total: undefined, elapsedMs: 61_000 };
-  assert.is(progressLine(work, 80, true), "writing timers  123,456 timers  2,024/s  1m 1s");
-  assert.is(progressLine({ ...work, done: 0, elapsedMs: 0 }, 80, true), "writing timers  0 timers  0s");
-  assert.is(progressLine({ ...work, unit: "", done: 0 }, 80, true), "writing timers  1m 1s");
+  assert.is(formatProgressLine(work, 80, true), "writing timers  123,456 timers  2,024/s  1m 1s");
+  assert.is(formatProgressLine({ ...work, done: 0, elapsedMs: 0 }, 80, true), "writing timers  0 timers  0s");
+  assert.is(formatProgressLine({ ...work, unit: "", done: 0 }, 80, true), "writing timers  1m 1s");
 });
 
 test("caps at 100%, never rounds up to it, and supports ASCII bars", () => {
   assert.match(
-    progressLine({ ...journal, done: 1_000 * mebibyte - 1 }, 60, false),
+    formatProgressLine({ ...journal, done: 1_000 * mebibyte - 1 }, 60, false),
     / 99% {2}#+\. {2}\S+ MiB\/s {2}1s left$/,
   );
-  assert.match(progressLine({ ...journal, done: 2_000 * mebibyte }, 60, false), /100% {2}#+ {2}\S+ MiB\/s {2}1s left$/);
-  assert.match(progressLine({ ...journal, done: 0 }, 60, false), / {2}0% {2}\.+/);
+  assert.match(
+    formatProgressLine({ ...journal, done: 2_000 * mebibyte }, 60, false),
+    /100% {2}#+ {2}\S+ MiB\/s {2}1s left$/,
+  );
+  assert.match(formatProgressLine({ ...journal, done: 0 }, 60, false), / {2}0% {2}\.+/);
 });
 
 test("never exceeds the available width", () => {
   for (let width = 1; width <= 200; width++) {
     for (const work of [journal, { ...journal, total: undefined }]) {
-      assert.ok(displayWidth(progressLine(work, width, true)) <= width, String(width));
+      assert.ok(displayWidth(formatProgressLine(work, width, true)) <= width, String(width));
     }
   }
 });

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { printable } from "../../../bin/format/printable.ts";
 import { type Column, tableLines } from "../../../bin/format/table.ts";
-import { displayWidth, wrapped } from "../../../src/text/format.ts";
+import { displayWidth, wrapText } from "../../../src/text/format.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import { goldenPath, goldenText, tables } from "../tables.ts";
@@ -16,8 +16,8 @@ for (const name of Object.keys(tables)) {
 }
 
 test("has no unused golden files", () => {
-  const there = readdirSync(repositoryPath("test/golden/tables")).map((name) => name.replace(/\.txt$/, ""));
-  assert.equal(there.sort(), Object.keys(tables).sort());
+  const goldenNames = readdirSync(repositoryPath("test/golden/tables")).map((name) => name.replace(/\.txt$/, ""));
+  assert.equal(goldenNames.sort(), Object.keys(tables).sort());
 });
 
 test("lines fit any terminal width, except for IDs, and contain no control characters", () => {
@@ -36,15 +36,15 @@ test("lines fit any terminal width, except for IDs, and contain no control chara
 test("doesn't truncate when there's no terminal", () => {
   const long = "x".repeat(500);
   assert.equal(
-    [...tableLines({ columns: [{ heading: "A", widthMin: 1, priority: 9 }], rows: [[long]] }, undefined)],
+    [...tableLines({ columns: [{ heading: "A", minWidth: 1, priority: 9 }], rows: [[long]] }, undefined)],
     ["A", long],
   );
 });
 
 const columns: readonly Column[] = [
-  { heading: "A", widthMin: 4 },
+  { heading: "A", minWidth: 4 },
   { heading: "N", align: "right", priority: 2 },
-  { heading: "B", widthMin: 4, priority: 1 },
+  { heading: "B", minWidth: 4, priority: 1 },
 ];
 const rows = [
   ["aaaaaaaaaa", "1", "bbbbbb"],
@@ -62,7 +62,7 @@ test("shrinks the widest columns first, then drops the least important ones", ()
 });
 
 test("wraps the rest of the row instead of truncating an ID", () => {
-  const own: readonly Column[] = [{ heading: "DO" }, { heading: "ID", widthMin: 4, isId: true }, { heading: "N" }];
+  const own: readonly Column[] = [{ heading: "DO" }, { heading: "ID", minWidth: 4, isId: true }, { heading: "N" }];
   const long = [
     ["add", "a-long-id", "1"],
     ["add", "b", "2"],
@@ -83,13 +83,13 @@ test("colors the cell text but not the padding", () => {
 });
 
 test("wraps at spaces, keeps words intact, and preserves double spaces within a line", () => {
-  assert.equal(wrapped("one two  three", 20), ["one two  three"]);
-  assert.equal(wrapped("one two  three", 8), ["one two", "three"]);
-  assert.equal(wrapped("a /very/long/path b", 6), ["a", "/very/long/path", "b"]);
-  assert.equal(wrapped("日本 語", 5), ["日本", "語"]);
-  assert.equal(wrapped("", 5), [""]);
-  assert.equal(wrapped("  a /very/long/path b", 6, true), ["  a", "/very/", "long/p", "ath b"]);
-  assert.equal(wrapped("日本語", 5, true), ["日本", "語"]);
+  assert.equal(wrapText("one two  three", 20), ["one two  three"]);
+  assert.equal(wrapText("one two  three", 8), ["one two", "three"]);
+  assert.equal(wrapText("a /very/long/path b", 6), ["a", "/very/long/path", "b"]);
+  assert.equal(wrapText("日本 語", 5), ["日本", "語"]);
+  assert.equal(wrapText("", 5), [""]);
+  assert.equal(wrapText("  a /very/long/path b", 6, true), ["  a", "/very/", "long/p", "ath b"]);
+  assert.equal(wrapText("日本語", 5, true), ["日本", "語"]);
 });
 
 test.run();

@@ -4,51 +4,51 @@ import { spawn, spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { OutputQueue, queueBytesMax } from "../../../bin/format/terminal.ts";
+import { maxQueueBytes, OutputQueue } from "../../../bin/format/terminal.ts";
 import { httpFileName } from "../../../src/runtime/storage/service-files.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { until } from "../../support/deadline.ts";
 import { isAlive } from "../../support/processes.ts";
 import { suite } from "../../support/suite.ts";
 import { programPath, scratchDirectory } from "../command-line.ts";
-import { KronProcess, kronBeside } from "../kron-process.ts";
+import { KronProcess, kronAsync } from "../kron-process.ts";
 
 const test = suite("blocked and closed terminals");
 
 test("OutputQueue writes in order, as fast as the reader accepts data", async () => {
-  const rig = new QueueRig();
-  rig.room = 6;
-  for (const line of ["one\n", "two\n", "three\n"]) rig.queue.add(Buffer.from(line));
-  await rig.clock.advance("1m");
-  assert.is(rig.text, "one\ntw");
-  rig.room = 100;
-  await rig.clock.advance("100ms");
-  assert.equal([rig.text, rig.dropped], ["one\ntwo\nthree\n", []]);
+  const harness = new QueueHarness();
+  harness.capacity = 6;
+  for (const line of ["one\n", "two\n", "three\n"]) harness.queue.add(Buffer.from(line));
+  await harness.clock.advance("1m");
+  assert.is(harness.text, "one\ntw");
+  harness.capacity = 100;
+  await harness.clock.advance("100ms");
+  assert.equal([harness.text, harness.dropped], ["one\ntwo\nthree\n", []]);
 });
 
 test("OutputQueue drops the oldest complete lines when full and reports the count", async () => {
-  const rig = new QueueRig();
-  const third = (letter: string): string => `${letter.repeat(queueBytesMax / 3)}\n`;
-  rig.room = 2;
+  const harness = new QueueHarness();
+  const third = (letter: string): string => `${letter.repeat(maxQueueBytes / 3)}\n`;
+  harness.capacity = 2;
   for (const piece of ["begun\n", "a\nb\n", third("c"), third("d"), third("e"), "reason\n"])
-    rig.queue.add(Buffer.from(piece));
-  assert.equal(rig.dropped, []);
-  rig.room = queueBytesMax;
-  await rig.clock.advance("100ms");
-  assert.equal([rig.text.replace(/(.)\1+/g, "$1"), rig.dropped], ["begun\nd\ne\nreason\n", [3]]);
+    harness.queue.add(Buffer.from(piece));
+  assert.equal(harness.dropped, []);
+  harness.capacity = maxQueueBytes;
+  await harness.clock.advance("100ms");
+  assert.equal([harness.text.replace(/(.)\1+/g, "$1"), harness.dropped], ["begun\nd\ne\nreason\n", [3]]);
 });
 
 test("OutputQueue.finish() waits up to 5 s for a slow reader and 1 s for a stalled one", () => {
   const finish = (bytes: number, bytesPerPause: number): number[] => {
-    const rig = new QueueRig();
+    const harness = new QueueHarness();
     let nowMs = 0;
-    rig.clock.monotonicMs = () => nowMs;
-    rig.queue.add(Buffer.alloc(bytes));
-    rig.queue.finish(() => {
+    harness.clock.monotonicMs = () => nowMs;
+    harness.queue.add(Buffer.alloc(bytes));
+    harness.queue.finish(() => {
       nowMs += 100;
-      rig.room += bytesPerPause;
+      harness.capacity += bytesPerPause;
     });
-    return [rig.text.length, nowMs];
+    return [harness.text.length, nowMs];
   };
   assert.equal(finish(30, 1), [30, 3_000]);
   assert.equal(finish(99, 1), [50, 5_000]);
@@ -56,40 +56,40 @@ test("OutputQueue.finish() waits up to 5 s for a slow reader and 1 s for a stall
 });
 
 test("OutputQueue loses only the output whose write failed", () => {
-  const rig = new QueueRig();
-  rig.room = Number.NaN;
-  rig.queue.add(Buffer.from("lost\n"));
-  rig.room = 100;
-  rig.queue.add(Buffer.from("kept\n"));
-  assert.is(rig.text, "kept\n");
+  const harness = new QueueHarness();
+  harness.capacity = Number.NaN;
+  harness.queue.add(Buffer.from("lost\n"));
+  harness.capacity = 100;
+  harness.queue.add(Buffer.from("kept\n"));
+  assert.is(harness.text, "kept\n");
 });
 
 /** An app that prints 2 MB, followed by its PID and `FORCE_COLOR`. */
-const talker = `for (let i = 0; i < 2_000; i++) console.log("x".repeat(1_000));
+const noisyApp = `for (let i = 0; i < 2_000; i++) console.log("x".repeat(1_000));
 console.log("app", process.pid, "colours", process.env.FORCE_COLOR);
 setInterval(() => {}, 1_000);`;
 
-const talked = (folder: string): Promise<RegExpExecArray> => {
-  const log = join(folder, ".kron", "logs", "app.log");
-  const look = () =>
+const waitForLastLine = (directory: string): Promise<RegExpExecArray> => {
+  const log = join(directory, ".kron", "logs", "app.log");
+  const findLastLine = () =>
     existsSync(log) ? (/app (\d+) colours (\w+)/.exec(readFileSync(log, "utf8")) ?? undefined) : undefined;
-  return until(look, "the app's last line is in the log");
+  return until(findLastLine, "the app's last line is in the log");
 };
 
 test("an unread pipe doesn't block the app, its log, or the supervisor's shutdown", async () => {
-  const folder = scratchDirectory();
-  writeFileSync(join(folder, "app.js"), talker);
-  const run = new KronProcess(["supervise", "app.js"], { cwd: folder });
+  const directory = scratchDirectory();
+  writeFileSync(join(directory, "app.js"), noisyApp);
+  const run = new KronProcess(["supervise", "app.js"], { cwd: directory });
   run.child.stdout.pause();
-  assert.is((await talked(folder))[2], "undefined");
+  assert.is((await waitForLastLine(directory))[2], "undefined");
   run.child.kill("SIGTERM");
-  assert.equal(await run.ended(), { exitCode: 0, signal: null });
+  assert.equal(await run.exited(), { exitCode: 0, signal: null });
 });
 
 test("captures output written just before process.exit(), even if the app has forked", async () => {
-  const folder = scratchDirectory();
+  const directory = scratchDirectory();
   writeFileSync(
-    join(folder, "app.cjs"),
+    join(directory, "app.cjs"),
     `if (process.argv[2] === "fork") process.stdout.write("fork\\n", () => process.send("opened")), setInterval(() => {}, 1_000);
     else require("node:child_process").fork(__filename, ["fork"]).on("message", () => {
       process.stdout.write("row\\n".repeat(250_000));
@@ -97,13 +97,13 @@ test("captures output written just before process.exit(), even if the app has fo
       process.exit(1);
     });`,
   );
-  const run = new KronProcess(["supervise", "app.cjs", "--restart", "never", "--drain", "100ms"], { cwd: folder });
-  await run.ended();
+  const run = new KronProcess(["supervise", "app.cjs", "--restart", "never", "--drain", "100ms"], { cwd: directory });
+  await run.exited();
   assert.ok(
     run.stdout === `app-0 | fork\n${"app-0 | row\n".repeat(250_000)}app-0 | the reason\n`,
     run.stdout.slice(-50),
   );
-  assert.is(readFileSync(join(folder, ".kron", "logs", "app.log"), "utf8").slice(-14), "row\nthe reason");
+  assert.is(readFileSync(join(directory, ".kron", "logs", "app.log"), "utf8").slice(-14), "row\nthe reason");
 });
 
 /**
@@ -146,10 +146,10 @@ const hasTerminals =
 if (!hasTerminals) test.skip("commands in a terminal", "Python 3.9 or later is not installed");
 else {
   test("a supervisor keeps running in a stopped terminal, and exits with its app when the terminal closes", async () => {
-    const folder = scratchDirectory();
-    writeFileSync(join(folder, "app.js"), talker);
-    const terminal = inStoppedTerminal(["supervise", "app.js"], folder);
-    const [, pid, colors] = await talked(folder);
+    const directory = scratchDirectory();
+    writeFileSync(join(directory, "app.js"), noisyApp);
+    const terminal = inStoppedTerminal(["supervise", "app.js"], directory);
+    const [, pid, colors] = await waitForLastLine(directory);
     assert.is(colors, "2");
     terminal.close();
     assert.is(await terminal.exitCode(), 0);
@@ -157,26 +157,26 @@ else {
   });
 
   test("a runtime keeps running in a stopped terminal and exits on SIGTERM", async () => {
-    const folder = scratchDirectory();
+    const directory = scratchDirectory();
     writeFileSync(
-      join(folder, "kron.config.json"),
+      join(directory, "kron.config.json"),
       JSON.stringify({ timers: { touch: { every: "50ms", command: ["touch", "ran"] } } }),
     );
-    const terminal = inStoppedTerminal(["runtime", "start"], folder);
-    await until(() => existsSync(join(folder, "ran")), "the timer has run");
+    const terminal = inStoppedTerminal(["runtime", "start"], directory);
+    await until(() => existsSync(join(directory, "ran")), "the timer has run");
     process.kill(await terminal.pid(), "SIGTERM");
     assert.is(await terminal.exitCode(), 0);
   });
 
   test("a server and a worker keep running in stopped terminals, and exit when they close", async () => {
-    const folder = scratchDirectory();
-    const dataDir = join(folder, ".kron");
+    const directory = scratchDirectory();
+    const dataDir = join(directory, ".kron");
     const task = `export const talk = () => { console.log("begun"); console.error("done"); writeFileSync("ran", ""); };`;
-    writeFileSync(join(folder, "tasks.mjs"), `import { writeFileSync } from "node:fs"; ${task}`);
-    const server = inStoppedTerminal(["server", "start", "--http", "127.0.0.1:0"], folder);
+    writeFileSync(join(directory, "tasks.mjs"), `import { writeFileSync } from "node:fs"; ${task}`);
+    const server = inStoppedTerminal(["server", "start", "--http", "127.0.0.1:0"], directory);
     await until(() => existsSync(join(dataDir, httpFileName)), "the server is listening");
-    const worker = inStoppedTerminal(["worker", "start", "tasks.mjs"], folder);
-    const { exitCode, stderr } = await kronBeside([
+    const worker = inStoppedTerminal(["worker", "start", "tasks.mjs"], directory);
+    const { exitCode, stderr } = await kronAsync([
       "timer",
       "add",
       "once",
@@ -188,7 +188,7 @@ else {
       dataDir,
     ]);
     assert.is(exitCode, 0, stderr);
-    await until(() => existsSync(join(folder, "ran")), "the task has run");
+    await until(() => existsSync(join(directory, "ran")), "the task has run");
     for (const terminal of [worker, server]) {
       terminal.close();
       assert.is(await terminal.exitCode(), 0);
@@ -198,19 +198,19 @@ else {
 
 test.run();
 
-class QueueRig {
+class QueueHarness {
   readonly clock = new VirtualClock();
   readonly dropped: number[] = [];
   /** How many more bytes the reader will accept. NaN makes writes fail. */
-  room = 0;
+  capacity = 0;
   text = "";
   readonly queue = new OutputQueue({
     clock: this.clock,
-    dropped: (lineCount) => this.dropped.push(lineCount),
+    onDropped: (lineCount) => this.dropped.push(lineCount),
     write: (bytes) => {
-      if (Number.isNaN(this.room)) throw new Error("the disk is full");
-      const taken = bytes.subarray(0, this.room);
-      this.room -= taken.length;
+      if (Number.isNaN(this.capacity)) throw new Error("the disk is full");
+      const taken = bytes.subarray(0, this.capacity);
+      this.capacity -= taken.length;
       this.text += Buffer.from(taken).toString();
       return taken.length;
     },

@@ -1,29 +1,29 @@
 /** Tests how `kron timer status` and `kron top` describe a timer. */
 
 import * as assert from "uvu/assert";
-import { policyText, scheduleText, targetText } from "../../../bin/format/timer-text.ts";
-import { labelledZone } from "../../../bin/format/times.ts";
+import { formatPolicies, formatSchedule, formatTarget } from "../../../bin/format/timer-text.ts";
+import { withZoneLabels } from "../../../bin/format/times.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("timer descriptions");
-const utc = labelledZone(systemZones().get("UTC"));
+const utc = withZoneLabels(systemZones().get("UTC"));
 
 test("names a task target and omits a callback target", () => {
-  assert.is(targetText({ kind: "task", task: "remind" }), "task remind");
-  assert.is(targetText({ kind: "callback" }), undefined);
+  assert.is(formatTarget({ kind: "task", task: "remind" }), "task remind");
+  assert.is(formatTarget({ kind: "callback" }), undefined);
 });
 
 test('describes a zero delay as "immediately"', () => {
   const text = (after: string) =>
-    scheduleText(parseScheduleOptions("t", { after, task: "remind" }, () => undefined).definition, 0, utc);
+    formatSchedule(parseScheduleOptions("t", { after, task: "remind" }, () => undefined).definition, 0, utc);
   assert.equal([text("0ms"), text("1h")], ["immediately", "after 1h"]);
 });
 
 test("omits policy settings that have no effect", () => {
   const text = (options: object) =>
-    policyText(parseScheduleOptions("t", { task: "remind", ...options }, () => undefined).definition);
+    formatPolicies(parseScheduleOptions("t", { task: "remind", ...options }, () => undefined).definition);
   assert.is(text({ after: "1h" }), "overlap delay; misfire once, no time limit; 3 attempts, exponential from 30s");
   assert.is(text({ every: "1h" }), "overlap delay; misfire once within 1d; 3 attempts, exponential from 30s");
   assert.is(text({ every: "1h", misfire: "skip", retry: false }), "overlap delay; misfire skip; 1 attempt");

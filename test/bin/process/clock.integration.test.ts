@@ -2,10 +2,10 @@
 
 import * as assert from "uvu/assert";
 import { VirtualClock } from "../../../src/testing.ts";
-import { freshDirectory, make, removeDirectories, silent } from "../../support/runtimes.ts";
+import { freshDirectory, make, noop, removeDirectories } from "../../support/runtimes.ts";
 import { skewedClock } from "../../support/skewed-clock.ts";
 import { suite } from "../../support/suite.ts";
-import { kronAside } from "../live-process.ts";
+import { spawnKronAndWait } from "../live-process.ts";
 
 const test = suite("incorrect system clock");
 const dayMs = 86_400_000;
@@ -15,14 +15,14 @@ test.after(removeDirectories);
 test("status and doctor report a clock that's behind the log, and trust-clock accepts it", async () => {
   const dataDir = freshDirectory();
   const json = async (...args: string[]) =>
-    JSON.parse((await kronAside([...args, "--json", "--data-dir", dataDir])).stdout);
+    JSON.parse((await spawnKronAndWait([...args, "--json", "--data-dir", dataDir])).stdout);
   const ahead = make({ dataDir, clock: skewedClock(365 * dayMs) });
-  await ahead.schedule("daily", { every: "1d" }, silent);
+  await ahead.schedule("daily", { every: "1d" }, noop);
   await ahead.start();
   await ahead.shutdown();
 
   const kron = make({ dataDir });
-  await kron.schedule("daily", { every: "1d" }, silent);
+  await kron.schedule("daily", { every: "1d" }, noop);
   await kron.start();
   const daysUntil = (ms: unknown): number => Math.round((Number(ms) - Date.now()) / dayMs);
   try {
@@ -39,7 +39,7 @@ test("status and doctor report a clock that's behind the log, and trust-clock ac
 test("a delay is preserved if the clock is corrected between schedule() and start()", async () => {
   const clock = new VirtualClock("1970-01-01T00:00:20Z");
   const kron = make({ clock });
-  await kron.schedule("later", { after: "30d" }, silent);
+  await kron.schedule("later", { after: "30d" }, noop);
   clock.set("2026-06-10T06:30:00Z");
   await kron.start();
   const [timer] = await kron.list();

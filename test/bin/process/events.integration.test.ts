@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
-import { exampleDirectory, lookedAt, scratchDirectory } from "../command-line.ts";
+import { exampleDirectory, exampleNow, scratchDirectory } from "../command-line.ts";
 import { KronBatch } from "../kron-batch.ts";
 import { spawnKron, startRuntime } from "../live-process.ts";
 
@@ -11,7 +11,7 @@ const test = suite("kron events");
 const batch = new KronBatch();
 let past: readonly string[] = [];
 
-interface Told {
+interface PrintedEvent {
   readonly index: number;
   readonly type: string;
   readonly timerId?: string;
@@ -19,52 +19,53 @@ interface Told {
 }
 
 test.before(async () => {
-  past = ["--data-dir", await exampleDirectory(), "--now", lookedAt];
+  past = ["--data-dir", await exampleDirectory(), "--now", exampleNow];
 });
 
 test.after(() => batch.end());
 
-async function told(...args: readonly string[]): Promise<Told[]> {
+async function listEvents(...args: readonly string[]): Promise<PrintedEvent[]> {
   const { exitCode, stdout, stderr } = await batch.run(["events", "--jsonl", ...args]);
   assert.equal([exitCode, stderr], [0, ""]);
   return stdout
     .split("\n")
     .filter((line) => line !== "")
-    .map((line) => JSON.parse(line) as Told);
+    .map((line) => JSON.parse(line) as PrintedEvent);
 }
 
 test("shows the last 20 events by default, including those covered by the snapshot", async () => {
-  const last = await told(...past);
-  const all = await told("--after", "0", ...past);
+  const last = await listEvents(...past);
+  const all = await listEvents("--after", "0", ...past);
   assert.is(last.length, 20);
   assert.equal(last, all.slice(-20));
   assert.equal([all[0]?.type, all[0]?.index], ["TIMER_CREATED", 2]);
-  assert.equal(await told("-n", "3", "--after", "0", ...past), all.slice(-3));
+  assert.equal(await listEvents("-n", "3", "--after", "0", ...past), all.slice(-3));
 });
 
 test("filters by type, kron.on() event name, timer, time, and entry index", async () => {
-  const all = await told("--after", "0", ...past);
-  const chosen = async (...args: readonly string[]): Promise<Told[]> => await told("--after", "0", ...args, ...past);
+  const all = await listEvents("--after", "0", ...past);
+  const filtered = async (...args: readonly string[]): Promise<PrintedEvent[]> =>
+    await listEvents("--after", "0", ...args, ...past);
   assert.equal(
-    await chosen("--type", "run"),
+    await filtered("--type", "run"),
     all.filter(({ type }) => type.startsWith("RUN_")),
   );
   assert.equal(
-    await chosen("--type", "timer,run_dead", "--timer", "flaky"),
+    await filtered("--type", "timer,run_dead", "--timer", "flaky"),
     all.filter(({ type, timerId }) => timerId === "flaky" && /^TIMER_|RUN_DEAD/.test(type)),
   );
   assert.equal(
-    await chosen("--to", String(all[10]?.index)),
+    await filtered("--to", String(all[10]?.index)),
     all.filter(({ index }) => index <= (all[10]?.index ?? 0)),
   );
-  const since = Date.parse(lookedAt) - 7_200_000;
-  const late = all.filter(({ atMs }) => atMs >= since);
-  assert.ok(late.length > 0 && late.length < all.length);
-  assert.equal(await told("--since", "2h", ...past), late);
-  assert.equal(await told("--since", new Date(since).toISOString(), ...past), late);
+  const since = Date.parse(exampleNow) - 7_200_000;
+  const recent = all.filter(({ atMs }) => atMs >= since);
+  assert.ok(recent.length > 0 && recent.length < all.length);
+  assert.equal(await listEvents("--since", "2h", ...past), recent);
+  assert.equal(await listEvents("--since", new Date(since).toISOString(), ...past), recent);
   const index = all[10]?.index ?? 0;
   assert.equal(
-    await told("--after", String(index), ...past),
+    await listEvents("--after", String(index), ...past),
     all.filter((event) => event.index > index),
   );
 });
@@ -107,10 +108,10 @@ test("-f resumes after a restart and prints each event exactly once", async () =
   await feed.line(/RUN_SUCCEEDED/);
   await first.kill();
   const second = await startRuntime(dataDir);
-  const has = async (count: number): Promise<void> => {
+  const waitForLines = async (count: number): Promise<void> => {
     while (feed.lines.length < count) await feed.next();
   };
-  await has(feed.lines.length + 5);
+  await waitForLines(feed.lines.length + 5);
   await second.kill();
   const all = (await batch.run(["events", "--after", "1", ...at])).stdout.trimEnd().split("\n");
   await feed.kill();
@@ -123,7 +124,7 @@ test("-f waits for Kron to start, but fails if the directory is missing", async 
   const dataDir = join(scratchDirectory(), "data");
   await batch.run(["timer", "add", "a", "--every", "1h", "--data-dir", dataDir, "--", "true"]);
   const feed = spawnKron(["events", "-f", "--data-dir", dataDir]);
-  await feed.said(/^note: Kron isn't running in .*; waiting for it to start\n$/);
+  await feed.waitForStderr(/^note: Kron isn't running in .*; waiting for it to start\n$/);
   const runtime = await startRuntime(dataDir);
   await feed.line(/RUN_SUCCEEDED +ticker/);
   await Promise.all([feed.kill(), runtime.kill()]);

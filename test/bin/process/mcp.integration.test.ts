@@ -12,17 +12,17 @@ import { programPath } from "../command-line.ts";
 
 const test = suite("kron mcp");
 
-async function agentOf(dataDir: string, ...flags: string[]) {
+async function connectAgent(dataDir: string, ...flags: string[]) {
   const client = new Client({ name: "test", version: "1" });
   const args = [programPath, "mcp", "--data-dir", dataDir, ...flags];
   await client.connect(new StdioClientTransport({ command: process.execPath, args }));
-  const call = async (name: string, given: Record<string, unknown> = {}) => {
-    const { content, isError = false } = await client.callTool({ name, arguments: given });
+  const call = async (name: string, toolArguments: Record<string, unknown> = {}) => {
+    const { content, isError = false } = await client.callTool({ name, arguments: toolArguments });
     const text = content[0]?.type === "text" ? content[0].text : "";
     ok(text.length <= maxResultChars, name);
-    const answer = JSON.parse(text);
-    is(isError, answer?.error !== undefined, name);
-    return answer;
+    const response = JSON.parse(text);
+    is(isError, response?.error !== undefined, name);
+    return response;
   };
   return { call, tools: (await client.listTools()).tools, [Symbol.asyncDispose]: () => client.close() };
 }
@@ -35,7 +35,7 @@ test("without --allow-changes, allows only reads and dry runs", async () => {
   await kron.task("mail", () => undefined).schedule("b", { every: "1h" });
   const { runId, finished } = await kron.trigger("a");
   await finished();
-  await using agent = await agentOf(dataDir);
+  await using agent = await connectAgent(dataDir);
   const { call, tools } = agent;
   equal(
     tools.filter(({ annotations }) => annotations?.readOnlyHint !== true),
@@ -71,7 +71,7 @@ test("without --allow-changes, allows only reads and dry runs", async () => {
 
 test("with --allow-changes, schedules timers even while Kron is stopped, but never commands", async () => {
   const dataDir = freshDirectory();
-  await using agent = await agentOf(dataDir, "--allow-changes", "--allow", "http");
+  await using agent = await connectAgent(dataDir, "--allow-changes", "--allow", "http");
   const { call, tools } = agent;
   ok(tools.every(({ name }) => name !== "runtime_shutdown"));
   const untyped = tools.flatMap(({ name, inputSchema: { properties = {} } }) =>
@@ -80,12 +80,12 @@ test("with --allow-changes, schedules timers even while Kron is stopped, but nev
     ),
   );
   equal(untyped, []);
-  const made = await Promise.all([
+  const created = await Promise.all([
     call("timer_schedule", { id: "double", options: { every: "1h", task: "double", payload: 4 } }),
     call("timer_schedule", { id: "ping", options: { every: "1h", http: "http://127.0.0.1:1/" } }),
   ]);
   equal(
-    made.map(({ action }) => action),
+    created.map(({ action }) => action),
     ["created", "created"],
   );
   match((await call("timer_trigger", { id: "double" })).error.message, "Kron isn't running");
@@ -124,7 +124,7 @@ test("caps result sizes and pages through everything with cursors", async () => 
   await kron.schedule("noisy", { cron: "@daily", command: [process.execPath, "--print", "'0123456789'.repeat(2000)"] });
   const { runId, finished } = await kron.trigger("noisy");
   await finished();
-  await using agent = await agentOf(dataDir);
+  await using agent = await connectAgent(dataDir);
   const pagesOf = async (name: string, input: object) => {
     const pages = [await agent.call(name, { ...input })];
     while (pages.at(-1).next) pages.push(await agent.call(name, { ...input, cursor: pages.at(-1).next }));

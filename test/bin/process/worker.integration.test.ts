@@ -54,14 +54,14 @@ test("runs a module's tasks and drains active runs on SIGTERM", async () => {
   writeFileSync(join(directory, ".kron", "kron.http"), `${server.address}\n`);
   writeFileSync(join(directory, ".kron", "kron.cluster-token"), "secret\n", { mode: 0o600 });
   const worker = new KronProcess(["worker", "start", "tasks.mjs", "--concurrency", "3"], { cwd: directory });
-  await worker.said(/Worker started/);
+  await worker.waitForStderr(/Worker started/);
   while (!worker.stdout.includes("mailing ada")) await new Promise((resolve) => setImmediate(resolve));
   worker.child.kill("SIGTERM");
-  await worker.said(/waiting for active runs to finish/);
+  await worker.waitForStderr(/waiting for active runs to finish/);
   writeFileSync(join(directory, "go"), "");
-  assert.equal(await worker.ended(), { exitCode: 0, signal: null });
+  assert.equal(await worker.exited(), { exitCode: 0, signal: null });
   assert.match(worker.stderr, "Worker stopped");
-  const sent = (path: string): unknown => server.asked.find((asked) => asked.path === path)?.body;
+  const sent = (path: string): unknown => server.asked.find((request) => request.path === path)?.body;
   assert.equal((sent("/v1/workers/register") as { tasks: unknown }).tasks, ["mail", "other"]);
   assert.is((sent("/v1/runs/complete") as { runs: { result: unknown }[] }).runs[0]?.result, false);
   assert.is(server.asked[0]?.token, "Bearer secret");

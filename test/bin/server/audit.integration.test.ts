@@ -3,10 +3,15 @@
 import { appendFileSync, copyFileSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { addedSince } from "../../../bin/commands/server/audit.ts";
+import { readRecordsAfter } from "../../../bin/commands/server/audit.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../../src/ports.ts";
-import { type AuditEvent, type AuditRecord, auditLine, nextRecord } from "../../../src/server/audit/audit-record.ts";
+import {
+  type AuditEvent,
+  type AuditRecord,
+  formatAuditLine,
+  nextRecord,
+} from "../../../src/server/audit/audit-record.ts";
 import { eventOf } from "../../server/audit/audit-rig.ts";
 import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
@@ -64,7 +69,7 @@ test("verify lists the gaps that the server recorded", async () => {
   const directory = logDirectory();
   const event = { ...eventOf("7 records had no room"), action: "audit.lost" };
   const lost = nextRecord(JSON.parse(lines[3] ?? ""), event, "n1", Date.UTC(2026, 5, 11));
-  appendFileSync(join(directory, "kron.audit.jsonl"), `${auditLine(lost)}\n`);
+  appendFileSync(join(directory, "kron.audit.jsonl"), `${formatAuditLine(lost)}\n`);
   writeFileSync(join(directory, "kron.audit.behind"), "");
   const { stdout } = await batch.run(["audit", "verify", "--data-dir", directory]);
   assert.equal(stdout.trimEnd().split("\n").slice(1), [
@@ -105,8 +110,8 @@ test("query combines filters and time ranges", async () => {
 
 test("tail prints the latest records and follows new ones across a rotation", async () => {
   const directory = logDirectory();
-  const there = await batch.run(["audit", "tail", "-n", "2", "--no-follow", "--data-dir", directory]);
-  assert.is(there.stdout, `${lines.slice(2).join("\n")}\n`);
+  const existing = await batch.run(["audit", "tail", "-n", "2", "--no-follow", "--data-dir", directory]);
+  assert.is(existing.stdout, `${lines.slice(2).join("\n")}\n`);
   const follow = new KronProcess(["audit", "tail", "--limit", "1", "--data-dir", directory]);
   await until(() => follow.stdout === `${lines[3]}\n`, "the last record");
   const event: AuditEvent = {
@@ -118,14 +123,14 @@ test("tail prints the latest records and follows new ones across a rotation", as
     tenant: null,
     reason: null,
   };
-  let end = JSON.parse(lines[3] ?? "") as AuditRecord;
+  let lastRecord = JSON.parse(lines[3] ?? "") as AuditRecord;
   for (let count = 0; count < 40; count += 1) {
-    end = nextRecord(end, event, "n1", Date.UTC(2026, 5, 10));
+    lastRecord = nextRecord(lastRecord, event, "n1", Date.UTC(2026, 5, 10));
     if (count === 20)
       renameSync(join(directory, "kron.audit.jsonl"), join(directory, "kron.audit.0000000000000001.jsonl"));
-    appendFileSync(join(directory, "kron.audit.jsonl"), `${auditLine(end)}\n`);
+    appendFileSync(join(directory, "kron.audit.jsonl"), `${formatAuditLine(lastRecord)}\n`);
   }
-  await until(() => follow.stdout.endsWith(`${auditLine(end)}\n`), "the added records");
+  await until(() => follow.stdout.endsWith(`${formatAuditLine(lastRecord)}\n`), "the added records");
   assert.equal(
     follow.stdout
       .trimEnd()
@@ -134,19 +139,19 @@ test("tail prints the latest records and follows new ones across a rotation", as
     Array.from({ length: 41 }, (_, index) => index + 4),
   );
   follow.child.kill();
-  await follow.ended();
+  await follow.exited();
 });
 
 test("tail doesn't miss records written just before a rotation", () => {
   const directory = logDirectory();
   const path = join(directory, "kron.audit.jsonl");
-  let looks = 0;
+  let listCount = 0;
   const disk: Disk = {
     ...nodeDisk,
-    list(place) {
-      const names = nodeDisk.list(place);
-      looks += 1;
-      if (looks === 1) {
+    list(listedPath) {
+      const names = nodeDisk.list(listedPath);
+      listCount += 1;
+      if (listCount === 1) {
         writeFileSync(join(directory, "kron.audit.0000000000000001.jsonl"), `${lines.slice(0, 3).join("\n")}\n`);
         writeFileSync(path, `${lines[3]}\n`);
       }
@@ -155,7 +160,7 @@ test("tail doesn't miss records written just before a rotation", () => {
   };
   const { seq, hash } = JSON.parse(lines[0] ?? "") as AuditRecord;
   assert.equal(
-    addedSince(disk, directory, { seq, hash }).map((record) => record.seq),
+    readRecordsAfter(disk, directory, { seq, hash }).map((record) => record.seq),
     [2, 3, 4],
   );
 });

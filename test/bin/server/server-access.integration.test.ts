@@ -4,7 +4,7 @@ import { readFileSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import type { AuditRecord } from "../../../src/server/audit/audit-record.ts";
-import { ask } from "../../server/http/http-rig.ts";
+import { send } from "../../server/http/http-rig.ts";
 import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { scratchDirectory } from "../command-line.ts";
@@ -26,7 +26,7 @@ async function statusOf(
   path = "/v1/timers",
   body?: unknown,
 ): Promise<number> {
-  return (await ask(port, method, path, { token, body })).status;
+  return (await send(port, method, path, { token, body })).status;
 }
 
 /** Polls until a request returns this status. The server reloads its tokens once a second. */
@@ -34,7 +34,7 @@ async function untilStatus(token: string, wanted: number): Promise<void> {
   await until(async () => (await statusOf(token)) === wanted, `the status is ${wanted}`);
 }
 
-async function created(...args: string[]): Promise<string> {
+async function createToken(...args: string[]): Promise<string> {
   const { stdout, stderr, exitCode } = await batch.run(["token", "create", ...args, ...here]);
   assert.is(exitCode, 0, stderr);
   return stdout.trim();
@@ -48,12 +48,12 @@ test("token changes take effect on a running server, and requests are audited", 
   const timer = { name: "daily", task: "send", every: "1d" };
   assert.is(await statusOf(cluster, "POST", "/v1/timers", timer), 200);
 
-  const reader = await created("watcher", "--role", "reader");
-  const operator = await created("shop", "--role", "operator", "--tenant", "shop");
+  const reader = await createToken("watcher", "--role", "reader");
+  const operator = await createToken("shop", "--role", "operator", "--tenant", "shop");
   await untilStatus(reader, 200);
   assert.is(await statusOf(cluster), 401, "the cluster token stops working once other tokens exist");
   assert.is(await statusOf(reader, "POST", "/v1/timers", timer), 403);
-  assert.is((await ask(port, "GET", "/v1/timers", { token: operator })).text, "[]");
+  assert.is((await send(port, "GET", "/v1/timers", { token: operator })).text, "[]");
   assert.is(await statusOf(operator, "POST", "/v1/timers", timer), 200);
 
   assert.is((await batch.run(["token", "revoke", "watcher", ...here])).exitCode, 0);
@@ -73,7 +73,7 @@ test("token changes take effect on a running server, and requests are audited", 
     [...new Set(flood)].join(),
   );
   server.child.kill("SIGTERM");
-  assert.is((await server.ended()).exitCode, 0, server.stderr);
+  assert.is((await server.exited()).exitCode, 0, server.stderr);
 
   assert.match((await batch.run(["audit", "verify", ...here])).stdout, /^Audit chain verified: \d+ records OK\n$/);
   const { stdout } = await batch.run(["audit", "query", ...here]);
@@ -81,18 +81,18 @@ test("token changes take effect on a running server, and requests are audited", 
     .trimEnd()
     .split("\n")
     .map((line) => JSON.parse(line) as AuditRecord);
-  const made = records.filter(({ action }) => action === "timer.create");
+  const creations = records.filter(({ action }) => action === "timer.create");
   assert.equal(
-    made.map(({ actor, tenant_id: tenant, outcome, reason }) => [actor, tenant, outcome, reason]),
+    creations.map(({ actor, tenant_id: tenant, outcome, reason }) => [actor, tenant, outcome, reason]),
     [
       ["legacy-admin-token", null, "ok", null],
       ["watcher", null, "forbidden", "operator"],
       ["shop", "shop", "ok", null],
     ],
   );
-  const refused = records.filter(({ outcome }) => outcome === "unauthorized");
-  assert.ok(refused.some(({ reason }) => reason?.startsWith("invalid token file: not valid JSON")));
-  assert.ok(refused.length < 200, `${refused.length} unauthorized requests were recorded`);
+  const unauthorized = records.filter(({ outcome }) => outcome === "unauthorized");
+  assert.ok(unauthorized.some(({ reason }) => reason?.startsWith("invalid token file: not valid JSON")));
+  assert.ok(unauthorized.length < 200, `${unauthorized.length} unauthorized requests were recorded`);
   assert.not.match(server.stdout + server.stderr + stdout, new RegExp([cluster, reader, operator].join("|")));
 });
 

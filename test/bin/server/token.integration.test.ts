@@ -2,7 +2,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { closeSync, openSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { readNewToken, type TokenCreateOptions } from "../../../bin/commands/server/token.ts";
+import { parseNewToken, type TokenCreateOptions } from "../../../bin/commands/server/token.ts";
 import { ExitCode, exitCodeOf } from "../../../bin/exit-codes.ts";
 import { suite } from "../../support/suite.ts";
 import { programPath, scratchDirectory } from "../command-line.ts";
@@ -16,10 +16,10 @@ const tokenFileOf = (directory: string): string => join(directory, "kron.tokens.
 
 test("creates, lists, and revokes tokens, showing each secret once and never storing it", async () => {
   const directory = join(scratchDirectory(), "data");
-  const made = await batch.run(["token", "create", "ci", "--role", "operator", "--data-dir", directory]);
-  assert.is(made.exitCode, 0, made.stderr);
-  assert.match(made.stdout, /^kron_[\w-]{43}\n$/);
-  assert.match(made.stderr, /not the cluster token/);
+  const created = await batch.run(["token", "create", "ci", "--role", "operator", "--data-dir", directory]);
+  assert.is(created.exitCode, 0, created.stderr);
+  assert.match(created.stdout, /^kron_[\w-]{43}\n$/);
+  assert.match(created.stderr, /not the cluster token/);
   const file = tokenFileOf(directory);
   assert.not.match(readFileSync(file, "utf8"), /kron_/);
   assert.is(statSync(file).mode & 0o777, 0o600);
@@ -50,10 +50,10 @@ test("creates, lists, and revokes tokens, showing each secret once and never sto
 });
 
 test("restricts a file to its owner when a new token is redirected into it", () => {
-  const folder = scratchDirectory();
-  const file = join(folder, "ci.token");
+  const parent = scratchDirectory();
+  const file = join(parent, "ci.token");
   const output = openSync(file, "w", 0o644);
-  const args = ["token", "create", "ci", "--role", "reader", "--data-dir", join(folder, "data")];
+  const args = ["token", "create", "ci", "--role", "reader", "--data-dir", join(parent, "data")];
   const { status } = spawnSync(process.execPath, [programPath, ...args], { stdio: ["ignore", output, "ignore"] });
   closeSync(output);
   assert.equal([status, statSync(file).mode & 0o777], [0, 0o600]);
@@ -61,33 +61,33 @@ test("restricts a file to its owner when a new token is redirected into it", () 
 
 test("rejects invalid token options", () => {
   const nowMs = Date.UTC(2026, 0, 1);
-  const refusal = (name: string, options: TokenCreateOptions): string => {
+  const errorFor = (name: string, options: TokenCreateOptions): string => {
     try {
-      readNewToken(name, options, nowMs);
+      parseNewToken(name, options, nowMs);
     } catch (error) {
       return exitCodeOf(error) === ExitCode.USAGE ? (error as Error).message : String(error);
     }
     return "none";
   };
   const role = "admin";
-  assert.is(refusal("ci", { role, expires: "2h", notBefore: "1h", tenant: "shop" }), "none");
-  assert.match(refusal("ci", {}), /^--role is required/);
-  assert.match(refusal("", { role }), /^Invalid token name/);
-  assert.match(refusal("ci", { role, tenant: " " }), /^Invalid --tenant/);
-  assert.match(refusal("ci", { role, expires: "2026-01-01T00:00Z" }), /must be in the future/);
-  assert.match(refusal("ci", { role, expires: "1h", notBefore: "1h" }), /later than --not-before/);
-  assert.match(refusal("ci", { role, expires: "soon" }), /--expires/);
+  assert.is(errorFor("ci", { role, expires: "2h", notBefore: "1h", tenant: "shop" }), "none");
+  assert.match(errorFor("ci", {}), /^--role is required/);
+  assert.match(errorFor("", { role }), /^Invalid token name/);
+  assert.match(errorFor("ci", { role, tenant: " " }), /^Invalid --tenant/);
+  assert.match(errorFor("ci", { role, expires: "2026-01-01T00:00Z" }), /must be in the future/);
+  assert.match(errorFor("ci", { role, expires: "1h", notBefore: "1h" }), /later than --not-before/);
+  assert.match(errorFor("ci", { role, expires: "soon" }), /--expires/);
 });
 
 test("concurrent creates don't overwrite each other", async () => {
   const directory = scratchDirectory();
   const names = ["a", "b", "c"];
-  const ends = names.map((name) => {
+  const exitCodes = names.map((name) => {
     const args = [programPath, "token", "create", name, "--role", "reader", "--data-dir", directory];
     const child = spawn(process.execPath, args, { stdio: "ignore" });
     return new Promise((resolve) => child.once("exit", resolve));
   });
-  assert.equal(await Promise.all(ends), [0, 0, 0]);
+  assert.equal(await Promise.all(exitCodes), [0, 0, 0]);
   const { tokens } = JSON.parse(readFileSync(tokenFileOf(directory), "utf8")) as { tokens: { name: string }[] };
   assert.equal(tokens.map(({ name }) => name).sort(), names);
 });

@@ -1,12 +1,12 @@
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
-import { flagOf } from "../../../bin/commands/timers/option-flags.ts";
-import { type AddOptions, addedOptions } from "../../../bin/commands/timers/timer-add.ts";
+import { flagForOption } from "../../../bin/commands/timers/option-flags.ts";
+import { type AddOptions, parseAddOptions } from "../../../bin/commands/timers/timer-add.ts";
 import { CommandError } from "../../../bin/exit-codes.ts";
 import { Output } from "../../../bin/format/output.ts";
-import { eventJson, eventLine } from "../../../bin/format/timer-text.ts";
-import { labelledZone } from "../../../bin/format/times.ts";
+import { eventJson, formatEventLine } from "../../../bin/format/timer-text.ts";
+import { withZoneLabels } from "../../../bin/format/times.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { localZoneName, systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
@@ -15,13 +15,13 @@ import { plainOutput } from "../plain-output.ts";
 const test = suite("timer add options");
 
 /** Parses command-line options the way `schedule()` would. */
-function read(options: AddOptions, ...words: readonly string[]) {
-  return parseScheduleOptions("t", addedOptions(options, words), () => undefined, flagOf);
+function parse(options: AddOptions, ...words: readonly string[]) {
+  return parseScheduleOptions("t", parseAddOptions(options, words), () => undefined, flagForOption);
 }
 
-function refusal(options: AddOptions, ...words: readonly string[]): string {
+function errorFor(options: AddOptions, ...words: readonly string[]): string {
   try {
-    read(options, ...words);
+    parse(options, ...words);
   } catch (error) {
     assert.instance(error, Error);
     return (error as Error).message;
@@ -30,13 +30,13 @@ function refusal(options: AddOptions, ...words: readonly string[]): string {
 }
 
 test("omitted options get schedule()'s defaults", () => {
-  const { definition, payload } = read({ every: "1h" }, "true");
+  const { definition, payload } = parse({ every: "1h" }, "true");
   const plain = parseScheduleOptions("t", { every: "1h", command: ["true"], cwd: resolve(".") }, () => undefined);
   assert.equal([definition, payload], [plain.definition, undefined]);
 });
 
 test("maps every schedule and policy option", () => {
-  const { definition, payload } = read(
+  const { definition, payload } = parse(
     {
       cron: "0 9 * * *",
       dst: "skip",
@@ -80,11 +80,11 @@ test("maps every schedule and policy option", () => {
   assert.equal([overlap, timeoutMs, graceMs, jitterMs, jitterMode], ["allow", 60_000, 2_000, 30_000, "random"]);
   assert.equal([concurrency, history], [3, { count: 10, ageMs: 172_800_000 }]);
   assert.equal(payload, { at: 5n });
-  assert.equal(read({ at: "2030-01-01T00:00:00Z" }, "true").atMs, Date.UTC(2030, 0));
+  assert.equal(parse({ at: "2030-01-01T00:00:00Z" }, "true").atMs, Date.UTC(2030, 0));
 });
 
 test("a command keeps its arguments and defaults to the current directory", () => {
-  const { target } = read({ every: "1h", env: ["A=1", "B=x=y"] }, "sh", "-c", "echo  $A").definition;
+  const { target } = parse({ every: "1h", env: ["A=1", "B=x=y"] }, "sh", "-c", "echo  $A").definition;
   assert.equal(target, {
     kind: "command",
     command: ["sh", "-c", "echo  $A"],
@@ -92,13 +92,13 @@ test("a command keeps its arguments and defaults to the current directory", () =
     env: { A: "1", B: "x=y" },
     shell: false,
   });
-  const shell = read({ every: "1h", shell: true, cwd: "sub" }, "echo", "a | b").definition.target;
+  const shell = parse({ every: "1h", shell: true, cwd: "sub" }, "echo", "a | b").definition.target;
   assert.equal(shell, { kind: "command", command: ["echo a | b"], cwd: resolve("sub"), env: {}, shell: true });
 });
 
 test("resolves a module path against the current directory", () => {
   const options = { every: "1h", module: "./jobs/a.js", export: "run", isolate: "process", maxHeap: "64MB" };
-  const { target } = read({ ...options, maxRunsPerThread: "5", maxMemory: "1GB" }).definition;
+  const { target } = parse({ ...options, maxRunsPerThread: "5", maxMemory: "1GB" }).definition;
   assert.equal(target, {
     kind: "module",
     path: pathToFileURL(resolve("jobs/a.js")).href,
@@ -108,17 +108,17 @@ test("resolves a module path against the current directory", () => {
     maxRunsPerThread: 5,
     maxMemoryBytes: 2 ** 30,
   });
-  const url = read({ every: "1h", module: "file:///jobs/a.js" }).definition.target;
+  const url = parse({ every: "1h", module: "file:///jobs/a.js" }).definition.target;
   assert.is(url.kind === "module" && url.path, "file:///jobs/a.js");
 });
 
 test("--task sets a task target", () => {
-  assert.equal(read({ every: "1h", task: "send-mail" }).definition.target, { kind: "task", task: "send-mail" });
+  assert.equal(parse({ every: "1h", task: "send-mail" }).definition.target, { kind: "task", task: "send-mail" });
 });
 
 test("maps an HTTP target's method, headers, body, and success statuses", () => {
   const options = { every: "1h", http: "https://example.org/x", method: "PUT", success: "2xx, 404" };
-  const { target } = read({ ...options, header: ["X-A: b: c", "accept:*/*"], body: '{"a":1}' }).definition;
+  const { target } = parse({ ...options, header: ["X-A: b: c", "accept:*/*"], body: '{"a":1}' }).definition;
   assert.ok(target.kind === "http");
   assert.equal([target.method, target.url, target.body], ["PUT", "https://example.org/x", { a: 1 }]);
   assert.equal(Object.fromEntries(target.headers), { "x-a": "b: c", accept: "*/*" });
@@ -126,7 +126,7 @@ test("maps an HTTP target's method, headers, body, and success statuses", () => 
     [200, 299],
     [404, 404],
   ]);
-  const plain = read({ every: "1h", http: "https://example.org/x", body: "5" }).definition.target;
+  const plain = parse({ every: "1h", http: "https://example.org/x", body: "5" }).definition.target;
   assert.equal(plain.kind === "http" && [plain.method, plain.body], ["POST", "5"]);
 });
 
@@ -146,15 +146,15 @@ test("rejects invalid options without echoing secrets", () => {
     [{ every: "1h", maxMemory: "1GB" }, ["true"], /--max-memory requires --module/],
     [{}, ["true"], /exactly one schedule: --cron, --every, --after, or --at/],
   ] as const) {
-    assert.match(refusal(options, ...words), message);
+    assert.match(errorFor(options, ...words), message);
   }
-  assert.not.match(refusal({ every: "1h", env: ["s3cret"] }, "true"), /s3cret/);
-  assert.not.match(refusal({ every: "1h", http: "http://a/", header: ["s3cret"] }), /s3cret/);
+  assert.not.match(errorFor({ every: "1h", env: ["s3cret"] }, "true"), /s3cret/);
+  assert.not.match(errorFor({ every: "1h", http: "http://a/", header: ["s3cret"] }), /s3cret/);
   assert.instance(catchError({ every: "1h" }), CommandError);
 });
 
 test("formats an event as one line or one JSON object", () => {
-  const zone = labelledZone(systemZones().get("UTC"));
+  const zone = withZoneLabels(systemZones().get("UTC"));
   const output = new Output(plainOutput);
   const event = {
     type: "RUN_FAILED",
@@ -166,17 +166,20 @@ test("formats an event as one line or one JSON object", () => {
     error: { name: "Error", message: "boom\nsecond" },
   };
   assert.is(
-    eventLine({ type: "RUN_FAILED", event }, zone, output),
+    formatEventLine({ type: "RUN_FAILED", event }, zone, output),
     "1970-01-01 00:00:01.500 UTC  RUN_FAILED           a  run_1 attempt 2 in 25ms Error: boom\\nsecond",
   );
   assert.equal(eventJson({ type: "RUN_FAILED", event }), { version: 1, ...event });
-  assert.match(eventLine({ type: "DROPPED", event: { count: 7 } }, zone, output), /^ {27} {2}DROPPED {14}7 events$/);
+  assert.match(
+    formatEventLine({ type: "DROPPED", event: { count: 7 } }, zone, output),
+    /^ {27} {2}DROPPED {14}7 events$/,
+  );
   const line = { timerId: "a", runId: "run_1", attempt: 1, atMs: 0, level: "info", message: "hello" };
-  assert.match(eventLine({ type: "LOG", event: line }, zone, output), /a {2}run_1 attempt 1 hello$/);
+  assert.match(formatEventLine({ type: "LOG", event: line }, zone, output), /a {2}run_1 attempt 1 hello$/);
 });
 
 test("--tz applies only to --cron", () => {
-  const zoneOf = (options: AddOptions) => addedOptions(options, ["true"], "Europe/Berlin").timezone;
+  const zoneOf = (options: AddOptions) => parseAddOptions(options, ["true"], "Europe/Berlin").timezone;
   assert.is(zoneOf({ cron: "0 9 * * 1-5" }), "Europe/Berlin");
   assert.is(zoneOf({ every: "1h" }), undefined);
 });
@@ -193,7 +196,7 @@ test.run();
 
 function catchError(options: AddOptions): unknown {
   try {
-    return addedOptions(options, []);
+    return parseAddOptions(options, []);
   } catch (error) {
     return error;
   }

@@ -43,8 +43,8 @@ test("prints a description, the fields, the next runs, and DST effects", () => {
 });
 
 test("explains where an interval is measured from", () => {
-  const told = 'Every 15m, measured from the end of each run (or from its due time, with overlap "skip").\n';
-  assert.is(kron(["explain", "15m"]).stdout, told);
+  const expected = 'Every 15m, measured from the end of each run (or from its due time, with overlap "skip").\n';
+  assert.is(kron(["explain", "15m"]).stdout, expected);
 });
 
 test("follows the --dst policy", () => {

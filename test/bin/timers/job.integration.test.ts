@@ -7,23 +7,23 @@ import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import {
   exampleDirectory,
+  exampleNow,
+  fastSyncDisk,
   fingerprint,
   kron,
   kronJson,
-  lookedAt,
-  promptDisk,
   scratchDirectory,
 } from "../command-line.ts";
 
 const test = suite("timer inspection commands");
 
 let dataDir = "";
-const look = (...args: string[]): string[] => [
+const exampleArgs = (...args: string[]): string[] => [
   ...args,
   "--data-dir",
   dataDir,
   "--now",
-  lookedAt,
+  exampleNow,
   "--tz",
   "Europe/Riga",
 ];
@@ -34,9 +34,9 @@ test.before(async () => {
 });
 
 test("timer list prints a table sorted by ID", () => {
-  const { exitCode, stdout, stderr } = kron(look("timer", "list"));
+  const { exitCode, stdout, stderr } = kron(exampleArgs("timer", "list"));
   assert.is(stderr, `note: Kron isn't running in ${dataDir}; timers won't run until it starts\n`);
-  assert.is(kron(look("timer", "list", "--json")).stderr, "");
+  assert.is(kron(exampleArgs("timer", "list", "--json")).stderr, "");
   assert.is(exitCode, 0);
   assert.snapshot(
     stdout,
@@ -53,15 +53,18 @@ test("timer list prints a table sorted by ID", () => {
 });
 
 test("timer list --state filters by state", () => {
-  assert.match(kron(look("timer", "list", "--state", "paused,Completed")).stdout, /^TIMER.*\nonce .*\npaused .*\n$/);
-  assert.is(kron(look("timer", "list", "--state", "dead")).stdout, "(no timers in that state)\n");
-  const wrong = kron(look("timer", "list", "--state", "payed"));
+  assert.match(
+    kron(exampleArgs("timer", "list", "--state", "paused,Completed")).stdout,
+    /^TIMER.*\nonce .*\npaused .*\n$/,
+  );
+  assert.is(kron(exampleArgs("timer", "list", "--state", "dead")).stdout, "(no timers in that state)\n");
+  const wrong = kron(exampleArgs("timer", "list", "--state", "payed"));
   assert.equal([wrong.exitCode, wrong.stdout], [2, ""]);
   assert.match(wrong.stderr, /^kron: Expected --state to be one of scheduled, .*, got "payed"\n$/);
 });
 
 test("timer list --json includes every field", () => {
-  const { command, runtime, timers } = kronJson(look("timer", "list"));
+  const { command, runtime, timers } = kronJson(exampleArgs("timer", "list"));
   assert.is(command, "timer list");
   assert.is((runtime as { state: string }).state, "stopped");
   const list = timers as Record<string, unknown>[];
@@ -74,11 +77,11 @@ test("timer list --json includes every field", () => {
   assert.equal(payload, { count: "1", bytes: { base64: "aGk=" }, text: "ü\u202e" });
   assert.is((options as { cron: string }).cron, "30 3 * * *");
   assert.equal([nightly.state, nightly.lastOutcome, nightly.nextRetryAtMs], ["scheduled", "SUCCEEDED", null]);
-  assert.equal(kronJson(look("timer", "list", "--state", "dead")).timers, []);
+  assert.equal(kronJson(exampleArgs("timer", "list", "--state", "dead")).timers, []);
 });
 
 test("timer status shows every field and escapes control characters", () => {
-  const { exitCode, stdout } = kron(look("timer", "status", "flaky"));
+  const { exitCode, stdout } = kron(exampleArgs("timer", "status", "flaky"));
   assert.is(exitCode, 0);
   assert.snapshot(
     stdout,
@@ -97,19 +100,19 @@ test("timer status shows every field and escapes control characters", () => {
       "retries_7d:   2",
     ),
   );
-  const nightly = kron(look("timer", "status", "nightly")).stdout;
+  const nightly = kron(exampleArgs("timer", "status", "nightly")).stdout;
   assert.match(nightly, /\n {14}At 03:30 every day, in time zone Europe\/Riga\. /);
   assert.match(nightly, /\npayload: {6}\{"count":"1","bytes":\{"base64":"aGk="\},"text":"ü\\u202e"\}\n/);
-  assert.equal(kronJson(look("timer", "status", "nightly")).runs, []);
+  assert.equal(kronJson(exampleArgs("timer", "status", "nightly")).runs, []);
 });
 
 test("job status uses Kron for Python's labels", () => {
-  const { stdout } = kron(look("job", "status", "flaky"));
+  const { stdout } = kron(exampleArgs("job", "status", "flaky"));
   assert.match(stdout, /^timer: {7}flaky\nstatus: {6}scheduled\n.*\nlast_status: DEAD\n/s);
 });
 
 test("timer history shows outcomes, newest first", () => {
-  const { exitCode, stdout } = kron(look("timer", "history", "nightly"));
+  const { exitCode, stdout } = kron(exampleArgs("timer", "history", "nightly"));
   assert.is(exitCode, 0);
   assert.snapshot(
     stdout.replace(/run_\w{10}/g, "run_##########"),
@@ -120,55 +123,55 @@ test("timer history shows outcomes, newest first", () => {
       "2026-03-29 04:00:00 EEST  1d 1h ago   SUCCEEDED  2026-03-29 04:00:00 EEST         1     0.0ms  run_##########",
     ),
   );
-  const flaky = kron(look("timer", "history", "flaky", "--limit", "1")).stdout;
+  const flaky = kron(exampleArgs("timer", "history", "flaky", "--limit", "1")).stdout;
   assert.match(
     flaky,
     /\n.* DEAD .* 2 .* FAILED: Error: boom \\u001b\[31mred\\nsecond line, exitCode="2" stderr="bad .*\n$/,
   );
-  assert.is(kron(look("timer", "history", "paused")).stdout, "(no run history)\n");
+  assert.is(kron(exampleArgs("timer", "history", "paused")).stdout, "(no run history)\n");
 });
 
 test("timer history --since and --before accept instants and durations", () => {
   const count = (...args: string[]): number =>
-    (kronJson(look("timer", "history", "nightly", ...args)).entries as unknown[]).length;
+    (kronJson(exampleArgs("timer", "history", "nightly", ...args)).entries as unknown[]).length;
   assert.is(count("--since", "2h"), 1);
   assert.is(count("--before", "2h"), 2);
   assert.is(count("--since", "2026-03-29T00:00Z", "--before", "2026-03-30T00:30:00.000Z"), 2);
   assert.is(count("--since", "2026-03-30T00:30:00Z"), 1);
-  const wrong = kron(look("timer", "history", "nightly", "--since", "lately"));
+  const wrong = kron(exampleArgs("timer", "history", "nightly", "--since", "lately"));
   assert.is(wrong.exitCode, 2);
   assert.match(wrong.stderr, /Expected --since to be an instant/);
-  assert.is(kron(look("timer", "history", "nightly", "--limit", "0")).exitCode, 2);
+  assert.is(kron(exampleArgs("timer", "history", "nightly", "--limit", "0")).exitCode, 2);
 });
 
 test("timer next shows upcoming due times", () => {
   assert.is(
-    kron(look("timer", "next", "nightly", "-n", "2")).stdout,
+    kron(exampleArgs("timer", "next", "nightly", "-n", "2")).stdout,
     text("2026-03-31 03:30:00 EEST  in 22h 30m", "2026-04-01 03:30:00 EEST  in 1d 22h"),
   );
-  assert.equal(kronJson(look("timer", "next", "paused")).next, [], "a paused timer has no due times");
-  assert.is((kronJson(look("timer", "next", "nightly")).next as unknown[]).length, 10);
+  assert.equal(kronJson(exampleArgs("timer", "next", "paused")).next, [], "a paused timer has no due times");
+  assert.is((kronJson(exampleArgs("timer", "next", "nightly")).next as unknown[]).length, 10);
   const nightly = (env: Record<string, string>, ...more: string[]): string => {
-    const args = ["timer", "next", "nightly", "-n", "1", "--data-dir", dataDir, "--now", lookedAt, ...more];
+    const args = ["timer", "next", "nightly", "-n", "1", "--data-dir", dataDir, "--now", exampleNow, ...more];
     return kron(args, env).stdout;
   };
   assert.is(nightly({ TZ: "America/New_York" }), "2026-03-30 20:30:00 EDT  in 22h 30m\n");
   assert.is(nightly({ TZ: "America/New_York" }, "--utc"), "2026-03-31 00:30:00 UTC  in 22h 30m\n");
   assert.is(nightly({ TZ: "No/Where" }), "2026-03-31 00:30:00 UTC  in 22h 30m\n");
-  const fixed = kron(look("timer", "next", "fixed"));
+  const fixed = kron(exampleArgs("timer", "next", "fixed"));
   assert.is(fixed.stdout, "2026-03-30 07:00:00 EEST  in 2h\n");
   assert.match(fixed.stderr, /^note: only the next run time is known/);
-  assert.is(kron(look("timer", "next", "gone")).stdout, "(none)\n");
-  assert.is(kron(look("timer", "next", "gone", "-n", "x")).exitCode, 2);
+  assert.is(kron(exampleArgs("timer", "next", "gone")).stdout, "(none)\n");
+  assert.is(kron(exampleArgs("timer", "next", "gone", "-n", "x")).exitCode, 2);
 });
 
 test("an unknown ID exits with 3 and suggests the closest match", () => {
   for (const verb of ["status", "history", "next"]) {
-    const { exitCode, stdout, stderr } = kron(look("timer", verb, "nighly"));
+    const { exitCode, stdout, stderr } = kron(exampleArgs("timer", verb, "nighly"));
     assert.equal([exitCode, stdout], [3, ""]);
     assert.is(stderr, text('kron: Timer "nighly" not found', 'hint: Did you mean "nightly"?'));
   }
-  const far = kron(look("timer", "status", "\u001b[2J"));
+  const far = kron(exampleArgs("timer", "status", "\u001b[2J"));
   assert.is(far.stderr, text('kron: Timer "\\u001b[2J" not found', "hint: Run `kron timer list` to see all timer IDs"));
 });
 
@@ -214,7 +217,7 @@ test("read-only commands don't change any contents, timestamps, or permissions",
   commands.push(["doctor"], ["journal", "verify"], ["journal", "dump"]);
   for (const args of commands) {
     for (const more of [[], ["--json"]]) {
-      const { exitCode, stderr } = kron(look(...args, ...more));
+      const { exitCode, stderr } = kron(exampleArgs(...args, ...more));
       assert.is(exitCode, 0, `${args.join(" ")}: ${stderr}`);
     }
   }
@@ -224,9 +227,9 @@ test("read-only commands don't change any contents, timestamps, or permissions",
 test("timer history shows that an attempt was abandoned after ignoring its timeout", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const clock = new VirtualClock("2026-03-28T22:00:00Z");
-  const runtime = new Kron({ dataDir, clock, disk: promptDisk, logger: quiet });
-  const deaf = () => new Promise(() => undefined);
-  await runtime.schedule("deaf", { after: "1s", timeout: "1s", grace: "1s", retry: false }, deaf);
+  const runtime = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet });
+  const ignoreAbort = () => new Promise(() => undefined);
+  await runtime.schedule("deaf", { after: "1s", timeout: "1s", grace: "1s", retry: false }, ignoreAbort);
   await runtime.start();
   await clock.advance("10s");
   await runtime.shutdown();

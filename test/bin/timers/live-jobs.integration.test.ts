@@ -9,7 +9,7 @@ import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";
 import { KronProcess } from "../kron-process.ts";
-import { kronAside, type LiveProcess, startRuntime } from "../live-process.ts";
+import { type LiveProcess, spawnKronAndWait, startRuntime } from "../live-process.ts";
 
 const test = suite("timer and job commands");
 const dataDir = join(scratchDirectory(), "data");
@@ -47,14 +47,14 @@ test("pause and resume are durable and idempotent", () => {
 });
 
 test("trigger starts a run, and --wait prints its result", () => {
-  const begun = json("timer", "trigger", "quick");
-  assert.match(String(begun.runId), /^run_[0-9a-z]{10}$/);
-  assert.equal([begun.timerId, begun.end], ["quick", null]);
+  const triggered = json("timer", "trigger", "quick");
+  assert.match(String(triggered.runId), /^run_[0-9a-z]{10}$/);
+  assert.equal([triggered.timerId, triggered.end], ["quick", null]);
   const { end } = json("timer", "trigger", "quick", "--wait", "--payload", '{"n":{"$int64":"5"}}');
   const { outcome, result, isManual } = end as Record<string, unknown>;
   assert.equal([outcome, result, isManual], ["SUCCEEDED", { payload: { n: "5" } }, true]);
-  const said = kron(["timer", "trigger", "quick", "--wait", ...at]);
-  assert.match(said.stdout, /^quick: run_\w+ SUCCEEDED in .*: \{"payload":\{"own":true\}\}\n$/);
+  const printed = kron(["timer", "trigger", "quick", "--wait", ...at]);
+  assert.match(printed.stdout, /^quick: run_\w+ SUCCEEDED in .*: \{"payload":\{"own":true\}\}\n$/);
 });
 
 test("trigger rejects invalid options and unknown timers", () => {
@@ -85,7 +85,7 @@ test("--wait survives a runtime crash and restart", async () => {
   await first.kill();
   const second = await startRuntime(own);
   assert.is(kronJson(["timer", "cancel", "lonely", "--data-dir", own]).changed, true);
-  assert.is((await waiting.ended()).exitCode, 1);
+  assert.is((await waiting.exited()).exitCode, 1);
   assert.is(waiting.stdout, "lonely: CANCELLED (the timer was cancelled)\n");
   await second.kill();
 });
@@ -101,7 +101,7 @@ test("--wait reports each failed attempt once", async () => {
     );
     json("timer", "retry", "failing");
   }
-  assert.is((await waiting.ended()).exitCode, 1);
+  assert.is((await waiting.exited()).exitCode, 1);
   assert.equal(waiting.stderr.match(/attempt \d failed/g), ["attempt 1 failed", "attempt 2 failed"]);
   assert.match(waiting.stdout, /DEAD in .* on attempt 3/);
 });
@@ -117,9 +117,9 @@ test("enqueue deduplicates by ID, and --wait prints the result", () => {
   const failed = kron(["enqueue", "fail", "--wait", ...at]);
   assert.is(failed.exitCode, 1);
   assert.match(failed.stdout, /^fail:\S+: DEAD in .*: NonRetriableError: boom\n$/);
-  const refused = kron(["enqueue", "double", "{to:1}", ...at]);
-  assert.equal([refused.exitCode, refused.stdout], [2, ""]);
-  assert.match(refused.stderr, /Expected the payload to be JSON, got "{to:1}".*\nhint: Quote it for the shell: '/);
+  const rejected = kron(["enqueue", "double", "{to:1}", ...at]);
+  assert.equal([rejected.exitCode, rejected.stdout], [2, ""]);
+  assert.match(rejected.stderr, /Expected the payload to be JSON, got "{to:1}".*\nhint: Quote it for the shell: '/);
 });
 
 test("enqueue stores only the given job options and leaves the rest to the task", () => {
@@ -131,10 +131,10 @@ test("enqueue stores only the given job options and leaves the rest to the task"
 });
 
 test("task list shows each task's processes, and enqueue warns if there are none", async () => {
-  const made = kron(["enqueue", "duoble", "4", ...at]);
-  assert.is(made.exitCode, 0);
+  const enqueued = kron(["enqueue", "duoble", "4", ...at]);
+  assert.is(enqueued.exitCode, 0);
   const why = 'no process handles task "duoble"';
-  assert.is(made.stderr, `note: the run can't start yet: ${why}. Did you mean "double"?\n`);
+  assert.is(enqueued.stderr, `note: the run can't start yet: ${why}. Did you mean "double"?\n`);
   assert.equal([json("enqueue", "duoble", "4").delayedBy, json("enqueue", "double", "4").delayedBy], [why, null]);
   const tasks = (): Record<string, unknown>[] => json("task", "list").tasks as Record<string, unknown>[];
   await until(
@@ -182,7 +182,7 @@ test("trigger and enqueue succeed if the runtime stops right after committing", 
     [["timer", "trigger", "t"], "t: run_1 is waiting to start"],
     [["enqueue", "double", "--id", "t"], "t: created"],
   ] as const) {
-    const result = await kronAside([...words, "--data-dir", directory]);
+    const result = await spawnKronAndWait([...words, "--data-dir", directory]);
     assert.equal(result, { exitCode: 0, stdout: line, stderr: "" });
   }
   await stop();
@@ -190,9 +190,9 @@ test("trigger and enqueue succeed if the runtime stops right after committing", 
 
 test("enqueue works while Kron is stopped, but --wait doesn't", () => {
   const elsewhere = ["--data-dir", join(scratchDirectory(), "data")];
-  const made = kron(["enqueue", "double", "4", "--id", "four", ...elsewhere]);
-  assert.equal([made.exitCode, made.stdout], [0, "four: created\n"]);
-  assert.match(made.stderr, /Kron isn't running in \S+; the job will run once it starts/);
+  const enqueued = kron(["enqueue", "double", "4", "--id", "four", ...elsewhere]);
+  assert.equal([enqueued.exitCode, enqueued.stdout], [0, "four: created\n"]);
+  assert.match(enqueued.stderr, /Kron isn't running in \S+; the job will run once it starts/);
   assert.is(kron(["enqueue", "double", "5", "--id", "four", ...elsewhere]).stdout, "four: unchanged\n");
   const { timer: job } = kronJson(["timer", "status", "four", ...elsewhere]);
   assert.is((job as { payload: unknown }).payload, 4);
@@ -218,8 +218,12 @@ test("run list shows unfinished runs, and run cancel cancels them", async () => 
   const { state } = json("run", "cancel", runId);
   assert.is(state, "stopping");
   const newest = (): unknown => (json("timer", "history", "endless").entries as Record<string, unknown>[])[0];
-  const { runId: ended, outcome, reason } = (await until(newest, "the run has stopped")) as Record<string, unknown>;
-  assert.equal([ended, outcome, reason], [runId, "CANCELLED", "requested"]);
+  const {
+    runId: finishedRunId,
+    outcome,
+    reason,
+  } = (await until(newest, "the run has stopped")) as Record<string, unknown>;
+  assert.equal([finishedRunId, outcome, reason], [runId, "CANCELLED", "requested"]);
   const { exitCode, stderr } = kron(["run", "cancel", runId, ...at]);
   assert.is(exitCode, 3);
   assert.match(stderr, /doesn't exist or has already finished\nhint: /);
@@ -232,8 +236,12 @@ test("retry starts a failed run's next attempt immediately", async () => {
   const { runId, isNewRun } = json("timer", "retry", "flaky");
   assert.is(isNewRun, false);
   const newest = (): unknown => (json("timer", "history", "flaky").entries as Record<string, unknown>[])[0];
-  const { runId: ended, outcome, attempts } = (await until(newest, "the run has finished")) as Record<string, unknown>;
-  assert.equal([ended, outcome, attempts], [runId, "SUCCEEDED", 2]);
+  const {
+    runId: finishedRunId,
+    outcome,
+    attempts,
+  } = (await until(newest, "the run has finished")) as Record<string, unknown>;
+  assert.equal([finishedRunId, outcome, attempts], [runId, "SUCCEEDED", 2]);
   assert.is(kron(["timer", "retry", "flaky", ...at]).exitCode, 1);
 });
 
@@ -255,8 +263,8 @@ test("add creates or updates a command timer idempotently, and rm cancels it", (
 });
 
 test("update changes only the given options, online or offline", () => {
-  for (const place of [at, ["--data-dir", join(scratchDirectory(), "data")]]) {
-    const run = (...words: string[]) => kron(["timer", ...words.slice(0, 2), ...place, ...words.slice(2)]);
+  for (const dataDirArgs of [at, ["--data-dir", join(scratchDirectory(), "data")]]) {
+    const run = (...words: string[]) => kron(["timer", ...words.slice(0, 2), ...dataDirArgs, ...words.slice(2)]);
     const limits = ["--timeout", "1m", "--history-count", "7", "--misfire", "all", "--misfire-max", "3"];
     run("add", "kept", "--cron", "0 2 * * *", "--tz", "Europe/Riga", ...limits, "--env", "TOKEN=secret", "--", "true");
     const options = (): object => JSON.parse(run("status", "kept", "--json").stdout).timer.options;

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { taggedPayload, untaggedPayload } from "../../../src/admin/payload-json.ts";
+import { decodePayloadJson, encodePayloadJson } from "../../../src/admin/payload-json.ts";
 import { isEqualPayload } from "../../../src/core/model/payload.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
@@ -7,7 +7,8 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("JSON payload encoding");
 
-const throughJson = (value: unknown): unknown => untaggedPayload(JSON.parse(JSON.stringify(taggedPayload(value))));
+const throughJson = (value: unknown): unknown =>
+  decodePayloadJson(JSON.parse(JSON.stringify(encodePayloadJson(value))));
 
 const key = fc.oneof(fc.constantFrom("$int64", "$bytes", "$object", "a"), fc.string());
 const payloads = fc.letrec<{ value: unknown }>((tie) => ({
@@ -34,12 +35,12 @@ test("any payload survives a JSON round trip", () => {
 });
 
 test("tags values that JSON can't represent and wraps objects that look like tags", () => {
-  assert.equal(taggedPayload({ big: 2n ** 63n, bytes: Buffer.from("hi") }), {
+  assert.equal(encodePayloadJson({ big: 2n ** 63n, bytes: Buffer.from("hi") }), {
     big: { $int64: "9223372036854775808" },
     bytes: { $bytes: "aGk=" },
   });
-  assert.equal(taggedPayload({ $bytes: 1n }), { $object: { $bytes: { $int64: "1" } } });
-  assert.equal(taggedPayload({ $bytes: 1, other: 2 }), { $bytes: 1, other: 2 });
+  assert.equal(encodePayloadJson({ $bytes: 1n }), { $object: { $bytes: { $int64: "1" } } });
+  assert.equal(encodePayloadJson({ $bytes: 1, other: 2 }), { $bytes: 1, other: 2 });
 });
 
 test("rejects a tag with invalid content", () => {
@@ -56,7 +57,7 @@ test("rejects a tag with invalid content", () => {
     { deep: [{ $int64: "" }] },
   ]) {
     try {
-      untaggedPayload(wrong);
+      decodePayloadJson(wrong);
       assert.unreachable(JSON.stringify(wrong));
     } catch (error) {
       assert.ok(isKronError(error, "KRON_PAYLOAD_INVALID"), JSON.stringify(wrong));
@@ -67,10 +68,10 @@ test("rejects a tag with invalid content", () => {
 test("rejects excessive nesting and treats __proto__ as an ordinary key", () => {
   const deep: unknown = JSON.parse(`${"[".repeat(10_000)}${"]".repeat(10_000)}`);
   assert.throws(
-    () => untaggedPayload(deep),
+    () => decodePayloadJson(deep),
     (error: unknown) => isKronError(error, "KRON_PAYLOAD_INVALID"),
   );
-  const named = untaggedPayload(JSON.parse('{"__proto__":{"x":1}}')) as object;
+  const named = decodePayloadJson(JSON.parse('{"__proto__":{"x":1}}')) as object;
   assert.equal(Object.keys(named), ["__proto__"]);
   assert.is(Object.getPrototypeOf(named), Object.prototype);
 });

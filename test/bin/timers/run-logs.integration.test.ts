@@ -4,9 +4,9 @@ import { spawn } from "node:child_process";
 import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
-import { logRenderer } from "../../../bin/commands/process/app-logs.ts";
+import { createLogRenderer } from "../../../bin/commands/process/app-logs.ts";
 import { Output } from "../../../bin/format/output.ts";
-import { TerminalText } from "../../../bin/format/printable.ts";
+import { TerminalSanitizer } from "../../../bin/format/printable.ts";
 import { encodeMark, type RunLogMark } from "../../../src/logs/run-log-format.ts";
 import { runLogPath } from "../../../src/logs/run-log-paths.ts";
 import { until } from "../../support/deadline.ts";
@@ -27,9 +27,9 @@ async function commandDirectory(command: string): Promise<{ dataDir: string; run
   await runtime.start();
   await runtime.schedule("Sends:mail", { every: "1h", command, shell: true });
   for (let run = 0; run < 2; run += 1) {
-    const ended = nextRun(runtime, "RUN_SUCCEEDED");
+    const succeeded = nextRun(runtime, "RUN_SUCCEEDED");
     await runtime.trigger("Sends:mail");
-    await ended;
+    await succeeded;
   }
   const history = await runtime.history("Sends:mail");
   await runtime.shutdown();
@@ -112,24 +112,24 @@ test("-f follows every attempt until the run finishes", async () => {
   const follower = spawn(process.execPath, [programPath, "run", "logs", "t", "-f", "--data-dir", dataDir], {
     env: { ...process.env, TZ: "UTC" },
   });
-  let [printed, told] = ["", ""];
+  let [printed, messages] = ["", ""];
   follower.stdout.on("data", (bytes: Buffer) => {
     printed += bytes.toString();
   });
   follower.stderr.on("data", (bytes: Buffer) => {
-    told += bytes.toString();
+    messages += bytes.toString();
   });
   const closed = new Promise<number | null>((resolve) => follower.once("close", resolve));
-  await until(() => told.includes("waiting for a run"), "the follower is waiting");
-  const ended = nextRun(runtime, "RUN_SUCCEEDED");
+  await until(() => messages.includes("waiting for a run"), "the follower is waiting");
+  const succeeded = nextRun(runtime, "RUN_SUCCEEDED");
   await runtime.trigger("t");
   await until(() => printed.includes("begun 1"), "the output so far is shown");
   assert.not.match(printed, /over/);
   writeFileSync(gate, "");
-  await ended;
+  await succeeded;
   assert.is(await closed, 0);
   assert.is(printed.replace(/\n+/g, "\n"), "begun 1\nover\nbegun 2\nover\n");
-  assert.match(told, /attempt 2,/);
+  assert.match(messages, /attempt 2,/);
   await runtime.shutdown();
 });
 
@@ -147,13 +147,13 @@ test("terminal output keeps colors and escapes all other control sequences", () 
   for (const [text, expected] of cases) {
     const bytes = Buffer.from(text, "utf8");
     for (const size of [1, 2, 3, 100]) {
-      const terminal = new TerminalText(true);
+      const terminal = new TerminalSanitizer(true);
       let shown = "";
       for (let at = 0; at < bytes.length; at += size) shown += terminal.push(bytes.subarray(at, at + size));
       assert.is(shown + terminal.end(), expected, JSON.stringify(text));
     }
   }
-  const plain = new TerminalText(false);
+  const plain = new TerminalSanitizer(false);
   assert.is(plain.push(Buffer.from("\u001b[31mred\u001b[0m\n")) + plain.end(), "red\n");
 });
 
@@ -180,14 +180,14 @@ class TextOutput extends Output {
 
 const marks: readonly RunLogMark[] = [
   { kind: "attempt", attempt: 1, atMs: 1 },
-  { kind: "cut", bytesMax: 9 },
+  { kind: "cut", maxBytes: 9 },
   { kind: "lost", bytes: 7 },
 ];
 
 test("prints each marker on its own line in a terminal", () => {
   const output = new TextOutput({
     isJson: false as const,
-    isLines: false,
+    isJsonLines: false,
     depth: "8",
     messageDepth: "none",
     width: 80,
@@ -195,22 +195,22 @@ test("prints each marker on its own line in a terminal", () => {
     showsProgress: false,
     isUnicode: true,
   });
-  const renderer = logRenderer(output, { timerId: "t", runId: "run_1" }, () => "now");
+  const renderer = createLogRenderer(output, { timerId: "t", runId: "run_1" }, () => "now");
   for (const mark of marks) {
-    renderer.show({ kind: "mark", mark });
-    renderer.show({ kind: "output", bytes: Buffer.from("\u001b[31mx") });
+    renderer.render({ kind: "mark", mark });
+    renderer.render({ kind: "output", bytes: Buffer.from("\u001b[31mx") });
   }
   renderer.end();
-  const told = ["run_1, attempt 1, now", "output truncated at 9 bytes", "7 bytes of output couldn't be saved"];
-  assert.is(output.text, told.map((text) => `--- ${text}\n\u001b[31mx\u001b[0m\n`).join(""));
+  const messages = ["run_1, attempt 1, now", "output truncated at 9 bytes", "7 bytes of output couldn't be saved"];
+  assert.is(output.text, messages.map((text) => `--- ${text}\n\u001b[31mx\u001b[0m\n`).join(""));
 });
 
 test("--json splits long lines instead of buffering them, and includes every marker", () => {
   const output = new TextOutput({ ...plainOutput, isJson: true });
-  const renderer = logRenderer(output, { timerId: "t", runId: "run_1" });
-  for (const mark of marks) renderer.show({ kind: "mark", mark });
-  renderer.show({ kind: "output", bytes: Buffer.from("x".repeat(100_000)) });
-  renderer.show({ kind: "output", bytes: Buffer.from("y\n") });
+  const renderer = createLogRenderer(output, { timerId: "t", runId: "run_1" });
+  for (const mark of marks) renderer.render({ kind: "mark", mark });
+  renderer.render({ kind: "output", bytes: Buffer.from("x".repeat(100_000)) });
+  renderer.render({ kind: "output", bytes: Buffer.from("y\n") });
   renderer.end();
   const lines = output.text
     .trim()
@@ -234,7 +234,7 @@ test("shows a placeholder for a marker's out-of-range time", async () => {
   const path = runLogPath(dataDir, "strange", "run_0000000001");
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, encodeMark({ kind: "attempt", attempt: 1, atMs: Number.MAX_SAFE_INTEGER }));
-  appendFileSync(path, encodeMark({ kind: "cut", bytesMax: 9 }));
+  appendFileSync(path, encodeMark({ kind: "cut", maxBytes: 9 }));
   const { exitCode, stderr } = kron(["run", "logs", "strange", "--data-dir", dataDir]);
   assert.is(exitCode, 0);
   assert.is(stderr, "--- run_0000000001, attempt 1, ?\n--- output truncated at 9 bytes\n");

@@ -8,7 +8,7 @@ import { kron, kronJson, scratchDirectory } from "../command-line.ts";
 const test = suite("kron search");
 
 let dataDir = "";
-const look = (...args: string[]): string[] => [
+const searchArgs = (...args: string[]): string[] => [
   ...args,
   "--data-dir",
   dataDir,
@@ -37,7 +37,7 @@ test.before(async () => {
 });
 
 test("shows why a customer's job failed three weeks ago, with secrets redacted", () => {
-  const { stdout, exitCode } = kron(look("search", "4711"));
+  const { stdout, exitCode } = kron(searchArgs("search", "4711"));
   is(exitCode, 0);
   match(stdout, /^timer: +old\nstate: +DEAD\nerror: +Error: 550 no such mailbox\ntask: +mail\ntags: +billing\n/);
   match(stdout, /\nprocess: +.+ on .+ \(pid \d+\)\n[\s\S]*\nlog: +2026-03-01 00:00:00 UTC info rendered .* pages=2\n$/);
@@ -47,36 +47,39 @@ test("shows why a customer's job failed three weeks ago, with secrets redacted",
 
 test("prints multiple results as a table and pages with a cursor", () => {
   match(
-    kron(look("search", "mail")).stdout,
+    kron(searchArgs("search", "mail")).stdout,
     /^WHEN .*\n.* later +scheduled .*\n.* new +SUCCEEDED .*\n.* old +DEAD .*mailbox\n$/,
   );
-  const { items, next } = kronJson(look("search", "-n", "2"));
-  equal([idsOf(items), idsOf(kronJson(look("search", "--cursor", String(next))).items)], [["later", "new"], ["old"]]);
-  equal(idsOf(kronJson(look("search", "succeeded mail", "since:yesterday")).items), ["new"]);
-  is(kron(look("search", "nope")).stdout, "(no results for nope)\n");
-  is(kron(look("search", "since:lately")).exitCode, 2);
+  const { items, next } = kronJson(searchArgs("search", "-n", "2"));
+  equal(
+    [idsOf(items), idsOf(kronJson(searchArgs("search", "--cursor", String(next))).items)],
+    [["later", "new"], ["old"]],
+  );
+  equal(idsOf(kronJson(searchArgs("search", "succeeded mail", "since:yesterday")).items), ["new"]);
+  is(kron(searchArgs("search", "nope")).stdout, "(no results for nope)\n");
+  is(kron(searchArgs("search", "since:lately")).exitCode, 2);
 });
 
 test("history without an ID covers all timers", () => {
-  equal(idsOf(kronJson(look("history")).entries), ["new", "old"]);
-  equal(idsOf(kronJson(look("history", "--before", "7d")).entries), ["old"]);
-  equal(idsOf(kronJson(look("history", "new")).entries), ["new"]);
+  equal(idsOf(kronJson(searchArgs("history")).entries), ["new", "old"]);
+  equal(idsOf(kronJson(searchArgs("history", "--before", "7d")).entries), ["old"]);
+  equal(idsOf(kronJson(searchArgs("history", "new")).entries), ["new"]);
 });
 
 test("job list filters by task and time, and previews each payload", () => {
-  const { stdout, stderr } = kron(look("job", "list", "--task", "mail", "--since", "yesterday", "--limit", "1"));
+  const { stdout, stderr } = kron(searchArgs("job", "list", "--task", "mail", "--since", "yesterday", "--limit", "1"));
   match(stdout, /^TIMER .* TASK +PAYLOAD\nlater .* mail +\{"customer":4713\}\n$/);
   match(stderr, "more timers match");
 });
 
 test("run logs prints a handler's log lines by job ID or run ID", () => {
-  const [{ runId = "" } = {}] = kronJson(look("search", "id:old")).items as { runId?: string }[];
-  for (const id of ["old", runId]) match(kron(look("run", "logs", id)).stdout, /UTC info rendered .* pages=2\n$/);
+  const [{ runId = "" } = {}] = kronJson(searchArgs("search", "id:old")).items as { runId?: string }[];
+  for (const id of ["old", runId]) match(kron(searchArgs("run", "logs", id)).stdout, /UTC info rendered .* pages=2\n$/);
 });
 
 test("timer retry --dry-run works offline", () => {
   is(
-    kron(look("timer", "retry", "--error", "mailbox", "--dry-run")).stdout,
+    kron(searchArgs("timer", "retry", "--error", "mailbox", "--dry-run")).stdout,
     "old: would be retried\n1 timer would be retried\n",
   );
 });
@@ -84,7 +87,7 @@ test("timer retry --dry-run works offline", () => {
 test("search and history note when everything is paused", () => {
   is(kron(["pause", "--all", "--reason", "move", "--data-dir", dataDir]).exitCode, 0);
   for (const args of [["search", "4711"], ["history"], ["history", "old"]]) {
-    match(kron(look(...args)).stderr, /^note: everything is paused.*: move$/m);
+    match(kron(searchArgs(...args)).stderr, /^note: everything is paused.*: move$/m);
   }
 });
 

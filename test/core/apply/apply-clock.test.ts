@@ -13,7 +13,7 @@ test("shifts only timers scheduled under the distrusted clock, and ignores a rep
   lab.entry([Kind.CLOCK_DISTRUSTED, 0, 9_000_000]);
   lab.create("new", definitionOf(), atMs + 1_000);
   lab.entry([Kind.TIMER_CREATED, "imported", 1, 8_000_000, 8_001_000, null]);
-  const dueTimes = () => [0, 1, 2].map((slot) => state.timers.nextAtMs.get(slot));
+  const dueTimes = () => [0, 1, 2].map((timerIndex) => state.timers.nextAtMs.get(timerIndex));
   lab.entry([Kind.CLOCK_DISTRUSTED, 500, 9_000_000], [Kind.CLOCK_DISTRUSTED, 500, 9_000_000]);
   assert.equal(dueTimes(), [atMs + 1_000, atMs + 1_500, 8_001_000]);
   lab.entry([Kind.CLOCK_TRUSTED, 700], [Kind.CLOCK_TRUSTED, 900]);

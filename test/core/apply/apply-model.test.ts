@@ -8,7 +8,7 @@ import * as assert from "uvu/assert";
 import type { Outcome } from "../../../src/core/apply/applied.ts";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import { type Entry, Kind, type LogRecord, skippedNumberMax } from "../../../src/core/model/record.ts";
+import { type Entry, Kind, type LogRecord, maxSkippedRecordNumber } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import type { Run } from "../../../src/core/model/run.ts";
 import { isOneShot } from "../../../src/core/plan/recurrence.ts";
@@ -47,18 +47,18 @@ class Model {
 
   step(draw: Draw, hostile: boolean): void {
     // The clock usually ticks forward, but sometimes jumps ahead or steps back.
-    const made = this.#records;
-    made.atMs = Math.max(0, made.atMs + (draw.of([0, 1, 5, 20, 3_600_000, -30, -4_000_000]) ?? 0));
+    const generator = this.#records;
+    generator.atMs = Math.max(0, generator.atMs + (draw.of([0, 1, 5, 20, 3_600_000, -30, -4_000_000]) ?? 0));
     const count = draw.below(4) === 0 ? 1 + draw.below(3) : 1;
     const records: LogRecord[] = [];
-    for (let i = 0; i < count; i++) records.push(hostile ? made.hostile(draw) : made.sensible(draw));
-    this.apply(checkEntry([made.atMs, ...records], "model"));
+    for (let i = 0; i < count; i++) records.push(hostile ? generator.hostile(draw) : generator.plausible(draw));
+    this.apply(checkEntry([generator.atMs, ...records], "model"));
   }
 
   apply(entry: Entry): void {
     const { state } = this;
-    const before = { ...heads(state), digest: digest(state), latestToken: this.#latestToken };
-    const nexts = this.#nextTimes();
+    const before = { ...logPosition(state), digest: digest(state), latestToken: this.#latestToken };
+    const dueTimes = this.#dueTimes();
     let sequence = state.recordCount;
     const applied = apply(state, state.appliedIndex + 1, 0, entry);
     this.log.push(entry);
@@ -70,74 +70,76 @@ class Model {
       const isLast = !applied.outcomes.includes(outcome, index + 1);
       const record = entry[index + 1] as LogRecord;
       sequence += 1;
-      this.#account(record, outcome, sequence, isLast);
+      this.#checkOutcome(record, outcome, sequence, isLast);
       if (record[0] === Kind.RUNTIME_STARTED)
-        sequence += Math.min(record[2] ?? 0, Math.max(0, skippedNumberMax - sequence));
+        sequence += Math.min(record[2] ?? 0, Math.max(0, maxSkippedRecordNumber - sequence));
     });
-    const isRefused = applied.outcomes.every((outcome) => outcome.kind === "refused");
-    if (isRefused && applied.outcomes.length > 0) this.#expectUnchanged(before);
-    if (entry.length === 2) this.#expectDueTimesGrow(entry[1] as LogRecord, nexts);
+    const isRejected = applied.outcomes.every((outcome) => outcome.kind === "refused");
+    if (isRejected && applied.outcomes.length > 0) this.#expectUnchanged(before);
+    if (entry.length === 2) this.#expectDueTimesGrow(entry[1] as LogRecord, dueTimes);
     assert.equal(
       Array.from(state.runs.values(), ({ id }) => id).sort(byNumber),
       this.#liveRuns(),
       "a run stays live until it has an outcome",
     );
-    for (const slot of this.#consumed.keys()) if (!state.timers.has(slot)) this.#consumed.delete(slot);
+    for (const timerIndex of this.#consumed.keys())
+      if (!state.timers.has(timerIndex)) this.#consumed.delete(timerIndex);
   }
 
   /** Rejected records advance the log position and change nothing else. */
-  #expectUnchanged(before: ReturnType<typeof heads> & { digest: string }): void {
-    const after = heads(this.state);
+  #expectUnchanged(before: ReturnType<typeof logPosition> & { digest: string }): void {
+    const after = logPosition(this.state);
     const { digest: digestBefore, ...head } = before;
     Object.assign(this.state, { ...head, latestToken: undefined });
     this.#expect(digest(this.state) === digestBefore, "a rejected record changes nothing");
     Object.assign(this.state, after);
   }
 
-  #nextTimes(): Map<number, number> {
+  #dueTimes(): Map<number, number> {
     const { timers } = this.state;
-    const nexts = new Map<number, number>();
-    for (let slot = 0; slot < timers.slotCount; slot++) nexts.set(timers.reference(slot), timers.nextAtMs.get(slot));
-    return nexts;
+    const dueTimes = new Map<number, number>();
+    for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++)
+      dueTimes.set(timers.reference(timerIndex), timers.nextAtMs.get(timerIndex));
+    return dueTimes;
   }
 
-  #expectDueTimesGrow(record: LogRecord, nexts: ReadonlyMap<number, number>): void {
+  #expectDueTimesGrow(record: LogRecord, dueTimes: ReadonlyMap<number, number>): void {
     // These records may legitimately move a due time backward.
     if (record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED || record[0] === Kind.TIMER_REWOUND)
       return;
     const { timers } = this.state;
-    for (let slot = 0; slot < timers.slotCount; slot++) {
-      const before = nexts.get(timers.reference(slot)) ?? 0;
-      const after = timers.nextAtMs.get(slot);
+    for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+      const before = dueTimes.get(timers.reference(timerIndex)) ?? 0;
+      const after = timers.nextAtMs.get(timerIndex);
       if (before !== 0 && after !== 0) assert.ok(after >= before, "a due time moved backward");
     }
   }
 
-  #account(record: LogRecord, outcome: Outcome, sequence: number, isLast: boolean): void {
+  #checkOutcome(record: LogRecord, outcome: Outcome, sequence: number, isLast: boolean): void {
     if (outcome.kind === "timer" && record[0] === Kind.TIMER_CREATED) {
-      this.#records.noteTimer(this.state.timers.reference(outcome.slot));
-      this.#consumed.set(outcome.slot, 0);
+      this.#records.trackTimer(this.state.timers.reference(outcome.timerIndex));
+      this.#consumed.set(outcome.timerIndex, 0);
     }
     if (outcome.kind === "timer" && record[0] === Kind.TIMER_REWOUND) {
-      this.#consumed.set(outcome.slot, this.state.timers.lastScheduledAtMs.get(outcome.slot));
+      this.#consumed.set(outcome.timerIndex, this.state.timers.lastScheduledAtMs.get(outcome.timerIndex));
     }
     if (outcome.kind === "timer" && (record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP)) {
-      this.#consume(outcome.slot, record[2], record[3]);
+      this.#consume(outcome.timerIndex, record[2], record[3]);
     }
     if (outcome.kind !== "run") return;
     if (record[0] === Kind.RUN_DUE || record[0] === Kind.RUN_TRIGGERED) {
       assert.is(outcome.id, sequence, "a run's ID is the sequence number of the record that created it");
       this.#runs.push(outcome);
-      this.#records.noteRun(outcome);
-      if (record[0] === Kind.RUN_DUE) this.#consume(outcome.slot, record[2], record[2]);
+      this.#records.trackRun(outcome);
+      if (record[0] === Kind.RUN_DUE) this.#consume(outcome.timerIndex, record[2], record[2]);
     }
     if (outcome.token === sequence) {
       assert.ok(sequence > this.#latestToken, "fencing tokens increase");
       this.#latestToken = sequence;
     }
     assert.not.ok(this.#finished.has(outcome.id), "a finished run never changes again");
-    const isSure = record[0] === Kind.RUN_SUCCEEDED || record[0] === Kind.RUN_CANCELLED;
-    if (isSure || (isLast && record[0] > Kind.RUN_SUCCEEDED && outcome.state === "finished")) this.#finish(outcome);
+    const isTerminal = record[0] === Kind.RUN_SUCCEEDED || record[0] === Kind.RUN_CANCELLED;
+    if (isTerminal || (isLast && record[0] > Kind.RUN_SUCCEEDED && outcome.state === "finished")) this.#finish(outcome);
   }
 
   #finish(run: Run): void {
@@ -146,19 +148,19 @@ class Model {
   }
 
   /** Each occurrence of a recurring timer is consumed only once. */
-  #consume(slot: number, firstMs: number, lastMs: number): void {
+  #consume(timerIndex: number, firstMs: number, lastMs: number): void {
     const { timers, definitions } = this.state;
-    const latest = this.#consumed.get(slot) ?? 0;
-    const number = timers.definition.get(slot);
+    const latest = this.#consumed.get(timerIndex) ?? 0;
+    const number = timers.definition.get(timerIndex);
     const repeats = number !== 0 && !isOneShot(definitions.get(number));
     // A later record in the same entry may have changed the definition, so the check only applies to single-record entries.
     const isNew = repeats ? firstMs > latest : firstMs !== latest;
-    this.#expect(isNew || !this.#isAlone, `occurrence ${firstMs} comes after ${latest}`);
-    this.#consumed.set(slot, Math.max(latest, lastMs));
+    this.#expect(isNew || !this.#isSingleRecordEntry, `occurrence ${firstMs} comes after ${latest}`);
+    this.#consumed.set(timerIndex, Math.max(latest, lastMs));
   }
 
   /** Whether the current entry has exactly one record. */
-  get #isAlone(): boolean {
+  get #isSingleRecordEntry(): boolean {
     return this.log.at(-1)?.length === 2;
   }
 
@@ -171,7 +173,7 @@ class Model {
   }
 }
 
-function heads(state: State) {
+function logPosition(state: State) {
   const { appliedIndex, appliedTerm, recordCount, atMs } = state;
   return { appliedIndex, appliedTerm, recordCount, atMs };
 }
@@ -180,15 +182,15 @@ function byNumber(a: number, b: number): number {
   return a - b;
 }
 
-const limitsOf: fc.Arbitrary<StateLimits> = fc.record({
-  retiredMax: fc.constantFrom(0, 1, 3),
-  timersMax: fc.constantFrom(2, 5),
+const limitsArbitrary: fc.Arbitrary<StateLimits> = fc.record({
+  maxRetired: fc.constantFrom(0, 1, 3),
+  maxTimers: fc.constantFrom(2, 5),
 });
-const numbersOf = fc.array(fc.nat(1_000_000), { minLength: 16, maxLength: 16 });
-const drawsOf = fc.array(numbersOf, { minLength: 1, maxLength: 100, size: "max" });
-const howOften = { numRuns: Number(process.env.KRON_ROUNDS ?? roundsOf(100)), includeErrorInReport: true };
+const numbersArbitrary = fc.array(fc.nat(1_000_000), { minLength: 16, maxLength: 16 });
+const drawsArbitrary = fc.array(numbersArbitrary, { minLength: 1, maxLength: 100, size: "max" });
+const runOptions = { numRuns: Number(process.env.KRON_ROUNDS ?? roundsOf(100)), includeErrorInReport: true };
 
-function replayed(limits: StateLimits, log: readonly Entry[], digests: readonly string[]): void {
+function assertReplayMatches(limits: StateLimits, log: readonly Entry[], digests: readonly string[]): void {
   const state = new State(limits);
   // Clone the entries, since a real journal returns equal values but not the same objects.
   const copies = structuredClone(log) as Entry[];
@@ -200,35 +202,35 @@ function replayed(limits: StateLimits, log: readonly Entry[], digests: readonly 
 
 test("random logs preserve every invariant and replay to the same digests", () => {
   fc.assert(
-    fc.property(limitsOf, drawsOf, (limits, draws) => {
+    fc.property(limitsArbitrary, drawsArbitrary, (limits, draws) => {
       const model = new Model(limits);
       model.prelude(new Draw(draws[0] ?? []));
       for (const numbers of draws) model.step(new Draw(numbers), false);
-      replayed(limits, model.log, model.digests);
+      assertReplayMatches(limits, model.log, model.digests);
     }),
-    howOften,
+    runOptions,
   );
 });
 
 test("well-formed hostile records are either rejected or harmless", () => {
   fc.assert(
-    fc.property(limitsOf, drawsOf, (limits, draws) => {
+    fc.property(limitsArbitrary, drawsArbitrary, (limits, draws) => {
       const model = new Model(limits);
       model.prelude(new Draw(draws[0] ?? []));
       draws.forEach((numbers, index) => {
         model.step(new Draw(numbers), index % 3 !== 0);
       });
-      replayed(limits, model.log, model.digests);
+      assertReplayMatches(limits, model.log, model.digests);
     }),
-    howOften,
+    runOptions,
   );
 });
 
 test("the random logs cover every common run record and rejection code", () => {
   const seen = new Map<string, number>();
-  const draws = fc.sample(drawsOf, { numRuns: roundsOf(400), seed: 11 });
+  const draws = fc.sample(drawsArbitrary, { numRuns: roundsOf(400), seed: 11 });
   for (const numbers of draws) {
-    const model = new Model({ retiredMax: 1, timersMax: 3 });
+    const model = new Model({ maxRetired: 1, maxTimers: 3 });
     model.prelude(new Draw(numbers[0] ?? []));
     for (const each of numbers) model.step(new Draw(each), false);
     const state = new State(model.limits);
@@ -241,9 +243,9 @@ test("the random logs cover every common run record and rejection code", () => {
     });
   }
   for (const kind of [20, 21, 22, 23, 24, 25, 26, 27]) {
-    const taken = [...seen].filter(([name]) => name.startsWith(`${kind} `) && !name.includes("KRON_"));
+    const accepted = [...seen].filter(([name]) => name.startsWith(`${kind} `) && !name.includes("KRON_"));
     assert.ok(
-      taken.some(([, count]) => count > roundsOf(20)),
+      accepted.some(([, count]) => count > roundsOf(20)),
       `record kind ${kind} is rarely accepted: ${JSON.stringify([...seen])}`,
     );
   }

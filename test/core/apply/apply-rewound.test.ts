@@ -8,34 +8,34 @@ const test = suite("applying clock corrections");
 test("a clock correction moves the due time back and records which occurrences ran early", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
-  const slot = lab.slot("a");
+  const timerIndex = lab.timerIndex("a");
   lab.atMs = 5_000_000;
   lab.do([Kind.RUN_MISSED, timer, 11_000, 4_999_000, 4_989, 5_000_000, "late"]);
   lab.succeed(lab.due(timer, 5_000_000, 5_001_000));
   lab.atMs = 20_000;
-  lab.refused([Kind.TIMER_REWOUND, timer, 0, 5_001_000, 5_000_000], "KRON_CONFLICT");
-  lab.refused([Kind.TIMER_REWOUND, timer, 0, 0, 0], "KRON_CONFLICT");
+  lab.rejected([Kind.TIMER_REWOUND, timer, 0, 5_001_000, 5_000_000], "KRON_CONFLICT");
+  lab.rejected([Kind.TIMER_REWOUND, timer, 0, 0, 0], "KRON_CONFLICT");
   assert.is(lab.do([Kind.TIMER_REWOUND, timer, 0, 21_000, 5_000_000]).kind, "timer");
   const { timers } = lab.state;
-  assert.equal([lab.nextAtMs("a"), timers.lastScheduledAtMs.get(slot)], [21_000, 20_000]);
-  assert.equal([timers.lastDueAtMs.get(slot), timers.busyUntilMs.get(slot)], [20_000, 20_000]);
-  assert.equal(timers.aheadOf(slot), { fromMs: 5_000_000, toMs: 5_000_000 });
+  assert.equal([lab.nextAtMs("a"), timers.lastScheduledAtMs.get(timerIndex)], [21_000, 20_000]);
+  assert.equal([timers.lastDueAtMs.get(timerIndex), timers.busyUntilMs.get(timerIndex)], [20_000, 20_000]);
+  assert.equal(timers.aheadOf(timerIndex), { fromMs: 5_000_000, toMs: 5_000_000 });
   // The clock runs ahead again, first to about the same time and then to a different one.
   lab.atMs = 5_010_000;
   lab.succeed(lab.due(timer, 21_000, 5_010_000));
   lab.succeed(lab.due(timer, 5_010_000, 5_011_000));
   lab.atMs = 22_000;
   lab.do([Kind.TIMER_REWOUND, timer, 0, 23_000, 5_010_000]);
-  assert.equal(timers.aheadOf(slot), { fromMs: 5_000_000, toMs: 5_010_000 });
+  assert.equal(timers.aheadOf(timerIndex), { fromMs: 5_000_000, toMs: 5_010_000 });
   lab.atMs = 1_000_000;
   lab.succeed(lab.due(timer, 23_000, 1_000_000));
   lab.succeed(lab.due(timer, 1_000_000, 1_001_000));
   lab.atMs = 24_000;
   lab.do([Kind.TIMER_REWOUND, timer, 0, 25_000, 1_000_000]);
-  assert.equal(timers.aheadOf(slot), { fromMs: 1_000_000, toMs: 1_000_000 });
+  assert.equal(timers.aheadOf(timerIndex), { fromMs: 1_000_000, toMs: 1_000_000 });
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.create("a", definitionOf(), 25_000);
-  assert.is(timers.aheadOf(slot), undefined);
+  assert.is(timers.aheadOf(timerIndex), undefined);
 });
 
 test("a clock correction drops early occurrences whose time has passed, so nothing in between is skipped", () => {
@@ -50,7 +50,7 @@ test("a clock correction drops early occurrences whose time has passed, so nothi
   lab.succeed(lab.due(timer, 90_000, 91_000));
   lab.atMs = 80_000;
   lab.do([Kind.TIMER_REWOUND, timer, 0, 81_000, 90_000]);
-  assert.equal(lab.state.timers.aheadOf(lab.slot("a")), { fromMs: 90_000, toMs: 90_000 });
+  assert.equal(lab.state.timers.aheadOf(lab.timerIndex("a")), { fromMs: 90_000, toMs: 90_000 });
 });
 
 test("a clock correction during a fixed-delay run lets the run's result set the next due time", () => {
@@ -61,11 +61,11 @@ test("a clock correction during a fixed-delay run lets the run's result set the 
   lab.succeed(run, 5_001_000);
   const second = lab.due(timer, 5_001_000, 0);
   lab.atMs = 20_000;
-  lab.refused([Kind.TIMER_REWOUND, timer, 0, 21_000, 0], "KRON_CONFLICT");
+  lab.rejected([Kind.TIMER_REWOUND, timer, 0, 21_000, 0], "KRON_CONFLICT");
   lab.do([Kind.TIMER_REWOUND, timer, 0, 0, 0]);
   lab.succeed(second, 21_000);
   assert.is(lab.nextAtMs("a"), 21_000);
-  assert.is(lab.state.timers.aheadOf(lab.slot("a")), undefined);
+  assert.is(lab.state.timers.aheadOf(lab.timerIndex("a")), undefined);
 });
 
 test.run();

@@ -21,7 +21,7 @@ test("RUN_DUE creates a running or waiting run and advances the timer", () => {
   lab.atMs = 11_005;
   const run = lab.run([Kind.RUN_DUE, timer, 11_000, 12_000, 4, 1]);
   const { timers } = lab.state;
-  const slot = lab.slot("a");
+  const timerIndex = lab.timerIndex("a");
   assert.is(run.id, 2);
   assert.is(run.token, 2);
   assert.is(run.attempt, 1);
@@ -29,21 +29,21 @@ test("RUN_DUE creates a running or waiting run and advances the timer", () => {
   assert.is(run.startedAtMs, 11_005);
   assert.is(run.missedCount, 4);
   assert.is(run.isManual, false);
-  assert.is(timers.lastScheduledAtMs.get(slot), 11_000);
-  assert.is(timers.lastDueAtMs.get(slot), 11_005);
+  assert.is(timers.lastScheduledAtMs.get(timerIndex), 11_000);
+  assert.is(timers.lastDueAtMs.get(timerIndex), 11_005);
   assert.is(lab.nextAtMs("a"), 12_000);
   assert.is(lab.state.runningCount, 1);
   const waiting = lab.due(timer, 12_000, 13_000, 0);
   assert.is(waiting.state, "waiting");
   assert.is(waiting.attempt, 0);
-  assert.is(timers.waitingRuns.get(slot), 1);
-  assert.is(timers.liveRuns.get(slot), 2);
+  assert.is(timers.waitingRuns.get(timerIndex), 1);
+  assert.is(timers.liveRuns.get(timerIndex), 2);
 });
 
 test("RUN_DUE is rejected for any occurrence but the next", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
-  const ended = lab.create("ended", cronOf("0 0 1 1 * 2020"), 0);
+  const exhausted = lab.create("ended", cronOf("0 0 1 1 * 2020"), 0);
   for (const [scheduledAtMs, nextAtMs] of [
     [10_999, 12_000],
     [11_001, 12_000],
@@ -51,18 +51,18 @@ test("RUN_DUE is rejected for any occurrence but the next", () => {
     [11_000, 11_000],
     [11_000, 1],
   ] as const) {
-    lab.refused([Kind.RUN_DUE, timer, scheduledAtMs, nextAtMs, 0, 1], "KRON_CONFLICT");
+    lab.rejected([Kind.RUN_DUE, timer, scheduledAtMs, nextAtMs, 0, 1], "KRON_CONFLICT");
   }
-  lab.refused([Kind.RUN_DUE, ended, 0, 0, 0, 1], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_DUE, exhausted, 0, 0, 0, 1], "KRON_CONFLICT");
   lab.due(timer, 11_000, 12_000);
-  lab.refused([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_CONFLICT");
   assert.is(lab.state.runs.size, 1);
 });
 
 test("a one-time timer has a single occurrence", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 11_000);
-  lab.refused([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_CONFLICT");
   lab.due(timer, 11_000, 0);
   assert.is(lab.nextAtMs("a"), 0);
 });
@@ -72,12 +72,12 @@ test("allows one active and one waiting run unless overlap is allowed", () => {
     const lab = new StateLab();
     const timer = lab.create("a", definitionOf({ overlap }), 11_000);
     const first = lab.due(timer, 11_000, 12_000);
-    lab.refused([Kind.RUN_DUE, timer, 12_000, 13_000, 0, 1], "KRON_CONFLICT");
+    lab.rejected([Kind.RUN_DUE, timer, 12_000, 13_000, 0, 1], "KRON_CONFLICT");
     const second = lab.due(timer, 12_000, 13_000, 0);
-    lab.refused([Kind.RUN_DUE, timer, 13_000, 14_000, 0, 0], "KRON_QUEUE_FULL");
-    lab.refused([Kind.RUN_TRIGGERED, timer, 0, null], "KRON_QUEUE_FULL");
-    lab.refused([Kind.RUN_TRIGGERED, timer, 1, null], "KRON_CONFLICT");
-    lab.refused([Kind.RUN_STARTED, second.id, 1], "KRON_CONFLICT");
+    lab.rejected([Kind.RUN_DUE, timer, 13_000, 14_000, 0, 0], "KRON_QUEUE_FULL");
+    lab.rejected([Kind.RUN_TRIGGERED, timer, 0, null], "KRON_QUEUE_FULL");
+    lab.rejected([Kind.RUN_TRIGGERED, timer, 1, null], "KRON_CONFLICT");
+    lab.rejected([Kind.RUN_STARTED, second.id, 1], "KRON_CONFLICT");
     lab.succeed(first);
     assert.is(lab.run([Kind.RUN_STARTED, second.id, 1]).state, "running");
   }
@@ -88,10 +88,10 @@ test("limits running attempts only by concurrency when overlap is allowed", () =
   const timer = lab.create("a", definitionOf({ overlap: "allow", concurrency: 2 }), 11_000);
   const first = lab.due(timer, 11_000, 12_000);
   lab.due(timer, 12_000, 13_000);
-  lab.refused([Kind.RUN_DUE, timer, 13_000, 14_000, 0, 1], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_DUE, timer, 13_000, 14_000, 0, 1], "KRON_CONFLICT");
   const third = lab.due(timer, 13_000, 14_000, 0);
   const fourth = lab.due(timer, 14_000, 15_000, 0);
-  lab.refused([Kind.RUN_STARTED, third.id, 1], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_STARTED, third.id, 1], "KRON_CONFLICT");
   lab.succeed(first);
   lab.run([Kind.RUN_STARTED, third.id, 1]);
   assert.is(fourth.state, "waiting");
@@ -105,8 +105,8 @@ test("live run counters don't overflow at 16 bits", () => {
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 1);
   const records = Array.from({ length: 65_537 }, (_, i): LogRecord => [Kind.RUN_DUE, timer, i + 1, i + 2, 0, 0]);
   lab.entry(...records);
-  assert.is(lab.state.timers.liveRuns.get(lab.slot("a")), 65_537);
-  assert.is(lab.state.timers.waitingRuns.get(lab.slot("a")), 65_537);
+  assert.is(lab.state.timers.liveRuns.get(lab.timerIndex("a")), 65_537);
+  assert.is(lab.state.timers.waitingRuns.get(lab.timerIndex("a")), 65_537);
 });
 
 test("RUN_TRIGGERED creates a run without consuming an occurrence", () => {
@@ -120,7 +120,7 @@ test("RUN_TRIGGERED creates a run without consuming an occurrence", () => {
   assert.is(lab.nextAtMs("a"), 11_000);
   lab.succeed(run);
   assert.is(lab.nextAtMs("a"), 11_000);
-  assert.is(lab.state.timers.busyUntilMs.get(lab.slot("a")), 0);
+  assert.is(lab.state.timers.busyUntilMs.get(lab.timerIndex("a")), 0);
   assert.ok(lab.history("a")[0]?.isManual);
 });
 
@@ -128,28 +128,28 @@ test("RUN_STARTED is accepted once, and only for the next attempt", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const run = lab.due(timer, 11_000, 12_000, 0);
-  lab.refused([Kind.RUN_STARTED, run.id, 2], "KRON_CONFLICT");
-  lab.refused([Kind.RUN_STARTED, run.id, 0], "KRON_CONFLICT");
-  lab.refused([Kind.RUN_STARTED, 99, 1], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_STARTED, run.id, 2], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_STARTED, run.id, 0], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_STARTED, 99, 1], "KRON_CONFLICT");
   lab.run([Kind.RUN_STARTED, run.id, 1]);
   assert.is(run.token, 6);
-  lab.refused([Kind.RUN_STARTED, run.id, 1], "KRON_CONFLICT");
-  lab.refused([Kind.RUN_STARTED, run.id, 2], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_STARTED, run.id, 1], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_STARTED, run.id, 2], "KRON_CONFLICT");
 });
 
 test("only the current fencing token can finish an attempt, and a finished run is immutable", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const waiting = lab.due(timer, 11_000, 12_000, 0);
-  lab.refused([Kind.RUN_SUCCEEDED, waiting.id, 0, 1, 0, null, null], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_SUCCEEDED, waiting.id, 0, 1, 0, null, null], "KRON_CONFLICT");
   lab.run([Kind.RUN_STARTED, waiting.id, 1]);
   const oldToken = waiting.token;
   lab.fail(waiting, 20_000);
-  lab.refused([Kind.RUN_SUCCEEDED, waiting.id, oldToken, 1, 0, null, null], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_SUCCEEDED, waiting.id, oldToken, 1, 0, null, null], "KRON_CONFLICT");
   lab.run([Kind.RUN_STARTED, waiting.id, 2]);
   assert.ok(waiting.token > oldToken);
-  lab.refused([Kind.RUN_SUCCEEDED, waiting.id, oldToken, 1, 0, null, null], "KRON_CONFLICT");
-  lab.refused([Kind.RUN_FAILED, waiting.id, oldToken, 1, 0, 0, boom], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_SUCCEEDED, waiting.id, oldToken, 1, 0, null, null], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_FAILED, waiting.id, oldToken, 1, 0, 0, boom], "KRON_CONFLICT");
   lab.succeed(waiting);
   for (const record of [
     [Kind.RUN_SUCCEEDED, waiting.id, waiting.token, 1, 0, null, null],
@@ -157,7 +157,7 @@ test("only the current fencing token can finish an attempt, and a finished run i
     [Kind.RUN_CANCELLED, waiting.id, "requested", 0],
     [Kind.RUN_STARTED, waiting.id, 3],
   ]) {
-    lab.refused(record as unknown as LogRecord, "KRON_CONFLICT");
+    lab.rejected(record as unknown as LogRecord, "KRON_CONFLICT");
   }
   assert.is(lab.history("a").length, 1);
 });
@@ -171,15 +171,15 @@ test("records a success with its result, result note, and earlier failures", () 
   lab.fail(run, 20_000);
   lab.run([Kind.RUN_STARTED, run.id, 2]);
   lab.succeed(run);
-  const [retried, noted, plain] = lab.history("a");
+  const [retried, withNote, plain] = lab.history("a");
   assert.is(retried?.attempts, 2);
   assert.is(retried?.detail?.failures?.length, 1);
-  assert.equal(noted?.detail, { resultNote: "too large" });
+  assert.equal(withNote?.detail, { resultNote: "too large" });
   assert.equal(plain?.detail, { result: { ok: true } });
   assert.is(plain?.tookUs, 7);
-  const slot = lab.slot("a");
-  assert.is(lab.state.timers.succeededCount.get(slot), 3);
-  assert.is(outcomeOf(lab.state.timers.lastOutcome.get(slot)), "SUCCEEDED");
+  const timerIndex = lab.timerIndex("a");
+  assert.is(lab.state.timers.succeededCount.get(timerIndex), 3);
+  assert.is(outcomeOf(lab.state.timers.lastOutcome.get(timerIndex)), "SUCCEEDED");
 });
 
 test("retries a failure while attempts remain, then marks the run dead", () => {
@@ -204,8 +204,8 @@ test("retries a failure while attempts remain, then marks the run dead", () => {
     ],
   );
   const { timers } = lab.state;
-  assert.is(timers.deadCount.get(lab.slot("a")), 1);
-  assert.is(timers.retriesIn7Days(lab.slot("a"), 10_000), 2);
+  assert.is(timers.deadCount.get(lab.timerIndex("a")), 1);
+  assert.is(timers.retriesIn7Days(lab.timerIndex("a"), 10_000), 2);
   assert.is(lab.state.runningCount, 0);
 });
 
@@ -260,9 +260,12 @@ test("RUN_CANCELLED finishes a run in any state", () => {
   const retrying = lab.due(timer, 13_000, 14_000);
   lab.fail(retrying, 30_000);
   for (const run of [waiting, running, retrying]) lab.run([Kind.RUN_CANCELLED, run.id, "requested", 0]);
-  const slot = lab.slot("a");
+  const timerIndex = lab.timerIndex("a");
   const { timers } = lab.state;
-  assert.equal([timers.liveRuns.get(slot), timers.runningRuns.get(slot), timers.waitingRuns.get(slot)], [0, 0, 0]);
+  assert.equal(
+    [timers.liveRuns.get(timerIndex), timers.runningRuns.get(timerIndex), timers.waitingRuns.get(timerIndex)],
+    [0, 0, 0],
+  );
   assert.is(lab.history("a")[0]?.detail?.failures?.length, 1);
   assert.equal(lab.history("a")[2]?.detail, { reason: "requested" });
 });
@@ -366,7 +369,7 @@ test("a one-time timer cancelled during its run stays cancelled", () => {
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.succeed(run);
   assert.is(lab.status("a"), Status.CANCELLED);
-  assert.ok(lab.state.retired.has(lab.slot("a")));
+  assert.ok(lab.state.retired.has(lab.timerIndex("a")));
 });
 
 test("a run retains its first 4 and last 16 failures", () => {

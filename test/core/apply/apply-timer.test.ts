@@ -3,15 +3,15 @@ import { checkState } from "../../../src/core/checks/invariants.ts";
 import type { TimerDefinition } from "../../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { outcomeOf, Status } from "../../../src/core/model/outcome.ts";
-import { Kind, type LogRecord, timerBefore } from "../../../src/core/model/record.ts";
+import { Kind, type LogRecord, previousTimer } from "../../../src/core/model/record.ts";
 import { noRetry } from "../../../src/core/model/retry.ts";
-import { readTarget } from "../../../src/core/options/target-options.ts";
+import { parseTarget } from "../../../src/core/options/target-options.ts";
 import { cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("applying timer records");
 
-function creation(id: string, definition: TimerDefinition, nextAtMs: number): LogRecord {
+function createRecord(id: string, definition: TimerDefinition, nextAtMs: number): LogRecord {
   return [Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, nextAtMs, null];
 }
 
@@ -23,21 +23,21 @@ test("TIMER_CREATED populates the columns and deduplicates equal definitions", (
   const lab = new StateLab();
   lab.create("a", definitionOf(), 11_000, { n: 1 });
   const { timers, definitions } = lab.state;
-  const slot = lab.slot("a");
-  assert.is(timers.status.get(slot), Status.ACTIVE);
-  assert.is(timers.createdAtMs.get(slot), 10_000);
+  const timerIndex = lab.timerIndex("a");
+  assert.is(timers.status.get(timerIndex), Status.ACTIVE);
+  assert.is(timers.createdAtMs.get(timerIndex), 10_000);
   assert.is(lab.nextAtMs("a"), 11_000);
-  assert.equal(timers.payload(slot), { n: 1 });
-  lab.do([Kind.TIMER_CREATED, "b", timers.definition.get(slot), 0, 11_000, null]);
+  assert.equal(timers.payload(timerIndex), { n: 1 });
+  lab.do([Kind.TIMER_CREATED, "b", timers.definition.get(timerIndex), 0, 11_000, null]);
   lab.create("c", definitionOf(), 11_000);
   assert.is(definitions.size, 1);
-  assert.is(timers.payload(lab.slot("b")), undefined);
+  assert.is(timers.payload(lab.timerIndex("b")), undefined);
 });
 
 test("TIMER_CREATED is rejected for an ID that can't be stored", () => {
   const lab = new StateLab();
   for (const id of ["", "a".repeat(201), "ā".repeat(101), "\ud800"]) {
-    lab.refused(creation(id, definitionOf(), 11_000), "KRON_ID_INVALID");
+    lab.rejected(createRecord(id, definitionOf(), 11_000), "KRON_ID_INVALID");
   }
   assert.is(lab.state.timers.size, 0);
 });
@@ -47,8 +47,8 @@ test("rejects a schedule change or cancellation until the due occurrence has an 
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.atMs = 11_000;
   const every2s = definitionOf({ schedule: { kind: "every", everyMs: 2_000 } });
-  lab.refused(change(timer, every2s, 13_000), "KRON_CONFLICT");
-  lab.refused([Kind.TIMER_CANCELLED, timer], "KRON_CONFLICT");
+  lab.rejected(change(timer, every2s, 13_000), "KRON_CONFLICT");
+  lab.rejected([Kind.TIMER_CANCELLED, timer], "KRON_CONFLICT");
   assert.is(lab.do(change(timer, definitionOf({ retry: noRetry }), -1)).kind, "timer", "the due time is unchanged");
   lab.do([Kind.RUN_MISSED, timer, 11_000, 11_000, 1, 12_000, "updated"]);
   assert.is(lab.do(change(timer, every2s, 13_000)).kind, "timer");
@@ -58,20 +58,20 @@ test("rejects a schedule change or cancellation until the due occurrence has an 
 test("TIMER_CREATED is rejected for an existing ID unless that timer is cancelled", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
-  lab.refused(creation("a", definitionOf(), 12_000), "KRON_CONFLICT");
+  lab.rejected(createRecord("a", definitionOf(), 12_000), "KRON_CONFLICT");
   lab.do([Kind.TIMER_PAUSED, timer]);
-  lab.refused(creation("a", definitionOf(), 12_000), "KRON_CONFLICT");
+  lab.rejected(createRecord("a", definitionOf(), 12_000), "KRON_CONFLICT");
   assert.is(lab.nextAtMs("a"), 11_000);
 });
 
 test("rejects an unknown definition number, and doesn't store a rejected record's definition", () => {
   const lab = new StateLab();
   for (const number of [1, 0, -1, 0.5, 2 ** 40]) {
-    lab.refused([Kind.TIMER_CREATED, "a", number, 0, 11_000, null], "KRON_CONFLICT");
+    lab.rejected([Kind.TIMER_CREATED, "a", number, 0, 11_000, null], "KRON_CONFLICT");
   }
   const timer = lab.create("a", definitionOf(), 11_000);
-  lab.refused([Kind.TIMER_UPDATED, timer, 99, 0, -1, null], "KRON_CONFLICT");
-  lab.refused(creation("b", onceOf(), 0), "KRON_OPTION_INVALID");
+  lab.rejected([Kind.TIMER_UPDATED, timer, 99, 0, -1, null], "KRON_CONFLICT");
+  lab.rejected(createRecord("b", onceOf(), 0), "KRON_OPTION_INVALID");
   assert.is(lab.state.definitions.size, 1);
   assert.is(lab.state.timers.size, 1);
 });
@@ -93,16 +93,16 @@ test("recreating a cancelled timer resets its due times and keeps its history", 
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.create("a", definitionOf({ overlap: "allow" }), 5_000);
   const { timers, definitions } = lab.state;
-  assert.is(timers.lastScheduledAtMs.get(lab.slot("a")), 0);
-  assert.is(timers.busyUntilMs.get(lab.slot("a")), 0);
+  assert.is(timers.lastScheduledAtMs.get(lab.timerIndex("a")), 0);
+  assert.is(timers.busyUntilMs.get(lab.timerIndex("a")), 0);
   assert.is(lab.history("a").length, 1);
   assert.is(definitions.size, 1);
 });
 
 test("TIMER_CREATED is rejected for a one-time timer without a due time", () => {
   const lab = new StateLab();
-  lab.refused(creation("a", onceOf(), 0), "KRON_OPTION_INVALID");
-  lab.refused(creation("a", definitionOf({ schedule: { kind: "after", afterMs: 5 } }), 0), "KRON_OPTION_INVALID");
+  lab.rejected(createRecord("a", onceOf(), 0), "KRON_OPTION_INVALID");
+  lab.rejected(createRecord("a", definitionOf({ schedule: { kind: "after", afterMs: 5 } }), 0), "KRON_OPTION_INVALID");
   lab.create("b", cronOf("0 0 1 1 * 2020"), 0);
   assert.is(lab.nextAtMs("b"), 0);
 });
@@ -125,10 +125,10 @@ test("a huge interval still produces a valid due time", () => {
 });
 
 test("rejects new timers beyond the limit", () => {
-  const lab = new StateLab({ retiredMax: 10, timersMax: 2 });
+  const lab = new StateLab({ maxRetired: 10, maxTimers: 2 });
   lab.create("a", definitionOf(), 11_000);
   const second = lab.create("b", definitionOf({ overlap: "allow" }), 11_000);
-  lab.refused(creation("c", cronOf("* * * * *"), 11_000), "KRON_TIMERS_FULL");
+  lab.rejected(createRecord("c", cronOf("* * * * *"), 11_000), "KRON_TIMERS_FULL");
   assert.is(lab.state.definitions.size, 2);
   lab.do([Kind.TIMER_CANCELLED, second]);
   lab.create("b", definitionOf(), 11_000);
@@ -139,15 +139,15 @@ test("TIMER_UPDATED with -1 changes the definition and payload, but not the due 
   const timer = lab.create("a", definitionOf(), 11_000, "old");
   lab.do([Kind.TIMER_PAUSED, timer]);
   lab.do(change(timer, definitionOf({ retry: noRetry }), -1, "new"));
-  const slot = lab.slot("a");
+  const timerIndex = lab.timerIndex("a");
   assert.is(lab.nextAtMs("a"), 11_000);
-  assert.is(lab.state.timers.anchorMs.get(slot), 0);
+  assert.is(lab.state.timers.anchorMs.get(timerIndex), 0);
   assert.is(lab.status("a"), Status.PAUSED);
-  assert.is(lab.state.timers.payload(slot), "new");
-  assert.is(lab.state.definitions.get(lab.state.timers.definition.get(slot)).retry.maxAttempts, 1);
+  assert.is(lab.state.timers.payload(timerIndex), "new");
+  assert.is(lab.state.definitions.get(lab.state.timers.definition.get(timerIndex)).retry.maxAttempts, 1);
   assert.is(lab.state.definitions.size, 1);
   lab.do(change(timer, definitionOf({ retry: noRetry }), -1));
-  assert.is(lab.state.timers.payload(slot), undefined);
+  assert.is(lab.state.timers.payload(timerIndex), undefined);
 });
 
 test("TIMER_UPDATED with a due time reactivates a finished job but doesn't resume a paused timer", () => {
@@ -158,7 +158,7 @@ test("TIMER_UPDATED with a due time reactivates a finished job but doesn't resum
   lab.do(change(once, onceOf(), 20_000));
   assert.is(lab.status("once"), Status.ACTIVE);
   assert.is(lab.state.retired.size, 0);
-  assert.is(lab.state.timers.anchorMs.get(lab.slot("once")), 7);
+  assert.is(lab.state.timers.anchorMs.get(lab.timerIndex("once")), 7);
   const paused = lab.create("paused", definitionOf(), 11_000);
   lab.do([Kind.TIMER_PAUSED, paused]);
   lab.do(change(paused, definitionOf(), 15_000));
@@ -170,12 +170,12 @@ test("TIMER_UPDATED can't move a recurring timer back to a consumed occurrence",
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.succeed(lab.due(timer, 11_000, 12_000));
-  lab.refused(change(timer, cronOf("* * * * *"), 11_000), "KRON_CONFLICT");
+  lab.rejected(change(timer, cronOf("* * * * *"), 11_000), "KRON_CONFLICT");
   assert.is(lab.state.definitions.size, 1);
   lab.do(change(timer, cronOf("* * * * *"), 11_001));
   const once = lab.create("once", onceOf(), 10_000);
   lab.succeed(lab.due(once, 10_000, 0));
-  lab.refused(change(once, onceOf(), 0), "KRON_OPTION_INVALID");
+  lab.rejected(change(once, onceOf(), 0), "KRON_OPTION_INVALID");
   // For a one-time timer, an earlier time is a new occurrence. The misfire policy decides whether it's too late.
   lab.do(change(once, onceOf(), 9_000));
   assert.is(lab.nextAtMs("once"), 9_000);
@@ -189,8 +189,8 @@ test("TIMER_UPDATED to a one-time occurrence that already ran completes the time
   lab.do(change(timer, onceOf(), 11_000));
   assert.is(lab.status("a"), Status.COMPLETED);
   assert.is(lab.nextAtMs("a"), 0);
-  assert.is(lab.state.timers.anchorMs.get(lab.slot("a")), 7);
-  assert.equal([...lab.state.retired.keys()], [lab.slot("a")]);
+  assert.is(lab.state.timers.anchorMs.get(lab.timerIndex("a")), 7);
+  assert.equal([...lab.state.retired.keys()], [lab.timerIndex("a")]);
   const dead = lab.create("dead", onceOf({ retry: noRetry }), 10_000);
   lab.fail(lab.due(dead, 10_000, 0), 0);
   lab.do(change(dead, onceOf(), 10_000));
@@ -200,7 +200,7 @@ test("TIMER_UPDATED to a one-time occurrence that already ran completes the time
 test("TIMER_UPDATED can keep the due time only if the schedule is unchanged", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 11_000);
-  lab.refused(change(timer, definitionOf(), -1), "KRON_CONFLICT");
+  lab.rejected(change(timer, definitionOf(), -1), "KRON_CONFLICT");
   assert.is(lab.state.definitions.size, 1);
   lab.do(change(timer, definitionOf(), 12_000));
   assert.is(lab.nextAtMs("a"), 12_000);
@@ -219,16 +219,16 @@ test("a timer switched to a fixed delay during a manual run is due again once th
 test("only an active timer can be paused, and only a paused timer can be resumed", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
-  lab.refused([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE");
+  lab.rejected([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE");
   lab.do([Kind.TIMER_PAUSED, timer]);
   assert.is(lab.status("a"), Status.PAUSED);
-  assert.match(lab.refused([Kind.TIMER_PAUSED, timer], "KRON_TIMER_STATE"), "already paused");
-  lab.refused([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_TIMER_STATE");
+  assert.match(lab.rejected([Kind.TIMER_PAUSED, timer], "KRON_TIMER_STATE"), "already paused");
+  lab.rejected([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_TIMER_STATE");
   lab.do([Kind.TIMER_RESUMED, timer]);
   assert.is(lab.status("a"), Status.ACTIVE);
   lab.do([Kind.TIMER_CANCELLED, timer]);
-  lab.refused([Kind.TIMER_PAUSED, timer], "KRON_TIMER_STATE");
-  assert.match(lab.refused([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE"), "has finished");
+  lab.rejected([Kind.TIMER_PAUSED, timer], "KRON_TIMER_STATE");
+  assert.match(lab.rejected([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE"), "has finished");
 });
 
 test("a cancelled timer rejects cancellations, updates, and new runs", () => {
@@ -236,12 +236,12 @@ test("a cancelled timer rejects cancellations, updates, and new runs", () => {
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.do([Kind.TIMER_CANCELLED, timer]);
   assert.is(lab.nextAtMs("a"), 0);
-  assert.ok(lab.state.retired.has(lab.slot("a")));
-  lab.refused([Kind.TIMER_CANCELLED, timer], "KRON_TIMER_STATE");
-  lab.refused(change(timer, definitionOf(), 12_000), "KRON_TIMER_STATE");
-  lab.refused([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_TIMER_STATE");
-  lab.refused([Kind.RUN_TRIGGERED, timer, 1, null], "KRON_TIMER_STATE");
-  lab.refused([Kind.RUN_MISSED, timer, 11_000, 11_000, 1, 12_000, "late"], "KRON_CONFLICT");
+  assert.ok(lab.state.retired.has(lab.timerIndex("a")));
+  lab.rejected([Kind.TIMER_CANCELLED, timer], "KRON_TIMER_STATE");
+  lab.rejected(change(timer, definitionOf(), 12_000), "KRON_TIMER_STATE");
+  lab.rejected([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_TIMER_STATE");
+  lab.rejected([Kind.RUN_TRIGGERED, timer, 1, null], "KRON_TIMER_STATE");
+  lab.rejected([Kind.RUN_MISSED, timer, 11_000, 11_000, 1, 12_000, "late"], "KRON_CONFLICT");
 });
 
 test("RUN_MISSED and RUN_SKIPPED_OVERLAP record occurrences and advance the timer", () => {
@@ -249,12 +249,12 @@ test("RUN_MISSED and RUN_SKIPPED_OVERLAP record occurrences and advance the time
   const timer = lab.create("a", definitionOf(), 1_000);
   const { timers } = lab.state;
   lab.do([Kind.RUN_MISSED, timer, 1_000, 3_000, 3, 4_000, "orphaned"]);
-  const slot = lab.slot("a");
-  assert.is(timers.missedCount.get(slot), 3);
-  assert.is(timers.lastScheduledAtMs.get(slot), 3_000);
-  assert.is(outcomeOf(timers.lastOutcome.get(slot)), "MISSED");
+  const timerIndex = lab.timerIndex("a");
+  assert.is(timers.missedCount.get(timerIndex), 3);
+  assert.is(timers.lastScheduledAtMs.get(timerIndex), 3_000);
+  assert.is(outcomeOf(timers.lastOutcome.get(timerIndex)), "MISSED");
   lab.do([Kind.RUN_SKIPPED_OVERLAP, timer, 4_000, 4_000, 1, 5_000]);
-  assert.is(timers.skippedCount.get(slot), 1);
+  assert.is(timers.skippedCount.get(timerIndex), 1);
   assert.is(lab.nextAtMs("a"), 5_000);
   const [skipped, missed] = lab.history("a");
   assert.is(skipped?.outcome, "SKIPPED_OVERLAP");
@@ -279,33 +279,33 @@ test("rejects missed ranges that are out of order, repeated, or have an impossib
     missed(1_000, 2_000, 1_002, 3_000),
     missed(1_000, 2_000, 2, 2_000),
   ]) {
-    lab.refused(record, "KRON_CONFLICT");
+    lab.rejected(record, "KRON_CONFLICT");
   }
   assert.is(lab.nextAtMs("a"), 1_000);
   lab.do(missed(1_000, 2_000, 1_001, 2_001));
-  lab.refused(missed(1_000, 2_000, 2, 3_000), "KRON_CONFLICT");
+  lab.rejected(missed(1_000, 2_000, 2, 3_000), "KRON_CONFLICT");
 });
 
 test("a one-time timer finishes when its only occurrence is missed", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 1_000);
-  lab.refused([Kind.RUN_MISSED, timer, 1_000, 1_000, 1, 2_000, "late"], "KRON_CONFLICT");
-  lab.refused([Kind.RUN_MISSED, timer, 1_000, 2_000, 2, 0, "late"], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_MISSED, timer, 1_000, 1_000, 1, 2_000, "late"], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_MISSED, timer, 1_000, 2_000, 2, 0, "late"], "KRON_CONFLICT");
   lab.do([Kind.RUN_MISSED, timer, 1_000, 1_000, 1, 0, "late"]);
   assert.is(lab.status("a"), Status.MISSED);
-  assert.ok(lab.state.retired.has(lab.slot("a")));
+  assert.ok(lab.state.retired.has(lab.timerIndex("a")));
 });
 
-test("timerBefore refers to the previous record's timer, unless that record was rejected", () => {
+test("previousTimer refers to the previous record's timer, unless that record was rejected", () => {
   const lab = new StateLab();
-  const pause: LogRecord = [Kind.TIMER_PAUSED, timerBefore];
+  const pause: LogRecord = [Kind.TIMER_PAUSED, previousTimer];
   const kinds = (...records: LogRecord[]) => lab.entry(...records).outcomes.map(({ kind }) => kind);
-  assert.equal(kinds(creation("a", onceOf(), 1_000), creation("b", onceOf(), 1_000), pause), [
+  assert.equal(kinds(createRecord("a", onceOf(), 1_000), createRecord("b", onceOf(), 1_000), pause), [
     "timer",
     "timer",
     "timer",
   ]);
-  assert.equal(kinds(pause, creation("a", onceOf(), 1_000), pause), ["refused", "refused", "refused"]);
+  assert.equal(kinds(pause, createRecord("a", onceOf(), 1_000), pause), ["refused", "refused", "refused"]);
   assert.equal([lab.status("a"), lab.status("b")], [Status.ACTIVE, Status.PAUSED]);
 });
 
@@ -318,23 +318,23 @@ test("an exhausted cron timer stays active with no due time", () => {
 });
 
 test("evicting a timer keeps its history and invalidates its reference", () => {
-  const lab = new StateLab({ retiredMax: 2 });
+  const lab = new StateLab({ maxRetired: 2 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, onceOf(), 10_000));
-  const slot = lab.slot("a");
+  const timerIndex = lab.timerIndex("a");
   for (const timer of timers) lab.do([Kind.RUN_MISSED, timer, 10_000, 10_000, 1, 0, "late"]);
-  assert.is(lab.state.timers.slotOf("a"), undefined);
+  assert.is(lab.state.timers.indexOf("a"), undefined);
   assert.is(lab.history("a").length, 1);
-  lab.refused([Kind.TIMER_CANCELLED, timers[0] as number], "KRON_TIMER_NOT_FOUND");
+  lab.rejected([Kind.TIMER_CANCELLED, timers[0] as number], "KRON_TIMER_NOT_FOUND");
   const again = lab.create("d", onceOf(), 20_000);
-  assert.is(lab.slot("d"), slot);
+  assert.is(lab.timerIndex("d"), timerIndex);
   assert.is.not(again, timers[0]);
-  assert.is(lab.state.timers.lastScheduledAtMs.get(slot), 0);
+  assert.is(lab.state.timers.lastScheduledAtMs.get(timerIndex), 0);
   for (const record of [
     [Kind.TIMER_PAUSED, timers[0]],
     [Kind.RUN_DUE, timers[0], 20_000, 0, 0, 1],
     [Kind.RUN_TRIGGERED, timers[0], 1, null],
   ]) {
-    lab.refused(record as unknown as LogRecord, "KRON_TIMER_NOT_FOUND");
+    lab.rejected(record as unknown as LogRecord, "KRON_TIMER_NOT_FOUND");
   }
 });
 
@@ -347,7 +347,7 @@ test("an eviction record evicts only finished timers", () => {
   // Unfinished and already evicted timers are ignored.
   lab.entry([Kind.TIMERS_FORGOTTEN, [a, c, a]]);
   assert.equal(
-    ["a", "b", "c"].map((id) => lab.state.timers.slotOf(id) !== undefined),
+    ["a", "b", "c"].map((id) => lab.state.timers.indexOf(id) !== undefined),
     [false, true, true],
   );
   assert.equal(checkState(lab.state), []);
@@ -358,25 +358,25 @@ test("an evicted timer leaves only a tombstone", () => {
   const timer = lab.create("a", onceOf(), 10_000);
   const run = lab.due(timer, 10_000, 0);
   lab.entry([Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], [Kind.TIMERS_FORGOTTEN, [timer]]);
-  assert.is(lab.state.endedIds.get("a")?.lastRow, 1);
+  assert.is(lab.state.tombstones.get("a")?.lastRow, 1);
   assert.is(lab.state.timers.size, 0);
   assert.is(lab.state.definitions.size, 0);
 });
 
 test("a timer isn't evicted until its live runs finish", () => {
-  const lab = new StateLab({ retiredMax: 1 });
+  const lab = new StateLab({ maxRetired: 1 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, definitionOf(), 10_000));
   const runs = timers.map((timer) => lab.due(timer, 10_000, 11_000));
   for (const timer of timers) lab.do([Kind.TIMER_CANCELLED, timer]);
   assert.is(lab.state.timers.size, 3);
   for (const run of runs) lab.succeed(run);
   assert.is(lab.state.timers.size, 1);
-  assert.ok(lab.state.timers.slotOf("c") !== undefined);
+  assert.ok(lab.state.timers.indexOf("c") !== undefined);
   assert.is(lab.state.retired.size, 1);
 });
 
 test("a manual run keeps a finished one-time timer from being evicted", () => {
-  const lab = new StateLab({ retiredMax: 1 });
+  const lab = new StateLab({ maxRetired: 1 });
   const first = lab.create("a", onceOf(), 10_000);
   lab.succeed(lab.due(first, 10_000, 0));
   const run = lab.run([Kind.RUN_TRIGGERED, first, 1, { by: "hand" }]);
@@ -385,7 +385,7 @@ test("a manual run keeps a finished one-time timer from being evicted", () => {
   assert.is(lab.state.timers.size, 2);
   lab.fail(run, 0);
   assert.is(lab.status("a"), Status.COMPLETED);
-  assert.is(lab.state.timers.slotOf("b"), undefined);
+  assert.is(lab.state.timers.indexOf("b"), undefined);
 });
 
 test("a cancelled task timer can't be recreated as a command while a run has a payload", () => {
@@ -393,7 +393,7 @@ test("a cancelled task timer can't be recreated as a command while a run has a p
   const timer = lab.create("a", definitionOf({ target: { kind: "task", task: "t" } }), 11_000);
   lab.do([Kind.RUN_TRIGGERED, timer, 0, "payload"]);
   lab.do([Kind.TIMER_CANCELLED, timer]);
-  lab.refused(creation("a", definitionOf({ target: readTarget({ command: ["sh"] }) }), 11_000), "KRON_CONFLICT");
+  lab.rejected(createRecord("a", definitionOf({ target: parseTarget({ command: ["sh"] }) }), 11_000), "KRON_CONFLICT");
 });
 
 test.run();

@@ -12,13 +12,13 @@ const task = definitionOf({ target: { kind: "task", task: "mail" } });
 const commandTarget = { kind: "command", command: ["true"], cwd: undefined, env: {}, shell: false } as const;
 
 /** Creates a state with a due task timer and a registered worker, `w`. */
-function labWithWorker(parts: Parameters<typeof definitionOf>[0] = {}): {
+function labWithWorker(overrides: Parameters<typeof definitionOf>[0] = {}): {
   lab: StateLab;
   timer: number;
   worker: number;
 } {
   const lab = new StateLab();
-  const timer = lab.create("a", { ...task, ...parts }, 10_000);
+  const timer = lab.create("a", { ...task, ...overrides }, 10_000);
   assert.is(lab.do([Kind.WORKER_REGISTERED, "w", ["mail"], 30_000]).kind, "noted");
   return { lab, timer, worker: lab.state.workers.withId("w")?.number ?? 0 };
 }
@@ -30,7 +30,7 @@ test("RUN_CLAIMED starts the run created by the previous record, using its seque
   assert.ok(run?.kind === "run" && outcomes[1] === run);
   assert.equal([run.state, run.attempt, run.id, run.token, run.worker], ["running", 1, 3, 4, worker]);
   assert.is(lab.state.leasedCount, 1);
-  assert.is(lab.state.timers.lastToken.get(run.slot), 4);
+  assert.is(lab.state.timers.lastToken.get(run.timerIndex), 4);
   lab.succeed(run);
   assert.is(lab.state.leasedCount, 0);
   assert.equal(lab.history("a")[0]?.detail, { worker: "w", token: 4 });
@@ -50,8 +50,8 @@ test("RUN_CLAIMED by worker 0 starts a local attempt with no lease", () => {
 test("RUN_DUE with start 2 starts only tasks, either locally or under a lease", () => {
   const { lab, timer, worker } = labWithWorker();
   const local = lab.create("b", definitionOf(), 10_000);
-  assert.match(lab.refused([Kind.RUN_DUE, local, 10_000, 11_000, 0, 2], "KRON_CONFLICT"), /this kind of target/);
-  assert.match(lab.refused([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 1], "KRON_CONFLICT"), /this kind of target/);
+  assert.match(lab.rejected([Kind.RUN_DUE, local, 10_000, 11_000, 0, 2], "KRON_CONFLICT"), /this kind of target/);
+  assert.match(lab.rejected([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 1], "KRON_CONFLICT"), /this kind of target/);
   const run = lab.run([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 2]);
   assert.equal([run.state, run.attempt, run.token, run.worker], ["running", 1, run.id, 0]);
   assert.equal([lab.state.runningCount, lab.state.leasedCount], [1, 0]);
@@ -67,42 +67,44 @@ test("an attached app can run callbacks, isn't counted as a worker, and is remov
   const command = lab.create("c", definitionOf({ target: commandTarget }), 10_000);
   for (const id of ["␟one", "␟other"]) lab.do([Kind.WORKER_REGISTERED, id, [], 10_000]);
   const [one = 0, other = 0] = ["␟one", "␟other"].map((id) => workers.withId(id)?.number);
-  assert.match(lab.refused([Kind.RUN_TRIGGERED, local, 1, null, worker], "KRON_CONFLICT"), /workers can't execute/);
-  assert.match(lab.refused([Kind.RUN_TRIGGERED, command, 1, null, one], "KRON_CONFLICT"), /workers can't execute/);
+  assert.match(lab.rejected([Kind.RUN_TRIGGERED, local, 1, null, worker], "KRON_CONFLICT"), /workers can't execute/);
+  assert.match(lab.rejected([Kind.RUN_TRIGGERED, command, 1, null, one], "KRON_CONFLICT"), /workers can't execute/);
   const run = lab.run([Kind.RUN_TRIGGERED, local, 1, null, one]);
   assert.equal([run.worker, workers.aliveCount, workers.runningCount], [one, 1, 0]);
   for (const number of [one, other]) lab.do([Kind.WORKER_LOST, number]);
   assert.equal([workers.get(one)?.isLost, workers.get(other), workers.aliveCount], [true, undefined, 1]);
   const idle = lab.create("d", definitionOf(), 10_000);
   for (const gone of [one, other])
-    assert.match(lab.refused([Kind.RUN_TRIGGERED, idle, 1, null, gone], "KRON_CONFLICT"), /unknown or was lost/);
+    assert.match(lab.rejected([Kind.RUN_TRIGGERED, idle, 1, null, gone], "KRON_CONFLICT"), /unknown or was lost/);
   lab.succeed(run);
   assert.is(lab.history("b")[0]?.detail, undefined);
 });
 
-for (const [boot, hasStopped, isKept] of [
+for (const [boot, hasStopped, isReassigned] of [
   ["␟app", false, true],
   ["␟app", true, false],
   ["other", false, false],
   [`␟${"x".repeat(200)}`, false, false],
 ] as const) {
-  const whose = `${boot.slice(0, 6)} ${hasStopped ? "after" : "without"} a clean stop`;
-  test(`RUNTIME_STARTED ${isKept ? "assigns" : "assigns no"} running attempts to previous runtime ${whose}`, () => {
+  const previousRuntime = `${boot.slice(0, 6)} ${hasStopped ? "after" : "without"} a clean stop`;
+  test(`RUNTIME_STARTED ${isReassigned ? "assigns" : "assigns no"} running attempts to previous runtime ${previousRuntime}`, () => {
     const lab = new StateLab();
     lab.do([Kind.RUNTIME_STARTED, boot]);
     const targets = [{}, { target: commandTarget }];
-    const runs = targets.map((parts, at) => lab.due(lab.create(`t${at}`, definitionOf(parts), 10_000), 10_000, 11_000));
+    const runs = targets.map((overrides, at) =>
+      lab.due(lab.create(`t${at}`, definitionOf(overrides), 10_000), 10_000, 11_000),
+    );
     if (hasStopped) lab.do([Kind.RUNTIME_STOPPED]);
     lab.do([Kind.RUNTIME_STARTED, "next"]);
-    const owners = runs.map(({ worker }) => lab.state.workers.get(worker)?.id);
-    assert.equal([owners, checkState(lab.state)], [runs.map(() => (isKept ? boot : undefined)), []]);
+    const holders = runs.map(({ worker }) => lab.state.workers.get(worker)?.id);
+    assert.equal([holders, checkState(lab.state)], [runs.map(() => (isReassigned ? boot : undefined)), []]);
   });
 }
 
 test("WORKER_REGISTERED is rejected at the worker limit", () => {
   const { lab } = labWithWorker();
-  for (let n = 1; n < defaultWorkerLimits.aliveMax; n++) lab.state.workers.register(workerOf(n));
-  assert.match(lab.refused([Kind.WORKER_REGISTERED, "late", [], 1_000], "KRON_WORKERS_FULL"), /worker limit/);
+  for (let n = 1; n < defaultWorkerLimits.maxAlive; n++) lab.state.workers.register(workerOf(n));
+  assert.match(lab.rejected([Kind.WORKER_REGISTERED, "late", [], 1_000], "KRON_WORKERS_FULL"), /worker limit/);
 });
 
 function workerOf(n: number) {
@@ -114,17 +116,17 @@ test("RUN_CLAIMED is rejected for non-task runs, unknown workers, and the wrong 
   const local = lab.create("b", definitionOf(), 10_000);
   const waiting = lab.due(timer, 10_000, 11_000, 0);
   const other = lab.due(local, 10_000, 11_000, 0);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 1, 1], "KRON_CONFLICT"), /unknown/);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, other.id, 1, worker], "KRON_CONFLICT"), /workers can't execute/);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, 0, 1, worker], "KRON_CONFLICT"), /finished/);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /already started/);
-  assert.match(lab.refused([Kind.RUN_STARTED, waiting.id, 1], "KRON_CONFLICT"), /this kind of target/);
+  assert.match(lab.rejected([Kind.RUN_CLAIMED, waiting.id, 1, 1], "KRON_CONFLICT"), /unknown/);
+  assert.match(lab.rejected([Kind.RUN_CLAIMED, other.id, 1, worker], "KRON_CONFLICT"), /workers can't execute/);
+  assert.match(lab.rejected([Kind.RUN_CLAIMED, 0, 1, worker], "KRON_CONFLICT"), /finished/);
+  assert.match(lab.rejected([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /already started/);
+  assert.match(lab.rejected([Kind.RUN_STARTED, waiting.id, 1], "KRON_CONFLICT"), /this kind of target/);
   lab.run([Kind.RUN_CLAIMED, waiting.id, 1, worker]);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /already started/);
+  assert.match(lab.rejected([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /already started/);
   lab.do([Kind.WORKER_LOST, worker]);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /unknown/);
-  assert.match(lab.refused([Kind.WORKER_LOST, worker], "KRON_CONFLICT"), /unknown/);
-  assert.match(lab.refused([Kind.WORKER_HEARTBEAT, worker], "KRON_CONFLICT"), /unknown/);
+  assert.match(lab.rejected([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /unknown/);
+  assert.match(lab.rejected([Kind.WORKER_LOST, worker], "KRON_CONFLICT"), /unknown/);
+  assert.match(lab.rejected([Kind.WORKER_HEARTBEAT, worker], "KRON_CONFLICT"), /unknown/);
 });
 
 test("RUN_LEASE_EXPIRED counts as a failure and records the attempt's worker", () => {
@@ -140,7 +142,7 @@ test("RUN_LEASE_EXPIRED counts as a failure and records the attempt's worker", (
   );
   lab.run([Kind.RUN_CLAIMED, run.id, 2, worker]);
   assert.ok(run.token > stale);
-  lab.refused([Kind.RUN_SUCCEEDED, run.id, stale, 5, 0, null, null], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_SUCCEEDED, run.id, stale, 5, 0, null, null], "KRON_CONFLICT");
   lab.run([Kind.RUN_CANCELLED, run.id, "requested", 0]);
   assert.is(lab.history("a")[0]?.detail?.worker, "w");
 });
@@ -152,15 +154,15 @@ test("a duplicate request to advance a retry is rejected with the original run's
   const request = () => lab.entry([Kind.REQUEST_NOTED, "again", 1], [Kind.RUN_HASTENED, run.id]).outcomes[1];
   assert.is(request()?.kind, "run");
   const repeated = request();
-  assert.is(repeated?.kind === "refused" && repeated.earlier?.[0], run.id);
+  assert.is(repeated?.kind === "refused" && repeated.originalRuns?.[0], run.id);
 });
 
 test("RUN_RELEASED rolls back an attempt that never executed, given its current token", () => {
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);
-  lab.refused([Kind.RUN_RELEASED, run.id, 0], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_RELEASED, run.id, 0], "KRON_CONFLICT");
   lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
-  lab.refused([Kind.RUN_RELEASED, run.id, run.token - 1], "KRON_CONFLICT");
+  lab.rejected([Kind.RUN_RELEASED, run.id, run.token - 1], "KRON_CONFLICT");
   const first = run.token;
   lab.run([Kind.RUN_RELEASED, run.id, first]);
   assert.equal([run.state, run.attempt, run.token, run.worker], ["waiting", 0, 0, 0]);
@@ -184,7 +186,7 @@ test("RUN_RELEASED rolls back an attempt that never executed, given its current 
 test("advancing a retry moves it earlier, never later", () => {
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);
-  assert.match(lab.refused([Kind.RUN_HASTENED, run.id], "KRON_CONFLICT"), /isn't waiting/);
+  assert.match(lab.rejected([Kind.RUN_HASTENED, run.id], "KRON_CONFLICT"), /isn't waiting/);
   lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
   lab.fail(run, 12_000);
   lab.atMs = 11_000;
@@ -207,7 +209,7 @@ test("a run retries locally once its timer no longer targets a task", () => {
 
 test("WORKER_REGISTERED validates the ID, and a lost worker re-registers with the same number", () => {
   const { lab, worker } = labWithWorker();
-  lab.refused([Kind.WORKER_REGISTERED, "", [], 1_000], "KRON_ID_INVALID");
+  lab.rejected([Kind.WORKER_REGISTERED, "", [], 1_000], "KRON_ID_INVALID");
   lab.atMs = 20_000;
   lab.do([Kind.WORKER_HEARTBEAT, worker]);
   assert.is(lab.state.workers.get(worker)?.seenAtMs, 20_000);
@@ -238,7 +240,7 @@ test("a duplicate request is rejected with its original result and changes nothi
   const [, refused, after] = again.outcomes;
   assert.ok(refused?.kind === "refused");
   // One run ID and token pair, even though two records referred to that run.
-  assert.equal(refused.earlier, [4, 5]);
+  assert.equal(refused.originalRuns, [4, 5]);
   assert.is(after?.kind, "timer");
   assert.is(lab.state.runs.size, 1);
 });
@@ -254,13 +256,13 @@ test("a request ID is stored only if the request changed a run, and is scoped to
 
 test("apply() reports each record to its observer in order, including request markers", () => {
   const { lab, timer } = labWithWorker();
-  const told: string[] = [];
+  const observed: string[] = [];
   const { state } = lab;
   const entry: Entry = [lab.atMs, [Kind.REQUEST_NOTED, "r", 1], [Kind.TIMER_PAUSED, timer], [Kind.TIMER_PAUSED, timer]];
   apply(state, state.appliedIndex + 1, state.appliedTerm, entry, ([kind], outcome) => {
-    told.push(`${kind} ${outcome.kind} ${state.timers.status.get(lab.slot("a"))}`);
+    observed.push(`${kind} ${outcome.kind} ${state.timers.status.get(lab.timerIndex("a"))}`);
   });
-  assert.equal(told, ["50 noted 1", "12 timer 2", "12 refused 2"]);
+  assert.equal(observed, ["50 noted 1", "12 timer 2", "12 refused 2"]);
 });
 
 test.run();

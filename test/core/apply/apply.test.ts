@@ -95,7 +95,7 @@ test("RUNTIME_STARTED makes @reboot timers due, unless they're already due", () 
   lab.create("other", cronOf("0 0 1 1 * 2020"), 0);
   lab.create("every", definitionOf(), 11_000);
   const applied = lab.entry([Kind.RUNTIME_STARTED, "boot-1"]);
-  assert.equal(applied.slots, [lab.slot("a")]);
+  assert.equal(applied.slots, [lab.timerIndex("a")]);
   assert.is(lab.nextAtMs("a"), 10_000);
   assert.is(lab.nextAtMs("other"), 0);
   lab.atMs = 20_000;
@@ -108,11 +108,11 @@ test("RUNTIME_STARTED makes @reboot timers due, unless they're already due", () 
 });
 
 test("RUNTIME_STARTED ignores cancelled and evicted @reboot timers", () => {
-  const lab = new StateLab({ retiredMax: 1 });
+  const lab = new StateLab({ maxRetired: 1 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, cronOf("@reboot"), 0));
   for (const timer of timers.slice(0, 2)) lab.do([Kind.TIMER_CANCELLED, timer]);
   const applied = lab.entry([Kind.RUNTIME_STARTED, "boot-1"]);
-  assert.equal(applied.slots, [lab.slot("c")]);
+  assert.equal(applied.slots, [lab.timerIndex("c")]);
   assert.is(lab.nextAtMs("b"), 0);
 });
 

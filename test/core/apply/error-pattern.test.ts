@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { cutText, errorPattern } from "../../../src/core/apply/error-pattern.ts";
+import { errorPattern, truncateWithEllipsis } from "../../../src/core/apply/error-pattern.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("error patterns");
@@ -27,8 +27,8 @@ test("errorPattern() keeps the command name and the pattern of its output", () =
 });
 
 test("truncation doesn't split surrogate pairs", () => {
-  assert.is(cutText("abcd", 4), "abcd");
-  assert.is(cutText("ab😀cd", 4), "ab…");
+  assert.is(truncateWithEllipsis("abcd", 4), "abcd");
+  assert.is(truncateWithEllipsis("ab😀cd", 4), "ab…");
 });
 
 test.run();

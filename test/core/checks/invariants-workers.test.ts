@@ -8,7 +8,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("worker invariants");
 
 /** Creates a valid state in which worker `w` holds a lease on one run. */
-function leased(): { lab: StateLab; run: Run } {
+function createLeasedRun(): { lab: StateLab; run: Run } {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ target: { kind: "task", task: "mail" } }), 10_000);
   lab.do([Kind.WORKER_REGISTERED, "w", [], 1_000]);
@@ -18,7 +18,7 @@ function leased(): { lab: StateLab; run: Run } {
 }
 
 test("detects leases held by unknown workers, and incorrect lease counts", () => {
-  const { lab, run } = leased();
+  const { lab, run } = createLeasedRun();
   const worker = lab.state.workers.get(2);
   assert.ok(worker !== undefined);
   worker.runningCount = 2;
@@ -37,10 +37,10 @@ test("detects leases held by unknown workers, and incorrect lease counts", () =>
 });
 
 test("detects a token newer than its timer's last token, and a worker missing from the ID index", () => {
-  const { lab, run } = leased();
-  lab.state.timers.lastToken.set(run.slot, 1);
+  const { lab, run } = createLeasedRun();
+  lab.state.timers.lastToken.set(run.timerIndex, 1);
   assert.equal(checkState(lab.state), [`run ${run.id} has token ${run.token}, but its timer's last token is 1`]);
-  lab.state.timers.lastToken.set(run.slot, run.token);
+  lab.state.timers.lastToken.set(run.timerIndex, run.token);
   Object.assign(lab.state.workers.get(2) ?? {}, { id: "other" });
   assert.equal(checkState(lab.state), [`worker "other" can't be found by its ID`]);
 });

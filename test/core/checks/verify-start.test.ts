@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
-import { LogAudit } from "../../../src/core/checks/verify.ts";
+import { LogVerifier } from "../../../src/core/checks/verify.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { type Entry, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
@@ -18,21 +18,22 @@ import { suite } from "../../support/suite.ts";
 const test = suite("log verification from a snapshot");
 
 const recurrences = new Recurrences(systemZones());
-const limits = { retiredMax: 2 };
+const limits = { maxRetired: 2 };
 const minuteMs = 60_000;
 const everyMinute = encodeDefinition(cronOf("* * * * *"));
 
-/** Applies the first `begin` entries, then verifies the rest. */
-function auditFrom(begin: number, entries: readonly Entry[]): LogAudit {
+/** Applies the first `startIndex` entries, then verifies the rest. */
+function verifyFrom(startIndex: number, entries: readonly Entry[]): LogVerifier {
   const state = new State(limits);
-  for (const [at, entry] of entries.slice(0, begin).entries()) apply(state, at + 1, 0, entry);
-  const audit = new LogAudit(state, (...timer) => recurrences.make(...timer));
-  for (const [at, entry] of entries.slice(begin).entries()) audit.take(begin + at + 1, 0, entry);
-  audit.finish();
-  return audit;
+  for (const [at, entry] of entries.slice(0, startIndex).entries()) apply(state, at + 1, 0, entry);
+  const verifier = new LogVerifier(state, (...timer) => recurrences.create(...timer));
+  for (const [at, entry] of entries.slice(startIndex).entries()) verifier.verify(startIndex + at + 1, 0, entry);
+  verifier.finish();
+  return verifier;
 }
 
-const problemsOf = ({ findings }: LogAudit): string[] => findings.problems.map(({ code, index }) => `${code} ${index}`);
+const problemsOf = ({ findings }: LogVerifier): string[] =>
+  findings.problems.map(({ code, index }) => `${code} ${index}`);
 
 test("picks up live runs and due times from the starting state", () => {
   const entries: Entry[] = [
@@ -43,11 +44,11 @@ test("picks up live runs and due times from the starting state", () => {
     [2 * minuteMs, [Kind.RUN_STARTED, 6, 1]],
     [2 * minuteMs, [Kind.RUN_SUCCEEDED, 6, 7, 1, 0, null, null]],
   ];
-  for (let begin = 0; begin <= entries.length; begin += 1) {
-    assert.equal(problemsOf(auditFrom(begin, entries)), [], `from entry ${begin + 1}`);
+  for (let startIndex = 0; startIndex <= entries.length; startIndex += 1) {
+    assert.equal(problemsOf(verifyFrom(startIndex, entries)), [], `from entry ${startIndex + 1}`);
   }
   entries[3] = [2 * minuteMs, [Kind.RUN_DUE, 0, 2 * minuteMs, 4 * minuteMs, 0, 0]];
-  assert.equal(problemsOf(auditFrom(2, entries)), ["occurrence-left-out 4"]);
+  assert.equal(problemsOf(verifyFrom(2, entries)), ["occurrence-left-out 4"]);
 });
 
 test("allows a retry that was scheduled before the starting state", () => {
@@ -58,7 +59,7 @@ test("allows a retry that was scheduled before the starting state", () => {
     [minuteMs, [Kind.TIMER_UPDATED, 0, once, 0, -1, null]],
     [minuteMs, [Kind.RUN_STARTED, 2, 2], [Kind.RUN_FAILED, 2, 5, 1, 0, 0, boom]],
   ];
-  assert.equal(problemsOf(auditFrom(3, entries)), []);
+  assert.equal(problemsOf(verifyFrom(3, entries)), []);
 });
 
 test("allows a one-time timer to be rescheduled before its latest occurrence", () => {
@@ -68,8 +69,8 @@ test("allows a one-time timer to be rescheduled before its latest occurrence", (
     [minuteMs, [Kind.TIMER_UPDATED, 0, encodeDefinition(onceOf()), 2 * minuteMs, 2 * minuteMs, null]],
     [2 * minuteMs, [Kind.RUN_DUE, 0, 2 * minuteMs, 0, 0, 1]],
   ];
-  assert.equal(problemsOf(auditFrom(0, entries)), []);
-  assert.equal(problemsOf(auditFrom(3, entries)), []);
+  assert.equal(problemsOf(verifyFrom(0, entries)), []);
+  assert.equal(problemsOf(verifyFrom(3, entries)), []);
 });
 
 test("starting partway through a log reports no problems that a full verification wouldn't", () => {
@@ -78,24 +79,24 @@ test("starting partway through a log reports no problems that a full verificatio
     fc.property(numbers, fc.boolean(), fc.nat({ max: 100 }), (drawn, hostile, percent) => {
       const draw = new Draw(drawn);
       const state = new State(limits);
-      const made = new RandomRecords(state);
+      const generator = new RandomRecords(state);
       const entries: Entry[] = [];
       const step = (...records: LogRecord[]): void => {
-        const entry = checkEntry([made.atMs, ...records], "test");
+        const entry = checkEntry([generator.atMs, ...records], "test");
         entries.push(entry);
         apply(state, entries.length, 0, entry);
-        for (const run of state.runs.values()) made.noteRun(run);
+        for (const run of state.runs.values()) generator.trackRun(run);
       };
-      step(...made.prelude(draw));
-      for (const slot of [0, 1]) made.noteTimer(state.timers.reference(slot));
+      step(...generator.prelude(draw));
+      for (const timerIndex of [0, 1]) generator.trackTimer(state.timers.reference(timerIndex));
       for (let i = 0; i < drawn.length / 4; i++) {
-        made.atMs += draw.below(50);
-        step(hostile ? made.hostile(draw) : made.sensible(draw));
+        generator.atMs += draw.below(50);
+        step(hostile ? generator.hostile(draw) : generator.plausible(draw));
       }
-      const begin = Math.floor((entries.length * percent) / 100);
-      const all = new Set(problemsOf(auditFrom(0, entries)));
+      const startIndex = Math.floor((entries.length * percent) / 100);
+      const all = new Set(problemsOf(verifyFrom(0, entries)));
       assert.equal(
-        problemsOf(auditFrom(begin, entries)).filter((problem) => !all.has(problem)),
+        problemsOf(verifyFrom(startIndex, entries)).filter((problem) => !all.has(problem)),
         [],
       );
     }),

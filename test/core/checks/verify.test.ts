@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { LogAudit, RunAudit } from "../../../src/core/checks/verify.ts";
-import { Findings, findingsKept, type RecurrenceOf, TimerAudit } from "../../../src/core/checks/verify-timers.ts";
+import { LogVerifier, RunVerifier } from "../../../src/core/checks/verify.ts";
+import { Findings, maxFindings, type RecurrenceOf, TimerVerifier } from "../../../src/core/checks/verify-timers.ts";
 import type { TimerDefinition } from "../../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
@@ -8,7 +8,7 @@ import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import { defaultRetry } from "../../../src/core/model/retry.ts";
 import type { Run } from "../../../src/core/model/run.ts";
 import { State, type StateLimits } from "../../../src/core/state/state.ts";
-import { Crons } from "../../../src/core/time/cron.ts";
+import { CronCache } from "../../../src/core/time/cron.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
@@ -19,7 +19,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("log verification");
 
 const zones = systemZones();
-const crons = new Crons();
+const crons = new CronCache();
 const recurrenceOf: RecurrenceOf = (_id, definition, anchorMs) => {
   const { schedule } = definition;
   if (schedule.kind !== "cron") return { definition, anchorMs, cron: undefined };
@@ -32,16 +32,16 @@ const dayMs = 24 * hourMs;
 /** Builds a log and verifies each entry as it's appended. */
 class Lab {
   readonly state: State;
-  readonly audit: LogAudit;
+  readonly verifier: LogVerifier;
   atMs = 0;
 
   constructor(rules: RecurrenceOf = recurrenceOf, limits?: StateLimits) {
     this.state = new State(limits);
-    this.audit = new LogAudit(this.state, rules);
+    this.verifier = new LogVerifier(this.state, rules);
   }
 
   entry(...records: LogRecord[]): this {
-    this.audit.take(this.state.appliedIndex + 1, 0, [this.atMs, ...records]);
+    this.verifier.verify(this.state.appliedIndex + 1, 0, [this.atMs, ...records]);
     return this;
   }
 
@@ -51,8 +51,8 @@ class Lab {
 
   /** Finishes verification and returns the problem codes, followed by the note codes in parentheses. */
   codes(): string[] {
-    this.audit.finish();
-    const { problems, notes } = this.audit.findings;
+    this.verifier.finish();
+    const { problems, notes } = this.verifier.findings;
     return [...problems.map(({ code }) => code), ...notes.map(({ code }) => `(${code})`)];
   }
 }
@@ -84,7 +84,7 @@ test("reports no problems for a healthy log, and tallies its records", () => {
   lab.entry([Kind.RUN_TRIGGERED, 1, 0, null], [Kind.RUN_CANCELLED, 14, "requested", 0]);
   lab.entry([Kind.RUN_CANCELLED, 14, "requested", 0], [Kind.CLOCK_STEPPED, 5], [Kind.RUNTIME_STARTED, "b"]);
   assert.equal(lab.codes(), []);
-  const { runs, timers, refused, records, startCount, crashCount } = lab.audit;
+  const { runs, timers, refused: rejected, records, startCount, crashCount } = lab.verifier;
   assert.equal(runs.tally, {
     scheduled: 1,
     manual: 2,
@@ -98,22 +98,22 @@ test("reports no problems for a healthy log, and tallies its records", () => {
     released: 0,
   });
   assert.equal(timers.tally, { ran: 1, missed: 4, skipped: 2 });
-  assert.equal([...refused], [["RUN_CANCELLED", 1]]);
+  assert.equal([...rejected], [["RUN_CANCELLED", 1]]);
   assert.is(records.get("RUN_TRIGGERED"), 2);
   assert.equal([startCount, crashCount], [2, 1]);
 });
 
 test("reports skipped and off-schedule occurrences", () => {
-  const left = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 3 * minuteMs, 0, 0]);
-  assert.equal(left.codes(), ["occurrence-left-out"]);
-  assert.equal(left.audit.findings.problems[0], {
+  const skipped = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 3 * minuteMs, 0, 0]);
+  assert.equal(skipped.codes(), ["occurrence-left-out"]);
+  assert.equal(skipped.verifier.findings.problems[0], {
     code: "occurrence-left-out",
     index: 2,
     timerId: "a",
     message: "The schedule's next due time is 1970-01-01T00:02:00.000Z, but the record has 1970-01-01T00:03:00.000Z",
   });
-  const ended = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 0, 0, 0]);
-  assert.equal(ended.codes(), ["occurrence-left-out"]);
+  const endedEarly = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 0, 0, 0]);
+  assert.equal(endedEarly.codes(), ["occurrence-left-out"]);
   const extra = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, minuteMs + 1, 0, 0]);
   assert.equal(extra.codes(), ["occurrence-off-rule"]);
   const beyond = new Lab().create("a", cronOf("0 0 1 1 * 2"), 0).entry();
@@ -144,14 +144,14 @@ test("checks a missed range's count against the schedule", () => {
 
 test("reports a change that drops a due occurrence, unless the same entry accounts for it", () => {
   const updated: LogRecord = [Kind.TIMER_UPDATED, 0, 1, 5 * minuteMs, 6 * minuteMs, null];
-  const { lab, findings, timers } = beside();
+  const { lab, findings, timers } = createDetachedVerifiers();
   const created: LogRecord = [Kind.TIMER_CREATED, "a", everyMinute, 0, 2 * minuteMs, null];
-  const onTimer = { kind: "timer", slot: lab.slot("a") } as const;
+  const onTimer = { kind: "timer", timerIndex: lab.timerIndex("a") } as const;
   const changes: LogRecord[] = [updated, [Kind.TIMER_CANCELLED, 0]];
   for (const change of changes) {
     for (const atMs of [2 * minuteMs, 2 * minuteMs - 1]) {
-      timers.take(1, 0, created, onTimer);
-      timers.take(2, atMs, change, onTimer);
+      timers.onRecord(1, 0, created, onTimer);
+      timers.onRecord(2, atMs, change, onTimer);
     }
   }
   assert.equal(codesOf(findings), ["occurrence-dropped", "occurrence-dropped"]);
@@ -159,9 +159,9 @@ test("reports a change that drops a due occurrence, unless the same entry accoun
   accounted.atMs = 5 * minuteMs;
   accounted.entry([Kind.RUN_MISSED, 0, minuteMs, 5 * minuteMs, 5, 6 * minuteMs, "updated"], updated);
   assert.equal(accounted.codes(), []);
-  const kept = new Lab().create("a", everyMinute, minuteMs);
-  kept.atMs = 5 * minuteMs;
-  assert.equal(kept.entry([Kind.TIMER_UPDATED, 0, 1, 0, -1, "payload"]).codes(), []);
+  const sameSchedule = new Lab().create("a", everyMinute, minuteMs);
+  sameSchedule.atMs = 5 * minuteMs;
+  assert.equal(sameSchedule.entry([Kind.TIMER_UPDATED, 0, 1, 0, -1, "payload"]).codes(), []);
   const twice = new Lab().create("a", everyMinute, minuteMs).entry([Kind.TIMER_CANCELLED, 0]);
   assert.equal(twice.create("a", everyMinute, minuteMs).codes(), []);
 });
@@ -207,8 +207,8 @@ test("notes differing time zone rules once per timer, and still reports skipped 
   const lab = new Lab().create("a", zoned("0 9 * * *"), first);
   for (let day = 0; day < 3; day++)
     lab.entry([Kind.RUN_MISSED, 0, first + day * dayMs, first + day * dayMs, 1, first + (day + 1) * dayMs, "late"]);
-  assert.equal(lab.audit.findings.problems, []);
-  assert.is(lab.audit.findings.noteCount, 1);
+  assert.equal(lab.verifier.findings.problems, []);
+  assert.is(lab.verifier.findings.noteCount, 1);
   lab.entry([Kind.RUN_MISSED, 0, first + 3 * dayMs, first + 3 * dayMs, 1, first + 5 * dayMs, "late"]);
   assert.equal(lab.codes(), ["occurrence-left-out", "(zone-rules-differ)"]);
   const earlier = new Lab().create("a", zoned("0 9 * * *"), 5 * hourMs);
@@ -237,17 +237,17 @@ test("notes an unknown time zone, but rethrows unexpected errors", () => {
 });
 
 test("counts records for timers that are evicted immediately", () => {
-  const lab = new Lab(recurrenceOf, { retiredMax: 0 }).create("a", onceOf(), 7, 7);
+  const lab = new Lab(recurrenceOf, { maxRetired: 0 }).create("a", onceOf(), 7, 7);
   lab.entry([Kind.RUN_MISSED, 0, 7, 7, 1, 0, "late"]);
   assert.equal(lab.codes(), []);
-  assert.is(lab.audit.timers.tally.missed, 1);
+  assert.is(lab.verifier.timers.tally.missed, 1);
 });
 
 test("verifies a log whose first entries are missing", () => {
   const lab = new Lab();
-  lab.audit.take(17, 0, [5, [Kind.TIMER_PAUSED, 3]]);
+  lab.verifier.verify(17, 0, [5, [Kind.TIMER_PAUSED, 3]]);
   assert.equal(lab.codes(), []);
-  assert.equal([...lab.audit.refused], [["TIMER_PAUSED", 1]]);
+  assert.equal([...lab.verifier.refused], [["TIMER_PAUSED", 1]]);
 });
 
 test("allows a released attempt to restart after maxAttempts is lowered", () => {
@@ -259,16 +259,22 @@ test("allows a released attempt to restart after maxAttempts is lowered", () => 
   const fewer = encodeDefinition({ ...once, retry: { ...defaultRetry, maxAttempts: 1 } });
   lab.entry([Kind.TIMER_UPDATED, 0, fewer, 0, -1, null], [Kind.RUN_RELEASED, 3, 6]);
   lab.entry([Kind.RUN_CLAIMED, 3, 2, 1], [Kind.RUN_SUCCEEDED, 3, 9, 500, 0, null, null]);
-  assert.equal([...lab.audit.refused], []);
+  assert.equal([...lab.verifier.refused], []);
   assert.equal(lab.codes(), []);
 });
 
 /** Creates a state with one live run, and verifiers that haven't seen the records behind it. */
-function beside(): { run: Run; lab: StateLab; findings: Findings; runs: RunAudit; timers: TimerAudit } {
+function createDetachedVerifiers(): {
+  run: Run;
+  lab: StateLab;
+  findings: Findings;
+  runs: RunVerifier;
+  timers: TimerVerifier;
+} {
   const lab = new StateLab();
   const findings = new Findings();
-  const runs = new RunAudit(lab.state, findings);
-  const timers = new TimerAudit(lab.state, findings, recurrenceOf);
+  const runs = new RunVerifier(lab.state, findings);
+  const timers = new TimerVerifier(lab.state, findings, recurrenceOf);
   const run = lab.due(lab.create("a", everyMinute, minuteMs), minuteMs, 2 * minuteMs);
   return { run, lab, findings, runs, timers };
 }
@@ -276,28 +282,28 @@ function beside(): { run: Run; lab: StateLab; findings: Findings; runs: RunAudit
 const codesOf = ({ problems }: Findings): string[] => problems.map(({ code }) => code);
 
 test("reports out-of-order attempts, excess attempts, and non-increasing fencing tokens", () => {
-  const { run, findings, runs } = beside();
-  runs.take(1, [Kind.RUNTIME_STOPPED], run);
-  runs.take(1, [Kind.RUN_STARTED, run.id, 1], run);
-  runs.take(2, [Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], run);
+  const { run, findings, runs } = createDetachedVerifiers();
+  runs.verify(1, [Kind.RUNTIME_STOPPED], run);
+  runs.verify(1, [Kind.RUN_STARTED, run.id, 1], run);
+  runs.verify(2, [Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], run);
   assert.equal(codesOf(findings), ["attempt-out-of-turn", "attempt-out-of-turn"]);
   const due: LogRecord = [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1];
-  runs.take(3, due, run);
-  runs.take(4, due, run);
+  runs.verify(3, due, run);
+  runs.verify(4, due, run);
   assert.equal(codesOf(findings).slice(2), ["token-not-growing", "token-not-growing"]);
   const many = { ...run, attempt: defaultRetry.maxAttempts + 1, token: run.token + 1 };
-  runs.take(5, [Kind.RUN_STARTED, run.id, many.attempt], many);
+  runs.verify(5, [Kind.RUN_STARTED, run.id, many.attempt], many);
   assert.equal(codesOf(findings).slice(4), ["attempt-out-of-turn", "attempts-exceeded"]);
-  runs.take(6, [Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], many);
-  runs.take(7, [Kind.RUN_STARTED, run.id, many.attempt], { ...many, token: many.token + 1 });
+  runs.verify(6, [Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], many);
+  runs.verify(7, [Kind.RUN_STARTED, run.id, many.attempt], { ...many, token: many.token + 1 });
   assert.equal(codesOf(findings).slice(6), ["attempt-out-of-turn", "attempt-out-of-turn", "attempts-exceeded"]);
 });
 
 test("reports runs that appear or disappear without a record", () => {
-  const { run, lab, findings, runs } = beside();
+  const { run, lab, findings, runs } = createDetachedVerifiers();
   runs.finish();
   assert.equal(codesOf(findings), ["run-unaccounted"]);
-  runs.take(1, [Kind.RUN_DUE, 0, minuteMs, 0, 0, 1], run);
+  runs.verify(1, [Kind.RUN_DUE, 0, minuteMs, 0, 0, 1], run);
   lab.state.runs.remove(run);
   runs.finish();
   assert.equal(codesOf(findings), ["run-unaccounted", "run-unaccounted"]);
@@ -313,15 +319,15 @@ test("allows a retry that was scheduled before maxAttempts was lowered", () => {
 });
 
 test("reports occurrences consumed out of order, and a state that disagrees with the log", () => {
-  const { run, findings, timers } = beside();
-  timers.take(1, 0, [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1], run);
+  const { run, findings, timers } = createDetachedVerifiers();
+  timers.onRecord(1, 0, [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1], run);
   assert.equal(codesOf(findings), ["occurrence-out-of-turn"]);
   timers.finish();
   assert.is(findings.problemCount, 1);
-  timers.take(2, 0, [Kind.RUN_DUE, 0, 2 * minuteMs, 3 * minuteMs, 0, 1], run);
+  timers.onRecord(2, 0, [Kind.RUN_DUE, 0, 2 * minuteMs, 3 * minuteMs, 0, 1], run);
   timers.finish();
   assert.equal(codesOf(findings), ["occurrence-out-of-turn", "state-differs"]);
-  timers.take(3, 0, [Kind.RUN_DUE, 0, 2 * minuteMs, 3 * minuteMs, 0, 1], run);
+  timers.onRecord(3, 0, [Kind.RUN_DUE, 0, 2 * minuteMs, 3 * minuteMs, 0, 1], run);
   assert.is(codesOf(findings).at(-1), "occurrence-out-of-turn");
 });
 
@@ -331,9 +337,9 @@ test("reports timers that will never be due again", () => {
   lab.create("cron", everyMinute, 0);
   lab.create("spent", cronOf("0 0 1 1 * 1970"), 0);
   lab.create("delay", fixedDelay, 7);
-  for (const id of ["once", "delay"]) lab.state.timers.nextAtMs.set(lab.slot(id), 0);
+  for (const id of ["once", "delay"]) lab.state.timers.nextAtMs.set(lab.timerIndex(id), 0);
   const findings = new Findings();
-  new TimerAudit(lab.state, findings, recurrenceOf).finish();
+  new TimerVerifier(lab.state, findings, recurrenceOf).finish();
   assert.equal(
     findings.problems.map(({ code, timerId }) => `${code} ${timerId}`),
     ["timer-stuck once", "timer-stuck cron", "timer-stuck delay"],
@@ -342,12 +348,12 @@ test("reports timers that will never be due again", () => {
 
 test("caps the findings it stores, but counts them all", () => {
   const findings = new Findings();
-  for (let index = 1; index <= findingsKept + 5; index++) {
+  for (let index = 1; index <= maxFindings + 5; index++) {
     findings.problem("wrong-count", index, undefined, "");
     findings.note("rule-unknown", index, undefined, "");
   }
-  assert.equal([findings.problems.length, findings.problemCount], [findingsKept, findingsKept + 5]);
-  assert.equal([findings.notes.length, findings.noteCount], [findingsKept, findingsKept + 5]);
+  assert.equal([findings.problems.length, findings.problemCount], [maxFindings, maxFindings + 5]);
+  assert.equal([findings.notes.length, findings.noteCount], [maxFindings, maxFindings + 5]);
 });
 
 test("the verifier agrees with the state for any log", () => {
@@ -358,21 +364,21 @@ test("the verifier agrees with the state for any log", () => {
   fc.assert(
     fc.property(numbers, fc.boolean(), (drawn, hostile) => {
       const draw = new Draw(drawn);
-      const lab = new Lab(recurrenceOf, { retiredMax: 2 });
-      const made = new RandomRecords(lab.state);
+      const lab = new Lab(recurrenceOf, { maxRetired: 2 });
+      const generator = new RandomRecords(lab.state);
       const step = (...records: LogRecord[]): void => {
-        lab.atMs = made.atMs;
-        lab.audit.take(lab.state.appliedIndex + 1, 0, checkEntry([made.atMs, ...records], "test"));
-        for (const run of lab.state.runs.values()) made.noteRun(run);
+        lab.atMs = generator.atMs;
+        lab.verifier.verify(lab.state.appliedIndex + 1, 0, checkEntry([generator.atMs, ...records], "test"));
+        for (const run of lab.state.runs.values()) generator.trackRun(run);
       };
-      step(...made.prelude(draw));
-      for (const slot of [0, 1]) made.noteTimer(lab.state.timers.reference(slot));
+      step(...generator.prelude(draw));
+      for (const timerIndex of [0, 1]) generator.trackTimer(lab.state.timers.reference(timerIndex));
       for (let i = 0; i < drawn.length / 4; i++) {
-        made.atMs += draw.below(50);
-        step(hostile ? made.hostile(draw) : made.sensible(draw));
+        generator.atMs += draw.below(50);
+        step(hostile ? generator.hostile(draw) : generator.plausible(draw));
       }
-      lab.audit.finish();
-      const others = lab.audit.findings.problems.filter(({ code }) => !scheduleFaults.has(code));
+      lab.verifier.finish();
+      const others = lab.verifier.findings.problems.filter(({ code }) => !scheduleFaults.has(code));
       assert.equal(others, []);
     }),
     { numRuns: 300 },

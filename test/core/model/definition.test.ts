@@ -246,12 +246,16 @@ test("round-trips maxInterruptions for any target", () => {
 test("round-trips which options are inherited from the task", () => {
   const target = { kind: "task", task: "mail" } as const;
   for (const retry of [defaultRetry, { ...defaultRetry, maxAttempts: 7, maxInterruptions: 0 }]) {
-    const definition: TimerDefinition = { ...plain, target, retry, timeoutMs: 5, graceMs: 6, taskDecides: 7 };
+    const definition: TimerDefinition = { ...plain, target, retry, timeoutMs: 5, graceMs: 6, inheritedOptions: 7 };
     assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
-    assert.not.equal(definitionKey(definition), definitionKey({ ...definition, taskDecides: 3 }));
+    assert.not.equal(definitionKey(definition), definitionKey({ ...definition, inheritedOptions: 3 }));
     const { retry: own, timeoutMs, graceMs } = ownDefinition(definition);
     assert.equal([own, timeoutMs, graceMs], [defaultRetry, 0, 0]);
-    assert.equal(ownDefinition({ ...definition, taskDecides: 2 }), { ...definition, taskDecides: 2, timeoutMs: 0 });
+    assert.equal(ownDefinition({ ...definition, inheritedOptions: 2 }), {
+      ...definition,
+      inheritedOptions: 2,
+      timeoutMs: 0,
+    });
   }
 });
 

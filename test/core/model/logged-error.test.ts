@@ -1,9 +1,9 @@
 import { runInNewContext } from "node:vm";
 import * as assert from "uvu/assert";
 import {
-  detailsBytesMax,
   fromLoggedError,
   isLoggedDetails,
+  maxDetailsBytes,
   toLoggedError,
   withDetailsOf,
 } from "../../../src/core/model/logged-error.ts";
@@ -123,12 +123,12 @@ test("omits the details field when there are no usable details", () => {
 });
 
 test("drops detail properties that aren't plain data or don't fit", () => {
-  const big = "x".repeat(detailsBytesMax);
+  const big = "x".repeat(maxDetailsBytes);
   assert.equal(detailsOf({ a: 1, b: undefined, c: () => 1, d: new Date(0), big, e: "last" }), { a: 1, e: "last" });
   const many = Object.fromEntries(Array.from({ length: 1_000 }, (_, n) => [`m${n}`, "x".repeat(100)]));
-  const kept = detailsOf(many) as object;
-  assert.ok(checkPayload(kept, "details") <= detailsBytesMax);
-  assert.ok(Object.keys(kept).length > 15);
+  const recorded = detailsOf(many) as object;
+  assert.ok(checkPayload(recorded, "details") <= maxDetailsBytes);
+  assert.ok(Object.keys(recorded).length > 15);
   assert.equal(detailsOf(Object.defineProperty({ a: 1, u: undefined }, "__proto__", { value: 2, enumerable: true })), {
     a: 1,
   });
@@ -136,7 +136,7 @@ test("drops detail properties that aren't plain data or don't fit", () => {
 
 test("limits details to exactly 2 KiB", () => {
   // Overhead: one byte for the map, two for the key, and three for the string header.
-  const text = "x".repeat(detailsBytesMax - 6);
+  const text = "x".repeat(maxDetailsBytes - 6);
   assert.equal(detailsOf({ k: text }), { k: text });
   assert.is(detailsOf({ k: `${text}x` }), undefined);
   assert.ok(isLoggedDetails({ k: text }));
@@ -145,14 +145,14 @@ test("limits details to exactly 2 KiB", () => {
 
 test("still records the error when its details throw or change between reads", () => {
   let reads = 0;
-  const shifty = {
+  const unstable = {
     get a(): unknown {
       reads += 1;
       return reads === 1 ? 1 : "x".repeat(10_000);
     },
   };
-  assert.equal(toLoggedError(withDetails(shifty)).slice(0, 2), ["Error", "x"]);
-  assert.is(detailsOf(shifty), undefined);
+  assert.equal(toLoggedError(withDetails(unstable)).slice(0, 2), ["Error", "x"]);
+  assert.is(detailsOf(unstable), undefined);
   const failing = Object.defineProperty(new Error("x"), "details", {
     get: () => {
       throw new Error("no");
@@ -175,8 +175,8 @@ test("recorded details are always valid for the log", () => {
     fc.property(
       fc.anything({ withBigInt: true, withDate: true, withMap: true, withNullPrototype: true }),
       (details) => {
-        const kept = detailsOf(details);
-        assert.ok(kept === undefined || isLoggedDetails(kept));
+        const recorded = detailsOf(details);
+        assert.ok(recorded === undefined || isLoggedDetails(recorded));
       },
     ),
   );

@@ -1,17 +1,22 @@
 import { equal, is, match, throws } from "uvu/assert";
-import { parsePayload, readSchema, type SchemaResult, type StandardSchema } from "../../../src/core/model/payload.ts";
+import {
+  parsePayload,
+  parseSchemaOption,
+  type SchemaResult,
+  type StandardSchema,
+} from "../../../src/core/model/payload.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("payload schemas");
 
-function schemaOf(answer: SchemaResult<unknown> | Promise<SchemaResult<unknown>>): StandardSchema {
-  return { "~standard": { version: 1, vendor: "test", validate: () => answer } };
+function schemaOf(result: SchemaResult<unknown> | Promise<SchemaResult<unknown>>): StandardSchema {
+  return { "~standard": { version: 1, vendor: "test", validate: () => result } };
 }
 
-function errorOf(answer: SchemaResult<unknown>): unknown[] {
+function errorOf(result: SchemaResult<unknown>): unknown[] {
   try {
-    return [parsePayload(schemaOf(answer), 5, "mail")];
+    return [parsePayload(schemaOf(result), 5, "mail")];
   } catch (error) {
     return isKronError(error, "KRON_PAYLOAD_INVALID") ? [error.message, error.details] : [error];
   }
@@ -41,12 +46,12 @@ test("rejects an invalid payload with the path of each issue, up to 20", () => {
 
 test("rejects an invalid schema", () => {
   const schema = schemaOf({ value: 5 });
-  is(readSchema(schema), schema);
+  is(parseSchemaOption(schema), schema);
   const callable = Object.assign(() => 5, schema) as unknown;
-  is(readSchema(callable), callable);
-  throws(() => readSchema({ to: "string" }), /payload option to be a schema, got an object without ~standard/);
-  throws(() => readSchema(5), /got 5/);
-  throws(() => readSchema(null), /got null/);
+  is(parseSchemaOption(callable), callable);
+  throws(() => parseSchemaOption({ to: "string" }), /payload option to be a schema, got an object without ~standard/);
+  throws(() => parseSchemaOption(5), /got 5/);
+  throws(() => parseSchemaOption(null), /got null/);
 });
 
 test.run();

@@ -1,7 +1,7 @@
 import { runInNewContext } from "node:vm";
 import { Packr } from "msgpackr";
 import * as assert from "uvu/assert";
-import { checkPayload, copyPayload, payloadBytesMax, payloadDepthMax } from "../../../src/core/model/payload.ts";
+import { checkPayload, copyPayload, maxPayloadBytes, maxPayloadDepth } from "../../../src/core/model/payload.ts";
 import { describe } from "../../../src/primitives/describe.ts";
 import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
@@ -11,9 +11,9 @@ const test = suite("payload validation");
 
 const packr = new Packr({ useRecords: false, variableMapSize: true });
 
-function refusal(value: unknown, bytesMax?: number): KronError {
+function validationError(value: unknown, maxBytes?: number): KronError {
   try {
-    checkPayload(value, "payload", bytesMax);
+    checkPayload(value, "payload", maxBytes);
   } catch (error) {
     if (isKronError(error, "KRON_PAYLOAD_INVALID")) return error;
     throw error;
@@ -30,14 +30,14 @@ function nested(depth: number): unknown {
 test("checkPayload() matches the MessagePack size on both sides of every encoding boundary", () => {
   const numbers = [0, 127, 128, 255, 256, 65_535, 65_536, 2 ** 32 - 1, 2 ** 32, 2 ** 53, 1.5, 1e300, Number.MIN_VALUE];
   const negatives = [-1, -32, -33, -128, -129, -32_768, -32_769, -(2 ** 31), -(2 ** 31) - 1, -(2 ** 53), -0.5];
-  const texts = [0, 1, 31, 32, 255, 256, 65_535, 65_536].map((length) => "x".repeat(length));
+  const strings = [0, 1, 31, 32, 255, 256, 65_535, 65_536].map((length) => "x".repeat(length));
   const bytes = [0, 255, 256, 65_535, 65_536].map((length) => new Uint8Array(length));
   const arrays = [0, 15, 16, 65_535, 65_536].map((length) => new Array<number>(length).fill(1));
   const maps = [0, 15, 16, 300].map((count) =>
     Object.fromEntries(Array.from({ length: count }, (_, index) => [`k${index}`, index])),
   );
   const others = [null, true, false, 0n, -(2n ** 63n), 2n ** 64n - 1n, "é€😀", Buffer.from("ab"), Object.create(null)];
-  for (const value of [...numbers, ...negatives, ...texts, ...bytes, ...arrays, ...maps, ...others])
+  for (const value of [...numbers, ...negatives, ...strings, ...bytes, ...arrays, ...maps, ...others])
     assert.is(checkPayload(value, "payload"), packr.pack(value).length, describe(value));
   const large = Object.fromEntries(Array.from({ length: 65_536 }, (_, index) => [`${index}`, 0]));
   assert.is(checkPayload(large, "payload", 2 ** 20), packr.pack(large).length);
@@ -71,9 +71,9 @@ test("checkPayload() matches msgpackr's size for any plain data, and the data ro
 });
 
 test("omits undefined properties, like JSON", () => {
-  const given = { to: "ada", cc: undefined, lines: [{ text: "Tea", note: undefined }] };
-  checkPayload(given, "payload");
-  assert.equal(copyPayload(given), { to: "ada", lines: [{ text: "Tea" }] });
+  const input = { to: "ada", cc: undefined, lines: [{ text: "Tea", note: undefined }] };
+  checkPayload(input, "payload");
+  assert.equal(copyPayload(input), { to: "ada", lines: [{ text: "Tea" }] });
 });
 
 test("checkPayload() reports the path of an invalid value", () => {
@@ -105,7 +105,7 @@ test("checkPayload() reports the path of an invalid value", () => {
     [{ at: JSON.parse('{"__proto__":1}') }, "Expected payload.at.__proto__ to have a different name"],
   ];
   for (const [value, message] of cases) {
-    const error = refusal(value);
+    const error = validationError(value);
     assert.is(error.message, message);
     assert.ok(error.hint);
     assert.ok(message.includes(String(error.details?.path)));
@@ -117,15 +117,15 @@ test("checkPayload() accepts plain objects from another realm", () => {
 });
 
 test("checkPayload() distinguishes a cycle from deep nesting", () => {
-  assert.ok(checkPayload(nested(payloadDepthMax), "payload") > 0);
-  const tooDeep = refusal(nested(payloadDepthMax + 1)).message;
+  assert.ok(checkPayload(nested(maxPayloadDepth), "payload") > 0);
+  const tooDeep = validationError(nested(maxPayloadDepth + 1)).message;
   assert.match(tooDeep, /to be nested at most 28 levels deep$/);
   const own: Record<string, unknown> = { name: "x" };
   own.own = own;
-  assert.is(refusal({ list: [own] }).message, "Expected payload.list[0].own not to be a circular reference");
+  assert.is(validationError({ list: [own] }).message, "Expected payload.list[0].own not to be a circular reference");
   const list: unknown[] = [1];
   list.push({ list });
-  assert.is(refusal(list).message, "Expected payload[1].list not to be a circular reference");
+  assert.is(validationError(list).message, "Expected payload[1].list not to be a circular reference");
 });
 
 test("a shared object is not a cycle", () => {
@@ -134,22 +134,22 @@ test("a shared object is not a cycle", () => {
 });
 
 test("checkPayload() enforces the size limit to the byte", () => {
-  assert.is(checkPayload("x".repeat(payloadBytesMax - 5), "payload"), payloadBytesMax);
-  const error = refusal("x".repeat(payloadBytesMax - 4));
+  assert.is(checkPayload("x".repeat(maxPayloadBytes - 5), "payload"), maxPayloadBytes);
+  const error = validationError("x".repeat(maxPayloadBytes - 4));
   assert.is(error.message, "The payload is too large (limit: 262144 bytes)");
-  assert.equal(error.details, { path: "payload", bytesMax: payloadBytesMax });
+  assert.equal(error.details, { path: "payload", maxBytes: maxPayloadBytes });
   assert.is(checkPayload([1, 2, 3], "result", 4), 4);
-  assert.equal(refusal({ a: [1, 2, 3] }, 6).details, { path: "payload.a[2]", bytesMax: 6 });
-  assert.equal(refusal(new Uint8Array(3), 4).details, { path: "payload", bytesMax: 4 });
+  assert.equal(validationError({ a: [1, 2, 3] }, 6).details, { path: "payload.a[2]", maxBytes: 6 });
+  assert.equal(validationError(new Uint8Array(3), 4).details, { path: "payload", maxBytes: 4 });
 });
 
 test("checkPayload() bails out early on huge or exponentially expanding values", () => {
   // Each level references the next ten times, so a full traversal would visit 10^25 elements.
   let bomb: unknown = [];
   for (let level = 0; level < 25; level++) bomb = new Array(10).fill(bomb);
-  assert.match(refusal(bomb).message, /limit: 262144 bytes/);
-  assert.match(refusal("\ud800".repeat(2 ** 24)).message, /limit: 262144 bytes/);
-  assert.match(refusal(new Array(2 ** 31)).message, /got undefined|at most/);
+  assert.match(validationError(bomb).message, /limit: 262144 bytes/);
+  assert.match(validationError("\ud800".repeat(2 ** 24)).message, /limit: 262144 bytes/);
+  assert.match(validationError(new Array(2 ** 31)).message, /got undefined|at most/);
 });
 
 test.run();

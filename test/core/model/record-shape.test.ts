@@ -3,31 +3,31 @@ import { inspect } from "node:util";
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
-import { formatMax } from "../../../src/core/model/format.ts";
+import { maxFormat } from "../../../src/core/model/format.ts";
 import { type Entry, Kind } from "../../../src/core/model/record.ts";
-import { checkEntry, recordFields, refuseLater } from "../../../src/core/model/record-shape.ts";
+import { checkEntry, recordFields, rejectNewerVersion } from "../../../src/core/model/record-shape.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { State } from "../../../src/core/state/state.ts";
-import { instantMsMax } from "../../../src/core/time/instant.ts";
+import { maxInstantMs } from "../../../src/core/time/instant.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { boom, boomWith, definitionOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("record validation");
 const definition = encodeDefinition(definitionOf());
-const good: readonly (readonly unknown[])[] = [
+const validRecords: readonly (readonly unknown[])[] = [
   [Kind.RUNTIME_STARTED, "boot"],
   [Kind.RUNTIME_STARTED, "boot", 4_294_967_296],
   [Kind.RUNTIME_STOPPED],
   [Kind.CLOCK_STEPPED, -5],
   [Kind.CLOCK_DISTRUSTED, -5, 9],
   [Kind.CLOCK_TRUSTED, 5],
-  [Kind.FORMAT_RAISED, formatMax],
+  [Kind.FORMAT_RAISED, maxFormat],
   [Kind.ALL_PAUSED, "acme", 5, "move"],
   [Kind.ALL_RESUMED, "", 0],
   [Kind.TIMER_RESTORED, "a", definition, 1, null, [], null, 1, 2, 3, 4, 5, 6, 1, 0, 0],
   [Kind.IDS_DROPPED, 5, 0],
-  [Kind.TIMER_CREATED, "a", definition, 0, instantMsMax, { a: 1 }],
+  [Kind.TIMER_CREATED, "a", definition, 0, maxInstantMs, { a: 1 }],
   [Kind.TIMER_CREATED, "a", 7, 0, 0, null],
   [Kind.TIMER_UPDATED, 1, definition, 0, -1, null],
   [Kind.TIMER_PAUSED, 1],
@@ -60,7 +60,7 @@ const good: readonly (readonly unknown[])[] = [
   [Kind.REQUEST_NOTED, "r", 2],
 ];
 
-function refuses(
+function assertRejects(
   data: unknown,
   message: RegExp,
   code: "KRON_JOURNAL_CORRUPT" | "KRON_DATA_VERSION" = "KRON_JOURNAL_CORRUPT",
@@ -75,34 +75,45 @@ function refuses(
 test("every record kind has a schema that accepts a valid record", () => {
   for (const kind of Object.values(Kind)) assert.ok(recordFields(kind) !== undefined, String(kind));
   assert.is(recordFields(99), undefined);
-  const entry = [5, ...good];
+  const entry = [5, ...validRecords];
   assert.is(checkEntry(entry, "here"), entry);
   assert.equal(checkEntry([0], "here"), [0]);
 });
 
 test("rejects too few or too many fields for every kind", () => {
-  for (const record of good) {
+  for (const record of validRecords) {
     const fields = recordFields(record[0] as number) ?? [];
-    const needed = fields.filter(([, , isOptional]) => isOptional !== true).length;
-    refuses(
+    const requiredCount = fields.filter(([, , isOptional]) => isOptional !== true).length;
+    assertRejects(
       [5, [...record, ...new Array<number>(fields.length + 2 - record.length).fill(1)]],
       /with \d+ fields/,
       "KRON_DATA_VERSION",
     );
-    if (needed > 0) refuses([5, record.slice(0, needed)], /fields, expected/);
+    if (requiredCount > 0) assertRejects([5, record.slice(0, requiredCount)], /fields, expected/);
   }
 });
 
 test("rejects malformed entries and records", () => {
-  for (const data of [null, {}, "x", [], [-1], [1.5], ["1"], [instantMsMax + 1], [Number.NaN], [null, good[0]]]) {
-    refuses(data, /Bad entry at kron\.aof:40: expected \[atMs/);
+  for (const data of [
+    null,
+    {},
+    "x",
+    [],
+    [-1],
+    [1.5],
+    ["1"],
+    [maxInstantMs + 1],
+    [Number.NaN],
+    [null, validRecords[0]],
+  ]) {
+    assertRejects(data, /Bad entry at kron\.aof:40: expected \[atMs/);
   }
-  for (const record of [null, 1, "x", {}]) refuses([5, record], /record 0 is not a tuple/);
+  for (const record of [null, 1, "x", {}]) assertRejects([5, record], /record 0 is not a tuple/);
 });
 
 test("reports an unknown record kind as a version mismatch", () => {
   for (const kind of [0, 99, "20", null, undefined, {}, Object.create(null), [20]]) {
-    refuses([5, good[1], [kind]], /a record of kind .* at kron\.aof:40/, "KRON_DATA_VERSION");
+    assertRejects([5, validRecords[1], [kind]], /a record of kind .* at kron\.aof:40/, "KRON_DATA_VERSION");
   }
 });
 
@@ -114,7 +125,7 @@ test("names the invalid field and its value", () => {
       [Kind.TIMER_CREATED, "a", definition, 0, -1, null],
       /bad nextAtMs: expected a timestamp from 1970 to 9999, got -1/,
     ],
-    [[Kind.TIMER_CREATED, "a", definition, instantMsMax + 1, 0, null], /bad anchorMs/],
+    [[Kind.TIMER_CREATED, "a", definition, maxInstantMs + 1, 0, null], /bad anchorMs/],
     [[Kind.TIMER_CREATED, "a", [[3], 2], 0, 0, null], /bad definition: expected a timer definition/],
     [[Kind.TIMER_CREATED, "a", null, 0, 0, null], /bad definition/],
     [[Kind.TIMER_CREATED, "a", -1, 0, 0, null], /bad definition/],
@@ -133,7 +144,7 @@ test("names the invalid field and its value", () => {
     [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, ["E", "m", 1, null]], /bad error/],
     [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, ["E", "m", null, 1]], /bad error/],
   ] as const) {
-    refuses([5, record], message);
+    assertRejects([5, record], message);
   }
 });
 
@@ -145,38 +156,38 @@ test("the termination method is optional, but must be a known value", () => {
   }
   for (const record of [failed, cancelled]) {
     for (const ending of [undefined, 1, {}])
-      refuses([5, [...record, ending]], /bad ending: expected a forced termination method/);
-    refuses([5, [...record, "vaporized"]], /ended as "vaporized"/, "KRON_DATA_VERSION");
-    refuses([5, [...record, "given-up", 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
+      assertRejects([5, [...record, ending]], /bad ending: expected a forced termination method/);
+    assertRejects([5, [...record, "vaporized"]], /ended as "vaporized"/, "KRON_DATA_VERSION");
+    assertRejects([5, [...record, "given-up", 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
   }
-  refuses([5, [...cancelled, null]], /bad ending/);
+  assertRejects([5, [...cancelled, null]], /bad ending/);
   for (const more of [[null], [null, 1], ["given-up", 0]]) checkEntry([5, [...failed, ...more]], "here");
-  refuses([5, [...failed, null, 2]], /bad interrupted: expected 0 or 1/);
+  assertRejects([5, [...failed, null, 2]], /bad interrupted: expected 0 or 1/);
 });
 
 test("error details must be a small object of plain data", () => {
   const failed = (details: unknown) => [5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, details]]];
   checkEntry(failed({}), "here");
   for (const details of [null, undefined, [], "text", 1, new Date(0), { at: new Date(0) }, { text: "x".repeat(2_048) }])
-    refuses(failed(details), /bad error: expected \[name, message, stack, code\] with optional details/);
-  refuses([5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, {}, 1]]], /bad error/);
+    assertRejects(failed(details), /bad error: expected \[name, message, stack, code\] with optional details/);
+  assertRejects([5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, {}, 1]]], /bad error/);
 });
 
 test("both validation and apply() reject a newer format, leaving the state unchanged", () => {
-  const later: Entry = [5, [Kind.CLOCK_STEPPED, 1], [Kind.FORMAT_RAISED, formatMax + 1]];
-  refuses(later, /can't read format \d+ in the log/, "KRON_DATA_VERSION");
-  assert.throws(() => refuseLater(1, 0, later), /can't read format/);
+  const later: Entry = [5, [Kind.CLOCK_STEPPED, 1], [Kind.FORMAT_RAISED, maxFormat + 1]];
+  assertRejects(later, /can't read format \d+ in the log/, "KRON_DATA_VERSION");
+  assert.throws(() => rejectNewerVersion(1, 0, later), /can't read format/);
   const state = new State();
   assert.throws(() => apply(state, 1, 0, later), /can't read format/);
   assert.is(digest(state), digest(new State()));
   state.format += 1;
   assert.is.not(digest(state), digest(new State()));
-  for (const format of [0, "1"]) refuses([5, [Kind.FORMAT_RAISED, format]], /bad format/);
-  refuseLater(1, 0, [5, [Kind.FORMAT_RAISED, 0]]);
+  for (const format of [0, "1"]) assertRejects([5, [Kind.FORMAT_RAISED, format]], /bad format/);
+  rejectNewerVersion(1, 0, [5, [Kind.FORMAT_RAISED, 0]]);
 });
 
 test("rejects a pre-release log", () => {
-  refuses([5, [Kind.TIMER_CREATED, "a", [1, [3], [0]], 0, 0, null]], /pre-release version/, "KRON_DATA_VERSION");
+  assertRejects([5, [Kind.TIMER_CREATED, "a", [1, [3], [0]], 0, 0, null]], /pre-release version/, "KRON_DATA_VERSION");
 });
 
 test("docs/internals/journal-format.md lists every record kind and its fields", () => {

@@ -3,7 +3,7 @@ import {
   defaultRetry,
   delayMs,
   interruptionDelayMs,
-  interruptionsMaxOf,
+  maxInterruptionsOf,
   noRetry,
   type RetryPolicy,
 } from "../../../src/core/model/retry.ts";
@@ -38,9 +38,9 @@ test("an interrupted run restarts immediately twice, then backs off exponentiall
 });
 
 test("the interruption limit defaults to 10, or to 0 when retries are disabled", () => {
-  assert.is(interruptionsMaxOf(defaultRetry), 10);
-  assert.is(interruptionsMaxOf(noRetry), 0);
-  assert.is(interruptionsMaxOf({ ...noRetry, maxInterruptions: 3 }), 3);
+  assert.is(maxInterruptionsOf(defaultRetry), 10);
+  assert.is(maxInterruptionsOf(noRetry), 0);
+  assert.is(maxInterruptionsOf({ ...noRetry, maxInterruptions: 3 }), 3);
 });
 
 test("the first attempt is never delayed", () => {

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { isDone, outcomeCode, outcomeOf, Status } from "../../../src/core/model/outcome.ts";
+import { isFinishedStatus, outcomeCode, outcomeOf, Status } from "../../../src/core/model/outcome.ts";
 import { Kind, kindName } from "../../../src/core/model/record.ts";
 import { formatRunId, idempotencyKeyOf, parseRunId } from "../../../src/core/model/run.ts";
 import { isOneShot } from "../../../src/core/plan/recurrence.ts";
@@ -48,7 +48,7 @@ test("outcome codes start at 1 and round-trip, and 0 means no outcome", () => {
 });
 
 test("every status except active and paused counts as finished", () => {
-  const done = Object.values(Status).map((status) => isDone(status));
+  const done = Object.values(Status).map((status) => isFinishedStatus(status));
   assert.equal(done, [false, false, true, true, true, true, true]);
 });
 

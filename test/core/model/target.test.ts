@@ -39,22 +39,22 @@ test("definition keys are equal exactly when targets are, for arbitrary strings"
 });
 
 test("definitionKey() distinguishes targets whose strings would concatenate identically", () => {
-  const command = (argv: string[], parts: object = {}): TargetSpec => ({
+  const command = (argv: string[], overrides: object = {}): TargetSpec => ({
     kind: "command",
     command: argv,
     cwd: undefined,
     env: {},
     shell: false,
-    ...parts,
+    ...overrides,
   });
-  const http = (parts: object): TargetSpec => ({
+  const http = (overrides: object): TargetSpec => ({
     kind: "http",
     method: "POST",
     url: "http://a",
     headers: [],
     body: undefined,
     success: [[200, 299]],
-    ...parts,
+    ...overrides,
   });
   const all: TargetSpec[] = [
     { kind: "callback" },

@@ -6,7 +6,7 @@ import {
   scopedId,
   splitScopedId,
   tenantOf,
-  withName,
+  withoutTenant,
 } from "../../../src/core/model/ids.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
@@ -49,9 +49,9 @@ test("the ID length limit applies to the tenant and name combined", () => {
   );
 });
 
-test("withName() strips the tenant from a result's timer ID, and passes other values through", () => {
-  assert.equal(withName({ timerId: "acme\u241fdigest" }), { timerId: "digest" });
-  for (const other of [undefined, null, {}, { timerId: "digest" }]) assert.is(withName(other), other);
+test("withoutTenant() strips the tenant from a result's timer ID, and passes other values through", () => {
+  assert.equal(withoutTenant({ timerId: "acme\u241fdigest" }), { timerId: "digest" });
+  for (const other of [undefined, null, {}, { timerId: "digest" }]) assert.is(withoutTenant(other), other);
 });
 
 test.run();

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { isHoldableId, parseTimerId } from "../../../src/core/model/ids.ts";
+import { isStorableId, parseTimerId } from "../../../src/core/model/ids.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -49,24 +49,24 @@ test("parseTimerId() rejects invalid IDs with a reason", () => {
     [{ toString: () => "a" }, /got an object/],
     [Symbol("a"), /got a symbol/],
   ];
-  for (const [id, why] of cases) {
+  for (const [id, reason] of cases) {
     try {
       parseTimerId(id);
     } catch (error) {
       assert.ok(isKronError(error, "KRON_ID_INVALID"));
       assert.match(error.message, /^Expected a timer ID to be a string of 1 to 200 bytes, got /);
-      assert.match(error.message, why);
+      assert.match(error.message, reason);
       assert.ok(error.hint);
       continue;
     }
-    assert.unreachable(String(why));
+    assert.unreachable(String(reason));
   }
 });
 
 test("any well-formed string of 1 to 200 bytes can be stored as an ID", () => {
-  for (const id of ["a", " ", "a".repeat(200), "ā".repeat(100), "🙂".repeat(50)]) assert.ok(isHoldableId(id), id);
+  for (const id of ["a", " ", "a".repeat(200), "ā".repeat(100), "🙂".repeat(50)]) assert.ok(isStorableId(id), id);
   for (const id of ["", "a".repeat(201), "ā".repeat(101), "🙂".repeat(50).slice(1)])
-    assert.not.ok(isHoldableId(id), id);
+    assert.not.ok(isStorableId(id), id);
 });
 
 test.run();

@@ -66,8 +66,8 @@ const options: fc.Arbitrary<ScheduleOptions> = fc
 
 test("scheduleOptionsOf() round-trips a definition through JSON", () => {
   fc.assert(
-    fc.property(options, (given) => {
-      const { definition, atMs } = parse(given);
+    fc.property(options, (input) => {
+      const { definition, atMs } = parse(input);
       const written = JSON.parse(JSON.stringify(scheduleOptionsOf(definition, atMs ?? 5))) as ScheduleOptions;
       const read = parse(written);
       assert.equal(read.definition, definition);

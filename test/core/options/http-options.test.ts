@@ -1,14 +1,14 @@
 import * as assert from "uvu/assert";
 import { decodeTarget, encodeTarget } from "../../../src/core/model/definition.ts";
-import { readHttp } from "../../../src/core/options/target-options.ts";
+import { parseHttp } from "../../../src/core/options/target-options.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("HTTP target options");
 
-function refuses(value: unknown, option: string, message: RegExp): void {
+function assertRejects(value: unknown, option: string, message: RegExp): void {
   assert.throws(
-    () => readHttp(value),
+    () => parseHttp(value),
     (error: unknown) =>
       isKronError(error, "KRON_OPTION_INVALID") && error.details?.option === option && message.test(error.message),
     `${option} ${String(message)}`,
@@ -19,11 +19,11 @@ const url = "https://example.com/";
 const get = { kind: "http", method: "GET", headers: [], body: undefined, success: [[200, 299]] };
 
 test("a string is shorthand for a GET request, and a body implies POST", () => {
-  assert.equal(readHttp(` ${url} `), { ...get, url });
-  assert.equal(readHttp({ url }), { ...get, url });
-  assert.is(readHttp({ url, body: null }).method, "POST");
-  assert.is(readHttp({ url, body: "", method: "DELETE" }).method, "DELETE");
-  assert.is(readHttp({ url, method: "HEAD" }).method, "HEAD");
+  assert.equal(parseHttp(` ${url} `), { ...get, url });
+  assert.equal(parseHttp({ url }), { ...get, url });
+  assert.is(parseHttp({ url, body: null }).method, "POST");
+  assert.is(parseHttp({ url, body: "", method: "DELETE" }).method, "DELETE");
+  assert.is(parseHttp({ url, method: "HEAD" }).method, "HEAD");
 });
 
 test("url: accepts only unambiguous HTTP and HTTPS URLs", () => {
@@ -37,8 +37,8 @@ test("url: accepts only unambiguous HTTP and HTTPS URLs", () => {
     "http://[::1]:80/ü?x=%20",
     "http://bücher.example/",
   ])
-    assert.is(readHttp(good).url, good);
-  for (const bad of ["", 5, null, undefined, {}]) refuses({ url: bad }, "http.url", /to be a string/);
+    assert.is(parseHttp(good).url, good);
+  for (const bad of ["", 5, null, undefined, {}]) assertRejects({ url: bad }, "http.url", /to be a string/);
   for (const bad of [
     "example.com",
     "ftp://a",
@@ -49,9 +49,9 @@ test("url: accepts only unambiguous HTTP and HTTPS URLs", () => {
     "http://a\tb",
     "http://a\\b",
   ])
-    refuses({ url: bad }, "http.url", /start with http:\/\/ or https:\/\/ and contain no whitespace/);
-  refuses({ url: "http://a/\ud800" }, "http.url", /start with/);
-  refuses({ url: `http://a/${"x".repeat(4_096)}` }, "http.url", /at most 4096 characters/);
+    assertRejects({ url: bad }, "http.url", /start with http:\/\/ or https:\/\/ and contain no whitespace/);
+  assertRejects({ url: "http://a/\ud800" }, "http.url", /start with/);
+  assertRejects({ url: `http://a/${"x".repeat(4_096)}` }, "http.url", /at most 4096 characters/);
   for (const bad of [
     "http://",
     "http:///x",
@@ -61,14 +61,14 @@ test("url: accepts only unambiguous HTTP and HTTPS URLs", () => {
     "http://a:123456",
     "http://[::1",
   ])
-    refuses({ url: bad }, "http.url", /to have a valid host/);
+    assertRejects({ url: bad }, "http.url", /to have a valid host/);
 });
 
 test("url: rejects credentials without echoing them", () => {
   for (const bad of ["http://user:hunter2@a/", "https://hunter2@a", "http://@a", "http://hunter2:@a:80?x"]) {
-    refuses({ url: bad }, "http.url", /username or password/);
+    assertRejects({ url: bad }, "http.url", /username or password/);
     assert.throws(
-      () => readHttp(bad),
+      () => parseHttp(bad),
       (error: Error) => !error.message.includes("hunter2"),
     );
   }
@@ -76,51 +76,51 @@ test("url: rejects credentials without echoing them", () => {
 
 test("method: rejects unknown methods, and a body with GET or HEAD", () => {
   for (const method of ["GET", "HEAD"])
-    refuses({ url, method, body: {} }, "http.body", /can't be used with (GET|HEAD)/);
+    assertRejects({ url, method, body: {} }, "http.body", /can't be used with (GET|HEAD)/);
   for (const method of ["get", "TRACE", "CONNECT", "", null, 5])
-    refuses({ url, method }, "http.method", /one of "GET"/);
+    assertRejects({ url, method }, "http.method", /one of "GET"/);
 });
 
 test("headers: lowercases names, preserves order, and rejects duplicate or invalid names", () => {
-  const { headers } = readHttp({ url, headers: { "X-B": "1", "x-a": " \tü", Authorization: "" } });
+  const { headers } = parseHttp({ url, headers: { "X-B": "1", "x-a": " \tü", Authorization: "" } });
   assert.equal(headers, [
     ["x-b", "1"],
     ["x-a", " \tü"],
     ["authorization", ""],
   ]);
-  refuses({ url, headers: { "X-A": "1", "x-a": "2" } }, "http.headers", /Duplicate header: x-a/);
-  refuses({ url, headers: [["a", "b"]] }, "http.headers", /a plain object, got an array/);
-  refuses({ url, headers: new Headers() }, "http.headers", /a plain object, got a Headers/);
+  assertRejects({ url, headers: { "X-A": "1", "x-a": "2" } }, "http.headers", /Duplicate header: x-a/);
+  assertRejects({ url, headers: [["a", "b"]] }, "http.headers", /a plain object, got an array/);
+  assertRejects({ url, headers: new Headers() }, "http.headers", /a plain object, got a Headers/);
   for (const name of ["", "a b", "a:", "ü", "a\n", "x".repeat(201)])
-    refuses({ url, headers: { [name]: "x" } }, "http.headers", /Invalid header name in http\.headers:/);
-  refuses({ url, headers: JSON.parse('{"__proto__": "x"}') }, "http.headers", /Invalid header name/);
+    assertRejects({ url, headers: { [name]: "x" } }, "http.headers", /Invalid header name in http\.headers:/);
+  assertRejects({ url, headers: JSON.parse('{"__proto__": "x"}') }, "http.headers", /Invalid header name/);
   for (const name of ["Content-Length", "transfer-encoding", "Connection"])
-    refuses({ url, headers: { [name]: "x" } }, "http.headers", /Kron manages that header/);
+    assertRejects({ url, headers: { [name]: "x" } }, "http.headers", /Kron manages that header/);
   const many = Object.fromEntries(Array.from({ length: 101 }, (_, n) => [`x-${n}`, ""]));
-  refuses({ url, headers: many }, "http.headers", /at most 100 headers in http\.headers, got 101/);
+  assertRejects({ url, headers: many }, "http.headers", /at most 100 headers in http\.headers, got 101/);
 });
 
 test("headers: rejects an invalid value without echoing it", () => {
   for (const value of ["hunter2\r\nx: y", "hunter2\0", "hunter2 €", `hunter2${"x".repeat(4_096)}`]) {
-    refuses({ url, headers: { a: value } }, "http.headers.a", /a single line of at most 4096 Latin-1 characters/);
+    assertRejects({ url, headers: { a: value } }, "http.headers.a", /a single line of at most 4096 Latin-1 characters/);
     assert.throws(
-      () => readHttp({ url, headers: { a: value } }),
+      () => parseHttp({ url, headers: { a: value } }),
       (error: Error) => !error.message.includes("hunter2"),
     );
   }
-  refuses({ url, headers: { a: 5 } }, "http.headers.a", /a string, got 5/);
-  refuses({ url, headers: { a: undefined } }, "http.headers.a", /a string, got undefined/);
+  assertRejects({ url, headers: { a: 5 } }, "http.headers.a", /a string, got 5/);
+  assertRejects({ url, headers: { a: undefined } }, "http.headers.a", /a string, got undefined/);
 });
 
 test("body: copies JSON-serializable data", () => {
   const body = { a: [1, "x", null, true, { b: -0, left: undefined }], z: 1.5 };
-  const target = readHttp({ url, body });
+  const target = parseHttp({ url, body });
   body.a.push(5);
   assert.equal(target.body, { a: [1, "x", null, true, { b: 0 }], z: 1.5 });
   assert.equal(decodeTarget(encodeTarget(target)), target);
-  assert.is(readHttp({ url, body: "text" }).body, "text");
+  assert.is(parseHttp({ url, body: "text" }).body, "text");
   const tricky = Object.assign([1, 2], { toJSON: () => "other" });
-  assert.equal(readHttp({ url, body: { tricky } }).body, { tricky: [1, 2] });
+  assert.equal(parseHttp({ url, body: { tricky } }).body, { tricky: [1, 2] });
 });
 
 test("body: rejects anything else and reports its path", () => {
@@ -136,20 +136,20 @@ test("body: rejects anything else and reports its path", () => {
     ["x".repeat(256 * 1024), /limit: 262144 bytes/],
   ] as const) {
     assert.throws(
-      () => readHttp({ url, body }),
+      () => parseHttp({ url, body }),
       (error: unknown) => isKronError(error, "KRON_PAYLOAD_INVALID") && message.test(error.message),
       String(message),
     );
   }
   let reads = 0;
-  const shifty = {
+  const unstable = {
     get a(): unknown {
       reads += 1;
       return reads === 1 ? 1 : () => 1;
     },
   };
   assert.throws(
-    () => readHttp({ url, body: shifty }),
+    () => parseHttp({ url, body: unstable }),
     (error: unknown) => isKronError(error, "KRON_PAYLOAD_INVALID"),
   );
 });
@@ -170,18 +170,18 @@ test("success: accepts status codes, classes, and ranges", () => {
       ],
     ],
   ] as const)
-    assert.equal(readHttp({ url, success }).success, ranges);
+    assert.equal(parseHttp({ url, success }).success, ranges);
   const bad = [99, 600, 200.5, "", "20", "2x", "6xx", "0xx", "200-", "-200", "204-200", "200-600", "200,204", " 200"];
   for (const success of [...bad, null, {}, true, 5n, [[200]], [200, undefined], new Array(1), Symbol("s")])
-    refuses({ url, success }, "http.success", /to be status codes such as 200, "2xx", or "200-204", got/);
-  refuses({ url, success: [] }, "http.success", /1 to 100 codes in http\.success, got 0/);
-  refuses({ url, success: new Array(101).fill(200) }, "http.success", /got 101/);
+    assertRejects({ url, success }, "http.success", /to be status codes such as 200, "2xx", or "200-204", got/);
+  assertRejects({ url, success: [] }, "http.success", /1 to 100 codes in http\.success, got 0/);
+  assertRejects({ url, success: new Array(101).fill(200) }, "http.success", /got 101/);
 });
 
 test("rejects other types and unknown options", () => {
-  for (const value of [null, 5, [], new URL(url)]) refuses(value, "http", /Expected http to be a plain object/);
-  refuses({ url, methd: "GET" }, "http.methd", /Unknown option: "http\.methd"/);
-  refuses(JSON.parse(`{"url": "${url}", "__proto__": {}}`), "http.__proto__", /Unknown option/);
+  for (const value of [null, 5, [], new URL(url)]) assertRejects(value, "http", /Expected http to be a plain object/);
+  assertRejects({ url, methd: "GET" }, "http.methd", /Unknown option: "http\.methd"/);
+  assertRejects(JSON.parse(`{"url": "${url}", "__proto__": {}}`), "http.__proto__", /Unknown option/);
 });
 
 test.run();

@@ -1,12 +1,12 @@
 import { equal, is, match, throws } from "uvu/assert";
-import { hasNoIds, readJob, readJobs, readTaskOptions } from "../../../src/core/options/job-options.ts";
+import { hasNoIds, parseJob, parseJobs, parseTaskOptions } from "../../../src/core/options/job-options.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("job options");
 const random = { bytes: (count: number) => Uint8Array.from({ length: count }, (_, index) => index * 21) };
 
-function refuses(read: () => unknown, message: RegExp, hint = /./): void {
+function assertRejects(read: () => unknown, message: RegExp, hint = /./): void {
   throws(read, (error: unknown) => {
     match((error as Error).message, message);
     return isKronError(error, "KRON_OPTION_INVALID") && hint.test(error.hint ?? "-");
@@ -14,46 +14,49 @@ function refuses(read: () => unknown, message: RegExp, hint = /./): void {
 }
 
 test("parses a single job or an array of jobs", () => {
-  const job = readJob(" mail ", 5, { id: "a", timeout: "5s" }, random);
+  const job = parseJob(" mail ", 5, { id: "a", timeout: "5s" }, random);
   equal(job, { id: "a", options: { task: "mail", payload: 5, timeout: "5s" } });
-  equal(readJobs([{ task: "mail", payload: 5, id: "a", timeout: "5s" }], random), [job]);
+  equal(parseJobs([{ task: "mail", payload: 5, id: "a", timeout: "5s" }], random), [job]);
 });
 
 test("generates a missing ID, prefixed with the task name if that's at most 40 characters", () => {
-  const idOf = (task: string) => readJob(task, undefined, {}, random).id;
+  const idOf = (task: string) => parseJob(task, undefined, {}, random).id;
   is(idOf("mail"), "mail:AVq_Up-To9Sn");
-  equal(readJob("mail", 5, undefined, random), { id: "mail:AVq_Up-To9Sn", options: { task: "mail", payload: 5 } });
+  equal(parseJob("mail", 5, undefined, random), { id: "mail:AVq_Up-To9Sn", options: { task: "mail", payload: 5 } });
   match(String(idOf("x".repeat(40))), /^x{40}:/);
   match(String(idOf("x".repeat(41))), /^job:/);
 });
 
 test("hasNoIds() is true only if no job has a caller-supplied ID", () => {
-  const [own, made] = [{ task: "mail", id: "a" }, { task: "mail" }];
-  equal([hasNoIds("mail", undefined), hasNoIds("mail", {}), hasNoIds([made, made], undefined)], [true, true, true]);
-  equal([hasNoIds("mail", { id: "a" }), hasNoIds([made, own], undefined)], [false, false]);
+  const [withId, withoutId] = [{ task: "mail", id: "a" }, { task: "mail" }];
+  equal(
+    [hasNoIds("mail", undefined), hasNoIds("mail", {}), hasNoIds([withoutId, withoutId], undefined)],
+    [true, true, true],
+  );
+  equal([hasNoIds("mail", { id: "a" }), hasNoIds([withoutId, withId], undefined)], [false, false]);
 });
 
 test("rejects unsupported options and malformed jobs instead of ignoring them", () => {
-  refuses(() => readJob("mail", 1, { after: "2d" }, random), /doesn't support the after option/, /schedule\(/);
-  refuses(() => readJob("mail", undefined, { payload: 1 }, random), /Unknown option: "payload"/);
-  refuses(() => readJob("mail", 1, { jobId: "a" }, random), /Unknown option: "jobId"/, /Did you mean id\?/);
-  refuses(
-    () => readJob("mail", 1, { idempotencyKey: "a" }, random),
+  assertRejects(() => parseJob("mail", 1, { after: "2d" }, random), /doesn't support the after option/, /schedule\(/);
+  assertRejects(() => parseJob("mail", undefined, { payload: 1 }, random), /Unknown option: "payload"/);
+  assertRejects(() => parseJob("mail", 1, { jobId: "a" }, random), /Unknown option: "jobId"/, /Did you mean id\?/);
+  assertRejects(
+    () => parseJob("mail", 1, { idempotencyKey: "a" }, random),
     /Unknown option: "idempotencyKey"/,
     /Did you mean id\?/,
   );
-  refuses(() => readJob("mail", 1, 5, random), /job options to be a plain object, got 5/);
-  refuses(() => readJob(5, 1, {}, random), /the task name/);
-  refuses(() => readJobs([{ task: "mail", runAt: 5 }], random), /doesn't support the runAt option/);
-  refuses(() => readJobs([5], random), /a job to be a plain object, got 5/);
-  refuses(() => readJobs("mail", random), /an array of jobs, got "mail"/);
-  refuses(() => readJobs(Array(1_001), random), /at most 1000 jobs in one call, got 1001/);
-  refuses(() => readTaskOptions("mail", { id: "a" }), /Unknown option: "id"/);
+  assertRejects(() => parseJob("mail", 1, 5, random), /job options to be a plain object, got 5/);
+  assertRejects(() => parseJob(5, 1, {}, random), /the task name/);
+  assertRejects(() => parseJobs([{ task: "mail", runAt: 5 }], random), /doesn't support the runAt option/);
+  assertRejects(() => parseJobs([5], random), /a job to be a plain object, got 5/);
+  assertRejects(() => parseJobs("mail", random), /an array of jobs, got "mail"/);
+  assertRejects(() => parseJobs(Array(1_001), random), /at most 1000 jobs in one call, got 1001/);
+  assertRejects(() => parseTaskOptions("mail", { id: "a" }), /Unknown option: "id"/);
 });
 
 test("treats a task's payload option as its schema, including for workers", () => {
   const payload = { "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } };
-  for (const isOfWorker of [false, true]) is(readTaskOptions("mail", { payload }, isOfWorker).schema, payload);
+  for (const isWorker of [false, true]) is(parseTaskOptions("mail", { payload }, isWorker).schema, payload);
 });
 
 test.run();

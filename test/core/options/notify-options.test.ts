@@ -8,16 +8,16 @@ import {
 import { payloadToSend } from "../../../src/core/model/notification.ts";
 import { isNotifyRule } from "../../../src/core/model/record-shape.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
-import { readNotify } from "../../../src/core/options/notify-options.ts";
+import { parseNotify } from "../../../src/core/options/notify-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
-import { redactDefinition, redacted, redactedPlaces } from "../../../src/core/views/redact.ts";
+import { redactDefinition, redactedOptions, redactValue } from "../../../src/core/views/redact.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("notification options");
 const http = "https://s3cret.example/s3cret?sig=s3cret";
 const reference = ["$", "{env:HOOK}"].join("");
 const parse = (options: object) => parseScheduleOptions("t", { every: "1h", ...options }, () => undefined).definition;
-const definitionOf = (rule: object) => decodeDefinition(readNotify([rule])[0]?.[0]);
+const definitionOf = (rule: object) => decodeDefinition(parseNotify([rule])[0]?.[0]);
 
 test("explains an invalid rule without revealing its URL", () => {
   const cases: [unknown, RegExp][] = [
@@ -39,7 +39,7 @@ test("explains an invalid rule without revealing its URL", () => {
   ];
   for (const [value, expected] of cases) {
     assert.throws(
-      () => readNotify(value),
+      () => parseNotify(value),
       ({ message, hint }: { message: string; hint: string }) => {
         assert.not.match(`${message} ${hint}`, "s3cret");
         assert.match(`${message} ${hint}`, expected);
@@ -50,7 +50,7 @@ test("explains an invalid rule without revealing its URL", () => {
 });
 
 test("isNotifyRule() accepts only rules with a notification definition", () => {
-  const [rule = []] = readNotify([{ http: reference, format: "teams", match: ["a*"], name: "shop" }]);
+  const [rule = []] = parseNotify([{ http: reference, format: "teams", match: ["a*"], name: "shop" }]);
   const others = [encodeDefinition(parse({})), 1, "x"].map((definition) => [definition, ...rule.slice(1)]);
   assert.equal([rule, ...others, [], null].map(isNotifyRule), [true, false, false, false, false, false]);
 });
@@ -73,10 +73,10 @@ test("redaction hides every part of a webhook URL", () => {
   const rules = [{ http, headers: { "x-own": "s3cret" } }, { command: ["curl", "-d@-", http] }];
   const shown = [...rules.map(definitionOf), parse({ heartbeat: http })].map(redactDefinition);
   assert.not.match(JSON.stringify(shown), "s3cret");
-  assert.equal(redactedPlaces({ kind: "callback" }, shown[2]?.heartbeat), ["heartbeat"]);
+  assert.equal(redactedOptions({ kind: "callback" }, shown[2]?.heartbeat), ["heartbeat"]);
   assert.is(redactDefinition(parse({ heartbeat: reference })).heartbeat, reference);
   const config = { notify: [{ ...rules[0], gather: 5 }, rules[1]], timers: { t: { heartbeat: http } } };
-  assert.not.match(JSON.stringify(redacted(config)), "s3cret");
+  assert.not.match(JSON.stringify(redactValue(config)), "s3cret");
 });
 
 test("payloadToSend() adds the message to a test notification", () => {

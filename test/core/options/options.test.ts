@@ -9,7 +9,7 @@ import {
   type TimerRequest,
   withTaskOptions,
 } from "../../../src/core/options/options.ts";
-import { readRetention } from "../../../src/core/options/policy-options.ts";
+import { parseRetention } from "../../../src/core/options/policy-options.ts";
 import { compileCron } from "../../../src/core/time/cron.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
@@ -18,15 +18,15 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("schedule options");
 
-const checkNothing = (): undefined => undefined;
+const skipCompile = (): undefined => undefined;
 
 function parse(options: ScheduleOptions): TimerRequest {
-  return parseScheduleOptions("timer", options, checkNothing);
+  return parseScheduleOptions("timer", options, skipCompile);
 }
 
-function refusal(options: unknown): KronError {
+function parseError(options: unknown): KronError {
   try {
-    parseScheduleOptions("timer", options, checkNothing);
+    parseScheduleOptions("timer", options, skipCompile);
   } catch (error) {
     if (isKronError(error)) return error;
     throw error;
@@ -150,7 +150,7 @@ test("equivalent options produce equal definitions", () => {
   assert.is.not(key({ after: "1h" }), key({ every: "1h" }));
 });
 
-const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
+const invalidOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [undefined, "KRON_OPTION_INVALID", /^Expected the options to be a plain object, got undefined$/],
   [null, "KRON_OPTION_INVALID", /got null$/],
   ["10s", "KRON_OPTION_INVALID", /^Expected the second argument to be an options object, got "10s"$/],
@@ -257,15 +257,15 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [JSON.parse('{"every":"1s","__proto__":{}}'), "KRON_OPTION_INVALID", /^Unknown option: "__proto__"$/],
 ];
 test("rejects invalid options, naming the option and the reason", () => {
-  for (const [options, code, message] of refusedOptions) {
-    const error = refusal(options);
+  for (const [options, code, message] of invalidOptions) {
+    const error = parseError(options);
     assert.is(error.code, code, error.message);
     assert.match(error.message, message);
   }
 });
 
 test("suggests the closest match for an unknown option", () => {
-  const hint = (options: object): string | undefined => refusal(options).hint;
+  const hint = (options: object): string | undefined => parseError(options).hint;
   assert.is(hint({ evrey: "1s" }), "Did you mean every?");
   assert.is(hint({ CRON: "* * * * *" }), "Did you mean cron?");
   assert.is(hint({ cron: "* * * * *", timeZone: "UTC" }), "Did you mean timezone?");
@@ -286,9 +286,9 @@ test("caps the default retry delay at the schedule's interval", () => {
     dayMatch: "or",
     hashSeed: 1,
   } as const;
-  const baseOf = (given: ScheduleOptions): number => {
+  const baseOf = (input: ScheduleOptions): number => {
     const compile = ({ expression }: CronSpec) => compileCron(expression, options);
-    return parseScheduleOptions("timer", given, compile).definition.retry.baseMs;
+    return parseScheduleOptions("timer", input, compile).definition.retry.baseMs;
   };
   assert.is(baseOf({ every: "2s" }), 2_000);
   assert.is(baseOf({ every: "2s", retry: { maxAttempts: 5 } }), 2_000);
@@ -305,24 +305,24 @@ test("caps the default retry delay at the schedule's interval", () => {
 
 test("validates the ID before the options", () => {
   assert.throws(
-    () => parseScheduleOptions("", {}, checkNothing),
+    () => parseScheduleOptions("", {}, skipCompile),
     (error: unknown) => isKronError(error, "KRON_ID_INVALID"),
   );
 });
 
 test("compiles cron expressions and propagates compile errors", () => {
   const seen: ScheduleSpec[] = [];
-  const note = (schedule: ScheduleSpec): undefined => void seen.push(schedule);
-  parseScheduleOptions("timer", { every: "10s" }, note);
-  parseScheduleOptions("timer", { cron: "* * * * *" }, note);
+  const recordSchedule = (schedule: ScheduleSpec): undefined => void seen.push(schedule);
+  parseScheduleOptions("timer", { every: "10s" }, recordSchedule);
+  parseScheduleOptions("timer", { cron: "* * * * *" }, recordSchedule);
   assert.equal(seen, [{ kind: "cron", expression: "* * * * *", timezone: "UTC", dst: "vixie", dayMatch: "or" }]);
-  const trouble = new KronError("KRON_CRON_INVALID", "Expected minutes from 0 to 59, got 61");
+  const compileError = new KronError("KRON_CRON_INVALID", "Expected minutes from 0 to 59, got 61");
   const check = (): undefined => {
-    throw trouble;
+    throw compileError;
   };
   assert.throws(
     () => parseScheduleOptions("timer", { cron: "61 * * * *" }, check),
-    (error: unknown) => error === trouble,
+    (error: unknown) => error === compileError,
   );
 });
 
@@ -353,7 +353,7 @@ test("any input yields either a definition that round-trips or a KronError", () 
   fc.assert(
     fc.property(anything, (options) => {
       try {
-        const { definition } = parseScheduleOptions("timer", options, checkNothing);
+        const { definition } = parseScheduleOptions("timer", options, skipCompile);
         assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
       } catch (error) {
         if (!isKronError(error)) throw error;
@@ -368,16 +368,16 @@ test("parses history options and names the invalid field", () => {
   assert.equal(parse({ every: "10s", history: {} }).definition.history, {});
   const { history } = parse({ every: "10s", history: { count: 1, age: "2d" } }).definition;
   assert.equal(history, { count: 1, ageMs: 172_800_000 });
-  const option = (value: unknown): unknown => refusal({ every: "10s", history: value }).details?.option;
+  const option = (value: unknown): unknown => parseError({ every: "10s", history: value }).details?.option;
   assert.is(option(5), "history");
   assert.is(option({ rows: 5 }), "history.rows");
   assert.is(option({ count: 0 }), "history.count");
   assert.is(option({ count: 10_000_001 }), "history.count");
   assert.is(option({ size: 4_096 }), "history.size");
-  assert.equal([readRetention({ count: 1, size: 4_096 }), readRetention({})], [{ count: 1, bytes: 4_096 }, {}]);
-  assert.throws(() => readRetention({ size: 4_095 }), /history\.size/);
-  assert.is(refusal({ every: "10s", history: { age: "soon" } }).code, "KRON_DURATION_INVALID");
-  assert.is(refusal({ every: "10s", history: { age: 0 } }).code, "KRON_DURATION_INVALID");
+  assert.equal([parseRetention({ count: 1, size: 4_096 }), parseRetention({})], [{ count: 1, bytes: 4_096 }, {}]);
+  assert.throws(() => parseRetention({ size: 4_095 }), /history\.size/);
+  assert.is(parseError({ every: "10s", history: { age: "soon" } }).code, "KRON_DURATION_INVALID");
+  assert.is(parseError({ every: "10s", history: { age: 0 } }).code, "KRON_DURATION_INVALID");
 });
 
 test("withTaskOptions() merges in the task's options, capping the retry delay at the interval", () => {
@@ -395,7 +395,7 @@ test("withTaskOptions() merges in the task's options, capping the retry delay at
 
 test("a timer that overrides every task option inherits none", () => {
   const own = { task: "t", after: 0, retry: false, timeout: "1s", grace: "1s", expect: { within: "1h" }, onDead: "d" };
-  assert.is(parseScheduleOptions("a", own, () => undefined).definition.taskDecides, undefined);
+  assert.is(parseScheduleOptions("a", own, () => undefined).definition.inheritedOptions, undefined);
 });
 
 test.run();

@@ -1,17 +1,17 @@
 import * as assert from "uvu/assert";
 import { encodeTarget } from "../../../src/core/model/definition.ts";
-import { readSize } from "../../../src/core/options/option-parser.ts";
+import { parseSize } from "../../../src/core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
-import { readTarget, targetBytesMax, targetOptionNames } from "../../../src/core/options/target-options.ts";
+import { maxTargetBytes, parseTarget, targetOptionNames } from "../../../src/core/options/target-options.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("target options");
 
 /** Asserts that `options` is rejected with an error that names `option` and matches `message`. */
-function refuses(options: object, option: string, message: RegExp): void {
+function assertRejects(options: object, option: string, message: RegExp): void {
   assert.throws(
-    () => readTarget(options as Readonly<Record<string, unknown>>),
+    () => parseTarget(options as Readonly<Record<string, unknown>>),
     (error: unknown) =>
       isKronError(error, "KRON_OPTION_INVALID") && error.details?.option === option && message.test(error.message),
     `${option} ${String(message)}`,
@@ -19,30 +19,32 @@ function refuses(options: object, option: string, message: RegExp): void {
 }
 
 test("defaults to a callback target", () => {
-  assert.equal(readTarget({}), { kind: "callback" });
-  assert.equal(readTarget({ module: undefined, env: undefined }), { kind: "callback" });
+  assert.equal(parseTarget({}), { kind: "callback" });
+  assert.equal(parseTarget({ module: undefined, env: undefined }), { kind: "callback" });
 });
 
 test("rejects multiple targets, and options that belong to another target", () => {
-  refuses({ module: "a.js", http: "http://a" }, "module", /at most one of .* got module and http/);
-  refuses({ export: "run" }, "export", /requires module$/);
-  refuses({ command: ["a"], maxMemory: 5 }, "maxMemory", /requires module, and can't be used with command/);
-  refuses({ http: "http://a", env: {} }, "env", /requires command, and can't be used with http/);
-  for (const name of targetOptionNames.filter((one) => !["module", "command", "http", "task"].includes(one)))
-    refuses({ [name]: 1 }, name, / requires /);
+  assertRejects({ module: "a.js", http: "http://a" }, "module", /at most one of .* got module and http/);
+  assertRejects({ export: "run" }, "export", /requires module$/);
+  assertRejects({ command: ["a"], maxMemory: 5 }, "maxMemory", /requires module, and can't be used with command/);
+  assertRejects({ http: "http://a", env: {} }, "env", /requires command, and can't be used with http/);
+  for (const name of targetOptionNames.filter(
+    (candidate) => !["module", "command", "http", "task"].includes(candidate),
+  ))
+    assertRejects({ [name]: 1 }, name, / requires /);
 });
 
 test("task: requires a printable name", () => {
-  assert.equal(readTarget({ task: " send-mail " }), { kind: "task", task: "send-mail" });
-  refuses({ task: "mail", http: "http://a" }, "module", /at most one of .* got http and task/);
-  refuses({ task: "" }, "task", /got an empty string/);
-  refuses({ task: 5 }, "task", /a string, got 5/);
-  refuses({ task: "x".repeat(201) }, "task", /at most 200 characters, got 201/);
-  refuses({ task: "a\u202eb" }, "task", /no control characters/);
+  assert.equal(parseTarget({ task: " send-mail " }), { kind: "task", task: "send-mail" });
+  assertRejects({ task: "mail", http: "http://a" }, "module", /at most one of .* got http and task/);
+  assertRejects({ task: "" }, "task", /got an empty string/);
+  assertRejects({ task: 5 }, "task", /a string, got 5/);
+  assertRejects({ task: "x".repeat(201) }, "task", /at most 200 characters, got 201/);
+  assertRejects({ task: "a\u202eb" }, "task", /no control characters/);
 });
 
 test("module: applies defaults, and accepts every option and file URLs", () => {
-  assert.equal(readTarget({ module: " ./a.js " }), {
+  assert.equal(parseTarget({ module: " ./a.js " }), {
     kind: "module",
     path: "./a.js",
     export: "default",
@@ -52,7 +54,7 @@ test("module: applies defaults, and accepts every option and file URLs", () => {
     maxMemoryBytes: 0,
   });
   const options = { export: "run", isolate: "process", maxHeap: "63.5MB" };
-  assert.equal(readTarget({ module: "a", ...options, maxRunsPerThread: 9, maxMemory: "512MB" }), {
+  assert.equal(parseTarget({ module: "a", ...options, maxRunsPerThread: 9, maxMemory: "512MB" }), {
     kind: "module",
     path: "a",
     export: "run",
@@ -61,7 +63,7 @@ test("module: applies defaults, and accepts every option and file URLs", () => {
     maxRunsPerThread: 9,
     maxMemoryBytes: 512 * 1024 * 1024,
   });
-  const path = (module: unknown): unknown => (readTarget({ module }) as { path?: string }).path;
+  const path = (module: unknown): unknown => (parseTarget({ module }) as { path?: string }).path;
   assert.is(path(new URL("file:///a%20b.js")), "file:///a%20b.js");
   assert.is(path("C:\\jobs\\a.js"), "C:\\jobs\\a.js");
   assert.is(path("/jobs/a:b.js"), "/jobs/a:b.js");
@@ -69,20 +71,24 @@ test("module: applies defaults, and accepts every option and file URLs", () => {
 
 test("module: errors name the option", () => {
   for (const module of [null, 5, true, {}, [], { href: null }, { href: 7 }, Symbol("s")])
-    refuses({ module }, "module", /Expected module to be a string, got/);
-  refuses({ module: "  " }, "module", /got an empty string/);
-  refuses({ module: "x".repeat(4_097) }, "module", /at most 4096 characters, got 4097/);
-  refuses({ module: "a\0b" }, "module", /can't contain NUL/);
-  refuses({ module: "a\ud800" }, "module", /lone surrogates/);
+    assertRejects({ module }, "module", /Expected module to be a string, got/);
+  assertRejects({ module: "  " }, "module", /got an empty string/);
+  assertRejects({ module: "x".repeat(4_097) }, "module", /at most 4096 characters, got 4097/);
+  assertRejects({ module: "a\0b" }, "module", /can't contain NUL/);
+  assertRejects({ module: "a\ud800" }, "module", /lone surrogates/);
   for (const module of ["https://a/b.js", "data:text/javascript,1", "node:fs", new URL("http://a/b.js")])
-    refuses({ module }, "module", /a path or a file: URL, got a "\w+:" URL/);
-  refuses({ module: "a", export: "" }, "export", /empty/);
-  refuses({ module: "a", export: null }, "export", /a string, got null/);
-  refuses({ module: "a", isolate: "thraed" }, "isolate", /one of "thread", "thread-per-run", "process", got "thraed"/);
-  refuses({ module: "a", maxHeap: 64 }, "maxHeap", /at least 16MB, got 64$/);
-  refuses({ module: "a", maxHeap: 2 ** 40 + 1 }, "maxHeap", /at most 1TB/);
-  refuses({ module: "a", maxRunsPerThread: 0 }, "maxRunsPerThread", /from 1 to 1000000000, got 0/);
-  refuses({ module: "a", maxMemory: 0 }, "maxMemory", /to be (a size such as "512MB"|at least 1B), got 0/);
+    assertRejects({ module }, "module", /a path or a file: URL, got a "\w+:" URL/);
+  assertRejects({ module: "a", export: "" }, "export", /empty/);
+  assertRejects({ module: "a", export: null }, "export", /a string, got null/);
+  assertRejects(
+    { module: "a", isolate: "thraed" },
+    "isolate",
+    /one of "thread", "thread-per-run", "process", got "thraed"/,
+  );
+  assertRejects({ module: "a", maxHeap: 64 }, "maxHeap", /at least 16MB, got 64$/);
+  assertRejects({ module: "a", maxHeap: 2 ** 40 + 1 }, "maxHeap", /at most 1TB/);
+  assertRejects({ module: "a", maxRunsPerThread: 0 }, "maxRunsPerThread", /from 1 to 1000000000, got 0/);
+  assertRejects({ module: "a", maxMemory: 0 }, "maxMemory", /to be (a size such as "512MB"|at least 1B), got 0/);
 });
 
 test("parses sizes from byte counts and strings with binary units", () => {
@@ -98,14 +104,14 @@ test("parses sizes from byte counts and strings with binary units", () => {
     ["3 GiB", 3 * 1024 ** 3],
     [Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER],
   ] as const)
-    assert.is(readSize(value, "x"), bytes);
-  const wrong = [0, -1, 0.5, Number.NaN, 2 ** 53, 5n, null, {}, "", "MB", "1PB", "1KiiB", "1e3", "-1", "0MB", "0.1B"];
-  for (const value of [...wrong, "9".repeat(20), "9".repeat(400), "1 2", `1${" ".repeat(99)}B`])
-    assert.throws(() => readSize(value, "x"), /Expected x to be (a size such as "512MB"|at least 1B), got/);
+    assert.is(parseSize(value, "x"), bytes);
+  const invalid = [0, -1, 0.5, Number.NaN, 2 ** 53, 5n, null, {}, "", "MB", "1PB", "1KiiB", "1e3", "-1", "0MB", "0.1B"];
+  for (const value of [...invalid, "9".repeat(20), "9".repeat(400), "1 2", `1${" ".repeat(99)}B`])
+    assert.throws(() => parseSize(value, "x"), /Expected x to be (a size such as "512MB"|at least 1B), got/);
 });
 
 test("command: accepts an array, or a string with shell", () => {
-  assert.equal(readTarget({ command: ["pg_dump", ""] }), {
+  assert.equal(parseTarget({ command: ["pg_dump", ""] }), {
     kind: "command",
     command: ["pg_dump", ""],
     cwd: undefined,
@@ -113,7 +119,7 @@ test("command: accepts an array, or a string with shell", () => {
     shell: false,
   });
   const env = { B: "2", A: "", a1_: "ü\n" };
-  assert.equal(readTarget({ command: "a | b", shell: true, cwd: "/tmp", env }), {
+  assert.equal(parseTarget({ command: "a | b", shell: true, cwd: "/tmp", env }), {
     kind: "command",
     command: ["a | b"],
     cwd: "/tmp",
@@ -125,51 +131,56 @@ test("command: accepts an array, or a string with shell", () => {
 test("command: sorts environment variables and copies its input", () => {
   const env: Record<string, string> = { B: "2", A: "1" };
   const command = ["a"];
-  const target = readTarget({ command, env });
+  const target = parseTarget({ command, env });
   env.C = "3";
   command.push("b");
   assert.equal(encodeTarget(target), [2, ["a"], null, ["A", "1", "B", "2"], 0]);
 });
 
 test("command: errors name the option without echoing secrets", () => {
-  for (const command of [null, "a b", [], {}, 5]) refuses({ command }, "command", /an array of 1 to 1000 strings, got/);
-  refuses({ command: new Array(1_001).fill("a") }, "command", /got an array of length 1001/);
-  refuses({ command: [" "] }, "command[0]", /to name a program, got an empty string/);
-  refuses({ command: ["a", 5] }, "command[1]", /a string, got 5/);
-  refuses({ command: ["a", ...new Array(1), "b"] }, "command[1]", /a string, got undefined/);
-  refuses({ command: Object.assign(new Array(2), { 0: "a" }) }, "command[1]", /a string, got undefined/);
-  refuses({ command: ["a", "b\0"] }, "command[1]", /can't contain NUL/);
-  refuses({ command: ["a", "b\udfff"] }, "command[1]", /lone surrogates/);
-  refuses({ command: ["a", "x".repeat(targetBytesMax + 1)] }, "command[1]", /at most 131072 characters, got 131073/);
+  for (const command of [null, "a b", [], {}, 5])
+    assertRejects({ command }, "command", /an array of 1 to 1000 strings, got/);
+  assertRejects({ command: new Array(1_001).fill("a") }, "command", /got an array of length 1001/);
+  assertRejects({ command: [" "] }, "command[0]", /to name a program, got an empty string/);
+  assertRejects({ command: ["a", 5] }, "command[1]", /a string, got 5/);
+  assertRejects({ command: ["a", ...new Array(1), "b"] }, "command[1]", /a string, got undefined/);
+  assertRejects({ command: Object.assign(new Array(2), { 0: "a" }) }, "command[1]", /a string, got undefined/);
+  assertRejects({ command: ["a", "b\0"] }, "command[1]", /can't contain NUL/);
+  assertRejects({ command: ["a", "b\udfff"] }, "command[1]", /lone surrogates/);
+  assertRejects(
+    { command: ["a", "x".repeat(maxTargetBytes + 1)] },
+    "command[1]",
+    /at most 131072 characters, got 131073/,
+  );
   for (const command of [["a"], "", "  ", null])
-    refuses({ command, shell: true }, "command", /a string for the shell, got/);
-  refuses({ command: "a\0", shell: true }, "command", /can't contain NUL/);
-  refuses({ command: ["a"], shell: 1 }, "shell", /true or false/);
-  refuses({ command: ["a"], cwd: "" }, "cwd", /empty/);
-  refuses({ command: ["a"], cwd: "\0" }, "cwd", /can't contain NUL/);
-  refuses({ command: ["a"], env: new Map() }, "env", /a plain object, got a Map/);
-  refuses({ command: ["a"], env: null }, "env", /a plain object, got null/);
+    assertRejects({ command, shell: true }, "command", /a string for the shell, got/);
+  assertRejects({ command: "a\0", shell: true }, "command", /can't contain NUL/);
+  assertRejects({ command: ["a"], shell: 1 }, "shell", /true or false/);
+  assertRejects({ command: ["a"], cwd: "" }, "cwd", /empty/);
+  assertRejects({ command: ["a"], cwd: "\0" }, "cwd", /can't contain NUL/);
+  assertRejects({ command: ["a"], env: new Map() }, "env", /a plain object, got a Map/);
+  assertRejects({ command: ["a"], env: null }, "env", /a plain object, got null/);
   for (const name of ["", "1A", "A-B", "A=B", "ü", "A".repeat(257)])
-    refuses({ command: ["a"], env: { [name]: "x" } }, "env", /environment variable name in env/);
-  refuses({ command: ["a"], env: JSON.parse('{"__proto__": "x"}') }, "env", /variable name in env: "__proto__"/);
-  refuses({ command: ["a"], env: { A: 5 } }, "env.A", /a string, got 5/);
-  refuses({ command: ["a"], env: { A: undefined } }, "env.A", /a string, got undefined/);
+    assertRejects({ command: ["a"], env: { [name]: "x" } }, "env", /environment variable name in env/);
+  assertRejects({ command: ["a"], env: JSON.parse('{"__proto__": "x"}') }, "env", /variable name in env: "__proto__"/);
+  assertRejects({ command: ["a"], env: { A: 5 } }, "env.A", /a string, got 5/);
+  assertRejects({ command: ["a"], env: { A: undefined } }, "env.A", /a string, got undefined/);
   const secret = "hunter2\0";
   assert.throws(
-    () => readTarget({ command: ["a"], env: { TOKEN: secret } }),
+    () => parseTarget({ command: ["a"], env: { TOKEN: secret } }),
     (error: Error) => !error.message.includes("hunter2"),
   );
   const many = Object.fromEntries(Array.from({ length: 1_001 }, (_, n) => [`V${n}`, ""]));
-  refuses({ command: ["a"], env: many }, "env", /at most 1000 variables in env, got 1001/);
+  assertRejects({ command: ["a"], env: many }, "env", /at most 1000 variables in env, got 1001/);
 });
 
 test("limits a target's total size so that its definition fits in a log entry", () => {
   const part = "x".repeat(1_000);
-  readTarget({ command: new Array(130).fill(part) });
-  refuses({ command: new Array(135).fill(part) }, "command", /too large \(limit: 131072 bytes\)/);
+  parseTarget({ command: new Array(130).fill(part) });
+  assertRejects({ command: new Array(135).fill(part) }, "command", /too large \(limit: 131072 bytes\)/);
   const env = Object.fromEntries(Array.from({ length: 150 }, (_, n) => [`V${n}`, part]));
-  refuses({ command: ["a"], env }, "command", /its options are too large/);
-  refuses({ http: { url: "http://a", body: new Array(150).fill(part) } }, "http", /limit: 131072 bytes/);
+  assertRejects({ command: ["a"], env }, "command", /its options are too large/);
+  assertRejects({ http: { url: "http://a", body: new Array(150).fill(part) } }, "http", /limit: 131072 bytes/);
 });
 
 test("suggests a correction for a misspelled target option", () => {

@@ -1,12 +1,12 @@
 import * as assert from "uvu/assert";
-import { DueLine, DueQueue, dueQueueItemMax } from "../../../src/core/plan/due-queue.ts";
+import { BacklogQueue, DueQueue, dueQueueItemLimit } from "../../../src/core/plan/due-queue.ts";
 import { AssertionError } from "../../../src/primitives/assert.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("due queue");
 
-function drain(queue: DueQueue | DueLine): number[] {
+function drain(queue: DueQueue | BacklogQueue): number[] {
   const items: number[] = [];
   for (let item = queue.pop(); item >= 0; item = queue.pop()) items.push(item);
   return items;
@@ -127,10 +127,10 @@ test("grows past its initial capacity, in both item range and size", () => {
 
 test("asserts on invalid items, due times, and capacities", () => {
   const queue = new DueQueue();
-  for (const item of [-1, 1.5, Number.NaN, dueQueueItemMax]) assert.throws(() => queue.set(item, 0), isAssertion);
+  for (const item of [-1, 1.5, Number.NaN, dueQueueItemLimit]) assert.throws(() => queue.set(item, 0), isAssertion);
   for (const dueMs of [Number.NaN, Number.POSITIVE_INFINITY, Number.NEGATIVE_INFINITY])
     assert.throws(() => queue.set(0, dueMs), isAssertion);
-  for (const capacity of [0, -1, 0.5, dueQueueItemMax + 1]) assert.throws(() => new DueQueue(capacity), isAssertion);
+  for (const capacity of [0, -1, 0.5, dueQueueItemLimit + 1]) assert.throws(() => new DueQueue(capacity), isAssertion);
   assert.is(queue.size, 0);
 });
 
@@ -138,8 +138,8 @@ function isAssertion(error: unknown): boolean {
   return error instanceof AssertionError;
 }
 
-test("a large DueLine is reusable after it's drained", () => {
-  const line = new DueLine();
+test("a large BacklogQueue is reusable after it's drained", () => {
+  const line = new BacklogQueue();
   for (let item = 0; item < 100_000; item++) line.set(item, item >> 3);
   assert.ok(drain(line).every((item, at) => item === at));
   assert.equal([line.size, line.has(99_999), line.pop()], [0, false, -1]);
@@ -148,7 +148,7 @@ test("a large DueLine is reusable after it's drained", () => {
   assert.throws(() => line.set(-1, 0), isAssertion);
 });
 
-test("DueQueue and DueLine behave like a list sorted by due time, rank, and item", () => {
+test("DueQueue and BacklogQueue behave like a list sorted by due time, rank, and item", () => {
   // Small ranges make moves, removals, and ties common.
   const step = fc.oneof(
     { weight: 4, arbitrary: fc.tuple(fc.constant("set"), fc.nat(60), fc.integer({ min: -9, max: 30 })) },
@@ -162,7 +162,7 @@ test("DueQueue and DueLine behave like a list sorted by due time, rank, and item
       fc.boolean(),
       fc.nat(20),
       (steps, isRanked, isLine, pace) => {
-        const queue = isLine ? new DueLine() : new DueQueue(1);
+        const queue = isLine ? new BacklogQueue() : new DueQueue(1);
         const sorted = (items: ReadonlyMap<number, number>) => sortedBy(isRanked ? rankOf : () => 0, items);
         const firstOf = (items: ReadonlyMap<number, number>) => sorted(items)[0] ?? -1;
         const model = new Map<number, number>();

@@ -1,6 +1,12 @@
 import * as assert from "uvu/assert";
 import { defaultMisfire, type MisfirePolicy, type TimerDefinition } from "../../../src/core/model/definition.ts";
-import { lateGraceMs, type MisfirePlan, passedUntil, planMisfires, restartMs } from "../../../src/core/plan/misfire.ts";
+import {
+  lateGraceMs,
+  type MisfirePlan,
+  occurrencesUntil,
+  planMisfires,
+  restartMs,
+} from "../../../src/core/plan/misfire.ts";
 import {
   countOccurrences,
   isFixedDelay,
@@ -34,9 +40,9 @@ const expressions = [
   "0 0 */6 5-7 3 ? 2020",
 ];
 
-function every(everyMs: number, anchorMs: number, parts: Partial<TimerDefinition> = {}): Recurrence {
+function every(everyMs: number, anchorMs: number, overrides: Partial<TimerDefinition> = {}): Recurrence {
   const schedule = { kind: "every", everyMs } as const;
-  return { definition: definitionOf({ schedule, ...parts }), anchorMs, cron: undefined };
+  return { definition: definitionOf({ schedule, ...overrides }), anchorMs, cron: undefined };
 }
 
 function cron(expression: string, zone: string, misfire: MisfirePolicy = defaultMisfire): Recurrence {
@@ -48,7 +54,7 @@ function cron(expression: string, zone: string, misfire: MisfirePolicy = default
 }
 
 /** Reference implementation: lists `firstMs`, every later occurrence up to `untilMs`, and one more. */
-function listed(recurrence: Recurrence, firstMs: number, untilMs: number): number[] {
+function listOccurrences(recurrence: Recurrence, firstMs: number, untilMs: number): number[] {
   const { definition, anchorMs } = recurrence;
   const times = [firstMs];
   if (recurrence.cron !== undefined) {
@@ -72,7 +78,7 @@ function listed(recurrence: Recurrence, firstMs: number, untilMs: number): numbe
 function expectedPlan(recurrence: Recurrence, firstMs: number, nowMs: number): MisfirePlan {
   const { mode, withinMs, max } = recurrence.definition.misfire;
   const oldestMs = nowMs - (mode === "skip" ? lateGraceMs : withinMs);
-  const all = listed(recurrence, firstMs, nowMs);
+  const all = listOccurrences(recurrence, firstMs, nowMs);
   const due = all.filter((at) => at <= nowMs);
   const young = due.filter((at) => at >= oldestMs);
   const runAtMs = mode === "all" ? young.slice(-max)[0] : young.at(-1);
@@ -88,7 +94,7 @@ function expectedPlan(recurrence: Recurrence, firstMs: number, nowMs: number): M
   };
 }
 
-const misfireOf: fc.Arbitrary<MisfirePolicy> = fc.record({
+const misfirePolicies: fc.Arbitrary<MisfirePolicy> = fc.record({
   mode: fc.constantFrom("skip" as const, "once" as const, "all" as const),
   withinMs: fc.constantFrom(0, 1, 50, 60_000, 3_600_000, dayMs),
   max: fc.constantFrom(1, 2, 3, 10, 1_000),
@@ -122,7 +128,7 @@ test("fixed-delay and one-time timers have only their pending occurrence", () =>
   for (const recurrence of [delay, once]) {
     assert.is(nextOccurrence(recurrence, 5_000), undefined);
     assert.is(previousOccurrence(recurrence, 90_000, 5_300), 5_300);
-    assert.equal(passedUntil(recurrence, 5_300, 90_000), { firstAtMs: 5_300, lastAtMs: 5_300, count: 1 });
+    assert.equal(occurrencesUntil(recurrence, 5_300, 90_000), { firstAtMs: 5_300, lastAtMs: 5_300, count: 1 });
   }
 });
 
@@ -136,7 +142,7 @@ test("restartMs() is one period from now for a fixed delay, and 0 for any other 
 test("next, previous, and count all skip occurrences that already ran early", () => {
   const rules = [every(60_000, baseMs), cron("*/7 * * * *", "UTC"), cron("30 1 * * *", "Saving")];
   for (const rule of rules) {
-    const all = listed(rule, nextOccurrence(rule, baseMs) as number, baseMs + 9 * dayMs);
+    const all = listOccurrences(rule, nextOccurrence(rule, baseMs) as number, baseMs + 9 * dayMs);
     for (const [from, to] of [
       [3, 3],
       [2, 5],
@@ -183,12 +189,12 @@ test("interval occurrences match the reference implementation for any anchor and
       fc.nat(2_000),
       (anchorMs, everyMs, first, span) => {
         const recurrence = every(everyMs, anchorMs);
-        const times = listed(recurrence, first, first + span);
+        const times = listOccurrences(recurrence, first, first + span);
         const passed = times.filter((at) => at <= first + span);
         assert.is(nextOccurrence(recurrence, first), times[1]);
         assert.is(previousOccurrence(recurrence, first + span + 1, first), passed.at(-1));
         assert.is(countOccurrences(recurrence, first, passed.at(-1) as number), passed.length);
-        assert.equal(passedUntil(recurrence, first, first + span).count, passed.length);
+        assert.equal(occurrencesUntil(recurrence, first, first + span).count, passed.length);
       },
     ),
     { numRuns: 2_000, includeErrorInReport: true },
@@ -224,7 +230,7 @@ test("plans misfires for a 10 s interval under each policy", () => {
 test("interval misfire plans match the reference implementation", () => {
   fc.assert(
     fc.property(
-      misfireOf,
+      misfirePolicies,
       fc.nat(200_000),
       fc.constantFrom(10, 999, 7_000, 60_000),
       fc.nat(200_000),
@@ -242,7 +248,7 @@ test("interval misfire plans match the reference implementation", () => {
 test("cron misfire plans match the reference implementation, including across DST transitions", () => {
   fc.assert(
     fc.property(
-      misfireOf,
+      misfirePolicies,
       fc.constantFrom(...expressions),
       fc.constantFrom("UTC", "Saving"),
       fc.nat(10 * 86_400),
@@ -253,8 +259,8 @@ test("cron misfire plans match the reference implementation, including across DS
         fc.pre(first !== undefined);
         const nowMs = first + lateSeconds * 1_000;
         assert.equal(planMisfires(recurrence, first, nowMs), expectedPlan(recurrence, first, nowMs));
-        const due = listed(recurrence, first, nowMs).filter((at) => at <= nowMs);
-        assert.equal(passedUntil(recurrence, first, nowMs), {
+        const due = listOccurrences(recurrence, first, nowMs).filter((at) => at <= nowMs);
+        assert.equal(occurrencesUntil(recurrence, first, nowMs), {
           firstAtMs: first,
           lastAtMs: due.at(-1),
           count: due.length,
@@ -277,17 +283,17 @@ test("plans a long backlog in `all` mode without rescanning it for every run", (
   const recurrence = cron("* * * * * *", "UTC", misfire);
   const cronRule = recurrence.cron;
   if (cronRule === undefined) throw new Error("Expected a compiled cron expression");
-  let asked = 0;
+  let callCount = 0;
   const counting: Recurrence = {
     ...recurrence,
     cron: {
       ...cronRule,
       next: (afterMs: number) => {
-        asked += 1;
+        callCount += 1;
         return cronRule.next(afterMs);
       },
       prev: (beforeMs: number) => {
-        asked += 1;
+        callCount += 1;
         return cronRule.prev(beforeMs);
       },
       count: (afterMs: number, untilMs: number) => cronRule.count(afterMs, untilMs),
@@ -296,11 +302,11 @@ test("plans a long backlog in `all` mode without rescanning it for every run", (
   const nowMs = baseMs + 100_000_000;
   let plan = planMisfires(counting, baseMs, nowMs);
   assert.is(plan.runAtMs, nowMs - 999_000);
-  assert.ok(asked <= 1_010, `${asked}`);
-  asked = 0;
+  assert.ok(callCount <= 1_010, `${callCount}`);
+  callCount = 0;
   for (let runs = 0; runs < 999; runs++) plan = planMisfires(counting, plan.nextAtMs, nowMs);
   assert.is(plan.runAtMs, nowMs);
-  assert.ok(asked <= 6 * 999, `${asked}`);
+  assert.ok(callCount <= 6 * 999, `${callCount}`);
 });
 
 test("jitter is bounded, and is either stable per timer or varies per occurrence", () => {

@@ -4,7 +4,7 @@ import { definitionKey, encodeDefinition } from "../../../src/core/model/definit
 import { Kind } from "../../../src/core/model/record.ts";
 import { noRetry } from "../../../src/core/model/retry.ts";
 import { jitterMs } from "../../../src/core/plan/recurrence.ts";
-import { missedBefore, type Planning, planSchedule } from "../../../src/core/plan/schedule-plan.ts";
+import { missedBefore, type PlanContext, planSchedule } from "../../../src/core/plan/schedule-plan.ts";
 import { Zones } from "../../../src/core/time/zone.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { cronOf, definitionOf, StateLab } from "../../support/state-lab.ts";
@@ -15,10 +15,10 @@ const recurrences = new Recurrences(new Zones({ canonicalName: (zone) => zone, o
 
 /** Applies schedule plans to a state, the way the engine and `kron timer add` do. */
 class Lab extends StateLab {
-  plan(definition: TimerDefinition, payload?: unknown, askedAtMs = this.atMs) {
+  plan(definition: TimerDefinition, payload?: unknown, requestedAtMs = this.atMs) {
     const atMs = definition.schedule.kind === "at" ? 90_000 : undefined;
     const key = definitionKey(definition);
-    const request = { id: "a", definition, key, atMs, payload, askedAtMs, isDeclared: true };
+    const request = { id: "a", definition, key, atMs, payload, requestedAtMs, isDeclared: true };
     return planSchedule(this.planning, request, encodeDefinition(definition));
   }
 
@@ -30,7 +30,7 @@ class Lab extends StateLab {
     return this.nextAtMs("a");
   }
 
-  get planning(): Planning {
+  get planning(): PlanContext {
     return { state: this.state, recurrences, nowMs: this.atMs };
   }
 }
@@ -63,7 +63,7 @@ test("a new schedule starts from now, after the old one's due occurrences are re
   const plan = lab.plan(definitionOf({ schedule: { kind: "every", everyMs: 2_000 } }));
   assert.equal(plan?.missed, [Kind.RUN_MISSED, lab.reference("a"), 11_000, 13_000, 3, 14_000, "updated"]);
   assert.is(lab.schedule(definitionOf({ schedule: { kind: "every", everyMs: 2_000 } })), 15_500);
-  assert.is(missedBefore(lab.planning, lab.slot("a"), "cancelled"), undefined);
+  assert.is(missedBefore(lab.planning, lab.timerIndex("a"), "cancelled"), undefined);
 });
 
 test("an occurrence isn't missed while jitter is still delaying it", () => {
@@ -71,9 +71,9 @@ test("an occurrence isn't missed while jitter is still delaying it", () => {
   const dueMs = lab.schedule(definitionOf({ jitterMs: 900 }));
   const jitter = jitterMs(definitionOf({ jitterMs: 900 }), "a", dueMs);
   lab.atMs = dueMs + jitter - 1;
-  assert.is(missedBefore(lab.planning, lab.slot("a"), "paused"), undefined);
+  assert.is(missedBefore(lab.planning, lab.timerIndex("a"), "paused"), undefined);
   lab.atMs += 1;
-  assert.ok(missedBefore(lab.planning, lab.slot("a"), "paused"));
+  assert.ok(missedBefore(lab.planning, lab.timerIndex("a"), "paused"));
 });
 
 test("a fixed delay changed during a run waits for that run to finish", () => {

@@ -9,7 +9,7 @@ import {
   type Mark,
   optionChanges,
   planSync,
-  type RecordedTimer,
+  type StoredTimer,
   type SyncInput,
   type SyncStep,
 } from "../../../src/core/plan/sync-plan.ts";
@@ -24,16 +24,16 @@ function declare(id: string, options: ScheduleOptions): DeclaredTimer {
   return { id, definition, atMs, payload };
 }
 
-function recorded(id: string, options: ScheduleOptions, anchorMs = 0): RecordedTimer {
+function recorded(id: string, options: ScheduleOptions, anchorMs = 0): StoredTimer {
   const { definition, atMs, payload } = parseScheduleOptions(id, { command: ["true"], ...options }, () => undefined);
   return { id, definition, anchorMs: atMs ?? anchorMs, payload };
 }
 
-function marked(timer: RecordedTimer | DeclaredTimer): Mark {
+function marked(timer: StoredTimer | DeclaredTimer): Mark {
   return { settled: fingerprint(timer.definition, "anchorMs" in timer ? timer.anchorMs : timer.atMs) };
 }
 
-function plan(input: Partial<SyncInput> & { readonly there?: readonly RecordedTimer[] }): SyncStep[] {
+function plan(input: Partial<SyncInput> & { readonly there?: readonly StoredTimer[] }): SyncStep[] {
   return planSync({
     declared: [],
     marks: new Map(),
@@ -113,16 +113,16 @@ test("detects changes to at and payload, and treats an HTTP body as a single opt
 });
 
 test("prunes an undeclared timer only on request, and only if sync owns it and it's unmodified", () => {
-  const mine = recorded("a", every);
+  const owned = recorded("a", every);
   const other = recorded("a", { every: "2h" });
-  const marks = new Map([["a", marked(mine)]]);
-  assert.equal(plan({ there: [mine], marks }), [{ kind: "keep", id: "a", why: "not-asked" }]);
-  assert.equal(plan({ there: [mine], marks, prune: true }), [{ kind: "prune", id: "a" }]);
+  const marks = new Map([["a", marked(owned)]]);
+  assert.equal(plan({ there: [owned], marks }), [{ kind: "keep", id: "a", why: "not-asked" }]);
+  assert.equal(plan({ there: [owned], marks, prune: true }), [{ kind: "prune", id: "a" }]);
   assert.equal(plan({ there: [other], marks, prune: true }), [{ kind: "keep", id: "a", why: "changed-since" }]);
   assert.equal(plan({ there: [], marks, prune: true }), [{ kind: "forget", id: "a" }]);
-  assert.equal(plan({ there: [mine], prune: true }), [], "the timer has no mark");
-  const pending = new Map([["a", { pending: marked(mine).settled ?? "" }]]);
-  assert.equal(plan({ there: [mine], marks: pending, prune: true }), [{ kind: "prune", id: "a" }]);
+  assert.equal(plan({ there: [owned], prune: true }), [], "the timer has no mark");
+  const pending = new Map([["a", { pending: marked(owned).settled ?? "" }]]);
+  assert.equal(plan({ there: [owned], marks: pending, prune: true }), [{ kind: "prune", id: "a" }]);
 });
 
 test("rejects a timer that has a callback or belongs to another config file", () => {
@@ -182,7 +182,7 @@ test("fingerprints distinguish definitions and instants, and are stable", () => 
 
 const ids: readonly string[] = ["a", "b", "c", "d"];
 const choices: readonly ScheduleOptions[] = [every, { every: "2h" }, { cron: "@daily" }, { ...every, payload: [1] }];
-const worlds = fc.record({
+const scenarios = fc.record({
   wanted: fc.subarray([...ids]),
   there: fc.subarray([...ids]),
   markedIds: fc.subarray([...ids]),
@@ -192,7 +192,7 @@ const worlds = fc.record({
 
 test("applying a plan creates the declared timers, and a second plan changes nothing", () => {
   fc.assert(
-    fc.property(worlds, ({ wanted, there, markedIds, options, prune }) => {
+    fc.property(scenarios, ({ wanted, there, markedIds, options, prune }) => {
       const option = (at: number): ScheduleOptions => options[at] ?? every;
       const declared = wanted.map((id) => declare(id, option(ids.indexOf(id))));
       const before = there.map((id) => recorded(id, option(4 + ids.indexOf(id))));

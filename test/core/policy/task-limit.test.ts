@@ -1,16 +1,16 @@
 import { equal, is, throws } from "uvu/assert";
 import { scopedId } from "../../../src/core/model/ids.ts";
-import { countedAs, formatRate, isTaskLimit, readTaskLimit } from "../../../src/core/policy/task-limit.ts";
+import { formatRate, isTaskLimit, parseTaskLimit, rateLimitKey } from "../../../src/core/policy/task-limit.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("task limit options");
 
 test("parses a task's concurrency and rate options", () => {
-  is(readTaskLimit("mail", {}), undefined);
-  equal(readTaskLimit("mail", { concurrency: 2 }), ["mail", 2, 0, 0]);
-  equal(readTaskLimit("mail", { rate: " 10 / 1m 30s" }), ["mail", 0, 10, 90_000]);
-  equal(readTaskLimit("mail", { rate: "10/ h " }), ["mail", 0, 10, 3_600_000]);
-  equal(readTaskLimit("mail", { concurrency: 10_000, rate: "10000/1ms" }), ["mail", 10_000, 10_000, 1]);
+  is(parseTaskLimit("mail", {}), undefined);
+  equal(parseTaskLimit("mail", { concurrency: 2 }), ["mail", 2, 0, 0]);
+  equal(parseTaskLimit("mail", { rate: " 10 / 1m 30s" }), ["mail", 0, 10, 90_000]);
+  equal(parseTaskLimit("mail", { rate: "10/ h " }), ["mail", 0, 10, 3_600_000]);
+  equal(parseTaskLimit("mail", { concurrency: 10_000, rate: "10000/1ms" }), ["mail", 10_000, 10_000, 1]);
 });
 
 test("rejects invalid limits", () => {
@@ -21,13 +21,13 @@ test("rejects invalid limits", () => {
     [{ rate: "10001/1m" }, /the count in rate to be/],
     [{ rate: "10/0ms" }, /rate/],
   ] as const) {
-    throws(() => readTaskLimit("mail", options), message);
+    throws(() => parseTaskLimit("mail", options), message);
   }
 });
 
 test("formatRate() output parses back to the same rate", () => {
   is(formatRate(10, 90_000), "10/1m30s");
-  equal(readTaskLimit("mail", { rate: formatRate(3, 3_600_000) }), ["mail", 0, 3, 3_600_000]);
+  equal(parseTaskLimit("mail", { rate: formatRate(3, 3_600_000) }), ["mail", 0, 3, 3_600_000]);
 });
 
 test("isTaskLimit() validates limits received from another process", () => {
@@ -45,9 +45,9 @@ test("isTaskLimit() validates limits received from another process", () => {
 });
 
 test("counts each tenant's workers against a separate limit", () => {
-  is(countedAs("mail", undefined), "mail");
-  is(countedAs("mail", { id: "w" }), "mail");
-  is(countedAs("mail", { id: scopedId("acme", "w") }), scopedId("acme", "mail"));
+  is(rateLimitKey("mail", undefined), "mail");
+  is(rateLimitKey("mail", { id: "w" }), "mail");
+  is(rateLimitKey("mail", { id: scopedId("acme", "w") }), scopedId("acme", "mail"));
 });
 
 test.run();

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { LivedTime, leapLastsMs } from "../../../src/core/state/clock-history.ts";
+import { ClockHistory, stepConfirmMs } from "../../../src/core/state/clock-history.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("clock history");
@@ -9,37 +9,37 @@ const hourMs = 60 * minuteMs;
 const dayMs = 24 * hourMs;
 
 /** Creates a history that starts at `dayMs`. */
-function begun(): LivedTime {
-  const lived = new LivedTime();
-  lived.leap(0, dayMs);
-  return lived;
+function createHistory(): ClockHistory {
+  const history = new ClockHistory();
+  history.recordStep(0, dayMs);
+  return history;
 }
 
 test("a clock step starts a new span, unless it lands in or near the current one", () => {
-  const lived = begun();
-  lived.leap(dayMs + hourMs, dayMs + hourMs + minuteMs - 1);
-  lived.leap(dayMs + hourMs, dayMs + 5);
-  assert.equal(lived.spans, [{ fromMs: dayMs, toMs: dayMs + hourMs }]);
-  lived.leap(dayMs + 10, dayMs + hourMs + minuteMs);
-  assert.equal(lived.spans, [
+  const history = createHistory();
+  history.recordStep(dayMs + hourMs, dayMs + hourMs + minuteMs - 1);
+  history.recordStep(dayMs + hourMs, dayMs + 5);
+  assert.equal(history.spans, [{ fromMs: dayMs, toMs: dayMs + hourMs }]);
+  history.recordStep(dayMs + 10, dayMs + hourMs + minuteMs);
+  assert.equal(history.spans, [
     { fromMs: dayMs, toMs: dayMs + hourMs },
     { fromMs: dayMs + hourMs + minuteMs, toMs: dayMs + hourMs + minuteMs },
   ]);
 });
 
 test("an empty history treats all earlier time as elapsed", () => {
-  const lived = new LivedTime();
-  lived.leap(5 * dayMs, 4 * dayMs);
-  assert.equal(lived.spans, [{ fromMs: 0, toMs: 5 * dayMs }]);
+  const history = new ClockHistory();
+  history.recordStep(5 * dayMs, 4 * dayMs);
+  assert.equal(history.spans, [{ fromMs: 0, toMs: 5 * dayMs }]);
 });
 
 test("hasReturned is true only when a backward step undoes an earlier forward step", () => {
-  const hasReturned = (...leaps: (readonly [beforeMs: number, atMs: number])[]): boolean => {
+  const hasReturned = (...steps: (readonly [beforeMs: number, atMs: number])[]): boolean => {
     const baseMs = Date.parse("2026-01-01T00:00:00Z");
-    const lived = new LivedTime();
-    lived.leap(0, baseMs);
-    for (const [beforeMs, atMs] of leaps) lived.leap(baseMs + beforeMs, baseMs + atMs);
-    return lived.hasReturned;
+    const history = new ClockHistory();
+    history.recordStep(0, baseMs);
+    for (const [beforeMs, atMs] of steps) history.recordStep(baseMs + beforeMs, baseMs + atMs);
+    return history.hasReturned;
   };
   const ahead = [hourMs, 9 * dayMs] as const;
   assert.is(hasReturned(ahead, [9 * dayMs + hourMs, 2 * hourMs]), true);
@@ -54,48 +54,48 @@ test("hasReturned is true only when a backward step undoes an earlier forward st
     false,
     "earlier than the start of the log",
   );
-  assert.equal([hasReturned(), new LivedTime().hasReturned], [false, false]);
+  assert.equal([hasReturned(), new ClockHistory().hasReturned], [false, false]);
 });
 
 test("a forward step of a day or more isn't trusted until it has lasted a minute", () => {
-  assert.is(new LivedTime().settledMs(0, 5 * dayMs), 5 * dayMs);
-  const lived = begun();
-  assert.is(lived.settledMs(dayMs, dayMs + 5), dayMs + 5);
-  assert.is(lived.settledMs(dayMs, 2 * dayMs - 1), 2 * dayMs - 1);
-  assert.is(lived.settledMs(dayMs, 2 * dayMs), dayMs, "the step hasn't been recorded yet");
-  lived.leap(dayMs + 7, 2 * dayMs);
-  assert.is(lived.settledMs(2 * dayMs, 2 * dayMs + 5), 2 * dayMs + 5, "the step is less than a day");
-  lived.leap(2 * dayMs + 7, 9 * dayMs);
-  assert.is(lived.settledMs(9 * dayMs, 9 * dayMs + leapLastsMs - 1), 2 * dayMs + 7);
-  assert.is(lived.settledMs(9 * dayMs, 9 * dayMs + leapLastsMs), 9 * dayMs + leapLastsMs);
+  assert.is(new ClockHistory().trustedNowMs(0, 5 * dayMs), 5 * dayMs);
+  const history = createHistory();
+  assert.is(history.trustedNowMs(dayMs, dayMs + 5), dayMs + 5);
+  assert.is(history.trustedNowMs(dayMs, 2 * dayMs - 1), 2 * dayMs - 1);
+  assert.is(history.trustedNowMs(dayMs, 2 * dayMs), dayMs, "the step hasn't been recorded yet");
+  history.recordStep(dayMs + 7, 2 * dayMs);
+  assert.is(history.trustedNowMs(2 * dayMs, 2 * dayMs + 5), 2 * dayMs + 5, "the step is less than a day");
+  history.recordStep(2 * dayMs + 7, 9 * dayMs);
+  assert.is(history.trustedNowMs(9 * dayMs, 9 * dayMs + stepConfirmMs - 1), 2 * dayMs + 7);
+  assert.is(history.trustedNowMs(9 * dayMs, 9 * dayMs + stepConfirmMs), 9 * dayMs + stepConfirmMs);
 });
 
 test("a step that was reverted within a minute doesn't make the same step trusted later", () => {
   for (const [lastedMs, settledMs] of [
-    [leapLastsMs - 1, dayMs + hourMs],
-    [leapLastsMs, 9 * dayMs + hourMs],
+    [stepConfirmMs - 1, dayMs + hourMs],
+    [stepConfirmMs, 9 * dayMs + hourMs],
   ] as const) {
-    const lived = begun();
-    lived.leap(dayMs, 9 * dayMs);
-    lived.leap(9 * dayMs + lastedMs, dayMs + 5 * minuteMs);
-    lived.leap(dayMs + hourMs, 9 * dayMs + hourMs);
-    assert.is(lived.settledMs(9 * dayMs + hourMs, 9 * dayMs + hourMs), settledMs);
+    const history = createHistory();
+    history.recordStep(dayMs, 9 * dayMs);
+    history.recordStep(9 * dayMs + lastedMs, dayMs + 5 * minuteMs);
+    history.recordStep(dayMs + hourMs, 9 * dayMs + hourMs);
+    assert.is(history.trustedNowMs(9 * dayMs + hourMs, 9 * dayMs + hourMs), settledMs);
   }
 });
 
 test("merges the closest spans when there are too many, but never the latest two", () => {
-  const lived = begun();
-  for (let n = 2; n <= 40; n++) lived.leap(n * dayMs - hourMs - n * minuteMs, n * dayMs);
-  assert.is(lived.spans.length, 16);
-  assert.equal(lived.spans.slice(-2), [
+  const history = createHistory();
+  for (let n = 2; n <= 40; n++) history.recordStep(n * dayMs - hourMs - n * minuteMs, n * dayMs);
+  assert.is(history.spans.length, 16);
+  assert.equal(history.spans.slice(-2), [
     { fromMs: 39 * dayMs, toMs: 40 * dayMs - hourMs - 40 * minuteMs },
     { fromMs: 40 * dayMs, toMs: 40 * dayMs },
   ]);
   // The oldest gaps were the shortest.
-  assert.equal(lived.spans[0], { fromMs: dayMs, toMs: 26 * dayMs - hourMs - 26 * minuteMs });
-  const copy = new LivedTime();
-  copy.restore(lived.spans);
-  assert.equal(copy.spans, lived.spans);
+  assert.equal(history.spans[0], { fromMs: dayMs, toMs: 26 * dayMs - hourMs - 26 * minuteMs });
+  const copy = new ClockHistory();
+  copy.restore(history.spans);
+  assert.equal(copy.spans, history.spans);
 });
 
 test.run();

@@ -17,17 +17,17 @@ test("set() grows the column and keeps its values", () => {
   column.set(64, 2 ** 53);
   column.set(100_000, -1);
   assert.equal(
-    [63, 64, 65, 100_000].map((slot) => column.get(slot)),
+    [63, 64, 65, 100_000].map((index) => column.get(index)),
     [1.5, 2 ** 53, 0, -1],
   );
 });
 
 test("behaves like a map across chunks", () => {
   const kind = fc.constantFrom(floatColumn, wordColumn, byteColumn);
-  const slot = fc.oneof(fc.nat(200), fc.nat(70_000));
+  const index = fc.oneof(fc.nat(200), fc.nat(70_000));
   fc.assert(
-    fc.property(kind, fc.array(fc.tuple(slot, fc.nat(3)), { maxLength: 60 }), (makeColumn, steps) => {
-      const column = makeColumn();
+    fc.property(kind, fc.array(fc.tuple(index, fc.nat(3)), { maxLength: 60 }), (createColumn, steps) => {
+      const column = createColumn();
       const model = new Map<number, number>();
       for (const [at, value] of steps) {
         column.set(at, value);
@@ -54,8 +54,8 @@ test("sets cells on both sides of every growth and chunk boundary", () => {
 });
 
 test("setAll() writes a range into an existing, grown, or new chunk", () => {
-  for (const [column, first] of [floatColumn(), wordColumn(), byteColumn()].flatMap((one) =>
-    [0, 32, 96, 16_352, 40_000].map((slot) => [one, slot] as const),
+  for (const [column, first] of [floatColumn(), wordColumn(), byteColumn()].flatMap((column) =>
+    [0, 32, 96, 16_352, 40_000].map((index) => [column, index] as const),
   )) {
     column.setAll(first, Float64Array.of(9, 1, 0, 3, 9), 1, 4);
     assert.equal(
@@ -69,7 +69,7 @@ test("setAll() writes a range into an existing, grown, or new chunk", () => {
 test("zeros and sparse values use almost no memory", () => {
   const before = process.memoryUsage().arrayBuffers;
   const column = floatColumn();
-  for (let slot = 0; slot < 1_000_000; slot++) column.set(slot, 0);
+  for (let index = 0; index < 1_000_000; index++) column.set(index, 0);
   column.set(999_999, 1);
   assert.ok(process.memoryUsage().arrayBuffers - before < 1_000_000);
   column.set(999_999, 0);

@@ -51,11 +51,11 @@ test("changes from a failed checkpoint carry over to the next, minus definitions
   table.dropUser(written);
   const [fresh, dropped] = [table.addUser(cronOf("* * * * *")), table.addUser(cronOf("@reboot"))];
   const taken = table.takeChanges();
-  assert.equal([taken.fresh.map(([number]) => number), taken.gone], [[fresh, dropped], [written]]);
+  assert.equal([taken.added.map(([number]) => number), taken.removed], [[fresh, dropped], [written]]);
   table.dropUser(dropped);
   table.returnChanges(taken);
   const again = table.takeChanges();
-  assert.equal([again.fresh.map(([number]) => number), again.gone], [[fresh], [dropped, written]]);
+  assert.equal([again.added.map(([number]) => number), again.removed], [[fresh], [dropped, written]]);
   assert.is(table.usersOf(kept), 1);
 });
 

@@ -10,7 +10,7 @@ const test = suite("state digest");
 
 /** Creates a state with timers and runs in a variety of states. */
 function busyLab(): StateLab {
-  const lab = new StateLab({ retiredMax: 2 });
+  const lab = new StateLab({ maxRetired: 2 });
   lab.do([Kind.RUNTIME_STARTED, "boot-1"]);
   for (const id of ["x", "y", "z"]) lab.do([Kind.TIMER_CANCELLED, lab.create(id, onceOf(), 11_000)]);
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 11_000, { b: [1, "2"], a: null });
@@ -61,7 +61,7 @@ function changeFailure(lab: StateLab, change: Partial<AttemptRecord>): void {
 }
 
 test("covers every part of the state", () => {
-  const slot = (lab: StateLab): number => lab.slot("a");
+  const timerIndex = (lab: StateLab): number => lab.timerIndex("a");
   const runOf = (lab: StateLab): Run => [...lab.state.runs.values()][0] as Run;
   const changes: ((lab: StateLab) => unknown)[] = [
     ({ state }) => (state.appliedIndex += 1),
@@ -71,13 +71,13 @@ test("covers every part of the state", () => {
     ({ state }) => (state.atMs += 1),
     ({ state }) => (state.boot += "x"),
     ({ state }) => (state.isRunning = false),
-    (lab) => lab.state.timers.payloads.set(slot(lab), { b: [1, 2], a: null }),
-    (lab) => lab.state.timers.noteRetry(slot(lab), 1),
-    (lab) => lab.state.timers.deadCount.add(slot(lab), 1),
-    (lab) => lab.state.timers.revision.add(slot(lab), 1),
-    (lab) => lab.state.timers.remove([lab.slot("c")]),
+    (lab) => lab.state.timers.payloads.set(timerIndex(lab), { b: [1, 2], a: null }),
+    (lab) => lab.state.timers.recordRetry(timerIndex(lab), 1),
+    (lab) => lab.state.timers.deadCount.add(timerIndex(lab), 1),
+    (lab) => lab.state.timers.revision.add(timerIndex(lab), 1),
+    (lab) => lab.state.timers.remove([lab.timerIndex("c")]),
     (lab) => lab.state.timers.insert("new"),
-    (lab) => lab.state.timers.historyCount.add(slot(lab), 1),
+    (lab) => lab.state.timers.historyCount.add(timerIndex(lab), 1),
     (lab) => lab.state.definitions.addUser(definitionOf()),
     (lab) => lab.state.definitions.addUser(onceOf()),
     (lab) => (runOf(lab).retryAtMs += 1),
@@ -144,9 +144,9 @@ test("ignores key order, and treats -0 as 0 and undefined as null", () => {
 test("rarely collides, and is stable across a JSON round trip", () => {
   const seen = new Set<string>();
   const lab = new StateLab();
-  const slot = lab.create("a", definitionOf(), 11_000);
+  const timerIndex = lab.create("a", definitionOf(), 11_000);
   for (let n = 0; n < 20_000; n++) {
-    lab.state.timers.payloads.set(slot, n);
+    lab.state.timers.payloads.set(timerIndex, n);
     seen.add(digest(lab.state));
   }
   assert.is(seen.size, 20_000);

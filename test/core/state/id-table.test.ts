@@ -13,14 +13,14 @@ const decoder = new TextDecoder();
 test("maps IDs to indexes and back until they're removed", () => {
   const table = new IdTable();
   table.insert(5, "reports:daily");
-  assert.is(table.slotOf("reports:daily"), 5);
+  assert.is(table.indexOf("reports:daily"), 5);
   assert.is(table.idOf(5), "reports:daily");
   assert.ok(table.has(5));
   assert.is(table.size, 1);
   for (const other of ["reports:dail", "reports:daily ", "", "a".repeat(256)])
-    assert.is(table.slotOf(other), undefined);
+    assert.is(table.indexOf(other), undefined);
   table.remove([5]);
-  assert.is(table.slotOf("reports:daily"), undefined);
+  assert.is(table.indexOf("reports:daily"), undefined);
   assert.is(table.idOf(5), undefined);
   assert.not.ok(table.has(5));
   assert.is(table.size, 0);
@@ -29,20 +29,22 @@ test("maps IDs to indexes and back until they're removed", () => {
 test("partBefore() returns the prefix before a separator", () => {
   const table = new IdTable();
   const mark = encoder.encode("␟");
-  for (const [slot, id] of ["acme␟report", "report", "žurnāls␟a␟b", "x␞␟", "␞"].entries()) table.insert(slot, id);
-  const parts = [0, 1, 2, 3, 4, 5].map((slot) => table.partBefore(slot, viewOf(mark)));
+  for (const [timerIndex, id] of ["acme␟report", "report", "žurnāls␟a␟b", "x␞␟", "␞"].entries())
+    table.insert(timerIndex, id);
+  const parts = [0, 1, 2, 3, 4, 5].map((timerIndex) => table.partBefore(timerIndex, viewOf(mark)));
   assert.equal(parts, ["acme", undefined, "žurnāls", "x␞", undefined, undefined]);
 });
 
 test("idOf() never returns a stale cached ID", () => {
   const table = new IdTable();
   // These two indexes share an entry in the string cache.
-  const slots = [3, 2_051];
+  const timerIndexes = [3, 2_051];
   for (const name of ["first", "second"]) {
-    for (const slot of slots) table.insert(slot, `${name}-${slot}`);
-    for (const slot of [...slots, ...slots, 2_051]) assert.is(table.idOf(slot), `${name}-${slot}`);
-    table.remove(slots);
-    for (const slot of slots) assert.is(table.idOf(slot), undefined);
+    for (const timerIndex of timerIndexes) table.insert(timerIndex, `${name}-${timerIndex}`);
+    for (const timerIndex of [...timerIndexes, ...timerIndexes, 2_051])
+      assert.is(table.idOf(timerIndex), `${name}-${timerIndex}`);
+    table.remove(timerIndexes);
+    for (const timerIndex of timerIndexes) assert.is(table.idOf(timerIndex), undefined);
   }
 });
 
@@ -52,7 +54,7 @@ test("reads and writes IDs as bytes", () => {
   table.restore(2, viewOf(bytes), 2, bytes.length - 2);
   assert.ok(table.linkRestored(3));
   assert.is(table.idOf(2), "žurnāls 📅");
-  assert.is(table.slotOf("žurnāls 📅"), 2);
+  assert.is(table.indexOf("žurnāls 📅"), 2);
   assert.is(table.byteLengthOf(2), bytes.length - 4);
   assert.is(table.byteLengthOf(3), 0);
   const copy = new Uint8Array(bytes.length);
@@ -66,14 +68,14 @@ test("inserts an ID correctly after a failed lookup, whatever is looked up in be
   const table = new IdTable();
   table.insert(0, "held");
   for (const between of ["held", "other", "x".repeat(300)]) {
-    const slot = table.size;
-    assert.is(table.slotOf(`new-${slot}`), undefined);
-    table.slotOf(between);
-    table.insert(slot, `new-${slot}`);
-    assert.is(table.slotOf(`new-${slot}`), slot);
-    assert.is(table.idOf(slot), `new-${slot}`);
+    const timerIndex = table.size;
+    assert.is(table.indexOf(`new-${timerIndex}`), undefined);
+    table.indexOf(between);
+    table.insert(timerIndex, `new-${timerIndex}`);
+    assert.is(table.indexOf(`new-${timerIndex}`), timerIndex);
+    assert.is(table.idOf(timerIndex), `new-${timerIndex}`);
   }
-  for (let time = 0; time < 2; time++) assert.is(table.slotOf("twice"), undefined);
+  for (let time = 0; time < 2; time++) assert.is(table.indexOf("twice"), undefined);
   table.insert(7, "twice");
   assert.throws(() => table.insert(8, "twice"), /ID is new/);
 });
@@ -86,11 +88,11 @@ test("asserts on an invalid ID or index, and leaves the table unchanged", () => 
   assert.throws(() => table.insert(1, ""), /1 to 255 bytes/);
   assert.throws(() => table.insert(1, "ā".repeat(128)), /1 to 255 bytes/);
   assert.throws(() => table.insert(1, "a".repeat(256)), /at most 255/);
-  for (const slot of [-1, 0.5, 2 ** 24]) assert.throws(() => table.insert(slot, "c"), /below 2\^24/);
+  for (const timerIndex of [-1, 0.5, 2 ** 24]) assert.throws(() => table.insert(timerIndex, "c"), /below 2\^24/);
   assert.throws(() => table.remove([1]), /index is in use/);
   assert.is(table.size, 1);
   table.insert(2 ** 24 - 1, "a".repeat(255));
-  assert.is(table.slotOf("a".repeat(255)), 2 ** 24 - 1);
+  assert.is(table.indexOf("a".repeat(255)), 2 ** 24 - 1);
 });
 
 test("behaves like a map under random inserts and removals", () => {
@@ -99,23 +101,24 @@ test("behaves like a map under random inserts and removals", () => {
     fc.property(fc.array(fc.tuple(fc.nat(40), text), { maxLength: 300, size: "max" }), (steps) => {
       const table = new IdTable();
       const model = new Map<string, number>();
-      const slots = new Map<number, string>();
-      for (const [slot, id] of steps) {
-        const held = slots.get(slot);
+      const timerIndexes = new Map<number, string>();
+      for (const [timerIndex, id] of steps) {
+        const held = timerIndexes.get(timerIndex);
         if (held !== undefined) {
-          table.remove([slot]);
-          slots.delete(slot);
+          table.remove([timerIndex]);
+          timerIndexes.delete(timerIndex);
           model.delete(held);
         } else if (!model.has(id)) {
-          table.insert(slot, id);
-          slots.set(slot, id);
-          model.set(id, slot);
+          table.insert(timerIndex, id);
+          timerIndexes.set(timerIndex, id);
+          model.set(id, timerIndex);
         }
         assert.is(table.size, model.size);
-        assert.is(table.slotOf(id), model.get(id));
+        assert.is(table.indexOf(id), model.get(id));
       }
-      for (let slot = 0; slot <= 40; slot++) assert.is(table.idOf(slot), slots.get(slot));
-      for (const [id, slot] of model) assert.is(table.slotOf(id), slot);
+      for (let timerIndex = 0; timerIndex <= 40; timerIndex++)
+        assert.is(table.idOf(timerIndex), timerIndexes.get(timerIndex));
+      for (const [id, timerIndex] of model) assert.is(table.indexOf(id), timerIndex);
     }),
     { numRuns: 200, includeErrorInReport: true },
   );
@@ -124,29 +127,32 @@ test("behaves like a map under random inserts and removals", () => {
 test("garbage stays proportional to live data as 100,000 IDs churn", () => {
   const table = new IdTable();
   const count = 100_000;
-  const name = (slot: number, round: number): string => `timer-${round}-${slot}`.padEnd(8 + (slot % 60), ".");
-  for (let slot = 0; slot < count; slot++) table.insert(slot, name(slot, 0));
+  const name = (timerIndex: number, round: number): string =>
+    `timer-${round}-${timerIndex}`.padEnd(8 + (timerIndex % 60), ".");
+  for (let timerIndex = 0; timerIndex < count; timerIndex++) table.insert(timerIndex, name(timerIndex, 0));
   const full = table.textBytes;
   for (let round = 1; round <= 3; round++) {
-    for (let slot = 0; slot < count; slot++) {
-      if (slot % 7 === 0) continue;
-      table.remove([slot]);
-      table.insert(slot, name(slot, round));
+    for (let timerIndex = 0; timerIndex < count; timerIndex++) {
+      if (timerIndex % 7 === 0) continue;
+      table.remove([timerIndex]);
+      table.insert(timerIndex, name(timerIndex, round));
     }
     assert.ok(table.textBytes < full * 2.1, `${table.textBytes} bytes after ${full}`);
   }
-  for (let slot = 0; slot < count; slot++) {
-    const id = name(slot, slot % 7 === 0 ? 0 : 3);
-    if (table.slotOf(id) !== slot || table.idOf(slot) !== id) assert.unreachable(`index ${slot} lost its ID`);
+  for (let timerIndex = 0; timerIndex < count; timerIndex++) {
+    const id = name(timerIndex, timerIndex % 7 === 0 ? 0 : 3);
+    if (table.indexOf(id) !== timerIndex || table.idOf(timerIndex) !== id)
+      assert.unreachable(`index ${timerIndex} lost its ID`);
   }
-  for (let slot = 100; slot < count; slot++) table.remove([slot]);
+  for (let timerIndex = 100; timerIndex < count; timerIndex++) table.remove([timerIndex]);
   assert.ok(table.textBytes < 500_000, `${table.textBytes} bytes for 100 IDs`);
-  for (let slot = 0; slot < 100; slot++) assert.is(table.slotOf(name(slot, slot % 7 === 0 ? 0 : 3)), slot);
+  for (let timerIndex = 0; timerIndex < 100; timerIndex++)
+    assert.is(table.indexOf(name(timerIndex, timerIndex % 7 === 0 ? 0 : 3)), timerIndex);
 });
 
 test("a table of ten IDs uses only 1 KiB of string storage", () => {
   const table = new IdTable();
-  for (let slot = 0; slot < 10; slot++) table.insert(slot, `timer-${slot}`);
+  for (let timerIndex = 0; timerIndex < 10; timerIndex++) table.insert(timerIndex, `timer-${timerIndex}`);
   assert.is(table.textBytes, 1_024);
 });
 
@@ -157,15 +163,15 @@ test("finds IDs whose hashes collide in the low 10 bits", () => {
     const bytes = encoder.encode(`id-${n}`);
     if ((idHash(viewOf(bytes), 0, bytes.length) & 1_023) === 0) chosen.push(`id-${n}`);
   }
-  chosen.forEach((id, slot) => {
-    table.insert(slot, id);
+  chosen.forEach((id, timerIndex) => {
+    table.insert(timerIndex, id);
   });
-  chosen.forEach((id, slot) => {
-    assert.is(table.slotOf(id), slot);
+  chosen.forEach((id, timerIndex) => {
+    assert.is(table.indexOf(id), timerIndex);
   });
-  for (let slot = 0; slot < chosen.length; slot += 2) table.remove([slot]);
-  chosen.forEach((id, slot) => {
-    assert.is(table.slotOf(id), slot % 2 === 0 ? undefined : slot);
+  for (let timerIndex = 0; timerIndex < chosen.length; timerIndex += 2) table.remove([timerIndex]);
+  chosen.forEach((id, timerIndex) => {
+    assert.is(table.indexOf(id), timerIndex % 2 === 0 ? undefined : timerIndex);
   });
 });
 
@@ -195,16 +201,16 @@ test("a restored table behaves like one built by inserts", () => {
   for (const count of [0, 1, 15, 16, 17, 100, 70_000]) {
     const restored = new IdTable();
     // Every third index is unused.
-    const slots = Array.from({ length: count }, (_, n) => n + (n >> 1));
-    for (const slot of slots) {
-      const bytes = encoder.encode(`id-${slot}`);
-      restored.restore(slot, viewOf(bytes), 0, bytes.length);
+    const timerIndexes = Array.from({ length: count }, (_, n) => n + (n >> 1));
+    for (const timerIndex of timerIndexes) {
+      const bytes = encoder.encode(`id-${timerIndex}`);
+      restored.restore(timerIndex, viewOf(bytes), 0, bytes.length);
     }
     assert.ok(restored.linkRestored(2 * count));
-    for (const slot of slots) assert.is(restored.slotOf(`id-${slot}`), slot);
-    for (let slot = 200_000; slot < 200_500; slot++) restored.insert(slot, `id-${slot}`);
-    restored.remove(slots);
-    const held = [restored.slotOf("id-0"), restored.slotOf("id-200001"), restored.size];
+    for (const timerIndex of timerIndexes) assert.is(restored.indexOf(`id-${timerIndex}`), timerIndex);
+    for (let timerIndex = 200_000; timerIndex < 200_500; timerIndex++) restored.insert(timerIndex, `id-${timerIndex}`);
+    restored.remove(timerIndexes);
+    const held = [restored.indexOf("id-0"), restored.indexOf("id-200001"), restored.size];
     assert.equal(held, [undefined, 200_001, 500]);
   }
 });
@@ -212,7 +218,7 @@ test("a restored table behaves like one built by inserts", () => {
 test("linkRestored() detects duplicate IDs but allows hash collisions", () => {
   const restore = (ids: readonly string[]): boolean => {
     const table = new IdTable();
-    for (const [slot, id] of ids.entries()) table.restore(slot, viewOf(encoder.encode(id)), 0, id.length);
+    for (const [timerIndex, id] of ids.entries()) table.restore(timerIndex, viewOf(encoder.encode(id)), 0, id.length);
     return table.linkRestored(ids.length);
   };
   assert.ok(!restore(["a", "b", "a"]));

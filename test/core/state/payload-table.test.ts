@@ -34,10 +34,10 @@ function isPlain(value: unknown): boolean {
 test("any payload round-trips", () => {
   const table = new PayloadTable();
   fc.assert(
-    fc.property(plain.filter(isPlain), fc.nat(100), (payload, slot) => {
-      table.set(slot, payload);
-      assert.equal(table.get(slot), payload ?? undefined);
-      assert.is(table.has(slot), payload !== null);
+    fc.property(plain.filter(isPlain), fc.nat(100), (payload, timerIndex) => {
+      table.set(timerIndex, payload);
+      assert.equal(table.get(timerIndex), payload ?? undefined);
+      assert.is(table.has(timerIndex), payload !== null);
     }),
     { numRuns: 2_000 },
   );
@@ -45,20 +45,20 @@ test("any payload round-trips", () => {
 
 test("restore() from MessagePack yields the same payload as set()", () => {
   const [set, restored] = [new PayloadTable(), new PayloadTable()];
-  let taken = 0;
-  const check = (payload: unknown, slot: number): void => {
-    set.set(slot, payload);
-    restored.delete(slot);
+  let restoredCount = 0;
+  const check = (payload: unknown, timerIndex: number): void => {
+    set.set(timerIndex, payload);
+    restored.delete(timerIndex);
     const bytes = packCopy([payload, null]);
-    const isTaken = restored.restore(slot, viewOf(bytes), 1, bytes.length - 1);
-    if (isTaken) assert.equal(restored.get(slot), set.get(slot));
-    else assert.not.ok(restored.has(slot));
-    if (isTaken) taken += 1;
+    const isRestored = restored.restore(timerIndex, viewOf(bytes), 1, bytes.length - 1);
+    if (isRestored) assert.equal(restored.get(timerIndex), set.get(timerIndex));
+    else assert.not.ok(restored.has(timerIndex));
+    if (isRestored) restoredCount += 1;
   };
   check({ to: "ada@example.com", template: "welcome", number: 123_456, at: 1.5e12, tags: [-1, true, null] }, 0);
   assert.ok(restored.has(0));
   fc.assert(fc.property(plain.filter(isPlain), fc.nat(100), check), { numRuns: 3_000 });
-  assert.ok(taken > 300, `only ${taken} were restored`);
+  assert.ok(restoredCount > 300, `only ${restoredCount} were restored`);
 });
 
 test("wide, deep, and long-keyed payloads round-trip", () => {
@@ -130,22 +130,22 @@ test("keys round-trip after the key dictionary fills up", () => {
 
 test("repeated sets and deletes don't corrupt other payloads", () => {
   const table = new PayloadTable();
-  const payloadOf = (slot: number, round: number) => ({ to: `user-${slot}@example.com`, round });
+  const payloadOf = (timerIndex: number, round: number) => ({ to: `user-${timerIndex}@example.com`, round });
   const rounds = new Map<number, number>();
   for (let round = 0; round < 20; round++) {
-    for (let slot = 0; slot < 5_000; slot++) {
-      if ((slot * 7 + round) % 5 === 0) continue;
-      table.set(slot, payloadOf(slot, round));
-      rounds.set(slot, round);
+    for (let timerIndex = 0; timerIndex < 5_000; timerIndex++) {
+      if ((timerIndex * 7 + round) % 5 === 0) continue;
+      table.set(timerIndex, payloadOf(timerIndex, round));
+      rounds.set(timerIndex, round);
     }
-    for (let slot = round; slot < 5_000; slot += 3) {
-      table.delete(slot);
-      rounds.delete(slot);
+    for (let timerIndex = round; timerIndex < 5_000; timerIndex += 3) {
+      table.delete(timerIndex);
+      rounds.delete(timerIndex);
     }
   }
-  for (let slot = 0; slot < 5_000; slot++) {
-    const round = rounds.get(slot);
-    assert.equal(table.get(slot), round === undefined ? undefined : payloadOf(slot, round));
+  for (let timerIndex = 0; timerIndex < 5_000; timerIndex++) {
+    const round = rounds.get(timerIndex);
+    assert.equal(table.get(timerIndex), round === undefined ? undefined : payloadOf(timerIndex, round));
   }
 });
 

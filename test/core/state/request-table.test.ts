@@ -7,36 +7,36 @@ const test = suite("request table");
 const idsOf = (table: RequestTable) => Array.from(table.entries(), ([id]) => id);
 
 test("evicts the oldest requests when the count, size, or age limit is exceeded", () => {
-  const table = new RequestTable({ requestsMax: 3, numbersMax: 6, keptMs: 1_000 });
+  const table = new RequestTable({ maxRequests: 3, maxNumbers: 6, retentionMs: 1_000 });
   for (const [id, runs] of [
     ["a", [1, 1]],
     ["b", [2, 2]],
     ["c", [3, 3]],
     ["d", [4, 4]],
   ] as const) {
-    table.note(id, { atMs: 5_000, runs });
+    table.add(id, { atMs: 5_000, runs });
   }
   assert.equal(idsOf(table), ["b", "c", "d"]);
-  table.note("e", { atMs: 5_000, runs: [5, 5, 6, 6] });
+  table.add("e", { atMs: 5_000, runs: [5, 5, 6, 6] });
   assert.equal(idsOf(table), ["d", "e"]);
-  table.note("f", { atMs: 6_000, runs: [] });
+  table.add("f", { atMs: 6_000, runs: [] });
   assert.equal(idsOf(table), ["d", "e", "f"]);
-  table.note("g", { atMs: 6_001, runs: [] });
+  table.add("g", { atMs: 6_001, runs: [] });
   assert.equal(idsOf(table), ["f", "g"]);
 });
 
 test("drops a request that exceeds the size limit on its own", () => {
-  const table = new RequestTable({ requestsMax: 3, numbersMax: 2, keptMs: 1_000 });
-  table.note("a", { atMs: 5_000, runs: [1, 1, 2, 2] });
+  const table = new RequestTable({ maxRequests: 3, maxNumbers: 2, retentionMs: 1_000 });
+  table.add("a", { atMs: 5_000, runs: [1, 1, 2, 2] });
   assert.is(table.size, 0);
-  table.note("b", { atMs: 5_000, runs: [3, 3] });
+  table.add("b", { atMs: 5_000, runs: [3, 3] });
   assert.equal(idsOf(table), ["b"]);
 });
 
 test("a backward clock step doesn't expire requests", () => {
-  const table = new RequestTable({ requestsMax: 3, numbersMax: 6, keptMs: 1_000 });
-  table.note("a", { atMs: 9_000, runs: [1, 1] });
-  table.note("b", { atMs: 1_000, runs: [2, 2] });
+  const table = new RequestTable({ maxRequests: 3, maxNumbers: 6, retentionMs: 1_000 });
+  table.add("a", { atMs: 9_000, runs: [1, 1] });
+  table.add("b", { atMs: 1_000, runs: [2, 2] });
   assert.equal(table.get("a")?.runs, [1, 1]);
   assert.is(table.size, 2);
 });

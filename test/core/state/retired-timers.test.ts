@@ -11,14 +11,17 @@ test("keeps timers in the order they finished", () => {
     fc.property(fc.array(step, { maxLength: 200, size: "max" }), (steps) => {
       const timers = new RetiredTimers();
       const model = new Map<number, number>();
-      for (const [at, [what, slot]] of steps.entries()) {
-        model.delete(slot);
-        if (what === "delete") timers.delete(slot);
+      for (const [at, [operation, timerIndex]] of steps.entries()) {
+        model.delete(timerIndex);
+        if (operation === "delete") timers.delete(timerIndex);
         else {
-          timers.add(slot, at + 1);
-          model.set(slot, at + 1);
+          timers.add(timerIndex, at + 1);
+          model.set(timerIndex, at + 1);
         }
-        assert.equal([timers.size, timers.has(slot), timers.get(slot)], [model.size, model.has(slot), model.get(slot)]);
+        assert.equal(
+          [timers.size, timers.has(timerIndex), timers.get(timerIndex)],
+          [model.size, model.has(timerIndex), model.get(timerIndex)],
+        );
       }
       assert.equal([...timers.keys()], [...model.keys()]);
     }),

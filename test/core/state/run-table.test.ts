@@ -5,14 +5,14 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("run table");
 
-function run(id: number, slot: number): Run {
-  return { id, slot } as Run;
+function run(id: number, timerIndex: number): Run {
+  return { id, timerIndex } as Run;
 }
 
 test("looks up runs by ID and by timer, in creation order", () => {
   const table = new RunTable();
   const runs = [run(1, 7), run(2, 8), run(3, 7), run(4, 7)];
-  for (const one of runs) table.add(one);
+  for (const item of runs) table.add(item);
   assert.is(table.size, 4);
   assert.is(table.get(3), runs[2]);
   assert.ok(table.has(4));
@@ -22,30 +22,30 @@ test("looks up runs by ID and by timer, in creation order", () => {
     [1, 2, 3, 4],
   );
   assert.equal([...table.values()], runs);
-  assert.equal(table.ofSlot(7), [runs[0], runs[2], runs[3]]);
-  assert.equal(table.ofSlot(8), [runs[1]]);
-  assert.equal(table.ofSlot(9), []);
+  assert.equal(table.ofTimer(7), [runs[0], runs[2], runs[3]]);
+  assert.equal(table.ofTimer(8), [runs[1]]);
+  assert.equal(table.ofTimer(9), []);
 });
 
 test("remove() deletes a run without mutating previously returned lists", () => {
   const table = new RunTable();
   const runs = [run(1, 7), run(2, 7), run(3, 8)];
-  for (const one of runs) table.add(one);
-  const before = table.ofSlot(7);
-  for (const one of runs) table.remove(one);
+  for (const item of runs) table.add(item);
+  const before = table.ofTimer(7);
+  for (const item of runs) table.remove(item);
   assert.equal(before, [runs[0], runs[1]]);
-  assert.equal(table.ofSlot(7), []);
-  assert.equal(table.ofSlot(8), []);
+  assert.equal(table.ofTimer(7), []);
+  assert.equal(table.ofTimer(8), []);
   assert.is(table.size, 0);
 });
 
 test("remove() ignores an unknown run", () => {
   const table = new RunTable();
   const held = [run(1, 7), run(2, 7), run(3, 8)];
-  for (const one of held) table.add(one);
-  for (const slot of [7, 8, 9]) table.remove(run(99, slot));
-  assert.equal(table.ofSlot(7), held.slice(0, 2));
-  assert.equal(table.ofSlot(8), held.slice(2));
+  for (const item of held) table.add(item);
+  for (const timerIndex of [7, 8, 9]) table.remove(run(99, timerIndex));
+  assert.equal(table.ofTimer(7), held.slice(0, 2));
+  assert.equal(table.ofTimer(8), held.slice(2));
   assert.is(table.size, 3);
 });
 

@@ -7,34 +7,34 @@ const test = suite("task starts");
 test("retains starts within the rate window, up to 10,000 per task", () => {
   const starts = new TaskStarts();
   equal(starts.of("mail"), []);
-  for (const atMs of [100, 150, 199]) starts.note("mail", atMs, 100);
+  for (const atMs of [100, 150, 199]) starts.add("mail", atMs, 100);
   equal(starts.of("mail"), [100, 150, 199]);
-  starts.note("mail", 200, 100);
+  starts.add("mail", 200, 100);
   equal(starts.of("mail"), [150, 199, 200]);
-  for (let n = 0; n < 10_001; n++) starts.note("mail", 201, 100);
+  for (let n = 0; n < 10_001; n++) starts.add("mail", 201, 100);
   equal(starts.of("mail"), Array(10_000).fill(201));
 });
 
 test("evicts a task once all its starts have expired", () => {
   const starts = new TaskStarts();
-  starts.note("mail", 100, 100);
-  starts.note("print", 150, 500);
+  starts.add("mail", 100, 100);
+  starts.add("print", 150, 500);
   equal(
     Array.from(starts.entries(), ([task]) => task),
     ["mail", "print"],
   );
-  starts.note("encode", 200, 100);
+  starts.add("encode", 200, 100);
   equal(
     Array.from(starts.entries(), ([task]) => task),
     ["print", "encode"],
   );
-  starts.note("encode", 900, 0);
+  starts.add("encode", 900, 0);
   equal([...starts.entries()], []);
 });
 
 test("clamps future start times when the clock steps back", () => {
   const starts = new TaskStarts();
-  for (const atMs of [90, 9_000, 9_001, 100]) starts.note("mail", atMs, 100);
+  for (const atMs of [90, 9_000, 9_001, 100]) starts.add("mail", atMs, 100);
   equal(starts.of("mail"), [100, 100, 100]);
 });
 

@@ -7,44 +7,44 @@ const test = suite("timer table");
 
 test("a reference resolves until its timer is removed, and never to a timer that reuses the index", () => {
   const table = new TimerTable();
-  const slot = table.insert("a");
-  const reference = table.reference(slot);
-  assert.is(table.resolve(reference), slot);
+  const timerIndex = table.insert("a");
+  const reference = table.reference(timerIndex);
+  assert.is(table.resolve(reference), timerIndex);
   assert.is(table.resolve(reference + 1), undefined);
-  table.remove([slot]);
+  table.remove([timerIndex]);
   assert.is(table.resolve(reference), undefined);
-  assert.is(table.insert("b"), slot);
+  assert.is(table.insert("b"), timerIndex);
   assert.is(table.resolve(reference), undefined);
-  assert.is(table.reference(slot), 2 ** 24 + slot);
-  assert.is(table.slotOf("a"), undefined);
-  assert.is(table.idOf(slot), "b");
+  assert.is(table.reference(timerIndex), 2 ** 24 + timerIndex);
+  assert.is(table.indexOf("a"), undefined);
+  assert.is(table.idOf(timerIndex), "b");
   for (const stale of [-1, 0.5, 2 ** 24 - 1, Number.MAX_SAFE_INTEGER]) assert.is(table.resolve(stale), undefined);
 });
 
 test("removing a timer clears all its data", () => {
   const table = new TimerTable();
-  const slot = table.insert("a");
-  table.nextAtMs.set(slot, 5);
-  table.liveRuns.set(slot, 6);
-  table.payloads.set(slot, { a: 1 });
-  table.traceparents.set(slot, "00-ab");
-  table.noteRetry(slot, 3_600_000);
-  assert.is(table.retriesIn7Days(slot, 3_600_000), 1);
-  assert.is(table.retryNumbers(slot).length, 169);
-  table.remove([slot]);
+  const timerIndex = table.insert("a");
+  table.nextAtMs.set(timerIndex, 5);
+  table.liveRuns.set(timerIndex, 6);
+  table.payloads.set(timerIndex, { a: 1 });
+  table.traceparents.set(timerIndex, "00-ab");
+  table.recordRetry(timerIndex, 3_600_000);
+  assert.is(table.retriesIn7Days(timerIndex, 3_600_000), 1);
+  assert.is(table.retryNumbers(timerIndex).length, 169);
+  table.remove([timerIndex]);
   assert.ok(
     table
-      .numbers(slot)
+      .numbers(timerIndex)
       .slice(1)
       .every((number) => number === 0),
   );
-  assert.is(table.payload(slot), undefined);
+  assert.is(table.payload(timerIndex), undefined);
   assert.is(table.traceparents.size, 0);
-  assert.is(table.retriesIn7Days(slot, 3_600_000), 0);
-  assert.equal(table.retryNumbers(slot), []);
-  assert.equal(table.freeSlots, [slot]);
+  assert.is(table.retriesIn7Days(timerIndex, 3_600_000), 0);
+  assert.equal(table.retryNumbers(timerIndex), []);
+  assert.equal(table.freeIndexes, [timerIndex]);
   assert.is(table.size, 0);
-  assert.is(table.slotCount, 1);
+  assert.is(table.indexCount, 1);
 });
 
 test("null and undefined both mean no payload", () => {
@@ -57,7 +57,7 @@ test("null and undefined both mean no payload", () => {
 });
 
 test("a table is full at its limit, and accepts another timer after a removal", () => {
-  const table = new TimerTable({ timersMax: 2 });
+  const table = new TimerTable({ maxTimers: 2 });
   table.insert("a");
   assert.not.ok(table.isFull);
   table.insert("b");
@@ -70,19 +70,19 @@ test("a table is full at its limit, and accepts another timer after a removal", 
 });
 
 test("permanently retires an index once its generation counter is exhausted", () => {
-  const table = new TimerTable({ generationMax: 1, timersMax: 2 });
+  const table = new TimerTable({ maxGeneration: 1, maxTimers: 2 });
   for (const id of ["a", "b"]) {
     assert.is(table.insert(id), 0);
     table.remove([0]);
   }
-  assert.equal(table.freeSlots, []);
+  assert.equal(table.freeIndexes, []);
   assert.is(table.insert("c"), 1);
   assert.ok(table.isFull);
 });
 
 test("asserts that its limits keep references within a safe integer", () => {
-  assert.throws(() => new TimerTable({ timersMax: 2 ** 24 + 1 }), /references fit in a safe integer/);
-  assert.throws(() => new TimerTable({ generationMax: 2 ** 29 }), /references fit in a safe integer/);
+  assert.throws(() => new TimerTable({ maxTimers: 2 ** 24 + 1 }), /references fit in a safe integer/);
+  assert.throws(() => new TimerTable({ maxGeneration: 2 ** 29 }), /references fit in a safe integer/);
   assert.ok(Number.isSafeInteger((2 ** 29 - 1) * 2 ** 24 + 2 ** 24 - 1));
 });
 
@@ -94,15 +94,15 @@ test("IDs, indexes, and references match a map under random inserts and removals
       const stale: number[] = [];
       for (const [inserts, n] of steps) {
         const id = `t${n}`;
-        const slot = table.slotOf(id);
-        if (inserts && slot === undefined) held.set(id, table.reference(table.insert(id)));
-        if (!inserts && slot !== undefined) {
+        const timerIndex = table.indexOf(id);
+        if (inserts && timerIndex === undefined) held.set(id, table.reference(table.insert(id)));
+        if (!inserts && timerIndex !== undefined) {
           stale.push(held.get(id) as number);
           held.delete(id);
-          table.remove([slot]);
+          table.remove([timerIndex]);
         }
         assert.is(table.size, held.size);
-        for (const [name, reference] of held) assert.is(table.resolve(reference), table.slotOf(name));
+        for (const [name, reference] of held) assert.is(table.resolve(reference), table.indexOf(name));
         for (const reference of stale) assert.is(table.resolve(reference), undefined);
       }
     }),
@@ -111,38 +111,38 @@ test("IDs, indexes, and references match a map under random inserts and removals
 });
 
 test("a table restored index by index equals the original", () => {
-  const table = new TimerTable({ generationMax: 1 });
+  const table = new TimerTable({ maxGeneration: 1 });
   for (const id of ["a", "b", "c", "d", "e"]) table.insert(id);
   table.nextAtMs.set(0, 5);
-  table.noteRetry(0, 3_600_000);
-  for (const id of ["e", "c", "b"]) table.remove([table.slotOf(id) ?? -1]);
+  table.recordRetry(0, 3_600_000);
+  for (const id of ["e", "c", "b"]) table.remove([table.indexOf(id) ?? -1]);
   // "x" reuses the index of "b", which exhausts its generation counter.
   table.insert("x");
-  table.remove([table.slotOf("x") ?? -1]);
-  const again = new TimerTable({ generationMax: 1 });
+  table.remove([table.indexOf("x") ?? -1]);
+  const restored = new TimerTable({ maxGeneration: 1 });
   const numbers = new Float64Array(table.numberCount);
   const bytes = new DataView(new ArrayBuffer(255));
-  for (let slot = 0; slot < table.slotCount; slot++) {
-    table.copyNumbers(slot, numbers);
-    if (table.has(slot)) {
-      assert.is(table.ids.copyInto(slot, bytes, 7), 7 + table.ids.byteLengthOf(slot));
-      again.restore(slot, numbers[0] ?? 0, bytes, 7, 7 + table.ids.byteLengthOf(slot));
-      for (let place = 1; place < numbers.length; place++) {
-        again.restoreNumbers(place, slot, numbers, place, place + 1);
+  for (let timerIndex = 0; timerIndex < table.indexCount; timerIndex++) {
+    table.copyNumbers(timerIndex, numbers);
+    if (table.has(timerIndex)) {
+      assert.is(table.ids.copyInto(timerIndex, bytes, 7), 7 + table.ids.byteLengthOf(timerIndex));
+      restored.restore(timerIndex, numbers[0] ?? 0, bytes, 7, 7 + table.ids.byteLengthOf(timerIndex));
+      for (let column = 1; column < numbers.length; column++) {
+        restored.restoreNumbers(column, timerIndex, numbers, column, column + 1);
       }
-    } else again.restoreEmpty(slot, numbers[0] ?? 0, table.freePosition(slot));
+    } else restored.restoreEmpty(timerIndex, numbers[0] ?? 0, table.freePosition(timerIndex));
   }
-  assert.ok(again.linkRestored());
-  again.restoreRetries(0, table.retryNumbers(0));
-  assert.equal(again.freeSlots, table.freeSlots);
-  assert.is(again.freeSlots.length, 2);
-  for (let slot = 0; slot < table.slotCount; slot++) {
-    assert.equal(again.numbers(slot), table.numbers(slot));
-    assert.is(again.idOf(slot), table.idOf(slot));
-    assert.equal(again.retryNumbers(slot), table.retryNumbers(slot));
+  assert.ok(restored.linkRestored());
+  restored.restoreRetries(0, table.retryNumbers(0));
+  assert.equal(restored.freeIndexes, table.freeIndexes);
+  assert.is(restored.freeIndexes.length, 2);
+  for (let timerIndex = 0; timerIndex < table.indexCount; timerIndex++) {
+    assert.equal(restored.numbers(timerIndex), table.numbers(timerIndex));
+    assert.is(restored.idOf(timerIndex), table.idOf(timerIndex));
+    assert.equal(restored.retryNumbers(timerIndex), table.retryNumbers(timerIndex));
   }
-  assert.is(again.nextSlot, table.nextSlot);
-  assert.is(again.slotOf("d"), table.slotOf("d"));
+  assert.is(restored.nextIndex, table.nextIndex);
+  assert.is(restored.indexOf("d"), table.indexOf("d"));
 });
 
 test.run();

@@ -12,11 +12,11 @@ function add(table: WorkerTable, id: string, number: number): Worker | undefined
 const idsOf = (table: WorkerTable) => Array.from(table.values(), ({ id }) => id);
 
 test("register() rejects new and returning workers at the limit", () => {
-  const table = new WorkerTable({ aliveMax: 2, lostMax: 5 });
+  const table = new WorkerTable({ maxAlive: 2, maxLost: 5 });
   const a = add(table, "a", 1);
   assert.ok(a !== undefined && add(table, "b", 2) !== undefined);
   assert.is(add(table, "c", 3), undefined);
-  table.lose(a);
+  table.markLost(a);
   assert.ok(add(table, "c", 3) !== undefined);
   assert.is(add(table, "a", 4), undefined);
   assert.is(add(table, "b", 5)?.number, 2);
@@ -24,38 +24,38 @@ test("register() rejects new and returning workers at the limit", () => {
 });
 
 test("lose() evicts the oldest lost worker that has no runs", () => {
-  const table = new WorkerTable({ aliveMax: 9, lostMax: 1 });
+  const table = new WorkerTable({ maxAlive: 9, maxLost: 1 });
   const [a, b, c] = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as Worker);
   assert.ok(a !== undefined && b !== undefined && c !== undefined);
   a.runningCount = 1;
-  table.lose(a);
-  table.lose(b);
+  table.markLost(a);
+  table.markLost(b);
   assert.equal(idsOf(table), ["c", "a"]);
   assert.is(table.get(2), undefined);
   c.runningCount = 1;
-  table.lose(c);
+  table.markLost(c);
   assert.equal(idsOf(table), ["a", "c"]);
 });
 
 test("restore() preserves the order of values()", () => {
   const table = new WorkerTable();
-  const made = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as Worker);
-  table.lose(made[2] as Worker);
-  table.lose(made[0] as Worker);
+  const workers = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as Worker);
+  table.markLost(workers[2] as Worker);
+  table.markLost(workers[0] as Worker);
   const other = new WorkerTable();
   other.restore(Array.from(table.values(), (worker) => ({ ...worker })));
   assert.equal(idsOf(other), ["b", "c", "a"]);
-  for (const one of [table, other]) add(one, "a", 9);
+  for (const target of [table, other]) add(target, "a", 9);
   assert.equal(idsOf(other), ["a", "b", "c"]);
   assert.equal([...other.values()], [...table.values()]);
 });
 
 test("register() leaves room for other tenants' workers", () => {
-  const table = new WorkerTable({ aliveMax: 6, lostMax: 5 });
+  const table = new WorkerTable({ maxAlive: 6, maxLost: 5 });
   const addFor = (tenant: string, number: number) => add(table, scopedId(tenant, `w${number}`), number);
   const [first, ...others] = [1, 2, 3, 4].map((number) => addFor("a", number));
   assert.equal(others.map(Boolean), [true, true, false]);
-  table.lose(first as Worker);
+  table.markLost(first as Worker);
   assert.equal([addFor("a", 5), addFor("b", 6), addFor("b", 7), addFor("a", 8)].map(Boolean), [
     true,
     true,

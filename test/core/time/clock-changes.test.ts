@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { effectOf, effectWords, zoneChanges } from "../../../src/core/time/clock-changes.ts";
+import { describeEffect, effectOf, zoneChanges } from "../../../src/core/time/clock-changes.ts";
 import type { DstPolicy } from "../../../src/core/time/cron.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
@@ -7,38 +7,38 @@ import { suite } from "../../support/suite.ts";
 const test = suite("DST transitions");
 const zones = systemZones();
 const berlin = zones.get("Europe/Berlin");
-const [springMs, autumnMs] = [Date.UTC(2026, 2, 29, 1), Date.UTC(2026, 9, 25, 1)];
+const [springMs, fallMs] = [Date.UTC(2026, 2, 29, 1), Date.UTC(2026, 9, 25, 1)];
 
-function wordsOf(expression: string, dst: DstPolicy = "vixie"): (string | undefined)[] {
-  return zoneChanges(berlin, springMs - 1, autumnMs).map((change) => {
+function describeEffects(expression: string, dst: DstPolicy = "vixie"): (string | undefined)[] {
+  return zoneChanges(berlin, springMs - 1, fallMs).map((change) => {
     const effect = effectOf(change, expression, { zone: zones.get("UTC"), dst, dayMatch: "or", hashSeed: 0 });
-    return effect && effectWords(effect);
+    return effect && describeEffect(effect);
   });
 }
 
 test("zoneChanges() excludes the start of the range and includes the end", () => {
-  assert.equal(zoneChanges(berlin, springMs, autumnMs), [
-    { kind: "overlap", atMs: autumnMs, offsetBeforeMs: 7_200_000, offsetAfterMs: 3_600_000 },
+  assert.equal(zoneChanges(berlin, springMs, fallMs), [
+    { kind: "overlap", atMs: fallMs, offsetBeforeMs: 7_200_000, offsetAfterMs: 3_600_000 },
   ]);
-  assert.equal(zoneChanges(berlin, springMs, autumnMs - 1), []);
-  assert.equal(zoneChanges(zones.get("UTC"), 0, autumnMs), []);
+  assert.equal(zoneChanges(berlin, springMs, fallMs - 1), []);
+  assert.equal(zoneChanges(zones.get("UTC"), 0, fallMs), []);
 });
 
 test("describes the effect of each DST policy", () => {
-  assert.equal(wordsOf("30 2 * * *"), [
+  assert.equal(describeEffects("30 2 * * *"), [
     "02:30:00 does not exist; there is one run at 03:00:00 instead",
     "02:30:00 occurs twice; it runs the first time only",
   ]);
-  assert.equal(wordsOf("*/30 * * * *"), [
+  assert.equal(describeEffects("*/30 * * * *"), [
     "2 due times starting at 02:00:00 do not exist; they are skipped",
     "2 due times starting at 02:00:00 occur twice; they run both times",
   ]);
-  assert.is(wordsOf("30 2 * * *", "skip")[0], "02:30:00 does not exist; it is skipped");
+  assert.is(describeEffects("30 2 * * *", "skip")[0], "02:30:00 does not exist; it is skipped");
 });
 
 test("effectOf() returns undefined for a transition that affects no due time", () => {
   for (const expression of ["0 3 * * *", "59 1 * * *", "@reboot"])
-    assert.equal(wordsOf(expression), [undefined, undefined]);
+    assert.equal(describeEffects(expression), [undefined, undefined]);
 });
 
 test.run();

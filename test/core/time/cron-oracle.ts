@@ -30,10 +30,10 @@ export function dueByBruteForce(
   const due = new Set<number>();
   for (let localMs = fromMs - 2 * dayMs; localMs < untilMs + 2 * dayMs; localMs += minuteMs) {
     if (!isDue(localMinute(localMs))) continue;
-    const shownAt = instantsShowing(localMs, zone);
-    if (shownAt.length === 0 && policy === "fixed") due.add(endOfGap(localMs, zone));
-    if (policy === "wildcard") for (const instant of shownAt) due.add(instant);
-    else if (shownAt[0] !== undefined) due.add(shownAt[0]);
+    const instants = instantsForLocalTime(localMs, zone);
+    if (instants.length === 0 && policy === "fixed") due.add(endOfGap(localMs, zone));
+    if (policy === "wildcard") for (const instant of instants) due.add(instant);
+    else if (instants[0] !== undefined) due.add(instants[0]);
   }
   return [...due].filter((instant) => instant >= fromMs && instant < untilMs).sort((a, b) => a - b);
 }
@@ -50,7 +50,7 @@ function localMinute(localMs: number): LocalMinute {
   };
 }
 
-function instantsShowing(localMs: number, zone: Zone): number[] {
+function instantsForLocalTime(localMs: number, zone: Zone): number[] {
   const offsets = new Set([zone.offsetMs(localMs - 1.5 * dayMs), zone.offsetMs(localMs + 1.5 * dayMs)]);
   // If two transitions are close together, the offset between them is a candidate too.
   for (let hours = -30; hours <= 30; hours += 6) offsets.add(zone.offsetMs(localMs + hours * 3_600_000));

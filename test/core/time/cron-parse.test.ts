@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { fieldsKey, parseCron, refuseOpenWeek } from "../../../src/core/time/cron-parse.ts";
+import { fieldsKey, parseCron, rejectOpenWeekdayStep } from "../../../src/core/time/cron-parse.ts";
 import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
@@ -66,7 +66,7 @@ test("parses equivalent spellings to the same schedule", () => {
     ["0 0 l,lw * *", "0 0 LW,L * *"],
     ["0 0 0 1 1 * 2030/2000", "0 0 0 1 1 * 2030-9999/2000"],
   ] as const;
-  for (const [one, other] of pairs) assert.equal(keyOf(one), keyOf(other), `${one} and ${other}`);
+  for (const [left, right] of pairs) assert.equal(keyOf(left), keyOf(right), `${left} and ${right}`);
 });
 
 test("parseCron() distinguishes similar expressions", () => {
@@ -79,7 +79,7 @@ test("parseCron() distinguishes similar expressions", () => {
     ["0 0 L * *", "0 0 L-1 * *"],
     ["0 0 LW * *", "0 0 L * *"],
   ] as const;
-  for (const [one, other] of pairs) assert.notEqual(keyOf(one), keyOf(other), `${one} and ${other}`);
+  for (const [left, right] of pairs) assert.notEqual(keyOf(left), keyOf(right), `${left} and ${right}`);
 });
 
 test("resolves H from the seed, within its range and step", () => {
@@ -119,16 +119,16 @@ test("parses stored expressions the same way as when they were accepted", () => 
 });
 
 test("rejects open-ended weekday steps that other schedulers interpret differently", () => {
-  const refused = ["0 0 * * 1/2", "0 0 0 * * MON/2 2030", "0 0 * * SAT,+2/2"];
-  for (const expression of refused) {
+  const ambiguous = ["0 0 * * 1/2", "0 0 0 * * MON/2 2030", "0 0 * * SAT,+2/2"];
+  for (const expression of ambiguous) {
     assert.throws(
-      () => refuseOpenWeek(expression),
+      () => rejectOpenWeekdayStep(expression),
       (error) => isKronError(error, "KRON_CRON_INVALID") && /^Use \w+-SAT\/2, or \w+-7\/2 /.test(error.hint ?? ""),
       expression,
     );
   }
   for (const expression of ["0 0 * * */2", "0 0 * * 0/2", "0 0 * * H/2", "0 0 * * 1-5/2", "1/2 * * * *", "@daily"]) {
-    refuseOpenWeek(expression);
+    rejectOpenWeekdayStep(expression);
   }
 });
 

@@ -12,16 +12,16 @@ const dayMs = 24 * hourMs;
 const fromMs = Date.UTC(2015, 0, 1);
 const untilMs = Date.UTC(2038, 0, 1);
 /** The largest transition since 2015. Most are between 30 minutes and two hours. */
-const moveMsMax = 3 * hourMs;
+const maxTransitionMs = 3 * hourMs;
 
-/** Counts the due times in [from, until), asserting that they increase, agree with `prev()`, and are at most `holeMsMax` apart. */
-function walk(cron: Cron, zone: Zone, from: number, until: number, holeMsMax: number): number {
+/** Counts the due times in [from, until), asserting that they increase, agree with `prev()`, and are at most `maxGapMs` apart. */
+function checkDueTimes(cron: Cron, zone: Zone, from: number, until: number, maxGapMs: number): number {
   const where = (at: number): string => `${cron.expression} in ${zone.name} at ${new Date(at).toISOString()}`;
   let count = 0;
   let last = cron.prev(from);
   for (let at = cron.next(from - 1); at !== undefined && at < until; at = cron.next(at)) {
     if (at < from || at <= (last ?? -1)) assert.fail(`not after the previous due time: ${where(at)}`);
-    if (last !== undefined && at - last > holeMsMax) assert.fail(`gap too large: ${where(at)}`);
+    if (last !== undefined && at - last > maxGapMs) assert.fail(`gap too large: ${where(at)}`);
     if (cron.prev(at) !== last) assert.fail(`prev(next(t)) is not t: ${where(at)}`);
     last = at;
     count += 1;
@@ -30,7 +30,7 @@ function walk(cron: Cron, zone: Zone, from: number, until: number, holeMsMax: nu
 }
 
 /** Summarizes a zone's transitions in and around the test range. Zones with the same summary have the same due times. */
-function changesOf(zone: Zone): string {
+function transitionsOf(zone: Zone): string {
   const changes: string[] = [];
   let second = (fromMs - 100 * dayMs) / 1000;
   while (second < (untilMs + 100 * dayMs) / 1000) {
@@ -44,15 +44,18 @@ function changesOf(zone: Zone): string {
 test("daily, weekly, and monthly schedules advance without gaps in every zone, 2015 to 2037", () => {
   const all = Intl.supportedValuesOf("timeZone").map((name) => zones.get(name));
   // Deduplicate, since about 300 zones share their transitions with another.
-  for (const zone of casesOf(new Map(all.map((zone) => [changesOf(zone), zone])).values())) {
+  for (const zone of casesOf(new Map(all.map((zone) => [transitionsOf(zone), zone])).values())) {
     const fixed = compileCron("30 2 * * *", { zone });
-    assert.equal(walk(fixed, zone, fromMs, untilMs, dayMs + moveMsMax), fixed.count(fromMs - 1, untilMs - 1));
+    assert.equal(
+      checkDueTimes(fixed, zone, fromMs, untilMs, dayMs + maxTransitionMs),
+      fixed.count(fromMs - 1, untilMs - 1),
+    );
     const midnight = compileCron("0 0 * * *", { zone });
-    const midnights = walk(midnight, zone, fromMs, untilMs, dayMs + moveMsMax);
+    const midnights = checkDueTimes(midnight, zone, fromMs, untilMs, dayMs + maxTransitionMs);
     // The range has 8,401 days, but a zone's offset can push one midnight past either end.
     assert.ok(Math.abs(midnights - 8401) <= 1, `${zone.name}: ${midnights} midnights`);
-    walk(compileCron("15 1,3 * * SUN", { zone }), zone, fromMs, untilMs, 7 * dayMs + moveMsMax);
-    walk(compileCron("0 0 L */3 *", { zone }), zone, fromMs, untilMs, 92 * dayMs + moveMsMax);
+    checkDueTimes(compileCron("15 1,3 * * SUN", { zone }), zone, fromMs, untilMs, 7 * dayMs + maxTransitionMs);
+    checkDueTimes(compileCron("0 0 L */3 *", { zone }), zone, fromMs, untilMs, 92 * dayMs + maxTransitionMs);
   }
 });
 
@@ -68,8 +71,8 @@ test("wildcard schedules keep their pace through every transition in every zone,
       if (moved === 0) continue;
       changes += 1;
       // A transition of less than an hour changes one hourly interval by at most its own length.
-      walk(often, zone, at - 3 * hourMs, at + 3 * hourMs, 5 * 60_000);
-      const hours = walk(hourly, zone, at - 6 * hourMs, at + 6 * hourMs, hourMs + (Math.abs(moved) % hourMs));
+      checkDueTimes(often, zone, at - 3 * hourMs, at + 3 * hourMs, 5 * 60_000);
+      const hours = checkDueTimes(hourly, zone, at - 6 * hourMs, at + 6 * hourMs, hourMs + (Math.abs(moved) % hourMs));
       if (moved % hourMs === 0) assert.equal(hours, 12, `${name} ${new Date(at).toISOString()}`);
     }
   }

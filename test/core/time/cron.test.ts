@@ -160,9 +160,9 @@ test("count() agrees with iterating next()", () => {
   fc.assert(
     fc.property(fc.constantFrom(...expressions), at, span, policy, names, (expression, from, lengthMs, dst, name) => {
       const cron = compile(expression, { zone: zones.get(name), dst });
-      let walked = 0;
-      for (let due = cron.next(from); due !== undefined && due <= from + lengthMs; due = cron.next(due)) walked += 1;
-      assert.equal(cron.count(from, from + lengthMs), walked);
+      let iterated = 0;
+      for (let due = cron.next(from); due !== undefined && due <= from + lengthMs; due = cron.next(due)) iterated += 1;
+      assert.equal(cron.count(from, from + lengthMs), iterated);
     }),
     { numRuns: 2000 },
   );
@@ -229,15 +229,15 @@ test("describe() renders the schedule in plain English", () => {
 });
 
 test("describe() explains the DST policy outside UTC", () => {
-  const second = (dst: CronOptions["dst"]): string | undefined =>
+  const dstSentence = (dst: CronOptions["dst"]): string | undefined =>
     compile("30 2 * * *", { zone: riga, ...(dst === undefined ? {} : { dst }) })
       .describe()
       .split(" When clocks change, ")[1];
   const fixed = "skipped times run once, right after the change, and repeated times run only the first time.";
-  assert.equal(second(undefined), fixed);
-  assert.equal(second("fixed"), fixed);
-  assert.equal(second("wildcard"), "skipped times don't run, and repeated times run twice.");
-  assert.equal(second("skip"), "skipped times don't run, and repeated times run only the first time.");
+  assert.equal(dstSentence(undefined), fixed);
+  assert.equal(dstSentence("fixed"), fixed);
+  assert.equal(dstSentence("wildcard"), "skipped times don't run, and repeated times run twice.");
+  assert.equal(dstSentence("skip"), "skipped times don't run, and repeated times run only the first time.");
 });
 
 test.run();

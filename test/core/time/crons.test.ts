@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { Crons } from "../../../src/core/time/cron.ts";
+import { CronCache } from "../../../src/core/time/cron.ts";
 import { Zones } from "../../../src/core/time/zone.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
@@ -10,7 +10,7 @@ const zone = zones.get("UTC");
 const other = zones.get("Other");
 
 test("shares instances with the same expression, zone, and policies", () => {
-  const crons = new Crons();
+  const crons = new CronCache();
   const cron = crons.get("*/5 * * * THU", { zone });
   assert.equal(crons.get("*/5 * * * THU", { zone, dst: "vixie", dayMatch: "or", hashSeed: 7 }), cron);
   assert.notEqual(crons.get("*/5 * * * THU", { zone: other }), cron);
@@ -21,7 +21,7 @@ test("shares instances with the same expression, zone, and policies", () => {
 });
 
 test("caches H expressions by their resolved values", () => {
-  const crons = new Crons();
+  const crons = new CronCache();
   for (let hashSeed = 0; hashSeed < 5000; hashSeed += 1) {
     const cron = crons.get("h * * * *", { zone, hashSeed });
     assert.equal(cron.expression, "h * * * *");
@@ -31,7 +31,7 @@ test("caches H expressions by their resolved values", () => {
 });
 
 test("caches at most 10,000 expressions", () => {
-  const crons = new Crons();
+  const crons = new CronCache();
   const first = crons.get("0 0 0 1 1 * 1970", { zone });
   for (let index = 0; index < 10_000; index += 1) {
     crons.get(`0 ${index % 60} ${Math.floor(index / 60) % 24} ${1 + Math.floor(index / 1440)} 1 *`, { zone });
@@ -42,7 +42,7 @@ test("caches at most 10,000 expressions", () => {
 });
 
 test("doesn't cache invalid expressions", () => {
-  const crons = new Crons();
+  const crons = new CronCache();
   const isInvalid = (error: unknown): boolean => isKronError(error, "KRON_CRON_INVALID");
   assert.throws(() => crons.get("61 * * * *", { zone }), isInvalid);
   assert.throws(() => crons.get("H 0 30 2 *", { zone }), isInvalid);

@@ -1,12 +1,12 @@
 import * as assert from "uvu/assert";
-import { durationMsMax, formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
+import { formatDuration, maxDurationMs, parseDuration } from "../../../src/core/time/duration.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("durations");
 
-function refusal(value: unknown, limits?: { minMs?: number; maxMs?: number }): string {
+function errorMessageOf(value: unknown, limits?: { minMs?: number; maxMs?: number }): string {
   try {
     parseDuration(value as string, "every", limits);
   } catch (error) {
@@ -34,7 +34,7 @@ test("parseDuration() parses the compact format", () => {
     ["2d", 172_800_000],
     ["1w", 604_800_000],
     ["1w2d3h4m5s6ms", 788_645_006],
-    ["36525d", durationMsMax],
+    ["36525d", maxDurationMs],
   ];
   for (const [text, ms] of cases) assert.is(parseDuration(text, "every"), ms, text);
 });
@@ -58,7 +58,7 @@ test("parseDuration() parses ISO 8601 durations", () => {
 test("parseDuration() treats a number as milliseconds", () => {
   assert.is(parseDuration(0, "every"), 0);
   assert.is(parseDuration(1_500, "every"), 1_500);
-  assert.is(parseDuration(durationMsMax, "every"), durationMsMax);
+  assert.is(parseDuration(maxDurationMs, "every"), maxDurationMs);
 });
 
 test("parseDuration() rejects invalid values with a reason", () => {
@@ -111,19 +111,19 @@ test("parseDuration() rejects invalid values with a reason", () => {
     [{}, /a string or a number/],
     [10n, /a string or a number/],
   ];
-  for (const [value, why] of cases) {
-    const message = refusal(value);
-    assert.match(message, why, `${String(value)}: ${message}`);
+  for (const [value, reason] of cases) {
+    const message = errorMessageOf(value);
+    assert.match(message, reason, `${String(value)}: ${message}`);
     assert.match(message, /^Expected every to be /);
   }
 });
 
 test("parseDuration() enforces inclusive minimum and maximum limits", () => {
   assert.is(parseDuration("10ms", "every", { minMs: 10 }), 10);
-  assert.is(refusal("9ms", { minMs: 10 }), 'Expected every to be at least 10ms, got "9ms"');
+  assert.is(errorMessageOf("9ms", { minMs: 10 }), 'Expected every to be at least 10ms, got "9ms"');
   assert.is(parseDuration("1h", "every", { maxMs: 3_600_000 }), 3_600_000);
-  assert.is(refusal(3_600_001, { maxMs: 3_600_000 }), "Expected every to be at most 1h, got 3600001");
-  assert.match(refusal(durationMsMax + 1), /at most 36525d/);
+  assert.is(errorMessageOf(3_600_001, { maxMs: 3_600_000 }), "Expected every to be at most 1h, got 3600001");
+  assert.match(errorMessageOf(maxDurationMs + 1), /at most 36525d/);
 });
 
 test("errors include a hint and the option name", () => {
@@ -151,7 +151,7 @@ test("formatDuration() uses the compact format", () => {
 
 test("durations round-trip through formatDuration() and parseDuration()", () => {
   fc.assert(
-    fc.property(fc.integer({ min: 0, max: durationMsMax }), (ms) => {
+    fc.property(fc.integer({ min: 0, max: maxDurationMs }), (ms) => {
       assert.is(parseDuration(formatDuration(ms), "every"), ms);
     }),
   );
@@ -173,7 +173,7 @@ test("parseDuration() returns an in-range integer or throws a KronError for any 
     fc.property(fc.string({ unit: characters, maxLength: 20 }), (text) => {
       try {
         const ms = parseDuration(text, "every");
-        assert.ok(Number.isSafeInteger(ms) && ms >= 0 && ms <= durationMsMax);
+        assert.ok(Number.isSafeInteger(ms) && ms >= 0 && ms <= maxDurationMs);
       } catch (error) {
         assert.ok(isKronError(error, "KRON_DURATION_INVALID"));
       }

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { formatInstant, instantMsMax, instantMsMin, parseInstant } from "../../../src/core/time/instant.ts";
+import { formatInstant, maxInstantMs, minInstantMs, parseInstant } from "../../../src/core/time/instant.ts";
 import { AssertionError } from "../../../src/primitives/assert.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
@@ -7,7 +7,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("instants");
 
-function refusal(value: unknown): string {
+function errorMessageOf(value: unknown): string {
   try {
     parseInstant(value as string, "at");
   } catch (error) {
@@ -40,8 +40,8 @@ test("parseInstant() accepts epoch milliseconds and Dates", () => {
   assert.ok(Object.is(parseInstant(-0, "at"), 0));
   assert.is(parseInstant(new Date("2026-01-01T00:00:00Z"), "at"), 1_767_225_600_000);
   assert.is(parseInstant({ getTime: () => 5 }, "at"), 5);
-  assert.is(parseInstant(instantMsMin, "at"), Date.parse("0000-01-01T00:00:00Z"));
-  assert.is(parseInstant(instantMsMax, "at"), Date.parse("9999-12-31T23:59:59.999Z"));
+  assert.is(parseInstant(minInstantMs, "at"), Date.parse("0000-01-01T00:00:00Z"));
+  assert.is(parseInstant(maxInstantMs, "at"), Date.parse("9999-12-31T23:59:59.999Z"));
 });
 
 test("parseInstant() rejects invalid values with a reason", () => {
@@ -81,8 +81,8 @@ test("parseInstant() rejects invalid values with a reason", () => {
     ["2026-01-01T00:00:00Z\n", form],
     ["20260101T000000Z", form],
     ["٢٠٢٦-01-01T00:00Z", form],
-    [instantMsMax + 1, years],
-    [instantMsMin - 1, years],
+    [maxInstantMs + 1, years],
+    [minInstantMs - 1, years],
     [Number.POSITIVE_INFINITY, years],
     [Number.NaN, /isn't a valid time/],
     [0.5, /must be an integer/],
@@ -95,15 +95,15 @@ test("parseInstant() rejects invalid values with a reason", () => {
     [undefined, /a string, a number, or a Date/],
     [5n, /a string, a number, or a Date/],
   ];
-  for (const [value, why] of cases) {
-    const message = refusal(value);
-    assert.match(message, why, message);
+  for (const [value, reason] of cases) {
+    const message = errorMessageOf(value);
+    assert.match(message, reason, message);
     assert.match(message, /^Expected at to be an instant/);
   }
 });
 
 test("formatInstant() matches Date.prototype.toISOString()", () => {
-  const edges = [0, -1, 1, 8.64e15, -8.64e15, instantMsMin - 1, instantMsMin, instantMsMax, instantMsMax + 1];
+  const edges = [0, -1, 1, 8.64e15, -8.64e15, minInstantMs - 1, minInstantMs, maxInstantMs, maxInstantMs + 1];
   for (const ms of edges) assert.is(formatInstant(ms), new Date(ms).toISOString());
   fc.assert(
     fc.property(fc.integer({ min: -8.64e15, max: 8.64e15 }), (ms) => {
@@ -122,7 +122,7 @@ test("formatInstant() asserts that the value is an integer in Date's range", () 
 });
 
 test("instants round-trip through formatInstant() and parseInstant() at any offset", () => {
-  const ms = fc.integer({ min: instantMsMin + 86_400_000, max: instantMsMax - 86_400_000 });
+  const ms = fc.integer({ min: minInstantMs + 86_400_000, max: maxInstantMs - 86_400_000 });
   fc.assert(
     fc.property(ms, fc.integer({ min: -1_439, max: 1_439 }), (at, offset) => {
       const size = Math.abs(offset);
@@ -140,7 +140,7 @@ test("parseInstant() returns an in-range integer or throws a KronError for any s
     fc.property(fc.string({ unit: characters, maxLength: 40 }), fc.nat(24), (tail, cut) => {
       try {
         const ms = parseInstant("2026-03-29T09:30:00.000Z".slice(0, cut) + tail, "at");
-        assert.ok(Number.isInteger(ms) && ms >= instantMsMin && ms <= instantMsMax);
+        assert.ok(Number.isInteger(ms) && ms >= minInstantMs && ms <= maxInstantMs);
       } catch (error) {
         assert.ok(isKronError(error, "KRON_OPTION_INVALID"));
       }

@@ -12,12 +12,12 @@ const zones = new Zones(source);
 const blockSeconds = 4096 * 86_400;
 
 /** Creates a zone that starts at offset `first` and then applies `changes` in order. All values are in seconds. */
-function madeUpZone(first: number, changes: readonly (readonly [at: number, offset: number])[]): Zone {
-  const made: OffsetSource = {
+function createFakeZone(first: number, changes: readonly (readonly [at: number, offset: number])[]): Zone {
+  const fakeSource: OffsetSource = {
     canonicalName: (name) => name,
     offsetMs: (_, atMs) => (changes.findLast(([at]) => at * 1000 <= atMs)?.[1] ?? first) * 1000,
   };
-  return new Zones(made).get("Made/Up");
+  return new Zones(fakeSource).get("Made/Up");
 }
 
 function spansOf(zone: Zone, from: number, until: number): ZoneSpan[] {
@@ -63,12 +63,12 @@ test("spanAt() reports no gap or overlap where a block boundary splits a span", 
 });
 
 test("spanAt() handles a transition on a block boundary, and an overlap that crosses one", () => {
-  const atEdge = madeUpZone(7200, [[blockSeconds, 3600]]).spanAt(blockSeconds);
+  const atEdge = createFakeZone(7200, [[blockSeconds, 3600]]).spanAt(blockSeconds);
   assert.equal(atEdge.reached, blockSeconds + 7200);
-  const before = madeUpZone(7200, [[blockSeconds - 1800, 3600]]).spanAt(blockSeconds);
+  const before = createFakeZone(7200, [[blockSeconds - 1800, 3600]]).spanAt(blockSeconds);
   assert.equal(before.start, blockSeconds);
   assert.equal(before.reached, blockSeconds - 1800 + 7200);
-  const gapBefore = madeUpZone(3600, [[blockSeconds - 1800, 7200]]).spanAt(blockSeconds);
+  const gapBefore = createFakeZone(3600, [[blockSeconds - 1800, 7200]]).spanAt(blockSeconds);
   assert.equal(gapBefore.reached, blockSeconds + 7200);
 });
 
@@ -79,7 +79,7 @@ test("spanAt() finds transitions a few days apart, and offsets with seconds", ()
     [15 * day, -5],
     [20 * day, 3601],
   ] as const;
-  const spans = spansOf(madeUpZone(0, changes), 0, 30 * day);
+  const spans = spansOf(createFakeZone(0, changes), 0, 30 * day);
   assert.deepEqual(
     spans.slice(1).map(({ start, offset }) => [start, offset]),
     changes,

@@ -5,8 +5,8 @@ import {
   type HttpTarget,
   type TargetSpec,
 } from "../../../src/core/model/definition.ts";
-import { redactDefinition, redactedPlaces, redactTarget } from "../../../src/core/views/redact.ts";
-import { redactedText } from "../../../src/core/views/redact-text.ts";
+import { redactDefinition, redactedOptions, redactTarget } from "../../../src/core/views/redact.ts";
+import { redactedPlaceholder } from "../../../src/core/views/redact-text.ts";
 import { fc } from "../../support/fast-check.ts";
 import { targets } from "../../support/random-targets.ts";
 import { definitionOf } from "../../support/state-lab.ts";
@@ -14,18 +14,18 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("target redaction");
 
-function command(parts: Partial<CommandTarget>): CommandTarget {
+function command(overrides: Partial<CommandTarget>): CommandTarget {
   return redactTarget({
     kind: "command",
     command: ["a"],
     cwd: undefined,
     env: {},
     shell: false,
-    ...parts,
+    ...overrides,
   }) as CommandTarget;
 }
 
-function http(parts: Partial<HttpTarget>): HttpTarget {
+function http(overrides: Partial<HttpTarget>): HttpTarget {
   return redactTarget({
     kind: "http",
     method: "GET",
@@ -33,14 +33,14 @@ function http(parts: Partial<HttpTarget>): HttpTarget {
     headers: [],
     body: undefined,
     success: [[200, 299]],
-    ...parts,
+    ...overrides,
   }) as HttpTarget;
 }
 
 test("hides every header and environment value, whatever its name", () => {
   for (const value of ["hunter2", "postgres://app:a/b@db/app", `hunter2 \${env:A}`, `$\${env:A}`]) {
-    assert.equal(http({ headers: [["accept", value]] }).headers, [["accept", redactedText]]);
-    assert.equal(command({ env: { LEVEL: value } }).env, { LEVEL: redactedText });
+    assert.equal(http({ headers: [["accept", value]] }).headers, [["accept", redactedPlaceholder]]);
+    assert.equal(command({ env: { LEVEL: value } }).env, { LEVEL: redactedPlaceholder });
   }
 });
 
@@ -57,7 +57,7 @@ test("hides variables and secret flags on a command line", () => {
   assert.equal(command({ command: [text], shell: true }).command, [shown]);
   assert.equal(command({ command: ["sh", "-ec", text] }).command, ["sh", "-ec", shown]);
   const { command: argv } = command({ command: ["env", "DB=a b", "curl", "--token", "hunter2", "--out", "x"] });
-  assert.equal(argv, ["env", "DB=[redacted]", "curl", "--token", redactedText, "--out", "x"]);
+  assert.equal(argv, ["env", "DB=[redacted]", "curl", "--token", redactedPlaceholder, "--out", "x"]);
 });
 
 test("redacts URL credentials anywhere in a command", () => {
@@ -81,19 +81,19 @@ test("hides every query value in a request's URL", () => {
   assert.is(http({ url: "https://a/b?code=hunter2&y=&hunter2" }).url, "https://a/b?code=[redacted]&y=&[redacted]");
 });
 
-test("redactedPlaces() lists the redacted fields", () => {
-  assert.equal(redactedPlaces(command({ command: ["a", "b://c@d"], env: { KEY: "x", A: "" } })), [
+test("redactedOptions() lists the redacted fields", () => {
+  assert.equal(redactedOptions(command({ command: ["a", "b://c@d"], env: { KEY: "x", A: "" } })), [
     "command[1]",
     "env.KEY",
   ]);
-  assert.equal(redactedPlaces(command({ command: ["b://c@d"], shell: true })), ["command"]);
+  assert.equal(redactedOptions(command({ command: ["b://c@d"], shell: true })), ["command"]);
   const headers = [
     ["accept", ""],
     ["cookie", "x"],
   ] as const;
-  assert.equal(redactedPlaces(http({ url: "https://a?b=c", headers })), ["http.url", "http.headers.cookie"]);
-  assert.equal(redactedPlaces({ kind: "callback" }), []);
-  assert.equal(redactedPlaces(http({})), []);
+  assert.equal(redactedOptions(http({ url: "https://a?b=c", headers })), ["http.url", "http.headers.cookie"]);
+  assert.equal(redactedOptions({ kind: "callback" }), []);
+  assert.equal(redactedOptions(http({})), []);
 });
 
 test("redaction is idempotent, doesn't mutate its input, and leaves other values alone", () => {
@@ -103,7 +103,7 @@ test("redaction is idempotent, doesn't mutate its input, and leaves other values
       const shown = redactTarget(target);
       assert.is(JSON.stringify(encodeTarget(target)), before);
       assert.equal(redactTarget(shown), shown);
-      if (redactedPlaces(shown).length === 0) assert.equal(shown, target);
+      if (redactedOptions(shown).length === 0) assert.equal(shown, target);
       assert.equal(Object.keys(shown), Object.keys(target));
     }),
   );

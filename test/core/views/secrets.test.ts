@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { redacted } from "../../../src/core/views/redact.ts";
-import { isSecretName, redactErrorText, redactedText } from "../../../src/core/views/redact-text.ts";
+import { redactValue } from "../../../src/core/views/redact.ts";
+import { isSecretName, redactErrorText, redactedPlaceholder } from "../../../src/core/views/redact-text.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("secret redaction");
@@ -33,35 +33,39 @@ test("redacted() hides properties with secret names at any depth", () => {
     },
     payload: { list: [{ secret: 1 }, { open: 1 }], token: null, data: new Uint8Array([1]) },
   };
-  assert.equal(redacted(options), {
-    env: { PGPASSWORD: redactedText, PATH: "/bin", TOKEN: `${reference("TOKEN")}` },
+  assert.equal(redactValue(options), {
+    env: { PGPASSWORD: redactedPlaceholder, PATH: "/bin", TOKEN: `${reference("TOKEN")}` },
     http: {
       url: "https://h/",
-      headers: { authorization: redactedText, "x-api-key": `${reference("KEY")}`, cookie: `Bearer ${reference("C")}` },
+      headers: {
+        authorization: redactedPlaceholder,
+        "x-api-key": `${reference("KEY")}`,
+        cookie: `Bearer ${reference("C")}`,
+      },
     },
-    payload: { list: [{ secret: redactedText }, { open: 1 }], token: null, data: new Uint8Array([1]) },
+    payload: { list: [{ secret: redactedPlaceholder }, { open: 1 }], token: null, data: new Uint8Array([1]) },
   });
-  assert.is(redacted("x", "password"), redactedText);
-  assert.is(redacted(undefined, "password"), undefined);
+  assert.is(redactValue("x", "password"), redactedPlaceholder);
+  assert.is(redactValue(undefined, "password"), undefined);
 });
 
 test("redacted() hides passwords in URLs and arguments", () => {
   const texts: readonly (readonly [string, string])[] = [
-    ["postgres://ada:hunter2@db/x", `postgres://ada:${redactedText}@db/x`],
-    ["https://h/?a=1&token=abc#f", `https://h/?a=1&token=${redactedText}#f`],
+    ["postgres://ada:hunter2@db/x", `postgres://ada:${redactedPlaceholder}@db/x`],
+    ["https://h/?a=1&token=abc#f", `https://h/?a=1&token=${redactedPlaceholder}#f`],
     [`https://h/?token=${reference("T")}`, `https://h/?token=${reference("T")}`],
-    ["PGPASSWORD=abc pg_dump --file x", `PGPASSWORD=${redactedText} pg_dump --file x`],
-    ["curl --password 'a b' --user-agent x", `curl --password ${redactedText} --user-agent x`],
+    ["PGPASSWORD=abc pg_dump --file x", `PGPASSWORD=${redactedPlaceholder} pg_dump --file x`],
+    ["curl --password 'a b' --user-agent x", `curl --password ${redactedPlaceholder} --user-agent x`],
     [`x --token=${reference("T")} --verbose --out=/tmp/x`, `x --token=${reference("T")} --verbose --out=/tmp/x`],
     ["mail -s key x", "mail -s key x"],
   ];
-  for (const [text, shown] of texts) assert.is(redacted(text), shown);
+  for (const [text, shown] of texts) assert.is(redactValue(text), shown);
 });
 
 test("redacted() hides the argument after a secret flag", () => {
   const command = ["curl", "--token", "abc", "--password", "--verbose", "x", "-pwd", "y", 5];
-  assert.equal(redacted(command), [
-    ...["curl", "--token", redactedText, "--password", "--verbose", "x", "-pwd", redactedText, 5],
+  assert.equal(redactValue(command), [
+    ...["curl", "--token", redactedPlaceholder, "--password", "--verbose", "x", "-pwd", redactedPlaceholder, 5],
   ]);
 });
 

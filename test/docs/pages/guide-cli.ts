@@ -10,5 +10,5 @@ export const setup: PageSetup = {
       'export default { timers: { tick: { every: "1h", command: ["true"] } } };\n',
     );
   },
-  stays: { "kron runtime start": /ready/ },
+  longRunning: { "kron runtime start": /ready/ },
 };

@@ -4,5 +4,5 @@ import type { PageSetup } from "../page-setup.ts";
 
 /** Keeps the server running for the samples. */
 export const setup: PageSetup = {
-  stays: { "kron server start": /listening/ },
+  longRunning: { "kron server start": /listening/ },
 };

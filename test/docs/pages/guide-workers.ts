@@ -4,5 +4,5 @@ import type { PageSetup } from "../page-setup.ts";
 
 /** Page setup. */
 export const setup: PageSetup = {
-  stays: { "kron server start": /token: /, "kron worker start": /Worker started/ },
+  longRunning: { "kron server start": /token: /, "kron worker start": /Worker started/ },
 };

@@ -4,5 +4,5 @@ import type { PageSetup } from "../page-setup.ts";
 
 /** Page setup. */
 export const setup: PageSetup = {
-  stays: { "kron --data-dir .kron-n1 server start": /listening/ },
+  longRunning: { "kron --data-dir .kron-n1 server start": /listening/ },
 };

@@ -11,5 +11,5 @@ await kron.start();
 /** Page setup. */
 export const setup: PageSetup = {
   setUp: (scratch) => scratch.write("app.js", app),
-  stays: { "kron supervise app.js": /ready/ },
+  longRunning: { "kron supervise app.js": /ready/ },
 };

@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
-import { Jobs, readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { codeOf } from "../../../src/primitives/errors.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, type RigOptions } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -15,7 +15,7 @@ function createShop(options?: RigOptions) {
   /** Resolves with the action for each job, or with the error code. */
   const enqueue = (task: string, ...ids: string[]) =>
     new Jobs(rig.engine)
-      .enqueue(ids.map((id) => readJobTimer(id, { task }, rig.engine.recurrences, rig.clock.nowMs())))
+      .enqueue(ids.map((id) => parseJobRegistration(id, { task }, rig.engine.recurrences, rig.clock.nowMs())))
       .then((results) => results.map(({ action }) => action), codeOf);
   return { rig, executed, enqueue };
 }
@@ -25,7 +25,7 @@ test("a batch creates no job if a concurrent call takes one of its IDs", async (
   const results = await rig.settle(Promise.all([enqueue("refund", "b"), enqueue("charge", "a", "b", "c")]));
   assert.equal(results, [["created"], "KRON_ID_TAKEN"]);
   assert.equal(executed, ["refund b"]);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
   rig.restart();
   assert.is(rig.engine.data.timers.size, 1);
 });
@@ -41,7 +41,7 @@ test("overlapping batches of the same task create each job once", async () => {
 });
 
 test("a batch creates no job if only some of them fit, and a cancelled ID needs no extra room", async () => {
-  const { rig, executed, enqueue } = createShop({ limits: { timersMax: 2 } });
+  const { rig, executed, enqueue } = createShop({ limits: { maxTimers: 2 } });
   assert.is(await rig.settle(enqueue("charge", "a", "b", "c")), "KRON_TIMERS_FULL");
   assert.equal(executed, []);
   await rig.add("a", { every: "1h" });
@@ -51,7 +51,7 @@ test("a batch creates no job if only some of them fit, and a cancelled ID needs 
 
 test("cancelling a timer and its waiting runs is one log entry, and runs beyond its limit follow", async () => {
   const waiting = 10_010;
-  const rig = new EngineRig({ concurrency: 1, maxWaiting: waiting, wantsUsualRuns: false });
+  const rig = new EngineRig({ concurrency: 1, maxWaiting: waiting, wantsRoutineRuns: false });
   await rig.add("t", { every: "1h", overlap: "allow" }, () => new Promise(() => undefined));
   await rig.settle(rig.commands.trigger("t", undefined, 0));
   await rig.settle(Promise.all(Array.from({ length: waiting }, () => rig.commands.trigger("t", undefined, 0))));

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { ChangePlan } from "../../../src/core/plan/schedule-plan.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -49,7 +49,7 @@ test("cancels a timer that's working through a backlog, however slow the disk is
   }
   assert.is(changed, true);
   await cancelled;
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("a handler can cancel and abort its own timer as soon as it starts", async () => {
@@ -133,32 +133,32 @@ test("a timer paused during a run reports as paused, so it can be resumed", asyn
 });
 
 /** Skips an hourly timer's next occurrence. */
-const planLeaveOut: ChangePlan = ({ state: { timers } }, slot) => {
-  const atMs = timers.nextAtMs.get(slot);
-  return [[Kind.RUN_MISSED, timers.reference(slot), atMs, atMs, 1, atMs + 3_600_000, "updated"]];
+const planSkipNext: ChangePlan = ({ state: { timers } }, timerIndex) => {
+  const atMs = timers.nextAtMs.get(timerIndex);
+  return [[Kind.RUN_MISSED, timers.reference(timerIndex), atMs, atMs, 1, atMs + 3_600_000, "updated"]];
 };
 
 test("change() applies once per request ID, and the timer continues from the new due time", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("a", { cron: "0 * * * *" }, work.run);
-  const changes = ["first", "first", "second"].map((request) => rig.commands.change("a", planLeaveOut, request));
+  const changes = ["first", "first", "second"].map((request) => rig.commands.change("a", planSkipNext, request));
   for (const { changed } of await rig.settle(Promise.all(changes))) assert.is(changed, true);
   await rig.clock.advance("150m");
-  assert.is(work.began.length, 0);
+  assert.is(work.startedAt.length, 0);
   await rig.clock.advance("1h");
-  assert.is(work.began.length, 1);
-  assertAuditFindsNothing(rig.store.entries());
+  assert.is(work.startedAt.length, 1);
+  assertLogVerifies(rig.store.entries());
 });
 
 test("change() replans when its record is rejected, and reports when there's nothing to change", async () => {
   const rig = new EngineRig();
   await rig.add("a", { cron: "0 * * * *" }, new Work(rig, 10).run);
-  const outdated: ChangePlan = ({ state }, slot) => [
-    [Kind.RUN_MISSED, state.timers.reference(slot), 1, 1, 1, 2, "updated"],
+  const outdated: ChangePlan = ({ state }, timerIndex) => [
+    [Kind.RUN_MISSED, state.timers.reference(timerIndex), 1, 1, 1, 2, "updated"],
   ];
-  const plans = [outdated, planLeaveOut];
-  const plan: ChangePlan = (planning, slot) => plans.shift()?.(planning, slot) ?? [];
+  const plans = [outdated, planSkipNext];
+  const plan: ChangePlan = (planning, timerIndex) => plans.shift()?.(planning, timerIndex) ?? [];
   assert.is((await rig.settle(rig.commands.change("a", plan, "first"))).changed, true);
   assert.is(rig.eventsOf("missed").length, 1);
   assert.is((await rig.settle(rig.commands.change("a", plan, "second"))).changed, false);

@@ -8,12 +8,12 @@ const test = suite("keyed mutex");
 test("runs tasks for one key in order, even after an error, without blocking other keys", async () => {
   const mutex = new KeyedMutex();
   const done: string[] = [];
-  let endFirst: (error: Error) => void = () => undefined;
-  const first = mutex.run("a", () => new Promise<void>((_, reject) => (endFirst = reject)));
+  let failFirst: (error: Error) => void = () => undefined;
+  const first = mutex.run("a", () => new Promise<void>((_, reject) => (failFirst = reject)));
   const others = ["a1", "a2", "b1"].map((name) => mutex.run(name.slice(0, 1), async () => void done.push(name)));
   assert.equal(done, ["b1"]);
   const settled = mutex.settled().then(() => done.push("settled"));
-  endFirst(new Error("refused"));
+  failFirst(new Error("refused"));
   await first.catch(() => undefined);
   await Promise.all([...others, settled]);
   assert.equal(done, ["b1", "a1", "a2", "settled"]);
@@ -22,18 +22,18 @@ test("runs tasks for one key in order, even after an error, without blocking oth
 
 test("limits the number of waiters, and never runs a rejected task", async () => {
   const mutex = new KeyedMutex();
-  let end: () => void = () => undefined;
+  let finishFirst: () => void = () => undefined;
   let count = 0;
   const change = async (): Promise<void> => {
     count += 1;
   };
-  const first = mutex.run("a", () => new Promise<void>((resolve) => (end = resolve)));
+  const first = mutex.run("a", () => new Promise<void>((resolve) => (finishFirst = resolve)));
   for (let left = 100_000; left > 0; left -= 1) void mutex.run("a", change);
   assert.throws(
     () => mutex.run("a", change),
     (error: unknown) => isKronError(error, "KRON_BACKLOG_FULL"),
   );
-  end();
+  finishFirst();
   await first;
   await mutex.settled();
   assert.is(count, 100_000);

@@ -1,10 +1,10 @@
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
-import { Jobs, readJobTimer } from "../../../src/engine/commands/jobs.ts";
-import { GivenCallbacks, readRegistration } from "../../../src/engine/commands/registration.ts";
+import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { parseRegistration, RegisteredCallbacks } from "../../../src/engine/commands/registration.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import type { KronError } from "../../../src/primitives/errors.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -13,7 +13,7 @@ const test = suite("one-time timers");
 type Context = Parameters<Work["run"]>[0];
 
 /** Returns a handler that records each call's payload and start time, in seconds. */
-function noting(rig: EngineRig, more: (context: Context) => unknown = () => undefined) {
+function createRecorder(rig: EngineRig, more: (context: Context) => unknown = () => undefined) {
   const seen: string[] = [];
   const callback = (context: Context): unknown => {
     seen.push(`${context.payload ?? "-"} @${rig.clock.monotonicMs() / 1_000}`);
@@ -25,7 +25,7 @@ function noting(rig: EngineRig, more: (context: Context) => unknown = () => unde
 test("a job can reschedule itself from its handler, even if the handler outlasts the delay", async () => {
   const rig = new EngineRig();
   const options: ScheduleOptions = { after: "1m" };
-  const { seen, callback } = noting(rig, async () => {
+  const { seen, callback } = createRecorder(rig, async () => {
     await rig.schedule("poll", options, callback);
     if (seen.length === 2) await new Promise<void>((resolve) => void rig.clock.wakeAfter(90_000, resolve));
   });
@@ -36,12 +36,12 @@ test("a job can reschedule itself from its handler, even if the handler outlasts
   assert.is((await rig.add("poll", options, callback)).action, "unchanged");
   await rig.clock.advance("2m");
   assert.equal(seen.slice(4), ["- @330", "- @390"]);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("a finished job runs again when given a new payload, even with a past time or after a dead run", async () => {
   const rig = new EngineRig();
-  const { seen, callback } = noting(rig, ({ payload }) => {
+  const { seen, callback } = createRecorder(rig, ({ payload }) => {
     if (payload === "bad") throw new Error("no such address");
   });
   const at = "2026-01-01T00:00:10Z";
@@ -55,12 +55,12 @@ test("a finished job runs again when given a new payload, even with a past time 
     await rig.clock.advance("2s");
   }
   assert.equal(seen, ["bad @81", "good @83", "good @85"]);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("repeated calls with after debounce to a single run", async () => {
   const rig = new EngineRig();
-  const { seen, callback } = noting(rig);
+  const { seen, callback } = createRecorder(rig);
   for (const pauseMs of [1_000, 1_000, 10_000, 1_000, 10_000]) {
     await rig.add("save", { after: "5s" }, callback);
     await rig.clock.advance(pauseMs);
@@ -70,7 +70,7 @@ test("repeated calls with after debounce to a single run", async () => {
 
 test("the first debounced call after a restart isn't lost", async () => {
   const rig = new EngineRig();
-  const { seen, callback } = noting(rig);
+  const { seen, callback } = createRecorder(rig);
   for (let start = 1; start <= 2; start++) {
     await rig.clock.advance("1m");
     await rig.add("save", { after: "1s", payload: "draft" }, callback);
@@ -82,7 +82,7 @@ test("the first debounced call after a restart isn't lost", async () => {
 
 test("scheduling the same jobs at every startup doesn't repeat them", async () => {
   const rig = new EngineRig();
-  const { seen, callback } = noting(rig);
+  const { seen, callback } = createRecorder(rig);
   for (let start = 1; start <= 3; start++) {
     await rig.add("charge", { after: "1s", payload: "5 euros" }, callback);
     await rig.add("later", { after: "25s" }, callback);
@@ -94,7 +94,7 @@ test("scheduling the same jobs at every startup doesn't repeat them", async () =
 
 test("a retry keeps its payload when the job is rescheduled with a different one", async () => {
   const rig = new EngineRig();
-  const { seen, callback } = noting(rig, ({ attempt }) => {
+  const { seen, callback } = createRecorder(rig, ({ attempt }) => {
     if (attempt === 1 && seen.length === 1) throw new Error("no connection");
   });
   await rig.add("mail", { after: 0, payload: "first" }, callback);
@@ -106,11 +106,11 @@ test("a retry keeps its payload when the job is rescheduled with a different one
 
 test("a request takes effect from any process, whether the job is waiting, running, or finished", async () => {
   const rig = new EngineRig();
-  const { seen, callback } = noting(rig, () => rig.sleep(2_000));
+  const { seen, callback } = createRecorder(rig, () => rig.sleep(2_000));
   const options = { task: "index", after: "5s" } as const;
   // Each call is a process's first. The later ones arrive while the job is waiting, finished, and running, respectively.
   for (const pause of ["3s", "10s", "6s", "10s"] as const) {
-    rig.scheduled = new GivenCallbacks();
+    rig.scheduled = new RegisteredCallbacks();
     rig.task("index", callback);
     assert.is.not((await rig.add("page", options)).action, "unchanged");
     await rig.clock.advance(pause);
@@ -119,12 +119,12 @@ test("a request takes effect from any process, whether the job is waiting, runni
   for (let call = 0; call < 2; call++) assert.is((await rig.declare("page", options)).action, "unchanged");
   await rig.clock.advance("1m");
   assert.equal(seen, []);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("a request isn't lost among concurrent calls", async () => {
   const rig = new EngineRig();
-  const { seen, callback } = noting(rig);
+  const { seen, callback } = createRecorder(rig);
   rig.task("index", callback);
   const options = { task: "index", after: 0 } as const;
   await rig.settle(Promise.all([rig.schedule("page", options), rig.schedule("page", options)]));
@@ -134,17 +134,17 @@ test("a request isn't lost among concurrent calls", async () => {
   await rig.settle(Promise.all([declare({ timeout: "1s" }), rig.schedule("page", options), declare()]));
   await rig.clock.advance("1s");
   assert.equal(seen, ["- @1"]);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("deduplicates a repeated request ID, even across restarts", async () => {
   const rig = new EngineRig();
-  const { seen, callback } = noting(rig);
+  const { seen, callback } = createRecorder(rig);
   const actions: string[] = [];
   for (const requestId of ["a", "a", "b", "b", "a"]) {
     rig.task("index", callback);
-    const asked = rig.schedule("page", { task: "index", after: "1s" }, undefined, { requestId });
-    actions.push((await rig.settle(asked)).action);
+    const request = rig.schedule("page", { task: "index", after: "1s" }, undefined, { requestId });
+    actions.push((await rig.settle(request)).action);
     await rig.clock.advance("5s");
     rig.restart();
   }
@@ -154,9 +154,9 @@ test("deduplicates a repeated request ID, even across restarts", async () => {
 
 test("each run of a reused ID has its own idempotency key, and keeps its payload across attempts", async () => {
   const rig = new EngineRig();
-  const orders = new Map<string, unknown[]>();
+  const payloadsByKey = new Map<string, unknown[]>();
   rig.task("charge", async ({ idempotencyKey, payload, attempt }) => {
-    orders.set(idempotencyKey, [...(orders.get(idempotencyKey) ?? []), payload]);
+    payloadsByKey.set(idempotencyKey, [...(payloadsByKey.get(idempotencyKey) ?? []), payload]);
     await rig.sleep(1_000);
     if (attempt === 1) throw new Error("no connection");
   });
@@ -175,14 +175,14 @@ test("each run of a reused ID has its own idempotency key, and keeps its payload
     if (cancel !== undefined) await rig.settle(rig.commands.cancel("ada", false));
     await rig.add("ada", { ...schedule, task: "charge", payload, retry: { base: 10 } });
     // Make the next call while the first attempt is running.
-    while (![...orders.values()].some(([first]) => first === payload)) await rig.clock.advance(100);
+    while (![...payloadsByKey.values()].some(([first]) => first === payload)) await rig.clock.advance(100);
   }
   await rig.clock.advance("1m");
   assert.equal(
-    [...orders.values()],
+    [...payloadsByKey.values()],
     calls.map(([, payload]) => [payload, payload]),
   );
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("retry() preserves a dead run's undefined or null payload after the job is given a new one", async () => {
@@ -205,7 +205,7 @@ test("retry() preserves a dead run's undefined or null payload after the job is 
 
 test("a new payload gets its own run if the job starts while the update is being written", async () => {
   const rig = new EngineRig();
-  const { seen, callback } = noting(rig);
+  const { seen, callback } = createRecorder(rig);
   rig.task("charge", callback);
   const options = { task: "charge", at: rig.clock.nowMs() + 1_000 };
   await rig.add("ada", { ...options, payload: "A" });
@@ -216,7 +216,7 @@ test("a new payload gets its own run if the job starts while the update is being
   rig.log.release();
   await rig.settle(second);
   assert.equal(seen, ["A @2", "B @2"]);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("an at time past its misfire window is missed, even if the ID has run more recently", async () => {
@@ -225,22 +225,22 @@ test("an at time past its misfire window is missed, even if the ID has run more 
   await rig.clock.advance("1s");
   await rig.add("t", { at: "2025-12-31T00:00:00Z", misfire: { within: "1h" } });
   await rig.clock.advance("1s");
-  assert.equal(rig.account("t"), ["SUCCEEDED @0", "MISSED(late) @0.001"]);
-  assertAuditFindsNothing(rig.store.entries());
+  assert.equal(rig.historySummary("t"), ["SUCCEEDED @0", "MISSED(late) @0.001"]);
+  assertLogVerifies(rig.store.entries());
 });
 
 test("rejects an at time that looks like seconds, since it would run immediately", () => {
   const { recurrences, clock } = new EngineRig().engine;
-  const read = (at: number, nowMs = clock.nowMs()) => readRegistration("t", { at }, recurrences, nowMs).atMs;
+  const parse = (at: number, nowMs = clock.nowMs()) => parseRegistration("t", { at }, recurrences, nowMs).atMs;
   for (const at of [1e9, clock.nowMs() / 1_000, 1e11 - 1])
-    assert.throws(() => read(at), /recent or future time, got 197/);
-  assert.equal([read(1e9 - 1), read(1e11), read(1e9, 5_000)], [1e9 - 1, 1e11, 1e9]);
+    assert.throws(() => parse(at), /recent or future time, got 197/);
+  assert.equal([parse(1e9 - 1), parse(1e11), parse(1e9, 5_000)], [1e9 - 1, 1e11, 1e9]);
 });
 
 test("a job isn't delayed because the clock was ahead during its previous run", async () => {
   for (const isCancelled of [false, true]) {
     const rig = new EngineRig();
-    const { seen, callback } = noting(rig);
+    const { seen, callback } = createRecorder(rig);
     rig.task("index", callback);
     for (const jump of ["30m", "-30m"] as const) {
       rig.clock.jumpWall(jump);
@@ -257,7 +257,7 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
   const enqueue = (...jobs: readonly (readonly [id: string, task: string])[]) =>
     rig.settle(
       new Jobs(rig.engine).enqueue(
-        jobs.map(([id, task]) => readJobTimer(id, { task }, rig.engine.recurrences, rig.clock.nowMs())),
+        jobs.map(([id, task]) => parseJobRegistration(id, { task }, rig.engine.recurrences, rig.clock.nowMs())),
       ),
     );
   const codeOf = (call: Promise<unknown>) =>
@@ -268,7 +268,7 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
   await enqueue(["42", "receipt"]);
   await rig.add("nightly", { task: "invoice", every: "1d" });
   await rig.add("callback", { after: "1d" });
-  const refused = [
+  const rejected = [
     () => enqueue(["42", "invoice"]),
     () => enqueue(["new", "invoice"], ["42", "invoice"]),
     () => enqueue(["new", "invoice"], ["new", "receipt"]),
@@ -278,8 +278,8 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
     () => rig.add("42", { task: "invoice", every: "1d" }),
     () => rig.add("nightly", { task: "receipt", after: 0 }),
   ];
-  for (const call of refused) assert.is(await codeOf(call()), "KRON_ID_TAKEN", String(call));
-  assert.is(rig.engine.data.timers.slotOf("new"), undefined);
+  for (const call of rejected) assert.is(await codeOf(call()), "KRON_ID_TAKEN", String(call));
+  assert.is(rig.engine.data.timers.indexOf("new"), undefined);
   const together = [enqueue(["43", "receipt"]), enqueue(["43", "invoice"])];
   assert.equal(await Promise.all(together.map(codeOf)), ["accepted", "KRON_ID_TAKEN"]);
   const accepted = [
@@ -297,19 +297,22 @@ test("an imported timer keeps its original anchor, and reimporting a finished jo
   const nowMs = rig.clock.nowMs();
   const work = new Work(rig, 0);
   rig.task("work", work.run);
-  const take = async (id: string, options: ScheduleOptions, fromMs?: number): Promise<string> => {
-    const registration = { ...rig.registrationOf(id, { ...options, task: "work" }), askedAtMs: fromMs ?? nowMs };
+  const importTimer = async (id: string, options: ScheduleOptions, fromMs?: number): Promise<string> => {
+    const registration = { ...rig.registrationOf(id, { ...options, task: "work" }), requestedAtMs: fromMs ?? nowMs };
     const imported = { fromMs, isPaused: false };
     return (await rig.settle(rig.commands.schedule({ ...registration, isDeclared: true, imported }))).action;
   };
-  await take("every", { every: "1h" }, nowMs - 3_598_000);
-  await take("after", { after: "1h" }, nowMs - 3_599_000);
-  await take("old", { at: nowMs - 7 * 86_400_000 });
+  await importTimer("every", { every: "1h" }, nowMs - 3_598_000);
+  await importTimer("after", { after: "1h" }, nowMs - 3_599_000);
+  await importTimer("old", { at: nowMs - 7 * 86_400_000 });
   await rig.clock.advance("3s");
-  assert.equal(work.began, [0, 1, 2]);
-  const again = [await take("after", { after: "1h" }, nowMs - 3_599_000), await take("after", { after: "1h" })];
+  assert.equal(work.startedAt, [0, 1, 2]);
+  const again = [
+    await importTimer("after", { after: "1h" }, nowMs - 3_599_000),
+    await importTimer("after", { after: "1h" }),
+  ];
   assert.equal(again, ["unchanged", "unchanged"]);
-  assert.is(await take("after", { after: "1h" }, nowMs), "updated");
+  assert.is(await importTimer("after", { after: "1h" }, nowMs), "updated");
 });
 
 test.run();

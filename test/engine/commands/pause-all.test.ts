@@ -1,61 +1,61 @@
 import { equal, is, match } from "uvu/assert";
 import type { InputOf } from "../../../src/api/contract/operations.ts";
-import { carryOut } from "../../../src/api/handlers/handlers.ts";
-import type { Asked } from "../../../src/api/handlers/reads.ts";
-import { ofTenant } from "../../../src/core/model/ids.ts";
+import { executeOperation } from "../../../src/api/handlers/handlers.ts";
+import type { QueryContext } from "../../../src/api/handlers/reads.ts";
+import { scopeToTenant } from "../../../src/core/model/ids.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("pausing everything");
 
-function askedOf({ engine, commands, source }: EngineRig): Asked {
+function contextOf({ engine, commands, source }: EngineRig): QueryContext {
   return { engine, commands, history: source, events: new EventHub({ has: () => false, emit: () => undefined }) };
 }
 
 const pause = (rig: EngineRig, input: InputOf<"all.pause"> = {}) =>
-  rig.settle(carryOut(askedOf(rig), "all.pause", input));
+  rig.settle(executeOperation(contextOf(rig), "all.pause", input));
 const resume = (rig: EngineRig, input: InputOf<"all.resume"> = {}) =>
-  rig.settle(carryOut(askedOf(rig), "all.resume", input));
+  rig.settle(executeOperation(contextOf(rig), "all.resume", input));
 
 function enqueue(rig: EngineRig, tenant: string | undefined, ...ids: string[]): Promise<unknown> {
   const jobs = ids.map((id) => ({ id, task: "mail" }));
-  return rig.settle(carryOut(askedOf(rig), "job.enqueue", { jobs, tenant }));
+  return rig.settle(executeOperation(contextOf(rig), "job.enqueue", { jobs, tenant }));
 }
 
 test("no attempt starts during a pause, and waiting work starts when it ends", async () => {
   const rig = new EngineRig({ concurrency: 2 });
-  const [long, mail, hand] = [new Work(rig, 5_000), new Work(rig, 5_000), new Work(rig, 0)];
+  const [long, mail, manual] = [new Work(rig, 5_000), new Work(rig, 5_000), new Work(rig, 0)];
   const attempts: number[] = [];
   rig.task("mail", mail.run);
   await rig.add("fails", { after: 0, retry: { base: "10s", jitter: false } }, ({ attempt }) => {
     if (attempts.push(attempt) === 1) throw new Error("no");
   });
   await rig.add("long", { after: 0 }, long.run);
-  await rig.add("hand", { after: "1d" }, hand.run);
+  await rig.add("hand", { after: "1d" }, manual.run);
   await enqueue(rig, undefined, "running", "queued");
   is((await pause(rig, { for: "1m", reason: "move" })).runningCount, 2);
   await rig.clock.advance("20s");
   await enqueue(rig, undefined, "new");
   is((await rig.settle(rig.commands.trigger("hand", undefined, 0))).state, "waiting");
-  is((await rig.settle(carryOut(askedOf(rig), "timer.retry", { id: "fails" }))).state, "waiting");
+  is((await rig.settle(executeOperation(contextOf(rig), "timer.retry", { id: "fails" }))).state, "waiting");
   await rig.clock.advance("39s");
-  equal([rig.account("long"), mail.began, hand.began, attempts], [["SUCCEEDED @0"], [0], [], [1]]);
+  equal([rig.historySummary("long"), mail.startedAt, manual.startedAt, attempts], [["SUCCEEDED @0"], [0], [], [1]]);
   const { state, delayedBy } = rig.view("new");
   equal([state, delayedBy], ["waiting", "everything is paused until 2026-01-01T00:01:00.000Z: move"]);
   is(rig.view("long").delayedBy, undefined);
   await rig.clock.advance("1s");
-  equal([mail.began, hand.began, attempts], [[0, 60, 60], [60], [1, 2]]);
+  equal([mail.startedAt, manual.startedAt, attempts], [[0, 60, 60], [60], [1, 2]]);
   const startMs = rig.clock.nowMs() - 60_000;
   equal(rig.eventsOf("pause"), [
     { type: "ALL_PAUSED", atMs: startMs, untilMs: startMs + 60_000, reason: "move" },
     { type: "ALL_RESUMED", atMs: startMs + 60_000 },
   ]);
   equal(rig.warnings, []);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("a dry run changes nothing and predicts the actual counts", async () => {
@@ -91,7 +91,7 @@ test("a dry run changes nothing and predicts the actual counts", async () => {
   equal(await resume(rig, { dryRun: true }), { changed: true, ...effect });
   equal(await resume(rig), { changed: true, ...effect });
   equal(
-    ["once", "all", "skip", "shot", "own"].map((id) => rig.account(id)),
+    ["once", "all", "skip", "shot", "own"].map((id) => rig.historySummary(id)),
     [
       ["MISSED(paused) 5x@600", "SUCCEEDED @3600"],
       ["MISSED(paused) 2x@600", "SUCCEEDED @1800", "SUCCEEDED @2400", "SUCCEEDED @3000", "SUCCEEDED @3600"],
@@ -101,7 +101,7 @@ test("a dry run changes nothing and predicts the actual counts", async () => {
     ],
   );
   equal([rig.view("own").state, (await resume(rig)).changed], ["paused", false]);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("a pause survives a restart, and is lifted at startup if it has expired", async () => {
@@ -117,7 +117,7 @@ test("a pause survives a restart, and is lifted at startup if it has expired", a
   rig.start();
   rig.task("mail", mail.run);
   await rig.clock.advance("1s");
-  equal([mail.began, rig.engine.data.pauses.all], [[4_200], []]);
+  equal([mail.startedAt, rig.engine.data.pauses.all], [[4_200], []]);
 });
 
 test("pausing again moves the end time but keeps the start time and reason", async () => {
@@ -128,7 +128,7 @@ test("pausing again moves the end time but keeps the start time and reason", asy
   equal((await pause(rig, { until })).pause, { ...first, untilMs: Date.parse(until) });
   is((await pause(rig, { until })).changed, false);
   // A resume proposed for the original end time is now stale.
-  is((await rig.settle(rig.engine.ledger.ask([Kind.ALL_RESUMED, "", first?.untilMs ?? 0]))).kind, "refused");
+  is((await rig.settle(rig.engine.logWriter.submit([Kind.ALL_RESUMED, "", first?.untilMs ?? 0]))).kind, "refused");
   await rig.clock.advance("59m");
   is(rig.engine.data.pauses.all.length, 1);
 });
@@ -141,13 +141,13 @@ test("a tenant's pause affects only its own timers, and outlasts a global pause"
   await pause(rig, { tenant: "initech", for: "1h" });
   for (const tenant of ["acme", "globex", undefined]) await enqueue(rig, tenant, "one");
   equal(ran.splice(0), ["globex", "null"]);
-  match(rig.view(ofTenant("acme", { id: "one" }).id).delayedBy ?? "", 'everything in tenant "acme" is paused');
+  match(rig.view(scopeToTenant("acme", { id: "one" }).id).delayedBy ?? "", 'everything in tenant "acme" is paused');
   await pause(rig);
   await enqueue(rig, "globex", "two");
-  is(rig.view(ofTenant("globex", { id: "two" }).id).delayedBy, "everything is paused until resumed");
-  const refused = await resume(rig, { tenant: "globex" });
-  equal([refused.changed, refused.pause?.tenant, ran], [false, null, []]);
-  const seen = await carryOut(askedOf(rig), "pause.list", { tenant: "acme" });
+  is(rig.view(scopeToTenant("globex", { id: "two" }).id).delayedBy, "everything is paused until resumed");
+  const ignored = await resume(rig, { tenant: "globex" });
+  equal([ignored.changed, ignored.pause?.tenant, ran], [false, null, []]);
+  const seen = await executeOperation(contextOf(rig), "pause.list", { tenant: "acme" });
   equal(
     seen.map(({ tenant }) => tenant),
     ["acme", null],
@@ -163,19 +163,19 @@ test("a start proposed just after a pause is rejected, and happens once the paus
   const work = new Work(rig, 0);
   await rig.add("t", { after: "1s" }, work.run);
   rig.log.isHeld = true;
-  const paused = carryOut(askedOf(rig), "all.pause", { for: "1m" });
+  const paused = executeOperation(contextOf(rig), "all.pause", { for: "1m" });
   await rig.clock.advance("2s");
   rig.log.isHeld = false;
   rig.log.commit();
   await rig.settle(paused);
   await rig.clock.advance("1m");
-  equal(work.began, [60]);
+  equal(work.startedAt, [60]);
 });
 
 test("rejects an invalid end time or reason", async () => {
   const rig = new EngineRig();
-  const wrong = [{ for: "1h", until: "2027-01-01T00:00Z" }, { until: rig.clock.nowMs() }, { reason: "a\nb" }];
-  for (const input of wrong) is(await codeOf(() => pause(rig, input)), "KRON_OPTION_INVALID");
+  const invalid = [{ for: "1h", until: "2027-01-01T00:00Z" }, { until: rig.clock.nowMs() }, { reason: "a\nb" }];
+  for (const input of invalid) is(await codeOf(() => pause(rig, input)), "KRON_OPTION_INVALID");
   is(await codeOf(() => pause(rig, { for: "soon" })), "KRON_DURATION_INVALID");
   equal(rig.engine.data.pauses.all, []);
 });

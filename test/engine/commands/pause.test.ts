@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
 import { nextDueMs } from "../../../src/engine/views.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -16,36 +16,36 @@ const timers = {
 } as const;
 
 /** Pauses one timer of each kind at midnight, resumes them at 9:00 the next day, and returns their run counts an hour later. */
-async function pauseOverNight(catchUp: boolean): Promise<{ readonly rig: EngineRig; readonly ran: string[] }> {
+async function pauseOvernight(catchUp: boolean): Promise<{ readonly rig: EngineRig; readonly ran: string[] }> {
   const rig = new EngineRig();
   const { data } = rig.engine;
   const works = Object.entries(timers).map(([id, options]) => ({ id, options, work: new Work(rig, 10) }));
   for (const { id, options, work } of works) {
     await rig.add(id, options, work.run);
     await rig.settle(rig.commands.pause(id));
-    const slot = findTimer(data, id);
-    assert.is(nextDueMs(data, slot), undefined, "a paused timer reports no due time");
+    const timerIndex = findTimer(data, id);
+    assert.is(nextDueMs(data, timerIndex), undefined, "a paused timer reports no due time");
   }
   await rig.clock.advance("33h");
   for (const { id } of works) await rig.settle(rig.commands.resume(id, catchUp));
   await rig.clock.advance("1h");
-  return { rig, ran: works.map(({ id, work }) => `${id} ${work.began.length}`) };
+  return { rig, ran: works.map(({ id, work }) => `${id} ${work.startedAt.length}`) };
 }
 
 test("occurrences during a pause are recorded as missed, but a one-time job still runs", async () => {
-  const { rig, ran } = await pauseOverNight(false);
+  const { rig, ran } = await pauseOvernight(false);
   assert.equal(ran, ["lights 0", "interval 0", "later 1", "once 1"]);
   const missed = rig.eventsOf("missed").map(({ timerId, count, reason }) => `${timerId} ${count} ${reason}`);
   assert.equal(missed, ["lights 1 paused", "interval 1 paused", "later 1 paused"]);
   await rig.clock.advance("11h");
   assert.is(rig.view("lights").succeededCount, 1, "the timer continues on its schedule");
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("with catchUp, the misfire policy applies to occurrences during the pause", async () => {
-  const { rig, ran } = await pauseOverNight(true);
+  const { rig, ran } = await pauseOvernight(true);
   assert.equal(ran, ["lights 1", "interval 1", "later 2", "once 1"]);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test.run();

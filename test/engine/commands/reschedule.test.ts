@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
@@ -43,11 +43,11 @@ test("a timer that's due immediately doesn't run if the next call pauses, cancel
     Promise.all(next.flatMap((call, n) => [rig.schedule(`t${n}`, { after: 0 }, work.run), call(`t${n}`)])),
   );
   await rig.clock.advance("1m");
-  assert.is(work.began.length, 0);
+  assert.is(work.startedAt.length, 0);
   await rig.settle(commands.resume("t0"));
   await rig.clock.advance("1h");
-  assert.is(work.began.length, 2);
-  assertAuditFindsNothing(rig.store.entries());
+  assert.is(work.startedAt.length, 2);
+  assertLogVerifies(rig.store.entries());
 });
 
 test("the last call wins for any random sequence of concurrent calls", async () => {
@@ -62,30 +62,31 @@ test("the last call wins for any random sequence of concurrent calls", async () 
   for (let seed = firstSeed; seed < firstSeed + 100; seed++) {
     const random = new Seeded(seed);
     const rig = new EngineRig({ quietTurns: 2 });
-    const asked = { rule: rules[0], state: "scheduled" };
+    const expected = { rule: rules[0], state: "scheduled" };
     const schedule = (): Promise<unknown> => {
-      asked.rule = random.pick(rules);
-      if (asked.state === "cancelled") asked.state = "scheduled";
-      return rig.schedule("t", asked.rule);
+      expected.rule = random.pick(rules);
+      if (expected.state === "cancelled") expected.state = "scheduled";
+      return rig.schedule("t", expected.rule);
     };
     const calls = [schedule()];
     if (random.chance(0.7)) await rig.clock.settle();
     for (let left = random.int(2, 7); left > 0; left--) {
-      const isMade = rig.engine.data.timers.size > 0;
-      const what = isMade ? random.int(0, 5) : 0;
-      if (what < 3) calls.push(schedule());
-      else if (what === 3) calls.push(rig.commands.cancel("t", false));
-      else calls.push((what === 4 ? rig.commands.pause("t") : rig.commands.resume("t")).catch(() => undefined));
-      if (what === 3) asked.state = "cancelled";
-      else if (what > 3 && asked.state !== "cancelled") asked.state = what === 4 ? "paused" : "scheduled";
+      const exists = rig.engine.data.timers.size > 0;
+      const choice = exists ? random.int(0, 5) : 0;
+      if (choice < 3) calls.push(schedule());
+      else if (choice === 3) calls.push(rig.commands.cancel("t", false));
+      else calls.push((choice === 4 ? rig.commands.pause("t") : rig.commands.resume("t")).catch(() => undefined));
+      if (choice === 3) expected.state = "cancelled";
+      else if (choice > 3 && expected.state !== "cancelled") expected.state = choice === 4 ? "paused" : "scheduled";
       if (random.chance(0.3)) await rig.clock.advance(random.int(0, 120));
     }
     await rig.settle(Promise.all(calls));
     const { state } = rig.view("t");
-    assert.is(state === "running" ? "scheduled" : state, asked.state, `KRON_SEED=${seed}`);
+    assert.is(state === "running" ? "scheduled" : state, expected.state, `KRON_SEED=${seed}`);
     // Restart first, because every call except a process's first resets an `after` countdown.
     rig.restart();
-    const last = asked.state === "cancelled" ? "unchanged" : (await rig.add("t", asked.rule ?? { every: 1 })).action;
+    const last =
+      expected.state === "cancelled" ? "unchanged" : (await rig.add("t", expected.rule ?? { every: 1 })).action;
     assert.is(last, "unchanged", `KRON_SEED=${seed}`);
   }
 });
@@ -106,10 +107,10 @@ test("coalesces a burst of reschedules, writing only the first and last", async 
 test("calls made while a timer is being created apply afterward, in order", async () => {
   const rig = new EngineRig();
   const { commands } = rig;
-  const made = [rig.schedule("t", { every: "10s" }), rig.schedule("t", { every: "20s" })];
+  const scheduled = [rig.schedule("t", { every: "10s" }), rig.schedule("t", { every: "20s" })];
   const cancelled = commands.cancel("t", false);
   assert.equal(
-    (await rig.settle(Promise.all(made))).map(({ action }) => action),
+    (await rig.settle(Promise.all(scheduled))).map(({ action }) => action),
     ["created", "updated"],
   );
   assert.equal(await rig.settle(cancelled), { timerId: "t", changed: true });
@@ -135,8 +136,8 @@ test("changing a recurring timer to an at time that it already ran completes it"
   await rig.clock.advance("1m");
   assert.is(rig.view("t").state, "completed");
   assert.is((await rig.add("t", once, work.run)).action, "unchanged");
-  assert.equal(work.began, [10, 20]);
-  assertAuditFindsNothing(rig.store.entries());
+  assert.equal(work.startedAt, [10, 20]);
+  assertLogVerifies(rig.store.entries());
 });
 
 test("an after that lands exactly on the latest occurrence counts as a new occurrence", async () => {
@@ -146,8 +147,8 @@ test("an after that lands exactly on the latest occurrence counts as a new occur
   await rig.clock.advance("10s");
   assert.is((await rig.add("t", { after: 0 }, work.run)).action, "updated");
   await rig.clock.advance("1m");
-  assert.equal(work.began, [10, 10.001]);
-  assertAuditFindsNothing(rig.store.entries());
+  assert.equal(work.startedAt, [10, 10.001]);
+  assertLogVerifies(rig.store.entries());
 });
 
 test.run();

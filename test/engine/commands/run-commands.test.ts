@@ -13,11 +13,11 @@ function commandsOf(rig: EngineRig): RunCommands {
   return new RunCommands(rig.engine, rig.commands, rig.source);
 }
 
-function slotOf(rig: EngineRig, id: string): number {
-  return rig.engine.data.timers.slotOf(id) ?? -1;
+function timerIndexOf(rig: EngineRig, id: string): number {
+  return rig.engine.data.timers.indexOf(id) ?? -1;
 }
 
-async function refused(rig: EngineRig, promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
+async function assertRejects(rig: EngineRig, promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
   const error = await rig.settle(promise.then(String, (thrown: unknown) => thrown));
   assert.ok(isKronError(error, code), String(error));
 }
@@ -36,7 +36,7 @@ test("cancel() kills an attempt that doesn't stop, and records how in the histor
   await rig.clock.advance("1s");
   const [row] = rig.history("t");
   assert.equal([row?.outcome, row?.reason, row?.ending], ["CANCELLED", "requested", "process-killed"]);
-  await refused(rig, commandsOf(rig).cancel(runId), "KRON_RUN_NOT_FOUND");
+  await assertRejects(rig, commandsOf(rig).cancel(runId), "KRON_RUN_NOT_FOUND");
 });
 
 test("cancelling a job's run marks the job cancelled until a manual run succeeds", async () => {
@@ -47,7 +47,7 @@ test("cancelling a job's run marks the job cancelled until a manual run succeeds
   };
   await rig.add("t", { after: "1s" }, work);
   await rig.clock.advance("2s");
-  const [run] = rig.engine.data.runs.ofSlot(slotOf(rig, "t"));
+  const [run] = rig.engine.data.runs.ofTimer(timerIndexOf(rig, "t"));
   await rig.settle(commandsOf(rig).cancel(formatRunId(run?.id ?? 0)));
   assert.is(rig.view("t").state, "cancelled");
   isDown = false;
@@ -103,10 +103,10 @@ test("retry() of a dead run creates a manual run with the same payload", async (
     payloads.push([payload, isManual]);
     if (payloads.length === 1) throw new Error("no");
   });
-  const died = await rig.settle(rig.commands.trigger("t", "given", 8));
+  const deadRun = await rig.settle(rig.commands.trigger("t", "given", 8));
   await rig.clock.advance(0);
   const result = await rig.settle(commandsOf(rig).retry("t"));
-  assert.equal([result.isNewRun, result.state, result.runId === died.runId], [true, "running", false]);
+  assert.equal([result.isNewRun, result.state, result.runId === deadRun.runId], [true, "running", false]);
   await rig.clock.advance(0);
   assert.equal(payloads, [
     ["given", true],
@@ -116,7 +116,7 @@ test("retry() of a dead run creates a manual run with the same payload", async (
     rig.history("t").map(({ outcome }) => outcome),
     ["SUCCEEDED", "DEAD"],
   );
-  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
 });
 
 test("concurrent retries of a dead run create a single run under every overlap policy", async () => {
@@ -147,7 +147,7 @@ test("retry() uses the dead run's payload, not that of a successful or cancelled
   const { runId } = await rig.settle(rig.commands.trigger("t", "cancelled", 8));
   await rig.clock.advance(0);
   await rig.settle(commandsOf(rig).cancel(runId));
-  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
   await rig.settle(rig.commands.trigger("t", "other", 8));
   await rig.clock.advance("2h");
   payloads.length = 0;
@@ -180,7 +180,7 @@ test("retry() completes a dead job, after which further retries are rejected", a
   await rig.settle(commandsOf(rig).retry("t"));
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "completed");
-  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
 });
 
 test("retry() rejects a dead job after any later success, to avoid repeating its side effects", async () => {
@@ -191,7 +191,7 @@ test("retry() rejects a dead job after any later success, to avoid repeating its
   await rig.clock.advance("1s");
   await rig.settle(rig.commands.trigger("t", 2, 1));
   await rig.clock.advance("1s");
-  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
   await rig.settle(rig.commands.trigger("t", undefined, 0));
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "dead", "the job's own payload can still be triggered");
@@ -205,20 +205,20 @@ test("retry() deduplicates by request ID, even after later changes", async () =>
     throw new Error("no");
   });
   await rig.clock.advance("1s");
-  const ask = (requestId: string) => commandsOf(rig).retry("t", requestId);
-  const both = await rig.settle(Promise.all([ask("a"), ask("a")]));
+  const retry = (requestId: string) => commandsOf(rig).retry("t", requestId);
+  const both = await rig.settle(Promise.all([retry("a"), retry("a")]));
   assert.equal(both[0], both[1]);
   assert.is(both[0]?.isNewRun, false);
   await rig.clock.advance("1s");
-  assert.equal(await rig.settle(ask("a")), { ...both[0], state: "waiting" });
+  assert.equal(await rig.settle(retry("a")), { ...both[0], state: "waiting" });
   assert.is(attempts, 2);
-  await rig.settle(ask("b"));
+  await rig.settle(retry("b"));
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "dead");
-  const made = await rig.settle(ask("c"));
+  const newRun = await rig.settle(retry("c"));
   await rig.clock.advance("1s");
-  assert.is(made.isNewRun, true);
-  assert.equal(await rig.settle(ask("c")), { ...made, state: "waiting" });
+  assert.is(newRun.isNewRun, true);
+  assert.equal(await rig.settle(retry("c")), { ...newRun, state: "waiting" });
   assert.is(attempts, 4);
   assert.ok(rig.engine.scheduler.hasFreeSlot);
   assert.is(rig.engine.scheduler.startsProposed, 0);
@@ -248,7 +248,7 @@ test("retry() rejects a run whose handler is gone, and leaves the run pending", 
   });
   await rig.clock.advance("1s");
   rig.leave("t");
-  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  await assertRejects(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
   assert.is(rig.engine.data.runs.size, 1);
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });

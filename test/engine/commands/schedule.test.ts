@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
-import { wakeMsMax } from "../../../src/engine/engine.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { maxWakeMs } from "../../../src/engine/engine.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -36,9 +36,9 @@ test("scheduling the same definition changes nothing, including the anchor", asy
 
 test("concurrent identical calls create one timer, and a new payload updates it", async () => {
   const rig = new EngineRig();
-  const ask = (payload: number) => rig.schedule("t", { every: "10s", payload });
-  const results = await rig.settle(Promise.all([ask(1), ask(1)]));
-  results.push(await rig.settle(ask(2)));
+  const schedule = (payload: number) => rig.schedule("t", { every: "10s", payload });
+  const results = await rig.settle(Promise.all([schedule(1), schedule(1)]));
+  results.push(await rig.settle(schedule(2)));
   assert.equal(
     results.map(({ action }) => action),
     ["created", "unchanged", "updated"],
@@ -56,10 +56,10 @@ test("a finished after job doesn't run again on restart unless its delay changes
   rig.restart();
   assert.is((await rig.add("t", { after: "1s", timeout: "1m" }, work.run)).action, "updated");
   await rig.clock.advance("5s");
-  assert.is(work.began.length, 1);
+  assert.is(work.startedAt.length, 1);
   await rig.add("t", { after: "2s" }, work.run);
   await rig.clock.advance("3s");
-  assert.equal(work.began, [1, 9]);
+  assert.equal(work.startedAt, [1, 9]);
 });
 
 test("a new schedule records due occurrences as missed, while other changes keep the due time", async () => {
@@ -72,11 +72,11 @@ test("a new schedule records due occurrences as missed, while other changes keep
   await rig.add("t", { every: "10s", overlap: "skip", retry: false }, work.run);
   assert.is(rig.view("t").nextRunAtMs, dueMs);
   await rig.add("t", { every: "7s", overlap: "skip" }, work.run);
-  assert.equal(rig.account("t"), ["MISSED(updated) 2x@10"]);
+  assert.equal(rig.historySummary("t"), ["MISSED(updated) 2x@10"]);
   assert.is(rig.view("t").state, "paused", "an update doesn't resume the timer");
   await rig.settle(rig.commands.resume("t"));
   await rig.clock.advance("8s");
-  assert.equal(work.began, [32]);
+  assert.equal(work.startedAt, [32]);
 });
 
 test("a cron timer completes after its last year, with a warning if it's already exhausted", async () => {
@@ -90,7 +90,7 @@ test("a cron timer completes after its last year, with a warning if it's already
   assert.equal([rig.view("last").state, rig.view("last").succeededCount], ["completed", 1]);
   assert.is(rig.view("typo").state, "completed");
   assert.is(rig.view("boot").state, "scheduled");
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("an occurrence that comes due during an update follows the new schedule and isn't skipped", async () => {
@@ -110,13 +110,13 @@ test("an occurrence that comes due during an update follows the new schedule and
     rig.log.isHeld = false;
     rig.log.commit();
     await rig.settle(update);
-    assert.equal(rig.account("t"), ["SUCCEEDED @3600"]);
+    assert.equal(rig.historySummary("t"), ["SUCCEEDED @3600"]);
     await rig.clock.advance("1h");
     const stepSeconds = String(after.cron).includes("30") ? 1_800 : 1_200;
     const expected = [];
     for (let at = 3_600; at <= 7_200; at += stepSeconds) expected.push(`SUCCEEDED @${at}`);
-    assert.equal(rig.account("t"), expected);
-    assertAuditFindsNothing(rig.store.entries());
+    assert.equal(rig.historySummary("t"), expected);
+    assertLogVerifies(rig.store.entries());
   }
 });
 
@@ -131,7 +131,7 @@ test("a cancellation racing with an update accounts for occurrences under the ne
   rig.log.isHeld = false;
   rig.log.commit();
   await rig.settle(Promise.all([update, cancelled]));
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("an update that fails to write leaves the timer unchanged and on schedule", async () => {
@@ -147,7 +147,7 @@ test("an update that fails to write leaves the timer unchanged and on schedule",
   rig.log.isFull = false;
   rig.log.isHeld = false;
   await rig.clock.advance("10s");
-  assert.equal(rig.account("t"), ["SUCCEEDED @10", "SUCCEEDED @20"]);
+  assert.equal(rig.historySummary("t"), ["SUCCEEDED @10", "SUCCEEDED @20"]);
 });
 
 test("an update during a run takes effect without interrupting the run", async () => {
@@ -158,24 +158,24 @@ test("an update during a run takes effect without interrupting the run", async (
   await rig.add("t", { every: "3s" }, work.run);
   assert.is(rig.view("t").nextRunAtMs, undefined, "a fixed delay waits for the run to finish");
   await rig.clock.advance("20s");
-  assert.equal(work.began, [10, 18, 26]);
+  assert.equal(work.startedAt, [10, 18, 26]);
 });
 
 test("a fixed delay continues when it's updated just as its run finishes", async () => {
   for (const before of [{ every: "10s" }, { cron: "*/10 * * * * *" }] as ScheduleOptions[]) {
     const rig = new EngineRig();
-    let end = (): void => undefined;
+    let finish = (): void => undefined;
     await rig.add(
       "t",
       before,
       () =>
         new Promise<void>((resolve) => {
-          end = resolve;
+          finish = resolve;
         }),
     );
     await rig.clock.advance("11s");
     rig.log.isHeld = true;
-    end();
+    finish();
     await rig.clock.settle();
     const updated = rig.schedule("t", { every: "3s" });
     await rig.clock.settle();
@@ -194,7 +194,7 @@ test("a fixed delay continues after a restart if its lost run has no attempts le
   const work = new Work(rig, 10);
   await rig.add("t", { every: "1s", retry: { maxAttempts: 1 } }, work.run);
   await rig.clock.advance("3s");
-  assert.ok(work.began.length >= 2);
+  assert.ok(work.startedAt.length >= 2);
   assert.is(rig.view("t").deadCount, 1);
 });
 
@@ -226,7 +226,7 @@ test("anchors and due times survive a restart", async () => {
   rig.start();
   await rig.add("t", options, work.run);
   await rig.clock.advance("15s");
-  assert.equal(work.began, [10, 20, 30]);
+  assert.equal(work.startedAt, [10, 20, 30]);
 });
 
 test("a pending retry keeps its time and attempt number across a restart", async () => {
@@ -274,12 +274,12 @@ test("@reboot runs once per startup", async () => {
   const work = new Work(rig, 10);
   await rig.add("t", { cron: "@reboot" }, work.run);
   await rig.clock.advance("1h");
-  assert.is(work.began.length, 0, "the timer was created after startup");
+  assert.is(work.startedAt.length, 0, "the timer was created after startup");
   for (let n = 1; n <= 3; n++) {
     rig.restart();
     await rig.add("t", { cron: "@reboot" }, work.run);
     await rig.clock.advance("1h");
-    assert.is(work.began.length, n);
+    assert.is(work.startedAt.length, n);
   }
   assert.is(rig.view("t").succeededCount, 3);
 });
@@ -290,7 +290,7 @@ test("stable jitter is constant, random jitter varies, and both stay within maxD
     const work = new Work(rig, 0);
     await rig.add("t", { every: "1m", overlap: "skip", jitter: { maxDelay: "20s", mode } }, work.run);
     await rig.clock.advance("20m");
-    const late = work.began.map((at, n) => Math.round((at - 60 * (n + 1)) * 1_000) / 1_000);
+    const late = work.startedAt.map((at, n) => Math.round((at - 60 * (n + 1)) * 1_000) / 1_000);
     assert.ok(late.length >= 19 && late.every((seconds) => seconds >= 0 && seconds <= 20), late.join());
     assert.is(new Set(late).size > 1, mode === "random");
     assert.ok(
@@ -308,16 +308,16 @@ test("handles delays beyond 2^31 ms and 400-day intervals by capping each sleep"
   await rig.add("longer", { every: "400d" }, work.run);
   rig.clock.suspend(2 ** 31 - 60_000);
   await rig.clock.advance(60_004);
-  assert.equal(work.began, []);
+  assert.equal(work.startedAt, []);
   await rig.clock.advance(1);
-  assert.is(work.began.length, 1);
+  assert.is(work.startedAt.length, 1);
   rig.clock.suspend("375d");
   await rig.clock.advance("2h");
-  assert.is(work.began.length, 1);
+  assert.is(work.startedAt.length, 1);
   rig.clock.suspend("1d");
   await rig.clock.advance("1m");
-  assert.is(work.began.length, 2);
-  assert.ok(rig.processClock.longestWaitMs <= wakeMsMax);
+  assert.is(work.startedAt.length, 2);
+  assert.ok(rig.processClock.longestWaitMs <= maxWakeMs);
 });
 
 test("an early wakeup doesn't start a run early", async () => {
@@ -325,12 +325,12 @@ test("an early wakeup doesn't start a run early", async () => {
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s" }, work.run);
   for (let n = 0; n < 20; n++) {
-    rig.engine.noteCallback(0);
+    rig.engine.onCallbackRegistered(0);
     await rig.clock.advance(499);
   }
-  assert.equal(work.began, []);
+  assert.equal(work.startedAt, []);
   await rig.clock.advance(20);
-  assert.equal(work.began, [10]);
+  assert.equal(work.startedAt, [10]);
 });
 
 test("cancel() stops a timer and frees its ID", async () => {
@@ -340,11 +340,11 @@ test("cancel() stops a timer and frees its ID", async () => {
   assert.equal(await rig.settle(rig.commands.cancel("t", false)), { timerId: "t", changed: true });
   assert.equal(await rig.settle(rig.commands.cancel("t", false)), { timerId: "t", changed: false });
   await rig.clock.advance("5s");
-  assert.equal(work.began, []);
+  assert.equal(work.startedAt, []);
   assert.is(rig.view("t").state, "cancelled");
   assert.is((await rig.add("t", { every: "1s" }, work.run)).action, "created");
   await rig.clock.advance("1500ms");
-  assert.equal(work.began, [6]);
+  assert.equal(work.startedAt, [6]);
 });
 
 test("cancel() records due occurrences as missed", async () => {
@@ -353,7 +353,7 @@ test("cancel() records due occurrences as missed", async () => {
   await rig.settle(rig.commands.pause("t"));
   await rig.clock.advance("3500ms");
   await rig.settle(rig.commands.cancel("t", false));
-  assert.equal(rig.account("t"), ["MISSED(cancelled) 3x@1"]);
+  assert.equal(rig.historySummary("t"), ["MISSED(cancelled) 3x@1"]);
 });
 
 test("pause() and resume() report whether they changed anything", async () => {
@@ -372,19 +372,19 @@ test("pause() and resume() report whether they changed anything", async () => {
 test("rejects unknown timers and invalid state transitions with an error code", async () => {
   const rig = new EngineRig();
   const codes: string[] = [];
-  const note = (error: { code?: string }): void => void codes.push(error.code ?? String(error));
+  const recordCode = (error: { code?: string }): void => void codes.push(error.code ?? String(error));
   for (const call of [
     () => rig.commands.pause("t"),
     () => rig.commands.resume("t"),
     () => rig.commands.cancel("t", true),
     () => rig.commands.trigger("t", undefined, 0),
   ])
-    await rig.settle(call().then(() => undefined, note));
+    await rig.settle(call().then(() => undefined, recordCode));
   await rig.add("t", { after: "1s" });
   await rig.clock.advance("2s");
-  await rig.settle(rig.commands.pause("t").then(() => undefined, note));
+  await rig.settle(rig.commands.pause("t").then(() => undefined, recordCode));
   await rig.settle(rig.commands.cancel("t", false));
-  await rig.settle(rig.commands.trigger("t", undefined, 0).then(() => undefined, note));
+  await rig.settle(rig.commands.trigger("t", undefined, 0).then(() => undefined, recordCode));
   assert.equal(codes, [...Array(4).fill("KRON_TIMER_NOT_FOUND"), "KRON_TIMER_STATE", "KRON_TIMER_STATE"]);
 });
 

@@ -1,20 +1,20 @@
 import * as assert from "uvu/assert";
 import { EngineWorkApi } from "../../../src/api/workers/engine-work-api.ts";
-import { readTags } from "../../../src/core/model/tags.ts";
+import { parseTags } from "../../../src/core/model/tags.ts";
 import { digest } from "../../../src/core/state/digest.ts";
-import { readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("tags");
 
 test("deduplicates tags, and rejects any that the search syntax can't express", () => {
-  assert.equal(readTags(["mail", "customer:4711", "mail", "ü".repeat(100)]).length, 3);
-  assert.is(readTags(Array.from({ length: 20 }, (_, n) => `t${n}`)).length, 20);
-  assert.throws(() => readTags("mail"), /Expected tags to be an array, got "mail"/);
-  assert.throws(() => readTags(Array(21).fill("a")), /at most 20 tags, got 21/);
+  assert.equal(parseTags(["mail", "customer:4711", "mail", "ü".repeat(100)]).length, 3);
+  assert.is(parseTags(Array.from({ length: 20 }, (_, n) => `t${n}`)).length, 20);
+  assert.throws(() => parseTags("mail"), /Expected tags to be an array, got "mail"/);
+  assert.throws(() => parseTags(Array(21).fill("a")), /at most 20 tags, got 21/);
   for (const tag of ["", "a b", "a,b", 'a"', "a\u001b", "\ud800", "x".repeat(101), 5]) {
-    assert.throws(() => readTags([tag]), /Expected each item in tags to be a string/);
+    assert.throws(() => parseTags([tag]), /Expected each item in tags to be a string/);
   }
 });
 
@@ -46,7 +46,9 @@ test("jobs with different tags share one definition", async () => {
   const rig = new EngineRig();
   for (const customer of ["1", "2", "3"]) {
     const options = { task: "mail", tags: [`customer:${customer}`] };
-    await rig.settle(rig.commands.schedule(readJobTimer(customer, options, rig.engine.recurrences, rig.clock.nowMs())));
+    await rig.settle(
+      rig.commands.schedule(parseJobRegistration(customer, options, rig.engine.recurrences, rig.clock.nowMs())),
+    );
   }
   assert.equal([rig.engine.data.definitions.size, rig.view("3").tags], [1, ["customer:3"]]);
 });
@@ -81,7 +83,7 @@ test("a lost worker's task tags apply only while no live worker has that task", 
     rig.settle(work.registerWorker({ id, tenant: null, tasks: ["mail"], tags: [["mail", tag]], leaseMs }));
   const tagsOfNew = async (id: string): Promise<readonly string[]> => {
     await rig.add(id, { task: "mail", after: "1d" });
-    return rig.engine.data.tagsOf(rig.engine.data.timers.slotOf(id) as number);
+    return rig.engine.data.tagsOf(rig.engine.data.timers.indexOf(id) as number);
   };
   await register("steady", "post", 3_600_000);
   await register("trial", "tried", 1_000);

@@ -2,7 +2,7 @@
 
 import { equal, is, match, ok } from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import { Jobs, readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { FromApp, ToApp } from "../../../src/engine/execution/app-protocol.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import type { RunContext } from "../../../src/runners/callback-context.ts";
@@ -16,7 +16,7 @@ const once = ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"];
 const hang = (): Promise<never> => new Promise(() => undefined);
 
 /** Starts an app that's running the job `t`, whose handler takes `ms`. */
-async function working(ms: number, options?: RigAppOptions, timer: object = {}) {
+async function startBusyApp(ms: number, options?: RigAppOptions, timer: object = {}) {
   const rig = new EngineRig();
   const app = await RigApp.start(rig, options);
   const work = new Work(rig, ms);
@@ -50,7 +50,7 @@ test("a handler in an app gets the same context as a local one, and its logs, pr
 });
 
 test("an app isn't reported as a worker, and its handler names aren't written to the log", async () => {
-  const { rig, app } = await working(1_000);
+  const { rig, app } = await startBusyApp(1_000);
   app.task("mail", hang);
   const { workers } = rig.engine.data;
   equal(
@@ -111,7 +111,7 @@ test("supervised apps share the supervisor's slots evenly, without starving olde
   await rig.settle(Promise.all(add(8)));
   equal([works.map(({ executing }) => executing), rig.engine.concurrency], [[2, 2], 4]);
   await rig.clock.advance("10s");
-  equal([works.map(({ executingMost }) => executingMost), own.began], [[2, 2], [2]]);
+  equal([works.map(({ peakExecuting }) => peakExecuting), own.startedAt], [[2, 2], [2]]);
 });
 
 test("a task's concurrency limit in an app includes abandoned handlers", async () => {
@@ -119,11 +119,11 @@ test("a task's concurrency limit in an app includes abandoned handlers", async (
   const app = await RigApp.start(rig);
   const began: number[] = [];
   const startMs = rig.clock.nowMs();
-  const deaf = (): Promise<void> => {
+  const ignoreAbort = (): Promise<void> => {
     began.push((rig.clock.nowMs() - startMs) / 1_000);
     return rig.sleep(30_000);
   };
-  app.task("mail", deaf, { concurrency: 1 });
+  app.task("mail", ignoreAbort, { concurrency: 1 });
   for (const id of ["a", "b"]) await rig.add(id, { task: "mail", after: 0, timeout: "1s", grace: "1s", retry: false });
   await rig.clock.advance("10s");
   equal([lastEvent(rig, "a"), rig.engine.apps.abandonedCount], ["RUN_DEAD 1", 1]);
@@ -143,22 +143,22 @@ test("a task's rate limit counts from when the app actually starts the attempt",
   await rig.clock.advance("4s");
   await app.wake();
   await rig.clock.advance("1m");
-  equal(work.began, [4, 14]);
+  equal(work.startedAt, [4, 14]);
 });
 
 test("finished work isn't repeated after an engine crash, however long the app waits for a new engine", async () => {
-  const { rig, app, work } = await working(1_000, {}, { timeout: "5s" });
+  const { rig, app, work } = await startBusyApp(1_000, {}, { timeout: "5s" });
   rig.crash();
   app.cut();
   await rig.clock.advance("1h");
   rig.start();
   await rig.clock.advance("9s");
   await app.connect();
-  equal([rig.runEvents("t"), work.began, app.attempts.tokens], [once, [0], []]);
+  equal([rig.runEvents("t"), work.startedAt, app.attempts.tokens], [once, [0], []]);
 });
 
 test("an app retains a result until it's committed, across reconnects and engine restarts", async () => {
-  const { rig, app, work } = await working(1_000);
+  const { rig, app, work } = await startBusyApp(1_000);
   rig.log.isHeld = true;
   await rig.clock.advance("1s");
   app.cut();
@@ -167,11 +167,11 @@ test("an app retains a result until it's committed, across reconnects and engine
   is(app.attempts.tokens.length, 1);
   rig.restart();
   await app.connect();
-  equal([rig.runEvents("t"), work.began], [once, [0]]);
+  equal([rig.runEvents("t"), work.startedAt], [once, [0]]);
 });
 
 test("a run continues while disconnected, and is aborted on reconnect if it was cancelled", async () => {
-  const { rig, app, work } = await working(60_000, { isRemote: true });
+  const { rig, app, work } = await startBusyApp(60_000, { isRemote: true });
   app.cut();
   await rig.clock.advance("9s");
   await rig.settle(rig.commands.cancel("t", true));
@@ -181,7 +181,7 @@ test("a run continues while disconnected, and is aborted on reconnect if it was 
 });
 
 test("an app enforces a run's timeout even with no engine", async () => {
-  const { rig, app, work } = await working(60_000, {}, { timeout: "10s", retry: false });
+  const { rig, app, work } = await startBusyApp(60_000, {}, { timeout: "10s", retry: false });
   rig.crash();
   app.cut();
   await rig.clock.advance("9999ms");
@@ -204,7 +204,7 @@ test("a run that never reached its app doesn't use up an attempt", async () => {
   await app.connect();
   await rig.clock.advance("1s");
   equal(rig.runEvents("t"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_RELEASED 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
-  is(work.began.length, 1);
+  is(work.startedAt.length, 1);
 });
 
 for (const how of ["dies", "drains"] as const) {
@@ -226,7 +226,7 @@ for (const how of ["dies", "drains"] as const) {
 }
 
 test("a killed process's runs are marked lost once it exits, not when its socket closes", async () => {
-  const { rig, app } = await working(60_000);
+  const { rig, app } = await startBusyApp(60_000);
   app.kill(10);
   await rig.clock.advance(9);
   is(lastEvent(rig), "RUN_STARTED 1");
@@ -235,10 +235,10 @@ test("a killed process's runs are marked lost once it exits, not when its socket
 });
 
 test("a new engine immediately detects a dead process and records its spooled results", async () => {
-  const { rig, app } = await working(60_000);
+  const { rig, app } = await startBusyApp(60_000);
   await app.add("short", { after: 0 }, () => rig.sleep(1_000));
   rig.crash();
-  app.attempts.onWaiting = (ends) => app.left.push(...ends);
+  app.attempts.onUnsentResults = (results) => app.left.push(...results);
   app.cut();
   await rig.clock.advance("1s");
   app.kill();
@@ -248,11 +248,11 @@ test("a new engine immediately detects a dead process and records its spooled re
 });
 
 test("a new engine doesn't wait for an app that already shut down, even if its process is alive", async () => {
-  const { rig, app } = await working(60_000);
+  const { rig, app } = await startBusyApp(60_000);
   rig.restart();
   app.cut();
   await rig.clock.settle();
-  app.leaveInDirectory();
+  app.shutDownDisconnected();
   await rig.clock.advance("1s");
   is(lastEvent(rig), "RUN_RETRYING 2");
 });
@@ -263,7 +263,7 @@ for (const [what, options, condition, seconds] of [
   ["that's alive but unresponsive", {}, "sleeping", 31],
 ] as const) {
   test(`a new engine waits ${seconds} s for a process ${what}`, async () => {
-    const { rig, app } = await working(600_000, options);
+    const { rig, app } = await startBusyApp(600_000, options);
     app.halt(condition);
     rig.restart();
     await rig.clock.advance(seconds * 1_000 - 1);
@@ -276,49 +276,52 @@ for (const [what, options, condition, seconds] of [
 for (const isRemote of [false, true]) {
   const where = isRemote ? "another" : "this";
   test(`a suspended process on ${where} machine gets no new runs, and loses its runs when its lease expires`, async () => {
-    const { rig, app, work } = await working(600_000, { isRemote });
-    const [frozen, healthy] = [new Work(rig, 0), new Work(rig, 0)];
+    const { rig, app, work } = await startBusyApp(600_000, { isRemote });
+    const [suspended, healthy] = [new Work(rig, 0), new Work(rig, 0)];
     const other = new RigApp(rig, { concurrency: 1 });
     other.callbacks.set("t", healthy.run);
     await other.connect();
-    await app.add("tick", { after: "2001ms" }, frozen.run);
+    await app.add("tick", { after: "2001ms" }, suspended.run);
     await other.add("tick", { after: "2001ms" }, healthy.run);
     app.halt("stopped");
     await rig.clock.advance("12s");
-    equal([healthy.began[0], lastEvent(rig), app.closings], [2.001, "RUN_SUCCEEDED 2", ["closed"]]);
+    equal([healthy.startedAt[0], lastEvent(rig), app.closeReasons], [2.001, "RUN_SUCCEEDED 2", ["closed"]]);
     match(rig.history("t")[0]?.failures[0]?.error.message ?? "", "The app (pid 7) was unresponsive for 10 s");
     await app.wake();
     await app.connect();
     ok(isKronError(work.contexts[0]?.signal.reason, "KRON_RUNNER_LOST"));
-    equal([frozen.began, app.attempts.tokens], [[], []]);
+    equal([suspended.startedAt, app.attempts.tokens], [[], []]);
   });
 
   test(`a briefly suspended process on ${where} machine keeps its runs, even if one times out meanwhile`, async () => {
-    const { rig, app } = await working(1_000, { isRemote });
+    const { rig, app } = await startBusyApp(1_000, { isRemote });
     await app.add("hasty", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
     app.halt("stopped");
     await rig.clock.advance("8s");
     await app.wake();
     await rig.clock.advance("1s");
-    equal([rig.runEvents("t"), rig.history("hasty")[0]?.failures[0]?.outcome, app.closings], [once, "TIMED_OUT", []]);
+    equal(
+      [rig.runEvents("t"), rig.history("hasty")[0]?.failures[0]?.outcome, app.closeReasons],
+      [once, "TIMED_OUT", []],
+    );
   });
 
   test(`a process on ${where} machine that stays CPU-bound past a timeout loses its runs`, async () => {
-    const { rig, app } = await working(600_000, { isRemote }, { timeout: "5s", grace: "1s" });
+    const { rig, app } = await startBusyApp(600_000, { isRemote }, { timeout: "5s", grace: "1s" });
     app.halt("computing");
     for (let second = 0; second < 10; second += 2) {
-      if (isRemote) rig.engine.apps.noteComputing(app.attempts.id);
+      if (isRemote) rig.engine.apps.onThreadHeartbeat(app.attempts.id);
       await rig.clock.advance("2s");
     }
-    equal(app.closings, ["blocked"]);
+    equal(app.closeReasons, ["blocked"]);
   });
 
   test(`a CPU-bound process on ${where} machine keeps its runs but gets no new ones`, async () => {
-    const { rig, app } = await working(1_000, { isRemote });
+    const { rig, app } = await startBusyApp(1_000, { isRemote });
     await app.add("later", { after: "30s" }, () => undefined);
     app.halt("computing");
     for (let second = 0; second < 60; second += 2) {
-      if (isRemote) rig.engine.apps.noteComputing(app.attempts.id);
+      if (isRemote) rig.engine.apps.onThreadHeartbeat(app.attempts.id);
       await rig.clock.advance("2s");
     }
     equal(rig.runEvents("later"), []);
@@ -354,26 +357,26 @@ for (const [seconds, began] of [
     await app.add("t", { after: 0 }, work.run);
     await rig.clock.advance(seconds * 1_000);
     await app.wake();
-    is(work.began.length, began);
+    is(work.startedAt.length, began);
   });
 }
 
 test("a process blocked past a handler's timeout and grace period is reported and loses its runs", async () => {
-  const { rig, app } = await working(600_000, {}, { timeout: "20s", grace: "5s" });
+  const { rig, app } = await startBusyApp(600_000, {}, { timeout: "20s", grace: "5s" });
   await app.add("other", { after: 0 }, hang);
   app.halt("computing");
   await rig.clock.advance("26s");
-  equal(app.closings, []);
+  equal(app.closeReasons, []);
   await rig.clock.advance("1s");
-  const ends = rig.eventsOf("run").filter(({ error }) => error !== undefined);
+  const results = rig.eventsOf("run").filter(({ error }) => error !== undefined);
   equal(
-    [app.closings, ...ends.map(({ type, ending }) => [type, ending])],
+    [app.closeReasons, ...results.map(({ type, ending }) => [type, ending])],
     [["blocked"], ["RUN_TIMED_OUT", "process-killed"], ["RUN_LOST", undefined]],
   );
 });
 
 test("an engine that was suspended reads an app's pending messages before declaring it blocked", async () => {
-  const { rig, app } = await working(1_000);
+  const { rig, app } = await startBusyApp(1_000);
   await app.add("hasty", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
   app.halt("sleeping");
   await rig.clock.advance("1s");
@@ -383,7 +386,7 @@ test("an engine that was suspended reads an app's pending messages before declar
   await rig.clock.advance("1s");
   await app.wake();
   await rig.clock.advance("5s");
-  equal([rig.runEvents("t"), app.closings], [once, []]);
+  equal([rig.runEvents("t"), app.closeReasons], [once, []]);
 });
 
 test("a handler that ignores cancellation is abandoned after its grace period", async () => {
@@ -392,11 +395,11 @@ test("a handler that ignores cancellation is abandoned after its grace period", 
   await app.add("t", { after: 0, grace: "3s" }, hang);
   await rig.settle(rig.commands.cancel("t", true));
   await rig.clock.advance("1m");
-  equal([rig.history("t")[0]?.outcome, rig.history("t")[0]?.ending, app.closings], ["CANCELLED", "given-up", []]);
+  equal([rig.history("t")[0]?.outcome, rig.history("t")[0]?.ending, app.closeReasons], ["CANCELLED", "given-up", []]);
 });
 
 test("when attempts are aborted for lack of an engine, a success counts and an error is an interruption", async () => {
-  const { rig, app, work } = await working(60_000);
+  const { rig, app, work } = await startBusyApp(60_000);
   await app.add("stubborn", { after: 0 }, (context) => Promise.resolve(work.run(context)).catch(() => "done"));
   app.attempts.abortAll("lost");
   await rig.clock.settle();
@@ -405,28 +408,28 @@ test("when attempts are aborted for lack of an engine, a success counts and an e
 
 test("a dead app's timers are orphaned unless another process has their handlers", async () => {
   const rig = new EngineRig();
-  const [one, other] = [await RigApp.start(rig), await RigApp.start(rig)];
+  const [first, other] = [await RigApp.start(rig), await RigApp.start(rig)];
   const work = new Work(rig, 0);
-  for (const id of ["alone", "both", "here"]) await one.add(id, { every: "1m" }, hang);
+  for (const id of ["alone", "both", "here"]) await first.add(id, { every: "1m" }, hang);
   await other.add("both", { every: "1m" }, work.run);
   await rig.add("here", { every: "1m" }, work.run);
-  is(rig.engine.apps.callbackCountOf(one.app), 3);
-  one.kill();
+  is(rig.engine.apps.callbackCountOf(first.app), 3);
+  first.kill();
   await rig.clock.advance("1m");
-  equal([rig.view("alone").state, work.began], ["orphaned", [60, 60]]);
+  equal([rig.view("alone").state, work.startedAt], ["orphaned", [60, 60]]);
 });
 
 test("a timer that reuses an evicted timer's index doesn't inherit its apps", async () => {
-  const rig = new EngineRig({ limits: { retiredMax: 1 } });
+  const rig = new EngineRig({ limits: { maxRetired: 1 } });
   const app = await RigApp.start(rig);
   const ids = Array.from({ length: 1_300 }, (_, number) => `t${number}`);
   await rig.settle(Promise.all(ids.map((id, number) => app.schedule(id, { after: number }, () => undefined))));
   await rig.clock.advance("2s");
   const { timers } = rig.engine.data;
-  const { slotCount } = timers;
+  const { indexCount } = timers;
   await rig.settle(rig.commands.schedule(rig.registrationOf("new", { every: "1h" })));
-  is(timers.slotCount, slotCount);
-  is(rig.engine.canRun(timers.slotOf("new") ?? -1), false);
+  is(timers.indexCount, indexCount);
+  is(rig.engine.canRun(timers.indexOf("new") ?? -1), false);
 });
 
 test("an app starts receiving runs once the log has room for its registration", async () => {
@@ -457,7 +460,7 @@ test("queues messages in order while the connection is congested", async () => {
 });
 
 test("closes the connection on a malformed message, and ignores results with the wrong token or sender", async () => {
-  const { rig, app } = await working(60_000);
+  const { rig, app } = await startBusyApp(60_000);
   const [, run, token] = app.received[0] as number[];
   const other = await RigApp.start(rig);
   app.send([FromApp.SUCCEEDED, run, (token ?? 0) + 1, 0]);
@@ -483,17 +486,17 @@ test("closes the connection on a malformed message, and ignores results with the
 test("attempts outlive an engine that loses its log, and the next engine records their results", async () => {
   const rig = new EngineRig();
   const app = new RigApp(rig, { isRemote: true });
-  rig.heir = app.attempts;
+  rig.successor = app.attempts;
   rig.restart();
   const work = new Work(rig, 30_000);
   await rig.add("t", { after: 0, retry: false }, work.run);
   await rig.add("short", { after: 0, retry: false }, () => rig.sleep(1_000));
   await rig.add("module", { after: 0, module: "./job.js" });
-  rig.log.obstacle = new KronError("KRON_NOT_LEADER", "The database is away");
+  rig.log.proposeError = new KronError("KRON_NOT_LEADER", "The database is away");
   await rig.clock.advance("2s");
   rig.engine.step("yield");
   await rig.clock.advance("20s");
-  rig.heir = undefined;
+  rig.successor = undefined;
   for (let starts = 0; starts < 2; starts++) {
     rig.restart();
     await rig.clock.settle();
@@ -506,28 +509,28 @@ test("attempts outlive an engine that loses its log, and the next engine records
 
 test("no run starts until the engine's own start is committed, or it would be assigned to the previous process", async () => {
   const rig = new EngineRig();
-  rig.heir = new RigApp(rig, { isRemote: true }).attempts;
+  rig.successor = new RigApp(rig, { isRemote: true }).attempts;
   rig.restart();
   await rig.add("t", { every: "1d" });
-  rig.heir = undefined;
+  rig.successor = undefined;
   rig.restart();
   rig.log.isFull = true;
   const work = new Work(rig, 2_000);
   rig.task("work", work.run);
   await rig.add("t", { every: "1d" }, work.run);
   rig.log.isFull = false;
-  const job = readJobTimer("job", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs());
+  const job = parseJobRegistration("job", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs());
   await rig.settle(Promise.all([new Jobs(rig.engine).enqueue([job]), rig.commands.trigger("t", null, 0)]));
   await rig.clock.advance("1m");
-  equal([work.began.length, rig.engine.runningCount], [2, 0]);
+  equal([work.startedAt.length, rig.engine.runningCount], [2, 0]);
 });
 
 test("a proposed run frees its slot if the engine's start record fails to commit", async () => {
   const rig = new EngineRig();
-  rig.heir = new RigApp(rig, { isRemote: true }).attempts;
+  rig.successor = new RigApp(rig, { isRemote: true }).attempts;
   rig.restart();
   await rig.add("job", { task: "work", after: 0 });
-  rig.heir = undefined;
+  rig.successor = undefined;
   rig.restart();
   rig.log.isHeld = true;
   await rig.clock.settle();
@@ -539,7 +542,7 @@ test("a proposed run frees its slot if the engine's start record fails to commit
   rig.log.isFull = false;
   rig.log.release();
   await rig.clock.advance("1m");
-  equal([work.began.length, rig.engine.runningCount], [1, 0]);
+  equal([work.startedAt.length, rig.engine.runningCount], [1, 0]);
 });
 
 test.run();

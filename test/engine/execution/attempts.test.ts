@@ -11,7 +11,7 @@ test("timeout: aborts the signal and records the attempt as TIMED_OUT", async ()
   const work = new Work(rig, 60_000);
   await rig.add("t", { after: "1s", timeout: "2s", retry: { maxAttempts: 2, backoff: "fixed", base: "1s" } }, work.run);
   await rig.clock.advance("10s");
-  assert.equal(work.began, [1, 4]);
+  assert.equal(work.startedAt, [1, 4]);
   assert.ok(work.contexts.every(({ signal }) => signal.aborted));
   const [row] = rig.history("t");
   assert.is(row?.outcome, "DEAD");
@@ -57,12 +57,12 @@ test("timeout: an attempt that succeeds during its grace period still counts as 
 
 test("retries with backoff, and reports the retry count and last error", async () => {
   const rig = new EngineRig();
-  const began: number[] = [];
+  const startTimes: number[] = [];
   await rig.add(
     "t",
     { after: "1s", retry: { maxAttempts: 4, base: "10s", maxDelay: "25s" } },
     ({ attempt, maxAttempts }) => {
-      began.push(rig.clock.monotonicMs() / 1_000);
+      startTimes.push(rig.clock.monotonicMs() / 1_000);
       assert.is(maxAttempts, 4);
       throw new RangeError(`try ${attempt}`);
     },
@@ -72,7 +72,7 @@ test("retries with backoff, and reports the retry count and last error", async (
   assert.is(rig.view("t").nextRetryAtMs, Date.parse("2026-01-01T00:00:11Z"));
   assert.is(rig.view("t").lastError?.message, "try 1");
   await rig.clock.advance("2m");
-  assert.equal(began, [1, 11, 31, 56]);
+  assert.equal(startTimes, [1, 11, 31, 56]);
   const view = rig.view("t");
   assert.equal(
     [view.state, view.deadCount, view.retriesIn7Days, view.lastError?.name, view.lastOutcome],
@@ -205,9 +205,9 @@ test("stores a copy of results up to 16 KiB, which survives a restart", async ()
   await rig.clock.advance("1s");
   result.bytes[0] = 9;
   rig.restart();
-  const kept = rig.history("t")[0]?.result as typeof result;
-  assert.equal(kept, { ...result, bytes: new Uint8Array([1, 2]) });
-  kept.bytes[0] = 7;
+  const stored = rig.history("t")[0]?.result as typeof result;
+  assert.equal(stored, { ...result, bytes: new Uint8Array([1, 2]) });
+  stored.bytes[0] = 7;
   assert.equal(rig.history("t")[0]?.result, { ...result, bytes: new Uint8Array([1, 2]) });
 });
 
@@ -216,11 +216,11 @@ test("payloads are isolated from changes by the caller or a handler", async () =
   const payload = { list: [1], bytes: new Uint8Array([1]) };
   const seen: unknown[] = [];
   const callback = (context: { readonly payload: unknown }): void => {
-    const mine = context.payload as typeof payload;
-    seen.push(structuredClone(mine));
-    mine.bytes[0] = 99;
+    const received = context.payload as typeof payload;
+    seen.push(structuredClone(received));
+    received.bytes[0] = 99;
     try {
-      mine.list.push(2);
+      received.list.push(2);
     } catch {
       // The payload may be frozen. All that matters is that other runs don't see the change.
     }
@@ -233,7 +233,7 @@ test("payloads are isolated from changes by the caller or a handler", async () =
   await rig.add("t", { every: "1s", payload: { list: [1], bytes: new Uint8Array([1]) } }, callback);
   await rig.clock.advance("2s");
   assert.ok(seen.length >= 3);
-  for (const one of seen) assert.equal(one, { list: [1], bytes: new Uint8Array([1]) });
+  for (const item of seen) assert.equal(item, { list: [1], bytes: new Uint8Array([1]) });
   (rig.view("t").payload as typeof payload).bytes[0] = 5;
   assert.equal(rig.view("t").payload, { list: [1], bytes: new Uint8Array([1]) });
 });
@@ -293,10 +293,10 @@ test("an attempt starts and emits its event only after its start is durable", as
   await rig.add("t", { after: "1s" }, work.run);
   rig.log.isHeld = true;
   await rig.clock.advance("3s");
-  assert.equal([work.began, rig.runEvents("t")], [[], []]);
+  assert.equal([work.startedAt, rig.runEvents("t")], [[], []]);
   rig.log.release();
   await rig.clock.advance("1s");
-  assert.is(work.began.length, 1);
+  assert.is(work.startedAt.length, 1);
   assert.equal(rig.runEvents("t"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
 });
 
@@ -341,7 +341,7 @@ test("the run context has every field, and fencing tokens increase", async () =>
 });
 
 test("emits only failure-related events when nothing listens for routine runs", async () => {
-  const rig = new EngineRig({ wantsUsualRuns: false });
+  const rig = new EngineRig({ wantsRoutineRuns: false });
   await rig.add("good", { after: "1s" }, () => undefined);
   await rig.add("bad", { after: "1s", retry: { maxAttempts: 2 } }, () => Promise.reject(new Error("boom")));
   await rig.clock.advance("1h");
@@ -354,14 +354,14 @@ test("emits only failure-related events when nothing listens for routine runs", 
 
 test("a handler can throw to set the retry delay or to stop retrying", async () => {
   const rig = new EngineRig();
-  const began: number[] = [];
+  const startTimes: number[] = [];
   const startMs = rig.clock.nowMs();
   await rig.add("t", { after: 0, retry: { maxAttempts: 5, base: "1m" } }, ({ attempt }) => {
-    began.push((rig.clock.nowMs() - startMs) / 1_000);
+    startTimes.push((rig.clock.nowMs() - startMs) / 1_000);
     throw attempt === 1 ? new RetryAfterError("Busy", "5s") : new NonRetriableError("The card is stolen");
   });
   await rig.clock.advance("1h");
-  assert.equal(began, [0, 5]);
+  assert.equal(startTimes, [0, 5]);
   assert.equal([rig.view("t").state, rig.view("t").lastError?.name], ["dead", "NonRetriableError"]);
 });
 

@@ -8,16 +8,16 @@ import { suite } from "../../support/suite.ts";
 const test = suite("large results");
 
 const attempts = 900;
-const entryBytesMax = 4 * 2 ** 20;
+const maxEntryBytes = 4 * 2 ** 20;
 
 /** Starts many attempts that all finish when `go` is called. */
-async function waiting(end: () => unknown): Promise<{ rig: EngineRig; go: () => void }> {
+async function startBlockedAttempts(finish: () => unknown): Promise<{ rig: EngineRig; go: () => void }> {
   const rig = new EngineRig({ concurrency: attempts });
   let go = (): void => undefined;
-  const gone = new Promise<void>((resolve) => {
+  const released = new Promise<void>((resolve) => {
     go = resolve;
   });
-  await rig.add("t", { every: "1h", overlap: "allow", retry: false }, () => gone.then(end));
+  await rig.add("t", { every: "1h", overlap: "allow", retry: false }, () => released.then(finish));
   await rig.settle(Promise.all(Array.from({ length: attempts }, () => rig.commands.trigger("t", undefined, 0))));
   return { rig, go };
 }
@@ -27,7 +27,7 @@ function longestEntry(rig: EngineRig): number {
 }
 
 test("splits errors with long messages and stacks across entries", async () => {
-  const { rig, go } = await waiting(() => {
+  const { rig, go } = await startBlockedAttempts(() => {
     const error = new Error("m".repeat(4_000));
     error.stack = "s".repeat(16_000);
     throw error;
@@ -35,18 +35,18 @@ test("splits errors with long messages and stacks across entries", async () => {
   go();
   await rig.clock.advance("1s");
   assert.is(rig.view("t").deadCount, attempts);
-  assert.ok(longestEntry(rig) < entryBytesMax);
+  assert.ok(longestEntry(rig) < maxEntryBytes);
 });
 
 test("splits results that piled up while the disk was full across entries", async () => {
-  const { rig, go } = await waiting(() => "r".repeat(16_000));
+  const { rig, go } = await startBlockedAttempts(() => "r".repeat(16_000));
   rig.log.isFull = true;
   go();
   await rig.clock.advance("1s");
   rig.log.isFull = false;
   await rig.clock.advance("5s");
   assert.is(rig.view("t").succeededCount, attempts);
-  assert.ok(longestEntry(rig) < entryBytesMax);
+  assert.ok(longestEntry(rig) < maxEntryBytes);
 });
 
 test.run();

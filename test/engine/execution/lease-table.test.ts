@@ -2,7 +2,7 @@ import { equal, is } from "uvu/assert";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import type { Run } from "../../../src/core/model/run.ts";
 import { attemptAgeMs, LeaseTable } from "../../../src/engine/execution/lease-table.ts";
-import { type EndReport, type LostKind, RunEnds } from "../../../src/engine/execution/result-recorder.ts";
+import { type LostKind, ResultRecorder, type ResultReport } from "../../../src/engine/execution/result-recorder.ts";
 import type { RunOutput } from "../../../src/engine/execution/run-output.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { onceOf, StateLab } from "../../support/state-lab.ts";
@@ -10,7 +10,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("lease table");
 
-const success: EndReport = { kind: "succeeded", tookUs: 1, result: undefined, note: undefined };
+const success: ResultReport = { kind: "succeeded", tookUs: 1, result: undefined, note: undefined };
 const gone = new Error("gone");
 
 /** A table whose proposals are collected instead of committed. */
@@ -23,12 +23,12 @@ function setUp(lostKind: LostKind = Kind.RUN_LOST) {
   const callbacks: string[] = [];
   const output: Pick<RunOutput, "write"> = { write: () => undefined };
   const table = new LeaseTable<string>({
-    ledger: { state: lab.state, propose: (record) => void proposed.push(record) },
-    ends: new RunEnds(lab.state, clock, output as RunOutput),
+    logWriter: { state: lab.state, propose: (record) => void proposed.push(record) },
+    results: new ResultRecorder(lab.state, clock, output as RunOutput),
     clock,
     lostKind,
-    onEnding: ({ order, phase }) => callbacks.push(`${order.timerId} was ${phase}`),
-    onRemoved: ({ order }) => callbacks.push(`${order.timerId} removed`),
+    onEnding: ({ spec, phase }) => callbacks.push(`${spec.timerId} was ${phase}`),
+    onRemoved: ({ spec }) => callbacks.push(`${spec.timerId} removed`),
   });
   const start = (id: string): Run => lab.due(lab.create(id, onceOf(), lab.atMs), lab.atMs, 0);
   const grant = (id: string, holder = "a", ageMs = 0) => table.grant(start(id), holder, ageMs);
@@ -38,7 +38,7 @@ function setUp(lostKind: LostKind = Kind.RUN_LOST) {
 test("verify() accepts only the holder with the current fencing token, until a result is proposed", () => {
   const { table, grant } = setUp();
   const lease = grant("t");
-  const { runNumber, fencingToken } = lease.order;
+  const { runNumber, fencingToken } = lease.spec;
   is(table.verify("a", runNumber, fencingToken), lease);
   is(table.verify("b", runNumber, fencingToken), "not-owner");
   is(table.verify("a", runNumber, fencingToken + 1), "stale-token");
@@ -52,20 +52,20 @@ test("reconcile() keeps a lease until the log shows that its attempt is over", (
   const run = start("t");
   is(table.reconcile(run), true);
   table.complete(table.grant(run, "a", 0), success);
-  equal([table.reconcile(run), table.size, table.endingCount], [false, 1, 1]);
+  equal([table.reconcile(run), table.size, table.finishingCount], [false, 1, 1]);
   lab.entry(...proposed);
-  equal([table.reconcile(run), table.size, table.endingCount, [...table.heldBy("a")]], [false, 0, 0, []]);
+  equal([table.reconcile(run), table.size, table.finishingCount, [...table.heldBy("a")]], [false, 0, 0, []]);
   equal(callbacks, ["t was executing", "t removed"]);
 });
 
 test("reconcile() drops the old lease when one entry ends an attempt and starts the next", () => {
   const { lab, table, proposed, callbacks, grant } = setUp();
-  const { run, fencingToken } = grant("t").order;
+  const { run, fencingToken } = grant("t").spec;
   lab.entry([Kind.RUN_RELEASED, run.id, fencingToken], [Kind.RUN_CLAIMED, run.id, 1, 0]);
   is(table.reconcile(run), true);
   table.grant(run, "a", 0);
   is(table.verify("a", run.id, fencingToken), "stale-token");
-  equal([table.size, table.endingCount, proposed, callbacks], [1, 0, [], ["t was executing", "t removed"]]);
+  equal([table.size, table.finishingCount, proposed, callbacks], [1, 0, [], ["t was executing", "t removed"]]);
 });
 
 for (const [first, kind] of [
@@ -85,9 +85,9 @@ for (const [first, kind] of [
     for (const again of Object.values(finish)) again();
     equal(
       proposed.map((record) => record.slice(0, 3)),
-      [[kind, lease.order.runNumber, lease.order.fencingToken]],
+      [[kind, lease.spec.runNumber, lease.spec.fencingToken]],
     );
-    equal([table.endingCount, callbacks], [1, ["t was executing"]]);
+    equal([table.finishingCount, callbacks], [1, ["t was executing"]]);
   });
 }
 
@@ -123,7 +123,7 @@ test("renew() affects only the holder's leases, and only the listed ones", async
   table.renew("a");
   equal(renewedAfterMs(), [1_000, 1_000, 0]);
   await clock.advance("1s");
-  table.renew("a", new Set([leases[1].order.runNumber, leases[2].order.runNumber]));
+  table.renew("a", new Set([leases[1].spec.runNumber, leases[2].spec.runNumber]));
   equal(renewedAfterMs(), [1_000, 2_000, 0]);
 });
 
@@ -149,7 +149,7 @@ test("a lease that is ending or removed never comes due", () => {
   const [ending, removed] = [grant("ending"), grant("removed")];
   for (const lease of [ending, removed]) table.setDeadline(lease, 1_000);
   table.complete(ending, success);
-  table.reconcile(lab.succeed(removed.order.run));
+  table.reconcile(lab.succeed(removed.spec.run));
   for (const lease of [ending, removed]) table.setDeadline(lease, 2_000);
   is(table.nextDeadlineMs(), Number.POSITIVE_INFINITY);
 });
@@ -167,7 +167,7 @@ test("clear() discards everything without proposals or callbacks", () => {
   table.setDeadline(grant("executing"), 1_000);
   table.release(grant("ending"));
   table.clear();
-  equal([table.size, table.endingCount, [...table.heldBy("a")], table.takeDue(1_000)], [0, 0, [], undefined]);
+  equal([table.size, table.finishingCount, [...table.heldBy("a")], table.takeDue(1_000)], [0, 0, [], undefined]);
   equal([proposed.length, callbacks], [1, ["ending was executing"]]);
 });
 

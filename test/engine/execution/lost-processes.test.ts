@@ -14,10 +14,10 @@ test("runs a due occurrence if its handler returns within the grace period", asy
   await rig.clock.advance("8s");
   rig.leave("t");
   await rig.clock.advance("4s");
-  assert.equal([work.began, rig.view("t").state], [[], "scheduled"]);
-  rig.comeBack("t");
+  assert.equal([work.startedAt, rig.view("t").state], [[], "scheduled"]);
+  rig.rejoin("t");
   await rig.clock.advance("10s");
-  assert.equal(work.began, [12, 20]);
+  assert.equal(work.startedAt, [12, 20]);
   assert.is(rig.view("t").missedCount, 0);
 });
 
@@ -31,11 +31,11 @@ test("the grace period restarts each time the handler goes away", async () => {
   assert.is(rig.view("t").state, "scheduled");
   await rig.clock.advance("1ms");
   assert.is(rig.view("t").state, "orphaned");
-  rig.comeBack("t");
+  rig.rejoin("t");
   assert.is(rig.view("t").state, "scheduled");
   rig.leave("t");
   await rig.clock.advance("3s");
-  rig.comeBack("t");
+  rig.rejoin("t");
   rig.leave("t");
   await rig.clock.advance("4s");
   assert.is(rig.view("t").state, "scheduled");
@@ -60,17 +60,17 @@ test("no timer is orphaned while orphaning is suspended, and each gets a full gr
   const work = new Work(rig, 0);
   await rig.add("back", { every: "10s", overlap: "skip" }, work.run);
   await rig.add("gone", { every: "10s", overlap: "skip" });
-  rig.engine.awaitProcess(true);
+  rig.engine.suspendOrphaning(true);
   rig.leave("back");
   rig.leave("gone");
   await rig.clock.advance("10m");
   assert.equal([rig.view("back").state, rig.view("gone").state], ["scheduled", "scheduled"]);
-  rig.engine.awaitProcess(false);
-  rig.engine.awaitProcess(false);
-  rig.comeBack("back");
+  rig.engine.suspendOrphaning(false);
+  rig.engine.suspendOrphaning(false);
+  rig.rejoin("back");
   await rig.clock.advance("4999ms");
   assert.equal(
-    [work.began.length, rig.view("back").missedCount],
+    [work.startedAt.length, rig.view("back").missedCount],
     [1, 59],
     "the misfire policy applies to occurrences in between",
   );
@@ -88,61 +88,61 @@ test("records occurrences as missed once they're a minute old, and catches up wh
   await rig.clock.advance("15s");
   rig.leave("t", "once");
   await rig.clock.advance("64s");
-  assert.equal([rig.clock.monotonicMs(), rig.account("t")], [79_000, ["SUCCEEDED @10"]]);
+  assert.equal([rig.clock.monotonicMs(), rig.historySummary("t")], [79_000, ["SUCCEEDED @10"]]);
   await rig.clock.advance("1s");
-  assert.equal(rig.account("t"), ["SUCCEEDED @10", "MISSED(orphaned) @20"]);
+  assert.equal(rig.historySummary("t"), ["SUCCEEDED @10", "MISSED(orphaned) @20"]);
   await rig.clock.advance("15s");
-  assert.equal(rig.account("t"), ["SUCCEEDED @10", "MISSED(orphaned) @20", "MISSED(orphaned) @30"]);
-  rig.comeBack("t", "once");
+  assert.equal(rig.historySummary("t"), ["SUCCEEDED @10", "MISSED(orphaned) @20", "MISSED(orphaned) @30"]);
+  rig.rejoin("t", "once");
   await rig.clock.advance("4s");
-  assert.equal(rig.account("t").slice(3), ["MISSED(late) 5x@40", "SUCCEEDED @90"]);
-  assert.equal(once.began, [95], "a one-time job waits indefinitely");
+  assert.equal(rig.historySummary("t").slice(3), ["MISSED(late) 5x@40", "SUCCEEDED @90"]);
+  assert.equal(once.startedAt, [95], "a one-time job waits indefinitely");
 });
 
 test("a retry waits until its handler returns", async () => {
   const rig = new EngineRig();
-  const began: number[] = [];
+  const starts: number[] = [];
   await rig.add("t", { after: "1s", retry: { base: "10s", backoff: "fixed" } }, ({ attempt }) => {
-    began.push(rig.clock.monotonicMs());
+    starts.push(rig.clock.monotonicMs());
     if (attempt < 3) throw new Error("no");
   });
   await rig.clock.advance("2s");
   rig.leave("t");
   await rig.clock.advance("1h");
-  assert.equal(began, [1_000]);
+  assert.equal(starts, [1_000]);
   assert.is(rig.engine.data.runs.size, 1);
-  rig.comeBack("t");
+  rig.rejoin("t");
   await rig.clock.advance("1s");
-  assert.equal(began, [1_000, 3_602_000]);
+  assert.equal(starts, [1_000, 3_602_000]);
   rig.leave("t");
   await rig.clock.advance("5s");
-  rig.comeBack("t");
+  rig.rejoin("t");
   await rig.clock.advance("3s");
-  assert.is(began.length, 2, "the backoff isn't over");
+  assert.is(starts.length, 2, "the backoff isn't over");
   await rig.clock.advance("2s");
-  assert.equal([began[2], rig.view("t").succeededCount], [3_612_000, 1]);
+  assert.equal([starts[2], rig.view("t").succeededCount], [3_612_000, 1]);
 });
 
 test("a retry blocked by another run of its timer also starts when the handler returns", async () => {
   const rig = new EngineRig();
   const options = { every: "1h", overlap: "allow", concurrency: 1, retry: { base: "1s" } } as const;
-  const began: string[] = [];
+  const starts: string[] = [];
   await rig.add("t", options, async ({ attempt, runId }) => {
-    began.push(`${runId} ${attempt}`);
-    if (began.length === 1) throw new Error("no");
+    starts.push(`${runId} ${attempt}`);
+    if (starts.length === 1) throw new Error("no");
     await rig.sleep(10_000);
   });
   await rig.settle(rig.commands.trigger("t", undefined, 0));
   await rig.settle(rig.commands.trigger("t", undefined, 0));
   await rig.clock.advance("2s");
-  assert.is(began.length, 2, "the retry is due but blocked by the other run");
+  assert.is(starts.length, 2, "the retry is due but blocked by the other run");
   rig.leave("t");
   await rig.clock.advance("20s");
-  assert.is(began.length, 2);
-  rig.comeBack("t");
+  assert.is(starts.length, 2);
+  rig.rejoin("t");
   await rig.clock.advance("1s");
-  assert.is(began.length, 3);
-  assert.ok(began[2]?.endsWith(" 2"));
+  assert.is(starts.length, 3);
+  assert.ok(starts[2]?.endsWith(" 2"));
 });
 
 test("a waiting run starts when its handler returns", async () => {
@@ -154,27 +154,27 @@ test("a waiting run starts when its handler returns", async () => {
   assert.is((await rig.settle(rig.commands.trigger("t", undefined, 0))).state, "waiting");
   rig.leave("t");
   await rig.clock.advance("1m");
-  assert.equal(work.began, [0], "a run with no handler doesn't take the free slot");
+  assert.equal(work.startedAt, [0], "a run with no handler doesn't take the free slot");
   assert.is((await rig.settle(rig.commands.trigger("hog", undefined, 0))).state, "running");
   await rig.clock.advance("10s");
-  rig.comeBack("t");
+  rig.rejoin("t");
   await rig.clock.advance("1s");
-  assert.equal(work.began, [0, 60, 70]);
+  assert.equal(work.startedAt, [0, 60, 70]);
 });
 
 test("an occurrence doesn't take a slot while its handler is missing", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const work = new Work(rig, 5_000);
-  const starved = new Work(rig, 0);
+  const blocked = new Work(rig, 0);
   await rig.add("hog", { after: "1s" }, work.run);
-  await rig.add("t", { after: "2s" }, starved.run);
+  await rig.add("t", { after: "2s" }, blocked.run);
   await rig.clock.advance("3s");
   rig.leave("t");
   await rig.clock.advance("10s");
-  assert.equal(starved.began, []);
-  rig.comeBack("t");
+  assert.equal(blocked.startedAt, []);
+  rig.rejoin("t");
   await rig.clock.advance(0);
-  assert.equal(starved.began, [13]);
+  assert.equal(blocked.startedAt, [13]);
 });
 
 test("an attempt whose process exits is LOST, and is retried when a process returns", async () => {
@@ -185,9 +185,9 @@ test("an attempt whose process exits is LOST, and is retried when a process retu
   rig.leave("t");
   await rig.clock.advance("10s");
   assert.equal(rig.runEvents("t").slice(2), ["RUN_LOST 1", "RUN_RETRYING 2"]);
-  rig.comeBack("t");
+  rig.rejoin("t");
   await rig.clock.advance("6s");
-  assert.equal(work.began, [0, 13]);
+  assert.equal(work.startedAt, [0, 13]);
   assert.is(rig.view("t").succeededCount, 1);
 });
 
@@ -204,20 +204,20 @@ test("a start that's being written when the handler goes away is recorded as los
   assert.is(rig.view("t").state, "retrying");
   await rig.clock.advance("1m");
   assert.is(rig.view("t").state, "orphaned");
-  rig.comeBack("t");
+  rig.rejoin("t");
   await rig.clock.advance("1s");
-  assert.ok(work.began.length >= 1);
+  assert.ok(work.startedAt.length >= 1);
   assert.is(rig.view("t").lastOutcome, "SUCCEEDED");
 });
 
 test("a handler that disappears without notice doesn't cause early misses", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10s", overlap: "skip" });
-  rig.callbacks.leave(rig.engine.data.timers.slotOf("t") ?? -1);
+  rig.callbacks.leave(rig.engine.data.timers.indexOf("t") ?? -1);
   await rig.clock.advance("69s");
-  assert.equal(rig.account("t"), []);
+  assert.equal(rig.historySummary("t"), []);
   await rig.clock.advance("1s");
-  assert.equal(rig.account("t"), ["MISSED(orphaned) @10"]);
+  assert.equal(rig.historySummary("t"), ["MISSED(orphaned) @10"]);
 });
 
 test("a handler change notification ignores runnable timers and unused indexes", async () => {
@@ -225,25 +225,25 @@ test("a handler change notification ignores runnable timers and unused indexes",
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1s", overlap: "skip" }, work.run);
   await rig.clock.advance("10s");
-  rig.engine.noteRunners([rig.engine.data.timers.slotOf("t") ?? -1, 4_000]);
+  rig.engine.onRunnersChanged([rig.engine.data.timers.indexOf("t") ?? -1, 4_000]);
   await rig.clock.advance("10s");
-  assert.is(work.began.length, 20);
-  assert.is(rig.engine.graces.nextEndMs(), Number.POSITIVE_INFINITY);
+  assert.is(work.startedAt.length, 20);
+  assert.is(rig.engine.orphanDeadlines.nextDeadlineMs(), Number.POSITIVE_INFINITY);
 });
 
 test("an evicted timer's missing handler doesn't delay the next timer at its index", async () => {
-  const rig = new EngineRig({ limits: { retiredMax: 0 } });
+  const rig = new EngineRig({ limits: { maxRetired: 0 } });
   await rig.add("old", { every: "1h" });
-  const slot = rig.engine.data.timers.slotOf("old");
+  const timerIndex = rig.engine.data.timers.indexOf("old");
   rig.leave("old");
   await rig.clock.advance("2ms");
   await rig.settle(rig.commands.cancel("old", false));
   await rig.clock.advance("1ms");
   const work = new Work(rig, 0);
   await rig.add("new", { every: "1s", overlap: "skip" }, work.run);
-  assert.is(rig.engine.data.timers.slotOf("new"), slot);
+  assert.is(rig.engine.data.timers.indexOf("new"), timerIndex);
   await rig.clock.advance("1500ms");
-  assert.equal(work.began, [1]);
+  assert.equal(work.startedAt, [1]);
 });
 
 test("handler changes write nothing to the log, and are safe while draining", async () => {
@@ -254,7 +254,7 @@ test("handler changes write nothing to the log, and are safe while draining", as
   await rig.clock.advance("10s");
   assert.is(rig.store.length, length);
   rig.engine.step("drain");
-  rig.comeBack("t");
+  rig.rejoin("t");
   rig.leave("t");
   assert.is(rig.engine.state, "draining");
   assert.is(

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
-import { killMsMax } from "../../../src/engine/execution/attempt.ts";
+import { killTimeoutMs } from "../../../src/engine/execution/attempt.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import type { RigAttempt } from "../../support/rig-targets.ts";
 import { suite } from "../../support/suite.ts";
@@ -12,7 +12,7 @@ const module = "./job.js";
 const once = { after: 0, module, retry: false } as const;
 
 /** Schedules a timer and starts its first attempt. */
-async function begun(
+async function startAttempt(
   options: ScheduleOptions = once,
 ): Promise<{ readonly rig: EngineRig; readonly attempt: RigAttempt; readonly kinds: () => string[] }> {
   const rig = new EngineRig();
@@ -27,7 +27,11 @@ async function begun(
 }
 
 test("an attempt whose executor died is LOST and restarts immediately, up to maxInterruptions", async () => {
-  const { rig, attempt, kinds } = await begun({ after: 0, module, retry: { maxAttempts: 1, maxInterruptions: 1 } });
+  const { rig, attempt, kinds } = await startAttempt({
+    after: 0,
+    module,
+    retry: { maxAttempts: 1, maxInterruptions: 1 },
+  });
   attempt.end({ kind: "lost", error: new Error("The host ended") });
   await rig.clock.advance(0);
   assert.equal(kinds(), ["RUN_LOST", "RUN_RETRYING", "RUN_STARTED"]);
@@ -43,7 +47,7 @@ test("an attempt whose executor died is LOST and restarts immediately, up to max
 });
 
 test("timeout: aborts, terminates after the grace period, and records TIMED_OUT", async () => {
-  const { rig, attempt, kinds } = await begun({ ...once, timeout: "2s", grace: "3s" });
+  const { rig, attempt, kinds } = await startAttempt({ ...once, timeout: "2s", grace: "3s" });
   await rig.clock.advance("2s");
   assert.equal([attempt.aborts.length, attempt.terminations], [1, 0]);
   await rig.clock.advance("2999ms");
@@ -67,7 +71,7 @@ test("timeout: aborts, terminates after the grace period, and records TIMED_OUT"
 });
 
 test("accepts a result reported during terminate(), and clears the deadline", async () => {
-  const { rig, attempt, kinds } = await begun({ ...once, timeout: "2s", grace: 0 });
+  const { rig, attempt, kinds } = await startAttempt({ ...once, timeout: "2s", grace: 0 });
   attempt.onTerminate = () => attempt.end({ kind: "failed", error: new Error("killed"), ending: "process-killed" });
   await rig.clock.advance("2s");
   assert.equal(kinds(), ["RUN_TIMED_OUT", "RUN_DEAD"]);
@@ -75,8 +79,8 @@ test("accepts a result reported during terminate(), and clears the deadline", as
 });
 
 test("abandons an attempt that survives termination, and stops counting it once it exits", async () => {
-  const { rig, attempt, kinds } = await begun({ ...once, timeout: "1s", grace: "1s" });
-  await rig.clock.advance(2_000 + killMsMax - 1);
+  const { rig, attempt, kinds } = await startAttempt({ ...once, timeout: "1s", grace: "1s" });
+  await rig.clock.advance(2_000 + killTimeoutMs - 1);
   assert.equal(kinds(), []);
   await rig.clock.advance(1);
   assert.equal(kinds(), ["RUN_TIMED_OUT", "RUN_DEAD"]);
@@ -100,7 +104,7 @@ test("an in-process handler can't be terminated, so it's abandoned right after i
 });
 
 test("cancel() with abort terminates the attempt after its grace period", async () => {
-  const { rig, attempt, kinds } = await begun({ ...once, grace: "1s" });
+  const { rig, attempt, kinds } = await startAttempt({ ...once, grace: "1s" });
   await rig.settle(rig.commands.cancel("t", true));
   assert.is(attempt.aborts.length, 1);
   await rig.clock.advance("1s");
@@ -113,7 +117,7 @@ test("cancel() with abort terminates the attempt after its grace period", async 
 });
 
 test("an attempt that stops when aborted records no termination method", async () => {
-  const { rig, attempt } = await begun({ ...once, timeout: "1s" });
+  const { rig, attempt } = await startAttempt({ ...once, timeout: "1s" });
   attempt.onAbort = () => attempt.end({ kind: "failed", error: attempt.aborts[0] });
   await rig.clock.advance("1s");
   const [failure] = rig.history("t")[0]?.failures ?? [];
@@ -137,11 +141,11 @@ test("overlap replace terminates the old attempt, and starts the new run once it
 
 test("an attempt whose run was finished elsewhere is aborted once, then terminated after its grace period", async () => {
   for (const wasAborted of [false, true]) {
-    const { rig, attempt, kinds } = await begun({ ...once, grace: "1s" });
+    const { rig, attempt, kinds } = await startAttempt({ ...once, grace: "1s" });
     const [run] = rig.engine.data.runs.values();
     assert.ok(run !== undefined);
     if (wasAborted) rig.engine.abort(run, "requested");
-    rig.engine.ledger.propose([Kind.RUN_CANCELLED, run.id, "requested", 0]);
+    rig.engine.logWriter.propose([Kind.RUN_CANCELLED, run.id, "requested", 0]);
     await rig.clock.settle();
     assert.is(rig.engine.dispatcher.activeCount, 0);
     assert.equal([attempt.aborts.length, attempt.terminations], [1, 0]);
@@ -155,16 +159,16 @@ test("an attempt whose run was finished elsewhere is aborted once, then terminat
 });
 
 test("an attempt whose run was finished elsewhere isn't terminated if it stops in time", async () => {
-  const { rig, attempt } = await begun({ ...once, grace: "1s" });
+  const { rig, attempt } = await startAttempt({ ...once, grace: "1s" });
   const [run] = rig.engine.data.runs.values();
   attempt.onAbort = () => attempt.end({ kind: "failed", error: new Error("stopped") });
-  rig.engine.ledger.propose([Kind.RUN_CANCELLED, run?.id ?? 0, "requested", 0]);
+  rig.engine.logWriter.propose([Kind.RUN_CANCELLED, run?.id ?? 0, "requested", 0]);
   await rig.clock.advance("1m");
   assert.is(attempt.terminations, 0);
 });
 
 test("terminateAll() kills attempts where possible and abandons the rest", async () => {
-  const { rig, attempt, kinds } = await begun({ ...once, grace: "1m" });
+  const { rig, attempt, kinds } = await startAttempt({ ...once, grace: "1m" });
   await rig.add("callback", { after: 0, retry: false }, () => new Promise(() => undefined));
   await rig.clock.advance(0);
   const { dispatcher } = rig.engine;

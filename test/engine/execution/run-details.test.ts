@@ -44,7 +44,7 @@ test("a late run records whether it waited for a process, a restart, or a pause"
   rig.leave("callback");
   await rig.clock.advance("1m");
   rig.task("mail", () => undefined);
-  rig.comeBack("callback");
+  rig.rejoin("callback");
   await rig.settle(rig.commands.resume("paused"));
   await rig.clock.advance("1s");
   rig.crash();
@@ -53,7 +53,7 @@ test("a late run records whether it waited for a process, a restart, or a pause"
   rig.task("mail", () => undefined);
   await rig.clock.advance("1ms");
   const endMs = rig.clock.nowMs() + 30_000;
-  await rig.settle(rig.engine.ledger.ask([Kind.ALL_PAUSED, "", endMs, ""]));
+  await rig.settle(rig.engine.logWriter.submit([Kind.ALL_PAUSED, "", endMs, ""]));
   await rig.add("all", { task: "mail", after: 0 });
   await rig.clock.advance("1m");
   assert.equal(waitsOf(rig, "job", "callback", "paused", "off", "all"), [

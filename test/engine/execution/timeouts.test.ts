@@ -12,7 +12,7 @@ const once = { after: 0, module, retry: false } as const;
 /** A thread pool in virtual time. Attempts queue for a free thread and report how long they've been executing. */
 class Threads {
   /** When each attempt started executing, by timer ID. */
-  readonly beganAtMs = new Map<string, number>();
+  readonly startedAtMs = new Map<string, number>();
   readonly abortedAtMs = new Map<string, number>();
   readonly #rig: EngineRig;
   readonly #tookMs: (attempt: RigAttempt) => number;
@@ -28,14 +28,14 @@ class Threads {
   }
 
   #started(attempt: RigAttempt): void {
-    const { timerId } = attempt.order;
+    const { timerId } = attempt.spec;
     attempt.executingMs = () => {
-      const beganAtMs = this.beganAtMs.get(timerId);
-      return beganAtMs === undefined ? undefined : this.#rig.clock.monotonicMs() - beganAtMs;
+      const startedAtMs = this.startedAtMs.get(timerId);
+      return startedAtMs === undefined ? undefined : this.#rig.clock.monotonicMs() - startedAtMs;
     };
     attempt.onAbort = () => {
       this.abortedAtMs.set(timerId, this.#rig.clock.monotonicMs());
-      if (this.beganAtMs.has(timerId)) return;
+      if (this.startedAtMs.has(timerId)) return;
       this.#waiting = this.#waiting.filter((other) => other !== attempt);
       attempt.end({ kind: "failed", error: attempt.aborts[0] });
     };
@@ -47,7 +47,7 @@ class Threads {
     const attempt = this.#freeCount > 0 ? this.#waiting.shift() : undefined;
     if (attempt === undefined) return;
     this.#freeCount -= 1;
-    this.beganAtMs.set(attempt.order.timerId, this.#rig.clock.monotonicMs());
+    this.startedAtMs.set(attempt.spec.timerId, this.#rig.clock.monotonicMs());
     const end = (kind: "succeeded" | "failed"): void => {
       cancel();
       attempt.end(kind === "failed" ? { kind, error: attempt.aborts[0] } : { kind, result: undefined });
@@ -83,7 +83,7 @@ test("time spent waiting for a thread doesn't count toward the timeout", async (
 
 test("a queued attempt's timeout starts when it executes, and the error mentions the wait", async () => {
   const rig = new EngineRig();
-  const threads = new Threads(rig, 1, ({ order }) => (order.timerId === "t0" ? 3_000 : 60_000));
+  const threads = new Threads(rig, 1, ({ spec }) => (spec.timerId === "t0" ? 3_000 : 60_000));
   await schedule(rig, 2, (n) => (n === 0 ? {} : { timeout: "2s" }));
   await rig.clock.advance("4999ms");
   assert.is(rig.view("t1").state, "running");
@@ -99,8 +99,8 @@ test("an attempt that didn't queue times out to the millisecond, and the error m
   for (const executing of ["known", "unknown", "not asked"] as const) {
     const rig = new EngineRig();
     rig.targets.onStart = (attempt) => {
-      const beganMs = rig.clock.monotonicMs();
-      if (executing === "known") attempt.executingMs = () => rig.clock.monotonicMs() - beganMs;
+      const startedMs = rig.clock.monotonicMs();
+      if (executing === "known") attempt.executingMs = () => rig.clock.monotonicMs() - startedMs;
       if (executing === "unknown") attempt.executingMs = () => Number.POSITIVE_INFINITY;
       attempt.onAbort = () => attempt.end({ kind: "failed", error: attempt.aborts[0] });
     };
@@ -121,16 +121,16 @@ test("a timeout never fires early, and is at most one wakeup late", async () => 
     const timeouts = Array.from({ length: 12 }, () => 1 + below(500));
     const tookMs = timeouts.map(() => below(600) + below(1_000) / 1_000);
     const indexOf = (id: string): number => Number(id.slice(1));
-    const threads = new Threads(rig, 1 + below(3), ({ order }) => tookMs[indexOf(order.timerId)] ?? 0);
+    const threads = new Threads(rig, 1 + below(3), ({ spec }) => tookMs[indexOf(spec.timerId)] ?? 0);
     const ids = await schedule(rig, 12, (n) => ({ timeout: timeouts[n], after: below(300) }));
     await rig.clock.advance("1m");
     for (const id of ids) {
       const [timeout, took] = [timeouts[indexOf(id)] ?? 0, tookMs[indexOf(id)] ?? 0];
-      const executedMs = (threads.abortedAtMs.get(id) ?? Number.NaN) - (threads.beganAtMs.get(id) ?? Number.NaN);
-      const what = `round ${round}, ${id}: timeout ${timeout}, took ${took}, stopped after ${executedMs}`;
-      if (threads.abortedAtMs.has(id)) assert.ok(executedMs >= timeout && executedMs <= timeout + 2, what);
-      else assert.ok(took <= timeout + 1, what);
-      assert.is(rig.history(id)[0]?.outcome, threads.abortedAtMs.has(id) ? "DEAD" : "SUCCEEDED", what);
+      const executedMs = (threads.abortedAtMs.get(id) ?? Number.NaN) - (threads.startedAtMs.get(id) ?? Number.NaN);
+      const label = `round ${round}, ${id}: timeout ${timeout}, took ${took}, stopped after ${executedMs}`;
+      if (threads.abortedAtMs.has(id)) assert.ok(executedMs >= timeout && executedMs <= timeout + 2, label);
+      else assert.ok(took <= timeout + 1, label);
+      assert.is(rig.history(id)[0]?.outcome, threads.abortedAtMs.has(id) ? "DEAD" : "SUCCEEDED", label);
     }
   }
 });
@@ -158,9 +158,9 @@ test("a second stall while results are being read doesn't time out an attempt th
   await rig.add("ends", { after: 0, timeout: "40s", retry: false }, () => rig.sleep(1_700));
   await rig.add("other", { every: "500ms" });
   const monotonicMs = clock.monotonicMs.bind(clock);
-  for (const stoodStillMs of [30_000, 60_000]) {
+  for (const stallMs of [30_000, 60_000]) {
     await clock.advance("600ms");
-    clock.monotonicMs = () => monotonicMs() + stoodStillMs;
+    clock.monotonicMs = () => monotonicMs() + stallMs;
   }
   await clock.advance("1m");
   assert.is(rig.history("hangs")[0]?.failures[0]?.outcome, "TIMED_OUT");

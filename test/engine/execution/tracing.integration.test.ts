@@ -13,7 +13,7 @@ import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { until } from "../../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
 import { quiet } from "../../support/quiet.ts";
-import { freshDirectory, make, silent } from "../../support/runtimes.ts";
+import { freshDirectory, make, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("tracing");
@@ -37,7 +37,7 @@ function attempts() {
 }
 
 /** Returns one line per attempt: the timer ID, the outcome, and the names of its linked spans. */
-function account(): string[] {
+function summarizeSpans(): string[] {
   const nameOf = (id: string) => exporter.getFinishedSpans().find((span) => span.spanContext().spanId === id)?.name;
   const lines = attempts().map(({ attributes, links }) =>
     [
@@ -59,7 +59,7 @@ test("each attempt gets a span with its outcome, linked to the span that enqueue
   kron.task("mail", ({ attempt }) => within("query", async () => ok(attempt > 1, "No route")));
   await kron.start();
   await within("order", () => kron.tenant("acme").enqueue("mail", 1, { id: "job" }));
-  await within("setup", () => kron.schedule("hourly", { every: "1h" }, silent));
+  await within("setup", () => kron.schedule("hourly", { every: "1h" }, noop));
   await within("button", () => kron.trigger("hourly"));
   await within("first", () => kron.schedule("slow", { after: "1m", timeout: "1s", retry: false }, untilAborted));
   await within("second", () => kron.schedule("slow", { after: "2m", timeout: "1s", retry: false }, untilAborted));
@@ -67,7 +67,7 @@ test("each attempt gets a span with its outcome, linked to the span that enqueue
   await clock.advance("1s");
   await kron.cancel("stopped", { abort: true });
   await clock.advance("90m");
-  equal(account(), [
+  equal(summarizeSpans(), [
     ...["hourly SUCCEEDED", "hourly SUCCEEDED button", "job FAILED order", "job SUCCEEDED order"],
     ...["slow TIMED_OUT second", "stopped CANCELLED"],
   ]);
@@ -114,10 +114,10 @@ test("span links survive a restart from the journal or a snapshot", async () => 
   await first.shutdown();
   await options.clock.advance("2h");
   await using second = make(options);
-  second.task("late", silent);
+  second.task("late", noop);
   await second.start();
   await options.clock.advance("1m");
-  equal(account(), ["a SUCCEEDED early", "a SUCCEEDED early", "b SUCCEEDED later", "c SUCCEEDED"]);
+  equal(summarizeSpans(), ["a SUCCEEDED early", "a SUCCEEDED early", "b SUCCEEDED later", "c SUCCEEDED"]);
   is(
     attempts().find(({ attributes }) => attributes["kron.timer.id"] === "c")?.attributes["kron.run.late_ms"],
     90 * 60_000,
@@ -128,7 +128,7 @@ test("span links propagate from attached apps and clients to apps and workers", 
   const rig = new ServerRig();
   await rig.start();
   const app = make({ dataDir: join(rig.directory, "data") });
-  app.task("in-app", silent);
+  app.task("in-app", noop);
   await app.start({ attach: true });
   const worker = new Worker(rig.address, { token: adminToken, logger: quiet });
   const working = worker.task("in-worker", ({ payload }) => ok(payload !== "bad")).run();
@@ -143,8 +143,14 @@ test("span links propagate from attached apps and clients to apps and workers", 
   is((await fetch(`http://${rig.address}/v1/jobs`, { method: "POST", headers, body })).status, 200);
   await until(() => attempts().length === 5, "all attempts have finished");
   await Promise.all([worker.shutdown(), working, app.shutdown()]);
-  await rig.end();
-  equal(account(), ["a FAILED app", "b SUCCEEDED client", "c SUCCEEDED client", "d SUCCEEDED client", "e SUCCEEDED"]);
+  await rig.dispose();
+  equal(summarizeSpans(), [
+    "a FAILED app",
+    "b SUCCEEDED client",
+    "c SUCCEEDED client",
+    "d SUCCEEDED client",
+    "e SUCCEEDED",
+  ]);
 });
 
 test("a command receives its attempt's span in TRACEPARENT", async () => {
@@ -177,7 +183,7 @@ else {
     const server = await PostgresServer.start("fsync=off");
     const pool = new Pool({ connectionString: server.url });
     const kron = make({ outbox: server.url });
-    kron.task("receipt", silent);
+    kron.task("receipt", noop);
     await kron.start();
     const transaction = await pool.connect();
     await transaction.query("begin");
@@ -187,7 +193,7 @@ else {
     await kron.finished("r");
     await Promise.all([kron.shutdown(), pool.end()]);
     await server.remove();
-    equal(account(), ["r SUCCEEDED checkout"]);
+    equal(summarizeSpans(), ["r SUCCEEDED checkout"]);
   });
 }
 

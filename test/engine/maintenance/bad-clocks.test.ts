@@ -3,7 +3,7 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, rigStart } from "../../support/engine-rig.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
@@ -100,7 +100,7 @@ test("existing due times don't move while the clock is behind", async () => {
       assert.is(rig.engine.data.distrust, undefined);
       assert.equal(dueTimes(), acknowledged);
       assert.is(board.runs.length, 1, wrongTime);
-      assertAuditFindsNothing(rig.store.entries());
+      assertLogVerifies(rig.store.entries());
     }
   }
 });
@@ -152,7 +152,7 @@ test("delays that start while the clock is behind keep their length", async () =
     );
     assert.equal([rig.view("cron").missedCount, rig.view("minutely").missedCount], [0, 0]);
     if (!isFirstBoot) assert.is(rig.history("soon")[0]?.finishedAtMs, startMs, "it doesn't expire early");
-    assertAuditFindsNothing(rig.store.entries());
+    assertLogVerifies(rig.store.entries());
   }
 });
 
@@ -249,7 +249,7 @@ async function simulate(random: Seeded): Promise<void> {
   for (const id of oneShots) assert.is(board.timesOf(id).length, 1, id);
   assert.equal(rig.eventsOf("error"), []);
   assert.equal(checkState(rig.engine.data), []);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 }
 
 test("nothing runs early by the true clock, whatever the boots and corrections", async () => {

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
@@ -28,13 +28,16 @@ for (const [name, options] of Object.entries(minutely)) {
         rig.clock.jumpWall(step);
         await rig.clock.advance(wrongFor);
         rig.clock.jumpWall(`-${step}`);
-        const before = work.began.length;
+        const before = work.startedAt.length;
         await rig.clock.advance("10m");
-        assert.ok(Math.abs(work.began.length - before - 10) <= 1, `${step} ${wrongFor}: ${work.began.length - before}`);
+        assert.ok(
+          Math.abs(work.startedAt.length - before - 10) <= 1,
+          `${step} ${wrongFor}: ${work.startedAt.length - before}`,
+        );
         if (step === "1h") await rig.clock.advance("70m");
         const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
         assert.is(new Set(scheduled).size, scheduled.length, `${step} ${wrongFor}`);
-        assertAuditFindsNothing(rig.store.entries());
+        assertLogVerifies(rig.store.entries());
       }
     }
   });
@@ -51,15 +54,15 @@ test("a job waits until a forward clock step has lasted a minute, unless it was 
     rig.clock.jumpWall(`-${step}`);
     await rig.clock.advance("5m");
   }
-  assert.equal([long.began, short.began], [[], []]);
+  assert.equal([long.startedAt, short.startedAt], [[], []]);
   rig.clock.jumpWall("1d");
   const soon = new Work(rig, 0);
   await rig.add("soon", { after: "5s" }, soon.run);
   await rig.clock.advance("59s");
-  assert.equal([soon.began.length, short.began.length], [1, 0]);
+  assert.equal([soon.startedAt.length, short.startedAt.length], [1, 0]);
   await rig.clock.advance("1s");
-  assert.equal([long.began.length, short.began.length], [0, 1]);
-  assertAuditFindsNothing(rig.store.entries());
+  assert.equal([long.startedAt.length, short.startedAt.length], [0, 1]);
+  assertLogVerifies(rig.store.entries());
 });
 
 test("starting with a wrong clock doesn't lose a job, and timers resume once the corrected clock is trusted", async () => {
@@ -84,15 +87,15 @@ test("starting with a wrong clock doesn't lose a job, and timers resume once the
     rig.start();
     await add();
     assert.is(await rig.settle(rig.engine.clockMonitor.trust()), true);
-    const before = work.began.length;
+    const before = work.startedAt.length;
     await rig.clock.advance("5m");
-    assert.ok(work.began.length >= before + 4, `${work.began.length - before}`);
+    assert.ok(work.startedAt.length >= before + 4, `${work.startedAt.length - before}`);
     rig.crash();
   }
   const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
   assert.is(new Set(scheduled).size, scheduled.length);
   assert.is(rig.view("once").state, "scheduled");
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("timers created while the clock was years ahead wait until the corrected clock is trusted", async () => {
@@ -115,16 +118,16 @@ test("timers created while the clock was years ahead wait until the corrected cl
   await rig.settle(rig.commands.pause("failing"));
   const failedBefore = failures;
   await rig.clock.advance("5m");
-  assert.is(works.get("cron")?.work.began.length, 10);
+  assert.is(works.get("cron")?.work.startedAt.length, 10);
   await rig.settle(rig.engine.clockMonitor.trust());
   await rig.clock.advance("10m");
-  for (const id of Object.keys(minutely)) assert.ok(Number(works.get(id)?.work.began.length) >= 20, id);
+  for (const id of Object.keys(minutely)) assert.ok(Number(works.get(id)?.work.startedAt.length) >= 20, id);
   assert.is(failures, failedBefore, "retries keep their remaining backoff");
-  assert.is(works.get("once")?.work.began.length, 0);
+  assert.is(works.get("once")?.work.startedAt.length, 0);
   await rig.clock.advance("11m");
-  assert.is(works.get("once")?.work.began.length, 1);
+  assert.is(works.get("once")?.work.startedAt.length, 1);
   assert.is(failures, failedBefore + 10);
-  assertAuditFindsNothing(rig.store.entries());
+  assertLogVerifies(rig.store.entries());
 });
 
 test("a retry scheduled before the clock ran ahead keeps its time", async () => {
@@ -154,7 +157,7 @@ test("a backward clock step that lasts only a few seconds changes nothing", asyn
     await rig.clock.advance("5s");
     rig.clock.jumpWall(step);
     await rig.clock.advance("5m");
-    assert.is(work.began.length, 10, step);
+    assert.is(work.startedAt.length, 10, step);
     assert.is(rig.view("t").missedCount, 0, step);
   }
 });
@@ -168,9 +171,9 @@ test("a worker keeps its run when the new leader's clock is a year ahead", async
   rig.clock.jumpWall("365d");
   work.restart();
   await rig.clock.advance("10s");
-  const { data, workforce } = rig.engine;
+  const { data, workerRegistry } = rig.engine;
   const [run = 0] = Array.from(data.runs.values(), ({ id }) => id);
-  assert.is(workforce.leases.get(run)?.stopReason, undefined, "the run hasn't timed out");
+  assert.is(workerRegistry.leases.get(run)?.stopReason, undefined, "the run hasn't timed out");
   assert.equal(await work.succeed("w", claim), ["ok"]);
 });
 

@@ -49,10 +49,10 @@ test("a fixed delay survives a backward clock step during its run", async () => 
   await rig.clock.advance("10500ms");
   rig.clock.jumpWall("-2m");
   await rig.clock.advance("1m");
-  assert.is(work.began.length, 1);
+  assert.is(work.startedAt.length, 1);
   assert.type(rig.view("t").nextRunAtMs, "number");
   await rig.clock.advance("90s");
-  assert.ok(work.began.length > 1);
+  assert.ok(work.startedAt.length > 1);
 });
 
 test("@reboot runs immediately even if the clock has gone back since the last startup", async () => {
@@ -66,7 +66,7 @@ test("@reboot runs immediately even if the clock has gone back since the last st
     rig.start();
     await rig.add("t", options, work.run);
     await rig.clock.advance("10s");
-    assert.is(work.began.length, start);
+    assert.is(work.startedAt.length, start);
   }
   const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
   assert.equal(
@@ -106,11 +106,11 @@ test("cancelling and rescheduling resets a due time that a wrong clock pushed ye
   await rig.clock.advance("1m");
   rig.clock.jumpWall("-3650d");
   await rig.clock.advance("10m");
-  const before = work.began.length;
+  const before = work.startedAt.length;
   await rig.settle(rig.commands.cancel("t", false));
   await rig.add("t", options, work.run);
   await rig.clock.advance("10m");
-  assert.is(work.began.length, before + 10);
+  assert.is(work.startedAt.length, before + 10);
 });
 
 test("records forward clock steps and system sleep, but not slow drift", async () => {

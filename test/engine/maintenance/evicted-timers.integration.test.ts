@@ -1,10 +1,10 @@
 import { equal, is, not, ok } from "uvu/assert";
-import type { AnswerOf, InputOf } from "../../../src/api/contract/operations.ts";
-import { carryOut, type ImplementedName } from "../../../src/api/handlers/handlers.ts";
+import type { InputOf, ResponseOf } from "../../../src/api/contract/operations.ts";
+import { executeOperation, type HandlerName } from "../../../src/api/handlers/handlers.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
@@ -13,16 +13,16 @@ const test = suite("evicted timers");
 
 /** A shop whose state retains five finished timers per group. Its refund jobs die while the bank is down. */
 class Shop {
-  readonly rig = new EngineRig({ limits: { retiredMax: 5 }, wantsUsualRuns: false });
+  readonly rig = new EngineRig({ limits: { maxRetired: 5 }, wantsRoutineRuns: false });
   readonly refunded: unknown[] = [];
   isBankDown = true;
   #count = 0;
 
   constructor() {
-    this.giveTasks();
+    this.registerTasks();
   }
 
-  giveTasks(): void {
+  registerTasks(): void {
     this.rig.task("mail", ({ payload }) => payload);
     this.rig.task("refund", ({ payload }) => {
       if (this.isBankDown) throw new Error("the bank refuses");
@@ -30,57 +30,57 @@ class Shop {
     });
   }
 
-  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+  call<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
     const { engine, commands, source: history } = this.rig;
     const events = new EventHub({ has: () => false, emit: () => undefined });
-    return this.rig.settle(carryOut({ engine, commands, history, events }, name, input));
+    return this.rig.settle(executeOperation({ engine, commands, history, events }, name, input));
   }
 
   async enqueue(task: string, id: string, options: object = {}, tenant?: string): Promise<string | undefined> {
-    const [made] = await this.ask("job.enqueue", { jobs: [{ task, id, retry: false, ...options }], tenant });
-    return made?.action;
+    const [job] = await this.call("job.enqueue", { jobs: [{ task, id, retry: false, ...options }], tenant });
+    return job?.action;
   }
 
   /** Finishes enough of another tenant's jobs, including ten refunds, to evict every earlier job in their groups. */
-  async goOn(): Promise<void> {
+  async forceEviction(): Promise<void> {
     for (const [task, length] of [
       ["refund", 10],
       ["mail", 1_000],
       ["mail", 10],
     ] as const) {
       const jobs = Array.from({ length }, () => ({ task, id: `${task}:${this.#count++}`, retry: false }));
-      await this.ask("job.enqueue", { jobs, tenant: "busy" });
+      await this.call("job.enqueue", { jobs, tenant: "busy" });
     }
   }
 
   isInState(id: string): boolean {
-    return this.rig.engine.data.timers.slotOf(id) !== undefined;
+    return this.rig.engine.data.timers.indexOf(id) !== undefined;
   }
 
   async ids(filter: InputOf<"timer.list">): Promise<string[]> {
-    return (await this.ask("timer.list", { tenant: "", ...filter })).map(({ id }) => id);
+    return (await this.call("timer.list", { tenant: "", ...filter })).map(({ id }) => id);
   }
 }
 
 test("an evicted dead job is still listed, deduplicated, and retried with its payload", async () => {
   const shop = new Shop();
   await shop.enqueue("refund", "refund:42", { payload: { order: 42 } });
-  await shop.goOn();
+  await shop.forceEviction();
   shop.rig.restart();
-  shop.giveTasks();
+  shop.registerTasks();
   not(shop.isInState("refund:42"));
   equal([await shop.ids({}), await shop.ids({ state: ["dead"] })], [["refund:42"], ["refund:42"]]);
   is(await shop.enqueue("refund", "refund:42", { payload: { order: 42 } }), "unchanged");
   is(await codeOf(() => shop.enqueue("mail", "refund:42")), "KRON_ID_TAKEN");
   shop.isBankDown = false;
-  const retries = await Promise.allSettled([1, 2].map(() => shop.ask("timer.retry", { id: "refund:42" })));
+  const retries = await Promise.allSettled([1, 2].map(() => shop.call("timer.retry", { id: "refund:42" })));
   equal([retries.map(({ status }) => status), shop.refunded], [["fulfilled", "rejected"], [{ order: 42 }]]);
   shop.isBankDown = true;
-  await shop.goOn();
+  await shop.forceEviction();
   not(shop.isInState("refund:42"));
   equal([await shop.ids({ state: ["dead"] }), await shop.ids({ state: ["completed"] })], [[], ["refund:42"]]);
-  is(await codeOf(() => shop.ask("timer.retry", { id: "refund:42" })), "KRON_TIMER_STATE");
-  assertAuditFindsNothing(shop.rig.store.entries());
+  is(await codeOf(() => shop.call("timer.retry", { id: "refund:42" })), "KRON_TIMER_STATE");
+  assertLogVerifies(shop.rig.store.entries());
 });
 
 test("retrying a rescheduled job reruns the dead payload, and the new payload runs once", async () => {
@@ -88,12 +88,12 @@ test("retrying a rescheduled job reruns the dead payload, and the new payload ru
   for (const id of ["alone", "selected"]) {
     await shop.enqueue("refund", id, { payload: `old ${id}` });
     await shop.rig.clock.advance("1s");
-    await shop.ask("timer.schedule", { id, options: { task: "refund", after: "1h", payload: `new ${id}` } });
+    await shop.call("timer.schedule", { id, options: { task: "refund", after: "1h", payload: `new ${id}` } });
   }
   shop.isBankDown = false;
-  await shop.ask("timer.retry", { id: "alone" });
+  await shop.call("timer.retry", { id: "alone" });
   await shop.rig.clock.settle();
-  await shop.ask("selection.change", { action: "retry", task: "refund" });
+  await shop.call("selection.change", { action: "retry", task: "refund" });
   await shop.rig.clock.advance("2h");
   equal(shop.refunded, ["old alone", "old selected", "new alone", "new selected"]);
 });
@@ -104,35 +104,35 @@ test("queries about a job return the same results before eviction, after it, and
   await shop.enqueue("refund", "dead", { payload: "own" });
   await shop.enqueue("refund", "twice", { payload: "first" });
   await shop.rig.clock.advance("1m");
-  await shop.ask("timer.trigger", { id: "twice", payload: "second" });
+  await shop.call("timer.trigger", { id: "twice", payload: "second" });
   const options = { task: "mail", at: "2025-01-01T00:00:00Z", misfire: "skip" };
-  await shop.ask("timer.schedule", { id: "missed", options });
+  await shop.call("timer.schedule", { id: "missed", options });
   const ids = ["dead", "missed", "sent", "twice"];
-  const answers = async () => ({
+  const queryAll = async () => ({
     each: await Promise.all(
       ids.map(async (id) => [
-        await shop.ask("timer.get", { id }),
-        await shop.ask("timer.history", { id }),
-        await shop.ask("run.wait", { id }),
-        await shop.ask("timer.next", { id }),
-        await shop.ask("run.list", { timerId: id }),
+        await shop.call("timer.get", { id }),
+        await shop.call("timer.history", { id }),
+        await shop.call("run.wait", { id }),
+        await shop.call("timer.next", { id }),
+        await shop.call("run.list", { timerId: id }),
       ]),
     ),
-    all: await shop.ask("timer.list", { tenant: "", prefix: "" }),
+    all: await shop.call("timer.list", { tenant: "", prefix: "" }),
     tagged: await shop.ids({ tags: ["customer:4711"] }),
     page: await shop.ids({ task: "refund", cursor: "dead", limit: 1 }),
     missed: await shop.ids({ state: ["missed"] }),
   });
-  const before = await answers();
+  const before = await queryAll();
   equal([before.all.length, before.tagged, before.page, before.missed], [4, ["sent"], ["twice"], ["missed"]]);
-  await shop.goOn();
+  await shop.forceEviction();
   not(ids.some((id) => shop.isInState(id)));
-  equal(await answers(), before);
-  for (const id of ids) await shop.rig.settle(Promise.resolve(shop.rig.engine.ended.restore(id)));
+  equal(await queryAll(), before);
+  for (const id of ids) await shop.rig.settle(Promise.resolve(shop.rig.engine.finishedTimers.restore(id)));
   ok(ids.every((id) => shop.isInState(id)));
-  equal(await answers(), before);
+  equal(await queryAll(), before);
   shop.isBankDown = false;
-  await shop.ask("timer.retry", { id: "twice" });
+  await shop.call("timer.retry", { id: "twice" });
   equal(shop.refunded, ["second"]);
 });
 
@@ -142,7 +142,7 @@ test("a completed job isn't repeated after eviction", async () => {
   const charge = () => shop.rig.add("charge", { at: "2026-01-01T00:00:01Z" }, () => charged++);
   await charge();
   await shop.rig.clock.advance("2s");
-  await shop.goOn();
+  await shop.forceEviction();
   not(shop.isInState("charge"));
   is((await charge()).action, "unchanged");
   await shop.rig.clock.advance("1m");
@@ -152,29 +152,29 @@ test("a completed job isn't repeated after eviction", async () => {
 test("cancel() frees an evicted job's ID, and tombstones are scoped by tenant", async () => {
   const shop = new Shop();
   await shop.enqueue("mail", "job");
-  await shop.goOn();
+  await shop.forceEviction();
   is(await shop.enqueue("mail", "job", {}, "acme"), "created");
   const jobs = [
     { task: "mail", id: "new" },
     { task: "refund", id: "job" },
   ];
-  equal([await codeOf(() => shop.ask("job.enqueue", { jobs })), shop.isInState("new")], ["KRON_ID_TAKEN", false]);
-  is((await shop.ask("timer.cancel", { id: "job" })).changed, true);
+  equal([await codeOf(() => shop.call("job.enqueue", { jobs })), shop.isInState("new")], ["KRON_ID_TAKEN", false]);
+  is((await shop.call("timer.cancel", { id: "job" })).changed, true);
   is(await shop.enqueue("refund", "job"), "created");
 });
 
 test("a selection retries evicted dead jobs, and its dry run writes nothing", async () => {
   const shop = new Shop();
   for (let n = 0; n < 8; n++) await shop.enqueue("refund", `refund:${n}`, { payload: n });
-  await shop.goOn();
+  await shop.forceEviction();
   shop.isBankDown = false;
   const selection = { action: "retry", error: "bank", tenant: "" } as const;
   const entries = shop.rig.store.length;
-  is((await shop.ask("selection.change", { ...selection, dryRun: true })).changedCount, 8);
+  is((await shop.call("selection.change", { ...selection, dryRun: true })).changedCount, 8);
   is(shop.rig.store.length, entries);
-  is((await shop.ask("selection.change", { ...selection, ids: ["refund:7"] })).changedCount, 1);
-  is((await shop.ask("selection.change", selection)).changedCount, 7);
-  // A selection yields on the real clock, so its runs may start after `ask` resolves.
+  is((await shop.call("selection.change", { ...selection, ids: ["refund:7"] })).changedCount, 1);
+  is((await shop.call("selection.change", selection)).changedCount, 7);
+  // A selection yields on the real clock, so its runs may start after `call` resolves.
   await shop.rig.clock.settle();
   equal(shop.refunded, [7, 0, 1, 2, 3, 4, 5, 6]);
 });
@@ -184,7 +184,7 @@ test("pruning history frees IDs, with a separate cutoff for dead jobs, and follo
   const { rig } = shop;
   await shop.enqueue("mail", "sent");
   await shop.enqueue("refund", "dead");
-  await shop.goOn();
+  await shop.forceEviction();
   const again = async () => [await shop.enqueue("mail", "sent"), await shop.enqueue("refund", "dead")];
   rig.source.droppedThrough = { jobs: 500, dead: 1 };
   await rig.clock.advance("1m");
@@ -192,7 +192,7 @@ test("pruning history frees IDs, with a separate cutoff for dead jobs, and follo
   rig.source.droppedThrough = { jobs: 500, dead: 2 };
   await rig.clock.advance("1m");
   equal(await again(), ["unchanged", "created"]);
-  const follower = new EngineRig({ limits: { retiredMax: 5 }, isFollower: true });
+  const follower = new EngineRig({ limits: { maxRetired: 5 }, isFollower: true });
   follower.replicate(rig);
   is(digest(follower.engine.data), digest(rig.engine.data));
 });
@@ -209,7 +209,7 @@ test("a change that races with eviction waits for it, then restores the timer", 
   }
   shop.isBankDown = false;
   ok(shop.isInState("refund:0"));
-  const retried = shop.ask("timer.retry", { id: "refund:0" });
+  const retried = shop.call("timer.retry", { id: "refund:0" });
   await rig.clock.settle();
   rig.log.isHeld = false;
   rig.log.commit();
@@ -222,15 +222,15 @@ test("successful jobs don't evict dead or cancelled timers, and large payloads a
   const shop = new Shop();
   const rig = new EngineRig();
   Object.assign(shop, { rig });
-  shop.giveTasks();
+  shop.registerTasks();
   await shop.enqueue("refund", "dead");
   await rig.add("cancelled", { every: "1h" });
-  await shop.ask("timer.cancel", { id: "cancelled" });
+  await shop.call("timer.cancel", { id: "cancelled" });
   rig.task("store", () => undefined);
   const payload = new Uint8Array(40_000);
   for (let from = 0; from < 1_000; from += 200) {
     const jobs = Array.from({ length: 200 }, (_, n) => ({ task: "store", id: `t${from + n}`, payload }));
-    await shop.ask("job.enqueue", { jobs });
+    await shop.call("job.enqueue", { jobs });
   }
   equal(
     ["dead", "cancelled", "t0", "t999"].map((id) => shop.isInState(id)),
@@ -240,43 +240,43 @@ test("successful jobs don't evict dead or cancelled timers, and large payloads a
 
 test("due jobs take priority over eviction, up to a limit, unless timers are being added", async () => {
   /** Runs 3,000 jobs and returns the peak and final number of finished timers in the state. */
-  const endedCounts = async (isAdding: boolean): Promise<[most: number, last: number]> => {
-    const rig = new EngineRig({ limits: { retiredMax: 500 }, concurrency: 4, wantsUsualRuns: false });
+  const finishedCounts = async (isAdding: boolean): Promise<[peak: number, last: number]> => {
+    const rig = new EngineRig({ limits: { maxRetired: 500 }, concurrency: 4, wantsRoutineRuns: false });
     const shop = Object.assign(new Shop(), { rig });
     const { retired } = rig.engine.data;
     for (let from = 0; from < 3_000; from += 1_000) {
-      await shop.ask("job.enqueue", {
+      await shop.call("job.enqueue", {
         jobs: Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${from + n}` })),
       });
     }
-    let most = 0;
+    let peak = 0;
     let count = 0;
     rig.task("t", () => {
-      most = Math.max(most, retired.size);
+      peak = Math.max(peak, retired.size);
       count += 1;
       if (isAdding && count % 500 === 0) void rig.schedule(`new${count}`, { after: "1h" }, () => undefined);
     });
     await rig.clock.advance(1);
     is(count, 3_000);
-    return [most, retired.size];
+    return [peak, retired.size];
   };
-  const [most, last] = await endedCounts(false);
+  const [most, last] = await finishedCounts(false);
   ok(most > 2_000 && most < 2_900, `${most} finished timers`);
   ok(last < 1_500, `${last} are left`);
-  const [mostWhileAdding] = await endedCounts(true);
-  ok(mostWhileAdding < 2_000, `${mostWhileAdding} finished timers`);
+  const [peakWhileAdding] = await finishedCounts(true);
+  ok(peakWhileAdding < 2_000, `${peakWhileAdding} finished timers`);
 });
 
 test("evicts the oldest timers after a burst, except one that has run again", async () => {
-  const rig = new EngineRig({ limits: { retiredMax: 2_000 }, concurrency: 64, wantsUsualRuns: false });
+  const rig = new EngineRig({ limits: { maxRetired: 2_000 }, concurrency: 64, wantsRoutineRuns: false });
   const shop = Object.assign(new Shop(), { rig });
   for (let from = 0; from < 11_000; from += 1_000) {
     const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${from + n}` }));
-    await shop.ask("job.enqueue", { jobs });
+    await shop.call("job.enqueue", { jobs });
   }
   let count = 0;
   rig.task("t", () => {
-    if (++count === 10_500) void shop.ask("timer.trigger", { id: "t7000" });
+    if (++count === 10_500) void shop.call("timer.trigger", { id: "t7000" });
   });
   await rig.clock.advance(1);
   is(count, 11_001);
@@ -287,20 +287,20 @@ test("evicts the oldest timers after a burst, except one that has run again", as
 });
 
 test("eviction keeps up when thousands of timers finish per write", async () => {
-  const [underWay, total] = [6_000, 24_000];
-  const rig = new EngineRig({ limits: { retiredMax: 500 }, concurrency: underWay, wantsUsualRuns: false });
+  const [inFlight, total] = [6_000, 24_000];
+  const rig = new EngineRig({ limits: { maxRetired: 500 }, concurrency: inFlight, wantsRoutineRuns: false });
   const { retired } = rig.engine.data;
-  let most = 0;
+  let peak = 0;
   let count = 0;
   const add = (): void => void rig.schedule(`t${count++}`, { after: 0, task: "t" });
   rig.task("t", () => {
-    most = Math.max(most, retired.size);
+    peak = Math.max(peak, retired.size);
     if (count < total) add();
   });
-  while (count < underWay) add();
+  while (count < inFlight) add();
   await rig.clock.advance(1);
   is(count, total);
-  ok(most <= underWay, `${most} finished timers`);
+  ok(peak <= inFlight, `${peak} finished timers`);
 });
 
 test("writes no eviction records while few timers have finished", async () => {

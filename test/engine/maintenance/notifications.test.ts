@@ -5,8 +5,8 @@ import { Kind } from "../../../src/core/model/record.ts";
 import type { NotifyOptions } from "../../../src/core/options/notify-options.ts";
 import { Alerts } from "../../../src/core/state/alerts.ts";
 import { digest } from "../../../src/core/state/digest.ts";
-import { Jobs, readJobTimer } from "../../../src/engine/commands/jobs.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, type RigOptions, rigStart } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -29,7 +29,7 @@ class Rig extends EngineRig {
     super.start();
     this.targets.onStart = (attempt) => {
       const time = new Date(this.clock.nowMs()).toISOString().slice(11, 19);
-      if (this.hook === "answers") this.sent.push({ ...(attempt.order.payload as Notification), time });
+      if (this.hook === "answers") this.sent.push({ ...(attempt.spec.payload as Notification), time });
       attempt.onAbort = () => attempt.end({ kind: "failed", error: new Error("no answer") });
       if (this.hook === "fails") attempt.end({ kind: "failed", error: new Error("500") });
       if (this.hook === "answers") attempt.end({ kind: "succeeded", result: undefined });
@@ -39,19 +39,19 @@ class Rig extends EngineRig {
   /** Each notification as `time event count timers`. */
   get lines(): string[] {
     return this.sent.map(
-      ({ time, event, count, timers }) => `${time} ${event} ${count} ${timers.map((one) => one.timerId)}`,
+      ({ time, event, count, timers }) => `${time} ${event} ${count} ${timers.map((item) => item.timerId)}`,
     );
   }
 
   get jobCount(): number {
     const { timers } = this.engine.data;
-    return Array.from({ length: timers.slotCount }, (_, slot) => timers.idOf(slot)).filter((id) =>
+    return Array.from({ length: timers.indexCount }, (_, timerIndex) => timers.idOf(timerIndex)).filter((id) =>
       id?.startsWith("kron:"),
     ).length;
   }
 
   async enqueue(id: string, options: object): Promise<void> {
-    const job = { ...readJobTimer("job", options, this.engine.recurrences, this.clock.nowMs()), id };
+    const job = { ...parseJobRegistration("job", options, this.engine.recurrences, this.clock.nowMs()), id };
     await this.settle(new Jobs(this.engine).enqueue([job]));
   }
 
@@ -63,7 +63,7 @@ class Rig extends EngineRig {
 
   check(): void {
     assert.equal(checkState(this.engine.data), []);
-    assertAuditFindsNothing(this.store.entries());
+    assertLogVerifies(this.store.entries());
   }
 }
 
@@ -80,13 +80,13 @@ test("reports a dead run after its last attempt, and a recovery after the next s
   await rig.add("import", { cron: "0 2 * * *" });
   await rig.clock.advance("2d");
   assert.equal(rig.lines, ["02:01:40 dead 1 import", "02:00:10 recovered 1 import"]);
-  const [dead, well] = rig.sent.map(({ text }) => text.replace(/run_\w+/, "RUN").split("\n"));
+  const [dead, recovered] = rig.sent.map(({ text }) => text.replace(/run_\w+/, "RUN").split("\n"));
   assert.equal(dead, [
     "shop: import has failed",
     "Error: No stock at postgres://ada:[redacted]@db/shop",
     "due 2026-01-01 02:00:00 UTC, RUN",
   ]);
-  assert.equal(well, ["shop: import has recovered", "the problem started 2026-01-01 02:01:30 UTC"]);
+  assert.equal(recovered, ["shop: import has recovered", "the problem started 2026-01-01 02:01:30 UTC"]);
   rig.check();
 });
 
@@ -119,7 +119,7 @@ test("merges excess causes into one message, and evicts causes that have stopped
   assert.equal(rig.lines.slice(9), ["00:00:10 dead 1 j", "00:00:10 dead 5 k"]);
   assert.match(rig.sent[10]?.text ?? "", "First of several errors: Error: error k");
   await rig.mail("z", "error z");
-  assert.is(rig.engine.data.alerts.gatherings.size, 1);
+  assert.is(rig.engine.data.alerts.groups.size, 1);
 });
 
 test("a relapse is reported promptly, and its recovery must then last for the repeat interval", async () => {
@@ -306,12 +306,12 @@ test("a notification that's sent again after a crash has the same key and body",
   await rig.mail("a", "down");
   await rig.clock.advance("11s");
   await rig.mail("b", "down");
-  const { idempotencyKey, payload } = rig.targets.attempts[0]?.order ?? {};
+  const { idempotencyKey, payload } = rig.targets.attempts[0]?.spec ?? {};
   rig.hook = "answers";
   rig.crash();
   rig.start();
   await rig.clock.advance("1m");
-  const again = rig.targets.attempts.at(-1)?.order;
+  const again = rig.targets.attempts.at(-1)?.spec;
   assert.equal([again?.idempotencyKey, again?.payload, rig.sent.length], [idempotencyKey, payload, 1]);
   await rig.clock.advance("1h");
   assert.equal(
@@ -423,13 +423,13 @@ test("a global pause doesn't make timers late or missed, and doesn't hold back n
   await rig.add("ends-in-it", { after: 0, expect }, () => rig.sleep(7_200_000));
   await rig.add("dies-in-it", { after: 0, retry: false }, () => rig.sleep(60_000).then(failWith("down")));
   await rig.add("hangs", { after: 0, expect }, never);
-  await rig.settle(rig.engine.ledger.ask([Kind.ALL_PAUSED, "", 0, ""]));
+  await rig.settle(rig.engine.logWriter.submit([Kind.ALL_PAUSED, "", 0, ""]));
   await rig.clock.advance("9h");
-  await rig.settle(rig.engine.ledger.ask([Kind.ALL_RESUMED, "", 0]));
+  await rig.settle(rig.engine.logWriter.submit([Kind.ALL_RESUMED, "", 0]));
   await rig.clock.advance("30m");
   // Resuming one tenant doesn't extend other timers' deadlines.
-  rig.engine.ledger.propose([Kind.ALL_PAUSED, "acme", 0, ""]);
-  await rig.settle(rig.engine.ledger.ask([Kind.ALL_RESUMED, "acme", 0]));
+  rig.engine.logWriter.propose([Kind.ALL_PAUSED, "acme", 0, ""]);
+  await rig.settle(rig.engine.logWriter.submit([Kind.ALL_RESUMED, "acme", 0]));
   await rig.clock.advance("1d");
   assert.equal(rig.lines, ["00:01:10 dead 1 dies-in-it", "10:00:10 late 1 hangs"]);
   rig.check();
@@ -568,8 +568,8 @@ test("cancelling a stuck notification keeps its follow-up only while the rule ex
     await rig.mail("a", "down");
     await rig.clock.advance("11s");
     await rig.mail("b", "down");
-    if (!hasRule) await rig.settle(rig.engine.ledger.ask([Kind.RULES_DECLARED, "application", []]));
-    const [stuck] = rig.engine.data.alerts.gatherings.values();
+    if (!hasRule) await rig.settle(rig.engine.logWriter.submit([Kind.RULES_DECLARED, "application", []]));
+    const [stuck] = rig.engine.data.alerts.groups.values();
     await rig.settle(rig.commands.cancel(stuck?.id ?? "", false));
     rig.hook = "answers";
     await rig.clock.advance("1h");
@@ -641,27 +641,34 @@ test("a dead notification doesn't trigger another notification", async () => {
 
 test("doesn't batch into a job that was cancelled, replaced, or postponed by a wrong clock", async () => {
   const rig = Rig.with({ repeat: 0 });
-  const latestId = (): string => [...rig.engine.data.alerts.gatherings.values()][0]?.id ?? "";
+  const latestId = (): string => [...rig.engine.data.alerts.groups.values()][0]?.id ?? "";
   await rig.mail("a", "down");
   await rig.settle(rig.commands.cancel(latestId(), false));
   await rig.mail("b", "down");
   // The API rejects the reserved ID, so replace the job with a record.
   await rig.add("own", { at: "2026-02-01T00:00:00Z" });
   const { timers } = rig.engine.data;
-  const [replaced, own] = [timers.slotOf(latestId()), timers.slotOf("own")] as [number, number];
+  const [replaced, own] = [timers.indexOf(latestId()), timers.indexOf("own")] as [number, number];
   await rig.settle(
-    rig.engine.ledger.ask([Kind.TIMER_UPDATED, timers.reference(replaced), timers.definition.get(own), 0, -1, null]),
+    rig.engine.logWriter.submit([
+      Kind.TIMER_UPDATED,
+      timers.reference(replaced),
+      timers.definition.get(own),
+      0,
+      -1,
+      null,
+    ]),
   );
   await rig.mail("c", "down");
-  const { gatherings } = rig.engine.data.alerts;
-  for (const [key, one] of gatherings) gatherings.set(key, { ...one, dueMs: one.dueMs + 86_400_000 });
+  const { groups } = rig.engine.data.alerts;
+  for (const [key, item] of groups) groups.set(key, { ...item, dueMs: item.dueMs + 86_400_000 });
   await rig.mail("d", "down");
   await rig.clock.advance("1m");
   assert.equal(rig.lines, ["00:00:10 dead 1 c", "00:00:10 dead 1 d"]);
 });
 
 test("skips the notification when the timer limit is reached", async () => {
-  const rig = Rig.with({}, { limits: { timersMax: 1 } });
+  const rig = Rig.with({}, { limits: { maxTimers: 1 } });
   await rig.mail("a", "down");
   assert.equal([rig.view("a").state, rig.jobCount], ["dead", 0]);
 });
@@ -674,13 +681,13 @@ test("alert state survives a restore and tracks at most 10,000 open problems", a
   alerts.slowRuns.add(7);
   const copy = new Alerts();
   copy.restore(alerts.lists() ?? [[], [], [], [], [], []]);
-  assert.equal([copy.lists(), copy.nextWellMs, copy.rules], [alerts.lists(), alerts.nextWellMs, alerts.rules]);
-  const trouble = { sinceMs: 1, toldAtMs: 1, afterToken: 0, holdMs: 0 };
-  const [oldest = ""] = copy.troubles.keys();
-  for (let n = 1; n < 10_000; n++) copy.noteTrouble(`timer ${n}`, trouble);
-  assert.is(copy.troubles.size, 10_000);
-  copy.noteTrouble("one more", trouble);
-  assert.equal([copy.troubles.size, copy.troubles.has(oldest), copy.troubles.has("one more")], [9_000, false, true]);
+  assert.equal([copy.lists(), copy.nextRecoveryMs, copy.rules], [alerts.lists(), alerts.nextRecoveryMs, alerts.rules]);
+  const problem = { sinceMs: 1, toldAtMs: 1, afterToken: 0, holdMs: 0 };
+  const [oldest = ""] = copy.incidents.keys();
+  for (let n = 1; n < 10_000; n++) copy.recordIncident(`timer ${n}`, problem);
+  assert.is(copy.incidents.size, 10_000);
+  copy.recordIncident("one more", problem);
+  assert.equal([copy.incidents.size, copy.incidents.has(oldest), copy.incidents.has("one more")], [9_000, false, true]);
 });
 
 test("onDead passes a dead job and its error to another task once, even across a crash", async () => {
@@ -689,29 +696,29 @@ test("onDead passes a dead job and its error to another task once, even across a
   await rig.mail("acme\u241fm", "down", { retry: { maxAttempts: 2, base: 0 } });
   await rig.mail("well");
   rig.restart();
-  const given: DeadJob[] = [];
+  const deadJobs: DeadJob[] = [];
   // This task's own `onDead` must be ignored, or the two tasks would trigger each other forever.
   rig.engine.taskDefaults.set("tell", { onDead: "mail", maxAttempts: 1 });
-  rig.task("tell", ({ payload }) => failWith(String(given.push(payload as DeadJob)))());
+  rig.task("tell", ({ payload }) => failWith(String(deadJobs.push(payload as DeadJob)))());
   await rig.clock.advance("1h");
   const runId = rig.history("acme\u241fm")[0]?.runId;
   const error = { name: "Error", message: "down" };
   const scheduledAtMs = Date.parse(rigStart);
-  assert.equal(given, [{ timerId: "m", task: "mail", runId, scheduledAtMs, attempts: 2, error, payload: "down" }]);
+  assert.equal(deadJobs, [{ timerId: "m", task: "mail", runId, scheduledAtMs, attempts: 2, error, payload: "down" }]);
   assert.equal([rig.view(`acme\u241fkron:dead:${runId}`).state, rig.engine.data.timers.size], ["dead", 3]);
   rig.check();
 });
 
 test("a timer's onDead overrides its task's, and omits an oversized payload", async () => {
   const rig = new Rig();
-  const given: DeadJob[] = [];
+  const deadJobs: DeadJob[] = [];
   rig.engine.taskDefaults.set("mail", { onDead: "other", expect: { within: "1h" } });
-  rig.task("tell", ({ payload }) => void given.push(payload as DeadJob));
+  rig.task("tell", ({ payload }) => void deadJobs.push(payload as DeadJob));
   await rig.mail("large", "x".repeat(262_000), { onDead: "tell" });
   await rig.add("callback", { after: 0, retry: false, onDead: "tell" }, failWith("down"));
   await rig.clock.advance("1s");
   assert.equal(
-    given.map(({ payload, payloadOmitted }) => [payload, payloadOmitted]),
+    deadJobs.map(({ payload, payloadOmitted }) => [payload, payloadOmitted]),
     [
       [undefined, true],
       [undefined, undefined],

@@ -44,8 +44,8 @@ test("warns about a task with no process at startup, once a job has waited, or i
   await rig.add("d", { task: "remnid", after: "1d" });
   rig.task("print", () => undefined);
   await rig.clock.advance("1m");
-  const told = rig.eventsOf("warning").map(({ code, message, hint }) => [code, message, hint]);
-  assert.equal(told, [
+  const warnings = rig.eventsOf("warning").map(({ code, message, hint }) => [code, message, hint]);
+  assert.equal(warnings, [
     [
       "KRON_TASK_MISSING",
       'No process has a handler for task "digest", so 1 timer cannot run',
@@ -84,7 +84,7 @@ test("warns each time a run waits a minute because all slots are taken", async (
       /^2 runs are holding all slots, and 1 timer is waiting: hook:1\/run_\w+, hook:2/,
     );
     assert.is(rig.view("backup").state, "waiting");
-    for (const end of release.splice(0)) end();
+    for (const finish of release.splice(0)) finish();
     await rig.clock.advance("1m");
     assert.is(rig.view("backup").state, "scheduled");
   }

@@ -15,8 +15,8 @@ test("never exceeds the concurrency limit, and eventually runs everything", asyn
   assert.is(rig.engine.data.runningCount, 3);
   assert.is(rig.engine.scheduler.dueCount(rig.clock.nowMs()), 17);
   await rig.clock.advance("7s");
-  assert.is(work.began.length, 20);
-  assert.is(work.executingMost, 3);
+  assert.is(work.startedAt.length, 20);
+  assert.is(work.peakExecuting, 3);
 });
 
 test("starts the next run in the same entry as the previous result, so a slot waits for one write", async () => {
@@ -31,29 +31,29 @@ test("starts the next run in the same entry as the previous result, so a slot wa
     .map(([, ...records]) => records.map(([kind]) => kind));
   const { RUN_DUE, RUN_SUCCEEDED } = Kind;
   assert.equal(kinds, [[RUN_DUE], ...Array.from({ length: 9 }, () => [RUN_SUCCEEDED, RUN_DUE]), [RUN_SUCCEEDED]]);
-  assert.is(work.executingMost, 1);
+  assert.is(work.peakExecuting, 1);
 });
 
 test("gives the next slot to the longest-overdue run, including retries", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const order: string[] = [];
-  const note =
+  const createHandler =
     (id: string, fails: boolean) =>
     (context: { attempt: number }): unknown => {
       order.push(id);
       if (fails && context.attempt === 1) throw new Error("no");
       return rig.sleep(0);
     };
-  await rig.add("failing", { after: "1s", retry: { base: "3s" } }, note("failing", true));
+  await rig.add("failing", { after: "1s", retry: { base: "3s" } }, createHandler("failing", true));
   await rig.add("hog", { after: "2s" }, () => rig.sleep(10_000));
-  await rig.add("later", { after: "5s" }, note("later", false));
-  await rig.add("sooner", { after: "3s" }, note("sooner", false));
+  await rig.add("later", { after: "5s" }, createHandler("later", false));
+  await rig.add("sooner", { after: "3s" }, createHandler("sooner", false));
   await rig.clock.advance("20s");
   assert.equal(order, ["failing", "sooner", "failing", "later"]);
 });
 
 test("rejects a timer over the limit, and accepts it after another is evicted", async () => {
-  const rig = new EngineRig({ limits: { timersMax: 2, retiredMax: 0 } });
+  const rig = new EngineRig({ limits: { maxTimers: 2, maxRetired: 0 } });
   await rig.add("a", { every: "1h" });
   await rig.add("b", { every: "1h" });
   const { length } = rig.store.entries();
@@ -73,25 +73,25 @@ test("runs for a full process wait in order, including retries, without blocking
   const rig = new EngineRig();
   const order: string[] = [];
   const app = await RigApp.start(rig, { concurrency: 1 });
-  const note =
+  const createHandler =
     (id: string, ms: number): Callback =>
     ({ attempt }) => {
       order.push(id);
       if (id === "failing" && attempt === 1) throw new Error("no");
       return rig.sleep(ms);
     };
-  await app.add("failing", { after: "1s", retry: { base: "3s", jitter: false } }, note("failing", 0));
-  await app.add("hog", { after: "2s" }, note("hog", 10_000));
-  await app.add("later", { after: "5s" }, note("later", 100));
-  await app.add("sooner", { after: "3s" }, note("sooner", 100));
-  await app.add("often", { every: "100d", overlap: "allow" }, note("often", 100));
+  await app.add("failing", { after: "1s", retry: { base: "3s", jitter: false } }, createHandler("failing", 0));
+  await app.add("hog", { after: "2s" }, createHandler("hog", 10_000));
+  await app.add("later", { after: "5s" }, createHandler("later", 100));
+  await app.add("sooner", { after: "3s" }, createHandler("sooner", 100));
+  await app.add("often", { every: "100d", overlap: "allow" }, createHandler("often", 100));
   const free = new Work(rig, 0);
   await rig.add("free", { every: "1s" }, free.run);
   await rig.clock.advance("6s");
   for (let n = 0; n < 3; n++) await rig.settle(rig.commands.trigger("often", undefined, 0));
   await rig.clock.advance("5s");
   assert.equal(order, ["failing", "hog"]);
-  assert.is(free.began.length, 11);
+  assert.is(free.startedAt.length, 11);
   assert.is(app.app.freeCount, 0);
   await rig.clock.advance("9s");
   assert.equal(order.slice(2), ["sooner", "failing", "later", "often", "often", "often"]);
@@ -109,14 +109,14 @@ test("defers a full process's timers in batches", async () => {
   const { scheduler } = rig.engine;
   const { waiting } = scheduler.tasks;
   const pump = scheduler.pump.bind(scheduler);
-  let most = 0;
+  let largestBatch = 0;
   scheduler.pump = (nowMs) => {
     const before = waiting.size;
     pump(nowMs);
-    most = Math.max(most, waiting.size - before);
+    largestBatch = Math.max(largestBatch, waiting.size - before);
   };
   await rig.clock.advance("5s");
-  assert.equal([most, waiting.size, work.began.length], [500, 2_000, 0]);
+  assert.equal([largestBatch, waiting.size, work.startedAt.length], [500, 2_000, 0]);
 });
 
 test("a manual run waits for a slot when all are taken", async () => {
@@ -130,7 +130,7 @@ test("a manual run waits for a slot when all are taken", async () => {
   assert.is(rig.view("b").state, "waiting");
   assert.is(rig.engine.scheduler.waitingCount, 1);
   await rig.clock.advance("1500ms");
-  assert.equal(work.began, [0, 1]);
+  assert.equal(work.startedAt, [0, 1]);
 });
 
 test("rejects trigger() when the timer's queue is full", async () => {
@@ -168,13 +168,13 @@ test("rejects a long backlog only under memory pressure, and processes it in ord
   const count = 10_200;
   await rig.settle(Promise.all(Array.from({ length: count }, (_, n) => trigger(n))));
   isFull = true;
-  const refused = await rig.settle(Promise.all(Array.from({ length: 200 }, (_, n) => trigger(-n))));
-  assert.is(refused[199], "KRON_QUEUE_FULL");
+  const results = await rig.settle(Promise.all(Array.from({ length: 200 }, (_, n) => trigger(-n))));
+  assert.is(results[199], "KRON_QUEUE_FULL");
   isFull = false;
   assert.is(await rig.settle(trigger(count)), "waiting");
   await rig.clock.advance("2s");
-  const kept = refused.indexOf("KRON_QUEUE_FULL");
-  assert.equal(seen, [...Array(count).keys(), ...Array.from({ length: kept }, (_, n) => -n), count]);
+  const acceptedCount = results.indexOf("KRON_QUEUE_FULL");
+  assert.equal(seen, [...Array(count).keys(), ...Array.from({ length: acceptedCount }, (_, n) => -n), count]);
 });
 
 test("splits a burst of changes across several entries and applies them all", async () => {
@@ -220,7 +220,7 @@ test("a timer without a handler isn't orphaned during the grace period, and its 
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1s", overlap: "skip" }, work.run);
   await rig.clock.advance("1500ms");
-  assert.equal(rig.account("t").slice(0, 2), ["MISSED(late) 3x@1", "SUCCEEDED @4"]);
+  assert.equal(rig.historySummary("t").slice(0, 2), ["MISSED(late) 3x@1", "SUCCEEDED @4"]);
 });
 
 test("after the grace period, a timer is orphaned and its occurrences are recorded as missed", async () => {
@@ -236,7 +236,7 @@ test("after the grace period, a timer is orphaned and its occurrences are record
   assert.is(rig.view("paused").state, "paused");
   await rig.clock.advance("114s");
   assert.is(rig.view("t").missedCount, 6);
-  assert.equal(rig.account("t").at(-1), "MISSED(orphaned) @60");
+  assert.equal(rig.historySummary("t").at(-1), "MISSED(orphaned) @60");
   assert.is(rig.view("delay").missedCount, 1, "a fixed delay has one occurrence at a time");
   assert.is(rig.view("once").missedCount, 0, "a one-time job waits for its handler");
   const work = new Work(rig, 0);
@@ -244,7 +244,7 @@ test("after the grace period, a timer is orphaned and its occurrences are record
   await rig.add("once", { after: "10s" }, work.run);
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "scheduled");
-  assert.equal([rig.view("t").missedCount, work.began.length], [11, 2]);
+  assert.equal([rig.view("t").missedCount, work.startedAt.length], [11, 2]);
   assert.is(rig.view("once").state, "completed");
 });
 
@@ -254,7 +254,7 @@ test("a long-overdue fixed delay misses one occurrence, not one per period", asy
   await rig.settle(rig.commands.pause("t"));
   await rig.clock.advance("30s");
   await rig.settle(rig.commands.cancel("t", false));
-  assert.equal(rig.account("t"), ["MISSED(cancelled) @1"]);
+  assert.equal(rig.historySummary("t"), ["MISSED(cancelled) @1"]);
 });
 
 test("a manual run waits until its timer has a handler", async () => {
@@ -266,7 +266,7 @@ test("a manual run waits until its timer has a handler", async () => {
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1h" }, work.run);
   await rig.clock.advance("1s");
-  assert.is(work.began.length, 1);
+  assert.is(work.startedAt.length, 1);
 });
 
 test("a retry waits until its timer has a handler", async () => {
@@ -300,8 +300,8 @@ test("a backlog keeps all of a timer's slots busy, even when several runs finish
   await rig.add("resize", { every: "1000d", overlap: "allow", concurrency: 8 }, work.run);
   for (let job = 0; job < 80; job++) void rig.commands.trigger("resize", { job }, 16);
   await rig.clock.advance(100);
-  assert.is(work.began.length, 80, "ten consecutive batches of eight");
-  assert.is(work.executingMost, 8);
+  assert.is(work.startedAt.length, 80, "ten consecutive batches of eight");
+  assert.is(work.peakExecuting, 8);
 });
 
 test.run();

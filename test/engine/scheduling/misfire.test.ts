@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
-import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
@@ -104,7 +104,7 @@ test("misfire all with overlap delay runs the backlog sequentially", async () =>
   await rig.add("t", options, work.run);
   await rig.clock.advance("10s");
   assert.equal(ran(work), ["1", "2", "3"]);
-  assert.is(work.executingMost, 1);
+  assert.is(work.peakExecuting, 1);
   assert.is(rig.view("t").skippedCount, 0);
 });
 
@@ -121,10 +121,10 @@ test("jobs that came due during downtime run at startup, but a newly declared at
   await rig.add("old", { at: "2025-12-30T00:00:00Z" }, work.run);
   await rig.add("past", { at: "2025-12-31T20:00:00Z" }, work.run);
   await rig.clock.advance("1s");
-  assert.equal(rig.account("at"), ["SUCCEEDED @21600"]);
-  assert.equal(rig.account("after"), ["SUCCEEDED @7200"]);
-  assert.equal(rig.account("old"), ["MISSED(late) @-172800"]);
-  assert.equal(rig.account("past"), ["SUCCEEDED @-14400"]);
+  assert.equal(rig.historySummary("at"), ["SUCCEEDED @21600"]);
+  assert.equal(rig.historySummary("after"), ["SUCCEEDED @7200"]);
+  assert.equal(rig.historySummary("old"), ["MISSED(late) @-172800"]);
+  assert.equal(rig.historySummary("past"), ["SUCCEEDED @-14400"]);
   for (const id of ["at", "after", "past"]) assert.is(rig.view(id).state, "completed");
   assert.is(rig.view("old").state, "missed");
 });
@@ -154,12 +154,12 @@ test("jobs run however late, unless they have a misfire limit or were declared l
     await rig.declare("with a limit", { ...old, misfire: { within: "100d" } });
     await rig.add("requested", old);
     await rig.clock.advance("1s");
-    for (const id of ["after", "at"]) assert.equal(rig.account(id), ["SUCCEEDED @3600"], id);
-    for (const id of ["for a day", "on time"]) assert.equal(rig.account(id), ["MISSED(late) @3600"], id);
-    for (const id of ["requested", "with a limit"]) assert.equal(rig.account(id), ["SUCCEEDED @-172800"], id);
-    assert.equal(rig.account("declared"), ["MISSED(late) @-172800"]);
+    for (const id of ["after", "at"]) assert.equal(rig.historySummary(id), ["SUCCEEDED @3600"], id);
+    for (const id of ["for a day", "on time"]) assert.equal(rig.historySummary(id), ["MISSED(late) @3600"], id);
+    for (const id of ["requested", "with a limit"]) assert.equal(rig.historySummary(id), ["SUCCEEDED @-172800"], id);
+    assert.equal(rig.historySummary("declared"), ["MISSED(late) @-172800"]);
     assert.is((await rig.declare("declared", old)).action, "unchanged");
-    assertAuditFindsNothing(rig.store.entries());
+    assertLogVerifies(rig.store.entries());
   }
 });
 
@@ -170,9 +170,9 @@ test("logs missed runs, and a missed job stays missed until a manual run succeed
     "new year": { cron: "0 0 12 1 1 ? 2026" },
     hourly: { cron: "0 * * * *" },
   } as const;
-  const failsIfAsked = ({ payload }: { readonly payload: unknown }): void => assert.is.not(payload, "fail");
+  const failOnRequest = ({ payload }: { readonly payload: unknown }): void => assert.is.not(payload, "fail");
   for (let start = 0; start < 2; start++) {
-    for (const [id, options] of Object.entries(timers)) await rig.declare(id, options, failsIfAsked);
+    for (const [id, options] of Object.entries(timers)) await rig.declare(id, options, failOnRequest);
     if (start === 1) break;
     rig.crash();
     rig.clock.suspend("2d");
@@ -218,7 +218,7 @@ test("task jobs created while the clock was ahead still run, however late", asyn
   await rig.clock.advance("2h");
   rig.task("mail", () => undefined);
   await rig.clock.advance("1m");
-  for (const id of ["after", "at"]) assert.match(rig.account(id).join(), /^SUCCEEDED @36\d\d$/, id);
+  for (const id of ["after", "at"]) assert.match(rig.historySummary(id).join(), /^SUCCEEDED @36\d\d$/, id);
 });
 
 test("a fixed delay that's past its misfire window is missed and restarts", async () => {
@@ -231,9 +231,9 @@ test("a fixed delay that's past its misfire window is missed and restarts", asyn
   rig.start();
   await rig.add("t", options, work.run);
   await rig.clock.advance("59m");
-  assert.equal(rig.account("t"), ["MISSED(late) @3600"]);
+  assert.equal(rig.historySummary("t"), ["MISSED(late) @3600"]);
   await rig.clock.advance("2m");
-  assert.is(work.began.length, 1);
+  assert.is(work.startedAt.length, 1);
 });
 
 /** Returns the number of `RUN_MISSED` records in each log entry that has any. */

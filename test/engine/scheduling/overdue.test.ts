@@ -7,7 +7,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("handlers that outlive their timeout");
 
 /** Schedules a timer that's due every minute, with a handler that takes ten minutes and ignores its abort signal. */
-async function deaf(
+async function scheduleOverdueHandler(
   overlap: OverlapPolicy,
   rig = new EngineRig({ concurrency: 1 }),
   process: EngineRig | RigApp = rig,
@@ -25,7 +25,7 @@ async function deaf(
 
 for (const overlap of ["delay", "skip", "queue"] as const) {
   test(`${overlap}: a handler that outlives its timeout still counts as running`, async () => {
-    const { rig, seen } = await deaf(overlap);
+    const { rig, seen } = await scheduleOverdueHandler(overlap);
     await rig.clock.advance("5m");
     assert.is(rig.view("sync").state, "running");
     assert.match(rig.warnings[0] ?? "", /still running after its timeout/);
@@ -37,7 +37,7 @@ for (const overlap of ["delay", "skip", "queue"] as const) {
 }
 
 test("an overdue handler doesn't block other timers, and cancelling its run abandons it", async () => {
-  const { rig, seen } = await deaf("skip");
+  const { rig, seen } = await scheduleOverdueHandler("skip");
   let others = 0;
   await rig.add("other", { cron: "* * * * *" }, () => {
     others += 1;
@@ -49,13 +49,13 @@ test("an overdue handler doesn't block other timers, and cancelling its run aban
   rig.engine.abort(run, "requested");
   await rig.clock.advance("1m");
   assert.is(seen.now, 2, "cancelling allows the next run to overlap");
-  assert.is(rig.account("sync").includes("CANCELLED(requested) @60"), true);
+  assert.is(rig.historySummary("sync").includes("CANCELLED(requested) @60"), true);
 });
 
 test("an overdue handler in an app doesn't block that app's other timers", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig, { concurrency: 1 });
-  const { seen } = await deaf("skip", rig, app);
+  const { seen } = await scheduleOverdueHandler("skip", rig, app);
   let others = 0;
   await app.add("other", { cron: "* * * * *" }, () => {
     others += 1;

@@ -28,14 +28,14 @@ async function codeOf(promise: Promise<unknown>): Promise<string> {
 
 test("delay: occurrences during a run are skipped when it finishes", async () => {
   const { rig, work } = await everySecond("delay");
-  assert.equal(work.began, [1, 4]);
-  assert.equal(rig.account("t"), ["SUCCEEDED @1", "SKIPPED_OVERLAP 2x@2"]);
+  assert.equal(work.startedAt, [1, 4]);
+  assert.equal(rig.historySummary("t"), ["SUCCEEDED @1", "SKIPPED_OVERLAP 2x@2"]);
 });
 
 test("skip: occurrences during a run are skipped as they come due", async () => {
   const { rig, work } = await everySecond("skip");
-  assert.equal(work.began, [1, 4]);
-  assert.equal(rig.account("t"), [
+  assert.equal(work.startedAt, [1, 4]);
+  assert.equal(rig.historySummary("t"), [
     "SKIPPED_OVERLAP @2",
     "SKIPPED_OVERLAP @3",
     "SUCCEEDED @1",
@@ -46,21 +46,21 @@ test("skip: occurrences during a run are skipped as they come due", async () => 
 
 test("allow: runs execute concurrently", async () => {
   const { work } = await everySecond("allow");
-  assert.equal(work.began, [1, 2, 3, 4, 5, 6]);
-  assert.is(work.executingMost, 3);
+  assert.equal(work.startedAt, [1, 2, 3, 4, 5, 6]);
+  assert.is(work.peakExecuting, 3);
 });
 
 test("allow with concurrency: due occurrences wait for a slot, subject to the misfire policy", async () => {
   const { rig, work } = await everySecond("allow", { concurrency: 2, misfire: "all" });
-  assert.equal(work.began, [1, 2, 3.5, 4.5, 6]);
-  assert.is(work.executingMost, 2);
+  assert.equal(work.startedAt, [1, 2, 3.5, 4.5, 6]);
+  assert.is(work.peakExecuting, 2);
   assert.is(rig.view("t").missedCount, 0);
 });
 
 test("queue: one occurrence waits, and later ones are skipped", async () => {
   const { rig, work } = await everySecond("queue");
-  assert.equal(work.began, [1, 3.5, 6]);
-  assert.equal(rig.account("t"), [
+  assert.equal(work.startedAt, [1, 3.5, 6]);
+  assert.equal(rig.historySummary("t"), [
     "SKIPPED_OVERLAP @3",
     "SUCCEEDED @1",
     "SKIPPED_OVERLAP @5",
@@ -71,32 +71,32 @@ test("queue: one occurrence waits, and later ones are skipped", async () => {
 
 test("replace: a new occurrence aborts the active run", async () => {
   const { rig, work } = await everySecond("replace");
-  assert.equal(work.began, [1, 2, 3, 4, 5, 6]);
-  assert.is(work.executingMost, 1);
-  assert.equal(rig.account("t").slice(0, 2), ["CANCELLED(replaced) @1", "CANCELLED(replaced) @2"]);
+  assert.equal(work.startedAt, [1, 2, 3, 4, 5, 6]);
+  assert.is(work.peakExecuting, 1);
+  assert.equal(rig.historySummary("t").slice(0, 2), ["CANCELLED(replaced) @1", "CANCELLED(replaced) @2"]);
 });
 
 test("replace: a run that ignores the abort delays its replacement until the grace period ends", async () => {
   const rig = new EngineRig();
-  const began: number[] = [];
+  const starts: number[] = [];
   await rig.add("t", { every: "1s", overlap: "replace", grace: "300ms", retry: false }, async () => {
-    began.push(rig.clock.monotonicMs());
+    starts.push(rig.clock.monotonicMs());
     await rig.sleep(60_000);
   });
   await rig.clock.advance(2_500);
-  assert.equal(began, [1_000, 2_300]);
+  assert.equal(starts, [1_000, 2_300]);
   assert.is(rig.engine.dispatcher.abandonedCount, 1);
 });
 
 for (const overlap of ["delay", "skip", "queue", "replace"] as const) {
   test(`${overlap}: a run that's waiting to retry still counts as active`, async () => {
     const rig = new EngineRig();
-    const began: string[] = [];
+    const starts: string[] = [];
     await rig.add(
       "t",
       { cron: "* * * * * *", overlap, retry: { maxAttempts: 2, backoff: "fixed", base: "2500ms" } },
       (context) => {
-        began.push(`${context.attempt}@${rig.clock.monotonicMs() / 1_000}`);
+        starts.push(`${context.attempt}@${rig.clock.monotonicMs() / 1_000}`);
         if (context.attempt === 1) throw new Error("no");
       },
     );
@@ -107,7 +107,7 @@ for (const overlap of ["delay", "skip", "queue", "replace"] as const) {
       queue: ["1@1", "2@3.5", "1@3.5"],
       replace: ["1@1", "1@2", "1@3", "1@4"],
     };
-    assert.equal(began, expected[overlap]);
+    assert.equal(starts, expected[overlap]);
   });
 }
 
@@ -130,7 +130,7 @@ for (const [overlap, outcome] of [
     else assert.is((await rig.settle(second)).state, outcome);
     await rig.clock.advance(10_000);
     const expected = { delay: [0, 2.5], skip: [0], allow: [0, 1], queue: [0, 2.5], replace: [0, 1] };
-    assert.equal(work.began, expected[overlap]);
+    assert.equal(work.startedAt, expected[overlap]);
     assert.is(rig.view("t").nextRunAtMs, Date.parse("2026-01-01T01:00:00Z"), "a trigger doesn't consume an occurrence");
   });
 }
@@ -153,7 +153,7 @@ test("of two concurrent triggers, one runs and the other waits", async () => {
     ["running", "waiting"],
   );
   await rig.clock.advance(3_000);
-  assert.equal(work.began, [0, 1]);
+  assert.equal(work.startedAt, [0, 1]);
   assert.equal(work.contexts[1]?.payload, { a: 1 });
 });
 
@@ -162,7 +162,7 @@ test("replace: works when the timer's own run holds the last slot", async () => 
   const work = new Work(rig, 60_000);
   await rig.add("t", { every: "1s", overlap: "replace" }, work.run);
   await rig.clock.advance(3_100);
-  assert.equal(work.began, [1, 2, 3]);
+  assert.equal(work.startedAt, [1, 2, 3]);
 });
 
 test("skip: works when the timer's own run holds the last slot", async () => {
@@ -170,16 +170,16 @@ test("skip: works when the timer's own run holds the last slot", async () => {
   const work = new Work(rig, 2_500);
   await rig.add("t", { every: "1s", overlap: "skip" }, work.run);
   await rig.clock.advance(4_100);
-  assert.equal(work.began, [1, 4]);
+  assert.equal(work.startedAt, [1, 4]);
   assert.is(rig.view("t").skippedCount, 2);
 });
 
 test("skip: occurrences that came due unnoticed during a run don't start when it finishes", async () => {
   const rig = new EngineRig();
   let release = (): void => undefined;
-  const began: number[] = [];
+  const starts: number[] = [];
   await rig.add("t", { every: "1s", overlap: "skip" }, () => {
-    began.push(rig.clock.monotonicMs() / 1_000);
+    starts.push(rig.clock.monotonicMs() / 1_000);
     return new Promise<void>((resolve) => {
       release = resolve;
     });
@@ -189,24 +189,24 @@ test("skip: occurrences that came due unnoticed during a run don't start when it
   rig.clock.suspend(3_000);
   release();
   await rig.clock.settle();
-  assert.equal(began, [1]);
+  assert.equal(starts, [1]);
   assert.is(rig.view("t").skippedCount, 3);
 });
 
 test("replace: replacing a pending retry still requires a free slot", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const other = new Work(rig, 10_000);
-  const began: number[] = [];
+  const starts: number[] = [];
   await rig.add("t", { every: "2s", overlap: "replace", retry: { base: "1h" } }, () => {
-    began.push(rig.clock.monotonicMs() / 1_000);
+    starts.push(rig.clock.monotonicMs() / 1_000);
     throw new Error("no");
   });
   await rig.add("other", { after: "3s" }, other.run);
   await rig.clock.advance(9_000);
   assert.is(rig.engine.data.runningCount, 1);
-  assert.equal(began, [2]);
+  assert.equal(starts, [2]);
   await rig.clock.advance(4_500);
-  assert.equal(began.slice(0, 2), [2, 13]);
+  assert.equal(starts.slice(0, 2), [2, 13]);
 });
 
 test("a fixed rate stays on schedule, while a fixed delay counts from the end of each run", async () => {
@@ -216,13 +216,13 @@ test("a fixed rate stays on schedule, while a fixed delay counts from the end of
   await rig.add("rate", { every: "1s", overlap: "skip" }, rate.run);
   await rig.add("delay", { every: "1s" }, delay.run);
   await rig.clock.advance(4_000);
-  assert.equal(rate.began, [1, 2, 3, 4]);
-  assert.equal(delay.began, [1, 2.3, 3.6]);
+  assert.equal(rate.startedAt, [1, 2, 3, 4]);
+  assert.equal(delay.startedAt, [1, 2.3, 3.6]);
 });
 
 test("a retry blocked by its timer's concurrency limit waits without busy-proposing", async () => {
   const rig = new EngineRig();
-  const began: string[] = [];
+  const starts: string[] = [];
   const options: ScheduleOptions = {
     every: "1s",
     overlap: "allow",
@@ -230,13 +230,13 @@ test("a retry blocked by its timer's concurrency limit waits without busy-propos
     retry: { maxAttempts: 2, backoff: "fixed", base: "1500ms" },
   };
   await rig.add("t", options, async ({ attempt, scheduledAtMs }) => {
-    began.push(`${scheduledAtMs % 10_000}/${attempt}@${rig.clock.monotonicMs()}`);
+    starts.push(`${scheduledAtMs % 10_000}/${attempt}@${rig.clock.monotonicMs()}`);
     if (scheduledAtMs % 10_000 === 1_000 && attempt === 1) throw new Error("no");
     await rig.sleep(3_000);
   });
   const before = rig.store.length;
   await rig.clock.advance(5_100);
-  assert.equal(began, ["1000/1@1000", "2000/1@2000", "1000/2@5000"]);
+  assert.equal(starts, ["1000/1@1000", "2000/1@2000", "1000/2@5000"]);
   assert.ok(rig.store.length - before < 20, "no storm of rejected proposals");
 });
 
@@ -254,8 +254,8 @@ test("after overlap changes from allow to delay, pending retries run sequentiall
   await rig.add("t", { every: "1h", overlap: "delay", retry }, callback);
   fails = false;
   await rig.clock.advance(20_000);
-  assert.is(work.executingMost, 1);
-  assert.is(work.began.length, 2);
+  assert.is(work.peakExecuting, 1);
+  assert.is(work.startedAt.length, 2);
 });
 
 test.run();

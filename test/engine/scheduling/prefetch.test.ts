@@ -1,10 +1,10 @@
 import * as assert from "uvu/assert";
 import { kindName } from "../../../src/core/model/record.ts";
 import { formatRunId, type Run } from "../../../src/core/model/run.ts";
-import { Jobs, readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
-import type { Ledger } from "../../../src/engine/log-writer.ts";
-import { Prefetch, prefetchWaitMs, turnMsMax } from "../../../src/engine/scheduling/prefetch.ts";
+import type { LogWriter } from "../../../src/engine/log-writer.ts";
+import { dispatchBudgetMs, maxPrefetchWaitMs, PrefetchBuffer } from "../../../src/engine/scheduling/prefetch.ts";
 import type { Clock } from "../../../src/ports.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -12,7 +12,7 @@ import { WorkerRig } from "../../support/worker-rig.ts";
 
 const test = suite("prefetching");
 
-interface Setting {
+interface JobSetup {
   /** Number of waiting jobs. Defaults to 100. */
   readonly count?: number;
   /** Each job's `retry` option. */
@@ -25,7 +25,7 @@ interface Setting {
  * Sets up two slots, a measured job duration of 1 ms, and a measured write time of 10 ms, then starts the first waiting jobs on `work`. The
  * log is held, so the test controls when further records commit.
  */
-async function rigWithJobs(workMs: number, setting: Setting = {}): Promise<{ rig: EngineRig; work: Work }> {
+async function rigWithJobs(workMs: number, setting: JobSetup = {}): Promise<{ rig: EngineRig; work: Work }> {
   const rig = new EngineRig({ concurrency: 2 });
   const { count = 100, taskRetry, ...options } = setting;
   const work = await begin(rig, workMs, () => {
@@ -60,10 +60,10 @@ test("prefetched jobs keep slots busy during a log write", async () => {
   assert.is(startedCount(rig), 2 + 20, "in 10 ms, 2 slots can execute 20 jobs of 1 ms");
   assert.is(work.executing, 2);
   await rig.clock.advance("11ms");
-  assert.is(work.began.length, 22, "no write committed in the meantime");
+  assert.is(work.startedAt.length, 22, "no write committed in the meantime");
   rig.log.release();
   await rig.clock.advance("1s");
-  assert.equal([work.began.length, work.executingMost], [100, 2]);
+  assert.equal([work.startedAt.length, work.peakExecuting], [100, 2]);
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });
 
@@ -82,7 +82,7 @@ test("doesn't prefetch jobs that can't afford an interruption", async () => {
 test("waiting jobs pick up new task options, even if the previous job used the old ones", async () => {
   const { rig } = await rigWithJobs(1);
   const attemptsOf = (id: string): number =>
-    rig.engine.taskDefaults.of(rig.engine.data.timers.slotOf(id) ?? -1).definition.retry.maxAttempts;
+    rig.engine.taskDefaults.of(rig.engine.data.timers.indexOf(id) ?? -1).definition.retry.maxAttempts;
   assert.is.not(attemptsOf("job-98"), 1);
   rig.engine.taskDefaults.set("work", { retry: false });
   assert.is(attemptsOf("job-99"), 1);
@@ -108,36 +108,36 @@ test("releases prefetched jobs when a task limit is registered", async () => {
 
 test("yields to the event loop once the dispatch budget is spent", () => {
   let nowMs = 0;
-  const begun: number[] = [];
+  const started: number[] = [];
   const wakes: (() => void)[] = [];
   const clock = {
     nowMs: () => nowMs,
     monotonicMs: () => nowMs,
     wakeAfter: (_: number, wake: () => void) => wakes.push(wake),
   };
-  const prefetch = new Prefetch({
-    ledger: {} as Ledger,
+  const prefetch = new PrefetchBuffer({
+    logWriter: {} as LogWriter,
     clock: clock as unknown as Clock,
-    mayWait: () => true,
-    hasSlot: () => true,
-    hasOwnSlot: () => true,
-    begin: ({ id }) => {
-      begun.push(id);
-      nowMs += turnMsMax / 2;
+    canBuffer: () => true,
+    hasRuntimeSlot: () => true,
+    hasTimerSlot: () => true,
+    dispatch: ({ id }) => {
+      started.push(id);
+      nowMs += dispatchBudgetMs / 2;
     },
   });
   for (let id = 0; id < 5; id++) prefetch.add({ id, token: id } as Run);
-  prefetch.begin();
-  assert.equal(begun, [0, 1, 2]);
-  prefetch.begin();
+  prefetch.dispatch();
+  assert.equal(started, [0, 1, 2]);
+  prefetch.dispatch();
   wakes.shift()?.();
-  assert.equal([begun, wakes], [[0, 1, 2, 3, 4], []]);
+  assert.equal([started, wakes], [[0, 1, 2, 3, 4], []]);
 });
 
 test("releases jobs without using up an attempt if no slot frees up in time", async () => {
   const { rig, work } = await rigWithJobs(60_000);
   rig.log.release();
-  await rig.clock.advance(prefetchWaitMs - 1);
+  await rig.clock.advance(maxPrefetchWaitMs - 1);
   assert.is(startedCount(rig), 22);
   await rig.clock.advance(2);
   assert.is(startedCount(rig), 2);
@@ -147,7 +147,7 @@ test("releases jobs without using up an attempt if no slot frees up in time", as
     work.contexts.slice(2).map(({ timerId, attempt }) => `${timerId} ${attempt}`),
     ["job-2 1", "job-3 1"],
   );
-  assert.is(work.executingMost, 2);
+  assert.is(work.peakExecuting, 2);
 });
 
 /** Like `rigWithJobs`, but schedules `count` jobs one second out and advances to their due time with the log held. */
@@ -169,7 +169,7 @@ test("leaves the remaining due jobs in the timer queue until the prefetch wait e
   const rig = await rigBeforeJobs(60_000, 100);
   const { waiting } = rig.engine.scheduler.tasks;
   assert.equal([rig.engine.scheduler.startsProposed, waiting.size], [22, 0]);
-  await rig.clock.advance(prefetchWaitMs - 1);
+  await rig.clock.advance(maxPrefetchWaitMs - 1);
   assert.is(waiting.size, 0);
   await rig.clock.advance(1);
   assert.is(waiting.size, 78);
@@ -207,10 +207,10 @@ test("a prefetched job that's cancelled never executes", async () => {
   const run = [...rig.engine.data.runs.values()].at(5);
   assert.is(run?.state, "running");
   await rig.settle(new RunCommands(rig.engine, rig.commands, rig.source).cancel(formatRunId(run?.id ?? 0)));
-  assert.equal(rig.account("job-5"), ["CANCELLED(requested) @1"]);
+  assert.equal(rig.historySummary("job-5"), ["CANCELLED(requested) @1"]);
   await rig.clock.advance("1m");
   assert.not.ok(work.contexts.some(({ timerId }) => timerId === "job-5"));
-  assert.is(work.began.length, 99);
+  assert.is(work.startedAt.length, 99);
 });
 
 test("a prefetched job that's cancelled while the disk is full never executes", async () => {
@@ -223,7 +223,7 @@ test("a prefetched job that's cancelled while the disk is full never executes", 
   rig.log.isFull = false;
   await rig.clock.advance("1m");
   assert.is((await cancelled).state, "stopping");
-  assert.equal(rig.account("job-5"), ["CANCELLED(requested) @1"]);
+  assert.equal(rig.historySummary("job-5"), ["CANCELLED(requested) @1"]);
   assert.not.ok(work.contexts.some(({ timerId }) => timerId === "job-5"));
 });
 
@@ -241,7 +241,7 @@ test("shutdown releases prefetched jobs, so they don't count as interrupted", as
   const work = new Work(rig, 1);
   rig.task("work", work.run);
   await rig.clock.advance("1m");
-  assert.is(work.began.length, 100);
+  assert.is(work.startedAt.length, 100);
 });
 
 test("prefetched jobs are retried after a crash", async () => {
@@ -250,7 +250,7 @@ test("prefetched jobs are retried after a crash", async () => {
   const work = new Work(rig, 1);
   rig.task("work", work.run);
   await rig.clock.advance("1h");
-  assert.is(work.began.length, 100);
+  assert.is(work.startedAt.length, 100);
   assert.is(rig.history("job-21")[0]?.attempts, 2);
 });
 
@@ -259,10 +259,10 @@ test("prefetched jobs are released once a full disk has space again", async () =
   rig.log.isFull = true;
   rig.log.release();
   await rig.clock.advance("10s");
-  assert.is(work.began.length, 2);
+  assert.is(work.startedAt.length, 2);
   rig.log.isFull = false;
   await rig.clock.advance("1m");
-  assert.equal([work.began.length, work.executingMost], [100, 2]);
+  assert.equal([work.startedAt.length, work.peakExecuting], [100, 2]);
 });
 
 /** Makes each log write take `writeMs`, for the next `forMs`. */
@@ -283,7 +283,7 @@ test("prefetches one-time timers with callbacks too", async () => {
   for (let n = 0; n < 200; n++) await rig.add(`once-${n}`, { after: "1s" }, work.run);
   await rig.clock.advance("995ms");
   await writeSlowly(rig, 10, 200);
-  assert.equal([work.began.length, work.executingMost], [200, 2]);
+  assert.equal([work.startedAt.length, work.peakExecuting], [200, 2]);
 });
 
 for (const concurrency of [4, 64]) {
@@ -294,19 +294,19 @@ for (const concurrency of [4, 64]) {
     for (let n = 0; n < 400; n++) void rig.commands.trigger("resize", null, 0);
     await writeSlowly(rig, 2, 250);
     // Four slots can execute 200 runs in this time, or at most 143 if each run waited for a write.
-    assert.ok(work.began.length > 180, `${work.began.length} began`);
+    assert.ok(work.startedAt.length > 180, `${work.startedAt.length} began`);
     rig.log.release();
     await rig.clock.advance("1s");
-    assert.equal([work.began.length, work.executingMost, startedCount(rig)], [400, 4, 0]);
+    assert.equal([work.startedAt.length, work.peakExecuting, startedCount(rig)], [400, 4, 0]);
   });
 }
 
 test("released triggers keep their place in the queue", async () => {
   const rig = new EngineRig();
-  const began: unknown[] = [];
+  const started: unknown[] = [];
   await rig.add("t", { every: "1d", overlap: "allow", concurrency: 2 }, async ({ payload }) => {
-    began.push(payload);
-    await rig.sleep(began.length === 11 || began.length === 12 ? 1_000 : 1);
+    started.push(payload);
+    await rig.sleep(started.length === 11 || started.length === 12 ? 1_000 : 1);
   });
   const numbers = Array.from({ length: 30 }, (_, n) => n);
   for (const n of numbers) void rig.commands.trigger("t", n, 8);
@@ -314,19 +314,19 @@ test("released triggers keep their place in the queue", async () => {
   rig.log.release();
   await rig.clock.advance("2s");
   assert.ok(rig.runEvents("t").some((event) => event.includes("RUN_RELEASED")));
-  assert.equal(began, numbers);
+  assert.equal(started, numbers);
 });
 
 test("a job starts in the entry that creates it, unless there's no free slot or an older job is waiting", async () => {
   const rig = new EngineRig({ concurrency: 1 });
-  const began: string[] = [];
+  const started: string[] = [];
   rig.task("work", async ({ timerId }) => {
-    began.push(timerId);
+    started.push(timerId);
     await rig.sleep(1_000);
   });
   const enqueue = (...ids: string[]) =>
     new Jobs(rig.engine).enqueue(
-      ids.map((id) => readJobTimer(id, { task: "work" }, rig.engine.recurrences, rig.clock.nowMs())),
+      ids.map((id) => parseJobRegistration(id, { task: "work" }, rig.engine.recurrences, rig.clock.nowMs())),
     );
   await rig.clock.settle();
   await rig.settle(enqueue("a", "b"));
@@ -344,7 +344,7 @@ test("a job starts in the entry that creates it, unless there's no free slot or 
   await rig.clock.settle();
   rig.log.release();
   await rig.clock.advance("3s");
-  assert.equal([began, rig.engine.scheduler.startsProposed], [["a", "b", "c", "d"], 0]);
+  assert.equal([started, rig.engine.scheduler.startsProposed], [["a", "b", "c", "d"], 0]);
 });
 
 test("concurrent enqueues of the same job start one run", async () => {
@@ -352,14 +352,16 @@ test("concurrent enqueues of the same job start one run", async () => {
   const work = new Work(rig, 1);
   rig.task("work", work.run);
   const enqueue = () =>
-    new Jobs(rig.engine).enqueue([readJobTimer("a", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs())]);
+    new Jobs(rig.engine).enqueue([
+      parseJobRegistration("a", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs()),
+    ]);
   const results = await rig.settle(Promise.all([enqueue(), enqueue()]));
   await rig.clock.advance("1s");
   assert.equal(
     results.flat().map(({ action }) => action),
     ["created", "unchanged"],
   );
-  assert.equal([work.began.length, rig.engine.scheduler.startsProposed], [1, 0]);
+  assert.equal([work.startedAt.length, rig.engine.scheduler.startsProposed], [1, 0]);
 });
 
 test("a run blocked by its timer's concurrency limit doesn't hold up other jobs", async () => {
@@ -370,30 +372,30 @@ test("a run blocked by its timer's concurrency limit doesn't hold up other jobs"
   for (let n = 0; n < 600; n++) await rig.add(`once-${n}`, { after: "1s" }, work.run);
   await rig.clock.advance("995ms");
   await writeSlowly(rig, 2, 30);
-  const before = work.began.length;
+  const before = work.startedAt.length;
   void rig.commands.trigger("full", null, 0);
   await writeSlowly(rig, 2, 80);
   // Four slots can execute 320 runs in this time.
-  assert.ok(work.began.length - before > 200, `${work.began.length - before} began`);
+  assert.ok(work.startedAt.length - before > 200, `${work.startedAt.length - before} began`);
 });
 
 for (const change of ["cancelled", "changed"]) {
   test(`releases prefetched runs when their timer is ${change}`, async () => {
     const rig = new EngineRig({ concurrency: 2 });
-    let beganCount = 0;
+    let startCount = 0;
     const run = async (): Promise<void> => {
-      beganCount += 1;
-      await rig.sleep(beganCount > 30 ? 60 : 1);
+      startCount += 1;
+      await rig.sleep(startCount > 30 ? 60 : 1);
     };
     await rig.add("t", { every: "1d", overlap: "allow" }, run);
     for (let n = 0; n < 100; n++) void rig.commands.trigger("t", null, 0);
-    while (beganCount < 32) await writeSlowly(rig, 2, 1);
+    while (startCount < 32) await writeSlowly(rig, 2, 1);
     rig.log.release();
     assert.ok(rig.engine.dispatcher.prefetch.size > 1);
     if (change === "changed") await rig.add("t", { every: "1d", overlap: "queue" }, run);
     else await rig.settle(rig.commands.cancel("t", false));
     await rig.clock.advance("80ms");
-    assert.is(beganCount, change === "changed" ? 33 : 32);
+    assert.is(startCount, change === "changed" ? 33 : 32);
   });
 }
 
@@ -401,11 +403,16 @@ test("a job that arrives after its misfire window is missed, even with a free sl
   const rig = new EngineRig();
   const work = new Work(rig, 1);
   rig.task("work", work.run);
-  const job = readJobTimer("a", { task: "work", misfire: { within: "5s" } }, rig.engine.recurrences, rig.clock.nowMs());
+  const job = parseJobRegistration(
+    "a",
+    { task: "work", misfire: { within: "5s" } },
+    rig.engine.recurrences,
+    rig.clock.nowMs(),
+  );
   await rig.clock.advance("6s");
   await rig.settle(new Jobs(rig.engine).enqueue([job]));
   await rig.clock.advance("1s");
-  assert.equal([work.began, rig.account("a")], [[], ["MISSED(late) @0"]]);
+  assert.equal([work.startedAt, rig.historySummary("a")], [[], ["MISSED(late) @0"]]);
 });
 
 test("prefetched jobs don't take slots granted to other runs in the same entry", async () => {
@@ -414,7 +421,7 @@ test("prefetched jobs don't take slots granted to other runs in the same entry",
     void rig.schedule("first", { after: 11 }, () => undefined);
     for (let n = 0; n < 9; n++) void rig.schedule(`job-${n}`, { task: "work", after: 11 });
   });
-  assert.equal([rig.runEvents("first").at(-1), work.executingMost], ["RUN_STARTED 1", 2]);
+  assert.equal([rig.runEvents("first").at(-1), work.peakExecuting], ["RUN_STARTED 1", 2]);
 });
 
 test("attempts start in fencing token order, even when prefetched runs are blocked by their timer's limit", async () => {

@@ -3,7 +3,7 @@ import { delayedBy } from "../../../src/api/handlers/reads.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
-import { readRegistration } from "../../../src/engine/commands/registration.ts";
+import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
@@ -29,21 +29,21 @@ test("a task's concurrency limits only its own jobs, and preserves their order",
   await rig.clock.advance("5s");
   assert.equal([encode.executing, mail.contexts.length], [2, 4]);
   await rig.clock.advance("30s");
-  assert.equal([encode.executingMost, namesOf(encode), encode.began], [2, "01234", [0, 0, 10, 10, 20]]);
+  assert.equal([encode.peakExecuting, namesOf(encode), encode.startedAt], [2, "01234", [0, 0, 10, 10, 20]]);
 });
 
 test("a handler that outlives its timeout counts against the limit until it returns", async () => {
   const rig = new EngineRig();
-  const ends: (() => void)[] = [];
-  const hang = (): Promise<void> => new Promise((resolve) => void ends.push(resolve));
+  const resolvers: (() => void)[] = [];
+  const hang = (): Promise<void> => new Promise((resolve) => void resolvers.push(resolve));
   rig.task("encode", hang, { concurrency: 1 });
   await rig.add("a", { task: "encode", after: 0, timeout: "1s", grace: "1s", retry: false });
   await rig.add("b", { task: "encode", after: 0 });
   await rig.clock.advance("1h");
-  assert.equal([rig.view("a").state, ends.length], ["dead", 1]);
-  ends[0]?.();
+  assert.equal([rig.view("a").state, resolvers.length], ["dead", 1]);
+  resolvers[0]?.();
   await rig.clock.advance("1ms");
-  assert.is(ends.length, 2);
+  assert.is(resolvers.length, 2);
 });
 
 test("a rate limits starts in any sliding window, across restarts and retries", async () => {
@@ -52,16 +52,16 @@ test("a rate limits starts in any sliding window, across restarts and retries", 
   rig.task("mail", work.run, { rate: "3/1m" });
   await enqueue(rig, "mail", 8);
   await rig.clock.advance("30s");
-  assert.equal(work.began, [0, 0, 0]);
+  assert.equal(work.startedAt, [0, 0, 0]);
   rig.restart();
   await rig.clock.advance("10s");
   rig.task("mail", work.run, { rate: "3/1m" });
   await rig.clock.advance("19s");
-  assert.is(work.began.length, 3);
+  assert.is(work.startedAt.length, 3);
   await rig.clock.advance("30s");
-  assert.equal(work.began, [0, 0, 0, 60, 60, 60]);
+  assert.equal(work.startedAt, [0, 0, 0, 60, 60, 60]);
   await rig.clock.advance("2m");
-  assert.equal([work.began.slice(6), namesOf(work)], [[120, 120], "01234567"]);
+  assert.equal([work.startedAt.slice(6), namesOf(work)], [[120, 120], "01234567"]);
 
   let calls = 0;
   const fail = (): void => {
@@ -123,7 +123,7 @@ test("workers share a task's rate limit with the local process, but each has its
     first.map(({ timerId }) => timerId),
     ["mail0", "mail1"],
   );
-  const waiting = workers.ask("one", { max: 10, waitMs: 30_000 });
+  const waiting = workers.requestWork("one", { max: 10, waitMs: 30_000 });
   assert.equal((await workers.claim("two", { max: 2 })).length, 2);
   await workers.succeed("one", first[0] as (typeof first)[0]);
   // The pending long poll returns as soon as the worker has capacity.
@@ -159,7 +159,7 @@ test("a tenant's workers neither run nor limit other tenants' jobs", async () =>
   await rig.settle(workers.api.registerWorker({ id: "w", tenant: "acme", tasks: ["mail"], limits }));
   const { recurrences } = rig.engine;
   for (const name of ["a", "b"]) {
-    const registration = readRegistration(name, { task: "mail", after: 0 }, recurrences, rig.clock.nowMs());
+    const registration = parseRegistration(name, { task: "mail", after: 0 }, recurrences, rig.clock.nowMs());
     await rig.settle(rig.commands.schedule({ ...registration, id: scopedId("acme", name) }, () => undefined));
   }
   for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });

@@ -1,29 +1,29 @@
 import * as assert from "uvu/assert";
-import { readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
 const test = suite("local tasks");
-const noon = { task: "mail", at: "2026-01-01T00:00:10Z" };
+const mailJob = { task: "mail", at: "2026-01-01T00:00:10Z" };
 
 test("runs a task's jobs with the handler registered under its name, even after a restart", async () => {
   const rig = new EngineRig();
-  await rig.add("a", { ...noon, payload: { to: "ada" } });
+  await rig.add("a", { ...mailJob, payload: { to: "ada" } });
   await rig.add("b", { task: "mail", every: "10s", overlap: "skip" });
   rig.restart();
   await rig.clock.advance("1m");
   assert.equal(rig.view("a").state, "orphaned");
-  const got: unknown[] = [];
-  rig.task("mail", ({ timerId, payload, attempt }) => void got.push([timerId, payload, attempt]));
+  const received: unknown[] = [];
+  rig.task("mail", ({ timerId, payload, attempt }) => void received.push([timerId, payload, attempt]));
   await rig.clock.advance("1ms");
-  assert.equal(got, [
+  assert.equal(received, [
     ["a", { to: "ada" }, 1],
     ["b", undefined, 1],
   ]);
   assert.equal(rig.runEvents("a"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
   await rig.clock.advance("20s");
-  assert.equal(got.length, 4);
+  assert.equal(received.length, 4);
 });
 
 test("tasks share slots with callbacks, and the oldest due run goes first", async () => {
@@ -36,37 +36,37 @@ test("tasks share slots with callbacks, and the oldest due run goes first", asyn
     else await rig.add(id, { at }, work.run);
   }
   await rig.clock.advance("10s");
-  assert.is(work.executingMost, 2);
+  assert.is(work.peakExecuting, 2);
   assert.equal(work.contexts.map(({ timerId }) => timerId).join(""), "abcde");
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });
 
 test("jobs with the same due time start in creation order", async () => {
-  const rig = new EngineRig({ concurrency: 1, limits: { retiredMax: 5 } });
-  const got: string[] = [];
-  rig.task("mail", ({ timerId }) => void got.push(timerId));
+  const rig = new EngineRig({ concurrency: 1, limits: { maxRetired: 5 } });
+  const received: string[] = [];
+  rig.task("mail", ({ timerId }) => void received.push(timerId));
   const ids = Array.from({ length: 10 }, (_, n) => `job-${n}`);
   for (const round of ["a", "b", "c"]) {
     for (const id of ids) rig.schedule(`${round}-${id}`, { task: "mail", after: "1s" }).catch(() => undefined);
     await rig.clock.advance("2s");
   }
   assert.equal(
-    got,
+    received,
     ["a", "b", "c"].flatMap((round) => ids.map((id) => `${round}-${id}`)),
   );
 });
 
 test("a timer's manual runs start in call order", async () => {
   const rig = new EngineRig({ concurrency: 1 });
-  const got: unknown[] = [];
-  rig.task("mail", ({ payload }) => void got.push(payload));
+  const received: unknown[] = [];
+  rig.task("mail", ({ payload }) => void received.push(payload));
   await rig.add("a", { task: "mail", every: "1h", overlap: "allow" });
   const numbers = [1, 2, 3, 4, 5, 6, 7, 8, 9];
   for (let round = 0; round < 2; round++) {
     for (const number of numbers) void rig.commands.trigger("a", number, 0);
     await rig.clock.advance("1s");
   }
-  assert.equal(got, [...numbers, ...numbers]);
+  assert.equal(received, [...numbers, ...numbers]);
 });
 
 test("a waiting task run starts promptly even after a backward clock step", async () => {
@@ -79,7 +79,7 @@ test("a waiting task run starts promptly even after a backward clock step", asyn
   await rig.settle(rig.commands.trigger("a", undefined, 0));
   rig.clock.jumpWall(-600_000);
   await rig.clock.advance("6s");
-  assert.is(work.began.length, 2);
+  assert.is(work.startedAt.length, 2);
 });
 
 test("processes a large backlog in batches at startup", async () => {
@@ -114,7 +114,7 @@ test("retries a failed task, and reruns an interrupted one in the next process",
   rig.restart();
   rig.task("mail", work.run);
   await rig.clock.advance("10s");
-  assert.equal(rig.account("a"), ["SUCCEEDED @0"]);
+  assert.equal(rig.historySummary("a"), ["SUCCEEDED @0"]);
   assert.is(work.contexts.at(-1)?.attempt, 4);
 });
 
@@ -143,13 +143,13 @@ test("a task handler that outlives its timeout blocks its timer's next run, like
 
 test("parsing a job isn't affected by previously parsed jobs", () => {
   const { recurrences } = new EngineRig().engine;
-  const read = (id: unknown, options: object) => readJobTimer(id, options, recurrences, 1_000);
-  const first = read("a", { task: "mail", payload: { to: "ada" } });
-  read("b", { task: "other" });
+  const parse = (id: unknown, options: object) => parseJobRegistration(id, options, recurrences, 1_000);
+  const first = parse("a", { task: "mail", payload: { to: "ada" } });
+  parse("b", { task: "other" });
   const others = [{ task: "mail", payload: 5 }, { task: "mail", timeout: "5s" }, { task: "mail" }].map((options) =>
-    read("c", options),
+    parse("c", options),
   );
-  assert.equal(read("a", { task: "mail", payload: { to: "ada" } }), first);
+  assert.equal(parse("a", { task: "mail", payload: { to: "ada" } }), first);
   assert.equal(
     others.map(({ payload, payloadBytes, definition }) => [payload, payloadBytes, definition.timeoutMs]),
     [
@@ -158,8 +158,8 @@ test("parsing a job isn't affected by previously parsed jobs", () => {
       [undefined, 0, 0],
     ],
   );
-  assert.throws(() => read("", { task: "mail" }), /empty/);
-  assert.throws(() => read("d", { task: "mail", payload: new Map() }), /plain data/);
+  assert.throws(() => parse("", { task: "mail" }), /empty/);
+  assert.throws(() => parse("d", { task: "mail", payload: new Map() }), /plain data/);
 });
 
 test.run();

@@ -3,14 +3,14 @@
 import { normalize } from "node:path";
 import { equal, instance, is, ok } from "uvu/assert";
 import { type Base, emptyBase } from "../../../src/journal/format/base.ts";
-import { createSidecar } from "../../../src/journal/format/sync-marker.ts";
+import { createSyncMarker } from "../../../src/journal/format/sync-marker.ts";
 import { lockJournal, openJournal } from "../../../src/journal/journal.ts";
 import { readJournal } from "../../../src/journal/reader.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import { casesOf, roundsOf } from "../../support/seeded.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
-import { commit, directory, numbersOf, type Opened, open, TestClock, testRandom } from "../harness.ts";
+import { commit, directory, numbersOf, open, TestClock, type TestJournal, testRandom } from "../harness.ts";
 import {
   baseAt,
   harnessUuid,
@@ -18,18 +18,18 @@ import {
   longEntry,
   openLong,
   range,
-  sealedFirsts,
+  sealedFirstIndexes,
   sealedPaths,
   tinyLimits,
 } from "../long-journal.ts";
 
 const test = suite("journal recovery from a snapshot");
 const active = `${directory}/kron.aof`;
-const sidecar = `${directory}/kron.sync`;
+const syncMarker = `${directory}/kron.sync`;
 const count = 24;
 
 /** Expects the open to fail, checks that it released the lock and closed its files, and returns the error. */
-function refusal(disk: SimDisk, base?: Base): KronError {
+function openError(disk: SimDisk, base?: Base): KronError {
   let released = 0;
   const acquireLock = () => ({ release: () => void released++ });
   try {
@@ -44,7 +44,7 @@ function refusal(disk: SimDisk, base?: Base): KronError {
 }
 
 /** Returns the error's code and the range of missing entries. */
-function missing({ code, details }: KronError): unknown[] {
+function missingRange({ code, details }: KronError): unknown[] {
   return [code, details?.firstIndex, details?.lastIndex];
 }
 
@@ -96,9 +96,9 @@ test("replays exactly the entries after a snapshot at any index, then accepts ne
 
 test("doesn't read segments that the snapshot fully covers", async () => {
   const disk = await longDisk(count);
-  const firsts = sealedFirsts(disk);
-  ok(firsts.length >= 4);
-  for (const base of [0, ...firsts.map((first) => first - 1), ...firsts, count]) {
+  const firstIndexes = sealedFirstIndexes(disk);
+  ok(firstIndexes.length >= 4);
+  for (const base of [0, ...firstIndexes.map((first) => first - 1), ...firstIndexes, count]) {
     const opened = new Set<string>();
     const after = disk.copy();
     after.failIf = (call, path) => {
@@ -107,7 +107,7 @@ test("doesn't read segments that the snapshot fully covers", async () => {
     };
     open(after, {}, baseAt(base));
     for (const [at, path] of sealedPaths(disk).entries()) {
-      const isNeeded = (firsts[at + 1] ?? activeFirst(disk)) > base + 1;
+      const isNeeded = (firstIndexes[at + 1] ?? activeFirst(disk)) > base + 1;
       is(opened.has(path), isNeeded, `${path} for a base at ${base}`);
     }
   }
@@ -125,8 +125,8 @@ function activeFirst(disk: SimDisk): number {
 test("ignores damage that the snapshot covers and rejects damage after it", async () => {
   const disk = await longDisk(count);
   const paths = sealedPaths(disk);
-  const firsts = sealedFirsts(disk);
-  const base = baseAt((firsts[2] ?? 0) + 1);
+  const firstIndexes = sealedFirstIndexes(disk);
+  const base = baseAt((firstIndexes[2] ?? 0) + 1);
   for (const [at, path] of [...paths, active].entries()) {
     for (const change of ["damage", "missing"] as const) {
       const after = disk.copy();
@@ -134,25 +134,25 @@ test("ignores damage that the snapshot covers and rejects damage after it", asyn
       else after.drop(path);
       if (at < 2 || (at === 2 && change === "damage"))
         equal(numbersOf(open(after, {}, base).replayed), range(base.index + 1, count));
-      else is(refusal(after, base).code, "KRON_JOURNAL_CORRUPT", `${path} ${change}`);
+      else is(openError(after, base).code, "KRON_JOURNAL_CORRUPT", `${path} ${change}`);
     }
   }
   const after = disk.copy();
   after.drop(paths[3] ?? "");
-  const [, first, last] = missing(refusal(after, base));
-  equal([first, last], [firsts[3], (firsts[4] ?? 0) - 1]);
+  const [, first, last] = missingRange(openError(after, base));
+  equal([first, last], [firstIndexes[3], (firstIndexes[4] ?? 0) - 1]);
 });
 
 test("never silently loses entries after the snapshot when any byte is flipped following a drop", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, 12);
-  const firsts = sealedFirsts(disk);
-  await opened.journal.dropBefore(firsts.at(-1) ?? 0);
+  const firstIndexes = sealedFirstIndexes(disk);
+  await opened.journal.dropBefore(firstIndexes.at(-1) ?? 0);
   const left = disk.copy();
-  ok(firsts.length >= 3 && sealedPaths(left).length === 1);
+  ok(firstIndexes.length >= 3 && sealedPaths(left).length === 1);
   // The sync marker's other slot still has the previous first index.
-  const base = baseAt(firsts.at(-1) ?? 0);
-  for (const path of [...sealedPaths(left), active, sidecar]) {
+  const base = baseAt(firstIndexes.at(-1) ?? 0);
+  for (const path of [...sealedPaths(left), active, syncMarker]) {
     const bytes = left.contents(path);
     let refused = 0;
     for (const at of casesOf(bytes.keys())) {
@@ -167,7 +167,7 @@ test("never silently loses entries after the snapshot when any byte is flipped f
         refused += 1;
       }
     }
-    if (path === sidecar) is(refused, 0, "one intact slot is enough");
+    if (path === syncMarker) is(refused, 0, "one intact slot is enough");
     else ok(refused > roundsOf(600), `${path}: ${refused}`);
   }
 });
@@ -176,101 +176,101 @@ test("rejects a snapshot from another journal, whichever file has the journal ID
   const disk = await longDisk(count);
   const foreign: Base = { index: 20, term: 0, uuid: new Uint8Array(16).fill(9) };
   const onlyActive = await dropped(disk, count + 1);
-  const noSidecar = onlyActive.copy();
-  noSidecar.drop(sidecar);
+  const noSyncMarker = onlyActive.copy();
+  noSyncMarker.drop(syncMarker);
   const onlySegments = disk.copy();
-  onlySegments.drop(sidecar);
-  for (const each of [disk.copy(), onlyActive, noSidecar, onlySegments]) {
-    const error = refusal(each, foreign);
+  onlySegments.drop(syncMarker);
+  for (const each of [disk.copy(), onlyActive, noSyncMarker, onlySegments]) {
+    const error = openError(each, foreign);
     is(error.code, "KRON_SNAPSHOT_FOREIGN");
     is(error.details?.snapshot, "09".repeat(16));
   }
   // An empty directory has no ID to compare, so it's reported as a journal that ends too early.
   const empty = new SimDisk();
-  is(refusal(empty, foreign).code, "KRON_JOURNAL_CORRUPT");
+  is(openError(empty, foreign).code, "KRON_JOURNAL_CORRUPT");
 });
 
 test("treats an active segment from another journal as corruption, not as a torn write", async () => {
   const disk = await longDisk(3);
   const other = new SimDisk();
   await commit(open(other, { random: testRandom(77) }), longEntry(1));
-  for (const [hasSidecar, base] of [
+  for (const [hasSyncMarker, base] of [
     [true, undefined],
     [true, baseAt(3)],
   ] as const) {
     const after = disk.copy();
-    if (!hasSidecar) after.drop(sidecar);
+    if (!hasSyncMarker) after.drop(syncMarker);
     after.put(active, other.contents(active));
-    is(refusal(after, base).code, "KRON_JOURNAL_CORRUPT");
+    is(openError(after, base).code, "KRON_JOURNAL_CORRUPT");
   }
   const young = new SimDisk();
   const opened = open(young);
   await opened.journal.close();
   young.put(active, other.contents(active));
-  is(refusal(young, baseAt(0)).details?.fault, "segment belongs to another journal");
+  is(openError(young, baseAt(0)).details?.fault, "segment belongs to another journal");
 });
 
 test("reports the range of entries missing between the snapshot and the journal", async () => {
   const disk = await longDisk(count);
-  const firsts = sealedFirsts(disk);
-  const first = firsts[2] ?? 0;
+  const firstIndexes = sealedFirstIndexes(disk);
+  const first = firstIndexes[2] ?? 0;
   const after = await dropped(disk, first);
-  equal(missing(refusal(after, baseAt(first - 3))), ["KRON_JOURNAL_CORRUPT", first - 2, first - 1]);
+  equal(missingRange(openError(after, baseAt(first - 3))), ["KRON_JOURNAL_CORRUPT", first - 2, first - 1]);
   equal(numbersOf(open(after.copy(), {}, baseAt(first - 1)).replayed), range(first, count));
   // Without the sync marker, the segment names reveal the gap.
-  after.drop(sidecar);
-  equal(missing(refusal(after.copy(), baseAt(first - 3))), ["KRON_JOURNAL_CORRUPT", first - 2, first - 1]);
+  after.drop(syncMarker);
+  equal(missingRange(openError(after.copy(), baseAt(first - 3))), ["KRON_JOURNAL_CORRUPT", first - 2, first - 1]);
   // With only the active segment left, its first frame does.
   const last = await dropped(disk, count + 1);
-  last.drop(sidecar);
-  equal(sealedFirsts(last), []);
-  const [code, from] = missing(refusal(last, baseAt(3)));
+  last.drop(syncMarker);
+  equal(sealedFirstIndexes(last), []);
+  const [code, from] = missingRange(openError(last, baseAt(3)));
   equal([code, from], ["KRON_JOURNAL_CORRUPT", 4]);
 });
 
 test("rejects a journal that ends before its snapshot, unless the sync marker shows nothing was lost", async () => {
   const disk = await longDisk(count);
-  equal(missing(refusal(disk.copy(), baseAt(count + 1))), ["KRON_JOURNAL_CORRUPT", count + 1, count + 1]);
-  const noSidecar = disk.copy();
-  noSidecar.drop(sidecar);
-  equal(missing(refusal(noSidecar, baseAt(count + 9))), ["KRON_JOURNAL_CORRUPT", count + 1, count + 9]);
+  equal(missingRange(openError(disk.copy(), baseAt(count + 1))), ["KRON_JOURNAL_CORRUPT", count + 1, count + 1]);
+  const noSyncMarker = disk.copy();
+  noSyncMarker.drop(syncMarker);
+  equal(missingRange(openError(noSyncMarker, baseAt(count + 9))), ["KRON_JOURNAL_CORRUPT", count + 1, count + 9]);
   const empty = new SimDisk();
-  equal(missing(refusal(empty, baseAt(5))), ["KRON_JOURNAL_CORRUPT", 1, 5]);
-  const onlySidecar = disk.copy();
-  for (const path of [...sealedPaths(disk), active]) onlySidecar.drop(path);
-  equal(missing(refusal(onlySidecar, baseAt(count - 1))), ["KRON_JOURNAL_CORRUPT", 1, count]);
-  const { notices } = open(onlySidecar, {}, baseAt(count));
+  equal(missingRange(openError(empty, baseAt(5))), ["KRON_JOURNAL_CORRUPT", 1, 5]);
+  const onlySyncMarker = disk.copy();
+  for (const path of [...sealedPaths(disk), active]) onlySyncMarker.drop(path);
+  equal(missingRange(openError(onlySyncMarker, baseAt(count - 1))), ["KRON_JOURNAL_CORRUPT", 1, count]);
+  const { notices } = open(onlySyncMarker, {}, baseAt(count));
   equal(notices, [{ kind: "damage-skipped", segment: "kron.aof", offset: 0, fault: "missing" }]);
-  equal(open(onlySidecar.copy(), {}, baseAt(count)).notices, []);
+  equal(open(onlySyncMarker.copy(), {}, baseAt(count)).notices, []);
   const noActive = disk.copy();
   noActive.drop(active);
   is(open(noActive.copy(), {}, baseAt(count)).journal.replayedIndex, count);
-  noActive.drop(sidecar);
-  is(refusal(noActive, baseAt(count)).code, "KRON_JOURNAL_CORRUPT");
+  noActive.drop(syncMarker);
+  is(openError(noActive, baseAt(count)).code, "KRON_JOURNAL_CORRUPT");
 });
 
 test("requires a snapshot once segments have been dropped", async () => {
   const disk = await longDisk(count);
-  const first = sealedFirsts(disk)[1] ?? 0;
+  const first = sealedFirstIndexes(disk)[1] ?? 0;
   const after = await dropped(disk, first);
-  const error = refusal(after.copy());
-  equal(missing(error), ["KRON_SNAPSHOT_CORRUPT", 1, first - 1]);
+  const error = openError(after.copy());
+  equal(missingRange(error), ["KRON_SNAPSHOT_CORRUPT", 1, first - 1]);
   ok(error.hint?.includes("kron restore"));
-  after.drop(sidecar);
-  equal(missing(refusal(after)), ["KRON_SNAPSHOT_CORRUPT", 1, first - 1]);
+  after.drop(syncMarker);
+  equal(missingRange(openError(after)), ["KRON_SNAPSHOT_CORRUPT", 1, first - 1]);
 });
 
 test("rebuilds a missing or damaged sync marker if the snapshot covers the dropped entries", async () => {
   const disk = await longDisk(count);
-  const firsts = sealedFirsts(disk);
-  for (const index of [...firsts.slice(1), count + 1]) {
+  const firstIndexes = sealedFirstIndexes(disk);
+  for (const index of [...firstIndexes.slice(1), count + 1]) {
     for (const isLost of [true, false]) {
       const after = await dropped(disk, index);
-      const first = sealedFirsts(after)[0] ?? activeFirst(after);
-      if (isLost) after.drop(sidecar);
-      else after.put(sidecar, after.contents(sidecar).fill(0x55));
-      const opened: Opened = open(after, {}, baseAt(count - 1));
-      equal(opened.notices, [{ kind: "sidecar-rebuilt", path: normalize(sidecar) }]);
+      const first = sealedFirstIndexes(after)[0] ?? activeFirst(after);
+      if (isLost) after.drop(syncMarker);
+      else after.put(syncMarker, after.contents(syncMarker).fill(0x55));
+      const opened: TestJournal = open(after, {}, baseAt(count - 1));
+      equal(opened.notices, [{ kind: "sidecar-rebuilt", path: normalize(syncMarker) }]);
       is(opened.journal.firstIndex, first);
       equal(numbersOf(opened.replayed), [count]);
       await commitAll(opened, count + 1, count + 4);
@@ -279,7 +279,7 @@ test("rebuilds a missing or damaged sync marker if the snapshot covers the dropp
   }
 });
 
-async function commitAll(opened: Opened, first: number, last: number): Promise<void> {
+async function commitAll(opened: TestJournal, first: number, last: number): Promise<void> {
   for (const number of range(first, last)) await commit(opened, longEntry(number));
 }
 
@@ -294,7 +294,7 @@ test("continues the chain from the newest sealed segment when the active segment
   const head = disk.contents(active);
   for (const at of [520, 552, 560, 1023]) {
     const after = disk.copy();
-    after.put(sidecar, (await longDisk(last - 1)).contents(sidecar));
+    after.put(syncMarker, (await longDisk(last - 1)).contents(syncMarker));
     after.put(active, Buffer.from(head).fill(head.readUInt8(at) ^ 0xff, at, at + 1));
     const opened = open(after, { limits: tinyLimits }, baseAt(last - 1));
     is(opened.notices[0]?.kind, "torn-tail-cut", String(at));
@@ -316,30 +316,30 @@ test("rejects entries with a lower term than the snapshot", async () => {
     [3],
   );
   await first.journal.close();
-  is(refusal(disk.copy(), { ...base, term: 4 }).code, "KRON_JOURNAL_CORRUPT");
+  is(openError(disk.copy(), { ...base, term: 4 }).code, "KRON_JOURNAL_CORRUPT");
   equal(numbersOf(open(disk, {}, base).replayed), [1]);
 });
 
 test("opening from a snapshot either recovers or throws a KronError when any disk call fails", async () => {
   const disk = await longDisk(count);
-  const first = sealedFirsts(disk)[2] ?? 0;
+  const first = sealedFirstIndexes(disk)[2] ?? 0;
   const shorter = await dropped(disk, first);
   const torn = shorter.copy();
   torn.put(active, Buffer.concat([torn.contents(active).subarray(0, 3584), Buffer.alloc(512, 3)]));
   // An interrupted drop: the sync marker has advanced, but the files are still there.
-  const cutShort = shorter.copy();
-  for (const path of sealedPaths(disk).slice(0, 2)) cutShort.put(path, disk.contents(path));
-  const noSidecar = shorter.copy();
-  noSidecar.drop(sidecar);
-  for (const [what, start] of Object.entries({ shorter, torn, cutShort, noSidecar })) {
+  const interrupted = shorter.copy();
+  for (const path of sealedPaths(disk).slice(0, 2)) interrupted.put(path, disk.contents(path));
+  const noSyncMarker = shorter.copy();
+  noSyncMarker.drop(syncMarker);
+  for (const [what, start] of Object.entries({ shorter, torn, cutShort: interrupted, noSidecar: noSyncMarker })) {
     for (const base of [first - 1, first, count]) {
-      const whole = start.copy();
-      const good = open(whole, {}, baseAt(base));
+      const baseline = start.copy();
+      const good = open(baseline, {}, baseAt(base));
       equal(numbersOf(good.replayed), range(base + 1, count));
-      for (const call of casesOf(range(1, whole.calls))) {
+      for (const call of casesOf(range(1, baseline.calls))) {
         const after = start.copy();
         after.failAt = { call, code: "EIO" };
-        const where = `${what}, base ${base}, call ${call} (${whole.trace[call - 1]})`;
+        const where = `${what}, base ${base}, call ${call} (${baseline.trace[call - 1]})`;
         try {
           equal(numbersOf(open(after, {}, baseAt(base)).replayed), range(base + 1, count), where);
         } catch (error) {
@@ -355,16 +355,16 @@ test("opening from a snapshot either recovers or throws a KronError when any dis
 
 test("removes files left by an interrupted drop on the next open, without reading them", async () => {
   const disk = await longDisk(count);
-  const firsts = sealedFirsts(disk);
-  const first = firsts[3] ?? 0;
+  const firstIndexes = sealedFirstIndexes(disk);
+  const first = firstIndexes[3] ?? 0;
   const after = await dropped(disk, first);
   for (const path of sealedPaths(disk).slice(1, 3)) after.put(path, Buffer.alloc(100, 7));
   const indexes: number[] = [];
   const reading = readJournal(directory, after, (index) => indexes.push(index));
   equal([reading.verdict, reading.firstIndex], [{ kind: "clean" }, first]);
   equal(indexes, range(first, count));
-  equal(sealedFirsts(after), firsts.slice(1), "a reader removes nothing");
-  is(reading.segments, firsts.length - 3 + 1);
+  equal(sealedFirstIndexes(after), firstIndexes.slice(1), "a reader removes nothing");
+  is(reading.segments, firstIndexes.length - 3 + 1);
   const refused = after.copy();
   refused.failIf = (call, path) => (call === "remove" && path !== `${active}.next` ? "EACCES" : undefined);
   const left = open(refused, { limits: tinyLimits }, baseAt(count));
@@ -374,11 +374,11 @@ test("removes files left by an interrupted drop on the next open, without readin
   );
   refused.failIf = undefined;
   equal(await left.journal.dropBefore(first), { segments: 2, bytes: 200 });
-  equal(sealedFirsts(refused), firsts.slice(3));
+  equal(sealedFirstIndexes(refused), firstIndexes.slice(3));
   const opened = open(after, { limits: tinyLimits }, baseAt(count));
   equal(opened.notices, []);
-  equal(sealedFirsts(after), firsts.slice(3));
-  is(opened.journal.segmentCount, firsts.length - 3 + 1);
+  equal(sealedFirstIndexes(after), firstIndexes.slice(3));
+  is(opened.journal.segmentCount, firstIndexes.length - 3 + 1);
   instance(opened.journal.uuid, Uint8Array);
 });
 
@@ -395,12 +395,12 @@ test("skips trailing garbage in a sealed segment if the next segment or the sync
   disk.put(last, Buffer.concat([disk.contents(last), Buffer.of(0, 1)]));
   const { replayed, notices } = open(disk.copy());
   equal([numbersOf(replayed), notices.map(({ kind }) => kind)], [range(1, count), ["damage-skipped"]]);
-  const lastIndex = (sealedFirsts(disk).at(-1) ?? 0) + 2;
+  const lastIndex = (sealedFirstIndexes(disk).at(-1) ?? 0) + 2;
   disk.put(active, disk.contents(active).fill(0, 512));
-  createSidecar(disk, sidecar, { uuid: harnessUuid, firstIndex: 1, durable: lastIndex });
+  createSyncMarker(disk, syncMarker, { uuid: harnessUuid, firstIndex: 1, durable: lastIndex });
   is(open(disk.copy()).journal.replayedIndex, lastIndex);
-  disk.drop(sidecar);
-  is(refusal(disk).code, "KRON_JOURNAL_CORRUPT");
+  disk.drop(syncMarker);
+  is(openError(disk).code, "KRON_JOURNAL_CORRUPT");
 });
 
 test.run();

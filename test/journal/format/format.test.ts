@@ -9,8 +9,8 @@ import {
   frameHeaderBytes,
   writeFrame,
 } from "../../../src/journal/format/frame.ts";
-import { packSegmentHead } from "../../../src/journal/format/segment-header.ts";
-import { createSidecar } from "../../../src/journal/format/sync-marker.ts";
+import { packSegmentHeader } from "../../../src/journal/format/segment-header.ts";
+import { createSyncMarker } from "../../../src/journal/format/sync-marker.ts";
 import { readJournal } from "../../../src/journal/reader.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
@@ -28,12 +28,12 @@ interface Frame extends Partial<FrameHeader> {
 /** Builds a segment of single-frame batches. `prev` links to the previous frame unless overridden. */
 function segment(frames: readonly Frame[]): Buffer {
   const bytes = Buffer.alloc(512 * (frames.length + 3));
-  bytes.set(packSegmentHead(head), 0);
+  bytes.set(packSegmentHeader(head), 0);
   let prev = 0;
-  frames.forEach(({ body, salt, ...fields }, place) => {
-    const header = { ...emptyHeader(), kind: 2, flags: 1, seq: place + 1, durable: 0, prev, ...fields };
-    const packed = body instanceof Uint8Array ? body : packCopy(body ?? [1, [1, place + 1]]);
-    writeFrame(bytes, 512 * (place + 1), header, packed, salt ?? head.salt);
+  frames.forEach(({ body, salt, ...fields }, position) => {
+    const header = { ...emptyHeader(), kind: 2, flags: 1, seq: position + 1, durable: 0, prev, ...fields };
+    const packed = body instanceof Uint8Array ? body : packCopy(body ?? [1, [1, position + 1]]);
+    writeFrame(bytes, 512 * (position + 1), header, packed, salt ?? head.salt);
     prev = header.headerCrc;
   });
   return bytes;
@@ -47,11 +47,11 @@ test("recognizes a Kron for Python directory instead of treating it as corrupt o
   equal(tryOpen(Buffer.from("{}"), "kron.snapshot"), []);
 });
 
-function tryOpen(bytes: Uint8Array, name = "kron.aof", sidecar?: Uint8Array): unknown {
+function tryOpen(bytes: Uint8Array, name = "kron.aof", syncMarker?: Uint8Array): unknown {
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   disk.put(`${directory}/${name}`, bytes);
-  if (sidecar !== undefined) disk.put(`${directory}/kron.sync`, sidecar);
+  if (syncMarker !== undefined) disk.put(`${directory}/kron.sync`, syncMarker);
   try {
     return numbersOf(open(disk).replayed);
   } catch (error) {
@@ -85,9 +85,9 @@ test("rejects an unknown version, kind, stream, or flag that has a valid checksu
   writeFrame(later, 0, { ...emptyHeader(), kind: 2 }, new Uint8Array(0));
   is(tryOpen(later), "KRON_DATA_VERSION");
   for (const fields of [{ version: 3, kind: 4 }, { kind: 2 }]) {
-    const sidecar = new Uint8Array(8192);
-    writeFrame(sidecar, 0, { ...emptyHeader(), ...fields }, packCopy([head.uuid, 1]));
-    is(tryOpen(segment([{}]), "kron.aof", sidecar), "KRON_DATA_VERSION");
+    const syncMarker = new Uint8Array(8192);
+    writeFrame(syncMarker, 0, { ...emptyHeader(), ...fields }, packCopy([head.uuid, 1]));
+    is(tryOpen(segment([{}]), "kron.aof", syncMarker), "KRON_DATA_VERSION");
   }
 });
 
@@ -98,9 +98,9 @@ test("doesn't trust a segment head or sync marker slot that's oversized or malfo
   const flipped = segment([{}]);
   flipped[50] = (flipped[50] ?? 0) ^ 1;
   is(tryOpen(flipped), "KRON_JOURNAL_CORRUPT");
-  const sidecar = new Uint8Array(8192);
-  writeFrame(sidecar, 0, { ...emptyHeader(), kind: 4, durable: 9 }, new Uint8Array(5000));
-  equal(tryOpen(segment([{}]), "kron.aof", sidecar), [1], "an oversized slot");
+  const syncMarker = new Uint8Array(8192);
+  writeFrame(syncMarker, 0, { ...emptyHeader(), kind: 4, durable: 9 }, new Uint8Array(5000));
+  equal(tryOpen(segment([{}]), "kron.aof", syncMarker), [1], "an oversized slot");
   const odd = new Uint8Array(8192);
   writeFrame(odd, 0, { ...emptyHeader(), kind: 4, durable: 1 }, packCopy([head.uuid, 1, "many"]));
   equal(tryOpen(segment([{}]), "kron.aof", odd), [1], "a non-numeric write count");
@@ -130,7 +130,7 @@ test("ends a replica's journal at the first gap in write numbers or entry indexe
   const entry = (seq: number): Frame => ({ seq, term: 1 });
   const read = (files: Readonly<Record<string, readonly Frame[]>>): unknown[] => {
     const disk = new SimDisk();
-    disk.makeDirectory(directory);
+    disk.createDirectory(directory);
     for (const [name, frames] of Object.entries(files)) disk.put(`${directory}/${name}`, segment(frames));
     const { verdict, lastIndex } = readJournal(directory, disk, () => undefined);
     return [verdict.kind, lastIndex];
@@ -157,7 +157,7 @@ test("ends a replica's journal at the first gap in write numbers or entry indexe
 test("doesn't decode or verify entries covered by the snapshot", () => {
   const directoryWith = (frames: readonly Frame[]): SimDisk => {
     const disk = new SimDisk();
-    disk.makeDirectory(directory);
+    disk.createDirectory(directory);
     disk.put(`${directory}/kron.aof`, segment(frames));
     return disk;
   };
@@ -194,7 +194,7 @@ test("reports missing entries when the first segment doesn't start at index 1", 
   is(tryOpen(segment([{ seq: 7 }])), "KRON_SNAPSHOT_CORRUPT");
   // Without a sync marker, only the file names show where the journal starts, and older segments may have been dropped.
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   disk.put(`${directory}/kron.aof.0000000000000007`, segment([{ seq: 7, prev: 12345 }, { seq: 8 }]));
   const { firstIndex, lastIndex, verdict } = readJournal(directory, disk, () => undefined);
   equal([firstIndex, lastIndex, verdict.kind], [7, 8, "clean"]);
@@ -211,14 +211,14 @@ test("doesn't mistake a zeroed or empty segment without a sync marker for an emp
   is(tryOpen(new Uint8Array(0)), "KRON_JOURNAL_CORRUPT");
 });
 
-/** Flips the bytes at `places` and reads from a snapshot at `index`. Returns the verdict, the last index, and the entry count. */
-function readDamaged(frames: readonly Frame[], places: readonly number[], index: number, isNode = false): unknown[] {
+/** Flips the bytes at `offsets` and reads from a snapshot at `index`. Returns the verdict, the last index, and the entry count. */
+function readDamaged(frames: readonly Frame[], offsets: readonly number[], index: number, isNode = false): unknown[] {
   const bytes = segment(frames);
-  for (const at of places) bytes[at] = (bytes[at] ?? 0) ^ 0x80;
+  for (const at of offsets) bytes[at] = (bytes[at] ?? 0) ^ 0x80;
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   disk.put(`${directory}/kron.aof`, bytes);
-  createSidecar(disk, `${directory}/kron.sync`, { uuid: head.uuid, firstIndex: 1, durable: index });
+  createSyncMarker(disk, `${directory}/kron.sync`, { uuid: head.uuid, firstIndex: 1, durable: index });
   if (isNode) disk.put(`${directory}/kron.vote`, Buffer.alloc(0));
   const base = { index, term: 0, uuid: head.uuid };
   const { verdict, lastIndex, entries } = readJournal(directory, disk, () => undefined, { base });

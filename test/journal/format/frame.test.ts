@@ -2,13 +2,13 @@ import { crc32 as zlibCrc32 } from "node:zlib";
 import { equal, is, ok } from "uvu/assert";
 import { unpackEntry, unpackUuidAndNumber, unpackValue } from "../../../src/journal/format/codec.ts";
 import {
-  bodyBytesMax,
   crc32,
-  crc32OfShort,
+  crc32Bytewise,
   emptyHeader,
   frameBytes,
+  maxBodyBytes,
+  maxSeq,
   readHeader,
-  seqMax,
   writeFrame,
   writeHeader,
 } from "../../../src/journal/format/frame.ts";
@@ -26,18 +26,18 @@ test("crc32() matches zlib for every length up to 600 bytes", () => {
   }
 });
 
-test("crc32OfShort() matches zlib", () => {
+test("crc32Bytewise() matches zlib", () => {
   const bytes = Uint8Array.from({ length: 70 }, (_, i) => (i * 89 + 7) & 0xff);
   for (let end = 1; end <= bytes.length; end += 1) {
-    is(crc32OfShort(bytes.subarray(0, end)), zlibCrc32(bytes.subarray(0, end)));
+    is(crc32Bytewise(bytes.subarray(0, end)), zlibCrc32(bytes.subarray(0, end)));
   }
-  is(crc32OfShort(new Uint8Array(0)), 0);
+  is(crc32Bytewise(new Uint8Array(0)), 0);
 });
 
 test("round-trips a header with extreme values in every field", () => {
   const bytes = new Uint8Array(64);
   for (const [wide, narrow] of [
-    [seqMax, 0xffff],
+    [maxSeq, 0xffff],
     [0, 0],
     [2 ** 32, 1],
     [2 ** 32 - 1, 0x8000],
@@ -45,7 +45,7 @@ test("round-trips a header with extreme values in every field", () => {
     const header = {
       ...emptyHeader(),
       kind: 2,
-      bodyBytes: bodyBytesMax,
+      bodyBytes: maxBodyBytes,
       flags: narrow,
       seq: wide,
       durable: wide,
@@ -77,7 +77,7 @@ test("readHeader() detects bad magic, damage, a wrong salt, an unknown version, 
     write({ version });
     is(readHeader(bytes, 0, into, 0), "version");
   }
-  for (const bodyBytes of [bodyBytesMax + 1, 0xffff_ffff]) {
+  for (const bodyBytes of [maxBodyBytes + 1, 0xffff_ffff]) {
     write({ bodyBytes });
     is(readHeader(bytes, 0, into, 0), "length");
   }
@@ -103,8 +103,8 @@ test("rejects malformed entries and segment heads", () => {
     }
     return "none";
   };
-  const not = [[0xc0], [0x90], [0x91, 0xc0], [0x92, 1, 1], [0x92, 1, 0x90], [0x92, 1, 0x91, 0xa0], [0xc1]];
-  for (const bytes of not)
+  const invalid = [[0xc0], [0x90], [0x91, 0xc0], [0x92, 1, 1], [0x92, 1, 0x90], [0x92, 1, 0x91, 0xa0], [0xc1]];
+  for (const bytes of invalid)
     is(
       code(() => unpackEntry(Uint8Array.from(bytes), 0, bytes.length)),
       "KRON_FRAME_INVALID",

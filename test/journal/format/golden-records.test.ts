@@ -12,7 +12,7 @@ import { dirname, join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import { formatMax } from "../../../src/core/model/format.ts";
+import { maxFormat } from "../../../src/core/model/format.ts";
 import { type Entry, Kind, kindName, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry, recordFields } from "../../../src/core/model/record-shape.ts";
 import { digest } from "../../../src/core/state/digest.ts";
@@ -222,7 +222,7 @@ const entries: Entry[] = [
 
 async function write(): Promise<SimDisk> {
   const disk = new SimDisk();
-  const opened = open(disk, { limits: { segmentBytesMin: 8_192, segmentBytesMax: 8_192 } });
+  const opened = open(disk, { limits: { minSegmentBytes: 8_192, maxSegmentBytes: 8_192 } });
   await commit(opened, ...entries);
   await opened.journal.close();
   return disk;
@@ -236,7 +236,7 @@ test("reads and applies every record in the golden journal", async () => {
       writeFileSync(join(golden, name), disk.contents(join(directory, name)));
   }
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   for (const name of ["kron.aof", "kron.sync"]) disk.put(join(directory, name), readFileSync(join(golden, name)));
   const state = new State();
   const found: Entry[] = [];
@@ -279,8 +279,8 @@ function probe(record: LogRecord, format: number, accepted: Map<string, Set<numb
       const value = array[at];
       const found = accepted.get(`${path}.${at}`) ?? new Set();
       accepted.set(`${path}.${at}`, found);
-      for (const [number, one] of probes.entries()) {
-        array[at] = one;
+      for (const [number, probeValue] of probes.entries()) {
+        array[at] = probeValue;
         if (isAccepted(copy, format)) found.add(number);
       }
       array[at] = value;
@@ -334,18 +334,18 @@ async function describeFormat(format: number): Promise<string[]> {
 }
 
 test("records and snapshots keep the same encoding and effect within a format version", async () => {
-  const lines = await describeFormat(formatMax);
+  const lines = await describeFormat(maxFormat);
   const path = (format: number): string => join("test", "golden", "formats", `${format}.txt`);
-  if (process.env.KRON_WRITE_GOLDEN === "1" && !existsSync(path(formatMax))) {
-    mkdirSync(dirname(path(formatMax)), { recursive: true });
-    writeFileSync(path(formatMax), `${lines.join("\n")}\n`);
+  if (process.env.KRON_WRITE_GOLDEN === "1" && !existsSync(path(maxFormat))) {
+    mkdirSync(dirname(path(maxFormat)), { recursive: true });
+    writeFileSync(path(maxFormat), `${lines.join("\n")}\n`);
   }
   const described = (format: number): string[] => readFileSync(path(format), "utf8").trimEnd().split(/\r?\n/);
   const advice = 'An older Kron would misread this: see "Formats" in CONTRIBUTING.md';
-  equal(lines, described(formatMax), advice);
+  equal(lines, described(maxFormat), advice);
   // A newer version may accept more than an older format allowed, but must still write that format identically.
   const isWritten = (line: string): boolean => /^(record|after) /.test(line);
-  for (let format = 1; format < formatMax; format += 1) {
+  for (let format = 1; format < maxFormat; format += 1) {
     equal((await describeFormat(format)).filter(isWritten), described(format).filter(isWritten), advice);
   }
 });

@@ -1,6 +1,6 @@
 import { equal, is, ok } from "uvu/assert";
 import { packCopy, packValue, unpackValue } from "../../../src/journal/format/codec.ts";
-import { depthMax, scanMsgpack } from "../../../src/journal/format/msgpack-scan.ts";
+import { maxDepth, scanMsgpack } from "../../../src/journal/format/msgpack-scan.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -64,10 +64,10 @@ test("scanMsgpack() rejects a length that runs past the end of the input", () =>
 });
 
 test("scanMsgpack() enforces the nesting limit", () => {
-  is(scan(...new Array(depthMax).fill(0x91), 1), "good");
-  is(scan(...new Array(depthMax + 1).fill(0x91), 1), "nested too deep");
+  is(scan(...new Array(maxDepth).fill(0x91), 1), "good");
+  is(scan(...new Array(maxDepth + 1).fill(0x91), 1), "nested too deep");
   is(scan(...new Array(100_000).fill(0x91)), "nested too deep");
-  const maps = new Array(depthMax + 1).fill([0x81, 0xa1, "a"]).flat();
+  const maps = new Array(maxDepth + 1).fill([0x81, 0xa1, "a"]).flat();
   is(scan(...maps, 1), "nested too deep");
   is(scan(...maps.slice(3), 1), "good");
 });

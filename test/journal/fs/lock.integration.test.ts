@@ -16,20 +16,20 @@ import {
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { equal, is, match, ok, throws } from "uvu/assert";
-import type { Report } from "../../../src/journal/format/errors.ts";
+import type { ReportNotice } from "../../../src/journal/format/errors.ts";
 import { prepareDirectory } from "../../../src/journal/fs/directory.ts";
 import {
   acquireLock,
-  isThere,
+  identifyProcess,
+  isStillRunning,
   type LockSystem,
-  markProcess,
   openLocked,
   readBootId,
   readHolder,
 } from "../../../src/journal/fs/lock.ts";
-import { nodeDisk, syncDirectory, whenReleased } from "../../../src/journal/fs/node-disk.ts";
+import { nodeDisk, retryWhileInUse, syncDirectory } from "../../../src/journal/fs/node-disk.ts";
 import { dataDirectory } from "../../../src/journal/fs/ownership.ts";
-import { type OpenedJournal, openJournal } from "../../../src/journal/journal.ts";
+import { type FileJournal, openJournal } from "../../../src/journal/journal.ts";
 import { createJournal } from "../../../src/journal/opening.ts";
 import { readJournal } from "../../../src/journal/reader.ts";
 import { repairJournal } from "../../../src/journal/repair.ts";
@@ -57,10 +57,10 @@ function errorOf(action: () => void): KronError | undefined {
 
 test("acquireLock() is exclusive, reports the holder's PID, and leaves the lock file in place", () => {
   const lock = acquireLock(root);
-  const refused = errorOf(() => acquireLock(root));
-  is(refused?.code, "KRON_DIR_LOCKED");
-  ok(refused?.message.includes(String(process.pid)) && refused.message.includes(root));
-  equal(refused?.details, { directory: root, pid: process.pid });
+  const lockError = errorOf(() => acquireLock(root));
+  is(lockError?.code, "KRON_DIR_LOCKED");
+  ok(lockError?.message.includes(String(process.pid)) && lockError.message.includes(root));
+  equal(lockError?.details, { directory: root, pid: process.pid });
   lock.release();
   ok(existsSync(join(root, "kron.lock")));
   is(statSync(join(root, "kron.lock")).mode & 0o777, 0o600);
@@ -71,9 +71,9 @@ test("acquireLock() omits the holder's PID if it isn't written yet or is from a 
   const lock = acquireLock(root);
   for (const text of ["", "{}", "null", '{"pid":1,"bootId":"another"}']) {
     writeFileSync(join(root, "kron.lock"), text);
-    const refused = errorOf(() => acquireLock(root));
-    is(refused?.code, "KRON_DIR_LOCKED");
-    ok(refused?.message.includes("another process"));
+    const lockError = errorOf(() => acquireLock(root));
+    is(lockError?.code, "KRON_DIR_LOCKED");
+    ok(lockError?.message.includes("another process"));
   }
   lock.release();
 });
@@ -116,13 +116,13 @@ test("prepareDirectory() rejects a symlink, a file, or a shared directory withou
   const file = join(root, "file");
   writeFileSync(file, "");
   for (const path of [shared, link, file]) {
-    const refused = errorOf(() => prepareDirectory(path, nodeDisk));
-    is(refused?.code, "KRON_DIR_UNUSABLE", path);
-    ok(refused?.hint);
+    const lockError = errorOf(() => prepareDirectory(path, nodeDisk));
+    is(lockError?.code, "KRON_DIR_UNUSABLE", path);
+    ok(lockError?.hint);
   }
   is(statSync(shared).mode & 0o777, 0o755);
   const others = new SimDisk();
-  others.makeDirectory("/d");
+  others.createDirectory("/d");
   others.stat = () => ({ kind: "directory", mode: 0o700, uid: 4_000_000, bytes: 0 });
   is(errorOf(() => prepareDirectory("/d", others))?.code, "KRON_DIR_UNUSABLE");
   others.stat = () => undefined;
@@ -164,12 +164,12 @@ test("prepareDirectory() rejects a journal that another user could have planted"
 test("prepareDirectory() only warns on a file system without owners or permissions", () => {
   const path = join(root, "exfat");
   mkdirSync(path);
-  const asAnother = () => 4_000_000;
+  const otherUid = () => 4_000_000;
   const notices: string[] = [];
-  const report: Report = ({ kind }) => notices.push(kind);
-  is(errorOf(() => prepareDirectory(path, nodeDisk, report, asAnother))?.code, "KRON_DIR_UNUSABLE");
+  const report: ReportNotice = ({ kind }) => notices.push(kind);
+  is(errorOf(() => prepareDirectory(path, nodeDisk, report, otherUid))?.code, "KRON_DIR_UNUSABLE");
   equal(notices, []);
-  prepareDirectory(path, nodeDisk, report, asAnother, () => false);
+  prepareDirectory(path, nodeDisk, report, otherUid, () => false);
   equal(notices, ["modes-not-kept"]);
   equal(readdirSync(path), [".gitignore"]);
 });
@@ -265,45 +265,45 @@ test("openLocked() retries when flock times out because the machine was suspende
 
 test("openLocked() distinguishes a held lock from unsupported locking and a missing flock command", () => {
   const path = join(root, "kron.lock");
-  const ended = { status: 1, stderr: "" };
-  is(openLocked(path, flockSystem(ended)), undefined);
-  const answers = [
+  const exited = { status: 1, stderr: "" };
+  is(openLocked(path, flockSystem(exited)), undefined);
+  const cases = [
     [{ status: 1, stderr: "flock: No locks available\n" }, /: flock: No locks available$/, /local file system/],
     [{ status: 71, stderr: "" }, /flock exited with code 71/, /local file system/],
     [
-      { ...ended, error: Object.assign(new Error("x"), { code: "ENOENT" }) },
+      { ...exited, error: Object.assign(new Error("x"), { code: "ENOENT" }) },
       /`flock` command isn't installed/,
       /util-linux or busybox/,
     ],
-    [{ ...ended, error: new Error("spawnSync flock EAGAIN") }, /EAGAIN/, /local file system/],
+    [{ ...exited, error: new Error("spawnSync flock EAGAIN") }, /EAGAIN/, /local file system/],
   ] as const;
-  for (const [answer, message, hint] of answers) {
-    const refused = errorOf(() => openLocked(path, flockSystem(answer)));
-    is(refused?.code, "KRON_DIR_UNUSABLE");
-    match(refused?.message ?? "", message);
-    match(refused?.hint ?? "", hint);
+  for (const [failure, message, hint] of cases) {
+    const lockError = errorOf(() => openLocked(path, flockSystem(failure)));
+    is(lockError?.code, "KRON_DIR_UNUSABLE");
+    match(lockError?.message ?? "", message);
+    match(lockError?.hint ?? "", hint);
   }
   acquireLock(root).release();
 });
 
 test("openLocked() uses open() flags on macOS and Windows", () => {
-  for (const [platform, flag, taken] of [
+  for (const [platform, flag, busyCode] of [
     ["darwin", 0x24, "EAGAIN"],
     ["win32", 0x1000_0000, "EBUSY"],
   ] as const) {
-    let answer: string | undefined;
+    let failure: string | undefined;
     const open: LockSystem["open"] = (_path, flags) => {
       is(flags & flag, flag);
-      if (answer !== undefined) throw Object.assign(new Error(answer), { code: answer });
+      if (failure !== undefined) throw Object.assign(new Error(failure), { code: failure });
       return 42;
     };
     const system: LockSystem = { ...flockSystem({ status: 1, stderr: "" }), platform, open };
     is(openLocked("x", system), 42);
-    answer = taken;
+    failure = busyCode;
     const lock = acquireLock(root, openLocked, "win32");
     is(openLocked(join(root, "kron.lock"), system), undefined);
     lock.release();
-    answer = "EROFS";
+    failure = "EROFS";
     throws(() => openLocked("x", system), /EROFS/);
   }
 });
@@ -325,7 +325,7 @@ test("on Windows, records the holder in a second file and retries a lock that ha
   is(openLocked(path, system), 42);
 });
 
-test("whenReleased() waits up to two seconds for a busy file on Windows", () => {
+test("retryWhileInUse() waits up to two seconds for a busy file on Windows", () => {
   const tried = (platform: string, ...codes: readonly string[]): string => {
     const left = [...codes];
     let waitedMs = 0;
@@ -338,7 +338,7 @@ test("whenReleased() waits up to two seconds for a busy file on Windows", () => 
       waitedMs += ms;
     };
     try {
-      return `${whenReleased(work, platform, pause)} after ${waitedMs}`;
+      return `${retryWhileInUse(work, platform, pause)} after ${waitedMs}`;
     } catch (error) {
       return `${(error as Error).message} after ${waitedMs}`;
     }
@@ -362,8 +362,8 @@ test("releases a killed process's lock immediately, even if its children survive
       setInterval(() => undefined, 1000);
     });`;
   const holder = spawn(process.execPath, ["-e", script], { stdio: ["ignore", "pipe", "inherit"] });
-  const said = await new Promise<Buffer>((resolve) => holder.stdout.once("data", resolve));
-  const children = JSON.parse(String(said)) as number[];
+  const output = await new Promise<Buffer>((resolve) => holder.stdout.once("data", resolve));
+  const children = JSON.parse(String(output)) as number[];
   try {
     is(errorOf(() => acquireLock(root))?.details?.pid, holder.pid);
     holder.kill("SIGKILL");
@@ -374,11 +374,11 @@ test("releases a killed process's lock immediately, even if its children survive
   }
 });
 
-test("markProcess() has no start time for a nonexistent process", () => {
+test("identifyProcess() has no start time for a nonexistent process", () => {
   // Higher than the maximum PID on any OS.
   const pid = 2 ** 30;
-  equal(markProcess(pid), { pid, startTicks: 0 });
-  equal([isThere(markProcess(pid)), isThere(markProcess(process.pid))], [false, true]);
+  equal(identifyProcess(pid), { pid, startTicks: 0 });
+  equal([isStillRunning(identifyProcess(pid)), isStillRunning(identifyProcess(process.pid))], [false, true]);
 });
 
 test("readBootId() returns an empty string if the OS has no boot ID", () => {
@@ -420,12 +420,12 @@ test("creates, prunes, and reopens a journal from a snapshot with a real disk an
   const uuid = new Uint8Array(16).fill(3);
   createJournal(directory, nodeDisk, { uuid, firstIndex: 8 });
   const clock = new TestClock();
-  const limits = { segmentBytesMin: 65_536, segmentBytesMax: 65_536 };
+  const limits = { minSegmentBytes: 65_536, maxSegmentBytes: 65_536 };
   const options = {
     ...({ directory, disk: nodeDisk, clock, random: testRandom(), profile: "standard", limits } as const),
     ...({ durability: { kind: "always" }, report: () => undefined } as const),
   };
-  const open = (index: number, found: number[]): Promise<OpenedJournal> => {
+  const open = (index: number, found: number[]): Promise<FileJournal> => {
     return openJournal(options, (each) => found.push(each), { index, term: 0, uuid });
   };
   const journal = await open(7, []);
@@ -458,13 +458,13 @@ test("syncDirectory() is a no-op on Windows", () => {
   throws(() => syncDirectory(join(root, "nowhere"), process.platform), /ENOENT/);
 });
 
-test("makeDirectory() creates parent directories and throws if it can't", () => {
+test("createDirectory() creates parent directories and throws if it can't", () => {
   const path = join(root, "a/b/c");
-  nodeDisk.makeDirectory(path);
-  nodeDisk.makeDirectory(path);
+  nodeDisk.createDirectory(path);
+  nodeDisk.createDirectory(path);
   is(statSync(path).mode & 0o777, 0o700);
   // Under /proc, mkdir fails with ENOENT even though the parent exists.
-  if (process.platform === "linux") throws(() => nodeDisk.makeDirectory("/proc/none/kron"), /ENOENT/);
+  if (process.platform === "linux") throws(() => nodeDisk.createDirectory("/proc/none/kron"), /ENOENT/);
 });
 
 test.run();

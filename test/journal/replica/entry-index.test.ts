@@ -8,13 +8,13 @@ const test = suite("entry-index");
 test("connect() adopts a snapshot's term if the entries directly follow it", () => {
   const empty = new EntryIndex();
   is(empty.firstIndex, 1);
-  empty.connect({ index: 9, term: 2 });
+  empty.linkToSnapshot({ index: 9, term: 2 });
   equal([empty.firstIndex, empty.lastIndex, empty.term(9), empty.term(0)], [10, 9, 2, 0]);
   const index = new EntryIndex();
   index.add("kron.aof", 512, { seq: 5, term: 2, kind: FRAME_KIND.entry });
-  index.connect({ index: 7, term: 2 });
+  index.linkToSnapshot({ index: 7, term: 2 });
   is(index.firstIndex, 6, "the term before entry 5 is not known");
-  index.connect({ index: 4, term: 1 });
+  index.linkToSnapshot({ index: 4, term: 1 });
   equal([index.firstIndex, index.term(4)], [5, 1]);
 });
 

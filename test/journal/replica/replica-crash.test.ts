@@ -5,7 +5,7 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { frameHeaderBytes } from "../../../src/journal/format/frame.ts";
-import { segmentHeadBytes } from "../../../src/journal/format/segment-header.ts";
+import { segmentHeaderBytes } from "../../../src/journal/format/segment-header.ts";
 import { readJournal } from "../../../src/journal/reader.ts";
 import type { ReplicaEntry, ReplicaState } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -13,7 +13,7 @@ import { casesOf, roundsOf, Seeded } from "../../support/seeded.ts";
 import { type CrashChoice, SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 import { directory, turns } from "../harness.ts";
-import { Model, type OpenedNode, openNode, replicaEntry, textOf, write } from "../replica-harness.ts";
+import { describeLog, Model, type OpenedNode, openNode, replicaEntry, write } from "../replica-harness.ts";
 
 const test = suite("replica journal crash");
 const seeds = roundsOf(60);
@@ -48,11 +48,11 @@ function outcomes(model: Model, { state, entries }: Step): Model[] {
 /** The vote file and the journal are synced concurrently, so either may be ahead. */
 function check(node: OpenedNode, possible: readonly Model[], what: string): Model {
   const { state } = node.journal;
-  const text = textOf(node);
+  const text = describeLog(node);
   const match = possible.findLast((model) => model.text === text);
   ok(match !== undefined, `${what}: found ${text}, expected one of\n${possible.map((model) => model.text).join("\n")}`);
-  const promises = possible.map((model) => `${model.state.term} ${model.state.vote}`);
-  ok(promises.includes(`${state.term} ${state.vote}`), `${what}: expected term and vote ${promises.join(" or ")}`);
+  const votes = possible.map((model) => `${model.state.term} ${model.state.vote}`);
+  ok(votes.includes(`${state.term} ${state.vote}`), `${what}: expected term and vote ${votes.join(" or ")}`);
   const least = possible[0]?.state.commit ?? 0;
   ok(state.commit >= 0 && state.commit <= node.journal.lastIndex, `${what}: commit ${state.commit}`);
   ok(node.journal.lastIndex >= least, `${what}: committed entries survive`);
@@ -103,7 +103,7 @@ for (const lost of ["old", "garbage"] as const) {
 
 test("rejects damage to a synced write even if the earlier entries form a valid log", async () => {
   const disk = new SimDisk();
-  const node = await openNode(disk, { limits: { segmentBytesMin: 16_384, segmentBytesMax: 16_384 } });
+  const node = await openNode(disk, { limits: { minSegmentBytes: 16_384, maxSegmentBytes: 16_384 } });
   await write(node, { term: 2, vote: 1, commit: 1 }, ...[1, 2, 3, 4].map((index) => replicaEntry(index, 2)));
   // This replaces entries 3 and 4. If it were lost, the log would end with entries that a new leader has overwritten.
   await write(node, { term: 3, vote: 2, commit: 1 }, replicaEntry(3, 3));
@@ -111,28 +111,28 @@ test("rejects damage to a synced write even if the earlier entries form a valid 
   await node.journal.close();
   const path = `${directory}/kron.aof`;
   const bytes = disk.contents(path);
-  let refused = 0;
+  let rejectedCount = 0;
   for (let at = 512; at < 2_048; at += 7) {
     // Sector padding is never read.
     if (bytes.subarray(at & ~7, (at & ~7) + 8).every((byte) => byte === 0)) continue;
     const damaged = disk.copy();
-    const spoilt = Buffer.from(bytes);
-    spoilt[at] = (spoilt[at] ?? 0) ^ 0x10;
-    damaged.put(path, spoilt);
+    const corrupted = Buffer.from(bytes);
+    corrupted[at] = (corrupted[at] ?? 0) ^ 0x10;
+    damaged.put(path, corrupted);
     const code = await openNode(damaged).then(
       () => "opened",
       (error: { code: string }) => error.code,
     );
     ok(code === "KRON_JOURNAL_CORRUPT" || code === "KRON_DATA_VERSION", `byte ${at}: ${code}`);
-    refused += 1;
+    rejectedCount += 1;
   }
-  ok(refused > 40, `${refused} bytes`);
+  ok(rejectedCount > 40, `${rejectedCount} bytes`);
 });
 
 test("skips damage that the snapshot covers and never loses an acknowledged entry", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk, {
-    limits: { segmentBytesMin: 2_048, segmentBytesMax: 2_048, segmentBytesLeast: 1_024 },
+    limits: { minSegmentBytes: 2_048, maxSegmentBytes: 2_048, lowSpaceSegmentBytes: 1_024 },
   });
   const state = (term: number, commit: number) => ({ term, vote: 1, commit });
   await write(node, state(1, 0), replicaEntry(1, 1), replicaEntry(2, 1));
@@ -166,7 +166,7 @@ test("skips damage that the snapshot covers and never loses an acknowledged entr
           ok(isKronError(error, "KRON_JOURNAL_CORRUPT"), what);
           // Only the last frame's header shows that the write had no more entries.
           const isLastHeader = hit === 9 && at < (frame?.offset ?? 0) + frameHeaderBytes;
-          ok(at >= segmentHeadBytes && (hit === 0 || hit > index || isLastHeader), `${what} was rejected`);
+          ok(at >= segmentHeaderBytes && (hit === 0 || hit > index || isLastHeader), `${what} was rejected`);
           return undefined;
         });
         if (opened === undefined) continue;

@@ -3,7 +3,7 @@
 import { rejects, throws } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
 import { emptyHeader, FRAME_KIND, frameBytes, readHeader, writeHeader } from "../../../src/journal/format/frame.ts";
-import { readSegmentHead, segmentHeadBytes } from "../../../src/journal/format/segment-header.ts";
+import { segmentHeaderBytes, unpackSegmentHeader } from "../../../src/journal/format/segment-header.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 import { commit, directory, entryOf, open, turns } from "../harness.ts";
@@ -14,12 +14,17 @@ const activePath = `${directory}/kron.aof`;
 const nextPath = `${directory}/kron.aof.next`;
 const state = { term: 2, vote: 1, commit: 0 };
 /** Large enough that the next segment is never prepared. */
-const oneSegment = { limits: { segmentBytesMin: 1024 * 1024 } };
+const oneSegment = { limits: { minSegmentBytes: 1024 * 1024 } };
 
 /** Starts writing entry `index`. Returns a function that checks whether the write has been acknowledged. */
-async function begin({ journal }: OpenedNode, index: number, bytes = 0, promise = state): Promise<() => boolean> {
+async function startWrite(
+  { journal }: OpenedNode,
+  index: number,
+  bytes = 0,
+  hardState = state,
+): Promise<() => boolean> {
   let isDone = false;
-  journal.write(promise, [replicaEntry(index, promise.term, bytes)], () => {
+  journal.write(hardState, [replicaEntry(index, hardState.term, bytes)], () => {
     isDone = true;
   });
   await turns();
@@ -35,16 +40,16 @@ async function nodeWith(disk: SimDisk, options = {}): Promise<OpenedNode> {
 test("read() throws on a damaged entry and identifies the fault", async () => {
   const disk = new SimDisk();
   await (await nodeWith(disk)).journal.close();
-  const whole = disk.contents(activePath);
-  const entryAt = segmentHeadBytes + frameBytes(headerAt(whole, segmentHeadBytes).bodyBytes);
-  const flipped = (at: number): Buffer => Buffer.from(whole).fill((whole[at] ?? 0) ^ 1, at, at + 1);
+  const intact = disk.contents(activePath);
+  const entryAt = segmentHeaderBytes + frameBytes(headerAt(intact, segmentHeaderBytes).bodyBytes);
+  const flipped = (at: number): Buffer => Buffer.from(intact).fill((intact[at] ?? 0) ^ 1, at, at + 1);
   const cases: [fault: string, bytes: Buffer][] = [
-    ["length", whole.subarray(0, 100)],
-    ["header-checksum", flipped(20).subarray(0, segmentHeadBytes)],
+    ["length", intact.subarray(0, 100)],
+    ["header-checksum", flipped(20).subarray(0, segmentHeaderBytes)],
     ["header-checksum", flipped(entryAt + 20)],
     ["body", flipped(entryAt + 40)],
-    ["body", whole.subarray(0, entryAt + 41)],
-    ["end of file", whole.subarray(0, entryAt + 8)],
+    ["body", intact.subarray(0, entryAt + 41)],
+    ["end of file", intact.subarray(0, entryAt + 8)],
   ];
   for (const [fault, bytes] of cases) {
     const damaged = disk.copy();
@@ -55,7 +60,7 @@ test("read() throws on a damaged entry and identifies the fault", async () => {
 });
 
 function headerAt(bytes: Buffer, at: number): ReturnType<typeof emptyHeader> {
-  const head = readSegmentHead(bytes, 0);
+  const head = unpackSegmentHeader(bytes, 0);
   ok(typeof head === "object");
   const header = emptyHeader();
   is(readHeader(bytes, at, header, head.salt), undefined);
@@ -66,9 +71,9 @@ test("throws KRON_DATA_VERSION for a frame kind from a newer Kron", async () => 
   const disk = new SimDisk();
   await (await nodeWith(disk)).journal.close();
   const bytes = disk.contents(activePath);
-  const head = readSegmentHead(bytes, 0);
+  const head = unpackSegmentHeader(bytes, 0);
   ok(typeof head === "object");
-  const at = segmentHeadBytes + frameBytes(headerAt(bytes, segmentHeadBytes).bodyBytes);
+  const at = segmentHeaderBytes + frameBytes(headerAt(bytes, segmentHeaderBytes).bodyBytes);
   writeHeader(bytes, at, { ...headerAt(bytes, at), kind: FRAME_KIND.request }, head.salt);
   disk.put(activePath, bytes);
   await rejects(openNode(disk), { code: "KRON_DATA_VERSION" });
@@ -83,12 +88,12 @@ test("retries when it can't create the next segment or rename the current one", 
     const node = await openNode(disk);
     disk.failIf = (...found) => (found[0] === call && found[1] === path ? "ENOSPC" : undefined);
     await write(node, state, replicaEntry(1, 2));
-    const isDone = await begin(node, 2, 5_000);
-    equal([isDone(), node.journal.isRefused, node.journal.lastIndex], [false, true, 1], call);
+    const isDone = await startWrite(node, 2, 5_000);
+    equal([isDone(), node.journal.isDiskFull, node.journal.lastIndex], [false, true, 1], call);
     disk.failIf = undefined;
     node.clock.advance(100);
     await turns();
-    equal([isDone(), node.journal.isRefused, node.failures], [true, false, []], call);
+    equal([isDone(), node.journal.isDiskFull, node.failures], [true, false, []], call);
     is(node.journal.read(2, 3, 1)[0]?.index, 2);
     ok(node.journal.sealedBytes > 0 && node.journal.writtenBytes > 5_000);
     await node.journal.close();
@@ -99,22 +104,22 @@ test("fails when a rotation stops halfway, and recovers on the next open", async
   const disk = new SimDisk();
   const node = await nodeWith(disk);
   disk.failIf = (call, path) => (call === "rename" && path === nextPath ? "EIO" : undefined);
-  const isDone = await begin(node, 2, 5_000);
+  const isDone = await startWrite(node, 2, 5_000);
   equal([isDone(), node.failures], [false, ["KRON_JOURNAL_FAILED"]]);
   disk.failIf = undefined;
-  ok(!(await begin(node, 2))(), "no further writes succeed");
+  ok(!(await startWrite(node, 2))(), "no further writes succeed");
   await rejects(node.journal.synced(1), { code: "KRON_JOURNAL_FAILED" });
   await node.journal.close();
-  const again = await openNode(disk);
-  equal([again.journal.lastIndex, again.journal.state.term], [1, 2]);
-  await write(again, state, replicaEntry(2, 2));
+  const reopened = await openNode(disk);
+  equal([reopened.journal.lastIndex, reopened.journal.state.term], [1, 2]);
+  await write(reopened, state, replicaEntry(2, 2));
 });
 
 test("fails when a partial write can't be rolled back", async () => {
   const disk = new SimDisk();
   const node = await nodeWith(disk, oneSegment);
   disk.failIf = (call) => ({ write: "ENOSPC", truncate: "EIO" })[call];
-  const isDone = await begin(node, 2);
+  const isDone = await startWrite(node, 2);
   equal([isDone(), node.failures], [false, ["KRON_JOURNAL_FAILED"]]);
 });
 
@@ -124,7 +129,7 @@ test("fails exactly once when the vote can't be written or synced", async () => 
     const node = await nodeWith(disk, oneSegment);
     const isHit = (path: string): boolean => failing === "syncData" || path.endsWith("kron.vote");
     disk.failIf = (call, path) => (call === failing && isHit(path) ? "EIO" : undefined);
-    const isDone = await begin(node, 2, 0, { ...state, term: 3 });
+    const isDone = await startWrite(node, 2, 0, { ...state, term: 3 });
     equal([isDone(), node.failures], [false, ["KRON_JOURNAL_FAILED"]], failing);
     await node.journal.close();
     is(disk.openCount, 0);
@@ -135,7 +140,7 @@ test("close() abandons a write that the disk keeps rejecting", async () => {
   const disk = new SimDisk();
   const node = await nodeWith(disk, oneSegment);
   disk.failIf = (call, path) => (call === "write" && path === activePath ? "ENOSPC" : undefined);
-  const isDone = await begin(node, 2);
+  const isDone = await startWrite(node, 2);
   await node.journal.close();
   disk.failIf = undefined;
   node.clock.advance(1_000);
@@ -148,7 +153,7 @@ test("close() waits for the sync in flight", async () => {
   const disk = new SimDisk();
   const node = await nodeWith(disk, oneSegment);
   disk.holdSyncs = true;
-  await begin(node, 2);
+  await startWrite(node, 2);
   let isClosed = false;
   const closing = node.journal.close().then(() => {
     isClosed = true;
@@ -167,7 +172,7 @@ test("stops retrying a rejected write once the sync marker's fsync fails", async
     if (call === "write" && path === activePath) return "ENOSPC";
     return call === "syncData" ? "EIO" : undefined;
   };
-  const isDone = await begin(node, 2);
+  const isDone = await startWrite(node, 2);
   for (let turn = 0; turn < 4; turn += 1) {
     node.clock.advance(100);
     await turns();

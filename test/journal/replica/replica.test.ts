@@ -12,7 +12,7 @@ import { createReplica } from "../../../src/journal/replica/replica.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, turns } from "../harness.ts";
-import { founder, Model, openNode, replicaEntry, textOf, write } from "../replica-harness.ts";
+import { describeLog, founder, Model, openNode, replicaEntry, write } from "../replica-harness.ts";
 
 const test = suite("replica journal");
 const golden = join("test", "golden", "journal", "node-v1");
@@ -30,10 +30,10 @@ test("converts an embedded journal in place and treats its entries as committed"
   ok(Buffer.from(node.journal.uuid).equals(embedded.journal.uuid), "the cluster inherits the journal's ID");
   await write(node, { term: 2, vote: 1, commit: 3 }, replicaEntry(4, 2));
   await node.journal.close();
-  const again = await openNode(disk, { founder: { id: 9, incarnation: new Uint8Array(16) } });
-  is(again.journal.identity.id, 1, "the node keeps its ID");
-  equal([again.journal.lastIndex, again.journal.term(4)], [4, 2]);
-  is(again.replayed.length, 3, "entry 4 may still be replaced");
+  const reopened = await openNode(disk, { founder: { id: 9, incarnation: new Uint8Array(16) } });
+  is(reopened.journal.identity.id, 1, "the node keeps its ID");
+  equal([reopened.journal.lastIndex, reopened.journal.term(4)], [4, 2]);
+  is(reopened.replayed.length, 3, "entry 4 may still be replaced");
 });
 
 test("reads a version 1 node directory and still writes it byte for byte", async () => {
@@ -52,18 +52,18 @@ test("reads a version 1 node directory and still writes it byte for byte", async
     for (const path of disk.paths()) writeFileSync(join(golden, basename(path)), disk.contents(path));
   }
   const old = new SimDisk();
-  old.makeDirectory(directory);
+  old.createDirectory(directory);
   for (const path of disk.paths()) {
     const bytes = readFileSync(join(golden, basename(path)));
     ok(disk.contents(path).equals(bytes), path);
     old.put(path, bytes);
   }
-  const again = await openNode(old);
+  const reopened = await openNode(old);
   equal(
-    again.replayed.map(([index, term]) => [index, term]),
+    reopened.replayed.map(([index, term]) => [index, term]),
     [1, 2, 3, 4].map((index) => [index, [0, 0, 0, 2, 3][index]]),
   );
-  equal(again.journal.state, { term: 3, vote: 2, commit: 4 });
+  equal(reopened.journal.state, { term: 3, vote: 2, commit: 4 });
 });
 
 test("rejects opening a node's directory in embedded mode", async () => {
@@ -100,7 +100,7 @@ test("rejects a directory that isn't a node's unless bootstrapping, and leaves i
 
 test("replaces a half-written vote file and rejects a damaged or newer one", async () => {
   const disk = new SimDisk();
-  disk.makeDirectory(directory);
+  disk.createDirectory(directory);
   disk.put(`${directory}/kron.vote.new`, Uint8Array.of(1));
   await (await openNode(disk)).journal.close();
   ok(!disk.paths().includes(`${directory}/kron.vote.new`));
@@ -144,12 +144,12 @@ test("write() overwrites conflicting entries, and readers see only committed one
   await write(node, { term: 3, vote: 2, commit: 3 });
   equal(read(), [1_002, 2_003, 3_003]);
   await node.journal.close();
-  const again = await openNode(disk);
+  const reopened = await openNode(disk);
   equal(
-    again.replayed.map(([index, term]) => index * 1_000 + term),
+    reopened.replayed.map(([index, term]) => index * 1_000 + term),
     [1_002, 2_003, 3_003],
   );
-  equal(again.journal.state, { term: 3, vote: 2, commit: 3 });
+  equal(reopened.journal.state, { term: 3, vote: 2, commit: 3 });
 });
 
 test("round-trips empty entries, membership changes, and large entries", async () => {
@@ -183,11 +183,11 @@ test("retries writes on a full disk, but treats a failed sync as fatal", async (
   await turns();
   node.clock.advance(250);
   await turns();
-  equal([isDone, node.journal.isRefused, node.notices.map(({ kind }) => kind)], [false, true, ["write-refused"]]);
+  equal([isDone, node.journal.isDiskFull, node.notices.map(({ kind }) => kind)], [false, true, ["write-refused"]]);
   disk.failIf = undefined;
   node.clock.advance(100);
   await turns();
-  equal([isDone, node.journal.isRefused, node.journal.lastIndex], [true, false, 1]);
+  equal([isDone, node.journal.isDiskFull, node.journal.lastIndex], [true, false, 1]);
   disk.failIf = (call) => (call === "syncData" ? "EIO" : undefined);
   node.journal.write({ term: 2, vote: 1, commit: 1 }, [replicaEntry(2, 2)], () =>
     ok(false, "the write must not be acknowledged"),
@@ -205,8 +205,8 @@ test("continues after the snapshot that a node joined with", async () => {
   equal([node.journal.firstIndex, node.journal.lastIndex, node.journal.state.commit], [13, 12, 12]);
   await write(node, { term: 4, vote: 2, commit: 12 }, replicaEntry(13, 4));
   await node.journal.close();
-  const again = await openNode(disk, { founder: undefined }, base);
-  equal([again.journal.lastIndex, again.journal.term(12), again.journal.term(13)], [13, 3, 4]);
+  const reopened = await openNode(disk, { founder: undefined }, base);
+  equal([reopened.journal.lastIndex, reopened.journal.term(12), reopened.journal.term(13)], [13, 3, 4]);
 });
 
 test("handles overwrites that span segments, and can still drop old segments", async () => {
@@ -224,16 +224,16 @@ test("handles overwrites that span segments, and can still drop old segments", a
   await put(2, 1, 40, 3);
   await put(3, 5, 12, 4);
   await put(4, 13, 60, 12);
-  is(textOf(node), model.text);
+  is(describeLog(node), model.text);
   ok(disk.paths().some((path) => /aof\.0001[0-9a-f]{12}$/.test(path)));
   await node.journal.dropBefore(11);
   ok(node.journal.firstIndex <= 11 && node.journal.firstIndex > 1);
   is(node.journal.read(11, 12, 1)[0]?.term, 3);
   await node.journal.close();
   const base = { index: 12, term: 3, uuid: node.journal.uuid };
-  const again = await openNode(disk, {}, base);
-  equal([again.journal.lastIndex, again.journal.term(13), again.journal.state.commit], [60, 4, 12]);
-  is(again.journal.read(20, 21, 1)[0]?.data.length, model.entries[19]?.data.length);
+  const reopened = await openNode(disk, {}, base);
+  equal([reopened.journal.lastIndex, reopened.journal.term(13), reopened.journal.state.commit], [60, 4, 12]);
+  is(reopened.journal.read(20, 21, 1)[0]?.data.length, model.entries[19]?.data.length);
 });
 
 test.run();

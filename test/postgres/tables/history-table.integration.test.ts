@@ -1,11 +1,11 @@
 import { equal, is, match, ok } from "uvu/assert";
-import { everyRow, type HistoryFilter } from "../../../src/core/model/history.ts";
-import { examineHistory } from "../../../src/history/archive.ts";
+import { type HistoryFilter, unlimitedRetention } from "../../../src/core/model/history.ts";
+import { inspectHistory } from "../../../src/history/archive.ts";
 import { History } from "../../../src/history/history.ts";
 import { HistoryWriter } from "../../../src/history/history-writer.ts";
 import { HistoryTable, storedCounts } from "../../../src/postgres/tables/history-table.ts";
 import type { LogTable } from "../../../src/postgres/tables/log-table.ts";
-import { HistoryLab, known, readAll } from "../../history/history-lab.ts";
+import { HistoryLab, readAll, toExpectedRows } from "../../history/history-lab.ts";
 import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
 import { suite } from "../../support/suite.ts";
 import { faultyLogTable, freshLogTable } from "../log-tables.ts";
@@ -16,8 +16,8 @@ let server: PostgresServer;
 const synced = (): Promise<void> => Promise.resolve();
 
 /** Acquires the log as a new leader. Every leader generates the same rows, as if it were replaying the same log. */
-async function own(table: LogTable, ended?: number, retention = everyRow) {
-  const { epoch = 0 } = (await table.take(ended)) ?? {};
+async function createLeader(table: LogTable, previousEpoch?: number, retention = unlimitedRetention) {
+  const { epoch = 0 } = (await table.acquire(previousEpoch)) ?? {};
   const lab = new HistoryLab();
   const archive = new HistoryTable(table, epoch);
   const history = new History({ state: lab.state, archive, retention, clock: lab.clock });
@@ -46,9 +46,9 @@ test.after(() => server.remove());
 
 test("a search finds each row once when two leaders cut their blocks at different rows", async () => {
   const table = await freshLogTable(server);
-  const first = await own(table);
+  const first = await createLeader(table);
   await first.write(10, 10);
-  const { lab, history, archive, write } = await own(table, first.epoch);
+  const { lab, history, archive, write } = await createLeader(table, first.epoch);
   await write(20, 7);
   await first.write(10, 10);
   is((await storedCounts(table)).get("jobs"), 140, "a deposed leader adds nothing");
@@ -61,9 +61,10 @@ test("a search finds each row once when two leaders cut their blocks at differen
     [{ outcomes: ["DEAD"], above: 1 }, rows.filter(({ n }) => n % 25 === 1 && n > 1)],
     [{ sinceMs: rows[30]?.finishedAtMs, beforeMs: Number.POSITIVE_INFINITY, below: 104 }, rows.slice(30, 103)],
   ];
-  for (const [filter, wanted] of cases) equal(known(await readAll(history, filter)), wanted, JSON.stringify(filter));
+  for (const [filter, expected] of cases)
+    equal(toExpectedRows(await readAll(history, filter)), expected, JSON.stringify(filter));
   equal(
-    (await examineHistory(archive, 140)).kept.map((kept) => kept.rows),
+    (await inspectHistory(archive, 140)).kept.map((kept) => kept.rows),
     [6, 134],
   );
   await table.database.close();
@@ -71,11 +72,14 @@ test("a search finds each row once when two leaders cut their blocks at differen
 
 test("deletes old blocks and counts their rows", async () => {
   const table = await freshLogTable(server);
-  const { lab, history, archive, writer, write } = await own(table, undefined, { ...everyRow, ageMs: 50_000 });
+  const { lab, history, archive, writer, write } = await createLeader(table, undefined, {
+    ...unlimitedRetention,
+    ageMs: 50_000,
+  });
   await write(10, 10);
-  await writer.dropOld(lab.atMs, synced);
-  equal(known(await readAll(history)), lab.rows.slice(49));
-  const { dropped, missingRows } = await examineHistory(archive, 100);
+  await writer.prune(lab.atMs, synced);
+  equal(toExpectedRows(await readAll(history)), lab.rows.slice(49));
+  const { dropped, missingRows } = await inspectHistory(archive, 100);
   equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
   ok(history.droppedThrough.jobs === 40);
   await table.database.close();
@@ -91,11 +95,11 @@ test("a new leader counts no row twice, whether its replay overlaps stored block
     [8, 9, 1],
     [7, 12, 1],
   ] as const) {
-    const leader = await own(table, epoch, { ...everyRow, ageMs });
+    const leader = await createLeader(table, epoch, { ...unlimitedRetention, ageMs });
     epoch = leader.epoch;
     await leader.write(blocks, jobs);
-    await leader.writer.dropOld(leader.lab.atMs + 10, synced);
-    const { kept, dropped } = await examineHistory(leader.archive, blocks * jobs);
+    await leader.writer.prune(leader.lab.atMs + 10, synced);
+    const { kept, dropped } = await inspectHistory(leader.archive, blocks * jobs);
     is(
       [...kept, ...dropped].reduce((sum, { rows }) => sum + rows, 0),
       blocks * jobs,
@@ -107,9 +111,9 @@ test("a new leader counts no row twice, whether its replay overlaps stored block
 
 test("overlapping blocks don't hide a deleted one", async () => {
   const table = await freshLogTable(server);
-  const first = await own(table);
+  const first = await createLeader(table);
   await first.write(4, 10);
-  const { history, write } = await own(table, first.epoch);
+  const { history, write } = await createLeader(table, first.epoch);
   await write(2, 30);
   await table.database.query(`delete from "${table.schema}".history where series = 'jobs' and last_n = 10`);
   equal([await history.gaps(), history.missingRows], [{ isDamaged: true }, 9]);
@@ -128,10 +132,13 @@ test("no row goes missing when pruning is interrupted between statements or lose
         ? "lost"
         : "none";
   });
-  const { lab, archive, writer, write } = await own(faulty, undefined, { ...everyRow, ageMs: 50_000 });
+  const { lab, archive, writer, write } = await createLeader(faulty, undefined, {
+    ...unlimitedRetention,
+    ageMs: 50_000,
+  });
   await write(10, 10);
-  match(await writer.dropOld(lab.atMs, synced).then(String, String), "The owner was killed");
-  const { dropped, missingRows } = await examineHistory(archive, 100);
+  match(await writer.prune(lab.atMs, synced).then(String, String), "The owner was killed");
+  const { dropped, missingRows } = await inspectHistory(archive, 100);
   equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
   await table.database.close();
 });

@@ -5,9 +5,9 @@ import type { ConfState, Entry } from "../../../src/raft/core/entry.ts";
 import { decodeConfChange } from "../../../src/raft/core/membership.ts";
 import type { Message, MessageType } from "../../../src/raft/core/message.ts";
 import { RawNode } from "../../../src/raft/core/raw-node.ts";
-import { carried } from "../carried.ts";
+import { roundTrip } from "../carried.ts";
 import { MemoryStorage } from "../memory-storage.ts";
-import { type Work, workOf } from "../work.ts";
+import { type FlatReady, flattenReady } from "../work.ts";
 
 /** A node, its storage, and everything it has applied since it started. */
 export interface Member {
@@ -60,7 +60,7 @@ export class Cluster {
 
   /** Starts a node on `storage`, replacing any existing node with that ID. */
   start(id: number, storage: MemoryStorage, config: Partial<Config> = {}): Member {
-    const whole = {
+    const fullConfig = {
       id,
       storage,
       electionTick: 10,
@@ -70,7 +70,7 @@ export class Cluster {
       ...config,
     };
     const members = storage.initialState().confState;
-    const member: Member = { id, storage, node: new RawNode(whole), applied: [], reads: [], members };
+    const member: Member = { id, storage, node: new RawNode(fullConfig), applied: [], reads: [], members };
     this.members.set(id, member);
     return member;
   }
@@ -82,9 +82,9 @@ export class Cluster {
   }
 
   /** Processes one `Ready` and queues its messages. */
-  handle(id: number): Work {
+  handle(id: number): FlatReady {
     const member = this.of(id);
-    const ready = workOf(member.node.ready());
+    const ready = flattenReady(member.node.ready());
     const { storage } = member;
     if (ready.hardState !== undefined) storage.setHardState(ready.hardState);
     if (ready.snapshot !== undefined) storage.applySnapshot(ready.snapshot);
@@ -121,7 +121,7 @@ export class Cluster {
       const messages = this.queue;
       this.queue = [];
       for (const message of messages)
-        if (!this.isLost(message)) this.members.get(message.to)?.node.step(carried(message));
+        if (!this.isLost(message)) this.members.get(message.to)?.node.step(roundTrip(message));
     }
   }
 

@@ -1,11 +1,11 @@
 import * as assert from "uvu/assert";
 import type { ConfState } from "../../../src/raft/core/entry.ts";
 import {
-  changedMembers,
-  checkedMembers,
   decodeConfChange,
   encodeConfChange,
   NO_MEMBERS,
+  nextConfState,
+  normalizeConfState,
 } from "../../../src/raft/core/membership.ts";
 import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
@@ -56,14 +56,15 @@ test("any sequence of changes leaves a valid configuration whose quorums overlap
   for (let round = 0; round < 3_000; round++) {
     let next = state;
     try {
-      next = changedMembers(state, { type: seeded.pick(types), nodeId: seeded.int(1, 6) });
+      next = nextConfState(state, { type: seeded.pick(types), nodeId: seeded.int(1, 6) });
     } catch (error) {
       assert.is((error as { code?: string }).code, "KRON_CONFLICT");
     }
-    assert.equal(checkedMembers(next), next);
+    assert.equal(normalizeConfState(next), next);
     // Majorities of two sets that differ by at most one voter always overlap.
-    const [one, other] = [new Set(state.voters), new Set(next.voters)];
-    const differing = [...one].filter((id) => !other.has(id)).length + [...other].filter((id) => !one.has(id)).length;
+    const [before, after] = [new Set(state.voters), new Set(next.voters)];
+    const differing =
+      [...before].filter((id) => !after.has(id)).length + [...after].filter((id) => !before.has(id)).length;
     assert.ok(differing <= 1, `${state.voters} to ${next.voters}`);
     state = next;
   }

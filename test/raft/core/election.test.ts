@@ -10,7 +10,7 @@ const test = suite("raft elections");
 const three = { voters: [1, 2, 3] };
 
 /** Ticks `ids` through an election timeout without delivering messages. */
-function silence(cluster: Cluster, ...ids: readonly number[]): void {
+function expireElectionTimeout(cluster: Cluster, ...ids: readonly number[]): void {
   for (const id of ids) for (let count = 0; count < 10; count++) cluster.of(id).node.tick();
 }
 
@@ -70,13 +70,13 @@ test("5.2: a follower campaigns and wins after its election timeout", () => {
 
 test("5.2: a node votes once per term, for the first candidate", () => {
   const cluster = new Cluster(three, { preVote: false });
-  const ask = (from: number): void => cluster.of(3).node.step({ type: "MsgVote", from, to: 3, term: 5 });
-  ask(1);
-  ask(2);
-  ask(1);
+  const requestVote = (from: number): void => cluster.of(3).node.step({ type: "MsgVote", from, to: 3, term: 5 });
+  requestVote(1);
+  requestVote(2);
+  requestVote(1);
   cluster.settle();
-  const answers = cluster.take("MsgVoteResp").map(({ to, reject }) => [to, reject]);
-  assert.equal(answers, [
+  const responses = cluster.take("MsgVoteResp").map(({ to, reject }) => [to, reject]);
+  assert.equal(responses, [
     [1, false],
     [2, true],
     [1, false],
@@ -160,7 +160,7 @@ test("bug 5: ignores responses to an earlier pre-vote", () => {
   const cluster = new Cluster(three);
   const { node } = cluster.of(1);
   node.step({ type: "MsgHeartbeat", from: 2, to: 1, term: 4 });
-  silence(cluster, 1);
+  expireElectionTimeout(cluster, 1);
   node.campaign();
   cluster.settle();
   node.step({ type: "MsgPreVoteResp", from: 3, to: 1, term: 4 });
@@ -182,7 +182,7 @@ test("bug 7: a single node elects itself under any settings", () => {
 test("bug 10: a pre-candidate with a stale log doesn't bump any term", () => {
   const cluster = new Cluster({});
   for (const id of [1, 2, 3]) cluster.start(id, storageWith([1, 2, 3], id === 3 ? [1] : [1, 1], 1));
-  silence(cluster, 1, 2);
+  expireElectionTimeout(cluster, 1, 2);
   cluster.of(3).node.campaign();
   cluster.run();
   assert.equal(
@@ -199,8 +199,8 @@ test("bug 11: a pre-vote grant carries the requested term, and a rejection carri
   node.step({ type: "MsgPreVote", from: 3, to: 1, term: 7, index: 1, logTerm: 1 });
   node.step({ type: "MsgPreVote", from: 3, to: 1, term: 4, index: 5, logTerm: 4 });
   cluster.settle();
-  const answers = cluster.queue.map(({ type, term, reject }) => [type, term, reject]);
-  assert.equal(answers, [
+  const responses = cluster.queue.map(({ type, term, reject }) => [type, term, reject]);
+  assert.equal(responses, [
     ["MsgPreVoteResp", 7, false],
     ["MsgPreVoteResp", 6, true],
     ["MsgPreVoteResp", 6, true],

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { isQuorum, reachedByQuorum, type VoteResult, voteResult } from "../../../src/raft/core/group.ts";
+import { isQuorum, quorumValue, type VoteResult, voteResult } from "../../../src/raft/core/group.ts";
 import { suite } from "../../support/suite.ts";
 import { bytes, Cluster } from "./cluster.ts";
 
@@ -20,14 +20,14 @@ for (const [size, majority] of majorities.entries()) {
         `${agreeing} are active`,
       );
       assert.is(
-        reachedByQuorum(voters, (id) => (id <= agreeing ? 7 : 3)),
+        quorumValue(voters, (id) => (id <= agreeing ? 7 : 3)),
         agreeing >= majority ? 7 : 3,
       );
-      for (let refusing = 0; refusing <= size - agreeing; refusing++) {
-        const votes = new Map(idsTo(agreeing + refusing).map((id) => [id, id <= agreeing]));
+      for (let rejecting = 0; rejecting <= size - agreeing; rejecting++) {
+        const votes = new Map(idsTo(agreeing + rejecting).map((id) => [id, id <= agreeing]));
         let expected: VoteResult = agreeing >= majority ? "won" : "pending";
-        if (size - refusing < majority) expected = "lost";
-        assert.is(voteResult(voters, votes), expected, `${agreeing} for, ${refusing} against`);
+        if (size - rejecting < majority) expected = "lost";
+        assert.is(voteResult(voters, votes), expected, `${agreeing} for, ${rejecting} against`);
       }
     }
   });
@@ -47,7 +47,7 @@ test("bug 35: learners don't count toward a quorum", () => {
 
 test("an empty voter set doesn't limit the commit index and wins every vote", () => {
   assert.is(
-    reachedByQuorum([], () => 0),
+    quorumValue([], () => 0),
     Number.POSITIVE_INFINITY,
   );
   assert.is(voteResult([], new Map()), "won");

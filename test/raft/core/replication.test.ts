@@ -6,7 +6,7 @@ import type { Entry } from "../../../src/raft/core/entry.ts";
 import type { RawNode } from "../../../src/raft/core/raw-node.ts";
 import { suite } from "../../support/suite.ts";
 import type { MemoryStorage } from "../memory-storage.ts";
-import { workOf } from "../work.ts";
+import { flattenReady } from "../work.ts";
 import { bytes, Cluster, storageWith, texts } from "./cluster.ts";
 
 const test = suite("raft replication");
@@ -50,17 +50,17 @@ test("bug 18: a single node commits only after persisting the entry", () => {
   cluster.elect(1);
   const { node } = cluster.of(1);
   node.propose(bytes("a"));
-  const first = workOf(node.ready());
+  const first = flattenReady(node.ready());
   assert.equal([texts(first.entries), first.committedEntries.length, node.status().commit], [["a"], 0, 1]);
   cluster.of(1).storage.append(first.entries);
   for (const message of first.own) node.step(message);
-  assert.equal(texts(workOf(node.ready()).committedEntries), ["a"]);
+  assert.equal(texts(flattenReady(node.ready()).committedEntries), ["a"]);
 });
 
 test("bug 19: a follower acknowledges entries in the same Ready that persists them", () => {
   const { node } = new Cluster(three).of(1);
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, entries: [entry(1, 1)], commit: 1 });
-  const ready = workOf(node.ready());
+  const ready = flattenReady(node.ready());
   assert.equal([ready.entries.length, ready.committedEntries.length], [1, 0]);
   assert.equal(
     ready.messages.map(({ type, index }) => [type, index]),
@@ -90,16 +90,16 @@ test("resumes after the applied index on restart, and throws if later entries we
   cluster.of(1).node.propose(["a", "b", "c"].map(bytes));
   cluster.run();
   const { storage, members } = cluster.of(1);
-  const texted = (applied: number): string[] => {
+  const appliedAfterRestart = (applied: number): string[] => {
     cluster.start(1, storage, { applied });
     cluster.run();
     return texts(cluster.of(1).applied);
   };
-  assert.equal([texted(0), texted(3)], [["a", "b", "c"], ["c"]]);
+  assert.equal([appliedAfterRestart(0), appliedAfterRestart(3)], [["a", "b", "c"], ["c"]]);
   storage.createSnapshot(3, members);
   storage.compact(3);
-  assert.equal([texted(0), texted(3)], [["c"], ["c"]]);
-  assert.throws(() => texted(2), /compacted before they were applied/);
+  assert.equal([appliedAfterRestart(0), appliedAfterRestart(3)], [["c"], ["c"]]);
+  assert.throws(() => appliedAfterRestart(2), /compacted before they were applied/);
 });
 
 test("persists a term recovered from the log before responding in it", () => {
@@ -161,16 +161,16 @@ test("bug 32: one rejection skips whole terms in both logs", () => {
   cluster.start(2, storageWith([1, 2], [1, 1, ...long(2, 40), ...long(3, 5)], 5));
   cluster.elect(1);
   assert.equal(termsOf(cluster.of(2).storage), [1, 1, ...long(4, 50), 6]);
-  let refusals = 0;
-  const again = new Cluster({});
-  again.start(1, storageWith([1, 2], [1, 1, ...long(4, 50)], 5));
-  again.start(2, storageWith([1, 2], [1, 1, ...long(2, 40), ...long(3, 5)], 5));
-  again.isLost = ({ type, reject }) => {
-    if (type === "MsgAppResp" && reject) refusals += 1;
+  let rejections = 0;
+  const second = new Cluster({});
+  second.start(1, storageWith([1, 2], [1, 1, ...long(4, 50)], 5));
+  second.start(2, storageWith([1, 2], [1, 1, ...long(2, 40), ...long(3, 5)], 5));
+  second.isLost = ({ type, reject }) => {
+    if (type === "MsgAppResp" && reject) rejections += 1;
     return false;
   };
-  again.elect(1);
-  assert.is(refusals, 1);
+  second.elect(1);
+  assert.is(rejections, 1);
 });
 
 test("bug 32: logs that diverge over 60 terms converge", () => {

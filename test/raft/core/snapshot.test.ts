@@ -5,7 +5,7 @@ import type { Entry, Snapshot } from "../../../src/raft/core/entry.ts";
 import { encodeConfChange, NO_MEMBERS } from "../../../src/raft/core/membership.ts";
 import { NO_BYTES } from "../../../src/raft/core/message.ts";
 import { suite } from "../../support/suite.ts";
-import { workOf } from "../work.ts";
+import { flattenReady } from "../work.ts";
 import { bytes, Cluster, storageWith, texts } from "./cluster.ts";
 
 const test = suite("raft snapshots");
@@ -74,7 +74,7 @@ test("bug 39: a snapshot doesn't overtake a membership change that's being appli
   const change: Entry = { index: 1, term: 1, type: "EntryConfChange", data };
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, entries: [change], commit: 1 });
   cluster.handle(1);
-  const ready = workOf(node.ready());
+  const ready = flattenReady(node.ready());
   assert.is(ready.committedEntries.length, 1);
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 1, snapshot: snapshotOf(9, 1, [2, 3]) });
   assert.equal(node.applyConfChange({ type: "ConfChangeAddNode", nodeId: 4 }).voters, [1, 2, 3, 4]);
@@ -119,7 +119,7 @@ test("bug 44: ignores entries while a snapshot is pending, and keeps the later o
   const { node, storage } = cluster.of(1);
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 1, snapshot: snapshotOf(5, 1) });
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, index: 5, logTerm: 1, entries: [entry(6, 1)], commit: 6 });
-  const ready = workOf(node.ready());
+  const ready = flattenReady(node.ready());
   assert.equal([ready.snapshot?.metadata.index, ready.entries.length, ready.committedEntries.length], [5, 0, 0]);
   assert.equal(
     ready.messages.map(({ index }) => index),

@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import type { Entry } from "../../../src/raft/core/entry.ts";
 import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, type Message } from "../../../src/raft/core/message.ts";
 import { suite } from "../../support/suite.ts";
-import { workOf } from "../work.ts";
+import { flattenReady } from "../work.ts";
 import { bytes, Cluster, texts } from "./cluster.ts";
 
 const test = suite("raft storage writes");
@@ -58,7 +58,7 @@ test("bug 28: an acknowledgment of overwritten entries doesn't count for their r
   // Now acknowledge the second write, which has the same indexes in a later term.
   storage.append(second.entries);
   for (const response of second.responses) if (response.to === 1) node.step(response);
-  assert.equal(texts(workOf(node.ready()).committedEntries), ["1/2", "2/2"]);
+  assert.equal(texts(flattenReady(node.ready()).committedEntries), ["1/2", "2/2"]);
 });
 
 test("bug 28: ignores a stale acknowledgment even when both writes happen in the same term", () => {
@@ -74,7 +74,7 @@ test("bug 28: ignores a stale acknowledgment even when both writes happen in the
   assert.is(node.hasReady(), false);
   cluster.of(1).storage.append(second.entries);
   for (const response of second.responses) if (response.to === 1) node.step(response);
-  assert.equal(texts(workOf(node.ready()).committedEntries), ["1/2"]);
+  assert.equal(texts(flattenReady(node.ready()).committedEntries), ["1/2"]);
 });
 
 test("an append response waits for the disk even when there's nothing new to write", () => {

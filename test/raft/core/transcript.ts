@@ -18,7 +18,7 @@ import type { ConfState, Entry } from "../../../src/raft/core/entry.ts";
 import { type ConfChange, type ConfChangeType, decodeConfChange } from "../../../src/raft/core/membership.ts";
 import type { Message } from "../../../src/raft/core/message.ts";
 import { MemoryStorage } from "../memory-storage.ts";
-import type { Work } from "../work.ts";
+import type { FlatReady } from "../work.ts";
 import { bytes, Cluster } from "./cluster.ts";
 
 /** Runs the commands in `text` and returns the transcript with their current output. */
@@ -56,9 +56,9 @@ class Recorder {
       this.#cluster.queue = this.#cluster.queue.filter(({ from, to }) => from !== id && to !== id);
       return [`  ${before - this.#cluster.queue.length} lost`];
     }
-    if (command === "status") return [`  ${statusText(this.#cluster, id)}`];
+    if (command === "status") return [`  ${formatStatus(this.#cluster, id)}`];
     try {
-      this.#tell(command, id, words.slice(1));
+      this.#execute(command, id, words.slice(1));
     } catch (error) {
       if (!isKronError(error)) throw error;
       return [`  ${error.code}: ${error.message}`];
@@ -66,7 +66,7 @@ class Recorder {
     return this.#work();
   }
 
-  #tell(command: string, id: number, words: readonly string[]): void {
+  #execute(command: string, id: number, words: readonly string[]): void {
     const { node, storage, members, applied } = this.#cluster.of(id);
     if (command === "campaign") node.campaign();
     else if (command === "propose") node.propose(words.map(bytes));
@@ -104,7 +104,7 @@ class Recorder {
   #work(): string[] {
     const lines: string[] = [];
     for (const { id, node } of this.#cluster.members.values()) {
-      while (node.hasReady()) lines.push(...readyText(id, this.#cluster.handle(id)));
+      while (node.hasReady()) lines.push(...formatReady(id, this.#cluster.handle(id)));
     }
     return lines;
   }
@@ -131,33 +131,33 @@ const signs: Readonly<Record<ConfChangeType, string>> = {
 };
 
 function changeOf(word: string): ConfChange {
-  const type = (Object.keys(signs) as ConfChangeType[]).find((one) => word.startsWith(signs[one]));
+  const type = (Object.keys(signs) as ConfChangeType[]).find((candidate) => word.startsWith(signs[candidate]));
   if (type === undefined) throw new Error(`Unknown change ${word}`);
   return { type, nodeId: Number(word.slice(1)) };
 }
 
-function readyText(id: number, ready: Work): string[] {
+function formatReady(id: number, ready: FlatReady): string[] {
   const { softState, hardState, readStates, entries, snapshot, committedEntries, messages } = ready;
   const parts = [
     softState && `${softState.raftState}${softState.lead === 0 ? "" : ` of ${softState.lead}`}`,
     hardState && `term ${hardState.term} vote ${hardState.vote} commit ${hardState.commit}`,
-    snapshot && `snapshot ${snapshot.metadata.index} with ${membersText(snapshot.metadata.confState)}`,
-    entries.length > 0 && `writes ${entries.map(entryText).join(" ")}`,
-    committedEntries.length > 0 && `applies ${committedEntries.map(entryText).join(" ")}`,
+    snapshot && `snapshot ${snapshot.metadata.index} with ${formatMembers(snapshot.metadata.confState)}`,
+    entries.length > 0 && `writes ${entries.map(formatEntry).join(" ")}`,
+    committedEntries.length > 0 && `applies ${committedEntries.map(formatEntry).join(" ")}`,
     ...readStates.map(({ index, requestCtx }) => `reads "${new TextDecoder().decode(requestCtx)}" at ${index}`),
   ].filter((part) => typeof part === "string");
   const head = parts.length > 0 ? [`  ${id}: ${parts.join("; ")}`] : [];
-  return [...head, ...messages.map((message) => `  ${id} → ${message.to} ${messageText(message)}`)];
+  return [...head, ...messages.map((message) => `  ${id} → ${message.to} ${formatMessage(message)}`)];
 }
 
-function messageText(message: Message): string {
+function formatMessage(message: Message): string {
   const { type, term, index, logTerm, entries, commit, reject, rejectHint, snapshot } = message;
   return [
     type,
     `term ${term}`,
     index > 0 && `at ${index}/${logTerm}`,
     commit > 0 && `commit ${commit}`,
-    entries.length > 0 && entries.map(entryText).join(" "),
+    entries.length > 0 && entries.map(formatEntry).join(" "),
     snapshot && `snapshot ${snapshot.metadata.index}/${snapshot.metadata.term}`,
     reject && `refused${type === "MsgAppResp" ? ` hint ${rejectHint}` : ""}`,
   ]
@@ -165,20 +165,20 @@ function messageText(message: Message): string {
     .join(" ");
 }
 
-function entryText({ index, term, type, data }: Entry): string {
+function formatEntry({ index, term, type, data }: Entry): string {
   if (type === "EntryNormal") return `${index}/${term}${data.length > 0 ? ` "${new TextDecoder().decode(data)}"` : ""}`;
   const { type: change, nodeId } = decodeConfChange(data);
   return `${index}/${term} [${signs[change]}${nodeId}]`;
 }
 
-function statusText(cluster: Cluster, id: number): string {
+function formatStatus(cluster: Cluster, id: number): string {
   const { state, term, lead, commit, applied, config, progress } = cluster.of(id).node.status();
   const known = [...progress].map(([member, { match, next, state: phase }]) => `${member}: ${phase} ${match}<${next}`);
-  const head = `${id}: ${state} of ${lead} in term ${term}, commit ${commit}, applied ${applied}, ${membersText(config)}`;
+  const head = `${id}: ${state} of ${lead} in term ${term}, commit ${commit}, applied ${applied}, ${formatMembers(config)}`;
   return [head, ...known].join("; ");
 }
 
-function membersText({ voters, learners }: ConfState): string {
+function formatMembers({ voters, learners }: ConfState): string {
   return Object.entries({ voters, learners })
     .filter(([, ids]) => ids.length > 0)
     .map(([name, ids]) => `${name} ${ids.join(",")}`)

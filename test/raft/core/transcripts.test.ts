@@ -10,10 +10,10 @@ import { repositoryPath } from "../../tooling/source-files.ts";
 import { replay } from "./transcript.ts";
 
 const test = suite("raft transcripts");
-const folder = repositoryPath("test/golden/raft");
+const directory = repositoryPath("test/golden/raft");
 
-for (const name of readdirSync(folder)) {
-  const path = `${folder}/${name}`;
+for (const name of readdirSync(directory)) {
+  const path = `${directory}/${name}`;
   const text = readFileSync(path, "utf8");
   if (process.argv[2] === "write") writeFileSync(path, replay(text));
   test(`reproduces ${name}`, () => assert.fixture(replay(text), text));

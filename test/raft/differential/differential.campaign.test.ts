@@ -9,45 +9,45 @@ import type { RaftState } from "../../../src/raft/core/message.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { bytes, Cluster } from "../core/cluster.ts";
-import { OtherCluster } from "./other-cluster.ts";
-import { loadOtherCore, type OtherCore } from "./other-core.ts";
+import { ReferenceCluster } from "./other-cluster.ts";
+import { loadReferenceCore, type ReferenceCore } from "./other-core.ts";
 
 const test = suite("differential");
-const core = loadOtherCore();
+const core = loadReferenceCore();
 const title = "matches the reference implementation on random histories";
 const rounds = process.env.KRON_SEED === undefined ? Number(process.env.KRON_ROUNDS ?? roundsOf(250)) : 1;
-const stepsMax = 40;
+const maxSteps = 40;
 const otherStates = ["follower", "candidate", "leader", "preCandidate"] as const;
 
 if (core === undefined) test.skip(title, "couldn't download the reference implementation");
 else {
   test(title, () => {
     const first = seedFromEnvironment();
-    for (let seed = first; seed < first + rounds; seed += 1) new Twins(core, new Seeded(seed)).live();
+    for (let seed = first; seed < first + rounds; seed += 1) new ClusterPair(core, new Seeded(seed)).run();
   });
 }
 
 test.run();
 
 /** The same cluster, running on both implementations. */
-class Twins {
+class ClusterPair {
   readonly #seeded: Seeded;
   readonly #ids: readonly number[];
   readonly #ours: Cluster;
-  readonly #theirs: OtherCluster;
-  readonly #told: string[] = [];
+  readonly #theirs: ReferenceCluster;
+  readonly #actions: string[] = [];
 
-  constructor(other: OtherCore, seeded: Seeded) {
+  constructor(other: ReferenceCore, seeded: Seeded) {
     this.#seeded = seeded;
     this.#ids = seeded.pick([[1], [1, 2], [1, 2, 3], [1, 2, 3], [1, 2, 3, 4, 5]]);
     const preVote = seeded.chance(0.5);
     this.#ours = new Cluster({ voters: this.#ids }, { electionTick: 1_000, preVote, checkQuorum: false });
-    this.#theirs = new OtherCluster(other, this.#ids, preVote);
-    this.#told.push(`${this.#ids.length} nodes, preVote ${preVote}`);
+    this.#theirs = new ReferenceCluster(other, this.#ids, preVote);
+    this.#actions.push(`${this.#ids.length} nodes, preVote ${preVote}`);
   }
 
-  live(): void {
-    const steps = this.#seeded.int(5, stepsMax);
+  run(): void {
+    const steps = this.#seeded.int(5, maxSteps);
     for (let step = 0; step < steps; step += 1) {
       this.#act();
       this.#ours.run();
@@ -72,7 +72,7 @@ class Twins {
       "transfer",
     ]);
     const to = this.#seeded.pick(this.#ids);
-    this.#told.push(`${act} ${id}${act === "transfer" ? ` to ${to}` : ""}`);
+    this.#actions.push(`${act} ${id}${act === "transfer" ? ` to ${to}` : ""}`);
     switch (act) {
       case "campaign":
         ours.campaign();
@@ -108,7 +108,7 @@ class Twins {
     const { node } = this.#ours.of(id);
     // On a follower, the reference implementation forwards a proposal, while ours rejects it.
     if (node.status().state !== "leader") return;
-    const text = `e${this.#told.length}`;
+    const text = `e${this.#actions.length}`;
     try {
       node.propose(bytes(text));
     } catch (error) {
@@ -122,7 +122,7 @@ class Twins {
     for (const from of this.#ids) {
       for (const to of this.#ids) if (this.#seeded.chance(0.3)) links.add(`${from} ${to}`);
     }
-    this.#told.push(`  of ${[...links].join(", ")}`);
+    this.#actions.push(`  of ${[...links].join(", ")}`);
     this.#ours.isLost = ({ from, to }) => links.has(`${from} ${to}`);
     this.#theirs.isLost = (from, to) => links.has(`${from} ${to}`);
   }
@@ -130,18 +130,20 @@ class Twins {
   #compare(): void {
     const ours = this.#ids.map((id) => this.#ourView(id)).join("\n");
     const theirs = this.#ids.map((id) => this.#theirView(id)).join("\n");
-    if (ours !== theirs) assert.is(ours, theirs, this.#story());
+    if (ours !== theirs) assert.is(ours, theirs, this.#formatHistory());
     for (const id of this.#ids) {
       // Ours also learns the commit index from vote requests. The etcd version that the reference was ported from doesn't.
       const { committed } = this.#theirs.of(id).node.raft.raftLog;
       const { commit } = this.#ours.of(id).node.status();
       if (commit < committed)
-        assert.unreachable(`Node ${id} has commit index ${commit}, expected at least ${committed}; ${this.#story()}`);
+        assert.unreachable(
+          `Node ${id} has commit index ${commit}, expected at least ${committed}; ${this.#formatHistory()}`,
+        );
     }
   }
 
-  #story(): string {
-    return `KRON_SEED=${this.#seeded.seed}: ${this.#told.join("; ")}`;
+  #formatHistory(): string {
+    return `KRON_SEED=${this.#seeded.seed}: ${this.#actions.join("; ")}`;
   }
 
   #ourView(id: number): string {
@@ -150,7 +152,7 @@ class Twins {
     const last = storage.lastIndex();
     const entries = last === 0 ? [] : storage.entries(1, last + 1, Number.POSITIVE_INFINITY);
     const log = entries.map((entry) => `${entry.term}:${new TextDecoder().decode(entry.data)}`);
-    return viewOf({ id, term, vote, lead, state, log });
+    return formatView({ id, term, vote, lead, state, log });
   }
 
   #theirView(id: number): string {
@@ -158,7 +160,7 @@ class Twins {
     const { term, vote, lead, state } = node.raft;
     const log = storage.ents.slice(1).map((entry) => `${entry.term}:${entry.data ?? ""}`);
     const [voted, leads] = [Number(vote), Number(lead)];
-    return viewOf({ id, term, vote: voted, lead: leads, state: otherStates[state], log });
+    return formatView({ id, term, vote: voted, lead: leads, state: otherStates[state], log });
   }
 }
 
@@ -171,6 +173,6 @@ interface View {
   readonly log: readonly string[];
 }
 
-function viewOf({ id, term, vote, lead, state, log }: View): string {
+function formatView({ id, term, vote, lead, state, log }: View): string {
   return `${id}: ${state} in term ${term}, voted ${vote}, led by ${lead}, log ${log.join(" ")}`;
 }

@@ -1,24 +1,24 @@
 /** Drives the reference implementation the way `Cluster` drives ours, with the same order of work and messages. */
 
-import type { OtherCore, OtherMessage, OtherNode, OtherStorage } from "./other-core.ts";
+import type { ReferenceCore, ReferenceMessage, ReferenceNode, ReferenceStorage } from "./other-core.ts";
 
 interface Member {
-  readonly storage: OtherStorage;
-  readonly node: OtherNode;
+  readonly storage: ReferenceStorage;
+  readonly node: ReferenceNode;
 }
 
 /** After this many delivery rounds, we assume that the exchange will never end. */
-const roundsMax = 10_000;
+const maxRounds = 10_000;
 
 /** A set of nodes and the messages in flight between them. */
-export class OtherCluster {
-  readonly #core: OtherCore;
+export class ReferenceCluster {
+  readonly #core: ReferenceCore;
   readonly #hasPreVote: boolean;
   readonly #members = new Map<string, Member>();
-  #queue: OtherMessage[] = [];
+  #queue: ReferenceMessage[] = [];
   isLost: (from: number, to: number) => boolean = () => false;
 
-  constructor(core: OtherCore, ids: readonly number[], hasPreVote: boolean) {
+  constructor(core: ReferenceCore, ids: readonly number[], hasPreVote: boolean) {
     this.#core = core;
     this.#hasPreVote = hasPreVote;
     const voters = ids.map(String);
@@ -44,7 +44,7 @@ export class OtherCluster {
   run(): void {
     this.#settle();
     for (let round = 0; this.#queue.length > 0; round += 1) {
-      if (round === roundsMax) throw new Error("The reference implementation never stopped sending messages");
+      if (round === maxRounds) throw new Error("The reference implementation never stopped sending messages");
       const messages = this.#queue;
       this.#queue = [];
       for (const message of messages) {
@@ -54,7 +54,7 @@ export class OtherCluster {
     }
   }
 
-  #start(id: string, storage: OtherStorage): void {
+  #start(id: string, storage: ReferenceStorage): void {
     const { RawNode, RaftConfig } = this.#core;
     const config = new RaftConfig({
       id,

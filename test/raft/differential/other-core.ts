@@ -13,39 +13,39 @@ import { dirname, join } from "node:path";
 const packageName = "@coaty/consensus.raft@1.0.0";
 
 /** The fields of an entry that we compare. */
-export interface OtherEntry {
+export interface ReferenceEntry {
   readonly term: number;
   readonly index: number;
   readonly data: string | null;
 }
 
 /** A message. We only need its routing fields. */
-export interface OtherMessage {
+export interface ReferenceMessage {
   readonly from: string;
   readonly to: string;
 }
 
 /** The reference implementation's storage. */
-export interface OtherStorage {
-  ents: readonly OtherEntry[];
+export interface ReferenceStorage {
+  ents: readonly ReferenceEntry[];
   readonly snapshot: { metadata: { confState: { voters: readonly string[] } } };
-  Append(entries: readonly OtherEntry[]): void;
-  SetHardState(state: OtherHardState): void;
+  Append(entries: readonly ReferenceEntry[]): void;
+  SetHardState(state: ReferenceHardState): void;
 }
 
-interface OtherHardState {
+interface ReferenceHardState {
   isEmptyHardState(): boolean;
 }
 
-interface OtherReady {
-  readonly hardState: OtherHardState;
-  readonly entries: readonly OtherEntry[];
-  readonly messages: readonly OtherMessage[];
-  readonly committedEntries: readonly OtherEntry[];
+interface ReferenceReady {
+  readonly hardState: ReferenceHardState;
+  readonly entries: readonly ReferenceEntry[];
+  readonly messages: readonly ReferenceMessage[];
+  readonly committedEntries: readonly ReferenceEntry[];
 }
 
 /** The parts of a node that we use. */
-export interface OtherNode {
+export interface ReferenceNode {
   readonly raft: {
     readonly term: number;
     readonly vote: string;
@@ -57,33 +57,33 @@ export interface OtherNode {
   propose(data: string): unknown;
   tick(): void;
   transferLeader(id: string): void;
-  step(message: OtherMessage): unknown;
+  step(message: ReferenceMessage): unknown;
   hasReady(): boolean;
-  ready(): OtherReady;
-  advance(ready: OtherReady): void;
+  ready(): ReferenceReady;
+  advance(ready: ReferenceReady): void;
 }
 
 /** The exports that we use. */
-export interface OtherCore {
-  readonly RawNode: { NewRawNode(config: object): OtherNode };
+export interface ReferenceCore {
+  readonly RawNode: { NewRawNode(config: object): ReferenceNode };
   readonly RaftConfig: new (fields: object) => object;
-  readonly MemoryStorage: { NewMemoryStorage(): OtherStorage };
+  readonly MemoryStorage: { NewMemoryStorage(): ReferenceStorage };
 }
 
 /** Downloads the package and loads its core. Returns undefined if the download fails. */
-export function loadOtherCore(): OtherCore | undefined {
-  const folder = mkdtempSync(join(tmpdir(), "kron-other-core-"));
+export function loadReferenceCore(): ReferenceCore | undefined {
+  const directory = mkdtempSync(join(tmpdir(), "kron-other-core-"));
   try {
-    return unpack(folder) ? load(join(folder, "package")) : undefined;
+    return unpack(directory) ? load(join(directory, "package")) : undefined;
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 
-function unpack(folder: string): boolean {
+function unpack(directory: string): boolean {
   const run = (program: string, ...args: string[]): string =>
     execFileSync(program, args, {
-      cwd: folder,
+      cwd: directory,
       encoding: "utf8",
       stdio: ["ignore", "pipe", "ignore"],
       timeout: 60_000,
@@ -96,7 +96,7 @@ function unpack(folder: string): boolean {
   }
 }
 
-function load(root: string): OtherCore {
+function load(root: string): ReferenceCore {
   const put = (path: string, text: string): void => {
     mkdirSync(dirname(join(root, path)), { recursive: true });
     writeFileSync(join(root, path), text);

@@ -19,24 +19,24 @@ test("a leader limits the bytes in flight to a lagging follower", async () => {
     missed.push(...entries);
     await rig.run(20);
   }
-  const underWay: { readonly last: number; readonly bytes: number }[] = [];
-  let most = 0;
+  const inFlight: { readonly last: number; readonly bytes: number }[] = [];
+  let peakBytes = 0;
   rig.filter = ({ type, from, to, index, entries }) => {
     if (type === "MsgApp" && to === 3 && entries.length > 0) {
       const bytes = entries.reduce((sum, entry) => sum + entryBytes(entry), 0);
-      underWay.push({ last: index + entries.length, bytes });
-      most = Math.max(
-        most,
-        underWay.reduce((sum, message) => sum + message.bytes, 0),
+      inFlight.push({ last: index + entries.length, bytes });
+      peakBytes = Math.max(
+        peakBytes,
+        inFlight.reduce((sum, message) => sum + message.bytes, 0),
       );
     } else if (type === "MsgAppResp" && from === 3) {
-      while (underWay[0] !== undefined && underWay[0].last <= index) underWay.shift();
+      while (inFlight[0] !== undefined && inFlight[0].last <= index) inFlight.shift();
     }
     return true;
   };
   rig.isolate(3, false);
-  await rig.agree(...missed);
-  ok(most > mebi / 8 && most <= mebi, `${most} bytes were in flight at once`);
+  await rig.expectAgreement(...missed);
+  ok(peakBytes > mebi / 8 && peakBytes <= mebi, `${peakBytes} bytes were in flight at once`);
 });
 
 test.run();

@@ -12,7 +12,7 @@ import { ClusterRig } from "./rig.ts";
 const test = suite("cluster, chaos");
 const seeds = 6;
 
-async function disturb(rig: ClusterRig, seeded: Seeded): Promise<void> {
+async function injectFault(rig: ClusterRig, seeded: Seeded): Promise<void> {
   const node = rig.node(seeded.int(1, rig.nodes.length));
   switch (seeded.int(0, 4)) {
     case 0:
@@ -41,7 +41,7 @@ test("never loses or changes committed entries under random faults", async () =>
     rig.filter = () => !seeded.chance(0.02);
     const proposed: Entry[] = [];
     for (let round = 0; round < 25; round += 1) {
-      await disturb(rig, seeded);
+      await injectFault(rig, seeded);
       if (rig.hasLeader) proposed.push(...rig.propose(seeded.int(1, 20)));
       await rig.run(seeded.int(0, 60) * 20);
     }
@@ -52,8 +52,8 @@ test("never loses or changes committed entries under random faults", async () =>
     rig.cuts.clear();
     rig.filter = () => true;
     for (const node of rig.nodes) if (!node.isUp) await node.start();
-    await rig.agree(...acknowledged);
-    await rig.agree(...rig.propose(5));
+    await rig.expectAgreement(...acknowledged);
+    await rig.expectAgreement(...rig.propose(5));
     ok(acknowledged.length > 20, `seed ${seed}: ${acknowledged.length} acknowledged`);
   }
 });

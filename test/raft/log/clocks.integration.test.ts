@@ -11,29 +11,29 @@ test("a leader whose clock jumps transfers leadership within a second", async ()
   for (const offMs of [60_000, -60_000]) {
     const rig = await ClusterRig.of(3);
     const before = rig.propose(5);
-    await rig.agree(...before);
-    rig.node(1).clock.offMs = offMs;
+    await rig.expectAgreement(...before);
+    rig.node(1).clock.offsetMs = offMs;
     await rig.until(() => rig.hasLeader && rig.leader.id !== 1, "another node leads", 1_000);
     const after = rig.propose(5);
-    await rig.agree(...before, ...after);
+    await rig.expectAgreement(...before, ...after);
   }
 });
 
 test("a node with a skewed clock never acts as leader, even if a transfer elects it", async () => {
   const rig = await ClusterRig.of(3);
   const wrong = rig.node(3);
-  wrong.clock.offMs = 3_600_000;
+  wrong.clock.offsetMs = 3_600_000;
   await rig.run(1_000);
-  ok(rig.leader.log.node.peers.isClockOff(3));
-  is(rig.leader.log.node.heir, 2);
+  ok(rig.leader.log.node.peers.isClockSkewed(3));
+  is(rig.leader.log.node.bestTransferee, 2);
   const { term } = rig.leader.log.node.status();
   rig.leader.log.node.transferLeader(3);
   await rig.until(() => wrong.log.node.status().term > term, "node 3 starts a new term", 1_000);
   await rig.until(() => rig.hasLeader, "another node leads", 5_000);
-  await rig.agree(...rig.propose(3));
+  await rig.expectAgreement(...rig.propose(3));
   equal(wrong.roles.includes("leads"), false);
 
-  wrong.clock.offMs = 0;
+  wrong.clock.offsetMs = 0;
   await rig.run(1_000);
   rig.leader.log.node.transferLeader(3);
   await rig.until(() => rig.hasLeader && rig.leader.id === 3, "node 3 leads once its clock is fixed", 2_000);
@@ -41,7 +41,7 @@ test("a node with a skewed clock never acts as leader, even if a transfer elects
 
 test("the only remaining voter leads even with a skewed clock", async () => {
   const rig = await ClusterRig.of(3);
-  rig.node(3).clock.offMs = 60_000;
+  rig.node(3).clock.offsetMs = 60_000;
   await rig.run(1_000);
   for (const id of [2, 1]) {
     const leader = rig.leader;
@@ -59,7 +59,7 @@ async function powerCycle(rig: ClusterRig, offsetsMs: ReadonlyMap<number, number
   for (const [id, offMs] of offsetsMs) {
     const node = rig.node(id);
     node.roles.length = 0;
-    node.clock.offMs = offMs;
+    node.clock.offsetMs = offMs;
     await node.start();
   }
 }
@@ -73,7 +73,7 @@ test("a node that boots with a wrong clock never leads, even if it wins the elec
   for (const size of [3, 5]) {
     const rig = await ClusterRig.of(size);
     // The commit index reaches the disk with the next write. Until then, a restarted node doesn't know the last member.
-    await rig.agree(...rig.propose(1));
+    await rig.expectAgreement(...rig.propose(1));
     for (let boot = 0; boot < 12; boot++) {
       const wrong = rig.node(random.int(1, size));
       const offMs = random.pick([aheadMs, behindMs]);
@@ -88,7 +88,7 @@ test("a node that boots with a wrong clock never leads, even if it wins the elec
         return hasWon || rig.clock.monotonicMs() >= fairFromMs || type !== "MsgPreVote" || from === wrong.id;
       };
       await rig.until(() => rig.hasLeader, "a node leads");
-      await rig.agree(...rig.propose(2));
+      await rig.expectAgreement(...rig.propose(2));
       is(wrong.roles.includes("leads"), false, `${size} nodes, boot ${boot}`);
       if (hasWon) wrongWins += 1;
     }

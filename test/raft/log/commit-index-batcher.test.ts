@@ -1,7 +1,7 @@
 /** Tests how a leader batches commit index updates when it has no entries to send them with. */
 
 import { equal, is, ok } from "uvu/assert";
-import { type Message, messageOf } from "../../../src/raft/core/message.ts";
+import { createMessage, type Message } from "../../../src/raft/core/message.ts";
 import { CommitIndexBatcher, commitIndexDelayMs } from "../../../src/raft/log/commit-index-batcher.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
@@ -10,7 +10,7 @@ const test = suite("commit index batcher");
 const entries = [{ term: 1, index: 8, type: "EntryNormal", data: new Uint8Array(1) }] as const;
 
 function append(to: number, commit: number, isEmpty = true): Message {
-  return messageOf({ type: "MsgApp", from: 1, to, term: 1, commit, entries: isEmpty ? [] : entries });
+  return createMessage({ type: "MsgApp", from: 1, to, term: 1, commit, entries: isEmpty ? [] : entries });
 }
 
 test("delays empty appends and sends only the latest to each node", async () => {
@@ -36,7 +36,7 @@ test("drops a deferred update when entries follow, and never delays other messag
   const batcher = new CommitIndexBatcher(clock, (messages) => sent.push(...messages));
   ok(batcher.defer(append(2, 5)));
   ok(!batcher.defer(append(2, 5, false)));
-  ok(!batcher.defer(messageOf({ type: "MsgHeartbeat", from: 1, to: 2, term: 1 })));
+  ok(!batcher.defer(createMessage({ type: "MsgHeartbeat", from: 1, to: 2, term: 1 })));
   await clock.advance(100);
   equal(sent, []);
   ok(batcher.defer(append(3, 6)));

@@ -2,8 +2,8 @@
 
 import { equal } from "uvu/assert";
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../../../src/ports.ts";
-import { type MessageFields, messageOf } from "../../../src/raft/core/message.ts";
-import { genesis } from "../../../src/raft/log/members.ts";
+import { createMessage, type MessageFields } from "../../../src/raft/core/message.ts";
+import { initialMembers } from "../../../src/raft/log/members.ts";
 import { ClusterNode, timings } from "../../../src/raft/log/node.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
@@ -16,7 +16,7 @@ test("bug 27: writes for a new term or entry, but not for the commit index alone
     state: { term: 0, vote: 0, commit: 0 },
     firstIndex: 1,
     membershipChanges: [],
-    isRefused: false,
+    isDiskFull: false,
     get lastIndex() {
       return writes.flatMap(([, entries]) => entries).length;
     },
@@ -34,7 +34,7 @@ test("bug 27: writes for a new term or entry, but not for the commit index alone
     clock: new VirtualClock(),
     random: () => 0,
     timing: timings.standard,
-    members: { ...genesis, confState: { ...genesis.confState, voters: [1, 2, 3] } },
+    members: { ...initialMembers, confState: { ...initialMembers.confState, voters: [1, 2, 3] } },
     send: ignore,
     listener: { appended: ignore, committed: ignore, leading: ignore, following: ignore, replaced: ignore },
     snapshot: () => undefined,
@@ -42,7 +42,7 @@ test("bug 27: writes for a new term or entry, but not for the commit index alone
   });
   const writtenFor = (fields: MessageFields): number => {
     const before = writes.length;
-    node.receive([messageOf({ from: 1, to: 2, term: 1, ...fields })]);
+    node.receive([createMessage({ from: 1, to: 2, term: 1, ...fields })]);
     return writes.length - before;
   };
   const entries = [{ index: 1, term: 1, type: "EntryNormal", data: new Uint8Array(1) }] as const;

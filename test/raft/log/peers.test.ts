@@ -2,8 +2,8 @@
 
 import * as assert from "uvu/assert";
 import type { Clock } from "../../../src/ports.ts";
-import { type Message, messageOf } from "../../../src/raft/core/message.ts";
-import { clockOffMsMax, clocksOff, Peers } from "../../../src/raft/log/peers.ts";
+import { createMessage, type Message } from "../../../src/raft/core/message.ts";
+import { findSkewedClocks, maxClockSkewMs, Peers } from "../../../src/raft/log/peers.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("peers");
@@ -18,56 +18,58 @@ function clockOff(byMs: number): Clock {
 }
 
 /** Simulates a heartbeat round trip between `leader` and node 2. */
-function beat(leader: Peers, follower: Peers, round: number, wayMs: number, backMs: number): void {
-  const beats = leader.leaving([messageOf({ type: "MsgHeartbeat", term: 5, from: 1, to: 2, index: round })]);
-  realMs += wayMs;
-  follower.heard(beats);
-  const answers: readonly Message[] = follower.leaving([
-    messageOf({ type: "MsgHeartbeatResp", term: 5, from: 2, to: 1, index: round }),
+function beat(leader: Peers, follower: Peers, round: number, outboundMs: number, returnMs: number): void {
+  const beats = leader.prepareOutgoing([
+    createMessage({ type: "MsgHeartbeat", term: 5, from: 1, to: 2, index: round }),
   ]);
-  realMs += backMs;
-  leader.heard(answers);
+  realMs += outboundMs;
+  follower.onReceived(beats);
+  const responses: readonly Message[] = follower.prepareOutgoing([
+    createMessage({ type: "MsgHeartbeatResp", term: 5, from: 2, to: 1, index: round }),
+  ]);
+  realMs += returnMs;
+  leader.onReceived(responses);
 }
 
-test("clockOf() is accurate within its error bound, even with asymmetric latency", () => {
-  for (const [wayMs, backMs] of [
+test("clockOffsetOf() is accurate within its error bound, even with asymmetric latency", () => {
+  for (const [outboundMs, returnMs] of [
     [0, 0],
     [1, 1],
     [40, 0],
     [0, 40],
   ] as const) {
     const leader = new Peers(clockOff(0));
-    beat(leader, new Peers(clockOff(-7_000)), 1, wayMs, backMs);
-    const { offsetMs = 0, errorMs = 0 } = leader.clockOf(2) ?? {};
+    beat(leader, new Peers(clockOff(-7_000)), 1, outboundMs, returnMs);
+    const { offsetMs = 0, errorMs = 0 } = leader.clockOffsetOf(2) ?? {};
     assert.ok(Math.abs(offsetMs + 7_000) <= errorMs, `${offsetMs} ± ${errorMs}`);
-    assert.is(errorMs, (wayMs + backMs) / 2 + 1);
+    assert.is(errorMs, (outboundMs + returnMs) / 2 + 1);
   }
 });
 
-test("clockOf() prefers the most precise sample until it expires or the clock steps", () => {
+test("clockOffsetOf() prefers the most precise sample until it expires or the clock steps", () => {
   const leader = new Peers(clockOff(0));
   beat(leader, new Peers(clockOff(100)), 1, 0, 0);
   beat(leader, new Peers(clockOff(100)), 2, 50, 0);
-  assert.equal([leader.clockOf(2)?.offsetMs, leader.clockOf(2)?.errorMs], [100, 1]);
+  assert.equal([leader.clockOffsetOf(2)?.offsetMs, leader.clockOffsetOf(2)?.errorMs], [100, 1]);
   realMs += 10_001;
   beat(leader, new Peers(clockOff(110)), 3, 10, 10);
-  assert.equal([leader.clockOf(2)?.offsetMs, leader.clockOf(2)?.errorMs], [110, 11]);
+  assert.equal([leader.clockOffsetOf(2)?.offsetMs, leader.clockOffsetOf(2)?.errorMs], [110, 11]);
   beat(leader, new Peers(clockOff(9_000)), 4, 20, 20);
-  assert.is(leader.clockOf(2)?.offsetMs, 9_000);
+  assert.is(leader.clockOffsetOf(2)?.offsetMs, 9_000);
 });
 
 test("ignores clock samples from another term or an unknown round", () => {
   const leader = new Peers(clockOff(0));
-  leader.leaving([messageOf({ type: "MsgHeartbeat", term: 5, to: 2, index: 1 })]);
-  leader.heard([messageOf({ type: "MsgHeartbeatResp", term: 4, from: 2, index: 1, rejectHint: 1 })]);
-  leader.heard([messageOf({ type: "MsgHeartbeatResp", term: 5, from: 2, index: 9, rejectHint: 1 })]);
-  assert.is(leader.clockOf(2), undefined);
+  leader.prepareOutgoing([createMessage({ type: "MsgHeartbeat", term: 5, to: 2, index: 1 })]);
+  leader.onReceived([createMessage({ type: "MsgHeartbeatResp", term: 4, from: 2, index: 1, rejectHint: 1 })]);
+  leader.onReceived([createMessage({ type: "MsgHeartbeatResp", term: 5, from: 2, index: 9, rejectHint: 1 })]);
+  assert.is(leader.clockOffsetOf(2), undefined);
 });
 
-test("clocksOff() compares against the median clock, or the earlier of two", () => {
-  const far = clockOffMsMax + 2;
+test("findSkewedClocks() compares against the median clock, or the earlier of two", () => {
+  const far = maxClockSkewMs + 2;
   const off = (...offsets: readonly number[]): readonly number[] | undefined => {
-    const found = clocksOff(new Map(offsets.map((offsetMs, id) => [id, { offsetMs, errorMs: 1 }])), -10 * far);
+    const found = findSkewedClocks(new Map(offsets.map((offsetMs, id) => [id, { offsetMs, errorMs: 1 }])), -10 * far);
     return found && [...found];
   };
   assert.is(off(0), undefined);
@@ -81,24 +83,24 @@ test("clocksOff() compares against the median clock, or the earlier of two", () 
   assert.equal(off(0, 9 * far, -far, 1, 2), [1, 2]);
 });
 
-test("isHeard() is true until the timeout passes", () => {
+test("hasHeardFrom() is true until the timeout passes", () => {
   const node = new Peers(clockOff(0));
-  assert.not.ok(node.isHeard(2, 1_000));
-  node.heard([messageOf({ type: "MsgApp", from: 2 })]);
+  assert.not.ok(node.hasHeardFrom(2, 1_000));
+  node.onReceived([createMessage({ type: "MsgApp", from: 2 })]);
   realMs += 1_000;
-  assert.ok(node.isHeard(2, 1_000));
+  assert.ok(node.hasHeardFrom(2, 1_000));
   realMs += 1;
-  assert.not.ok(node.isHeard(2, 1_000));
+  assert.not.ok(node.hasHeardFrom(2, 1_000));
 });
 
-test("hasAnswered() ignores responses to earlier heartbeats", () => {
+test("hasRespondedSince() ignores responses to earlier heartbeats", () => {
   const leader = new Peers(clockOff(0));
   const sinceMs = realMs + 1;
   beat(leader, new Peers(clockOff(0)), 1, 2, 2);
-  assert.ok(leader.isHeard(2, 0));
-  assert.not.ok(leader.hasAnswered(2, sinceMs));
+  assert.ok(leader.hasHeardFrom(2, 0));
+  assert.not.ok(leader.hasRespondedSince(2, sinceMs));
   beat(leader, new Peers(clockOff(0)), 2, 0, 0);
-  assert.ok(leader.hasAnswered(2, sinceMs));
+  assert.ok(leader.hasRespondedSince(2, sinceMs));
 });
 
 test.run();

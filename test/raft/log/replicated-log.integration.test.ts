@@ -25,7 +25,7 @@ test("a single node leads immediately and commits the same objects that were pro
 test("replicates entries in order, and rejects proposals on a follower", async () => {
   const rig = await ClusterRig.of(3);
   const entries = rig.propose(50);
-  await rig.agree(...entries);
+  await rig.expectAgreement(...entries);
   throws(() => rig.propose(1, rig.node(2)), { code: "KRON_NOT_LEADER", details: { leaderId: 1, leaderHttp: "" } });
 });
 
@@ -39,12 +39,12 @@ test("reports an undecodable committed entry as journal corruption", async () =>
 test("fails over within two election timeouts without losing committed entries", async () => {
   const rig = await ClusterRig.of(3);
   const before = rig.propose(10);
-  await rig.agree(...before);
+  await rig.expectAgreement(...before);
   rig.node(1).crash();
   await rig.until(() => rig.hasLeader, "a new leader", 2_500);
   const after = rig.propose(10);
   await rig.node(1).start();
-  await rig.agree(...before, ...after);
+  await rig.expectAgreement(...before, ...after);
 });
 
 test("fails over within 5 s on the edge profile, whenever the leader dies", async () => {
@@ -55,7 +55,7 @@ test("fails over within 5 s on the edge profile, whenever the leader dies", asyn
     leader.crash();
     await rig.until(() => rig.hasLeader, "a new leader", 5_000);
     await leader.start();
-    await rig.agree(...rig.propose());
+    await rig.expectAgreement(...rig.propose());
   }
 });
 
@@ -67,7 +67,7 @@ test("a node that's shutting down never acts as leader, even if a transfer elect
   rig.leader.log.node.transferLeader(3);
   await rig.until(() => leaving.log.node.status().term > term, "node 3 starts a new term", 1_000);
   await rig.until(() => rig.hasLeader, "another node leads", 2_000);
-  await rig.agree(...rig.propose(3));
+  await rig.expectAgreement(...rig.propose(3));
   equal(leaving.roles.includes("leads"), false);
 });
 
@@ -75,11 +75,11 @@ test("fails over without an election timeout when the leader's process is known 
   for (const size of [3, 5]) {
     const rig = await ClusterRig.of(size);
     const before = rig.propose(10);
-    await rig.agree(...before);
+    await rig.expectAgreement(...before);
     rig.node(1).crash();
     for (const { log } of rig.nodes.slice(1)) log.node.reportGone(1);
     await rig.until(() => rig.hasLeader, "a new leader", 400);
-    await rig.agree(...before);
+    await rig.expectAgreement(...before);
   }
 });
 
@@ -97,14 +97,14 @@ test("a follower whose timeouts fire late still campaigns at the normal rate", a
   follower.clock.lateMs = 60;
   rig.node(1).crash();
   rig.node(3).crash();
-  let questions = 0;
+  let preVotes = 0;
   rig.filter = ({ type, to }) => {
-    if (type === "MsgPreVote" && to === 1) questions += 1;
+    if (type === "MsgPreVote" && to === 1) preVotes += 1;
     return true;
   };
   await rig.run(60_000);
   // One election every 1.0 to 1.9 s.
-  ok(questions > 60 / 1.9, `${questions} elections in a minute`);
+  ok(preVotes > 60 / 1.9, `${preVotes} elections in a minute`);
 });
 
 test("a partitioned leader reports unknown outcomes, and discards the lost entries when it rejoins", async () => {
@@ -114,12 +114,12 @@ test("a partitioned leader reports unknown outcomes, and discards the lost entri
   await rig.until(() => rig.node(1).roles.at(-1) === "follows nobody", "it steps down");
   await rig.run(6_000);
   equal(
-    rig.node(1).refusals.map(({ code }) => code),
+    rig.node(1).rejections.map(({ code }) => code),
     ["KRON_OUTCOME_UNKNOWN"],
   );
-  const kept = rig.propose(2);
+  const committed = rig.propose(2);
   rig.isolate(1, false);
-  await rig.agree(...kept);
+  await rig.expectAgreement(...committed);
   ok(lost.every((entry) => !rig.node(1).acknowledgedEntries.has(entry)));
   is(rig.node(1).log.pendingCount, 0);
 });
@@ -129,11 +129,11 @@ test("a leader that rejoins in time learns that its entries were overwritten", a
   rig.isolate(1);
   rig.propose(3, rig.node(1));
   await rig.until(() => rig.nodes.some(({ id, log }) => id !== 1 && log.node.isLeading), "a new leader");
-  const kept = rig.propose(5);
+  const committed = rig.propose(5);
   rig.isolate(1, false);
-  await rig.agree(...kept);
+  await rig.expectAgreement(...committed);
   equal(
-    rig.node(1).refusals.map(({ code }) => code),
+    rig.node(1).rejections.map(({ code }) => code),
     ["KRON_NOT_LEADER"],
   );
 });
@@ -141,7 +141,7 @@ test("a leader that rejoins in time learns that its entries were overwritten", a
 test("transfers leadership without an election timeout, and has no leader in the meantime", async () => {
   const rig = await ClusterRig.of(3);
   const entries = rig.propose(5);
-  await rig.agree(...entries);
+  await rig.expectAgreement(...entries);
   rig.node(1).log.node.transferLeader(3);
   throws(() => rig.propose(), { message: "There is no leader" });
   await rig.until(() => rig.hasLeader, "node 3 leads", 200);
@@ -155,7 +155,7 @@ test("resumes leading after a failed transfer", async () => {
   await rig.until(() => rig.hasLeader, "a node leads", 2_000);
   equal([rig.leader.id, rig.node(1).roles.slice(-2)], [1, ["follows nobody", "leads"]]);
   rig.isolate(3, false);
-  await rig.agree(...rig.propose());
+  await rig.expectAgreement(...rig.propose());
 });
 
 test("readIndex() on a follower waits for earlier commits, and rejects at its deadline", async () => {
@@ -186,12 +186,12 @@ test("a leader with a full disk rejects proposals and fails over", async () => {
   await rig.run(60);
   rig.propose(1, node);
   await rig.run(60);
-  ok(node.refusals.some(({ code }) => code === "KRON_DISK_FULL"));
+  ok(node.rejections.some(({ code }) => code === "KRON_DISK_FULL"));
   await rig.until(() => rig.hasLeader && rig.leader.id !== 1, "another node leads", 1_000);
   const entries = rig.propose(3);
   await rig.run(500);
   node.disk.failIf = undefined;
-  await rig.agree(...entries);
+  await rig.expectAgreement(...entries);
 });
 
 test("elects a leader even when persisting a vote takes longer than an election timeout", async () => {
@@ -214,23 +214,23 @@ test("slow disks delay an election only by the time spent syncing", async () => 
 
 test("a leader that resumes after a long suspension steps down before doing anything else", async () => {
   const rig = await ClusterRig.of(3);
-  const frozen = rig.node(1);
-  frozen.clock.freeze();
+  const suspended = rig.node(1);
+  suspended.clock.suspend();
   rig.isolate(1);
   await rig.until(() => rig.nodes.some(({ id, log }) => id !== 1 && log.node.isLeading), "a new leader");
   await rig.run(3_000);
   // The first thing it sees is a proposal.
-  const entries = rig.propose(1, frozen);
+  const entries = rig.propose(1, suspended);
   await turns(3);
   equal(
-    frozen.refusals.map(({ code }) => code),
+    suspended.rejections.map(({ code }) => code),
     ["KRON_NOT_LEADER"],
   );
-  is(frozen.roles.at(-1), "follows nobody");
-  frozen.clock.thaw();
+  is(suspended.roles.at(-1), "follows nobody");
+  suspended.clock.resume();
   rig.isolate(1, false);
-  await rig.agree(...rig.propose(1, rig.leader));
-  ok(!frozen.acknowledgedEntries.has(entries[0] ?? [0]));
+  await rig.expectAgreement(...rig.propose(1, rig.leader));
+  ok(!suspended.acknowledgedEntries.has(entries[0] ?? [0]));
 });
 
 test.run();

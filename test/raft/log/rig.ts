@@ -5,26 +5,26 @@
 
 import { equal, ok } from "uvu/assert";
 import type { Entry } from "../../../src/core/model/record.ts";
-import { createReplica, type OpenedReplica, openReplica } from "../../../src/journal/replica/replica.ts";
+import { createReplica, type FileReplicaJournal, openReplica } from "../../../src/journal/replica/replica.ts";
 import type { CancelWait, Clock, LogSink } from "../../../src/ports.ts";
 import type { KronError } from "../../../src/primitives/errors.ts";
 import type { Snapshot } from "../../../src/raft/core/entry.ts";
 import type { Message } from "../../../src/raft/core/message.ts";
-import { type Member, membersOf, packMembers } from "../../../src/raft/log/members.ts";
+import { loadMembers, type Member, packMembers } from "../../../src/raft/log/members.ts";
 import { type Timing, timings } from "../../../src/raft/log/node.ts";
-import { ReplicatedLog, type Roles } from "../../../src/raft/log/replicated-log.ts";
+import { ReplicatedLog, type RoleListener } from "../../../src/raft/log/replicated-log.ts";
 import { directory, entryOf, TestClock, testRandom, turns } from "../../journal/harness.ts";
 import { Seeded } from "../../support/seeded.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
-import { carried } from "../carried.ts";
+import { roundTrip } from "../carried.ts";
 
-const limits = { segmentBytesMin: 64 * 1024, segmentBytesMax: 256 * 1024 };
+const limits = { minSegmentBytes: 64 * 1024, maxSegmentBytes: 256 * 1024 };
 
 /** One process's clock. While the process is suspended, its timeouts are held until it resumes. */
 class ProcessClock implements Clock {
   readonly #clock: TestClock;
   /** The wall clock's offset from the true time. */
-  offMs = 0;
+  offsetMs = 0;
   /** Extra delay added to every timeout. */
   lateMs = 0;
   #held: (() => void)[] | undefined;
@@ -34,7 +34,7 @@ class ProcessClock implements Clock {
   }
 
   nowMs(): number {
-    return this.#clock.nowMs() + this.offMs;
+    return this.#clock.nowMs() + this.offsetMs;
   }
 
   monotonicMs(): number {
@@ -51,11 +51,11 @@ class ProcessClock implements Clock {
     else this.#held.push(action);
   }
 
-  freeze(): void {
+  suspend(): void {
     this.#held = [];
   }
 
-  thaw(): void {
+  resume(): void {
     const held = this.#held ?? [];
     this.#held = undefined;
     for (const wake of held) wake();
@@ -63,16 +63,16 @@ class ProcessClock implements Clock {
 }
 
 /** A node that persists across restarts. */
-export class RigNode implements LogSink, Roles {
+export class RigNode implements LogSink, RoleListener {
   readonly id: number;
   readonly rig: ClusterRig;
   disk = new SimDisk();
   log!: ReplicatedLog;
-  journal!: OpenedReplica;
+  journal!: FileReplicaJournal;
   isUp = false;
   /** Every entry committed on this node, in index order, across restarts. */
   readonly committedText: string[] = [];
-  readonly refusals: KronError[] = [];
+  readonly rejections: KronError[] = [];
   readonly roles: string[] = [];
   /** The entry objects passed to `committed`. */
   readonly acknowledgedEntries = new Set<Entry>();
@@ -106,7 +106,7 @@ export class RigNode implements LogSink, Roles {
         onFailed: () => this.kill(),
         acquireLock: () => ({ release: () => undefined }),
       },
-      (index, term, entry) => this.#note(index, Math.max(1, term), entry),
+      (index, term, entry) => this.#recordCommit(index, Math.max(1, term), entry),
     );
     this.log = new ReplicatedLog({
       self: this.member,
@@ -114,8 +114,8 @@ export class RigNode implements LogSink, Roles {
       clock,
       random: () => seeded.fraction(),
       timing: this.rig.timing,
-      members: membersOf(this.journal),
-      send: (messages) => this.rig.carry(this.id, messages),
+      members: loadMembers(this.journal),
+      send: (messages) => this.rig.deliver(this.id, messages),
       sink: this,
       roles: this,
       snapshot: () => undefined,
@@ -146,11 +146,11 @@ export class RigNode implements LogSink, Roles {
   committed(index: number, term: number, entry: Entry): void {
     ok(this.isUp, "a dead node gets no callbacks");
     this.acknowledgedEntries.add(entry);
-    this.#note(index, term, entry);
+    this.#recordCommit(index, term, entry);
   }
 
   /** Records a committed entry, asserting that it never changes, even across restarts. */
-  #note(index: number, term: number, entry: Entry): void {
+  #recordCommit(index: number, term: number, entry: Entry): void {
     const text = `${term}:${entry[1]?.[1] ?? "-"}`;
     const known = this.committedText[index - 1];
     ok(known === undefined || known === text, `node ${this.id}, entry ${index}: ${text} after ${known}`);
@@ -162,8 +162,8 @@ export class RigNode implements LogSink, Roles {
     this.settledCount += 1;
   }
 
-  refused(_entries: readonly Entry[], error: KronError): void {
-    this.refusals.push(error);
+  rejected(_entries: readonly Entry[], error: KronError): void {
+    this.rejections.push(error);
   }
 
   failed(): void {
@@ -249,14 +249,14 @@ export class ClusterRig {
   }
 
   /** Delivers messages in order on the next event loop iteration, unless their link is cut. */
-  carry(from: number, messages: readonly Message[]): void {
+  deliver(from: number, messages: readonly Message[]): void {
     const arriving = messages.filter((message) => !this.cuts.has(`${from}>${message.to}`) && this.filter(message));
     setImmediate(() => {
       for (const message of arriving) {
         const node = this.nodes[message.to - 1];
         if (node === undefined || this.cuts.has(`${from}>${message.to}`)) continue;
         node.clock.whenRunning(() => {
-          if (node.isUp) node.log.node.receive([carried(message)]);
+          if (node.isUp) node.log.node.receive([roundTrip(message)]);
         });
       }
     });
@@ -299,7 +299,7 @@ export class ClusterRig {
   }
 
   /** Waits until all running nodes have the same committed log and it includes `entries`. */
-  async agree(...entries: readonly Entry[]): Promise<void> {
+  async expectAgreement(...entries: readonly Entry[]): Promise<void> {
     const up = this.nodes.filter(({ isUp }) => isUp);
     const isSettled = (): boolean => {
       const texts = new Set(up[0]?.committedText.map((text) => text.split(":")[1]));

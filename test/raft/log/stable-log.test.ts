@@ -6,11 +6,11 @@ import { suite } from "../../support/suite.ts";
 const test = suite("stable-log");
 
 /** An in-memory journal that records which entries were read. */
-class ReadJournal implements ReplicaJournal {
+class SpyJournal implements ReplicaJournal {
   readonly state = { term: 1, vote: 1, commit: 0 };
   readonly firstIndex = 1;
   readonly membershipChanges = [];
-  readonly isRefused = false;
+  readonly isDiskFull = false;
   readonly entries: ReplicaEntry[] = [];
   readonly reads: number[] = [];
 
@@ -32,21 +32,21 @@ class ReadJournal implements ReplicaJournal {
   }
 }
 
-/** Creates a log with a cache of `bytesMax` bytes, and writes `count` entries of `dataBytes` each. */
-function written(count: number, dataBytes: number, bytesMax: number): { journal: ReadJournal; log: StableLog } {
-  const journal = new ReadJournal();
+/** Creates a log with a cache of `maxBytes` bytes, and writes `count` entries of `dataBytes` each. */
+function written(count: number, dataBytes: number, maxBytes: number): { journal: SpyJournal; log: StableLog } {
+  const journal = new SpyJournal();
   const confState = { voters: [1], learners: [] };
-  const log = new StableLog(journal, confState, () => undefined, bytesMax);
+  const log = new StableLog(journal, confState, () => undefined, maxBytes);
   for (let index = 1; index <= count; index++) {
     const entry = { index, term: 1, type: "EntryNormal", data: new Uint8Array(dataBytes) } as const;
     journal.entries.push(entry);
-    log.wrote([entry]);
+    log.onWritten([entry]);
   }
   return { journal, log };
 }
 
 /** Counts the newest entries that the log serves without reading the journal. */
-function heldCount({ journal, log }: ReturnType<typeof written>): number {
+function cachedCount({ journal, log }: ReturnType<typeof written>): number {
   const { lastIndex } = journal;
   let count = 0;
   while (count < lastIndex) {
@@ -58,17 +58,17 @@ function heldCount({ journal, log }: ReturnType<typeof written>): number {
 }
 
 test("caches the newest entries up to the memory limit", () => {
-  const held = heldCount(written(100, 1_000, 30_000));
-  assert.ok(held >= 10 && held <= 30, `${held} entries are cached`);
+  const cached = cachedCount(written(100, 1_000, 30_000));
+  assert.ok(cached >= 10 && cached <= 30, `${cached} entries are cached`);
 });
 
 test("counts per-entry overhead, which dominates for small entries", () => {
-  const held = heldCount(written(10_000, 1, 100_000));
-  assert.ok(held >= 100 && held <= 400, `${held} entries are cached`);
+  const cached = cachedCount(written(10_000, 1, 100_000));
+  assert.ok(cached >= 100 && cached <= 400, `${cached} entries are cached`);
 });
 
 test("caches the newest entry even if it exceeds the limit", () => {
-  assert.is(heldCount(written(3, 50_000, 10_000)), 1);
+  assert.is(cachedCount(written(3, 50_000, 10_000)), 1);
 });
 
 test.run();

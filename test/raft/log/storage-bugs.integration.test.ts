@@ -4,7 +4,7 @@ import { rejects } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
 import { createReplica } from "../../../src/journal/replica/replica.ts";
 import { directory, turns } from "../../journal/harness.ts";
-import { openNode, replicaEntry, textOf, write } from "../../journal/replica-harness.ts";
+import { describeLog, openNode, replicaEntry, write } from "../../journal/replica-harness.ts";
 import { type CrashChoice, type SectorFate, SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 import { ClusterRig } from "./rig.ts";
@@ -22,16 +22,16 @@ test("bug 21: entries written after a segment rotation survive losing unsynced d
     disk.paths().some((path) => /aof\.[0-9a-f]{16}$/.test(path)),
     "the journal rotated",
   );
-  const text = textOf(node);
+  const text = describeLog(node);
   for (let names = 0; names < 6; names += 1) {
     const choice: CrashChoice = { sector: () => "old", size: () => "old", names: (count) => Math.min(names, count) };
-    is(textOf(await openNode(disk.crash(choice))), text, `${names} directory changes persisted`);
+    is(describeLog(await openNode(disk.crash(choice))), text, `${names} directory changes persisted`);
   }
 });
 
 test("bug 22: recovers when a write's sectors reach the disk in any order", async () => {
   const disk = new SimDisk();
-  const node = await openNode(disk, { limits: { segmentBytesMin: 16_384, segmentBytesMax: 16_384 } });
+  const node = await openNode(disk, { limits: { minSegmentBytes: 16_384, maxSegmentBytes: 16_384 } });
   await write(node, { term: 2, vote: 1, commit: 0 }, replicaEntry(1, 2));
   disk.holdSyncs = true;
   const entries = [2, 3, 4, 5].map((index) => replicaEntry(index, 2, 600));
@@ -41,8 +41,8 @@ test("bug 22: recovers when a write's sectors reach the disk in any order", asyn
   for (let bits = 0; bits < 2 ** sectors.length; bits += 1) {
     const sector = (path: string, at: number): SectorFate =>
       path !== active || (bits >> sectors.indexOf(at)) & 1 ? "new" : "old";
-    const again = await openNode(disk.crash({ sector, size: () => "new", names: (count) => count }));
-    ok(again.journal.lastIndex >= 1 && again.journal.lastIndex <= 5, `${bits.toString(2)}`);
+    const reopened = await openNode(disk.crash({ sector, size: () => "new", names: (count) => count }));
+    ok(reopened.journal.lastIndex >= 1 && reopened.journal.lastIndex <= 5, `${bits.toString(2)}`);
   }
 });
 
@@ -56,11 +56,11 @@ test("bug 23: treats an interrupted write as torn and keeps all earlier entries"
   const bytes = disk.contents(active);
   for (let length = start; length < start + 512; length += 9) {
     const torn = before.copy();
-    const spoilt = before.contents(active);
-    bytes.copy(spoilt, start, start, length);
-    torn.put(active, spoilt);
-    const again = await openNode(torn);
-    ok(again.journal.lastIndex >= 2, `cut at ${length}`);
+    const tornBytes = before.contents(active);
+    bytes.copy(tornBytes, start, start, length);
+    torn.put(active, tornBytes);
+    const reopened = await openNode(torn);
+    ok(reopened.journal.lastIndex >= 2, `cut at ${length}`);
   }
 });
 
@@ -89,7 +89,7 @@ test("bug 26: recovers the vote when one copy is torn, and fails when both are",
   await write(node, { term: 5, vote: 3, commit: 0 });
   await write(node, { term: 6, vote: 2, commit: 0 });
   await node.journal.close();
-  const spoil = (at: number): SimDisk => {
+  const corruptVote = (at: number): SimDisk => {
     const other = disk.copy();
     const bytes = other.contents(votePath);
     bytes.fill(0xee, at, at + 60);
@@ -97,10 +97,10 @@ test("bug 26: recovers the vote when one copy is torn, and fails when both are",
     return other;
   };
   for (const at of [0, 4_096]) {
-    const { term, vote } = (await openNode(spoil(at))).journal.state;
+    const { term, vote } = (await openNode(corruptVote(at))).journal.state;
     equal([term, vote], [6, 2], "the journal has it too");
   }
-  const both = spoil(0);
+  const both = corruptVote(0);
   const bytes = both.contents(votePath);
   bytes.fill(0xee, 4_096, 4_160);
   both.put(votePath, bytes);
@@ -116,14 +116,14 @@ test("bug 50: a restarted node recovers its membership from the log, without rem
   equal([live.confState.voters, live.lastId, [...live.nodes.keys()].sort()], [[1, 2, 3], 4, [1, 2, 3]]);
   for (const id of [1, 2, 3]) rig.node(id).crash();
   for (const id of [1, 2, 3]) await rig.node(id).start();
-  await rig.agree();
+  await rig.expectAgreement();
   for (const id of [1, 2, 3]) equal(rig.node(id).log.node.members, live, `node ${id}`);
 });
 
 test("bug 52: a node with a corrupt log doesn't vote, so the corruption can't spread", async () => {
   const rig = await ClusterRig.of(3);
   const entries = rig.propose(30);
-  await rig.agree(...entries);
+  await rig.expectAgreement(...entries);
   const damaged = rig.node(3);
   damaged.crash("new");
   const bytes = damaged.disk.contents(active);
@@ -135,7 +135,7 @@ test("bug 52: a node with a corrupt log doesn't vote, so the corruption can't sp
   await rig.run(5_000);
   ok(!rig.hasLeader, "one healthy node out of three isn't a quorum");
   await rig.node(1).start();
-  await rig.agree(...entries, ...(await afterLeader(rig)));
+  await rig.expectAgreement(...entries, ...(await afterLeader(rig)));
 });
 
 async function afterLeader(rig: ClusterRig): Promise<ReturnType<ClusterRig["propose"]>> {

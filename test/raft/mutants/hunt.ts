@@ -12,22 +12,22 @@ export type Verdict = "rules" | "simulation" | "survived";
 const timeoutMs = 120_000;
 
 /** Runs tests against a copy of the build, mutating one file at a time. */
-export class Hunt {
+export class MutationRunner {
   readonly #root = mkdtempSync(repositoryPath("dist/mutants-"));
 
   constructor() {
-    for (const folder of ["src/core", "src/journal", "src/raft", "test/raft", "test/support", "test/tooling"]) {
-      cpSync(repositoryPath(`dist/${folder}`), join(this.#root, folder), { recursive: true });
+    for (const directory of ["src/core", "src/journal", "src/raft", "test/raft", "test/support", "test/tooling"]) {
+      cpSync(repositoryPath(`dist/${directory}`), join(this.#root, directory), { recursive: true });
     }
   }
 
   /** Runs the suites in `order` against `mutant` (or the unmodified core), and returns the first that fails. */
-  judge(mutant: Mutant | undefined, order: readonly ("rules" | "simulation")[] = ["rules", "simulation"]): Verdict {
-    const spoilt = mutant === undefined ? undefined : this.#spoil(mutant);
+  run(mutant: Mutant | undefined, order: readonly ("rules" | "simulation")[] = ["rules", "simulation"]): Verdict {
+    const mutation = mutant === undefined ? undefined : this.#mutate(mutant);
     try {
-      return order.find((suspects) => !this.#passes(suspects)) ?? "survived";
+      return order.find((suite) => !this.#passes(suite)) ?? "survived";
     } finally {
-      spoilt?.mend();
+      mutation?.restore();
     }
   }
 
@@ -35,12 +35,12 @@ export class Hunt {
     rmSync(this.#root, { recursive: true, force: true });
   }
 
-  #passes(suspects: "rules" | "simulation"): boolean {
-    const script = join(this.#root, `test/raft/mutants/${suspects}.js`);
+  #passes(suite: "rules" | "simulation"): boolean {
+    const script = join(this.#root, `test/raft/mutants/${suite}.js`);
     return spawnSync(process.execPath, [script], { timeout: timeoutMs, stdio: "ignore" }).status === 0;
   }
 
-  #spoil({ file, from, to }: Mutant): { mend(): void } {
+  #mutate({ file, from, to }: Mutant): { restore(): void } {
     const source = readFileSync(repositoryPath(`src/raft/core/${file}`), "utf8");
     if (source.split(from).length !== 2) throw new Error(`Expected exactly one match in ${file} for: ${from}`);
     const { code } = transformSync(
@@ -50,6 +50,6 @@ export class Hunt {
     const path = join(this.#root, "src/raft/core", file.replace(/\.ts$/, ".js"));
     const built = readFileSync(path);
     writeFileSync(path, code.replace(/(from "\.[^"]*)\.ts"/g, '$1.js"'));
-    return { mend: () => writeFileSync(path, built) };
+    return { restore: () => writeFileSync(path, built) };
   }
 }

@@ -10,9 +10,9 @@ const test = suite("mutants");
 
 test("each mutant matches exactly one place in the core", () => {
   const sourceOf = (file: string): string => readFileSync(repositoryPath(`src/raft/core/${file}`), "utf8");
-  const lost = mutants.filter(({ file, from }) => sourceOf(file).split(from).length !== 2);
+  const stale = mutants.filter(({ file, from }) => sourceOf(file).split(from).length !== 2);
   equal(
-    lost.map(({ what }) => what),
+    stale.map(({ description }) => description),
     [],
   );
 });

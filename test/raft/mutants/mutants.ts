@@ -1,7 +1,7 @@
 /** A deliberate one-line bug in the Raft core. If the tests miss it, they'd miss the real mistake too. */
 export interface Mutant {
   /** Describes the bug. */
-  readonly what: string;
+  readonly description: string;
   /** The file in `src/raft/core`. */
   readonly file: string;
   /** The source text to replace, which must occur exactly once. */
@@ -9,7 +9,12 @@ export interface Mutant {
   readonly to: string;
 }
 
-const mutant = (what: string, file: string, from: string, to: string): Mutant => ({ what, file, from, to });
+const mutant = (description: string, file: string, from: string, to: string): Mutant => ({
+  description,
+  file,
+  from,
+  to,
+});
 
 /** Bugs seen in other implementations, plus some that would be easy to introduce here. */
 export const mutants: readonly Mutant[] = [
@@ -23,8 +28,8 @@ export const mutants: readonly Mutant[] = [
   mutant(
     "a vote is granted without checking the log",
     "election.ts",
-    "mayVote && raft.log.isUpToDate(index, logTerm)",
-    "mayVote",
+    "canVote && raft.log.isUpToDate(index, logTerm)",
+    "canVote",
   ),
   mutant(
     "the longer log wins over the later term",
@@ -53,7 +58,7 @@ export const mutants: readonly Mutant[] = [
   mutant(
     "a vote is granted while the leader is still active",
     "step.ts",
-    "if (isLeaderProtected(raft) && !isTransfer(context)) return false;",
+    "if (isInLease(raft) && !isTransfer(context)) return false;",
     "",
   ),
   mutant(
@@ -95,26 +100,26 @@ export const mutants: readonly Mutant[] = [
   mutant(
     "a learner campaigns",
     "raft.ts",
-    "group.isVoter(id) || votersOf(membersAhead(raft)).includes(id)",
+    "group.isVoter(id) || votersOf(pendingMemberships(raft)).includes(id)",
     "group.progressOf(id) !== undefined",
   ),
   mutant(
     "a vote is sent before it's persisted",
     "election.ts",
-    "if (isGranted) raft.promise(",
+    "if (isGranted) raft.sendAfterAppend(",
     "if (isGranted) raft.send(",
   ),
   mutant(
     "entries are acknowledged before they're persisted",
     "step.ts",
-    `raft.promise({ type: "MsgAppResp", to: from, index: last });`,
+    `raft.sendAfterAppend({ type: "MsgAppResp", to: from, index: last });`,
     `raft.send({ type: "MsgAppResp", to: from, index: last });`,
   ),
   mutant(
     "a leader counts itself before persisting the entries",
     "replication.ts",
-    `raft.promise({ type: "MsgAppResp", to: id, index });`,
-    "raft.group.progressOf(id)?.advanceTo(index);",
+    `raft.sendAfterAppend({ type: "MsgAppResp", to: id, index });`,
+    "raft.group.progressOf(id)?.maybeUpdate(index);",
   ),
   mutant(
     "entries are applied before they're persisted",
@@ -150,7 +155,7 @@ export const mutants: readonly Mutant[] = [
   mutant(
     "a read is confirmed by earlier heartbeat responses",
     "reads.ts",
-    "return this.#hasLeft;",
+    "return this.#isRoundSent;",
     "return this.#round === 0;",
   ),
   mutant("a leader without a quorum stays leader", "step.ts", "!raft.group.checkActive(raft.id)", "false"),
@@ -176,7 +181,7 @@ export const mutants: readonly Mutant[] = [
   mutant(
     "a rejection doesn't skip terms",
     "replication.ts",
-    "logTerm > 0 ? raft.log.lastNotAbove(rejectHint, logTerm).index : rejectHint",
+    "logTerm > 0 ? raft.log.findConflictByTerm(rejectHint, logTerm).index : rejectHint",
     "index - 1",
   ),
   mutant(
@@ -189,13 +194,18 @@ export const mutants: readonly Mutant[] = [
   mutant(
     "reads are served as soon as anything is committed",
     "replication.ts",
-    "if (raft.hasCommittedInTerm) askEarlyReads(raft);",
-    "askEarlyReads(raft);",
+    "if (raft.hasCommittedInTerm) releaseDeferredReads(raft);",
+    "releaseDeferredReads(raft);",
   ),
   mutant("failed elections don't back off", "raw-node.ts", " * timeoutFactor(raft)", ""),
   mutant("a node that can't campaign never forgets a dead leader", "raw-node.ts", "raft.lead = 0;", ""),
   mutant("a removed leader stays leader", "raw-node.ts", "becomeFollower(raft, raft.term, 0);", ""),
-  mutant("a node that can't lead doesn't share its commit index", "raw-node.ts", "else tellCommitted(raft);", ""),
+  mutant(
+    "a node that can't lead doesn't share its commit index",
+    "raw-node.ts",
+    "else broadcastCommitIndex(raft);",
+    "",
+  ),
   mutant(
     "the old configuration commits entries after a membership change",
     "replication.ts",
@@ -205,19 +215,19 @@ export const mutants: readonly Mutant[] = [
   mutant(
     "an election is won under a superseded configuration",
     "election.ts",
-    "membersAhead(raft)",
+    "pendingMemberships(raft)",
     "[raft.group.members]",
   ),
   mutant(
     "a learner with a pending promotion can't lead",
     "raft.ts",
-    "group.isVoter(id) || votersOf(membersAhead(raft)).includes(id)",
+    "group.isVoter(id) || votersOf(pendingMemberships(raft)).includes(id)",
     "group.isVoter(id)",
   ),
   mutant(
     "a candidate removed mid-election becomes leader",
     "election.ts",
-    "isChangeDecided(raft) || !mayLead(raft))",
+    "hasUnappliedConfChange(raft) || !isPromotable(raft))",
     "false)",
   ),
 ];

@@ -7,24 +7,24 @@
  */
 
 import { parseArgs } from "node:util";
-import { Hunt } from "./hunt.ts";
+import { MutationRunner } from "./hunt.ts";
 import { mutants } from "./mutants.ts";
 
 const { values } = parseArgs({
   options: { only: { type: "string", default: "" }, simulation: { type: "boolean", default: false } },
 });
-const chosen = mutants.filter(({ what }) => what.includes(values.only));
-const hunt = new Hunt();
+const chosen = mutants.filter(({ description }) => description.includes(values.only));
+const runner = new MutationRunner();
 let survivors = 0;
 try {
-  if (hunt.judge(undefined, ["rules"]) !== "survived") throw new Error("The tests fail even without a mutant");
+  if (runner.run(undefined, ["rules"]) !== "survived") throw new Error("The tests fail even without a mutant");
   for (const mutant of chosen) {
-    const verdict = hunt.judge(mutant, values.simulation ? ["simulation"] : ["rules", "simulation"]);
+    const verdict = runner.run(mutant, values.simulation ? ["simulation"] : ["rules", "simulation"]);
     if (verdict === "survived") survivors += 1;
-    console.log(`${verdict.padEnd(11)} ${mutant.what}`);
+    console.log(`${verdict.padEnd(11)} ${mutant.description}`);
   }
 } finally {
-  hunt.close();
+  runner.close();
 }
 console.log(`${chosen.length - survivors} of ${chosen.length} mutants killed`);
 if (survivors > 0 || chosen.length === 0) process.exitCode = 1;

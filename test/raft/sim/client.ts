@@ -2,11 +2,11 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import type { Entry } from "../../../src/raft/core/entry.ts";
 import type { ReadState } from "../../../src/raft/core/message.ts";
 import type { SimNode } from "./node.ts";
-import { Foul } from "./referee.ts";
+import { InvariantViolation } from "./referee.ts";
 
 interface Write {
   readonly node: SimNode;
-  readonly life: number;
+  readonly incarnation: number;
 }
 
 interface Read extends Write {
@@ -29,7 +29,7 @@ export class Client {
   write(node: SimNode): void {
     if (node.lead === 0) return;
     const number = ++this.#count;
-    this.#writes.set(number, { node, life: node.life });
+    this.#writes.set(number, { node, incarnation: node.incarnation });
     try {
       node.core.propose(bytesOf(number));
     } catch (error) {
@@ -40,40 +40,40 @@ export class Client {
 
   read(node: SimNode): void {
     const number = ++this.#count;
-    this.#reads.set(number, { node, life: node.life, floor: this.#floor });
+    this.#reads.set(number, { node, incarnation: node.incarnation, floor: this.#floor });
     node.core.readIndex(bytesOf(number));
   }
 
   /** Records a read index from the cluster. */
-  placed(node: SimNode, { index, requestCtx }: ReadState): void {
+  onReadIndex(node: SimNode, { index, requestCtx }: ReadState): void {
     const read = this.#reads.get(numberOf(requestCtx));
-    if (read === undefined || read.node !== node || read.life !== node.life) return;
+    if (read === undefined || read.node !== node || read.incarnation !== node.incarnation) return;
     read.index ??= index;
-    this.#answerReads(node);
+    this.#serveReads(node);
   }
 
   /** Records that a node applied an entry, which acknowledges the write if it was sent to that node. */
-  applied(node: SimNode, { index, type, data }: Entry): void {
+  onApplied(node: SimNode, { index, type, data }: Entry): void {
     if (type === "EntryNormal" && data.length > 0) {
       const number = numberOf(data);
-      if (number > this.#count) throw new Foul(`Entry ${index} was never proposed`);
+      if (number > this.#count) throw new InvariantViolation(`Entry ${index} was never proposed`);
       const write = this.#writes.get(number);
-      if (write?.node === node && write.life === node.life) {
+      if (write?.node === node && write.incarnation === node.incarnation) {
         this.#writes.delete(number);
         this.#floor = Math.max(this.#floor, index);
         this.acknowledged += 1;
       }
     }
-    if (this.#reads.size > 0) this.#answerReads(node);
+    if (this.#reads.size > 0) this.#serveReads(node);
   }
 
-  #answerReads(node: SimNode): void {
+  #serveReads(node: SimNode): void {
     for (const [number, read] of this.#reads) {
-      if (read.life !== read.node.life) this.#reads.delete(number);
+      if (read.incarnation !== read.node.incarnation) this.#reads.delete(number);
       if (read.node !== node || read.index === undefined || node.appliedIndex < read.index) continue;
       this.#reads.delete(number);
       if (node.appliedIndex < read.floor) {
-        throw new Foul(
+        throw new InvariantViolation(
           `Node ${node.id} served a read at index ${node.appliedIndex} after index ${read.floor} had been observed`,
         );
       }

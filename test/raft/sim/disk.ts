@@ -74,24 +74,24 @@ export class SimDisk {
     this.#durable = copyOf(this.storage);
   }
 
-  /** Stores a snapshot and drops the entries it covers, except the last `kept`. Syncs immediately. */
-  compact({ data, metadata: { index, confState } }: Snapshot, kept: number): void {
+  /** Stores a snapshot and drops the entries it covers, except the last `retained`. Syncs immediately. */
+  compact({ data, metadata: { index, confState } }: Snapshot, retained: number): void {
     this.syncedTo(this.#written);
     for (const storage of [this.storage, this.#durable]) {
       storage.createSnapshot(index, confState, data);
-      if (index - kept >= storage.firstIndex()) storage.compact(index - kept);
+      if (index - retained >= storage.firstIndex()) storage.compact(index - retained);
     }
   }
 
   /** Simulates power loss. */
   crash(seeded: Seeded): void {
-    const ofLog = this.#writes.filter(({ kind }) => kind !== "hardState");
-    const ofHardState = this.#writes.filter(({ kind }) => kind === "hardState");
-    const logCount = seeded.int(0, ofLog.length);
-    for (const write of ofLog.slice(0, logCount)) perform(this.#durable, write);
-    const torn = ofLog[logCount];
+    const logWrites = this.#writes.filter(({ kind }) => kind !== "hardState");
+    const hardStateWrites = this.#writes.filter(({ kind }) => kind === "hardState");
+    const logCount = seeded.int(0, logWrites.length);
+    for (const write of logWrites.slice(0, logCount)) perform(this.#durable, write);
+    const torn = logWrites[logCount];
     if (torn?.kind === "entries") this.#durable.append(torn.entries.slice(0, seeded.int(0, torn.entries.length)));
-    for (const write of ofHardState.slice(0, seeded.int(0, ofHardState.length))) perform(this.#durable, write);
+    for (const write of hardStateWrites.slice(0, seeded.int(0, hardStateWrites.length))) perform(this.#durable, write);
     this.#writes = [];
     this.storage = copyOf(this.#durable);
   }

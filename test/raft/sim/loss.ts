@@ -5,23 +5,23 @@
 
 import { MemoryStorage } from "../memory-storage.ts";
 import type { SimNode } from "./node.ts";
-import { Foul } from "./referee.ts";
+import { InvariantViolation } from "./referee.ts";
 import { tickMs, type World } from "./world.ts";
 
 /** Enough simulated time for many elections, even with slow disks. */
-const replacedMs = 120_000;
+const failoverTimeoutMs = 120_000;
 
 /** Removes one node and waits for another to commit a write. Throws on timeout. */
-export function loseOne(world: World): void {
+export function loseOneNode(world: World): void {
   const { seeded, config } = world;
-  const leader = calmLeader(world);
+  const leader = waitForIdleLeader(world);
   if (leader === undefined) return;
   const others = [...world.nodes.values()].filter((node) => node !== leader && node.isUp);
   const kind = seeded.int(0, losses.length - 1);
   const lost = losses[kind]?.(world, leader, seeded.pick(others));
   if (seeded.chance(0.5)) {
-    world.diskMsMin = 2 * config.electionTick * tickMs;
-    world.diskMsMax = 1.5 * world.diskMsMin;
+    world.minDiskMs = 2 * config.electionTick * tickMs;
+    world.maxDiskMs = 1.5 * world.minDiskMs;
   }
   expectLeader(world, lost, String(kind));
 }
@@ -30,18 +30,18 @@ export function loseOne(world: World): void {
 function expectLeader(world: World, lost: SimNode | undefined, what: string): void {
   const { timeline, client } = world;
   const before = client.acknowledged;
-  const deadlineMs = timeline.nowMs + replacedMs;
+  const deadlineMs = timeline.nowMs + failoverTimeoutMs;
   let writtenMs = 0;
   for (;;) {
     const next = world.leader();
     if (next !== undefined && next !== lost) {
       if (client.acknowledged > before) return;
       // At most one write per instant. Otherwise, messages would outnumber steps and time would never advance.
-      if (timeline.nowMs > writtenMs) world.tell(next, () => client.write(next));
+      if (timeline.nowMs > writtenMs) world.runOn(next, () => client.write(next));
       writtenMs = timeline.nowMs;
     }
     if (timeline.nowMs > deadlineMs)
-      throw new Foul(`No leader after losing node ${lost?.id} (${what}): ${world.describe()}`);
+      throw new InvariantViolation(`No leader after losing node ${lost?.id} (${what}): ${world.describe()}`);
     for (let count = 0; count < 50; count++) world.step();
   }
 }
@@ -52,7 +52,7 @@ function expectLeader(world: World, lost: SimNode | undefined, what: string): vo
  */
 export function loseLeaderInChange(world: World): void {
   const { seeded, timeline, client, network, nodes } = world;
-  const leader = calmLeader(world, 1);
+  const leader = waitForIdleLeader(world, 1);
   if (leader === undefined) return;
   const { voters, learners } = leader.core.status().config;
   const others = [...nodes.values()].filter(({ id, isUp }) => id !== leader.id && isUp && voters.includes(id));
@@ -61,48 +61,48 @@ export function loseLeaderInChange(world: World): void {
   const nodeId = isPromotion ? (learners[0] ?? Math.max(...nodes.keys()) + 1) : seeded.pick(others).id;
   if (isPromotion && !nodes.has(nodeId)) {
     world.add(nodeId, new MemoryStorage());
-    world.tell(leader, ({ core }) => core.proposeConfChange({ type: "ConfChangeAddLearnerNode", nodeId }));
-    if (calmLeader(world, 1) !== leader || !leader.core.status().config.learners.includes(nodeId)) return;
+    world.runOn(leader, ({ core }) => core.proposeConfChange({ type: "ConfChangeAddLearnerNode", nodeId }));
+    if (waitForIdleLeader(world, 1) !== leader || !leader.core.status().config.learners.includes(nodeId)) return;
   }
   const type = isPromotion ? "ConfChangeAddNode" : "ConfChangeRemoveNode";
   network.lossRate = seeded.pick([0, 0.3, 0.6]);
   const { lastIndex } = leader.core.status();
-  world.tell(leader, ({ core }) => core.proposeConfChange({ type, nodeId }));
+  world.runOn(leader, ({ core }) => core.proposeConfChange({ type, nodeId }));
   // The worst moment is often when the first follower learns that the change is committed.
   const isSoon = seeded.chance(0.5);
   const endMs = timeline.nowMs + (isSoon ? 1_000 : seeded.int(0, 60));
   const writeRate = seeded.pick([0.02, 0.1, 1]);
   while (timeline.nowMs < endMs) {
     const { nowMs } = timeline;
-    if (seeded.chance(writeRate)) world.tell(leader, () => client.write(leader));
+    if (seeded.chance(writeRate)) world.runOn(leader, () => client.write(leader));
     while (timeline.nowMs === nowMs) world.step();
     if (isSoon && [...nodes.values()].some((node) => node !== leader && node.appliedIndex > lastIndex)) break;
   }
   leader.crash((disk) => disk.crash(seeded));
   network.lossRate = 0;
-  const isForGood = voters.length >= 3;
+  const isPermanent = voters.length >= 3;
   // Its in-flight messages may be lost too.
-  if (isForGood && seeded.chance(0.5)) network.separate([leader.id], [...nodes.keys()], true);
+  if (isPermanent && seeded.chance(0.5)) network.partition([leader.id], [...nodes.keys()], true);
   if (seeded.chance(0.5)) {
     // The added or removed node may be the first to notice that the leader is gone.
-    for (const node of nodes.values()) world.tell(node, ({ core }) => core.forgetLeader());
+    for (const node of nodes.values()) world.runOn(node, ({ core }) => core.forgetLeader());
     for (const node of nodes.values()) {
-      if (node.id === nodeId || seeded.chance(0.3)) world.tell(node, ({ core }) => core.campaign());
+      if (node.id === nodeId || seeded.chance(0.3)) world.runOn(node, ({ core }) => core.campaign());
     }
   }
-  if (!isForGood) leader.restart();
-  expectLeader(world, isForGood ? leader : undefined, `during ${type} ${nodeId}`);
+  if (!isPermanent) leader.restart();
+  expectLeader(world, isPermanent ? leader : undefined, `during ${type} ${nodeId}`);
 }
 
-/** Waits for the cluster to be idle and returns its leader, or undefined if there are fewer than `votersMin` voters. */
-function calmLeader(world: World, votersMin = 3): SimNode | undefined {
-  const deadlineMs = world.timeline.nowMs + replacedMs;
+/** Waits for the cluster to be idle and returns its leader, or undefined if there are fewer than `minVoters` voters. */
+function waitForIdleLeader(world: World, minVoters = 3): SimNode | undefined {
+  const deadlineMs = world.timeline.nowMs + failoverTimeoutMs;
   for (; world.timeline.nowMs < deadlineMs; world.step()) {
     const leader = world.leader();
     const status = leader?.core.status();
     if (status === undefined || status.lastIndex !== status.applied || status.lead !== status.id) continue;
     if ([...status.progress.values()].some(({ match }) => match !== status.lastIndex)) continue;
-    return status.config.voters.length < votersMin ? undefined : leader;
+    return status.config.voters.length < minVoters ? undefined : leader;
   }
   return undefined;
 }
@@ -113,22 +113,22 @@ const losses: readonly ((world: World, leader: SimNode, follower: SimNode) => Si
     leader.crash((disk) => disk.crash(seeded));
     return leader;
   },
-  freeze,
+  suspend,
   ({ network, nodes, config, seeded }, leader) => {
     // It can't send, or it can't receive. In the second case, it only steps down if `checkQuorum` is on.
     const others = [...nodes.keys()].filter((id) => id !== leader.id);
-    if (config.checkQuorum && seeded.chance(0.5)) network.separate(others, [leader.id], true);
-    else network.separate([leader.id], others, true);
+    if (config.checkQuorum && seeded.chance(0.5)) network.partition(others, [leader.id], true);
+    else network.partition([leader.id], others, true);
     return leader;
   },
   (world, leader, follower) => {
-    freeze(world, follower);
-    world.tell(leader, ({ core }) => core.transferLeader(follower.id));
+    suspend(world, follower);
+    world.runOn(leader, ({ core }) => core.transferLeader(follower.id));
     return follower;
   },
 ];
 
-function freeze({ timeline }: World, node: SimNode): SimNode {
-  node.pausedUntilMs = timeline.nowMs + 10 * replacedMs;
+function suspend({ timeline }: World, node: SimNode): SimNode {
+  node.pausedUntilMs = timeline.nowMs + 10 * failoverTimeoutMs;
   return node;
 }

@@ -5,57 +5,57 @@ import type { SimNode } from "./node.ts";
 import type { World } from "./world.ts";
 
 /** The highest node ID that a cluster may use. */
-const idMax = 6;
+const maxId = 6;
 
 /** Injects one random fault. */
-export function strike(world: World): void {
+export function injectFault(world: World): void {
   const { seeded } = world;
   const node = seeded.pick([...world.nodes.values()]);
-  const list = world.damage === undefined ? strikes : damagingStrikes;
+  const list = world.damage === undefined ? faults : damagingFaults;
   const kind = seeded.int(0, list.length - 1);
-  world.note(kind, node.id);
+  world.recordTrace(kind, node.id);
   list[kind]?.(world, node);
 }
 
 /** Heals the network, speeds up the disks, and restarts crashed nodes. */
-export function cease(world: World): void {
+export function stopFaults(world: World): void {
   world.network.heal();
   world.network.lossRate = 0;
-  world.network.repeatRate = 0;
-  world.network.delayMsMax = 20;
-  world.diskMsMax = 10;
+  world.network.duplicateRate = 0;
+  world.network.maxDelayMs = 20;
+  world.maxDiskMs = 10;
   for (const node of world.nodes.values()) if (!node.isUp) node.restart();
 }
 
-const strikes: readonly ((world: World, node: SimNode) => void)[] = [
+const faults: readonly ((world: World, node: SimNode) => void)[] = [
   crash,
   (world, node) => crash(world, world.leader() ?? node),
   (world, node) => {
     const { id } = world.leader() ?? node;
-    world.network.separate([id], [...world.nodes.keys()], world.seeded.chance(0.3));
+    world.network.partition([id], [...world.nodes.keys()], world.seeded.chance(0.3));
   },
   restart,
   restart,
   restart,
   (world, node) => {
     const others = [...world.nodes.keys()].filter((id) => id !== node.id);
-    world.network.separate([node.id], others, world.seeded.chance(0.5));
+    world.network.partition([node.id], others, world.seeded.chance(0.5));
   },
   (world, node) => world.network.cut(node.id, world.seeded.pick([...world.nodes.keys()])),
   (world) => {
     const isHere = new Map([...world.nodes.keys()].map((id) => [id, world.seeded.chance(0.5)]));
     const side = (here: boolean): number[] => [...isHere.keys()].filter((id) => isHere.get(id) === here);
-    world.network.separate(side(true), side(false), world.seeded.chance(0.2));
+    world.network.partition(side(true), side(false), world.seeded.chance(0.2));
   },
   (world) => world.network.heal(),
   (world) => world.network.heal(),
   (world) => {
     world.network.lossRate = world.seeded.pick([0, 0, 0.02, 0.3]);
-    world.network.repeatRate = world.seeded.pick([0, 0.05, 0.3]);
-    world.network.delayMsMax = world.seeded.pick([5, 20, 80, 300]);
+    world.network.duplicateRate = world.seeded.pick([0, 0.05, 0.3]);
+    world.network.maxDelayMs = world.seeded.pick([5, 20, 80, 300]);
   },
   (world) => {
-    world.diskMsMax = world.seeded.pick([1, 10, 200]);
+    world.maxDiskMs = world.seeded.pick([1, 10, 200]);
   },
   (world, node) => {
     // A second pause must not shorten the first, because the node catches up on missed ticks when that one ends.
@@ -63,17 +63,17 @@ const strikes: readonly ((world: World, node: SimNode) => void)[] = [
   },
   compact,
   compact,
-  (world, node) => world.tell(node, ({ core }) => core.campaign()),
-  (world, node) => world.tell(node, ({ core }) => core.forgetLeader()),
-  (world, node) => world.tell(node, ({ core }) => core.transferLeader(world.seeded.pick([...world.nodes.keys()]))),
+  (world, node) => world.runOn(node, ({ core }) => core.campaign()),
+  (world, node) => world.runOn(node, ({ core }) => core.forgetLeader()),
+  (world, node) => world.runOn(node, ({ core }) => core.transferLeader(world.seeded.pick([...world.nodes.keys()]))),
   (world, node) => {
     const leader = world.leader();
-    if (leader !== undefined) world.tell(leader, ({ core }) => core.transferLeader(node.id));
+    if (leader !== undefined) world.runOn(leader, ({ core }) => core.transferLeader(node.id));
   },
-  (world, node) => world.tell(node, ({ core }) => core.reportUnreachable(world.seeded.int(1, idMax))),
+  (world, node) => world.runOn(node, ({ core }) => core.reportUnreachable(world.seeded.int(1, maxId))),
   (world, node) => {
-    const id = world.seeded.int(1, idMax);
-    world.tell(node, ({ core }) => core.reportSnapshot(id, world.seeded.pick(["SnapshotFinish", "SnapshotFailure"])));
+    const id = world.seeded.int(1, maxId);
+    world.runOn(node, ({ core }) => core.reportSnapshot(id, world.seeded.pick(["SnapshotFinish", "SnapshotFailure"])));
   },
   changeMembers,
   changeMembers,
@@ -81,9 +81,9 @@ const strikes: readonly ((world: World, node: SimNode) => void)[] = [
 ];
 
 /** No membership changes here: removing nodes while others have lost their disks could leave no quorum. */
-const damagingStrikes: typeof strikes = [
-  ...strikes.filter((one) => one !== changeMembers),
-  ...Array.from({ length: 4 }, () => (world: World, node: SimNode) => world.damage?.strike(node)),
+const damagingFaults: typeof faults = [
+  ...faults.filter((fault) => fault !== changeMembers),
+  ...Array.from({ length: 4 }, () => (world: World, node: SimNode) => world.damage?.inflict(node)),
 ];
 
 function crash({ seeded }: World, node: SimNode): void {
@@ -107,7 +107,7 @@ function changeMembers(world: World): void {
     "ConfChangeRemoveNode",
     "ConfChangeAddLearnerNode",
   ] as const);
-  const nodeId = world.seeded.int(1, idMax);
+  const nodeId = world.seeded.int(1, maxId);
   if (type !== "ConfChangeRemoveNode" && !world.nodes.has(nodeId)) world.add(nodeId, new MemoryStorage());
-  world.tell(leader, ({ core }) => core.proposeConfChange({ type, nodeId }));
+  world.runOn(leader, ({ core }) => core.proposeConfChange({ type, nodeId }));
 }

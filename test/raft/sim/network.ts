@@ -1,6 +1,6 @@
 import type { Message } from "../../../src/raft/core/message.ts";
 import type { Seeded } from "../../support/seeded.ts";
-import { carried } from "../carried.ts";
+import { roundTrip } from "../carried.ts";
 import type { Timeline } from "./timeline.ts";
 
 /** A network that drops, delays, duplicates, and reorders messages. Links can be cut in one direction or both. */
@@ -10,8 +10,8 @@ export class Network {
   readonly #deliver: (message: Message) => void;
   readonly #cut = new Set<number>();
   lossRate = 0;
-  repeatRate = 0;
-  delayMsMax = 20;
+  duplicateRate = 0;
+  maxDelayMs = 20;
 
   constructor(seeded: Seeded, timeline: Timeline, deliver: (message: Message) => void) {
     this.#seeded = seeded;
@@ -22,9 +22,9 @@ export class Network {
   send(message: Message): void {
     const seeded = this.#seeded;
     if (this.lossRate > 0 && seeded.chance(this.lossRate)) return;
-    const arriving = carried(message);
-    this.#carry(arriving);
-    if (this.repeatRate > 0 && seeded.chance(this.repeatRate)) this.#carry(arriving);
+    const arriving = roundTrip(message);
+    this.#schedule(arriving);
+    if (this.duplicateRate > 0 && seeded.chance(this.duplicateRate)) this.#schedule(arriving);
   }
 
   /** Cuts the link in one direction, until `heal` is called. */
@@ -33,7 +33,7 @@ export class Network {
   }
 
   /** Cuts all links between `ids` and `others`. */
-  separate(ids: readonly number[], others: readonly number[], isOneWay: boolean): void {
+  partition(ids: readonly number[], others: readonly number[], isOneWay: boolean): void {
     for (const id of ids) {
       for (const other of others) {
         this.cut(id, other);
@@ -46,9 +46,9 @@ export class Network {
     this.#cut.clear();
   }
 
-  #carry(message: Message): void {
+  #schedule(message: Message): void {
     // A few messages are delayed much longer, so they arrive stale.
-    const delayMs = this.#seeded.chance(0.01) ? this.delayMsMax * 50 : this.delayMsMax;
+    const delayMs = this.#seeded.chance(0.01) ? this.maxDelayMs * 50 : this.maxDelayMs;
     this.#timeline.after(1 + Math.floor(this.#seeded.fraction() * delayMs), () => {
       if (!this.#cut.has(message.from * 64 + message.to)) this.#deliver(message);
     });

@@ -11,13 +11,13 @@ import {
 import { RawNode } from "../../../src/raft/core/raw-node.ts";
 import type { MemoryStorage } from "../memory-storage.ts";
 import { SimDisk } from "./disk.ts";
-import type { Referee, Watched } from "./referee.ts";
+import type { InvariantChecker, ObservedNode } from "./referee.ts";
 import type { Timeline } from "./timeline.ts";
 
 /** The simulated environment that a node runs in. */
-export interface Surroundings {
+export interface SimEnvironment {
   readonly timeline: Timeline;
-  readonly referee: Referee;
+  readonly referee: InvariantChecker;
   /** Samples the latency of a write, a sync, or applying a batch. */
   latencyMs(): number;
   send(message: Message): void;
@@ -27,14 +27,14 @@ export interface Surroundings {
 }
 
 /** Drives a Raft core, with disk behavior and timing controlled by the simulation. */
-export class SimNode implements Watched {
+export class SimNode implements ObservedNode {
   readonly id: number;
   readonly disk: SimDisk;
-  readonly #world: Surroundings;
+  readonly #world: SimEnvironment;
   readonly #config: Omit<Config, "id" | "storage">;
   core: RawNode;
   /** Incremented on each crash, which invalidates work scheduled before it. */
-  life = 0;
+  incarnation = 0;
   isUp = true;
   /** The disk has lost everything but the vote, so the node can't start until `repair` is called. */
   isDamaged = false;
@@ -47,30 +47,30 @@ export class SimNode implements Watched {
   term = 0;
   #digest = 0;
   /** Batches from `Ready` that haven't been written yet, in order. */
-  #handedOut: Entry[][] = [];
+  #unwritten: Entry[][] = [];
   /** The queues of the append and apply threads. */
   #appends: Message[] = [];
   #applies: Message[] = [];
 
-  constructor(id: number, storage: MemoryStorage, config: Omit<Config, "id" | "storage">, world: Surroundings) {
+  constructor(id: number, storage: MemoryStorage, config: Omit<Config, "id" | "storage">, world: SimEnvironment) {
     this.id = id;
     this.disk = new SimDisk(storage);
     this.#config = config;
     this.#world = world;
-    this.core = this.#begin();
+    this.core = this.#createCore();
   }
 
   /** Restarts from what survived on disk, unless the disk is damaged. */
   restart(): void {
     if (this.isDamaged) return;
     this.isUp = true;
-    this.core = this.#begin();
+    this.core = this.#createCore();
   }
 
   /** Simulates power loss. */
   crash(survives: (disk: SimDisk) => void): void {
     this.isUp = false;
-    this.life += 1;
+    this.incarnation += 1;
     survives(this.disk);
   }
 
@@ -79,7 +79,7 @@ export class SimNode implements Watched {
     this.disk.replace(state);
     this.isDamaged = false;
     this.restart();
-    this.#world.referee.restores(this.id, this.appliedIndex, this.#digest);
+    this.#world.referee.onRestore(this.id, this.appliedIndex, this.#digest);
   }
 
   /** The applied state as a snapshot. */
@@ -91,8 +91,8 @@ export class SimNode implements Watched {
   }
 
   termAt(index: number): number | undefined {
-    for (let position = this.#handedOut.length - 1; position >= 0; position--) {
-      const entries = this.#handedOut[position] ?? [];
+    for (let position = this.#unwritten.length - 1; position >= 0; position--) {
+      const entries = this.#unwritten[position] ?? [];
       const first = entries[0]?.index ?? Number.POSITIVE_INFINITY;
       if (index >= first) return entries[index - first]?.term;
     }
@@ -101,8 +101,8 @@ export class SimNode implements Watched {
   }
 
   /** Snapshots the applied state and drops old entries. */
-  compact(kept: number): void {
-    if (this.appliedIndex >= this.disk.storage.firstIndex()) this.disk.compact(this.state, kept);
+  compact(retained: number): void {
+    if (this.appliedIndex >= this.disk.storage.firstIndex()) this.disk.compact(this.state, retained);
   }
 
   /** As in `ClusterNode`, the election timer is paused while a vote may be being written. */
@@ -115,20 +115,20 @@ export class SimNode implements Watched {
   work(): void {
     while (this.isUp && this.core.hasReady()) {
       const ready = this.core.ready();
-      if (ready.entries.length > 0) this.#handedOut.push([...ready.entries]);
+      if (ready.entries.length > 0) this.#unwritten.push([...ready.entries]);
       this.#observe(ready);
       this.#distribute(ready);
     }
   }
 
-  #begin(): RawNode {
+  #createCore(): RawNode {
     const { metadata, data } = this.disk.storage.snapshot();
     this.members = [metadata.confState];
     this.appliedIndex = metadata.index;
     this.#digest = data.length === 0 ? 0 : new DataView(data.buffer).getUint32(0);
     this.raftState = "follower";
     this.lead = 0;
-    this.#handedOut = [];
+    this.#unwritten = [];
     this.#appends = [];
     this.#applies = [];
     const core = new RawNode({ ...this.#config, id: this.id, storage: this.disk.storage, applied: this.appliedIndex });
@@ -140,12 +140,12 @@ export class SimNode implements Watched {
     if (hardState !== undefined) this.term = hardState.term;
     if (softState !== undefined) {
       const { lead, raftState } = softState;
-      if (raftState === "leader" && this.raftState !== "leader") this.#world.referee.leads(this, this.term);
+      if (raftState === "leader" && this.raftState !== "leader") this.#world.referee.onElected(this, this.term);
       this.raftState = raftState;
       this.lead = lead;
     }
     if (hardState !== undefined && this.raftState === "leader") {
-      this.#world.referee.commits(this, hardState.commit, hardState.term);
+      this.#world.referee.onCommit(this, hardState.commit, hardState.term);
     }
     for (const read of readStates) this.#world.read(this, read);
   }
@@ -171,20 +171,20 @@ export class SimNode implements Watched {
     const before = this.disk.storage.initialState().hardState;
     let mustSync = false;
     for (const { term, vote, commit, entries, snapshot } of this.#appends) {
-      const isPromise = term !== 0 && (term !== before.term || vote !== before.vote);
-      mustSync ||= isPromise || entries.length > 0 || snapshot !== undefined;
+      const isNewTermOrVote = term !== 0 && (term !== before.term || vote !== before.vote);
+      mustSync ||= isNewTermOrVote || entries.length > 0 || snapshot !== undefined;
       this.#write(term === 0 ? undefined : { term, vote, commit }, entries, snapshot);
     }
-    const answer = (): void => {
+    const respond = (): void => {
       for (const { term, vote, snapshot, responses } of this.#appends.splice(0, batch)) {
-        if (term > 0) this.#world.referee.stores(this.id, { term, vote });
+        if (term > 0) this.#world.referee.onHardState(this.id, { term, vote });
         if (snapshot !== undefined) this.#restore(snapshot);
         for (const response of responses) this.#send(response);
       }
       this.#appendNext();
     };
-    if (mustSync) this.#sync(answer);
-    else answer();
+    if (mustSync) this.#sync(respond);
+    else respond();
   }
 
   #applyNext(): void {
@@ -198,8 +198,8 @@ export class SimNode implements Watched {
   #write(hardState: HardState | undefined, entries: readonly Entry[], snapshot: Snapshot | undefined): void {
     this.disk.write(hardState, entries, snapshot);
     if (entries.length === 0) return;
-    this.#world.referee.writes(this, entries);
-    this.#handedOut.shift();
+    this.#world.referee.onWrite(this, entries);
+    this.#unwritten.shift();
   }
 
   #sync(done: () => void): void {
@@ -211,10 +211,10 @@ export class SimNode implements Watched {
   }
 
   #later(action: () => void): void {
-    const { life } = this;
+    const { incarnation } = this;
     const { timeline } = this.#world;
     const act = (): void => {
-      if (this.life !== life) return;
+      if (this.incarnation !== incarnation) return;
       if (this.pausedUntilMs > timeline.nowMs) {
         timeline.after(this.pausedUntilMs - timeline.nowMs, act);
         return;
@@ -230,13 +230,13 @@ export class SimNode implements Watched {
       this.core.step(message);
       return;
     }
-    this.#world.referee.hears(this, message);
+    this.#world.referee.onSend(this, message);
     this.#world.send(message);
   }
 
   #restore({ metadata, data }: Snapshot): void {
     this.#digest = data.length === 0 ? 0 : new DataView(data.buffer).getUint32(0);
-    this.#world.referee.restores(this.id, metadata.index, this.#digest);
+    this.#world.referee.onRestore(this.id, metadata.index, this.#digest);
     this.appliedIndex = metadata.index;
     this.members = [metadata.confState];
   }
@@ -244,7 +244,7 @@ export class SimNode implements Watched {
   #apply(entry: Entry): void {
     if (entry.index !== this.appliedIndex + 1)
       throw new Error(`Node ${this.id} received entry ${entry.index} out of order`);
-    this.#digest = this.#world.referee.applies(this.id, entry, this.#digest);
+    this.#digest = this.#world.referee.onApply(this.id, entry, this.#digest);
     this.appliedIndex = entry.index;
     if (entry.type === "EntryConfChange") {
       const now = this.core.applyConfChange(decodeConfChange(entry.data));

@@ -9,7 +9,7 @@ import type { Message } from "../../../src/raft/core/message.ts";
 import type { SimDisk } from "./disk.ts";
 
 /** Thrown when an invariant is violated. */
-export class Foul extends Error {}
+export class InvariantViolation extends Error {}
 
 interface Known {
   readonly previousTerm: number;
@@ -22,7 +22,7 @@ interface Applied {
 }
 
 /** The parts of a node that the checker can inspect. */
-export interface Watched {
+export interface ObservedNode {
   readonly id: number;
   readonly disk: SimDisk;
   /** The applied configuration and the one before it. A leader may have committed under either. */
@@ -31,8 +31,8 @@ export interface Watched {
   termAt(index: number): number | undefined;
 }
 
-export class Referee {
-  readonly #nodes: ReadonlyMap<number, Watched>;
+export class InvariantChecker {
+  readonly #nodes: ReadonlyMap<number, ObservedNode>;
   readonly #leaders = new Map<number, number>();
   readonly #votes = new Map<number, number>();
   /** Entries by term and index. Two logs that share an entry must be identical up to it. */
@@ -43,7 +43,7 @@ export class Referee {
   /** The last entry known to be committed, and the term in which it was committed. */
   #committed = { index: 0, term: 0, inTerm: 0 };
 
-  constructor(nodes: ReadonlyMap<number, Watched>, firstIndex: number) {
+  constructor(nodes: ReadonlyMap<number, ObservedNode>, firstIndex: number) {
     this.#nodes = nodes;
     this.#first = firstIndex;
   }
@@ -58,81 +58,88 @@ export class Referee {
     return this.#applied.map(({ entry }) => entry);
   }
 
-  leads(node: Watched, term: number): void {
+  onElected(node: ObservedNode, term: number): void {
     const { id, disk } = node;
     const other = this.#leaders.get(term) ?? id;
     this.#leaders.set(term, id);
-    if (other !== id) throw new Foul(`Election Safety: nodes ${other} and ${id} are both leaders in term ${term}`);
+    if (other !== id)
+      throw new InvariantViolation(`Election Safety: nodes ${other} and ${id} are both leaders in term ${term}`);
     const { index, term: entryTerm, inTerm } = this.#committed;
     if (inTerm >= term || index < disk.storage.firstIndex()) return;
     if (node.termAt(index) !== entryTerm) {
-      throw new Foul(`Leader Completeness: node ${id} leads term ${term} without entry ${index} of term ${entryTerm}`);
+      throw new InvariantViolation(
+        `Leader Completeness: node ${id} leads term ${term} without entry ${index} of term ${entryTerm}`,
+      );
     }
   }
 
-  writes({ id, disk }: Watched, entries: readonly Entry[]): void {
+  onWrite({ id, disk }: ObservedNode, entries: readonly Entry[]): void {
     let previousTerm = entries[0] === undefined ? 0 : disk.storage.term(entries[0].index - 1);
     for (const entry of entries) {
       const key = entry.term * 2 ** 24 + entry.index;
       const known = this.#entries.get(key);
       if (known === undefined) this.#entries.set(key, { previousTerm, entry });
       else if (known.previousTerm !== previousTerm || known.entry.data !== entry.data) {
-        throw new Foul(`Log Matching: node ${id} has a different entry ${entry.index} in term ${entry.term}`);
+        throw new InvariantViolation(
+          `Log Matching: node ${id} has a different entry ${entry.index} in term ${entry.term}`,
+        );
       }
       previousTerm = entry.term;
     }
   }
 
   /** Checks that a node has persisted whatever an outgoing response acknowledges. */
-  hears({ id, disk }: Watched, message: Message): void {
+  onSend({ id, disk }: ObservedNode, message: Message): void {
     const { type, term, index, reject } = message;
     if (type !== "MsgAppResp" && type !== "MsgVoteResp") return;
-    if (disk.durableTerm < term) throw new Foul(`Node ${id} responded in term ${term} before persisting it`);
+    if (disk.durableTerm < term)
+      throw new InvariantViolation(`Node ${id} responded in term ${term} before persisting it`);
     // A response from an earlier term may be released by the same write that overwrites its entries. It's late, but it was true at the
     // time.
     if (reject || term < disk.durableTerm) return;
     if (type === "MsgAppResp" && disk.durableIndex < index)
-      throw new Foul(`Node ${id} acknowledged entry ${index} before persisting it`);
+      throw new InvariantViolation(`Node ${id} acknowledged entry ${index} before persisting it`);
   }
 
   /** Checks that a persisted hard state doesn't change the node's vote within a term. */
-  stores(id: number, { term, vote }: Pick<HardState, "term" | "vote">): void {
+  onHardState(id: number, { term, vote }: Pick<HardState, "term" | "vote">): void {
     const key = term * 64 + id;
     const other = this.#votes.get(key) ?? vote;
     if (vote !== 0) this.#votes.set(key, vote);
-    if (other !== vote) throw new Foul(`Node ${id} voted for both ${other} and ${vote} in term ${term}`);
+    if (other !== vote) throw new InvariantViolation(`Node ${id} voted for both ${other} and ${vote} in term ${term}`);
   }
 
   /** Checks that a leader's commit index is durable on a quorum. */
-  commits(node: Watched, index: number, term: number): void {
+  onCommit(node: ObservedNode, index: number, term: number): void {
     const { id, members } = node;
     if (index <= this.#committed.index) return;
     const entryTerm = node.termAt(index) ?? 0;
     const isHeld = (member: number): boolean => this.#nodes.get(member)?.disk.holds(index, entryTerm) === true;
     if (!members.some(({ voters }) => isQuorum(voters, isHeld))) {
-      throw new Foul(`Node ${id} committed entry ${index} before a quorum persisted it`);
+      throw new InvariantViolation(`Node ${id} committed entry ${index} before a quorum persisted it`);
     }
     this.#committed = { index, term: entryTerm, inTerm: term };
   }
 
   /** Checks the next entry that a node applies, and returns the digest of its resulting state. */
-  applies(id: number, entry: Entry, digest: number): number {
+  onApply(id: number, entry: Entry, digest: number): number {
     const next = mix(digest, entry);
     const known = this.#applied[entry.index - this.#first];
     if (known === undefined) {
-      if (entry.index !== this.lastApplied + 1) throw new Foul(`Node ${id} skipped entries before ${entry.index}`);
+      if (entry.index !== this.lastApplied + 1)
+        throw new InvariantViolation(`Node ${id} skipped entries before ${entry.index}`);
       this.#applied.push({ entry, digest: next });
     } else if (known.entry.data !== entry.data || known.entry.term !== entry.term || known.digest !== next) {
-      throw new Foul(`State Machine Safety: node ${id} applied a different entry ${entry.index}`);
+      throw new InvariantViolation(`State Machine Safety: node ${id} applied a different entry ${entry.index}`);
     }
     return next;
   }
 
   /** Checks that a restored snapshot matches the state at `index`. */
-  restores(id: number, index: number, digest: number): void {
+  onRestore(id: number, index: number, digest: number): void {
     const known = index < this.#first ? 0 : this.#applied[index - this.#first]?.digest;
     if (known !== digest)
-      throw new Foul(`Node ${id} restored a snapshot at index ${index} that matches no applied state`);
+      throw new InvariantViolation(`Node ${id} restored a snapshot at index ${index} that matches no applied state`);
   }
 }
 

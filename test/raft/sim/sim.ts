@@ -11,7 +11,7 @@ import { parseArgs } from "node:util";
 import { type Report, simulate } from "./simulate.ts";
 
 /** Stop after this many failures, which is plenty to debug. */
-const failuresMax = 10;
+const maxFailures = 10;
 
 const { values } = parseArgs({
   options: {
@@ -29,27 +29,27 @@ if (![first, count, steps].every((value) => Number.isSafeInteger(value) && value
 }
 
 const startedMs = performance.now();
-const sum = { steps: 0, acknowledged: 0, answered: 0, entries: 0 };
+const totals = { steps: 0, acknowledged: 0, answered: 0, entries: 0 };
 let failed = 0;
 console.log(`seeds: ${count}, starting at ${first}, ${steps} steps each`);
-for (let seed = first; seed < first + count && failed < failuresMax; seed++) {
+for (let seed = first; seed < first + count && failed < maxFailures; seed++) {
   try {
     const run = (): Report => simulate(seed, steps, values.damage ? "damaging" : "usual");
     const report = run();
     if (values.seed !== undefined && count === 1) compare(report, run());
-    sum.steps += report.steps;
-    sum.acknowledged += report.acknowledged;
-    sum.answered += report.answered;
-    sum.entries += report.entries;
+    totals.steps += report.steps;
+    totals.acknowledged += report.acknowledged;
+    totals.answered += report.answered;
+    totals.entries += report.entries;
   } catch (error) {
     failed += 1;
     console.log(`\nseed ${seed}: ${error instanceof Error ? error.stack : String(error)}`);
   }
 }
 const seconds = (performance.now() - startedMs) / 1_000;
-const { acknowledged, answered, entries } = sum;
+const { acknowledged, answered, entries } = totals;
 console.log(
-  `${sum.steps} steps, ${entries} entries, ${acknowledged} writes, ${answered} reads, ${seconds.toFixed(1)} s`,
+  `${totals.steps} steps, ${entries} entries, ${acknowledged} writes, ${answered} reads, ${seconds.toFixed(1)} s`,
 );
 // Guard against a vacuous pass: require an average of one acknowledged write per cluster, and at least one checked read.
 const isEnough = acknowledged > 0 && answered > 0 && acknowledged >= count - failed;

@@ -1,6 +1,6 @@
-import { loseLeaderInChange, loseOne } from "./loss.ts";
-import { cease, strike } from "./nemesis.ts";
-import { Foul } from "./referee.ts";
+import { loseLeaderInChange, loseOneNode } from "./loss.ts";
+import { injectFault, stopFaults } from "./nemesis.ts";
+import { InvariantViolation } from "./referee.ts";
 import { World, type WorldKind } from "./world.ts";
 
 /** A summary of one simulation. */
@@ -26,26 +26,26 @@ const convergenceMs = 240_000;
 export function simulate(seed: number, steps: number, kind: WorldKind = "usual"): Report {
   const world = new World(seed, kind);
   const { seeded, client, timeline, nodes } = world;
-  let isPeace = false;
-  const demand = (): void => {
-    if (isPeace) return;
+  let isFaultPhaseOver = false;
+  const sendRequest = (): void => {
+    if (isFaultPhaseOver) return;
     const node = seeded.pick([...nodes.values()]);
     const isRead = seeded.chance(0.3);
-    world.tell(node, () => (isRead ? client.read(node) : client.write(node)));
-    timeline.after(seeded.int(1, 150), demand);
+    world.runOn(node, () => (isRead ? client.read(node) : client.write(node)));
+    timeline.after(seeded.int(1, 150), sendRequest);
   };
-  const trouble = (): void => {
-    if (isPeace) return;
-    strike(world);
-    timeline.after(seeded.int(20, 800), trouble);
+  const scheduleFault = (): void => {
+    if (isFaultPhaseOver) return;
+    injectFault(world);
+    timeline.after(seeded.int(20, 800), scheduleFault);
   };
-  timeline.after(0, demand);
-  timeline.after(500, trouble);
+  timeline.after(0, sendRequest);
+  timeline.after(500, scheduleFault);
   while (world.steps < steps) world.step();
-  isPeace = true;
-  cease(world);
+  isFaultPhaseOver = true;
+  stopFaults(world);
   converge(world);
-  if (seeded.chance(0.3)) loseOne(world);
+  if (seeded.chance(0.3)) loseOneNode(world);
   else if (kind === "usual") loseLeaderInChange(world);
   const { acknowledged, answered } = client;
   return { seed, steps: world.steps, trace: world.trace, acknowledged, answered, entries: world.referee.lastApplied };
@@ -56,16 +56,16 @@ function converge(world: World): void {
   const { timeline, client } = world;
   const deadlineMs = timeline.nowMs + convergenceMs;
   const before = client.acknowledged;
-  while (!isTogether(world) || client.acknowledged === before) {
-    if (timeline.nowMs > deadlineMs) throw new Foul(`The cluster didn't converge: ${world.describe()}`);
+  while (!hasConverged(world) || client.acknowledged === before) {
+    if (timeline.nowMs > deadlineMs) throw new InvariantViolation(`The cluster didn't converge: ${world.describe()}`);
     const leader = world.leader();
-    if (leader !== undefined && client.acknowledged === before) world.tell(leader, () => client.write(leader));
+    if (leader !== undefined && client.acknowledged === before) world.runOn(leader, () => client.write(leader));
     for (let count = 0; count < 50; count++) world.step();
   }
 }
 
 /** Whether all members follow one leader and have applied the same entries. Also stops removed nodes in an "orderly" world. */
-function isTogether(world: World): boolean {
+function hasConverged(world: World): boolean {
   const leader = world.leader();
   if (leader === undefined) {
     // A stopped node may be needed after all.

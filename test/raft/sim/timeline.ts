@@ -3,7 +3,7 @@ export class Timeline {
   #at: number[] = [];
   #orders: number[] = [];
   #actions: (() => void)[] = [];
-  #planned = 0;
+  #scheduledCount = 0;
   nowMs = 0;
 
   get length(): number {
@@ -13,7 +13,7 @@ export class Timeline {
   /** Schedules `action` to run in `delayMs`. */
   after(delayMs: number, action: () => void): void {
     const at = this.nowMs + delayMs;
-    const order = this.#planned++;
+    const order = this.#scheduledCount++;
     let position = this.#actions.length;
     while (position > 0) {
       const parent = (position - 1) >> 1;

@@ -12,8 +12,8 @@ import { MemoryStorage } from "../memory-storage.ts";
 import { Client } from "./client.ts";
 import { Damage } from "./damage.ts";
 import { Network } from "./network.ts";
-import { SimNode, type Surroundings } from "./node.ts";
-import { Referee } from "./referee.ts";
+import { type SimEnvironment, SimNode } from "./node.ts";
+import { InvariantChecker } from "./referee.ts";
 import { Timeline } from "./timeline.ts";
 
 /** The nominal tick interval. Each node's clock drifts slightly. */
@@ -37,19 +37,19 @@ const sizes: Readonly<Record<WorldKind, readonly number[]>> = {
 type NodeConfig = Omit<Config, "id" | "storage">;
 
 /** A simulated cluster and its environment. */
-export class World implements Surroundings {
+export class World implements SimEnvironment {
   readonly seeded: Seeded;
   readonly timeline = new Timeline();
   readonly network: Network;
   readonly nodes = new Map<number, SimNode>();
-  readonly referee: Referee;
+  readonly referee: InvariantChecker;
   readonly client = new Client();
   readonly config: NodeConfig;
   /** A hash of everything that has happened. Identical runs have the same trace. */
   trace = 0;
   steps = 0;
-  diskMsMin = 1;
-  diskMsMax = 10;
+  minDiskMs = 1;
+  maxDiskMs = 10;
 
   readonly kind: WorldKind;
   /** Defined only if nodes can lose their disks. */
@@ -60,7 +60,7 @@ export class World implements Surroundings {
     this.kind = kind;
     this.seeded = new Seeded(seed);
     this.network = new Network(this.seeded, this.timeline, (message) => this.#deliver(message));
-    this.referee = new Referee(this.nodes, foundingIndex + 1);
+    this.referee = new InvariantChecker(this.nodes, foundingIndex + 1);
     this.damage = isDamaging ? new Damage(this) : undefined;
     this.config = randomConfig(this.seeded);
     const voters = Array.from({ length: this.seeded.pick(sizes[kind]) }, (_, position) => position + 1);
@@ -75,7 +75,7 @@ export class World implements Surroundings {
   }
 
   latencyMs(): number {
-    return this.diskMsMin + Math.floor(this.seeded.fraction() * (this.diskMsMax - this.diskMsMin + 1));
+    return this.minDiskMs + Math.floor(this.seeded.fraction() * (this.maxDiskMs - this.minDiskMs + 1));
   }
 
   send(message: Message): void {
@@ -87,9 +87,9 @@ export class World implements Surroundings {
     const report = (): void => {
       if (sender === undefined) return;
       if (this.isPaused(sender)) this.timeline.after(sender.pausedUntilMs - this.timeline.nowMs, report);
-      else this.tell(sender, ({ core }) => core.reportSnapshot(message.to, status));
+      else this.runOn(sender, ({ core }) => core.reportSnapshot(message.to, status));
     };
-    this.timeline.after(10 * this.network.delayMsMax, report);
+    this.timeline.after(10 * this.network.maxDelayMs, report);
   }
 
   isPaused({ pausedUntilMs }: SimNode): boolean {
@@ -97,11 +97,11 @@ export class World implements Surroundings {
   }
 
   applied(node: SimNode, entry: Entry): void {
-    this.client.applied(node, entry);
+    this.client.onApplied(node, entry);
   }
 
   read(node: SimNode, read: ReadState): void {
-    if (this.damage?.takes(node, read) !== true) this.client.placed(node, read);
+    if (this.damage?.handleRead(node, read) !== true) this.client.onReadIndex(node, read);
   }
 
   /** Runs the next event. */
@@ -111,7 +111,7 @@ export class World implements Surroundings {
   }
 
   /** Runs a command on a node. It's lost if the node is down or suspended, or drops the proposal. */
-  tell(node: SimNode, command: (node: SimNode) => void): void {
+  runOn(node: SimNode, command: (node: SimNode) => void): void {
     if (!node.isUp || this.isPaused(node)) return;
     try {
       command(node);
@@ -140,13 +140,13 @@ export class World implements Surroundings {
   }
 
   /** Mixes numbers into the trace. */
-  note(...numbers: readonly number[]): void {
+  recordTrace(...numbers: readonly number[]): void {
     for (const number of numbers) this.trace = Math.imul(this.trace ^ number, 0x01000193) >>> 0;
   }
 
   #work(node: SimNode): void {
     node.work();
-    this.note(node.id, node.appliedIndex);
+    this.recordTrace(node.id, node.appliedIndex);
   }
 
   #deliver(message: Message): void {
@@ -156,7 +156,7 @@ export class World implements Surroundings {
       this.timeline.after(node.pausedUntilMs - this.timeline.nowMs + 1, () => this.#deliver(message));
       return;
     }
-    this.note(message.from, message.type.length, message.term, message.index, message.entries.length);
+    this.recordTrace(message.from, message.type.length, message.term, message.index, message.entries.length);
     node.core.step(message);
     this.#work(node);
   }

@@ -7,7 +7,7 @@ import {
   frameHeaderBytes,
   readHeader,
 } from "../../../src/journal/format/frame.ts";
-import { type Message, type MessageFields, messageOf } from "../../../src/raft/core/message.ts";
+import { createMessage, type Message, type MessageFields } from "../../../src/raft/core/message.ts";
 import { decodeMessages, encodedBytes, encodeMessage } from "../../../src/raft/transport/message-codec.ts";
 import { Seeded } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
@@ -32,7 +32,7 @@ const messages: Message[] = (
     { type: "MsgAppResp", term: 7, index: 5, reject: true, rejectHint: 4, logTerm: 3 },
     { type: "MsgSnap", term: 7, snapshot: { data: Uint8Array.of(4), metadata: { index: 5, term: 6, confState } } },
   ] satisfies MessageFields[]
-).map((fields) => messageOf({ ...fields, from: 2, to: 1 }));
+).map((fields) => createMessage({ ...fields, from: 2, to: 1 }));
 
 function encode(list: readonly Message[]): Uint8Array {
   const bytes = new Uint8Array(list.reduce((sum, message) => sum + encodedBytes(message), 0));
@@ -76,10 +76,10 @@ test("truncated or corrupted bytes either decode or throw KRON_FRAME_INVALID", (
   }
   const seeded = new Seeded(5);
   for (let round = 0; round < 5_000; round += 1) {
-    const spoilt = bytes.slice();
-    spoilt[seeded.int(0, bytes.length - 1)] = seeded.int(0, 255);
+    const corrupted = bytes.slice();
+    corrupted[seeded.int(0, bytes.length - 1)] = seeded.int(0, 255);
     try {
-      decodeMessages(spoilt, 2, 1);
+      decodeMessages(corrupted, 2, 1);
     } catch (error) {
       is((error as { code: string }).code, "KRON_FRAME_INVALID", `round ${round}`);
     }

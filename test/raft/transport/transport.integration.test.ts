@@ -5,8 +5,8 @@ import { createHash } from "node:crypto";
 import { connect, createServer, type Socket } from "node:net";
 import { equal, is, ok } from "uvu/assert";
 import type { KronError } from "../../../src/primitives/errors.ts";
-import { type Message, messageOf } from "../../../src/raft/core/message.ts";
-import { genesis, type Member, type Members } from "../../../src/raft/log/members.ts";
+import { createMessage, type Message } from "../../../src/raft/core/message.ts";
+import { initialMembers, type Member, type Members } from "../../../src/raft/log/members.ts";
 import { fetchSnapshot, type SnapshotFile } from "../../../src/raft/transport/snapshot-transfer.ts";
 import { Transport, type TransportOptions } from "../../../src/raft/transport/transport.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
@@ -20,29 +20,29 @@ import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("transport");
-const tools = { clock: systemClock(), random: systemRandom() };
+const deps = { clock: systemClock(), random: systemRandom() };
 const incarnationOf = (id: number): string => `${id}`.repeat(32);
 
-interface End {
+interface Endpoint {
   /** The nodes reported as gone. */
   readonly gone: number[];
   readonly transport: Transport;
-  readonly heard: Message[];
+  readonly received: Message[];
   readonly replaced: KronError[];
 }
 
-async function listen(id: number, members: () => Members, more: Partial<TransportOptions> = {}): Promise<End> {
-  const heard: Message[] = [];
+async function listen(id: number, members: () => Members, more: Partial<TransportOptions> = {}): Promise<Endpoint> {
+  const received: Message[] = [];
   const replaced: KronError[] = [];
   const gone: number[] = [];
   const transport = await Transport.listen({
     format: () => 1,
-    ...tools,
+    ...deps,
     members,
     listen: `127.0.0.1:${await freePort()}`,
     credentials: { cluster: "c1", id, incarnation: incarnationOf(id), key: testKey, tls: undefined },
     logger: silent,
-    onMessages: (messages) => heard.push(...messages),
+    onMessages: (messages) => received.push(...messages),
     onUnreachable: () => undefined,
     onGone: (id) => gone.push(id),
     onReplaced: (error) => replaced.push(error),
@@ -50,22 +50,22 @@ async function listen(id: number, members: () => Members, more: Partial<Transpor
     snapshots: { open: () => undefined },
     ...more,
   });
-  return { transport, heard, replaced, gone };
+  return { transport, received, replaced, gone };
 }
 
 function membersAt(...list: readonly (readonly [id: number, address: string, incarnation?: string])[]): Members {
   const nodes = list.map(
     ([id, address, incarnation = incarnationOf(id)]): Member => ({ id, address, incarnation, http: "" }),
   );
-  const confState = { ...genesis.confState, voters: nodes.map(({ id }) => id) };
+  const confState = { ...initialMembers.confState, voters: nodes.map(({ id }) => id) };
   return { confState, nodes: new Map(nodes.map((node) => [node.id, node])), lastId: 2 };
 }
 
-const beat = (from: number, to: number): Message => messageOf({ type: "MsgHeartbeat", term: 1, from, to });
+const beat = (from: number, to: number): Message => createMessage({ type: "MsgHeartbeat", term: 1, from, to });
 
 /** Keeps sending heartbeats until `isDone`, because links are dialed lazily and unsent messages are dropped. */
 async function sendUntil(
-  { transport }: End,
+  { transport }: Endpoint,
   from: number,
   to: number,
   isDone: () => boolean,
@@ -78,33 +78,33 @@ async function sendUntil(
 }
 
 test("bug 9: identifies a node by its ID, even if its address has changed", async () => {
-  let members = genesis;
+  let members = initialMembers;
   const [one, two] = [await listen(1, () => members), await listen(2, () => members)];
   // The membership has a stale address for node 2.
   members = membersAt([1, one.transport.address], [2, "127.0.0.1:1"]);
   one.transport.send([beat(1, 2)]);
-  await sendUntil(two, 2, 1, () => one.heard.length > 0, "node 1 hears node 2");
-  await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 1 reaches node 2 at its new address");
-  equal([one.heard[0]?.from, two.heard[0]?.from], [2, 1]);
+  await sendUntil(two, 2, 1, () => one.received.length > 0, "node 1 hears node 2");
+  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 1 reaches node 2 at its new address");
+  equal([one.received[0]?.from, two.received[0]?.from], [2, 1]);
   for (const { transport } of [one, two]) await transport.close();
 });
 
 test("idle connections to the Raft port don't keep a node out", async () => {
-  let members = genesis;
+  let members = initialMembers;
   // Idle connections never time out on this clock.
   const [one, two] = [await listen(1, () => members), await listen(2, () => members, { clock: new VirtualClock(0) })];
   members = membersAt([1, one.transport.address], [2, two.transport.address]);
   using idle = await openIdleSockets({ host: "127.0.0.1", port: Number(two.transport.address.split(":")[1]) }, 300);
-  await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 hears node 1");
+  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 2 hears node 1");
   await until(() => idle.openCount() <= 256, "the oldest are closed");
   for (const { transport } of [one, two]) await transport.close();
 });
 
 test("reports a node whose process has exited", async () => {
-  let members = genesis;
+  let members = initialMembers;
   const [one, two] = [await listen(1, () => members), await listen(2, () => members)];
   members = membersAt([1, one.transport.address], [2, two.transport.address]);
-  await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 hears node 1");
+  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 2 hears node 1");
   equal(one.gone, []);
   await two.transport.close();
   await until(() => one.gone.length > 0, "node 1 reports node 2 as gone");
@@ -115,7 +115,7 @@ test("reports a node whose process has exited", async () => {
 test("gives a new node time to start listening before logging a warning", async () => {
   const lines: string[] = [];
   let aheadMs = 0;
-  const clock = { ...tools.clock, monotonicMs: () => tools.clock.monotonicMs() + aheadMs };
+  const clock = { ...deps.clock, monotonicMs: () => deps.clock.monotonicMs() + aheadMs };
   const logger = { ...silent, warn: (_: object, line: string) => void lines.push(line) };
   const members = membersAt([1, "127.0.0.1:1"], [2, `127.0.0.1:${await freePort()}`]);
   const one = await listen(1, () => members, { clock, logger });
@@ -130,65 +130,65 @@ test("gives a new node time to start listening before logging a warning", async 
 
 test("reconnects immediately when a restarted node dials in", async () => {
   const port = await freePort();
-  let members = genesis;
+  let members = initialMembers;
   // This clock disables automatic retries.
-  const clock = { ...tools.clock, wakeAfter: () => () => undefined };
+  const clock = { ...deps.clock, wakeAfter: () => () => undefined };
   const one = await listen(1, () => members, { clock });
   members = membersAt([1, one.transport.address], [2, `127.0.0.1:${port}`]);
   one.transport.send([beat(1, 2)]);
   await until(() => one.gone.length > 0, "node 1 reports node 2 as gone");
   const two = await listen(2, () => members, { listen: `127.0.0.1:${port}` });
   two.transport.dialAll();
-  await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 hears node 1");
+  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 2 hears node 1");
   for (const { transport } of [one, two]) await transport.close();
 });
 
 test("replaces a stalled connection even while the peer's own connection works", async () => {
-  let members = genesis;
+  let members = initialMembers;
   let aheadMs = 0;
-  const clock = { ...tools.clock, monotonicMs: () => tools.clock.monotonicMs() + aheadMs };
-  const [port, gatePort] = [await freePort(), await freePort()];
+  const clock = { ...deps.clock, monotonicMs: () => deps.clock.monotonicMs() + aheadMs };
+  const [port, proxyPort] = [await freePort(), await freePort()];
   const one = await listen(1, () => members, { clock });
-  const behind = { listen: `127.0.0.1:${port}`, address: `127.0.0.1:${gatePort}` };
-  const two = await listen(2, () => members, behind);
+  const behindProxy = { listen: `127.0.0.1:${port}`, address: `127.0.0.1:${proxyPort}` };
+  const two = await listen(2, () => members, behindProxy);
   // A proxy that lets us black-hole the first connection, like a network that silently dropped it.
   const sockets: Socket[] = [];
-  const gate = createServer((near) => {
+  const proxy = createServer((near) => {
     const far = connect({ host: "127.0.0.1", port });
     near.pipe(far).pipe(near);
     sockets.push(near, far);
   });
-  await new Promise<void>((resolve) => gate.listen(gatePort, "127.0.0.1", resolve));
+  await new Promise<void>((resolve) => proxy.listen(proxyPort, "127.0.0.1", resolve));
   members = membersAt([1, one.transport.address], [2, two.transport.address]);
-  await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 hears node 1");
+  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 2 hears node 1");
 
   for (const socket of sockets) socket.unpipe().pause();
-  const before = two.heard.length;
+  const before = two.received.length;
   for (const passedMs of [2_000, 2_000, 2_000]) {
     one.transport.send([beat(1, 2)]);
     is(sockets.length, 2, "the connection hasn't timed out yet");
     aheadMs += passedMs;
     // Node 2 uses its own connection, which may take a different route.
-    const heard = one.heard.length;
-    await sendUntil(two, 2, 1, () => one.heard.length > heard, "node 1 hears node 2");
+    const received = one.received.length;
+    await sendUntil(two, 2, 1, () => one.received.length > received, "node 1 hears node 2");
   }
   await until(() => {
     two.transport.send([beat(2, 1)]);
     one.transport.send([beat(1, 2)]);
-    return two.heard.length > before;
+    return two.received.length > before;
   }, "node 2 hears node 1 again");
   for (const socket of sockets) socket.destroy();
-  gate.close();
+  proxy.close();
   for (const { transport } of [one, two]) await transport.close();
 });
 
 test("doesn't drop a connection over messages sent too close together to be acknowledged", async () => {
-  let members = genesis;
+  let members = initialMembers;
   let aheadMs = 0;
-  const clock = { ...tools.clock, monotonicMs: () => tools.clock.monotonicMs() + aheadMs };
+  const clock = { ...deps.clock, monotonicMs: () => deps.clock.monotonicMs() + aheadMs };
   const [one, two] = [await listen(1, () => members, { clock }), await listen(2, () => members)];
   members = membersAt([1, one.transport.address], [2, two.transport.address]);
-  await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 hears node 1");
+  await sendUntil(one, 1, 2, () => two.received.length > 0, "node 2 hears node 1");
   // Let the first acknowledgment arrive. Node 2's clock barely advances, so it won't send another.
   await turns(20);
   for (const passedMs of [500, 400, 4_700]) {
@@ -201,14 +201,14 @@ test("doesn't drop a connection over messages sent too close together to be ackn
 });
 
 test("bug 24: rejects and notifies a node whose disk was replaced, whichever side dials", async () => {
-  let members = genesis;
-  const [one, two] = [await listen(1, () => members), await listen(2, () => genesis)];
+  let members = initialMembers;
+  const [one, two] = [await listen(1, () => members), await listen(2, () => initialMembers)];
   members = membersAt([1, one.transport.address], [2, two.transport.address, "f".repeat(32)]);
   await sendUntil(one, 1, 2, () => two.replaced.length > 0, "node 2 is notified when it's dialed");
-  is(two.heard.length, 0);
+  is(two.received.length, 0);
   is(two.replaced[0]?.code, "KRON_NODE_REPLACED");
   await sendUntil(two, 2, 1, () => two.replaced.length > 1, "node 2 is notified when it dials");
-  equal([one.heard.length, one.replaced.length], [0, 0]);
+  equal([one.received.length, one.replaced.length], [0, 0]);
   for (const { transport } of [one, two]) await transport.close();
 });
 
@@ -216,7 +216,7 @@ test("bug 42: resumes interrupted snapshot transfers and rejects a corrupt one",
   const bytes = Buffer.alloc(3_000_000, "kron snapshot ");
   const sha256 = new Uint8Array(createHash("sha256").update(bytes).digest());
   let opened = 0;
-  let isSpoilt = false;
+  let isCorrupted = false;
   const open = (): SnapshotFile => {
     opened += 1;
     let chunks = 0;
@@ -227,23 +227,23 @@ test("bug 42: resumes interrupted snapshot transfers and rejects a corrupt one",
         // The first three transfers stop after a few chunks, as if the file had ended.
         if (chunks > 3 && opened < 4) return 0;
         const count = bytes.copy(into, 0, position);
-        if (isSpoilt) into[7] = 0;
+        if (isCorrupted) into[7] = 0;
         return count;
       },
       close: () => undefined,
     };
   };
-  const server = await listen(1, () => genesis, { snapshots: { open } });
+  const server = await listen(1, () => initialMembers, { snapshots: { open } });
   const credentials = { cluster: "c1", id: 2, incarnation: incarnationOf(2), key: testKey, tls: undefined };
   const disk = new SimDisk();
   const from = { id: 1, address: server.transport.address };
   const fetch = (path: string): Promise<void> => {
-    return fetchSnapshot(from, { ...tools, credentials }, { name: "s", bytes: bytes.length, sha256 }, disk, path);
+    return fetchSnapshot(from, { ...deps, credentials }, { name: "s", bytes: bytes.length, sha256 }, disk, path);
   };
   await fetch("/snapshot");
   ok(disk.contents("/snapshot").equals(bytes));
   is(opened, 4, "each transfer resumed where the previous one stopped");
-  isSpoilt = true;
+  isCorrupted = true;
   await rejects(fetch("/other"), { code: "KRON_SNAPSHOT_CORRUPT" });
   is(disk.contents("/other").length, 0, "the corrupt download is discarded");
   is(disk.openCount, 0);

@@ -3,30 +3,30 @@
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { readTarget } from "../../../src/core/options/target-options.ts";
-import { killMsMax } from "../../../src/engine/execution/attempt.ts";
-import type { AttemptEnd, Clock } from "../../../src/ports.ts";
+import { parseTarget } from "../../../src/core/options/target-options.ts";
+import { killTimeoutMs } from "../../../src/engine/execution/attempt.ts";
+import type { AttemptResult, Clock } from "../../../src/ports.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
-import { begin, ModuleFiles, type RigPool, show, timeout } from "../module-rig.ts";
+import { formatResult, ModuleFiles, type RigPool, startAttempt, timeout } from "../module-rig.ts";
 
 const test = suite("module failures");
 const files = new ModuleFiles();
-const fine = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
+const healthy = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
 
 /** Runs a module with the source `text` once, then asserts that the same pool can still run a healthy module. */
-async function runOnce(text: string, options: Parameters<ModuleFiles["order"]>[1] = {}): Promise<string> {
+async function runOnce(text: string, options: Parameters<ModuleFiles["spec"]>[1] = {}): Promise<string> {
   const pool = files.pool();
-  const path = files.write(`once-${files.said.length}-${Math.random()}.mjs`, text);
-  const end = await begin(pool, files.order(path, options)).end;
-  assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
-  return show(end);
+  const path = files.write(`once-${files.logged.length}-${Math.random()}.mjs`, text);
+  const end = await startAttempt(pool, files.spec(path, options)).end;
+  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
+  return formatResult(end);
 }
 
 test.afterEach(async () => {
   await files.closePools();
-  files.said.length = 0;
+  files.logged.length = 0;
 });
 test.after(() => files.remove());
 
@@ -58,12 +58,12 @@ test("an error thrown after the result is logged, and affects no other attempt",
     "export default () => { setTimeout(() => { throw new Error('too late'); }, 20); return 'returned'; };",
   );
   files.write("waiting.mjs", "export default () => new Promise((resolve) => setTimeout(resolve, 60, 'undisturbed'));");
-  const late = begin(pool, files.order("late.mjs"));
-  const waiting = begin(pool, files.order("waiting.mjs"));
-  assert.is(show(await late.end), 'succeeded "returned"');
-  assert.is(show(await waiting.end), 'succeeded "undisturbed"');
-  await files.heard("a finished attempt caused an uncaught error");
-  assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
+  const late = startAttempt(pool, files.spec("late.mjs"));
+  const waiting = startAttempt(pool, files.spec("waiting.mjs"));
+  assert.is(formatResult(await late.end), 'succeeded "returned"');
+  assert.is(formatResult(await waiting.end), 'succeeded "undisturbed"');
+  await files.waitForLog("a finished attempt caused an uncaught error");
+  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
 });
 
 for (const [name, afterwards] of [
@@ -75,24 +75,24 @@ for (const [name, afterwards] of [
     for (let round = 0; round < 5; round++) {
       const path = `charge-${name}-${round}.mjs`;
       const blockUntilCrash = files.writeLateCrash(path, afterwards);
-      files.said.length = 0;
-      const { end } = begin(pool, files.order(path));
-      await files.heard("charging");
+      files.logged.length = 0;
+      const { end } = startAttempt(pool, files.spec(path));
+      await files.waitForLog("charging");
       blockUntilCrash();
-      assert.is(show(await end), 'succeeded "charged"');
+      assert.is(formatResult(await end), 'succeeded "charged"');
     }
-    assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
+    assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
   });
 }
 
 test("keeps a result that is still unread when the pool closes", async () => {
   const pool = files.pool();
   const blockUntilCrash = files.writeLateCrash("charge-close.mjs", "");
-  const { end } = begin(pool, files.order("charge-close.mjs"));
-  await files.heard("charging");
+  const { end } = startAttempt(pool, files.spec("charge-close.mjs"));
+  await files.waitForLog("charging");
   blockUntilCrash();
   await pool.close();
-  assert.is(show(await end), 'succeeded "charged"');
+  assert.is(formatResult(await end), 'succeeded "charged"');
 });
 
 test("process.exit() interrupts its attempt whatever the exit code, and preserves earlier output", async () => {
@@ -102,14 +102,14 @@ test("process.exit() interrupts its attempt whatever the exit code, and preserve
     "export default ({ payload }) => { console.log('last words'); process.exit(payload); console.log('never'); };",
   );
   for (const code of [0, 3]) {
-    const { end, runId } = begin(pool, files.order("exits.mjs", { payload: code }));
+    const { end, runId } = startAttempt(pool, files.spec("exits.mjs", { payload: code }));
     assert.is(
-      show(await end),
+      formatResult(await end),
       `lost KRON_RUNNER_LOST: The attempt called process.exit(${code}), which stopped its thread`,
     );
     assert.is(files.outputOf(runId), "last words\n");
   }
-  assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
+  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
 });
 
 test("running out of memory interrupts the attempt, and the error says why", async () => {
@@ -119,8 +119,8 @@ test("running out of memory interrupts the attempt, and the error says why", asy
 });
 
 test("rejects a heap limit too small to start a thread", () => {
-  assert.throws(() => readTarget({ module: "./job.js", maxHeap: "15MB" }), /maxHeap/);
-  assert.is(readTarget({ module: "./job.js", maxHeap: "16MB" }).kind, "module");
+  assert.throws(() => parseTarget({ module: "./job.js", maxHeap: "15MB" }), /maxHeap/);
+  assert.is(parseTarget({ module: "./job.js", maxHeap: "16MB" }).kind, "module");
 });
 
 test("process.exit() interrupts only its own attempt", async () => {
@@ -129,11 +129,11 @@ test("process.exit() interrupts only its own attempt", async () => {
     "picky.mjs",
     "export default ({ payload }) => { if (payload === 'exit') process.exit(1); return payload; };",
   );
-  const warm = await Promise.all(Array.from({ length: 200 }, () => begin(pool, files.order("picky.mjs")).end));
+  const warm = await Promise.all(Array.from({ length: 200 }, () => startAttempt(pool, files.spec("picky.mjs")).end));
   assert.ok(warm.every(({ kind }) => kind === "succeeded"));
-  const orders = Array.from({ length: 50 }, (_, n) => files.order("picky.mjs", { payload: n === 20 ? "exit" : n }));
-  const ends = await Promise.all(orders.map((order) => begin(pool, order).end));
-  const shown = ends.map((end, n) => (n === 20 ? end.kind : show(end)));
+  const specs = Array.from({ length: 50 }, (_, n) => files.spec("picky.mjs", { payload: n === 20 ? "exit" : n }));
+  const results = await Promise.all(specs.map((spec) => startAttempt(pool, spec).end));
+  const shown = results.map((end, n) => (n === 20 ? end.kind : formatResult(end)));
   assert.equal(
     shown,
     Array.from({ length: 50 }, (_, n) => (n === 20 ? "lost" : `succeeded ${n}`)),
@@ -146,17 +146,17 @@ test("terminating a thread spares the attempts that are waiting for it", async (
     "stuck.mjs",
     "export default ({ payload, log }) => { if (payload === 'loop') { log.info('looping'); for (;;); } };",
   );
-  await Promise.all(Array.from({ length: 200 }, () => begin(pool, files.order("stuck.mjs")).end));
-  const orders = Array.from({ length: 50 }, (_, n) => files.order("stuck.mjs", { payload: n === 20 ? "loop" : n }));
-  const started = orders.map((order) => begin(pool, order));
-  await files.heard("looping");
+  await Promise.all(Array.from({ length: 200 }, () => startAttempt(pool, files.spec("stuck.mjs")).end));
+  const specs = Array.from({ length: 50 }, (_, n) => files.spec("stuck.mjs", { payload: n === 20 ? "loop" : n }));
+  const started = specs.map((spec) => startAttempt(pool, spec));
+  await files.waitForLog("looping");
   const loop = started[20];
   loop?.handle.abort(timeout);
   loop?.handle.terminate?.();
-  const ends = await Promise.all(started.map(({ end }) => end));
-  const others = ends.filter((_, n) => n !== 20).map(show);
+  const results = await Promise.all(started.map(({ end }) => end));
+  const others = results.filter((_, n) => n !== 20).map(formatResult);
   assert.equal(others, Array(49).fill("succeeded null"));
-  assert.is(show(ends[20] as AttemptEnd), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(results[20] as AttemptResult), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
 });
 
 test("an unusable file fails its attempts with the reason", async () => {
@@ -167,7 +167,7 @@ test("an unusable file fails its attempts with the reason", async () => {
   files.write("imports.mjs", "import './not-there.mjs'; export default () => 1;");
   files.write("leaves.mjs", "process.exit(4);");
   const pool = files.pool();
-  const run = async (path: string) => show(await begin(pool, files.order(path)).end);
+  const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).end);
   const at = (name: string) => join(files.directory, name);
   assert.match(await run("broken.mjs"), `failed KRON_MODULE_UNUSABLE: Cannot load ${at("broken.mjs")}, line 3`);
   assert.match(await run("missing.mjs"), `failed KRON_MODULE_UNUSABLE: Module not found: ${at("missing.mjs")}`);
@@ -182,8 +182,8 @@ test("an unusable file fails its attempts with the reason", async () => {
   assert.is(await run("fine.mjs"), 'succeeded "fine"');
 });
 
-/** Creates a pool with a 2 s load timeout that advances only when you call `pass`, by a tenth each time. */
-function makePoolWithTime(): { readonly pool: RigPool; readonly pass: () => void } {
+/** Creates a pool with a 2 s load timeout that advances only when you call `tick`, by a tenth each time. */
+function createPoolWithTime(): { readonly pool: RigPool; readonly tick: () => void } {
   const clock = systemClock();
   let last = (): void => undefined;
   const wakeAfter: Clock["wakeAfter"] = (ms, wake, keepsAlive) => {
@@ -192,7 +192,7 @@ function makePoolWithTime(): { readonly pool: RigPool; readonly pass: () => void
     last = wake;
     return () => undefined;
   };
-  return { pool: files.pool({ loadTimeoutMs: 2_000, clock: { ...clock, wakeAfter } }), pass: () => last() };
+  return { pool: files.pool({ loadTimeoutMs: 2_000, clock: { ...clock, wakeAfter } }), tick: () => last() };
 }
 
 test("gives the caller time to abandon an attempt whose thread can't be terminated", async () => {
@@ -205,31 +205,31 @@ test("gives the caller time to abandon an attempt whose thread can't be terminat
   const pool = files.pool({ clock: { ...clock, wakeAfter } });
   const sleeps = "spawnSync('sh', ['-c', 'echo $$ > asleep.new; mv asleep.new asleep; exec sleep 60'], { cwd })";
   const text = `import { spawnSync } from 'node:child_process'; export default ({ payload: cwd }) => { ${sleeps}; };`;
-  const stuck = begin(pool, files.order(files.write("sleeps.mjs", text), { payload: files.directory }));
+  const stuck = startAttempt(pool, files.spec(files.write("sleeps.mjs", text), { payload: files.directory }));
   const asleep = join(files.directory, "asleep");
   await until(() => existsSync(asleep), "the thread is blocked");
   waits.length = 0;
   stuck.handle.abort(timeout);
   stuck.handle.terminate?.();
-  assert.ok((waits[0] ?? 0) > killMsMax, waits.join());
+  assert.ok((waits[0] ?? 0) > killTimeoutMs, waits.join());
   assert.equal(waits.slice(1), [2_000], "a shutdown waits 2 s from when the thread was terminated");
   const closed = pool.close();
   process.kill(Number(readFileSync(asleep, "utf8")));
-  assert.is(show(await stuck.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await stuck.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
   await closed;
 });
 
 test("top-level code that never finishes hits the load timeout", async () => {
   files.write("hangs.mjs", "console.log('hangs'); await new Promise(() => {}); export default () => 1;");
   files.write("spins.mjs", "console.log('spins'); for (;;); export default () => 1;");
-  const { pool, pass } = makePoolWithTime();
+  const { pool, tick } = createPoolWithTime();
   for (const name of ["hangs", "spins"]) {
-    const { end } = begin(pool, files.order(`${name}.mjs`));
-    await files.heard(name);
-    for (let tenth = 0; tenth < 10; tenth++) pass();
-    assert.match(show(await end), /failed KRON_MODULE_UNUSABLE: Loading .* took longer than 2000 ms/);
+    const { end } = startAttempt(pool, files.spec(`${name}.mjs`));
+    await files.waitForLog(name);
+    for (let tenth = 0; tenth < 10; tenth++) tick();
+    assert.match(formatResult(await end), /failed KRON_MODULE_UNUSABLE: Loading .* took longer than 2000 ms/);
   }
-  assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
+  assert.is(formatResult(await startAttempt(pool, files.spec(healthy)).end), 'succeeded "fine"');
 });
 
 test("a blocked event loop extends the load timeout", async () => {
@@ -240,13 +240,13 @@ test("a blocked event loop extends the load timeout", async () => {
      while (!existsSync(new URL("go-on", import.meta.url)));
      export default () => "loaded";`,
   );
-  const { pool, pass } = makePoolWithTime();
-  const { end } = begin(pool, files.order("slow.mjs"));
-  await files.heard("loading");
+  const { pool, tick } = createPoolWithTime();
+  const { end } = startAttempt(pool, files.spec("slow.mjs"));
+  await files.waitForLog("loading");
   // However long the event loop was blocked, only one timeout fires afterward.
-  pass();
+  tick();
   files.write("go-on", "");
-  assert.is(show(await end), 'succeeded "loaded"');
+  assert.is(formatResult(await end), 'succeeded "loaded"');
 });
 
 test("doesn't reload an unusable module until its file changes", async () => {
@@ -255,10 +255,10 @@ test("doesn't reload an unusable module until its file changes", async () => {
   // Freeze the clock, or the load would be retried after a second.
   let stoppedMs: number | undefined = clock.monotonicMs();
   const pool = files.pool({ clock: { ...clock, monotonicMs: () => stoppedMs ?? clock.monotonicMs() } });
-  const run = async () => show(await begin(pool, files.order("mended.mjs")).end);
+  const run = async () => formatResult(await startAttempt(pool, files.spec("mended.mjs")).end);
   assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
   for (let n = 0; n < 1_000; n++) assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
-  assert.is(files.said.filter((said) => said.includes("Cannot load a module")).length, 1);
+  assert.is(files.logged.filter((said) => said.includes("Cannot load a module")).length, 1);
   stoppedMs = undefined;
   files.write("mended.mjs", "export default () => 'mended';");
   for (;;) {
@@ -273,7 +273,7 @@ test("reloads a changed file along with its imports", async () => {
   files.write("part.mjs", "export const part = 'old part';");
   files.write("whole.mjs", "import { part } from './part.mjs'; export default () => 'one ' + part;");
   const pool = files.pool();
-  const run = async () => show(await begin(pool, files.order("whole.mjs")).end);
+  const run = async () => formatResult(await startAttempt(pool, files.spec("whole.mjs")).end);
   assert.is(await run(), 'succeeded "one old part"');
   files.write("part.mjs", "export const part = 'new part';");
   files.write("whole.mjs", "import { part } from './part.mjs'; export default () => 'number two ' + part;");
@@ -295,7 +295,7 @@ test("runs TypeScript if Node.js can strip types, and otherwise says what to do"
     "typed.ts",
     "export default ({ payload }: { payload: unknown }): string => 'typed ' + (payload as string);",
   );
-  const end = show(await begin(files.pool(), files.order("typed.ts", { payload: "x" })).end);
+  const end = formatResult(await startAttempt(files.pool(), files.spec("typed.ts", { payload: "x" })).end);
   const { typescript } = process.features as { typescript?: string | false };
   if (typescript) assert.is(end, 'succeeded "typed x"');
   else
@@ -312,7 +312,8 @@ test("a module's open handles don't delay the next attempt or the thread's shutd
      export default () => { setInterval(() => {}, 10); createServer().listen(0); return "open"; };`,
   );
   const pool = files.pool();
-  for (let n = 0; n < 3; n++) assert.is(show(await begin(pool, files.order("open.mjs")).end), 'succeeded "open"');
+  for (let n = 0; n < 3; n++)
+    assert.is(formatResult(await startAttempt(pool, files.spec("open.mjs")).end), 'succeeded "open"');
   await pool.close();
 });
 
@@ -323,9 +324,12 @@ test("environment changes stay in the thread, and the working directory can't be
   );
   files.write("cwd.mjs", "export default () => { process.chdir('/'); };");
   const pool = files.pool();
-  assert.is(show(await begin(pool, files.order("env.mjs")).end), 'succeeded "changed"');
+  assert.is(formatResult(await startAttempt(pool, files.spec("env.mjs")).end), 'succeeded "changed"');
   assert.is(process.env.KRON_POOL_TEST, undefined);
-  assert.match(show(await begin(pool, files.order("cwd.mjs")).end), "failed ERR_WORKER_UNSUPPORTED_OPERATION");
+  assert.match(
+    formatResult(await startAttempt(pool, files.spec("cwd.mjs")).end),
+    "failed ERR_WORKER_UNSUPPORTED_OPERATION",
+  );
 });
 
 test.run();

@@ -10,19 +10,19 @@ const error = new Error("broken");
 
 test.after(() => files.remove());
 
-function makeFile(): ModuleFile {
-  return new ModuleFile(files.order(files.write("a.mjs", "")).target as ModuleTarget, files.directory);
+function createFile(): ModuleFile {
+  return new ModuleFile(files.spec(files.write("a.mjs", "")).target as ModuleTarget, files.directory);
 }
 
 test("backs off exponentially after load failures, from one second to five minutes", () => {
-  const file = makeFile();
+  const file = createFile();
   let nowMs = 1_000;
   const clock = { monotonicMs: () => nowMs };
   const waits = Array.from({ length: 11 }, () => {
-    assert.is(file.refusal(clock), undefined);
-    const waitMs = file.noteFailure(error, file.version(nowMs), nowMs);
+    assert.is(file.cachedError(clock), undefined);
+    const waitMs = file.recordFailure(error, file.version(nowMs), nowMs);
     nowMs += waitMs - 1;
-    assert.is(file.refusal(clock), error);
+    assert.is(file.cachedError(clock), error);
     nowMs += 1;
     return waitMs / 1_000;
   });
@@ -30,15 +30,15 @@ test("backs off exponentially after load failures, from one second to five minut
 });
 
 test("the backoff resets when the file changes or loads successfully", () => {
-  const file = makeFile();
+  const file = createFile();
   const clock = { monotonicMs: () => 1_000 };
-  for (let n = 0; n < 3; n++) file.noteFailure(error, file.version(0), 0);
+  for (let n = 0; n < 3; n++) file.recordFailure(error, file.version(0), 0);
   files.write("a.mjs", "changed");
-  assert.is(file.refusal(clock), undefined);
-  assert.is(file.noteFailure(error, file.version(1_000), 1_000), 1_000);
-  assert.is(file.refusal(clock), error);
-  file.noteLoaded(file.version(1_000));
-  assert.is(file.refusal(clock), undefined);
+  assert.is(file.cachedError(clock), undefined);
+  assert.is(file.recordFailure(error, file.version(1_000), 1_000), 1_000);
+  assert.is(file.cachedError(clock), error);
+  file.markLoaded(file.version(1_000));
+  assert.is(file.cachedError(clock), undefined);
 });
 
 test.run();

@@ -4,12 +4,12 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import type { TargetRunner } from "../../../src/ports.ts";
-import { type HostParts, ModuleHosts } from "../../../src/runners/module/module-hosts.ts";
+import { type HostDeps, ModuleHosts } from "../../../src/runners/module/module-hosts.ts";
 import { Reaper } from "../../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
 import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
-import { begin, ModuleFiles, show, timeout } from "../module-rig.ts";
+import { formatResult, ModuleFiles, startAttempt, timeout } from "../module-rig.ts";
 
 const test = suite("module hosts");
 const files = new ModuleFiles();
@@ -17,8 +17,8 @@ const clock = systemClock();
 const random = systemRandom();
 const opened: { close(): unknown }[] = [];
 
-function makeHosts(options: Partial<HostParts> = {}): ModuleHosts {
-  const parts = files.parts();
+function createHosts(options: Partial<HostDeps> = {}): ModuleHosts {
+  const parts = files.deps();
   const reaper = new Reaper({ clock, random, logger: parts.logger });
   const hosts = new ModuleHosts({ ...parts, reaper, ...options });
   opened.push(hosts, reaper);
@@ -37,7 +37,7 @@ function isAlive(id: number): boolean {
   }
 }
 
-const fine = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
+const healthy = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
 const pid = files.write("pid.mjs", "export default () => process.pid;");
 const waits = files.write(
   "waits.mjs",
@@ -45,18 +45,18 @@ const waits = files.write(
 );
 const endless = files.write("endless.mjs", "export default ({ log }) => { log.info('begun'); for (;;); };");
 
-async function run(hosts: TargetRunner, path: string, options: Parameters<ModuleFiles["order"]>[1] = {}) {
-  return show(await begin(hosts, files.order(path, { isolate: "process", ...options })).end);
+async function run(hosts: TargetRunner, path: string, options: Parameters<ModuleFiles["spec"]>[1] = {}) {
+  return formatResult(await startAttempt(hosts, files.spec(path, { isolate: "process", ...options })).end);
 }
 
 test.afterEach(async () => {
   for (const one of opened.splice(0)) await one.close();
-  files.said.length = 0;
+  files.logged.length = 0;
 });
 test.after(() => files.remove());
 
 test("a module runs in another process, with its context and its output", async () => {
-  const hosts = makeHosts();
+  const hosts = createHosts();
   files.write(
     "context.mjs",
     `export default async ({ payload, log, progress, idempotencyKey }) => {
@@ -66,15 +66,15 @@ test("a module runs in another process, with its context and its output", async 
        return [payload, process.pid, idempotencyKey, typeof process.send];
      };`,
   );
-  const order = files.order("context.mjs", { isolate: "process", payload: { a: 1 } });
-  const { end, runId } = begin(hosts, order);
-  const ended = await end;
+  const spec = files.spec("context.mjs", { isolate: "process", payload: { a: 1 } });
+  const { end, runId } = startAttempt(hosts, spec);
+  const result = await end;
   const [host] = pidsOf(hosts);
-  assert.equal(ended, { kind: "succeeded", result: [{ a: 1 }, host, order.idempotencyKey, "undefined"] });
+  assert.equal(result, { kind: "succeeded", result: [{ a: 1 }, host, spec.idempotencyKey, "undefined"] });
   assert.is.not(host, process.pid);
   assert.is(files.outputOf(runId), "printed\n");
   assert.equal(
-    files.said.filter(([what]) => what !== "log"),
+    files.logged.filter(([what]) => what !== "log"),
     [
       ["line", runId, "info", "said", { n: 1 }],
       ["progress", runId, 0.5, undefined],
@@ -83,7 +83,7 @@ test("a module runs in another process, with its context and its output", async 
 });
 
 test("a module with process isolation gets its own host, and other modules share one", async () => {
-  const hosts = makeHosts();
+  const hosts = createHosts();
   files.write("pid-2.mjs", "export default () => process.pid;");
   const [a, b, again] = [await run(hosts, pid), await run(hosts, "pid-2.mjs"), await run(hosts, pid)];
   assert.is.not(a, b);
@@ -97,94 +97,94 @@ test("a module with process isolation gets its own host, and other modules share
 });
 
 test("killing a host interrupts its attempts immediately, and the next attempt gets a new host", async () => {
-  const hosts = makeHosts();
-  const { end } = begin(hosts, files.order(waits, { isolate: "process" }));
-  await files.heard("waiting");
+  const hosts = createHosts();
+  const { end } = startAttempt(hosts, files.spec(waits, { isolate: "process" }));
+  await files.waitForLog("waiting");
   const [host] = pidsOf(hosts);
   process.kill(host as number, "SIGKILL");
-  assert.match(show(await end), `lost KRON_RUNNER_LOST: The process running the attempt was killed`);
-  assert.match(await run(hosts, fine), "succeeded");
+  assert.match(formatResult(await end), `lost KRON_RUNNER_LOST: The process running the attempt was killed`);
+  assert.match(await run(hosts, healthy), "succeeded");
   assert.is.not(pidsOf(hosts)[0], host);
 });
 
 test("a host ignores SIGTERM, which a service manager may send to every process", async () => {
-  const hosts = makeHosts();
+  const hosts = createHosts();
   files.write("signals.mjs", "export default () => process.kill(process.pid, 'SIGTERM');");
   assert.match(await run(hosts, "signals.mjs", { isolate: "thread" }), "succeeded");
   const [host] = pidsOf(hosts);
-  assert.match(await run(hosts, fine, { isolate: "thread" }), "succeeded");
+  assert.match(await run(hosts, healthy, { isolate: "thread" }), "succeeded");
   assert.equal(pidsOf(hosts), [host]);
 });
 
 test("a host killed while starting or idle affects only the attempts assigned to it", async () => {
-  const hosts = makeHosts();
-  const { end } = begin(hosts, files.order(fine, { isolate: "process" }));
+  const hosts = createHosts();
+  const { end } = startAttempt(hosts, files.spec(healthy, { isolate: "process" }));
   await until(() => pidsOf(hosts).length > 0, "the host has been spawned");
   const [starting = 0] = pidsOf(hosts);
   process.kill(starting, "SIGKILL");
-  assert.match(show(await end), "lost KRON_RUNNER_LOST: The module's process never became ready");
-  assert.match(await run(hosts, fine), "succeeded");
+  assert.match(formatResult(await end), "lost KRON_RUNNER_LOST: The module's process never became ready");
+  assert.match(await run(hosts, healthy), "succeeded");
   const [idle = 0] = pidsOf(hosts);
   assert.is.not(idle, starting);
   process.kill(idle, "SIGKILL");
   await until(() => !pidsOf(hosts).includes(idle), "the host's exit is detected");
-  assert.match(await run(hosts, fine), "succeeded");
+  assert.match(await run(hosts, healthy), "succeeded");
 });
 
 test("kills a suspended host, even if its attempt never started", async () => {
-  const hosts = makeHosts({ silentMsMax: 3_000 });
-  assert.match(await run(hosts, fine), "succeeded");
+  const hosts = createHosts({ unresponsiveTimeoutMs: 3_000 });
+  assert.match(await run(hosts, healthy), "succeeded");
   const [host = 0] = pidsOf(hosts);
   process.kill(host, "SIGSTOP");
   assert.match(
-    await run(hosts, fine),
+    await run(hosts, healthy),
     `lost KRON_RUNNER_LOST: The process running the attempt stopped responding (pid ${host})`,
   );
-  assert.match(await run(hosts, fine), "succeeded");
+  assert.match(await run(hosts, healthy), "succeeded");
   assert.is.not(pidsOf(hosts)[0], host);
 });
 
 test("a native crash in a module takes down only its host", async () => {
-  const hosts = makeHosts();
+  const hosts = createHosts();
   files.write(
     "aborts.mjs",
     "export default ({ payload }) => { if (payload === 'die') process.kill(process.pid, 'SIGSEGV'); return 'lived'; };",
   );
-  const other = begin(hosts, files.order(waits, { isolate: "process" }));
-  await files.heard("waiting");
+  const other = startAttempt(hosts, files.spec(waits, { isolate: "process" }));
+  await files.waitForLog("waiting");
   assert.match(await run(hosts, "aborts.mjs", { payload: "die" }), "lost KRON_RUNNER_LOST");
   assert.is(await run(hosts, "aborts.mjs"), 'succeeded "lived"');
   other.handle.abort(timeout);
-  assert.is(show(await other.end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await other.end), "failed KRON_RUN_TIMEOUT: Took too long");
 });
 
 test("terminates the thread of an infinite loop without restarting the host", async () => {
-  const hosts = makeHosts({ threads: 2 });
-  const loop = begin(hosts, files.order(endless, { isolate: "thread" }));
-  await files.heard("begun");
+  const hosts = createHosts({ threads: 2 });
+  const loop = startAttempt(hosts, files.spec(endless, { isolate: "thread" }));
+  await files.waitForLog("begun");
   const [host] = pidsOf(hosts);
   loop.handle.abort(timeout);
   loop.handle.terminate?.();
-  assert.is(show(await loop.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await loop.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
   assert.is(await run(hosts, pid, { isolate: "thread" }), `succeeded ${host}`);
 });
 
 test("kills the host if a thread can't be terminated, and reports that in the result", async () => {
-  const hosts = makeHosts();
+  const hosts = createHosts();
   const sleeps = "spawnSync('sh', ['-c', 'touch asleep; exec sleep 60'])";
   files.write("sleeps.mjs", `import { spawnSync } from 'node:child_process'; export default () => { ${sleeps}; };`);
-  const stuck = begin(hosts, files.order("sleeps.mjs", { isolate: "process" }));
+  const stuck = startAttempt(hosts, files.spec("sleeps.mjs", { isolate: "process" }));
   // Once this file exists, the thread is inside `spawnSync` and can't be terminated.
   await until(() => existsSync(join(files.directory, "asleep")), "the thread is blocked");
   stuck.handle.abort(timeout);
   stuck.handle.terminate?.();
-  assert.is(show(await stuck.end), "failed process-killed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await stuck.end), "failed process-killed KRON_RUN_TIMEOUT: Took too long");
 });
 
 test("unusable modules have the same errors as in a thread", async () => {
-  const hosts = makeHosts();
+  const hosts = createHosts();
   assert.match(await run(hosts, "missing.mjs"), "failed KRON_MODULE_UNUSABLE: Module not found");
-  await files.heard("Cannot load a module");
+  await files.waitForLog("Cannot load a module");
 });
 
 test("retries a host that fails to start immediately, then with exponential backoff", async () => {
@@ -194,8 +194,8 @@ test("retries a host that fails to start immediately, then with exponential back
     waits.push(ms);
     return clock.wakeAfter(0, wake);
   };
-  const hosts = makeHosts({ baseDir: join(files.directory, "none"), clock: { ...clock, wakeAfter } });
-  for (let n = 0; n < 8; n++) assert.match(await run(hosts, fine), /^lost KRON_RUNNER_LOST: .* failed to start/);
+  const hosts = createHosts({ baseDir: join(files.directory, "none"), clock: { ...clock, wakeAfter } });
+  for (let n = 0; n < 8; n++) assert.match(await run(hosts, healthy), /^lost KRON_RUNNER_LOST: .* failed to start/);
   assert.equal(waits, [0, 0, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000]);
 });
 
@@ -203,7 +203,7 @@ const memoryTitle = "replaces a host that exceeds its memory limit once its atte
 if (process.memoryUsage.rss() === 0) test.skip(memoryTitle, "this emulator doesn't report process memory");
 else {
   test(memoryTitle, async () => {
-    const hosts = makeHosts({ threads: 2 });
+    const hosts = createHosts({ threads: 2 });
     files.write(
       "grows.mjs",
       `import { existsSync } from "node:fs";
@@ -219,24 +219,27 @@ else {
     );
     const maxMemoryBytes = 200_000_000;
     const first = await run(hosts, "grows.mjs", { maxMemoryBytes });
-    const waiting = begin(hosts, files.order("grows.mjs", { isolate: "process", maxMemoryBytes, payload: "wait" }));
-    await files.heard("growing");
+    const waiting = startAttempt(
+      hosts,
+      files.spec("grows.mjs", { isolate: "process", maxMemoryBytes, payload: "wait" }),
+    );
+    await files.waitForLog("growing");
     await run(hosts, "grows.mjs", { maxMemoryBytes, payload: "grow" });
-    await files.heard("exceeded its memory limit");
+    await files.waitForLog("exceeded its memory limit");
     assert.is.not(await run(hosts, "grows.mjs", { maxMemoryBytes }), first);
     files.write("enough", "");
-    assert.is(show(await waiting.end), first);
+    assert.is(formatResult(await waiting.end), first);
     await until(() => !isAlive(Number(first.split(" ")[1])), "the old host has exited");
   });
 }
 
 test("close() stops a host that's stuck in a loop", async () => {
-  const hosts = makeHosts();
-  const loop = begin(hosts, files.order(endless, { isolate: "process" }));
-  await files.heard("begun");
+  const hosts = createHosts();
+  const loop = startAttempt(hosts, files.spec(endless, { isolate: "process" }));
+  await files.waitForLog("begun");
   const pids = pidsOf(hosts);
   await hosts.close();
-  assert.match(show(await loop.end), "lost KRON_STOPPED");
+  assert.match(formatResult(await loop.end), "lost KRON_STOPPED");
   for (const one of pids) assert.throws(() => process.kill(one, 0), /ESRCH/);
 });
 

@@ -2,14 +2,14 @@ import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
-import { begin, ModuleFiles, show } from "../module-rig.ts";
+import { formatResult, ModuleFiles, startAttempt } from "../module-rig.ts";
 
 const test = suite("module output");
 const files = new ModuleFiles();
 
 test.afterEach(async () => {
   await files.closePools();
-  files.said.length = 0;
+  files.logged.length = 0;
 });
 test.after(() => files.remove());
 
@@ -25,8 +25,8 @@ test("writes an attempt's output to its run's log file in order, under an attemp
        await new Promise((resolve) => process.stdout.write("words\\n", resolve));
      };`,
   );
-  const { end, runId } = begin(files.pool(), files.order("prints.mjs"));
-  assert.is(show(await end), "succeeded null");
+  const { end, runId } = startAttempt(files.pool(), files.spec("prints.mjs"));
+  assert.is(formatResult(await end), "succeeded null");
   assert.is(files.outputOf(runId), "out 1\nerr\n€\nlast words\n");
   assert.match(readFileSync(join(files.directory, "logs", `${runId}.log`), "utf8"), '"attempt":1');
 });
@@ -34,7 +34,7 @@ test("writes an attempt's output to its run's log file in order, under an attemp
 test("attempts that share a thread each write to their own log file", async () => {
   files.write("name.mjs", "export default ({ runId }) => { console.log(runId); };");
   const pool = files.pool();
-  const started = Array.from({ length: 200 }, () => begin(pool, files.order("name.mjs")));
+  const started = Array.from({ length: 200 }, () => startAttempt(pool, files.spec("name.mjs")));
   await Promise.all(started.map(({ end }) => end));
   for (const { runId } of started) assert.is(files.outputOf(runId), `${runId}\n`);
 });
@@ -44,26 +44,26 @@ test("truncates output at the file's size limit without stopping the attempt", a
     "floods.mjs",
     "export default () => { for (let n = 0; n < 5_000; n++) console.log('x'.repeat(1_000)); return 'done'; };",
   );
-  const { end, runId } = begin(files.pool(), files.order("floods.mjs"));
-  assert.is(show(await end), 'succeeded "done"');
+  const { end, runId } = startAttempt(files.pool(), files.spec("floods.mjs"));
+  assert.is(formatResult(await end), 'succeeded "done"');
   const { size } = statSync(join(files.directory, "logs", `${runId}.log`));
   assert.ok(size >= 100_000 && size < 101_000, String(size));
 });
 
 test("output after the handler returns goes to the logger, tagged with the run ID", async () => {
   files.write("after.mjs", "export default () => { setTimeout(() => console.log('afterwards'), 5); return 1; };");
-  const { end, runId } = begin(files.pool(), files.order("after.mjs"));
+  const { end, runId } = startAttempt(files.pool(), files.spec("after.mjs"));
   await end;
-  await files.heard("afterwards");
-  const said = files.said.find((one) => JSON.stringify(one).includes("afterwards"));
-  assert.equal(said, ["log", "info", "Module output from outside an attempt", { runId, output: "afterwards\n" }]);
+  await files.waitForLog("afterwards");
+  const logged = files.logged.find((one) => JSON.stringify(one).includes("afterwards"));
+  assert.equal(logged, ["log", "info", "Module output from outside an attempt", { runId, output: "afterwards\n" }]);
   assert.is(files.outputOf(runId), "");
 });
 
 test("output during loading goes to the logger", async () => {
   files.write("loud.mjs", "console.log('loading'); export default () => 1;");
-  await begin(files.pool(), files.order("loud.mjs")).end;
-  await files.heard("loading");
+  await startAttempt(files.pool(), files.spec("loud.mjs")).end;
+  await files.waitForLog("loading");
 });
 
 test("drops and counts log lines that arrive faster than they're read", async () => {
@@ -72,15 +72,15 @@ test("drops and counts log lines that arrive faster than they're read", async ()
     "export default ({ log }) => { for (let n = 0; n < 60_000; n++) log.info('line'); return 'done'; };",
   );
   const pool = files.pool();
-  const flood = begin(pool, files.order("lines.mjs"));
+  const flood = startAttempt(pool, files.spec("lines.mjs"));
   // Block the event loop so that the thread's buffer fills up.
   const until = performance.now() + 1_500;
   await new Promise((resolve) => setTimeout(resolve, 200));
   while (performance.now() < until);
-  assert.is(show(await flood.end), 'succeeded "done"');
-  assert.ok(files.said.length <= 60_001);
-  await begin(pool, files.order("lines.mjs")).end;
-  assert.match(JSON.stringify(files.said), "lines of output that arrived too fast");
+  assert.is(formatResult(await flood.end), 'succeeded "done"');
+  assert.ok(files.logged.length <= 60_001);
+  await startAttempt(pool, files.spec("lines.mjs")).end;
+  assert.match(JSON.stringify(files.logged), "lines of output that arrived too fast");
 });
 
 test("log fields that can't be cloned are sent as text", async () => {
@@ -92,8 +92,8 @@ test("log fields that can't be cloned are sent as text", async () => {
        log.info("trap", new Proxy({}, { ownKeys() { throw new Error("no"); }, get() { throw new Error("no"); } }));
      };`,
   );
-  await begin(files.pool(), files.order("fields.mjs")).end;
-  const fields = files.said.filter(([what]) => what === "line").map((said) => said[4] as Record<string, unknown>);
+  await startAttempt(files.pool(), files.spec("fields.mjs")).end;
+  const fields = files.logged.filter(([what]) => what === "line").map((logged) => logged[4] as Record<string, unknown>);
   assert.match(String(fields[0]?.text), "call: [Function: call]");
   assert.match(String(fields[1]?.error), "TypeError: inner");
   assert.is(fields.length, 3);
@@ -102,15 +102,15 @@ test("log fields that can't be cloned are sent as text", async () => {
 test("an unwritable log file is reported and doesn't fail the attempt", async () => {
   files.write("prints-2.mjs", "export default () => { console.log('lost'); return 'done'; };");
   files.write("a-file", "");
-  const pool = files.pool({ outputOf: () => ({ path: join(files.directory, "a-file", "x.log"), bytesMax: 1_000 }) });
-  assert.is(show(await begin(pool, files.order("prints-2.mjs")).end), 'succeeded "done"');
-  await files.heard("Failed to write the run's output");
+  const pool = files.pool({ outputOf: () => ({ path: join(files.directory, "a-file", "x.log"), maxBytes: 1_000 }) });
+  assert.is(formatResult(await startAttempt(pool, files.spec("prints-2.mjs")).end), 'succeeded "done"');
+  await files.waitForLog("Failed to write the run's output");
 });
 
 test("without a file, output goes to the logger", async () => {
   files.write("prints-3.mjs", "export default () => { console.log('to the logger'); };");
-  await begin(files.pool({ outputOf: () => undefined }), files.order("prints-3.mjs")).end;
-  await files.heard("to the logger");
+  await startAttempt(files.pool({ outputOf: () => undefined }), files.spec("prints-3.mjs")).end;
+  await files.waitForLog("to the logger");
 });
 
 test.run();

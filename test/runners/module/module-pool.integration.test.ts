@@ -5,7 +5,7 @@ import type { ModuleTarget } from "../../../src/core/model/definition.ts";
 import { ModuleFile } from "../../../src/runners/module/module-file.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { suite } from "../../support/suite.ts";
-import { begin, ModuleFiles, show, timeout } from "../module-rig.ts";
+import { formatResult, ModuleFiles, startAttempt, timeout } from "../module-rig.ts";
 
 const test = suite("module thread pool");
 const files = new ModuleFiles();
@@ -34,9 +34,9 @@ test("a module gets the same context as a callback, and its result is returned",
        return { ...facts, payload, at: scheduledAt.getTime(), aborted: signal.aborted };
      };`,
   );
-  const order = files.order("context.mjs", { payload: { a: [1, new Uint8Array([7])] } });
-  const { end, runId } = begin(files.pool(), order);
-  const { payload, fencingToken, idempotencyKey } = order;
+  const spec = files.spec("context.mjs", { payload: { a: [1, new Uint8Array([7])] } });
+  const { end, runId } = startAttempt(files.pool(), spec);
+  const { payload, fencingToken, idempotencyKey } = spec;
   assert.equal(await end, {
     kind: "succeeded",
     result: {
@@ -53,8 +53,8 @@ test("a module gets the same context as a callback, and its result is returned",
       aborted: false,
     },
   });
-  assert.ok(files.said.some((said) => said.join() === ["line", runId, "warn", "a line", { n: 1 }].join()));
-  assert.ok(files.said.some((said) => said.join() === ["progress", runId, 0.5, "half"].join()));
+  assert.ok(files.logged.some((entry) => entry.join() === ["line", runId, "warn", "a line", { n: 1 }].join()));
+  assert.ok(files.logged.some((entry) => entry.join() === ["progress", runId, 0.5, "half"].join()));
 });
 
 test("supports named exports, CommonJS and file URLs", async () => {
@@ -63,7 +63,7 @@ test("supports named exports, CommonJS and file URLs", async () => {
   files.write("compiled.cjs", "exports.__esModule = true; exports.default = () => 'compiled';");
   const pool = files.pool();
   const run = async (path: string, exportName = "default") =>
-    show(await begin(pool, files.order(path, { export: exportName })).end);
+    formatResult(await startAttempt(pool, files.spec(path, { export: exportName })).end);
   assert.is(await run("named.mjs", "job"), 'succeeded "named"');
   assert.is(await run("common.cjs"), 'succeeded "whole"');
   assert.is(await run("common.cjs", "part"), 'succeeded "part"');
@@ -86,7 +86,7 @@ test("reports any thrown or rejected value as an error, without killing the thre
   );
   files.write("odd.mjs", "export default () => { throw new Proxy({}, { get() { throw new Error('trap'); } }); };");
   const pool = files.pool();
-  const run = async (path: string) => show(await begin(pool, files.order(path)).end);
+  const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).end);
   assert.is(await run("throws.mjs"), "failed E_BAD: bad");
   assert.is(await run("rejects.mjs"), "failed Error: later");
   assert.is(await run("text.mjs"), "failed Error: a string");
@@ -108,7 +108,7 @@ test("a result that can't be stored is dropped with a note, and the attempt stil
     "let n = 0; export default () => ({ get a() { n += 1; return n % 2 === 1 ? 1 : () => 2; } });",
   );
   const pool = files.pool();
-  const run = async (path: string) => show(await begin(pool, files.order(path)).end);
+  const run = async (path: string) => formatResult(await startAttempt(pool, files.spec(path)).end);
   assert.match(await run("function.mjs"), "succeeded null Expected result to be plain data, got a function");
   assert.match(await run("class.mjs"), "succeeded null Expected result to be plain data, got a Thing");
   assert.match(await run("huge.mjs"), "succeeded null The result is too large (limit: 16384 bytes)");
@@ -118,37 +118,37 @@ test("a result that can't be stored is dropped with a note, and the attempt stil
 });
 
 test("abort() aborts the running attempt's signal with the given reason", async () => {
-  const { end, handle } = begin(files.pool(), files.order(waits));
-  await files.heard("waiting");
+  const { end, handle } = startAttempt(files.pool(), files.spec(waits));
+  await files.waitForLog("waiting");
   handle.abort(timeout);
-  assert.is(show(await end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await end), "failed KRON_RUN_TIMEOUT: Took too long");
 });
 
 test("abort() immediately fails an attempt that's waiting for a thread", async () => {
   const pool = files.pool();
-  const first = begin(pool, files.order(waits));
-  const second = begin(pool, files.order(quick));
+  const first = startAttempt(pool, files.spec(waits));
+  const second = startAttempt(pool, files.spec(quick));
   second.handle.abort(timeout);
-  assert.is(show(await second.end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await second.end), "failed KRON_RUN_TIMEOUT: Took too long");
   first.handle.abort(timeout);
   await first.end;
 });
 
 test("only attempts that have a thread report an execution time", async () => {
   const pool = files.pool();
-  files.said.length = 0;
-  const orderedMs = systemClock().monotonicMs();
-  const [first, ...others] = Array.from({ length: 8 }, () => begin(pool, files.order(waits)));
-  await files.heard("waiting");
+  files.logged.length = 0;
+  const submittedAtMs = systemClock().monotonicMs();
+  const [first, ...others] = Array.from({ length: 8 }, () => startAttempt(pool, files.spec(waits)));
+  await files.waitForLog("waiting");
   const executingMs = first?.handle.executingMs?.() ?? Number.NaN;
-  assert.ok(executingMs >= 0 && executingMs <= systemClock().monotonicMs() - orderedMs, `${executingMs} ms`);
+  assert.ok(executingMs >= 0 && executingMs <= systemClock().monotonicMs() - submittedAtMs, `${executingMs} ms`);
   assert.equal(
     others.map(({ handle }) => handle.executingMs?.()),
     others.map(() => undefined),
   );
-  files.said.length = 0;
+  files.logged.length = 0;
   first?.handle.abort(timeout);
-  await files.heard("waiting");
+  await files.waitForLog("waiting");
   assert.is(others.filter(({ handle }) => handle.executingMs?.() !== undefined).length, 1);
   for (const { handle } of others) handle.abort(timeout);
   await Promise.all(others.map(({ end }) => end));
@@ -158,7 +158,7 @@ test("a module in a deleted release directory is loaded from the current release
   for (const name of ["41/api/old.mjs", "42/api/jobs/mail.mjs", "42/api/old.mjs"]) files.write(`releases/${name}`, "");
   const releases = join(files.directory, "releases");
   const pathOf = (path: string, baseDir = join(releases, "42", "api")): string => {
-    const file = new ModuleFile(files.order(path).target as ModuleTarget, baseDir);
+    const file = new ModuleFile(files.spec(path).target as ModuleTarget, baseDir);
     return relative(releases, file.path);
   };
   const mail = join(releases, "40", "api", "jobs", "mail.mjs");
@@ -174,28 +174,28 @@ test("a module in a deleted release directory is loaded from the current release
 
 test("terminate() kills only the thread that's stuck in a loop", async () => {
   const pool = files.pool({ threads: 2 });
-  files.said.length = 0;
-  const loop = begin(pool, files.order(endless));
-  const other = begin(pool, files.order(waits));
-  await Promise.all([files.heard("begun"), files.heard("waiting")]);
+  files.logged.length = 0;
+  const loop = startAttempt(pool, files.spec(endless));
+  const other = startAttempt(pool, files.spec(waits));
+  await Promise.all([files.waitForLog("begun"), files.waitForLog("waiting")]);
   loop.handle.abort(timeout);
   loop.handle.terminate?.();
-  assert.is(show(await loop.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
-  assert.is(show(await begin(pool, files.order(quick, { payload: 1 })).end), "succeeded 1");
+  assert.is(formatResult(await loop.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await startAttempt(pool, files.spec(quick, { payload: 1 })).end), "succeeded 1");
   other.handle.abort(timeout);
-  assert.is(show(await other.end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await other.end), "failed KRON_RUN_TIMEOUT: Took too long");
 });
 
 test("close() interrupts both running and waiting attempts", async () => {
   const pool = files.pool();
-  files.said.length = 0;
-  const loop = begin(pool, files.order(endless));
-  await files.heard("begun");
-  const waiting = begin(pool, files.order(quick));
+  files.logged.length = 0;
+  const loop = startAttempt(pool, files.spec(endless));
+  await files.waitForLog("begun");
+  const waiting = startAttempt(pool, files.spec(quick));
   await pool.close();
-  assert.match(show(await loop.end), "lost KRON_STOPPED");
-  assert.match(show(await waiting.end), "lost KRON_STOPPED");
-  assert.match(show(await begin(pool, files.order(quick)).end), "failed KRON_STOPPED");
+  assert.match(formatResult(await loop.end), "lost KRON_STOPPED");
+  assert.match(formatResult(await waiting.end), "lost KRON_STOPPED");
+  assert.match(formatResult(await startAttempt(pool, files.spec(quick)).end), "failed KRON_STOPPED");
 });
 
 const thread = files.write(
@@ -204,11 +204,11 @@ const thread = files.write(
 );
 
 /** Runs the module `count` times in sequence, and returns each run's thread ID and that thread's run count. */
-async function threadsOf(count: number, options: Parameters<ModuleFiles["order"]>[1]): Promise<[number, number][]> {
+async function threadsOf(count: number, options: Parameters<ModuleFiles["spec"]>[1]): Promise<[number, number][]> {
   const pool = files.pool();
   const pairs: [number, number][] = [];
   for (let n = 0; n < count; n++) {
-    const end = await begin(pool, files.order(thread, options)).end;
+    const end = await startAttempt(pool, files.spec(thread, options)).end;
     pairs.push((end.kind === "succeeded" ? end.result : undefined) as [number, number]);
   }
   return pairs;
@@ -236,8 +236,8 @@ test("an AsyncLocalStorage context doesn't leak into the thread's next run", asy
   );
   const pool = files.pool();
   for (const count of [1, 200, 50]) {
-    const runs = Array.from({ length: count }, () => begin(pool, files.order("enters.mjs")).end);
-    assert.equal((await Promise.all(runs)).map(show), Array(count).fill("succeeded null"));
+    const runs = Array.from({ length: count }, () => startAttempt(pool, files.spec("enters.mjs")).end);
+    assert.equal((await Promise.all(runs)).map(formatResult), Array(count).fill("succeeded null"));
   }
 });
 
@@ -249,7 +249,7 @@ test("replaces a thread after maxRunsPerThread runs, even with a backlog", async
   );
   const pool = files.pool();
   const all = await Promise.all(
-    Array.from({ length: 60 }, () => begin(pool, files.order(thread, { maxRunsPerThread: 20 })).end),
+    Array.from({ length: 60 }, () => startAttempt(pool, files.spec(thread, { maxRunsPerThread: 20 })).end),
   );
   const counts = all.map((end) => (end.kind === "succeeded" ? (end.result as [number, number])[1] : 0));
   assert.ok(Math.max(...counts) <= 20, String(Math.max(...counts)));
@@ -265,7 +265,7 @@ test("with thread-per-run each run has a new thread", async () => {
 test("a module with a different heap limit replaces the idle thread", async () => {
   const pool = files.pool();
   const idOf = async (maxHeapMb: number): Promise<unknown> => {
-    const end = await begin(pool, files.order(thread, { maxHeapMb })).end;
+    const end = await startAttempt(pool, files.spec(thread, { maxHeapMb })).end;
     return end.kind === "succeeded" && (end.result as number[])[0];
   };
   const first = await idOf(0);
@@ -277,13 +277,13 @@ test("a module with a different heap limit replaces the idle thread", async () =
 
 test("the threads limit applies across all heap limits", async () => {
   const pool = files.pool();
-  files.said.length = 0;
-  const first = begin(pool, files.order(waits));
-  const second = begin(pool, files.order(quick, { maxHeapMb: 64 }));
-  await files.heard("waiting");
+  files.logged.length = 0;
+  const first = startAttempt(pool, files.spec(waits));
+  const second = startAttempt(pool, files.spec(quick, { maxHeapMb: 64 }));
+  await files.waitForLog("waiting");
   assert.equal([pool.threadCount(), second.handle.executingMs?.()], [1, undefined]);
   first.handle.abort(timeout);
-  assert.is(show(await second.end), "succeeded null");
+  assert.is(formatResult(await second.end), "succeeded null");
 });
 
 test("one thread loads a new module, and an attempt aborted during the load never starts", async () => {
@@ -295,13 +295,13 @@ test("one thread loads a new module, and an attempt aborted during the load neve
      export default () => "begun";`,
   );
   const pool = files.pool({ threads: 2 });
-  const [first, second] = [begin(pool, files.order("gated.mjs")), begin(pool, files.order("gated.mjs"))];
-  await files.heard("at the gate");
+  const [first, second] = [startAttempt(pool, files.spec("gated.mjs")), startAttempt(pool, files.spec("gated.mjs"))];
+  await files.waitForLog("at the gate");
   assert.is(pool.threadCount(), 1);
   first.handle.abort(timeout);
   files.write("gate", "");
-  assert.is(show(await first.end), "failed KRON_RUN_TIMEOUT: Took too long");
-  assert.is(show(await second.end), 'succeeded "begun"');
+  assert.is(formatResult(await first.end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(formatResult(await second.end), 'succeeded "begun"');
 });
 
 test("a long attempt doesn't delay the others while a thread is free", async () => {
@@ -311,10 +311,10 @@ test("a long attempt doesn't delay the others while a thread is free", async () 
     "export default ({ payload, signal }) => payload === 'long' ? new Promise((resolve) => signal.addEventListener('abort', () => resolve())) : undefined;",
   );
   const payloads = ["long", ...Array(100).fill(null)];
-  const [long, ...others] = payloads.map((payload) => begin(pool, files.order("uneven.mjs", { payload })));
+  const [long, ...others] = payloads.map((payload) => startAttempt(pool, files.spec("uneven.mjs", { payload })));
   await Promise.all(others.map(({ end }) => end));
   long?.handle.abort(timeout);
-  assert.is(show((await long?.end) ?? { kind: "lost", error: undefined }), "succeeded null");
+  assert.is(formatResult((await long?.end) ?? { kind: "lost", error: undefined }), "succeeded null");
 });
 
 test("retries a module that failed to load while one of its earlier attempts is still running", async () => {
@@ -328,8 +328,8 @@ test("retries a module that failed to load while one of its earlier attempts is 
        log.info("the old one has begun");
      });`,
   );
-  const old = begin(pool, files.order("mended.mjs"));
-  await files.heard("the old one has begun");
+  const old = startAttempt(pool, files.spec("mended.mjs"));
+  await files.waitForLog("the old one has begun");
   for (const [text, end] of [
     ["throw new Error('broken');", /^failed KRON_MODULE_UNUSABLE/],
     ["export default () => 'mended';", /^succeeded "mended"/],
@@ -337,26 +337,26 @@ test("retries a module that failed to load while one of its earlier attempts is 
     files.write("mended.mjs", text);
     // The pool checks the file for changes once a second.
     jumpMs += 1_000;
-    assert.match(show(await begin(pool, files.order("mended.mjs")).end), end);
+    assert.match(formatResult(await startAttempt(pool, files.spec("mended.mjs")).end), end);
   }
   old.handle.abort(timeout);
-  assert.is(show(await old.end), 'succeeded "old"');
+  assert.is(formatResult(await old.end), 'succeeded "old"');
 });
 
 test("with one thread, modules take turns", async () => {
   const pool = files.pool();
-  const ended: string[] = [];
+  const finished: string[] = [];
   files.write("slow.mjs", "export default () => new Promise((resolve) => setTimeout(resolve, 5));");
   files.write("slow-2.mjs", "export default () => new Promise((resolve) => setTimeout(resolve, 5));");
   const run = async (path: string): Promise<void> => {
-    await begin(pool, files.order(path)).end;
-    ended.push(path);
+    await startAttempt(pool, files.spec(path)).end;
+    finished.push(path);
   };
   await Promise.all([
     ...Array.from({ length: 10 }, () => run("slow.mjs")),
     ...Array.from({ length: 3 }, () => run("slow-2.mjs")),
   ]);
-  assert.ok(ended.lastIndexOf("slow-2.mjs") < 9, ended.join());
+  assert.ok(finished.lastIndexOf("slow-2.mjs") < 9, finished.join());
 });
 
 test("thousands of attempts across several modules each return their own result", async () => {
@@ -367,10 +367,10 @@ test("thousands of attempts across several modules each return their own result"
       `export default ({ payload }) => ${m % 2 === 0 ? "" : "Promise.resolve"}(payload + ${m});`,
     );
   }
-  const ends = await Promise.all(
-    Array.from({ length: 5_000 }, (_, n) => begin(pool, files.order(`many-${n % 5}.mjs`, { payload: n })).end),
+  const results = await Promise.all(
+    Array.from({ length: 5_000 }, (_, n) => startAttempt(pool, files.spec(`many-${n % 5}.mjs`, { payload: n })).end),
   );
-  for (const [n, end] of ends.entries()) assert.is(show(end), `succeeded ${n + (n % 5)}`);
+  for (const [n, end] of results.entries()) assert.is(formatResult(end), `succeeded ${n + (n % 5)}`);
 });
 
 test.run();

@@ -21,27 +21,27 @@ async function startThree() {
   const clock = new VirtualClock();
   const requests: PoolRequest[] = [];
   const pool = { isReady: true, send: (request: PoolRequest) => requests.push(request), close: async () => undefined };
-  const runner = new ModuleRunner(files.parts({ clock }), pool);
+  const runner = new ModuleRunner(files.deps({ clock }), pool);
   const tasks = (): Task[] => requests.filter((request) => request.kind === "task");
   const lastId = (): number => tasks().at(-1)?.id ?? 0;
   const start = (): void => runner.receive({ kind: "started", id: lastId(), atMs: clock.monotonicMs() });
   const finish = async (result: TaskResult): Promise<void> => runner.receive({ kind: "result", id: lastId(), result });
-  const ends = ["open", "open", "open"];
-  const handles = ends.map((_, payload) =>
-    runner.start(files.order(path, { payload }), (end) => {
-      ends[payload] = end.kind;
+  const outcomes = ["open", "open", "open"];
+  const handles = outcomes.map((_, payload) =>
+    runner.start(files.spec(path, { payload }), (end) => {
+      outcomes[payload] = end.kind;
     }),
   );
   await Promise.resolve();
   const sent = (): unknown[] => tasks().map(({ order }) => order.payload);
-  return { clock, requests, ends, handles, start, finish, sent };
+  return { clock, requests, ends: outcomes, handles, start, finish, sent };
 }
 
 test("a thread that dies interrupts only the running attempt", async () => {
-  const { ends, start, finish, sent } = await startThree();
+  const { ends: outcomes, start, finish, sent } = await startThree();
   start();
   await finish(lost);
-  assert.equal(ends, ["lost", "open", "open"]);
+  assert.equal(outcomes, ["lost", "open", "open"]);
   assert.equal(sent(), [0, 1]);
 });
 
@@ -56,27 +56,27 @@ test("time spent waiting for a thread doesn't count toward the timeout", async (
 });
 
 test("terminating a waiting attempt leaves the thread alone", async () => {
-  const { ends, handles, requests, start, finish, sent } = await startThree();
+  const { ends: outcomes, handles, requests, start, finish, sent } = await startThree();
   start();
   handles[1]?.terminate?.();
   await finish(succeeded);
-  assert.equal(ends, ["succeeded", "failed", "open"]);
+  assert.equal(outcomes, ["succeeded", "failed", "open"]);
   assert.equal([sent(), requests.length], [[0, 2], 2]);
 });
 
 test("a declined attempt keeps its place in the queue", async () => {
-  const { ends, finish, sent } = await startThree();
+  const { ends: outcomes, finish, sent } = await startThree();
   await finish({ kind: "declined" });
-  assert.equal(ends, ["open", "open", "open"]);
+  assert.equal(outcomes, ["open", "open", "open"]);
   assert.equal(sent(), [0, 0]);
 });
 
 test("resends an attempt whose thread died before starting it, but not forever", async () => {
-  const { ends, finish, sent } = await startThree();
+  const { ends: outcomes, finish, sent } = await startThree();
   await finish(lost);
-  assert.equal(ends, ["open", "open", "open"]);
+  assert.equal(outcomes, ["open", "open", "open"]);
   await finish(lost);
-  assert.equal(ends, ["lost", "open", "open"]);
+  assert.equal(outcomes, ["lost", "open", "open"]);
   assert.equal(sent(), [0, 0, 1]);
 });
 

@@ -2,14 +2,14 @@ import * as assert from "uvu/assert";
 import { ModuleTargets } from "../../../src/runners/target-runners.ts";
 import { RigTargets } from "../../support/rig-targets.ts";
 import { suite } from "../../support/suite.ts";
-import { orderOf } from "../target-rig.ts";
+import { specOf } from "../target-rig.ts";
 
 const test = suite("module routing");
 
 function rig(options: { readonly hostsAll?: boolean; readonly isVirtual?: boolean }) {
   const [threads, hosts] = [new RigTargets(), new RigTargets()];
-  const targets = new ModuleTargets(threads, hosts, { hostsAll: false, isVirtual: false, ...options });
-  const start = (more: object = {}) => targets.start(orderOf({ module: "./x.js", ...more }), () => undefined);
+  const targets = new ModuleTargets(threads, hosts, { alwaysUseHosts: false, isVirtual: false, ...options });
+  const start = (more: object = {}) => targets.start(specOf({ module: "./x.js", ...more }), () => undefined);
   return { threads, hosts, start };
 }
 

@@ -1,6 +1,6 @@
 import { is } from "uvu/assert";
 import { KronError } from "../../../src/primitives/errors.ts";
-import { joinOrHold } from "../../../src/runtime/attached/attach-or-lead.ts";
+import { attachOrLead } from "../../../src/runtime/attached/attach-or-lead.ts";
 import type { Runtime } from "../../../src/runtime/runtime.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { codeOf } from "../../support/runtimes.ts";
@@ -10,42 +10,45 @@ const test = suite("attach or lead");
 const runtime = {} as Runtime;
 const { signal } = new AbortController();
 /** A deadline that has passed before the first try, as it would for a suspended process. */
-const noTime = -1;
+const expiredTimeoutMs = -1;
 
 function failing(code: "KRON_UNREACHABLE" | "KRON_STOPPED" | "KRON_DIR_LOCKED" | "KRON_STORE_FAILED") {
   return () => Promise.reject(new KronError(code, "Not now"));
 }
 
 test("opens a free directory even if the deadline has passed", async () => {
-  is(await joinOrHold({ join: failing("KRON_UNREACHABLE"), hold: async () => runtime }, signal, noTime), runtime);
+  is(
+    await attachOrLead({ join: failing("KRON_UNREACHABLE"), hold: async () => runtime }, signal, expiredTimeoutMs),
+    runtime,
+  );
 });
 
 test("outwaits a leader that uses the default drain timeout", async () => {
   const clock = new VirtualClock();
   const hold = () => (clock.monotonicMs() < 15_000 ? failing("KRON_DIR_LOCKED")() : Promise.resolve(runtime));
-  const opened = joinOrHold({ join: failing("KRON_STOPPED"), hold }, signal, undefined, clock);
+  const opened = attachOrLead({ join: failing("KRON_STOPPED"), hold }, signal, undefined, clock);
   await Promise.all([opened, clock.advance("15s")]);
   is(await opened, runtime);
 });
 
 test("rejects after the deadline if it can neither attach nor lead", async () => {
-  const ways = { join: failing("KRON_UNREACHABLE"), hold: failing("KRON_DIR_LOCKED") };
-  is(await codeOf(() => joinOrHold(ways, signal, noTime)), "KRON_UNREACHABLE");
+  const strategies = { join: failing("KRON_UNREACHABLE"), hold: failing("KRON_DIR_LOCKED") };
+  is(await codeOf(() => attachOrLead(strategies, signal, expiredTimeoutMs)), "KRON_UNREACHABLE");
 });
 
 test("names the service that reserved the directory if it doesn't start in time", async () => {
   const reserved = new KronError("KRON_DIR_LOCKED", "Reserved", { details: { service: "kron server start" } });
-  const ways = { join: failing("KRON_UNREACHABLE"), hold: () => Promise.reject(reserved) };
-  is(await joinOrHold(ways, signal, noTime).catch((error) => error), reserved);
+  const strategies = { join: failing("KRON_UNREACHABLE"), hold: () => Promise.reject(reserved) };
+  is(await attachOrLead(strategies, signal, expiredTimeoutMs).catch((error) => error), reserved);
 });
 
 test("rejects immediately on a permanent error", async () => {
   is(
-    await codeOf(() => joinOrHold({ join: failing("KRON_STORE_FAILED"), hold: async () => runtime }, signal)),
+    await codeOf(() => attachOrLead({ join: failing("KRON_STORE_FAILED"), hold: async () => runtime }, signal)),
     "KRON_STORE_FAILED",
   );
   is(
-    await codeOf(() => joinOrHold({ join: failing("KRON_UNREACHABLE"), hold: failing("KRON_STORE_FAILED") }, signal)),
+    await codeOf(() => attachOrLead({ join: failing("KRON_UNREACHABLE"), hold: failing("KRON_STORE_FAILED") }, signal)),
     "KRON_STORE_FAILED",
   );
 });

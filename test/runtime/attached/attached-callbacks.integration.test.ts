@@ -13,8 +13,8 @@ test.after(removeDirectories);
 
 test("an attached app releases the callbacks of finished jobs", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir }), make({ dataDir })];
-  await holder.start();
+  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  await leader.start();
   await attached.start({ attach: true });
   const first: WeakRef<() => void>[] = [];
   let doneCount = 0;
@@ -37,126 +37,126 @@ test("an attached app releases the callbacks of finished jobs", async () => {
     return first.every((callback) => callback.deref() === undefined);
   }, "the first callbacks are garbage collected");
   await attached.shutdown();
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("an attached app stays within its concurrency limit without blocking other processes", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir, concurrency: 8 }), make({ dataDir, concurrency: 2 })];
-  const ends: (() => void)[] = [];
-  const work = () => new Promise<void>((resolve) => void ends.push(resolve));
+  const [leader, attached] = [make({ dataDir, concurrency: 8 }), make({ dataDir, concurrency: 2 })];
+  const finishers: (() => void)[] = [];
+  const work = () => new Promise<void>((resolve) => void finishers.push(resolve));
   attached.task("encode", work);
-  await holder.start();
+  await leader.start();
   await attached.start({ attach: true });
-  await holder.schedule("own", { every: "1h" }, () => "done");
+  await leader.schedule("own", { every: "1h" }, () => "done");
   for (const id of ["a", "b", "c"]) await attached.schedule(id, { after: 0 }, work);
   await attached.schedule("manual", { every: "1h", overlap: "allow" }, work);
-  await until(() => ends.length >= 2, "the app's slots are full");
-  await holder.enqueue("encode");
-  for (let n = 0; n < 2; n++) await holder.trigger("manual");
-  for (let ended = 0; ended < 6; ended++) {
-    await until(() => ends.length === Math.min(6, ended + 2), "the next run has started");
-    await holder.trigger("own");
-    is((await holder.finished("own")).result, "done");
-    is(ends.length, Math.min(6, ended + 2));
-    ends[ended]?.();
+  await until(() => finishers.length >= 2, "the app's slots are full");
+  await leader.enqueue("encode");
+  for (let n = 0; n < 2; n++) await leader.trigger("manual");
+  for (let finishedCount = 0; finishedCount < 6; finishedCount++) {
+    await until(() => finishers.length === Math.min(6, finishedCount + 2), "the next run has started");
+    await leader.trigger("own");
+    is((await leader.finished("own")).result, "done");
+    is(finishers.length, Math.min(6, finishedCount + 2));
+    finishers[finishedCount]?.();
   }
   await attached.shutdown();
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("free slots in attached apps don't raise the leader's limit on commands", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir })];
+  const [leader, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir })];
   attached.task("encode", () => undefined);
-  await holder.start();
+  await leader.start();
   await attached.start({ attach: true });
-  const go = join(dataDir, "go");
+  const gateFile = join(dataDir, "go");
   const command = [
     process.execPath,
     "-e",
-    `setInterval(() => fs.existsSync(${JSON.stringify(go)}) && process.exit(), 9)`,
+    `setInterval(() => fs.existsSync(${JSON.stringify(gateFile)}) && process.exit(), 9)`,
   ];
-  for (const id of ["a", "b"]) await holder.schedule(id, { every: "1h", command });
-  const runs = [await holder.trigger("a"), await holder.trigger("b")];
+  for (const id of ["a", "b"]) await leader.schedule(id, { every: "1h", command });
+  const runs = [await leader.trigger("a"), await leader.trigger("b")];
   equal(
     runs.map(({ state }) => state),
     ["running", "waiting"],
   );
-  writeFileSync(go, "");
+  writeFileSync(gateFile, "");
   for (const run of runs) is((await run.finished()).outcome, "SUCCEEDED");
   await attached.shutdown();
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("a hung callback doesn't block other callbacks in its process", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir })];
+  const [leader, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir })];
   attached.task("encode", () => undefined);
-  await holder.start();
+  await leader.start();
   await attached.start({ attach: true });
-  let end = (): void => undefined;
-  const hang = () => new Promise<void>((resolve) => (end = resolve));
-  await holder.schedule("stuck", { every: "1h", timeout: 1, grace: 0 }, hang);
-  await holder.schedule("other", { every: "1h" }, () => "done");
-  const { runId } = await holder.trigger("stuck");
+  let finish = (): void => undefined;
+  const hang = () => new Promise<void>((resolve) => (finish = resolve));
+  await leader.schedule("stuck", { every: "1h", timeout: 1, grace: 0 }, hang);
+  await leader.schedule("other", { every: "1h" }, () => "done");
+  const { runId } = await leader.trigger("stuck");
   for (let n = 0; n < 2; n++) {
-    const { finished } = await holder.trigger("other");
+    const { finished } = await leader.trigger("other");
     let result: unknown;
     void finished().then((run) => (result = run.result));
     await until(() => result === "done", "the other timer has run");
-    if (n === 0) await holder.cancelRun(runId);
+    if (n === 0) await leader.cancelRun(runId);
   }
-  end();
+  finish();
   await attached.shutdown();
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("a draining app's remaining runs don't block other runs", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir, concurrency: 8 })];
-  const ends: (() => void)[] = [];
-  await holder.start();
+  const [leader, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir, concurrency: 8 })];
+  const finishers: (() => void)[] = [];
+  await leader.start();
   await attached.start({ attach: true });
-  await holder.schedule("other", { every: "1h" }, () => "done");
-  const work = () => new Promise<void>((resolve) => void ends.push(resolve));
+  await leader.schedule("other", { every: "1h" }, () => "done");
+  const work = () => new Promise<void>((resolve) => void finishers.push(resolve));
   await attached.schedule("long", { every: "1h", overlap: "allow" }, work);
   for (let n = 0; n < 2; n++) await attached.trigger("long");
-  await until(() => ends.length === 2, "both runs have started");
+  await until(() => finishers.length === 2, "both runs have started");
   const closed = attached.shutdown({ drain: 3_600_000 });
-  await until(async () => (await holder.runtime()).concurrency < 9, "the app has stopped accepting runs");
-  const { finished } = await holder.trigger("other");
+  await until(async () => (await leader.runtime()).concurrency < 9, "the app has stopped accepting runs");
+  const { finished } = await leader.trigger("other");
   let result: unknown;
   void finished().then((run) => (result = run.result));
   await until(() => result === "done", "the other timer has run");
-  for (const end of ends) end();
+  for (const finish of finishers) finish();
   await closed;
-  is((await holder.runtime()).concurrency, 1);
-  await holder.shutdown();
+  is((await leader.runtime()).concurrency, 1);
+  await leader.shutdown();
 });
 
 test("a callback registered in two processes runs in whichever has a free slot", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir, concurrency: 2 }), make({ dataDir, concurrency: 3 })];
-  const ends: (() => void)[] = [];
+  const [leader, attached] = [make({ dataDir, concurrency: 2 }), make({ dataDir, concurrency: 3 })];
+  const finishers: (() => void)[] = [];
   const counts = [0, 0];
-  await holder.start();
+  await leader.start();
   await attached.start({ attach: true });
-  for (const [index, kron] of [holder, attached].entries()) {
+  for (const [index, kron] of [leader, attached].entries()) {
     await kron.schedule("fetch", { every: "1h", overlap: "allow" }, () => {
       counts[index] = (counts[index] ?? 0) + 1;
-      return new Promise<void>((resolve) => void ends.push(resolve));
+      return new Promise<void>((resolve) => void finishers.push(resolve));
     });
   }
-  const runs = await Promise.all(Array.from({ length: 6 }, () => holder.trigger("fetch")));
-  await until(() => ends.length === 5, "all slots are in use");
+  const runs = await Promise.all(Array.from({ length: 6 }, () => leader.trigger("fetch")));
+  await until(() => finishers.length === 5, "all slots are in use");
   equal(counts, [2, 3]);
-  for (const end of ends.splice(0)) end();
-  await until(() => ends.length === 1, "the last run has started");
-  ends[0]?.();
-  for (const { runId } of runs) await holder.finished("fetch", { runId });
+  for (const finish of finishers.splice(0)) finish();
+  await until(() => finishers.length === 1, "the last run has started");
+  finishers[0]?.();
+  for (const { runId } of runs) await leader.finished("fetch", { runId });
   await attached.shutdown();
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test.run();

@@ -15,7 +15,7 @@ import { codeOf, freshDirectory, make, removeDirectories } from "../../support/r
 import { suite } from "../../support/suite.ts";
 
 const test = suite("failover with attached apps");
-const ownerPath = fileURLToPath(new URL("../event-owner.js", import.meta.url));
+const leaderPath = fileURLToPath(new URL("../event-owner.js", import.meta.url));
 /** More events than the leader can send while nobody is reading. */
 const count = 6_000;
 
@@ -25,26 +25,29 @@ test.after(removeDirectories);
  * Attaches two instances to a leader that creates timers and is killed before it has sent all the events. One instance becomes the leader
  * and the other attaches to it. Both must emit every event exactly once.
  */
-async function checkTold(options: KronOptions, start: (kron: Kron, at: number) => Promise<void>): Promise<void> {
+async function checkEventsDelivered(
+  options: KronOptions,
+  start: (kron: Kron, at: number) => Promise<void>,
+): Promise<void> {
   const pipe = freshDirectory();
   execFileSync("mkfifo", [pipe]);
-  const owner = spawn(process.execPath, [ownerPath, JSON.stringify(options), pipe, `${count}`], {
+  const leader = spawn(process.execPath, [leaderPath, JSON.stringify(options), pipe, `${count}`], {
     stdio: ["pipe", "pipe", "inherit"],
   });
-  const exited = once(owner, "exit");
-  await once(owner.stdout, "data");
+  const exited = once(leader, "exit");
+  await once(leader.stdout, "data");
   const others = [make(options), make(options)];
-  const told = others.map((): string[] => []);
+  const received = others.map((): string[] => []);
   for (const [at, kron] of others.entries()) {
-    kron.on("timer", ({ type, timerId }) => void told[at]?.push(`${type} ${timerId}`));
+    kron.on("timer", ({ type, timerId }) => void received[at]?.push(`${type} ${timerId}`));
     await start(kron, at);
   }
-  owner.stdin.write("go\n");
+  leader.stdin.write("go\n");
   // Block until the leader is dead, so this process reads no events in the meantime.
   readFileSync(pipe);
   await exited;
   const expected = Array.from({ length: count }, (_, number) => `TIMER_CREATED t${number}`);
-  for (const events of told) {
+  for (const events of received) {
     await until(
       () => events.length >= count,
       () => `${events.length} of ${count} events`,
@@ -59,22 +62,22 @@ async function checkTold(options: KronOptions, start: (kron: Kron, at: number) =
  * Suspends the leader just as a job finishes in `kron`, then kills it. Asserts that the job isn't repeated after `restart` provides a new
  * leader.
  */
-async function checkNotRepeated(kron: Kron, owner: ChildProcess, restart: () => Promise<unknown>): Promise<void> {
-  let begun = 0;
+async function checkNotRepeated(kron: Kron, leader: ChildProcess, restart: () => Promise<unknown>): Promise<void> {
+  let startCount = 0;
   kron.task("charge", () => {
-    begun += 1;
-    if (begun === 1) owner.kill("SIGSTOP");
+    startCount += 1;
+    if (startCount === 1) leader.kill("SIGSTOP");
   });
   kron.enqueue("charge", undefined, { id: "charge" }).catch(() => undefined);
-  await until(() => begun > 0, "the handler has run");
-  owner.kill("SIGKILL");
-  await once(owner, "exit");
+  await until(() => startCount > 0, "the handler has run");
+  leader.kill("SIGKILL");
+  await once(leader, "exit");
   await restart();
   const { outcome, attempts } = await until(
     async () => (await kron.history("charge").catch(() => []))[0],
     "the result is recorded",
   );
-  equal([outcome, attempts, begun], ["SUCCEEDED", 1, 1]);
+  equal([outcome, attempts, startCount], ["SUCCEEDED", 1, 1]);
   await kron.shutdown();
 }
 
@@ -120,13 +123,13 @@ for (const [service, signal] of [
     await stop(first);
     const kron = make({ dataDir });
     is(await codeOf(() => kron.start()), "KRON_DIR_LOCKED");
-    const joined = kron.start({ attach: true });
+    const attached = kron.start({ attach: true });
     const second = start();
-    await joined;
-    const refusal = await make({ dataDir })
+    await attached;
+    const lockError = await make({ dataDir })
       .start()
       .catch((error) => error);
-    is(refusal.details.pid, second.pid);
+    is(lockError.details.pid, second.pid);
     await kron.shutdown();
     await stop(second);
     rmSync(path);
@@ -137,7 +140,7 @@ for (const [service, signal] of [
 }
 
 test("listeners receive the events that a data directory's leader hadn't sent when it was killed", async () => {
-  await checkTold({ dataDir: freshDirectory() }, async (kron, at) => {
+  await checkEventsDelivered({ dataDir: freshDirectory() }, async (kron, at) => {
     // Only an instance that first found the directory locked can become its leader.
     if (at === 0) is(await codeOf(() => kron.start()), "KRON_DIR_LOCKED");
     await kron.start({ attach: true });
@@ -151,8 +154,8 @@ test("start() succeeds if the leader shuts down partway through, as during a dep
   is(await codeOf(() => next.start()), "KRON_DIR_LOCKED");
   const ids = Array.from({ length: 1_000 }, (_, number) => `t${number}`);
   for (const id of ids) await next.schedule(id, { after: "1h" }, () => undefined);
-  const joined = until(() => next.state === "running", "the instance has attached");
-  await Promise.all([next.start({ attach: true }), joined.then(() => old.shutdown())]);
+  const attached = until(() => next.state === "running", "the instance has attached");
+  await Promise.all([next.start({ attach: true }), attached.then(() => old.shutdown())]);
   is((await next.list()).length, ids.length);
   await next.shutdown();
 });
@@ -162,29 +165,29 @@ else {
   test("finished work isn't repeated when a store's leader is killed before recording the result", async () => {
     const server = await PostgresServer.start("fsync=off");
     const options = { dataDir: undefined, store: { url: server.url, lease: "1h" } } as const;
-    const owner = spawn(process.execPath, [ownerPath, JSON.stringify(options), "/dev/null"], {
+    const leader = spawn(process.execPath, [leaderPath, JSON.stringify(options), "/dev/null"], {
       stdio: ["pipe", "pipe", "inherit"],
     });
-    await once(owner.stdout, "data");
+    await once(leader.stdout, "data");
     const kron = make(options);
     await kron.start();
-    await checkNotRepeated(kron, owner, () => Promise.resolve());
+    await checkNotRepeated(kron, leader, () => Promise.resolve());
     await server.remove();
   });
 
   test("listeners receive the events that a store's leader hadn't sent when it was killed", async () => {
     const server = await PostgresServer.start("fsync=off");
-    await checkTold({ dataDir: undefined, store: { url: server.url, lease: "1h" } }, (kron) => kron.start());
+    await checkEventsDelivered({ dataDir: undefined, store: { url: server.url, lease: "1h" } }, (kron) => kron.start());
     await server.remove();
   });
 }
 
 test("an attached app's calls are rejected after 10 s without a leader", async () => {
   const dataDir = freshDirectory();
-  const [holder, attached] = [make({ dataDir }), make({ dataDir })];
-  await holder.start();
+  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  await leader.start();
   await attached.start({ attach: true });
-  await Promise.all([once(attached, "warning"), holder.shutdown()]);
+  await Promise.all([once(attached, "warning"), leader.shutdown()]);
   for (const call of [() => attached.enqueue("mail"), () => attached.finished("mail"), () => attached.list()]) {
     is(await codeOf(call), "KRON_UNREACHABLE");
   }

@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { fileURLToPath } from "node:url";
 import { equal, is, ok } from "uvu/assert";
 import type { Kron, KronError, RunContext } from "../../../src/index.ts";
-import { kronBeside } from "../../bin/kron-process.ts";
+import { kronAsync } from "../../bin/kron-process.ts";
 import { LiveProcess } from "../../bin/live-process.ts";
 import { until } from "../../support/deadline.ts";
 import { quiet } from "../../support/quiet.ts";
@@ -34,13 +34,13 @@ class LongRun {
  * Attaches to the leader as a standby. Each instance's `start` must be called from a different call site, or Kron treats it as a hot
  * reload.
  */
-async function join(start: (options?: { attach: boolean }) => Promise<void>): Promise<void> {
+async function attachAsStandby(start: (options?: { attach: boolean }) => Promise<void>): Promise<void> {
   is(await codeOf(() => start()), "KRON_DIR_LOCKED");
   await start({ attach: true });
 }
 
 /** Spawns a leader or an attached app, which starts one job named after `role`. */
-function spawnOwner(dataDir: string, role: "owner" | "attach" = "owner"): LiveProcess {
+function spawnApp(dataDir: string, role: "owner" | "attach" = "owner"): LiveProcess {
   const path = fileURLToPath(new URL("../handover-owner.js", import.meta.url));
   return new LiveProcess(spawn(process.execPath, [path, dataDir, role], { stdio: ["ignore", "pipe", "inherit"] }));
 }
@@ -56,10 +56,10 @@ test("a draining leader leaves new runs to other processes, and their active run
   first.task("first", runs[0].callback);
   await first.start();
   second.task("second", runs[1].callback);
-  await join((options) => second.start(options));
+  await attachAsStandby((options) => second.start(options));
   third.task("third", runs[2].callback);
   third.task("short", () => "done");
-  await join((options) => third.start(options));
+  await attachAsStandby((options) => third.start(options));
   const jobs = await third.enqueue(["first", "second", "third"].map((task) => ({ task })));
   await until(() => runs.every(({ context }) => context !== undefined), "all runs have started");
 
@@ -83,19 +83,19 @@ test("a draining leader leaves new runs to other processes, and their active run
 
 test("killing the leader interrupts only its own runs", async () => {
   const dataDir = freshDirectory();
-  const owner = spawnOwner(dataDir);
-  await owner.line(/^ready$/);
+  const leader = spawnApp(dataDir);
+  await leader.line(/^ready$/);
   const [second, third] = [make({ dataDir }), make({ dataDir })];
   const runs = [new LongRun(), new LongRun()] as const;
-  await owner.line(/^begun$/);
+  await leader.line(/^begun$/);
   second.task("second", runs[0].callback);
   second.task("owner", () => "again");
-  await join((options) => second.start(options));
+  await attachAsStandby((options) => second.start(options));
   third.task("third", runs[1].callback);
-  await join((options) => third.start(options));
+  await attachAsStandby((options) => third.start(options));
   const jobs = await third.enqueue(["second", "third"].map((task) => ({ task })));
   await until(() => runs.every(({ context }) => context !== undefined), "both runs have started");
-  await owner.kill();
+  await leader.kill();
   // These runs finish while there is no leader.
   runs[0].finish("two");
   runs[1].finish("three");
@@ -113,17 +113,17 @@ test("killing the leader interrupts only its own runs", async () => {
 
 test("the new leader completes calls that were in flight when the old one was killed", async () => {
   const dataDir = freshDirectory();
-  const owner = spawnOwner(dataDir);
-  await owner.line(/^ready$/);
+  const leader = spawnApp(dataDir);
+  await leader.line(/^ready$/);
   const next = make({ dataDir });
   next.task("owner", () => "again");
   next.task("greet", ({ payload }) => payload);
-  await join((options) => next.start(options));
+  await attachAsStandby((options) => next.start(options));
   await next.schedule("digest", { every: "1h" }, () => "sent");
-  owner.child.kill("SIGSTOP");
+  leader.child.kill("SIGSTOP");
   const enqueued = next.enqueue("greet", "ada");
   const triggered = next.trigger("digest");
-  await owner.kill();
+  await leader.kill();
   is((await (await enqueued).finished()).result, "ada");
   is((await (await triggered).finished()).result, "sent");
   equal((await next.history("digest")).length, 1);
@@ -132,16 +132,16 @@ test("the new leader completes calls that were in flight when the old one was ki
 
 test("a leader that starts after a crash doesn't interrupt runs in attached apps", async () => {
   const dataDir = freshDirectory();
-  const owner = spawnOwner(dataDir);
-  await owner.line(/^begun$/);
-  await owner.line(/^ready$/);
+  const leader = spawnApp(dataDir);
+  await leader.line(/^begun$/);
+  await leader.line(/^ready$/);
   const [worker, next] = [make({ dataDir }), make({ dataDir })];
   const run = new LongRun();
   worker.task("long", run.callback);
   await worker.start({ attach: true });
   const job = await worker.enqueue("long");
   await until(() => run.context !== undefined, "the run has started");
-  await owner.kill();
+  await leader.kill();
   next.task("owner", () => "again");
   await next.start();
   is((await next.finished("owner")).result, "again");
@@ -156,49 +156,49 @@ test("a leader that starts after a crash doesn't interrupt runs in attached apps
  * Has `worker` finish a job while the leader is suspended, then kills the leader. Returns a getter for how many times the job has started.
  */
 async function finishUnrecorded(
-  owner: LiveProcess,
+  leader: LiveProcess,
   worker: Kron,
   beforeKill: () => void = () => undefined,
 ): Promise<() => number> {
   let count = 0;
   await worker.schedule("charge", { after: "1h" }, () => {
     count += 1;
-    owner.child.kill("SIGSTOP");
+    leader.child.kill("SIGSTOP");
     return "paid";
   });
   // The leader may be suspended before it responds.
   worker.trigger("charge").catch(() => undefined);
   await until(() => count > 0, "the handler has run");
   beforeKill();
-  await owner.kill();
+  await leader.kill();
   return () => count;
 }
 
 test("finished work isn't repeated when the leader is killed before recording the result", async () => {
   const dataDir = freshDirectory();
-  const owner = spawnOwner(dataDir);
-  await owner.line(/^ready$/);
+  const leader = spawnApp(dataDir);
+  await leader.line(/^ready$/);
   const worker = make({ dataDir });
-  await join((options) => worker.start(options));
-  const count = await finishUnrecorded(owner, worker);
+  await attachAsStandby((options) => worker.start(options));
+  const count = await finishUnrecorded(leader, worker);
   await until(async () => (await attemptsOf(worker, "charge").catch(() => [])).length > 0, "the result is recorded");
   equal([await attemptsOf(worker, "charge"), count()], [[["SUCCEEDED", 1]], 1]);
   await worker.shutdown();
 });
 
-for (const takesOver of [true, false]) {
-  const who = takesOver ? "that app" : "the next leader";
+for (const isStandby of [true, false]) {
+  const who = isStandby ? "that app" : "the next leader";
   test(`if the leader is killed while an app is shutting down, ${who} records the app's last result`, async () => {
     const dataDir = freshDirectory();
-    const owner = spawnOwner(dataDir);
-    await owner.line(/^ready$/);
+    const leader = spawnApp(dataDir);
+    await leader.line(/^ready$/);
     const [worker, next] = [make({ dataDir }), make({ dataDir })];
-    await (takesOver ? join((options) => worker.start(options)) : worker.start({ attach: true }));
+    await (isStandby ? attachAsStandby((options) => worker.start(options)) : worker.start({ attach: true }));
     let closed: Promise<void> | undefined;
-    await finishUnrecorded(owner, worker, () => {
+    await finishUnrecorded(leader, worker, () => {
       closed = worker.shutdown();
     });
-    if (takesOver) await closed;
+    if (isStandby) await closed;
     await next.start();
     await closed;
     equal(await attemptsOf(next, "charge"), [["SUCCEEDED", 1]]);
@@ -208,20 +208,20 @@ for (const takesOver of [true, false]) {
 
 test("an app that exits while there is no leader spools its results and errors to the data directory", async () => {
   const dataDir = freshDirectory();
-  const owner = spawnOwner(dataDir);
-  await owner.line(/^ready$/);
+  const leader = spawnApp(dataDir);
+  await leader.line(/^ready$/);
   const [worker, next] = [make({ dataDir }), make({ dataDir })];
-  const ends: (() => void)[] = [];
+  const finishers: (() => void)[] = [];
   worker.task("charge", async ({ payload }) => {
-    await new Promise<void>((resolve) => ends.push(resolve));
+    await new Promise<void>((resolve) => finishers.push(resolve));
     if (payload === "declined") throw new NonRetriableError("declined");
     return { cents: 5n };
   });
   await worker.start({ attach: true });
   await worker.enqueue(["paid", "declined"].map((id) => ({ task: "charge", id, payload: id })));
-  await until(() => ends.length === 2, "both runs have started");
-  await owner.kill();
-  for (const end of ends) end();
+  await until(() => finishers.length === 2, "both runs have started");
+  await leader.kill();
+  for (const end of finishers) end();
   await worker.shutdown({ drain: 0 });
   await next.start();
   const [paid, declined] = [await next.finished("paid"), await next.finished("declined")];
@@ -231,16 +231,16 @@ test("an app that exits while there is no leader spools its results and errors t
 
 test("an app keeps its runs when two leaders are killed before it reconnects", async () => {
   const dataDir = freshDirectory();
-  const first = spawnOwner(dataDir);
+  const first = spawnApp(dataDir);
   await first.line(/^ready$/);
-  const slow = spawnOwner(dataDir, "attach");
+  const slow = spawnApp(dataDir, "attach");
   await slow.line(/^begun$/);
   slow.child.kill("SIGSTOP");
   await first.kill();
-  const second = spawnOwner(dataDir);
+  const second = spawnApp(dataDir);
   await second.line(/^ready$/);
   const next = make({ dataDir });
-  await join((options) => next.start(options));
+  await attachAsStandby((options) => next.start(options));
   await second.kill();
   await until(() => next.list().catch(() => undefined), "the standby is the leader");
   slow.child.kill("SIGCONT");
@@ -256,15 +256,15 @@ test("an app keeps its runs when two leaders are killed before it reconnects", a
 
 test("a process that starts while the leader is draining attaches once, then becomes the leader", async () => {
   const dataDir = freshDirectory();
-  const [owner, next] = [make({ dataDir }), make({ dataDir })];
+  const [leader, next] = [make({ dataDir }), make({ dataDir })];
   const run = new LongRun();
-  owner.task("long", run.callback);
-  await owner.start();
-  await owner.enqueue("long");
+  leader.task("long", run.callback);
+  await leader.start();
+  await leader.enqueue("long");
   await until(() => run.context !== undefined, "the run has started");
-  const closed = owner.shutdown({ drain: 600_000 });
+  const closed = leader.shutdown({ drain: 600_000 });
   await next.schedule("mine", { after: 0 }, () => "ran");
-  await join((options) => next.start(options));
+  await attachAsStandby((options) => next.start(options));
   is(next.listenerCount("removeListener" as never), 1);
   run.finish("done");
   await closed;
@@ -281,30 +281,30 @@ function lossesOf(kron: Kron): readonly KronError[] {
 
 for (const found of ["no directory", "an empty directory", "another journal"] as const) {
   test(`a standby that finds ${found} warns instead of leading, and resumes once its journal is back`, async () => {
-    const [dataDir, away, other] = [freshDirectory(), freshDirectory(), freshDirectory()];
+    const [dataDir, movedTo, other] = [freshDirectory(), freshDirectory(), freshDirectory()];
     if (found === "an empty directory") mkdirSync(other, { mode: 0o700 });
     if (found === "another journal") {
-      const stranger = make({ dataDir: other });
-      await stranger.start();
-      await stranger.shutdown();
+      const unrelated = make({ dataDir: other });
+      await unrelated.start();
+      await unrelated.shutdown();
     }
-    const owner = spawnOwner(dataDir);
-    await owner.line(/^ready$/);
+    const leader = spawnApp(dataDir);
+    await leader.line(/^ready$/);
     const next = make({ dataDir });
     const losses = lossesOf(next);
-    await join((options) => next.start(options));
+    await attachAsStandby((options) => next.start(options));
     await next.schedule("invoices", { every: "1h" }, () => "sent");
-    owner.child.kill("SIGSTOP");
-    renameSync(dataDir, away);
+    leader.child.kill("SIGSTOP");
+    renameSync(dataDir, movedTo);
     if (found !== "no directory") renameSync(other, dataDir);
     const files = () => existsSync(dataDir) && readdirSync(dataDir);
     const before = files();
-    await owner.kill();
+    await leader.kill();
     await until(() => losses.length > 0, "the loss is reported");
     is(await codeOf(() => next.enqueue("mail")), "KRON_DIR_LOST");
     equal(files(), before);
     rmSync(dataDir, { recursive: true, force: true });
-    renameSync(away, dataDir);
+    renameSync(movedTo, dataDir);
     is(
       (await until(() => next.status("invoices").catch(() => undefined), "the standby is the leader")).state,
       "scheduled",
@@ -316,8 +316,8 @@ for (const found of ["no directory", "an empty directory", "another journal"] as
 
 test("an app that reconnects to a leader with a different journal warns and aborts its old runs", async () => {
   const dataDir = freshDirectory();
-  const owner = spawnOwner(dataDir);
-  await owner.line(/^ready$/);
+  const leader = spawnApp(dataDir);
+  await leader.line(/^ready$/);
   const [worker, next] = [make({ dataDir }), make({ dataDir })];
   const losses = lossesOf(worker);
   const run = new LongRun();
@@ -325,7 +325,7 @@ test("an app that reconnects to a leader with a different journal warns and abor
   await worker.start({ attach: true });
   await worker.enqueue("long");
   await until(() => run.context !== undefined, "the run has started");
-  await owner.kill();
+  await leader.kill();
   rmSync(dataDir, { recursive: true });
   await next.start();
   await until(() => losses.length > 0, "the loss is reported");
@@ -337,8 +337,8 @@ test("an app that reconnects to a leader with a different journal warns and abor
 
 test("an app can shut down while it's reconnecting to a new leader", async () => {
   const dataDir = freshDirectory();
-  const owner = spawnOwner(dataDir);
-  await owner.line(/^ready$/);
+  const leader = spawnApp(dataDir);
+  await leader.line(/^ready$/);
   let closed: Promise<void> | undefined;
   const warn = (_fields: object, message: string): void => {
     if (message.startsWith("Some timers were removed")) closed = worker.shutdown();
@@ -351,9 +351,9 @@ test("an app can shut down while it's reconnecting to a new leader", async () =>
   const { timerId } = await worker.enqueue("long");
   await until(() => run.context !== undefined, "the run has started");
   // Cancel from another process, so the worker only finds out when it reconnects.
-  const { stdout } = await kronBeside(["timer", "rm", "cancelled", "--data-dir", dataDir]);
+  const { stdout } = await kronAsync(["timer", "rm", "cancelled", "--data-dir", dataDir]);
   is(stdout, "cancelled: cancelled\n");
-  await owner.kill();
+  await leader.kill();
   const next = make({ dataDir });
   await next.start();
   await until(() => closed !== undefined, "the shutdown has started");

@@ -6,9 +6,9 @@ import type { JournalEvent, Replay } from "../../../src/api/telemetry/event-feed
 import type { State } from "../../../src/core/state/state.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { IpcClient } from "../../../src/ipc/client.ts";
-import { AttachedEvents } from "../../../src/runtime/attached/remote-events.ts";
+import { RemoteEvents } from "../../../src/runtime/attached/remote-events.ts";
 import { until } from "../../support/deadline.ts";
-import { freshDirectory, make, removeDirectories, silent } from "../../support/runtimes.ts";
+import { freshDirectory, make, noop, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("events in attached apps");
@@ -24,36 +24,36 @@ function clientOf(...items: readonly object[]): IpcClient {
 }
 
 interface Rig {
-  readonly told: string[];
-  readonly said: unknown[];
-  readonly events: AttachedEvents;
+  readonly emitted: string[];
+  readonly logged: unknown[];
+  readonly events: RemoteEvents;
   readonly hub: EventHub;
   /** Connects, receives `items`, and disconnects. */
   connect(...items: readonly object[]): Promise<void>;
 }
 
-/** `past` lists the events that are still in the journal, and `heard` the event names that have listeners. */
-function rigWith(past: readonly JournalEvent[] | undefined, heard = ["timer"]): Rig {
-  const [told, said]: [string[], unknown[]] = [[], []];
+/** `past` lists the events that are still in the journal, and `listenedTo` the event names that have listeners. */
+function createRig(past: readonly JournalEvent[] | undefined, listenedTo = ["timer"]): Rig {
+  const [emitted, logged]: [string[], unknown[]] = [[], []];
   const hub = new EventHub({
-    has: (name) => heard.includes(name),
+    has: (name) => listenedTo.includes(name),
     emit(...[, event]) {
-      told.push((event as { timerId: string }).timerId);
+      emitted.push((event as { timerId: string }).timerId);
     },
   });
-  const say = (fields: object): number => said.push(fields);
-  const replay: Replay = async ({ firstIndex, lastIndex }, tell) => {
+  const log = (fields: object): number => logged.push(fields);
+  const replay: Replay = async ({ firstIndex, lastIndex }, emit) => {
     for (const one of past ?? []) {
-      if (one.kind === "dropped" || (one.index >= firstIndex && one.index <= lastIndex)) tell(one);
+      if (one.kind === "dropped" || (one.index >= firstIndex && one.index <= lastIndex)) emit(one);
     }
   };
-  const events = new AttachedEvents(hub, { debug: say, info: say, warn: say, error: say }, past && replay);
+  const events = new RemoteEvents(hub, { debug: log, info: log, warn: log, error: log }, past && replay);
   const connect = async (...items: readonly object[]): Promise<void> => {
     events.connect(clientOf(...items));
     await new Promise((resolve) => setImmediate(resolve));
     events.disconnect();
   };
-  return { told, said, events, hub, connect };
+  return { emitted, logged, events, hub, connect };
 }
 
 function pausedAt(index: number, timerId: string) {
@@ -63,82 +63,87 @@ function pausedAt(index: number, timerId: string) {
 
 test("replays missed events after a reconnect, once each and in order", async () => {
   const past = [pausedAt(7, "a"), pausedAt(7, "b"), pausedAt(9, "c"), pausedAt(12, "d"), pausedAt(13, "e")];
-  const { told, said, connect } = rigWith(past);
+  const { emitted, logged, connect } = createRig(past);
   // The connection drops between two events from the same entry.
   await connect({ kind: "begin", index: 4 }, pausedAt(7, "a"));
   await connect({ kind: "begin", index: 12 }, pausedAt(13, "e"));
   await connect({ kind: "begin", index: 13 });
-  equal([told, said], [["a", "b", "c", "d", "e"], [{ events: 3 }]]);
+  equal([emitted, logged], [["a", "b", "c", "d", "e"], [{ events: 3 }]]);
 });
 
 test("dropped events count toward the position, so a reconnect doesn't repeat later ones", async () => {
-  const { told, connect } = rigWith(["a", "b", "c", "d"].map((id) => pausedAt(7, id)));
+  const { emitted, connect } = createRig(["a", "b", "c", "d"].map((id) => pausedAt(7, id)));
   const dropped = { kind: "dropped", count: 2, position: { index: 7, count: 2 } };
   await connect({ kind: "begin", index: 4 }, dropped, pausedAt(7, "c"));
   await connect({ kind: "begin", index: 7 });
-  equal(told, ["c", "d"]);
+  equal(emitted, ["c", "d"]);
 });
 
 test("adding a listener while disconnected doesn't repeat events", async () => {
   const worker = { kind: "event", index: 7, event: { type: "WORKER_LOST", workerId: "w", atMs: 1 } } as const;
-  const heard = ["timer"];
-  const { told, connect } = rigWith([worker, pausedAt(7, "a"), pausedAt(8, "b")], heard);
+  const listenedTo = ["timer"];
+  const { emitted, connect } = createRig([worker, pausedAt(7, "a"), pausedAt(8, "b")], listenedTo);
   await connect({ kind: "begin", index: 4 }, pausedAt(7, "a"));
-  heard.push("worker");
+  listenedTo.push("worker");
   await connect({ kind: "begin", index: 8 });
-  equal(told, ["a", "b"]);
+  equal(emitted, ["a", "b"]);
 });
 
 test("after a reconnect, logs how many entries couldn't be replayed", async () => {
-  const remote = rigWith(undefined);
+  const remote = createRig(undefined);
   await remote.connect({ kind: "begin", index: 4 });
   await remote.connect({ kind: "begin", index: 4 });
-  equal(remote.said, []);
+  equal(remote.logged, []);
   await remote.connect({ kind: "begin", index: 12 });
-  equal(remote.said, [{ entries: 8 }]);
-  const late = rigWith([{ kind: "dropped", firstIndex: 5, lastIndex: 10 }, pausedAt(11, "a")]);
+  equal(remote.logged, [{ entries: 8 }]);
+  const late = createRig([{ kind: "dropped", firstIndex: 5, lastIndex: 10 }, pausedAt(11, "a")]);
   await late.connect({ kind: "begin", index: 4 });
   await late.connect({ kind: "begin", index: 12 });
-  equal([late.told, late.said], [["a"], [{ events: 1 }, { entries: 6 }]]);
+  equal([late.emitted, late.logged], [["a"], [{ events: 1 }, { entries: 6 }]]);
 });
 
 test("reports nothing missed if the app only listens for warnings, which aren't journaled", async () => {
-  const { said, events, connect } = rigWith(undefined, ["warning"]);
+  const { logged, events, connect } = createRig(undefined, ["warning"]);
   await connect({ kind: "begin", index: 4 });
   await connect({ kind: "begin", index: 12 });
   events.onReplay({ appliedIndex: 20 } as State);
-  equal(said, []);
+  equal(logged, []);
 });
 
 test("a new leader emits the missed events that its snapshot covers, even if no entries follow", async () => {
-  const { told, said, events, connect } = rigWith([pausedAt(7, "a"), pausedAt(9, "b")]);
+  const { emitted, logged, events, connect } = createRig([pausedAt(7, "a"), pausedAt(9, "b")]);
   const stateAt = (appliedIndex: number): State => ({ appliedIndex }) as State;
   events.onReplay(stateAt(9));
   await connect({ kind: "begin", index: 4 }, pausedAt(7, "a"));
   events.onReplay(stateAt(9));
-  await until(() => told.length === 2, "the second event");
+  await until(() => emitted.length === 2, "the second event");
   events.onReplay(stateAt(9));
-  equal([told, said], [["a", "b"], [{ events: 1 }]]);
+  equal([emitted, logged], [["a", "b"], [{ events: 1 }]]);
 });
 
 test("a new leader doesn't forward the events that it missed to other processes", async () => {
-  const { told, events, hub, connect } = rigWith([pausedAt(7, "a"), pausedAt(9, "b")]);
+  const { emitted, events, hub, connect } = createRig([pausedAt(7, "a"), pausedAt(9, "b")]);
   await connect({ kind: "begin", index: 4 });
   const sent: unknown[] = [];
   events.onReplay({ appliedIndex: 12 } as State);
   hub.subscribe(new Set(["timer"]), (_, event) => void sent.push(event));
-  await until(() => told.length === 2, "both events");
+  await until(() => emitted.length === 2, "both events");
   equal(sent, []);
 });
 
 test("doesn't repeat events after a failed attempt to become leader", async () => {
-  const { told, events, connect } = rigWith([pausedAt(7, "a"), pausedAt(7, "b"), pausedAt(13, "c"), pausedAt(15, "d")]);
+  const { emitted, events, connect } = createRig([
+    pausedAt(7, "a"),
+    pausedAt(7, "b"),
+    pausedAt(13, "c"),
+    pausedAt(15, "d"),
+  ]);
   await connect({ kind: "begin", index: 4 });
   events.onReplay({ appliedIndex: 13 } as State);
-  events.notePassed(15);
-  await until(() => told.length === 3, "the events that the snapshot covers");
+  events.markEmitted(15);
+  await until(() => emitted.length === 3, "the events that the snapshot covers");
   await connect({ kind: "begin", index: 15 });
-  equal(told, ["a", "b", "c"]);
+  equal(emitted, ["a", "b", "c"]);
 });
 
 test("an attached app receives events from a leader that started while it was disconnected", async () => {
@@ -146,21 +151,21 @@ test("an attached app receives events from a leader that started while it was di
   const first = make({ dataDir });
   await first.start();
   const attached = make({ dataDir });
-  const told: string[] = [];
-  attached.on("timer", ({ type, timerId }) => void told.push(`${type} ${timerId}`));
+  const emitted: string[] = [];
+  attached.on("timer", ({ type, timerId }) => void emitted.push(`${type} ${timerId}`));
   await attached.start({ attach: true });
-  await first.schedule("before", { every: "1h" }, silent);
-  await until(() => told.length === 1, "the first event");
+  await first.schedule("before", { every: "1h" }, noop);
+  await until(() => emitted.length === 1, "the first event");
   const lost = once(attached, "warning");
   await first.shutdown();
   await lost;
   const next = make({ dataDir });
   await next.start();
   const names = Array.from({ length: 10 }, (_, i) => `t${i}`);
-  for (const name of names) await next.schedule(name, { every: "1h" }, silent);
-  await until(() => told.length > names.length, "all events");
+  for (const name of names) await next.schedule(name, { every: "1h" }, noop);
+  await until(() => emitted.length > names.length, "all events");
   equal(
-    told,
+    emitted,
     ["before", ...names].map((name) => `TIMER_CREATED ${name}`),
   );
   await attached.shutdown();
@@ -178,10 +183,10 @@ test("adding a listener doesn't lose events that are on their way to other liste
   await attached.start({ attach: true });
   // More events than the stream's window, so some are still in the leader's ring.
   const ids = Array.from({ length: 600 }, (_, i) => `t${i}`);
-  await Promise.all(ids.map((id) => leader.schedule(id, { every: "1h" }, silent)));
+  await Promise.all(ids.map((id) => leader.schedule(id, { every: "1h" }, noop)));
   await until(() => received.length > 0, "the first event");
   await attached.list();
-  await leader.schedule("last", { every: "1h" }, silent);
+  await leader.schedule("last", { every: "1h" }, noop);
   await until(() => received.includes("last"), "the last event");
   await attached.shutdown();
   await leader.shutdown();

@@ -5,7 +5,7 @@ import { chmodSync, renameSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { payloadBytesMax, payloadDepthMax } from "../../../src/core/model/payload.ts";
+import { maxPayloadBytes, maxPayloadDepth } from "../../../src/core/model/payload.ts";
 import { isKronError, Kron, type RunEvent } from "../../../src/index.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
 import { until } from "../../support/deadline.ts";
@@ -16,92 +16,92 @@ import { suite } from "../../support/suite.ts";
 const test = suite("attached apps");
 
 test("deeply nested error details don't break reads over the socket", async () => {
-  const { holder, attached } = await pair();
-  holder.task("fail", { retry: false }, ({ payload }) => {
+  const { leader, attached } = await startPair();
+  leader.task("fail", { retry: false }, ({ payload }) => {
     throw Object.assign(new Error("failed"), { details: payload });
   });
   let details: unknown = 1;
-  for (let depth = 1; depth <= payloadDepthMax; depth++) {
+  for (let depth = 1; depth <= maxPayloadDepth; depth++) {
     details = { details };
-    await (await holder.enqueue("fail", details as object)).finished();
+    await (await leader.enqueue("fail", details as object)).finished();
     assert.is((await attached.list()).length, depth);
     assert.is((await attached.search({ outcome: ["DEAD"] })).items.length, depth);
   }
-  await close(attached, holder);
+  await close(attached, leader);
 });
 
 test("the deepest, largest and emptiest values read the same over the socket as in process", async () => {
-  const { holder, attached } = await pair();
+  const { leader, attached } = await startPair();
   let deepest: unknown = 1;
-  for (let depth = 0; depth < payloadDepthMax; depth++) deepest = [deepest];
-  const mostContainers = Array.from({ length: payloadBytesMax - 5 }, () => []);
-  holder.task("echo", ({ payload }) => payload);
+  for (let depth = 0; depth < maxPayloadDepth; depth++) deepest = [deepest];
+  const mostContainers = Array.from({ length: maxPayloadBytes - 5 }, () => []);
+  leader.task("echo", ({ payload }) => payload);
   for (const [at, payload] of [undefined, null, deepest, mostContainers, mostContainers, mostContainers].entries()) {
-    await holder.schedule(`waiting-${at}`, { task: "echo", after: "1d", payload });
+    await leader.schedule(`waiting-${at}`, { task: "echo", after: "1d", payload });
   }
   for (const payload of [undefined, null, deepest]) {
-    const { timerId } = await holder.enqueue("echo", payload);
-    deepStrictEqual(await attached.finished(timerId), await holder.finished(timerId));
-    deepStrictEqual(await attached.history(timerId), await holder.history(timerId));
+    const { timerId } = await leader.enqueue("echo", payload);
+    deepStrictEqual(await attached.finished(timerId), await leader.finished(timerId));
+    deepStrictEqual(await attached.history(timerId), await leader.history(timerId));
   }
-  deepStrictEqual(await attached.list(), await holder.list());
-  deepStrictEqual((await attached.search({})).items, (await holder.search({})).items);
-  await close(attached, holder);
+  deepStrictEqual(await attached.list(), await leader.list());
+  deepStrictEqual((await attached.search({})).items, (await leader.search({})).items);
+  await close(attached, leader);
 });
 
 test("an instance started with attach: true runs its own callbacks", async () => {
-  const { holder, attached } = await pair();
+  const { leader, attached } = await startPair();
   const ran: string[] = [];
   const result = await attached.schedule("there", { every: "1h", payload: { n: 1 } }, ({ payload, runId }) => {
     ran.push(runId);
     return { n: payload.n + 1 };
   });
   assert.equal(result, { timerId: "there", action: "created" });
-  const succeeded = next(holder, "RUN_SUCCEEDED");
-  const { runId } = await holder.trigger("there");
+  const succeeded = next(leader, "RUN_SUCCEEDED");
+  const { runId } = await leader.trigger("there");
   assert.equal((await succeeded).result, { n: 2 });
   assert.equal(ran, [runId]);
-  await close(attached, holder);
+  await close(attached, leader);
 });
 
 test("an attached instance supports the same API as the leader", async () => {
-  const { holder, attached } = await pair();
-  await holder.schedule("mine", { every: "1h", payload: [1n, "x"] }, () => "done");
+  const { leader, attached } = await startPair();
+  await leader.schedule("mine", { every: "1h", payload: [1n, "x"] }, () => "done");
   const succeeded = next(attached, "RUN_SUCCEEDED");
   const { state } = await attached.trigger("mine");
   assert.is(state, "running");
   await succeeded;
-  for (const id of ["mine", "none"]) assert.equal(await attached.status(id), await holder.status(id));
-  assert.equal(await attached.list(), await holder.list());
-  assert.equal(await attached.history("mine"), await holder.history("mine"));
+  for (const id of ["mine", "none"]) assert.equal(await attached.status(id), await leader.status(id));
+  assert.equal(await attached.list(), await leader.list());
+  assert.equal(await attached.history("mine"), await leader.history("mine"));
   assert.equal(await attached.history("mine", { limit: 1, before: 1 }), []);
-  assert.equal(await attached.nextRuns("mine", 3), await holder.nextRuns("mine", 3));
+  assert.equal(await attached.nextRuns("mine", 3), await leader.nextRuns("mine", 3));
   await attached.schedule("stuck", { every: "1h", grace: 0 }, ({ signal }) => {
     return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
   });
-  const { runId } = await holder.trigger("stuck");
+  const { runId } = await leader.trigger("stuck");
   const [run] = await attached.runs({ timerId: "stuck" });
   assert.equal([run?.runId, run?.timerId, run?.state, run?.attempt], [runId, "stuck", "running", 1]);
-  assert.equal(await attached.runs({ timerId: "stuck" }), await holder.runs({ timerId: "stuck" }));
-  const cancelled = next(holder, "RUN_CANCELLED");
+  assert.equal(await attached.runs({ timerId: "stuck" }), await leader.runs({ timerId: "stuck" }));
+  const cancelled = next(leader, "RUN_CANCELLED");
   assert.equal(await attached.cancelRun(runId), { timerId: "stuck", runId, state: "stopping" });
   await cancelled;
   assert.equal(await attached.runs({ timerId: "stuck" }), []);
   assert.equal(await attached.cancel("stuck"), { timerId: "stuck", changed: true });
   assert.equal(await attached.pause("mine"), { timerId: "mine", changed: true });
-  assert.is((await holder.status("mine"))?.state, "paused");
+  assert.is((await leader.status("mine"))?.state, "paused");
   assert.equal(await attached.resume("mine"), { timerId: "mine", changed: true });
   assert.equal(await attached.cancel("mine", { abort: true }), { timerId: "mine", changed: true });
   await attached.checkpoint();
-  const figures = await attached.runtime();
-  assert.equal({ ...figures, due: 0 }, { ...(await holder.runtime()), due: 0 });
-  await close(attached, holder);
+  const stats = await attached.runtime();
+  assert.equal({ ...stats, due: 0 }, { ...(await leader.runtime()), due: 0 });
+  await close(attached, leader);
 });
 
 test("an attached instance returns the same errors as the leader", async () => {
-  const { holder, attached } = await pair();
+  const { leader, attached } = await startPair();
   const codes: string[] = [];
-  for (const ask of [
+  for (const call of [
     () => attached.schedule("x", { every: "-1s" }, () => undefined),
     () => attached.schedule("x", { cron: "99 * * * *" }, () => undefined),
     () => attached.schedule("x", { every: "1s" } as never),
@@ -113,7 +113,7 @@ test("an attached instance returns the same errors as the leader", async () => {
     () => attached.retry("none"),
     () => attached.runs({ timerId: "none" }),
   ] as (() => Promise<unknown>)[]) {
-    codes.push(await ask().then(String, (error) => error.code));
+    codes.push(await call().then(String, (error) => error.code));
   }
   const optionInvalid = "KRON_OPTION_INVALID";
   const notFound = "KRON_TIMER_NOT_FOUND";
@@ -129,63 +129,63 @@ test("an attached instance returns the same errors as the leader", async () => {
     notFound,
     notFound,
   ]);
-  await close(attached, holder);
+  await close(attached, leader);
 });
 
 test("after and enqueue() use the leader's clock, not the caller's", async () => {
   const dataDir = scratchDirectory();
-  const holder = makeKron(dataDir);
-  await holder.start();
+  const leader = createKron(dataDir);
+  await leader.start();
   for (const aheadMs of [86_400_000, -86_400_000]) {
     const attached = new Kron({ dataDir, logger: quiet, clock: skewedClock(aheadMs) });
     await attached.start({ attach: true });
     const beforeMs = Date.now();
     await attached.schedule("later", { task: "mail", after: "1h" });
     const { timerId } = await attached.enqueue("mail");
-    const dueMs = await Promise.all(["later", timerId].map(async (id) => (await holder.status(id))?.nextRunAtMs ?? 0));
+    const dueMs = await Promise.all(["later", timerId].map(async (id) => (await leader.status(id))?.nextRunAtMs ?? 0));
     const hours = dueMs.map((ms) => Math.abs(Math.round((ms - beforeMs) / 3_600_000)));
     assert.equal(hours, [1, 0]);
     await attached.shutdown();
   }
-  await holder.shutdown();
+  await leader.shutdown();
 });
 
 test("log lines, progress and events reach listeners on both sides", async () => {
-  const { holder, attached } = await pair();
-  const told: string[] = [];
-  holder.on("log", ({ message }) => told.push(`holder ${message}`));
-  attached.on("log", ({ message }) => told.push(`attached ${message}`));
-  holder.on("progress", ({ fraction }) => told.push(`holder ${fraction}`));
-  attached.on("progress", ({ fraction }) => told.push(`attached ${fraction}`));
+  const { leader, attached } = await startPair();
+  const received: string[] = [];
+  leader.on("log", ({ message }) => received.push(`holder ${message}`));
+  attached.on("log", ({ message }) => received.push(`attached ${message}`));
+  leader.on("progress", ({ fraction }) => received.push(`holder ${fraction}`));
+  attached.on("progress", ({ fraction }) => received.push(`attached ${fraction}`));
   await attached.schedule("t", { every: "1h" }, ({ log, progress }) => {
     log.info("hello");
     progress(0.25);
   });
-  const [one, other] = [next(holder, "RUN_SUCCEEDED"), next(attached, "RUN_SUCCEEDED")];
+  const [one, other] = [next(leader, "RUN_SUCCEEDED"), next(attached, "RUN_SUCCEEDED")];
   await attached.trigger("t");
   await Promise.all([one, other]);
-  assert.equal(told.sort(), ["attached 0.25", "attached hello", "holder 0.25", "holder hello"]);
-  await close(attached, holder);
+  assert.equal(received.sort(), ["attached 0.25", "attached hello", "holder 0.25", "holder hello"]);
+  await close(attached, leader);
 });
 
 test("the leader retries and records a callback that throws in an attached app", async () => {
-  const { holder, attached } = await pair();
+  const { leader, attached } = await startPair();
   await attached.schedule("t", { every: "1h", retry: { maxAttempts: 2, base: "1ms" } }, ({ attempt }) => {
     throw Object.assign(new RangeError(`no ${attempt}`), { code: "E_NO" });
   });
-  const dead = next(holder, "RUN_DEAD");
+  const dead = next(leader, "RUN_DEAD");
   await attached.trigger("t");
   const { error } = await dead;
   assert.equal([error?.name, error?.message, error?.code], ["RangeError", "no 2", "E_NO"]);
   assert.is((await attached.history("t"))[0]?.failures.length, 2);
-  await close(attached, holder);
+  await close(attached, leader);
 });
 
 test("a run abandoned at shutdown is interrupted immediately and retried in another app", async () => {
-  const { holder, attached, dataDir } = await pair();
+  const { leader, attached, dataDir } = await startPair();
   const options = { every: "1h", retry: { maxAttempts: 3, base: "1ms" } } as const;
   let aborted = false;
-  const started = next(holder, "RUN_STARTED");
+  const started = next(leader, "RUN_STARTED");
   await attached.schedule(
     "t",
     options,
@@ -199,7 +199,7 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
   );
   await attached.trigger("t");
   await started;
-  const lost = next(holder, "RUN_LOST");
+  const lost = next(leader, "RUN_LOST");
   await assertRejects(
     attached.shutdown({ drain: 0 }).then(() => Promise.reject(new Error("in order"))),
     /in order/,
@@ -208,22 +208,22 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
   // That callback stopped in time, so its run wasn't interrupted. The next app's callback ignores the abort.
   void lost.catch(() => undefined);
   const other = await attach(dataDir);
-  const begun = next(holder, "RUN_STARTED");
+  const begun = next(leader, "RUN_STARTED");
   await other.schedule("t", options, () => new Promise(() => undefined));
   await other.trigger("t");
   await begun;
-  const gone = next(holder, "RUN_LOST");
-  const again = next(holder, "RUN_SUCCEEDED");
+  const gone = next(leader, "RUN_LOST");
+  const again = next(leader, "RUN_SUCCEEDED");
   await assertRejects(other.shutdown({ drain: 0 }), /t\/run_/);
   assert.equal([(await gone).error?.code, (await gone).ending], ["KRON_STOPPED", "given-up"]);
   const third = await attach(dataDir);
   await third.schedule("t", options, () => "at last");
   assert.is((await again).result, "at last");
-  await close(third, holder);
+  await close(third, leader);
 });
 
 test("an attached instance waits for its callbacks when it shuts down", async () => {
-  const { holder, attached } = await pair();
+  const { leader, attached } = await startPair();
   let finish: () => void = () => undefined;
   await attached.schedule(
     "t",
@@ -233,8 +233,8 @@ test("an attached instance waits for its callbacks when it shuts down", async ()
         finish = resolve;
       }),
   );
-  const started = next(holder, "RUN_STARTED");
-  const succeeded = next(holder, "RUN_SUCCEEDED");
+  const started = next(leader, "RUN_STARTED");
+  const succeeded = next(leader, "RUN_SUCCEEDED");
   await attached.trigger("t");
   await started;
   await until(() => String(finish).includes("native"), "the callback has started");
@@ -242,19 +242,19 @@ test("an attached instance waits for its callbacks when it shuts down", async ()
   setImmediate(finish);
   await closed;
   await succeeded;
-  await close(holder);
+  await close(leader);
 });
 
 test("reconnecting restores all callbacks, and calls made in the meantime wait for it", async () => {
-  const { holder, attached, dataDir } = await pair();
+  const { leader, attached, dataDir } = await startPair();
   await attached.schedule("t", { every: "1h" }, () => "ran");
   await attached.schedule("gone", { every: "1h" }, () => "never");
   const warned = new Promise<string>((resolve) => attached.once("warning", ({ code }) => resolve(code)));
-  await holder.shutdown();
+  await leader.shutdown();
   assert.is(await warned, "KRON_UNREACHABLE");
   const calls = Promise.all([attached.schedule("new", { every: "1h" }, () => "new"), attached.cancel("gone")]);
   assert.is(attached.state, "running");
-  const again = makeKron(dataDir);
+  const again = createKron(dataDir);
   await again.start();
   assert.equal(await calls, [
     { timerId: "new", action: "created" },
@@ -270,106 +270,106 @@ test("reconnecting restores all callbacks, and calls made in the meantime wait f
 
 test("retries trigger() after a lost response, and creates only one run", async () => {
   const dataDir = scratchDirectory();
-  const holder = makeKron(dataDir);
-  await holder.start();
-  await holder.schedule("t", { every: "1h" }, () => "ran");
+  const leader = createKron(dataDir);
+  await leader.start();
+  await leader.schedule("t", { every: "1h" }, () => "ran");
   const cutter = await cutConnections(dataDir);
   const attached = await attach(dataDir);
   // The next thing the leader sends is the response.
-  holder.once("run", () => cutter.cutOnce());
-  const ended = next(holder, "RUN_SUCCEEDED");
+  leader.once("run", () => cutter.cutOnce());
+  const succeeded = next(leader, "RUN_SUCCEEDED");
   const { runId } = await attached.trigger("t");
   assert.is(cutter.cuts, 1);
-  assert.is((await ended).runId, runId);
+  assert.is((await succeeded).runId, runId);
   assert.equal(
-    (await holder.history("t")).map((row) => row.runId),
+    (await leader.history("t")).map((row) => row.runId),
     [runId],
   );
-  await close(attached, holder);
+  await close(attached, leader);
   cutter.close();
 });
 
 test("start() retries when the response to a queued change is lost", async () => {
   const dataDir = scratchDirectory();
-  const holder = makeKron(dataDir);
-  await holder.start();
+  const leader = createKron(dataDir);
+  await leader.start();
   const cutter = await cutConnections(dataDir);
-  const attached = makeKron(dataDir);
+  const attached = createKron(dataDir);
   await attached.schedule("t", { every: "1h" }, () => "ran");
-  holder.once("timer", () => cutter.cutOnce());
+  leader.once("timer", () => cutter.cutOnce());
   await attached.start({ attach: true });
   assert.is(cutter.cuts, 1);
-  assert.is((await (await holder.trigger("t")).finished()).result, "ran");
-  await close(attached, holder);
+  assert.is((await (await leader.trigger("t")).finished()).result, "ran");
+  await close(attached, leader);
   cutter.close();
 });
 
 test("a retried start() doesn't run a job twice after cancelling and rescheduling it", async () => {
   const dataDir = scratchDirectory();
-  const holder = makeKron(dataDir);
-  holder.task("mail", () => "sent");
-  await holder.start();
-  await holder.schedule("t", { task: "mail", after: "1h" });
+  const leader = createKron(dataDir);
+  leader.task("mail", () => "sent");
+  await leader.start();
+  await leader.schedule("t", { task: "mail", after: "1h" });
   const cutter = await cutConnections(dataDir);
-  const attached = makeKron(dataDir);
+  const attached = createKron(dataDir);
   await attached.schedule("first", { every: "1h" }, () => "ran");
   await attached.cancel("t");
   await attached.schedule("t", { task: "mail", after: 0 });
-  holder.on("timer", ({ type, timerId }) => {
+  leader.on("timer", ({ type, timerId }) => {
     if (type === "TIMER_CREATED" && timerId === "t" && cutter.cuts === 0) cutter.cutOnce();
   });
   await attached.start({ attach: true });
   assert.is(cutter.cuts, 1);
-  await holder.finished("t");
-  assert.is((await holder.search({ outcome: "SUCCEEDED" })).items.length, 1);
-  assert.is((await (await holder.trigger("first")).finished()).result, "ran");
-  await close(attached, holder);
+  await leader.finished("t");
+  assert.is((await leader.search({ outcome: "SUCCEEDED" })).items.length, 1);
+  assert.is((await (await leader.trigger("first")).finished()).result, "ran");
+  await close(attached, leader);
   cutter.close();
 });
 
 test("retries schedule() after a lost response, and creates only one run", async () => {
   const dataDir = scratchDirectory();
-  const holder = makeKron(dataDir);
-  holder.task("mail", () => "sent");
-  await holder.start();
+  const leader = createKron(dataDir);
+  leader.task("mail", () => "sent");
+  await leader.start();
   const cutter = await cutConnections(dataDir);
   const attached = await attach(dataDir);
-  holder.once("timer", () => cutter.cutOnce());
+  leader.once("timer", () => cutter.cutOnce());
   await attached.schedule("t", { task: "mail", after: 0 });
   assert.is(cutter.cuts, 1);
-  await holder.finished("t");
-  assert.is((await holder.history("t")).length, 1);
-  await close(attached, holder);
+  await leader.finished("t");
+  assert.is((await leader.history("t")).length, 1);
+  await close(attached, leader);
   cutter.close();
 });
 
 test("retries retry() after a lost response, and creates only one more run", async () => {
   const dataDir = scratchDirectory();
-  const holder = makeKron(dataDir);
-  await holder.start();
+  const leader = createKron(dataDir);
+  await leader.start();
   let calls = 0;
-  await holder.schedule("t", { every: "1h", retry: false }, () => {
+  await leader.schedule("t", { every: "1h", retry: false }, () => {
     calls += 1;
     if (calls < 3) throw new Error("no");
   });
   const cutter = await cutConnections(dataDir);
   const attached = await attach(dataDir);
-  const died = next(holder, "RUN_DEAD");
+  const died = next(leader, "RUN_DEAD");
   await attached.trigger("t");
   await died;
-  holder.once("run", () => cutter.cutOnce());
-  const diedAgain = next(holder, "RUN_DEAD");
+  leader.once("run", () => cutter.cutOnce());
+  const diedAgain = next(leader, "RUN_DEAD");
   const { runId, isNewRun } = await attached.retry("t");
   assert.equal([cutter.cuts, isNewRun], [1, true]);
   assert.is((await diedAgain).runId, runId);
-  assert.is((await holder.history("t")).length, 2);
+  assert.is((await leader.history("t")).length, 2);
   assert.is(calls, 2);
-  await close(attached, holder);
+  await close(attached, leader);
   cutter.close();
 });
 
 test("attach: true rejects with a hint if there is no leader", async () => {
-  const kron = makeKron(scratchDirectory());
+  const kron = createKron(scratchDirectory());
   const error = await kron.start({ attach: true }).then(
     () => undefined,
     (reason: unknown) => reason,
@@ -381,29 +381,29 @@ test("attach: true rejects with a hint if there is no leader", async () => {
 });
 
 test("an instance that found the directory locked becomes the leader when the holder exits", async () => {
-  const { holder, attached, dataDir } = await pair();
+  const { leader, attached, dataDir } = await startPair();
   await attached.shutdown();
-  const standby = makeKron(dataDir);
+  const standby = createKron(dataDir);
   await standby.schedule("t", { every: "1h" }, () => "ran here");
   await assertRejects(standby.start(), /already in use by/);
   await standby.start({ attach: true });
-  await holder.schedule("other", { every: "1h" }, () => "ran there");
-  await holder.shutdown();
+  await leader.schedule("other", { every: "1h" }, () => "ran there");
+  await leader.shutdown();
   await until(() => standby.status("t").catch(() => undefined), "the standby is the leader");
   const succeeded = next(standby, "RUN_SUCCEEDED");
   await standby.trigger("t");
   assert.is((await succeeded).result, "ran here");
-  await assertRejects(makeKron(dataDir).start(), /already in use by/);
+  await assertRejects(createKron(dataDir).start(), /already in use by/);
   await close(standby);
-  const again = makeKron(dataDir);
+  const again = createKron(dataDir);
   await again.start();
   await close(again);
 });
 
 test("finished() keeps waiting when its own process becomes the leader", async () => {
-  const { holder, attached, dataDir } = await pair();
+  const { leader, attached, dataDir } = await startPair();
   await attached.shutdown();
-  const standby = makeKron(dataDir);
+  const standby = createKron(dataDir);
   let end: (result: string) => void = () => undefined;
   const begun = new Promise<void>((begin) => {
     standby.task("wait", () => {
@@ -417,7 +417,7 @@ test("finished() keeps waiting when its own process becomes the leader", async (
   await standby.start({ attach: true });
   const finished = (await standby.enqueue("wait")).finished();
   await begun;
-  await holder.shutdown();
+  await leader.shutdown();
   await until(() => standby.list().catch(() => undefined), "the standby is the leader");
   end("here");
   assert.is((await finished).result, "here");
@@ -425,19 +425,19 @@ test("finished() keeps waiting when its own process becomes the leader", async (
 });
 
 test("attach: true opens the directory itself if the leader has just exited", async () => {
-  const { holder, attached, dataDir } = await pair();
+  const { leader, attached, dataDir } = await startPair();
   await attached.shutdown();
-  const standby = makeKron(dataDir);
+  const standby = createKron(dataDir);
   await assertRejects(standby.start(), /already in use by/);
-  await holder.shutdown();
+  await leader.shutdown();
   await standby.start({ attach: true });
-  await assertRejects(makeKron(dataDir).start(), /already in use by/);
+  await assertRejects(createKron(dataDir).start(), /already in use by/);
   await close(standby);
 });
 
 test("start() on a locked directory suggests attach: true", async () => {
-  const { holder, attached, dataDir } = await pair();
-  const error = await makeKron(dataDir)
+  const { leader, attached, dataDir } = await startPair();
+  const error = await createKron(dataDir)
     .start()
     .then(
       () => undefined,
@@ -445,32 +445,32 @@ test("start() on a locked directory suggests attach: true", async () => {
     );
   assert.ok(isKronError(error, "KRON_DIR_LOCKED"));
   assert.match(error.hint ?? "", "attach: true");
-  await close(attached, holder);
+  await close(attached, leader);
 });
 
 test.run();
 
-function makeKron(dataDir: string): Kron {
+function createKron(dataDir: string): Kron {
   return new Kron({ dataDir, logger: quiet, snapshot: "file" });
 }
 
 async function attach(dataDir: string): Promise<Kron> {
-  const attached = makeKron(dataDir);
+  const attached = createKron(dataDir);
   await attached.start({ attach: true });
   return attached;
 }
 
-async function pair(): Promise<{ holder: Kron; attached: Kron; dataDir: string }> {
+async function startPair(): Promise<{ leader: Kron; attached: Kron; dataDir: string }> {
   const dataDir = scratchDirectory();
-  const holder = makeKron(dataDir);
-  await holder.start();
-  return { holder, attached: await attach(dataDir), dataDir };
+  const leader = createKron(dataDir);
+  await leader.start();
+  return { leader, attached: await attach(dataDir), dataDir };
 }
 
 /** Proxies the leader's socket. After `cutOnce`, it closes the connection instead of forwarding the leader's next message. */
 async function cutConnections(dataDir: string) {
-  const [path, behind] = ["kron.sock", "behind.sock"].map((name) => join(dataDir, name)) as [string, string];
-  renameSync(path, behind);
+  const [path, realPath] = ["kron.sock", "behind.sock"].map((name) => join(dataDir, name)) as [string, string];
+  renameSync(path, realPath);
   const cutter = {
     cuts: 0,
     isArmed: false,
@@ -480,7 +480,7 @@ async function cutConnections(dataDir: string) {
     close: () => void server.close(),
   };
   const server = createServer((client) => {
-    const runtime = connect(behind);
+    const runtime = connect(realPath);
     client.on("data", (bytes) => runtime.write(bytes)).on("error", () => undefined);
     client.on("close", () => runtime.destroy());
     runtime.on("error", () => undefined).on("close", () => client.destroy());

@@ -23,7 +23,7 @@ test.after(removeDirectories);
  * Starts an app whose process `kron` can't inspect. Asserts that it keeps a run while it's CPU-bound for longer than its lease, and loses
  * one while it's suspended.
  */
-async function checkToldApart(kron: Kron, options: KronOptions, start: object): Promise<void> {
+async function checkBusyVersusSuspended(kron: Kron, options: KronOptions, start: object): Promise<void> {
   const args = [appPath, JSON.stringify(options), JSON.stringify(start)];
   const app = new LiveProcess(spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] }));
   await app.line(/^ready$/);
@@ -46,7 +46,7 @@ else {
     const dataDir = freshDirectory();
     const kron = make({ dataDir });
     await kron.start();
-    await checkToldApart(kron, { dataDir }, { attach: true });
+    await checkBusyVersusSuspended(kron, { dataDir }, { attach: true });
   });
 }
 
@@ -57,7 +57,7 @@ else {
     const options = { dataDir: undefined, store: server.url };
     const kron = make(options);
     await kron.start();
-    await checkToldApart(kron, options, {});
+    await checkBusyVersusSuspended(kron, options, {});
     await server.remove();
   });
 
@@ -96,18 +96,18 @@ else {
     const messages: string[] = [];
     const logger = { ...quiet, warn: (_fields: object, message: string) => void messages.push(message) };
     const all = [0, 1].map(() => make({ dataDir: undefined, store: { url: server.url, lease: "2s" }, logger }));
-    const ends = new Map<unknown, () => void>();
+    const finishers = new Map<unknown, () => void>();
     const signals: AbortSignal[] = [];
     const ids = ["0 before", "1 before", "0 after", "1 after"];
     for (const [at, kron] of all.entries()) {
       kron.task(`task${at}`, ({ timerId, signal }) => {
         signals.push(signal);
-        return new Promise<void>((resolve) => void ends.set(timerId, resolve));
+        return new Promise<void>((resolve) => void finishers.set(timerId, resolve));
       });
       await kron.start();
     }
-    const [owner, other] = all as [Kron, Kron];
-    for (const id of ids) await owner.enqueue(`task${id[0]}`, undefined, { id, retry: false });
+    const [leader, other] = all as [Kron, Kron];
+    for (const id of ids) await leader.enqueue(`task${id[0]}`, undefined, { id, retry: false });
     const directory = freshDirectory();
     mkdirSync(directory, { recursive: true });
     const [begun, released] = [join(directory, "begun"), join(directory, "released")];
@@ -119,9 +119,10 @@ else {
       command: { command: [process.execPath, "-e", wait] },
       module: { module: join(directory, "job.cjs") },
     };
-    for (const [id, target] of Object.entries(targets)) await owner.schedule(id, { after: 0, retry: false, ...target });
+    for (const [id, target] of Object.entries(targets))
+      await leader.schedule(id, { after: 0, retry: false, ...target });
     await until(
-      () => ends.size === ids.length && existsSync(begun) && readFileSync(begun, "utf8") === "xx",
+      () => finishers.size === ids.length && existsSync(begun) && readFileSync(begun, "utf8") === "xx",
       "all runs have started",
     );
     await server.stop();
@@ -129,10 +130,10 @@ else {
       () => messages.some((message) => message.includes("no longer the leader")),
       "the leader has lost its lease",
     );
-    for (const id of ids.slice(0, 2)) ends.get(id)?.();
+    for (const id of ids.slice(0, 2)) finishers.get(id)?.();
     await server.restart();
     for (const id of ids.slice(0, 2)) is((await other.finished(id)).outcome, "SUCCEEDED", id);
-    for (const id of ids.slice(2)) ends.get(id)?.();
+    for (const id of ids.slice(2)) finishers.get(id)?.();
     writeFileSync(released, "");
     for (const id of [...ids.slice(2), ...Object.keys(targets)])
       is((await other.finished(id)).outcome, "SUCCEEDED", id);

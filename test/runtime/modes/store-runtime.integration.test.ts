@@ -1,6 +1,6 @@
 import { is } from "uvu/assert";
-import { checkKronOptions } from "../../../src/config/kron-options.ts";
-import { readStore } from "../../../src/config/store-options.ts";
+import { parseKronOptions } from "../../../src/config/kron-options.ts";
+import { parseStore } from "../../../src/config/store-options.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import type { PostgresJournal } from "../../../src/postgres/postgres-journal.ts";
@@ -11,7 +11,7 @@ import { systemZones } from "../../../src/system/zone-source.ts";
 import { until } from "../../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
 import { quiet } from "../../support/quiet.ts";
-import { codeOf, silent } from "../../support/runtimes.ts";
+import { codeOf, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("store leadership at startup");
@@ -26,37 +26,37 @@ test.after(() => server.remove());
 
 const prepare = async (schema: string) => {
   const { url } = server;
-  const node = await StoreNode.open(readStore({ url, schema, lease: "2s" }), {
+  const node = await StoreNode.open(parseStore({ url, schema, lease: "2s" }), {
     clock: systemClock(),
     random: systemRandom(),
   });
-  const told: string[] = [];
-  const info = (fields: { schema?: string }, message: string): void => void told.push(`${fields.schema}: ${message}`);
-  const parts = {
-    settings: checkKronOptions({ store: { url }, logger: { ...quiet, info } }),
+  const logged: string[] = [];
+  const info = (fields: { schema?: string }, message: string): void => void logged.push(`${fields.schema}: ${message}`);
+  const deps = {
+    settings: parseKronOptions({ store: { url }, logger: { ...quiet, info } }),
     recurrences: new Recurrences(systemZones()),
-    events: new EventHub({ has: () => false, emit: silent }),
+    events: new EventHub({ has: () => false, emit: noop }),
     phase: () => "starting" as const,
     drainMs: () => 0,
-    shutdown: silent,
+    shutdown: noop,
   };
-  return { node, parts, told };
+  return { node, parts: deps, told: logged };
 };
 
 test("doesn't become the leader if it's closed while deferring to the standby", async () => {
-  const { node, parts } = await prepare("given");
+  const { node, parts: deps } = await prepare("given");
   const closing = new AbortController();
   const waitMs = (): number => {
     setImmediate(() => closing.abort());
     return 3_600_000;
   };
-  Object.assign(node, { offerToRead: () => ({ waitMs }) });
-  is(await codeOf(() => StoreRuntime.leadOrJoin(node, parts, closing.signal)), "KRON_STOPPED");
+  Object.assign(node, { offerAsStandby: () => ({ waitMs }) });
+  is(await codeOf(() => StoreRuntime.leadOrJoin(node, deps, closing.signal)), "KRON_STOPPED");
   await node.close();
 });
 
 test("reacquires leadership if the lease is lost during startup", async () => {
-  const { node, parts, told } = await prepare("lost");
+  const { node, parts: deps, told: logged } = await prepare("lost");
   const { lockJournal } = node;
   let opened = 0;
   const openLate: typeof lockJournal = async (...given) => {
@@ -66,10 +66,10 @@ test("reacquires leadership if the lease is lost during startup", async () => {
     return journal;
   };
   Object.assign(node, { lockJournal: openLate });
-  const runtime = await StoreRuntime.leadOrJoin(node, parts, new AbortController().signal);
+  const runtime = await StoreRuntime.leadOrJoin(node, deps, new AbortController().signal);
   await until(() => opened === 2 && runtime.hasEngine, "the runtime is the leader again");
   await runtime.closeNow();
-  is(told.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
+  is(logged.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
 });
 
 test.run();

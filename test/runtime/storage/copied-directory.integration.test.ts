@@ -6,7 +6,7 @@ import { equal, is } from "uvu/assert";
 import type { KronOptions } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
-import { kronBeside } from "../../bin/kron-process.ts";
+import { kronAsync } from "../../bin/kron-process.ts";
 import { until } from "../../support/deadline.ts";
 import { HookServer } from "../../support/hook-server.ts";
 import { quiet } from "../../support/quiet.ts";
@@ -68,8 +68,8 @@ test("a copied directory drops inherited rules, notifications and heartbeat URLs
 
 test("a restored backup drops inherited rules, notifications and heartbeat URLs", async () => {
   const { root, original, copy } = await createOriginal();
-  is((await kronBeside(["backup", join(root, "backup"), "--data-dir", original])).exitCode, 0);
-  is((await kronBeside(["restore", join(root, "backup"), "--data-dir", copy])).exitCode, 0);
+  is((await kronAsync(["backup", join(root, "backup"), "--data-dir", original])).exitCode, 0);
+  is((await kronAsync(["restore", join(root, "backup"), "--data-dir", copy])).exitCode, 0);
   equal(await hooksAfterFailure(createKron({ dataDir: copy })), removed);
 });
 

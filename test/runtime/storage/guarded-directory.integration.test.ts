@@ -12,8 +12,8 @@ import {
 import { dirname, join } from "node:path";
 import { equal, is, match, ok, throws } from "uvu/assert";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
-import { type OpenedJournal, openJournal } from "../../../src/journal/journal.ts";
-import { type DirectoryNews, GuardedDirectory } from "../../../src/runtime/storage/guarded-directory.ts";
+import { type FileJournal, openJournal } from "../../../src/journal/journal.ts";
+import { type DirectoryEvent, GuardedDirectory } from "../../../src/runtime/storage/guarded-directory.ts";
 import { entryOf, TestClock, TestSink, testRandom } from "../../journal/harness.ts";
 import { until } from "../../support/deadline.ts";
 import { quiet } from "../../support/quiet.ts";
@@ -23,12 +23,12 @@ import { suite } from "../../support/suite.ts";
 const test = suite("deleted or moved data directory");
 
 /** Opens a journal with small segments in a guarded directory. */
-async function open(directory = join(freshDirectory(), ".kron"), mayWriteAnew = true) {
+async function open(directory = join(freshDirectory(), ".kron"), canRecreate = true) {
   const clock = new TestClock();
-  const news: DirectoryNews[] = [];
-  const renewal = mayWriteAnew ? { clock, report: (one: DirectoryNews) => void news.push(one) } : undefined;
+  const events: DirectoryEvent[] = [];
+  const renewal = canRecreate ? { clock, report: (one: DirectoryEvent) => void events.push(one) } : undefined;
   const guarded = new GuardedDirectory(directory, nodeDisk, renewal);
-  const journal: OpenedJournal = await openJournal(
+  const journal: FileJournal = await openJournal(
     {
       directory,
       clock: new TestClock(),
@@ -36,7 +36,7 @@ async function open(directory = join(freshDirectory(), ".kron"), mayWriteAnew = 
       durability: { kind: "always" },
       profile: "edge",
       report: () => undefined,
-      limits: { segmentBytesMin: 65_536, segmentBytesMax: 65_536 },
+      limits: { minSegmentBytes: 65_536, maxSegmentBytes: 65_536 },
       disk: guarded.disk,
       acquireLock: () => guarded.acquireLock(),
     },
@@ -51,8 +51,8 @@ async function open(directory = join(freshDirectory(), ".kron"), mayWriteAnew = 
       await journal.drain();
     }
   };
-  const kinds = (): string[] => news.map(({ kind }) => kind);
-  return { directory, clock, news, kinds, journal, sink, write, disk: guarded.disk };
+  const kinds = (): string[] => events.map(({ kind }) => kind);
+  return { directory, clock, news: events, kinds, journal, sink, write, disk: guarded.disk };
 }
 
 /** Replays every segment, and returns the index of the last entry. */
@@ -135,7 +135,7 @@ test("rotating a segment or closing recreates the directory immediately, whichev
   }
 });
 
-const absences = {
+const scenarios = {
   "whose parent is deleted": {
     take: (directory: string) => rmSync(dirname(directory), { recursive: true }),
     give: (directory: string) => mkdirSync(dirname(directory)),
@@ -153,17 +153,17 @@ const absences = {
   },
 };
 
-for (const [how, { take, give }] of Object.entries(absences)) {
+for (const [how, { take: remove, give: restore }] of Object.entries(scenarios)) {
   test(`a directory ${how} rejects entries until it's restored, and loses none`, async () => {
     const { directory, clock, kinds, journal, sink, write } = await open();
     await write(1, 10);
-    take(directory);
+    remove(directory);
     await write(1, 10);
     clock.advance(10_000);
     equal([existsSync(directory), kinds()], [false, ["away"]]);
     await write(1, 10);
-    equal([journal.lastIndex, sink.refusals.map(({ code }) => code)], [2, ["KRON_DIR_LOST"]]);
-    give(directory);
+    equal([journal.lastIndex, sink.rejections.map(({ code }) => code)], [2, ["KRON_DIR_LOST"]]);
+    restore(directory);
     clock.advance(2_000);
     await journal.close();
     is(await lastIndexIn(directory), 2);
@@ -171,11 +171,11 @@ for (const [how, { take, give }] of Object.entries(absences)) {
 }
 
 test("saves its files elsewhere if it closes before it can recreate the directory", async () => {
-  const { directory, news, journal, write } = await open();
+  const { directory, news: events, journal, write } = await open();
   await write(4);
   rmSync(dirname(directory), { recursive: true });
   await journal.close();
-  const [lost] = news;
+  const [lost] = events;
   ok(lost?.kind === "lost" && !existsSync(dirname(directory)));
   const savedIn = String(lost.error.details?.savedIn);
   is(await lastIndexIn(savedIn), 4);

@@ -8,11 +8,11 @@ import type * as Package from "../../../src/index.ts";
 import { Kron } from "../../../src/index.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { kron, scratchDirectory } from "../../bin/command-line.ts";
-import { looseEntry, open } from "../../journal/harness.ts";
+import { open, rawEntry } from "../../journal/harness.ts";
 import { Stores } from "../../postgres/stores.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
 import { until } from "../../support/deadline.ts";
-import { importNext, leapingClock, nextFormat } from "../../support/next-version.ts";
+import { importNext, nextFormat, steppableClock } from "../../support/next-version.ts";
 import { postgresMissing } from "../../support/postgres-server.ts";
 import { quiet } from "../../support/quiet.ts";
 import { suite } from "../../support/suite.ts";
@@ -20,13 +20,14 @@ import { suite } from "../../support/suite.ts";
 const test = suite("format upgrades");
 const stores = new Stores(test);
 const next = await importNext<typeof Package>("index.js");
-const refusal = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
+const versionError = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
 
 /** Starts the next version. `wake` resolves once its engine has woken up and committed any pending decisions. */
 async function startNext(options: Package.KronOptions) {
-  const { clock, leap } = leapingClock();
-  const raised: unknown[] = [];
-  const info = (facts: { format?: number }): void => void (facts.format !== undefined && raised.push(facts.format));
+  const { clock, leap } = steppableClock();
+  const upgrades: unknown[] = [];
+  const info = (fields: { format?: number }): void =>
+    void (fields.format !== undefined && upgrades.push(fields.format));
   const runtime = new next.Kron({ ...options, clock, logger: { ...quiet, info } });
   await runtime.start();
   let count = 0;
@@ -34,20 +35,20 @@ async function startNext(options: Package.KronOptions) {
     count += 1;
     await new Promise<void>((resolve) => void runtime.schedule(`wake-${count}`, { after: 20 }, () => resolve()));
   };
-  return { runtime, raised, leap, wake };
+  return { runtime, raised: upgrades, leap, wake };
 }
 
 /** Asserts that `start()` and `commands` all reject the directory without modifying it. */
-async function checkRefused(dataDir: string, commands: readonly string[]): Promise<void> {
+async function checkRejected(dataDir: string, commands: readonly string[]): Promise<void> {
   const files = (): unknown =>
     readdirSync(dataDir)
       .filter((name) => /^kron\.(aof|sync|snapshot)/.test(name))
       .map((name) => [name, readFileSync(join(dataDir, name))]);
   const before = files();
-  await rejects(new Kron({ dataDir, logger: quiet }).start(), refusal);
+  await rejects(new Kron({ dataDir, logger: quiet }).start(), versionError);
   for (const command of commands) {
-    const words = command.split(" ").map((word) => (word === "FILE" ? join(scratchDirectory(), "file") : word));
-    const { exitCode, stderr } = kron([...words, "--data-dir", dataDir]);
+    const args = command.split(" ").map((word) => (word === "FILE" ? join(scratchDirectory(), "file") : word));
+    const { exitCode, stderr } = kron([...args, "--data-dir", dataDir]);
     equal(exitCode, 1, `${command}: ${stderr}`);
     match(stderr, /This version of Kron can't read .*\nhint: .*a newer version of Kron wrote it/, command);
   }
@@ -63,17 +64,17 @@ function copyOf(dataDir: string): string {
 
 test("upgrades the format only once every attached app supports it, after which older versions reject the data", async () => {
   const dataDir = scratchDirectory();
-  const { runtime, raised, leap, wake } = await startNext({ dataDir });
+  const { runtime, raised: upgrades, leap, wake } = await startNext({ dataDir });
   await wake();
-  deepEqual(raised, [], "other processes may still connect");
+  deepEqual(upgrades, [], "other processes may still connect");
   const older = new Kron({ dataDir, logger: quiet });
   await older.start({ attach: true });
   leap();
   await wake();
-  deepEqual(raised, [], "the attached app could become the leader");
+  deepEqual(upgrades, [], "the attached app could become the leader");
   await older.shutdown();
-  await until(() => wake().then(() => raised.length > 0), "the format is upgraded");
-  deepEqual(raised, [nextFormat]);
+  await until(() => wake().then(() => upgrades.length > 0), "the format is upgraded");
+  deepEqual(upgrades, [nextFormat]);
   await runtime.shutdown();
 
   const snapshot = "kron.snapshot.pages";
@@ -85,15 +86,15 @@ test("upgrades the format only once every attached app supports it, after which 
     "backup FILE",
     "timer list",
   ];
-  await checkRefused(dataDir, commands);
+  await checkRejected(dataDir, commands);
   const restored = kron(["restore", join(dataDir, snapshot), "--data-dir", join(scratchDirectory(), "data")]);
   match(restored.stderr, /hint: .*a newer version of Kron wrote it/);
   const damaged = copyOf(dataDir);
   appendFileSync(join(damaged, snapshot), "damage");
-  await checkRefused(damaged, []);
+  await checkRejected(damaged, []);
   const journalOnly = copyOf(dataDir);
   rmSync(join(journalOnly, snapshot));
-  await checkRefused(journalOnly, [...commands, "journal dump"]);
+  await checkRejected(journalOnly, [...commands, "journal dump"]);
 });
 
 test("an older version can reopen a directory until its format is upgraded", async () => {
@@ -110,32 +111,37 @@ test("an older version can reopen a directory until its format is upgraded", asy
 test("a record with an extra field is rejected as a newer format, not as corruption", async () => {
   const dataDir = scratchDirectory();
   const opened = open(nodeDisk, { directory: dataDir });
-  opened.journal.propose(looseEntry(1, [Kind.RUNTIME_STARTED, "boot", 0, "", "new"]));
+  opened.journal.propose(rawEntry(1, [Kind.RUNTIME_STARTED, "boot", 0, "", "new"]));
   await opened.journal.drain();
   await opened.journal.close();
-  await checkRefused(dataDir, ["doctor", "journal repair --accept-loss", "timer list"]);
+  await checkRejected(dataDir, ["doctor", "journal repair --accept-loss", "timer list"]);
 });
 
 if (postgresMissing === undefined) {
   test("an older version rejects a store with a newer format without writing to it", async () => {
     const make = stores.make();
-    const { runtime, raised, leap, wake } = await startNext({
+    const {
+      runtime,
+      raised: upgrades,
+      leap,
+      wake,
+    } = await startNext({
       store: { url: stores.url, schema: stores.schema, lease: "1h" },
     });
     const older = make();
     await older.start();
     leap();
     await wake();
-    deepEqual(raised, [], "the other process could become the leader");
+    deepEqual(upgrades, [], "the other process could become the leader");
     await older.shutdown();
-    await until(() => wake().then(() => raised.length > 0), "the format is upgraded");
+    await until(() => wake().then(() => upgrades.length > 0), "the format is upgraded");
     await runtime.shutdown();
     const end = async () => (await stores.pool.query(`select max(last) from "${stores.schema}".log`)).rows;
     const before = await end();
-    await rejects(make().start(), refusal);
+    await rejects(make().start(), versionError);
     deepEqual(await end(), before);
     await stores.pool.query(`update "${stores.schema}".store set version = version + 1`);
-    await rejects(make().start(), refusal);
+    await rejects(make().start(), versionError);
   });
 }
 

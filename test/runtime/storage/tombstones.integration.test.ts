@@ -20,8 +20,8 @@ test("evicted jobs stay visible and deduplicated after a restart, until their hi
   };
   let kron = await open();
   await (await kron.enqueue("refund", { order: 42 }, { id: "refund:42" })).finished();
-  for (let made = 0; made < 12_000; made += 1_000) {
-    const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "mail", id: `mail:${made + n}`, payload: n }));
+  for (let offset = 0; offset < 12_000; offset += 1_000) {
+    const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "mail", id: `mail:${offset + n}`, payload: n }));
     await (await kron.enqueue(jobs)).at(-1)?.finished();
   }
   await kron.checkpoint();

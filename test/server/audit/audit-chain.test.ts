@@ -5,12 +5,12 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import {
   AuditChain,
   type AuditRecord,
-  auditLine,
-  auditLineBytesMax,
   emptyChain,
-  hashOf,
+  formatAuditLine,
+  hashRecord,
+  maxAuditLineBytes,
   nextRecord,
-  readAuditLine,
+  parseAuditLine,
 } from "../../../src/server/audit/audit-record.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
@@ -22,7 +22,7 @@ const event = eventOf(null);
 const first = nextRecord(emptyChain, event, "n1", Date.UTC(2026, 5, 10, 10));
 const second = nextRecord(first, { ...event, actor: 'é \u0001 " \u2028' }, "n1", Date.UTC(2026, 5, 10, 10, 0, 0, 120));
 
-test("hashOf() matches the hashes in logs written by other implementations", () => {
+test("hashRecord() matches the hashes in logs written by other implementations", () => {
   const one = {
     seq: 1,
     ts: "2026-06-10T10:00:00.123456789Z",
@@ -37,11 +37,11 @@ test("hashOf() matches the hashes in logs written by other implementations", () 
     prev_hash: "",
   };
   const hash = "f6f6afe4524252a2c21b7e68f34645f3a37855940b316c71e4a027ab263ea996";
-  assert.is(hashOf(one), hash);
-  assert.is(hashOf({ ...one, ts: one.ts.replace("Z", "+00:00") }), hash);
+  assert.is(hashRecord(one), hash);
+  assert.is(hashRecord({ ...one, ts: one.ts.replace("Z", "+00:00") }), hash);
   const reason = 'unknown token "x" é';
   const two = { ...one, seq: 2, prev_hash: hash, reason, tenant_id: null, ts: "2026-06-10T10:00:00Z" };
-  assert.is(hashOf(two), "a9c8628fbe99a5a184c0bd143d69c31c25f0a970b47fc6717bbb1484c6a46909");
+  assert.is(hashRecord(two), "a9c8628fbe99a5a184c0bd143d69c31c25f0a970b47fc6717bbb1484c6a46909");
 });
 
 test("a record's hash is the SHA-256 of its sorted fields", () => {
@@ -57,9 +57,9 @@ test("nextRecord() writes compact timestamps and keeps hostile strings parseable
   assert.equal([first.ts, second.ts], ["2026-06-10T10:00:00Z", "2026-06-10T10:00:00.120Z"]);
   const long = "\u0001".repeat(5_000);
   const hostile = { ...event, action: long, actor: long, tenant: long, reason: `\ud800${long}` };
-  const line = auditLine(nextRecord(second, hostile, long, 0));
-  assert.ok(Buffer.byteLength(line) < auditLineBytesMax);
-  assert.type(readAuditLine(line), "object");
+  const line = formatAuditLine(nextRecord(second, hostile, long, 0));
+  assert.ok(Buffer.byteLength(line) < maxAuditLineBytes);
+  assert.type(parseAuditLine(line), "object");
 });
 
 test("check() verifies the golden log line by line", () => {
@@ -72,24 +72,24 @@ test("check() verifies the golden log line by line", () => {
 test("detects a bit flip in any byte of a log", () => {
   const log = readFileSync(repositoryPath("test/golden/audit/kron.audit.jsonl"));
   const disk = new SimDisk();
-  const unseen: number[] = [];
+  const undetected: number[] = [];
   for (let at = 0; at < log.length; at += 1) {
-    const spoilt = Buffer.from(log);
-    spoilt.writeUInt8(log.readUInt8(at) ^ (1 << (at % 8)), at);
-    disk.put(currentPath, spoilt);
+    const corrupted = Buffer.from(log);
+    corrupted.writeUInt8(log.readUInt8(at) ^ (1 << (at % 8)), at);
+    disk.put(currentPath, corrupted);
     try {
       // If the final newline is damaged, the last record looks like a torn write.
-      if (readAll(disk).summary.unfinishedBytes === 0) unseen.push(at);
+      if (readAll(disk).summary.unfinishedBytes === 0) undetected.push(at);
     } catch (error) {
       assert.ok(isKronError(error, "KRON_AUDIT_TAMPERED"), String(error));
     }
   }
-  assert.equal(unseen, []);
+  assert.equal(undetected, []);
 });
 
 test("check() identifies how a log was tampered with", () => {
   const third = nextRecord(second, event, "n1", 0);
-  const log = [first, second, third].map(auditLine);
+  const log = [first, second, third].map(formatAuditLine);
   const [a = "", b = "", c = ""] = log;
   const cases: readonly (readonly [string, readonly string[], string])[] = [
     ["a record is missing", [a, c], "record seq=3 sequence mismatch, expected 2"],
@@ -106,19 +106,19 @@ test("check() identifies how a log was tampered with", () => {
     ["spaces were added", [`${a} `], "line=1 invalid record: not in canonical form"],
     ["a line isn't an object", ["5"], "line=1 invalid record: a field is missing or has the wrong type"],
   ];
-  for (const [what, lines, want] of cases) {
+  for (const [description, lines, expected] of cases) {
     const chain = new AuditChain();
     const faults = lines.map((line, index) => chain.check(line, index + 1)).find(({ kind }) => kind === "bad");
-    assert.equal(faults, { kind: "bad", fault: want }, what);
+    assert.equal(faults, { kind: "bad", fault: expected }, description);
   }
-  const cut = new AuditChain().check(a.slice(0, 50), 7);
-  assert.match(cut.kind === "bad" ? cut.fault : "", /^line=7 invalid json: /);
+  const truncated = new AuditChain().check(a.slice(0, 50), 7);
+  assert.match(truncated.kind === "bad" ? truncated.fault : "", /^line=7 invalid json: /);
   assert.is(new AuditChain().check(c, 1).kind, "good", "a log can start mid-chain if older files were removed");
 });
 
 function rewritten(record: AuditRecord, change: Partial<AuditRecord>): string {
   const changed = { ...record, ...change };
-  return auditLine({ ...changed, hash: hashOf(changed) });
+  return formatAuditLine({ ...changed, hash: hashRecord(changed) });
 }
 
 test.run();

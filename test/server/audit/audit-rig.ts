@@ -27,17 +27,17 @@ export const eventOf = (reason: string | null): AuditEvent => ({
 export interface Rig {
   readonly log: AuditWriter;
   readonly clock: VirtualClock;
-  readonly said: string[];
+  readonly messages: string[];
 }
 
 /** Opens an audit log on `disk`. */
 export function openLog(disk: SimDisk, options: Partial<AuditOptions> = {}): Rig {
   const clock = new VirtualClock();
-  const said: string[] = [];
-  const say = (_: object, message: string): number => said.push(message);
-  const logger: Logger = { debug: say, info: say, warn: say, error: say };
-  const common = { directory, nodeId: "n1", fileBytesMax: 1024 * 1024, bytesMax: 2 ** 30, disk, clock, logger };
-  return { log: new AuditWriter({ ...common, ...options }), clock, said };
+  const messages: string[] = [];
+  const record = (_: object, message: string): number => messages.push(message);
+  const logger: Logger = { debug: record, info: record, warn: record, error: record };
+  const common = { directory, nodeId: "n1", maxFileBytes: 1024 * 1024, maxBytes: 2 ** 30, disk, clock, logger };
+  return { log: new AuditWriter({ ...common, ...options }), clock, messages };
 }
 
 /** Reads and verifies the log, returning its records and summary. Throws the same errors as `readAudit`. */

@@ -1,7 +1,7 @@
 /** The `target` field of audit records. */
 
 import { equal, is, match } from "uvu/assert";
-import { AuditChain, auditLine, emptyChain, nextRecord } from "../../../src/server/audit/audit-record.ts";
+import { AuditChain, emptyChain, formatAuditLine, nextRecord } from "../../../src/server/audit/audit-record.ts";
 import { auditTarget } from "../../../src/server/audit/audit-target.ts";
 import { suite } from "../../support/suite.ts";
 import { startRig } from "../http/http-rig.ts";
@@ -41,7 +41,7 @@ test("a request's record names its target, whether or not it succeeds, but never
   ];
   try {
     for (const [request, token, body] of cases)
-      await rig.ask(...(request.split(" ") as [string, string]), { token, body });
+      await rig.send(...(request.split(" ") as [string, string]), { token, body });
     equal(
       rig.audited.map(({ target }) => target),
       cases.map(([, , , target]) => target),
@@ -57,7 +57,7 @@ test("truncates a long list of targets and records its length", () => {
 });
 
 test("the hash covers the target", () => {
-  const line = auditLine(nextRecord(emptyChain, { ...eventOf("reason"), target: "timer=a" }, "n1", 0));
+  const line = formatAuditLine(nextRecord(emptyChain, { ...eventOf("reason"), target: "timer=a" }, "n1", 0));
   is(new AuditChain().check(line, 1).kind, "good");
   for (const changed of [line.replace("timer=a", "timer=b"), line.replace('"target":"timer=a",', "")]) {
     is(new AuditChain().check(changed, 1).kind, "bad");

@@ -8,7 +8,7 @@ import { repositoryPath } from "../../tooling/source-files.ts";
 import { currentPath, directory, eventOf, openLog, readAll, reasonsOf } from "./audit-rig.ts";
 
 const test = suite("audit writer");
-const refused = "Cannot write to the audit log; the server will keep running and retry";
+const writeFailedMessage = "Cannot write to the audit log; the server will keep running and retry";
 
 /** Waits for the next event loop iteration, by which time pending writes have been issued. */
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -40,7 +40,7 @@ test("flushed() resolves only after the sync, and records added meanwhile share 
 test("continues the chain across restarts and file rotation", async () => {
   const disk = new SimDisk();
   for (let start = 0; start < 3; start += 1) {
-    const { log } = openLog(disk, { fileBytesMax: 2_000 });
+    const { log } = openLog(disk, { maxFileBytes: 2_000 });
     for (let count = 0; count < 10; count += 1) {
       log.record(eventOf(`${start}.${count}`));
       await log.flushed();
@@ -63,7 +63,7 @@ test("continues the chain across restarts and file rotation", async () => {
 
 test("prunes the oldest files at the size limit and records the pruning", async () => {
   const disk = new SimDisk();
-  const { log } = openLog(disk, { bytesMax: 8_000 });
+  const { log } = openLog(disk, { maxBytes: 8_000 });
   for (let count = 0; count < 100; count += 1) {
     log.record(eventOf(`${count}`));
     await log.flushed();
@@ -94,7 +94,7 @@ test("flushed records survive a power loss during a write, and the chain continu
   let torn = 0;
   for (let round = 0; round < 60; round += 1) {
     const disk = new SimDisk();
-    const { log } = openLog(disk, { fileBytesMax: 3_000 });
+    const { log } = openLog(disk, { maxFileBytes: 3_000 });
     const flushedCount = round % 13;
     for (let count = 0; count < flushedCount; count += 1) {
       log.record(eventOf(`kept ${count}`));
@@ -113,12 +113,12 @@ test("flushed records survive a power loss during a write, and the chain continu
       names: (count) => Math.min(count, round % 4),
     });
     const next = openLog(after);
-    if (next.said.length > 0) torn += 1;
+    if (next.messages.length > 0) torn += 1;
     next.log.record(eventOf("after"));
     await next.log.close();
     const reasons = reasonsOf(after);
-    const kept = Array.from({ length: flushedCount }, (_, count) => `kept ${count}`);
-    assert.equal(reasons.slice(0, flushedCount), kept, `round ${round}`);
+    const durable = Array.from({ length: flushedCount }, (_, count) => `kept ${count}`);
+    assert.equal(reasons.slice(0, flushedCount), durable, `round ${round}`);
     assert.is(reasons.at(-1), "after");
   }
   assert.ok(torn > 10, `${torn} torn writes`);
@@ -129,14 +129,14 @@ test("moves a torn write to a separate file and records the recovery", async () 
   const { log } = openLog(disk);
   log.record(eventOf("a"));
   await log.close();
-  const whole = disk.contents(currentPath);
-  disk.put(currentPath, Buffer.concat([whole, Buffer.from('{"seq":2,"ts":')]));
+  const intact = disk.contents(currentPath);
+  disk.put(currentPath, Buffer.concat([intact, Buffer.from('{"seq":2,"ts":')]));
   assert.is(readAll(disk).summary.unfinishedBytes, 14, "a reader reports the torn write without repairing it");
   const next = openLog(disk);
   await next.log.close();
-  assert.is(next.said[0], "Found a torn write at the end of the audit log and moved it to a separate file");
-  const aside = disk.paths().find((path) => path.includes("torn")) ?? "";
-  assert.is(disk.contents(aside).toString(), '{"seq":2,"ts":');
+  assert.is(next.messages[0], "Found a torn write at the end of the audit log and moved it to a separate file");
+  const tornPath = disk.paths().find((path) => path.includes("torn")) ?? "";
+  assert.is(disk.contents(tornPath).toString(), '{"seq":2,"ts":');
   const { action, reason } = readAll(disk).records[1] ?? {};
   assert.equal([action, reason], ["audit.recover", "moved a torn write of 14 bytes to a separate file"]);
   assert.is(readAll(disk).summary.gaps[0]?.reason, reason);
@@ -146,7 +146,7 @@ test("a disk fault at any call never loses or duplicates a record, or blocks req
   let failures = 0;
   for (let call = 1; call < 80; call += 1) {
     const disk = new SimDisk();
-    const { log, clock, said } = openLog(disk, { fileBytesMax: 700 });
+    const { log, clock, messages } = openLog(disk, { maxFileBytes: 700 });
     disk.failAt = { call: disk.calls + call, code: call % 2 === 0 ? "EIO" : "ENOSPC" };
     for (let count = 0; count < 6; count += 1) {
       log.record(eventOf(String(count)));
@@ -157,7 +157,7 @@ test("a disk fault at any call never loses or duplicates a record, or blocks req
     disk.failAt = undefined;
     assert.equal(reasonsOf(disk), ["0", "1", "2", "3", "4", "5"], `call ${call}`);
     assert.not(readAll(disk).summary.isBehind, `call ${call}`);
-    if (said.includes(refused)) failures += 1;
+    if (messages.includes(writeFailedMessage)) failures += 1;
   }
   assert.ok(failures > 10, `${failures} faults were hit`);
 });
@@ -177,28 +177,28 @@ test("reports any disk error during open as KRON_DIR_UNUSABLE", () => {
 });
 
 test("records that couldn't be written before exit show up as a gap after a restart", async () => {
-  for (const end of ["close", "crash"]) {
+  for (const exit of ["close", "crash"]) {
     let disk = new SimDisk();
-    const { log, said } = openLog(disk);
+    const { log, messages } = openLog(disk);
     disk.freeBytes = 0;
     log.record(eventOf("a"));
     await log.flushed();
-    if (end === "crash") disk = disk.crash({ sector: () => "old", size: () => "old", names: () => 0 });
+    if (exit === "crash") disk = disk.crash({ sector: () => "old", size: () => "old", names: () => 0 });
     else await log.close();
-    const lost = end === "crash" ? [] : ["Some audit records couldn't be written before shutdown"];
-    assert.equal(said, [refused, ...lost]);
-    assert.ok(readAll(disk).summary.isBehind, end);
+    const lost = exit === "crash" ? [] : ["Some audit records couldn't be written before shutdown"];
+    assert.equal(messages, [writeFailedMessage, ...lost]);
+    assert.ok(readAll(disk).summary.isBehind, exit);
     disk.freeBytes = Number.POSITIVE_INFINITY;
     await openLog(disk).log.close();
     const { gaps, isBehind } = readAll(disk).summary;
     const reasons = gaps.map(({ reason }) => reason);
-    assert.equal([reasons, isBehind], [["the server exited while records could not be written"], false], end);
+    assert.equal([reasons, isBehind], [["the server exited while records could not be written"], false], exit);
   }
 });
 
 test("bounds the buffer while the disk is full and counts dropped records", async () => {
   const disk = new SimDisk();
-  const { log, said } = openLog(disk);
+  const { log, messages } = openLog(disk);
   log.record(eventOf("before"));
   await log.flushed();
   disk.freeBytes = 100;
@@ -211,11 +211,11 @@ test("bounds the buffer while the disk is full and counts dropped records", asyn
   const lost = summary.gaps[0]?.reason ?? "";
   assert.is(records.length - 2 + Number.parseInt(lost, 10), 5_000, lost);
   assert.not(summary.isBehind);
-  assert.equal(said, [refused, "The audit log is writable again"]);
+  assert.equal(messages, [writeFailedMessage, "The audit log is writable again"]);
 });
 
 test("detects the file being truncated or moved while the server is running", async () => {
-  const deeds: Readonly<Record<string, (disk: SimDisk) => void>> = {
+  const tamperings: Readonly<Record<string, (disk: SimDisk) => void>> = {
     "record seq=4 sequence mismatch, expected 2": (disk) => {
       const text = disk.contents(currentPath).toString();
       disk.put(currentPath, Buffer.from(text.slice(0, text.indexOf("\n") + 1)));
@@ -223,16 +223,16 @@ test("detects the file being truncated or moved while the server is running", as
     "line=2 invalid json": (disk) => disk.put(currentPath, disk.contents(currentPath).subarray(0, 500)),
     "": (disk) => disk.rename(currentPath, `${directory}/kron.audit.jsonl.1`),
   };
-  for (const [fault, deed] of Object.entries(deeds)) {
+  for (const [fault, tamper] of Object.entries(tamperings)) {
     const disk = new SimDisk();
-    const { log, said } = openLog(disk);
+    const { log, messages } = openLog(disk);
     for (const reason of ["a", "b", "c"]) log.record(eventOf(reason));
     await log.flushed();
-    deed(disk);
+    tamper(disk);
     log.record(eventOf("d"));
     await log.flushed();
     await log.close();
-    assert.match(said[0] ?? "", /Another process modified or moved/);
+    assert.match(messages[0] ?? "", /Another process modified or moved/);
     if (fault === "") assert.equal(reasonsOf(disk), ["d", "the file was modified or moved by another process"]);
     else
       assert.throws(

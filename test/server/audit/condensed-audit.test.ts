@@ -1,12 +1,12 @@
 import * as assert from "uvu/assert";
 import type { AuditEvent } from "../../../src/server/audit/audit-record.ts";
-import { CondensedAudit } from "../../../src/server/audit/audit-writer.ts";
+import { ThrottledAuditLog } from "../../../src/server/audit/audit-writer.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 import { currentPath, eventOf, openLog, readAll } from "./audit-rig.ts";
 
 const test = suite("condensed audit");
-const refused: AuditEvent = {
+const unauthorized: AuditEvent = {
   action: "timer.list",
   outcome: "unauthorized",
   status: 401,
@@ -19,11 +19,11 @@ const refused: AuditEvent = {
 test("counts every unauthenticated request in about a megabyte of log per day", async () => {
   const disk = new SimDisk();
   const { log, clock } = openLog(disk);
-  const condensed = new CondensedAudit(log, clock);
+  const condensed = new ThrottledAuditLog(log, clock);
   const minutes = 120;
   let firstBytes = 0;
   for (let minute = 0; minute < minutes; minute += 1) {
-    for (let count = 0; count < 200; count += 1) condensed.record(refused);
+    for (let count = 0; count < 200; count += 1) condensed.record(unauthorized);
     await clock.advance(60_000);
     if (minute === 0) firstBytes = disk.contents(currentPath).length;
   }
@@ -33,18 +33,18 @@ test("counts every unauthenticated request in about a megabyte of log per day", 
   assert.ok(disk.contents(currentPath).length - firstBytes < (1_200_000 * minutes) / (24 * 60));
   const { records } = readAll(disk);
   const counted = records.filter(({ action }) => action === "audit.strangers");
-  const one = records.filter(({ reason }) => reason === "unknown token");
+  const individual = records.filter(({ reason }) => reason === "unknown token");
   const sum = counted.reduce((total, { reason }) => total + Number.parseInt(reason ?? "", 10), 0);
-  assert.is(sum + one.length, minutes * 200);
+  assert.is(sum + individual.length, minutes * 200);
   assert.is(records.at(-1)?.reason, "known");
 });
 
 test("flushes pending counts on close and never condenses authenticated requests", async () => {
   const disk = new SimDisk();
   const { log, clock } = openLog(disk);
-  const condensed = new CondensedAudit(log, clock);
+  const condensed = new ThrottledAuditLog(log, clock);
   for (let count = 0; count < 150; count += 1) {
-    condensed.record(refused);
+    condensed.record(unauthorized);
     condensed.record({ ...eventOf("admin"), outcome: "forbidden" });
   }
   await condensed.close();

@@ -2,11 +2,11 @@ import * as assert from "uvu/assert";
 import type { Random } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import {
-  digestOf,
+  createSecret,
   type EditableTokens,
-  makeSecret,
+  emptyTokenFile,
+  hashToken,
   type NewToken,
-  noTokens,
   readEditable,
   withoutToken,
   withToken,
@@ -20,20 +20,20 @@ const path = "/data/kron.tokens.json";
 const nowMs = Date.UTC(2026, 0, 1);
 const hourMs = 3_600_000;
 
-const newToken = (name: string, more: Partial<NewToken> = {}): NewToken => ({
+const newToken = (name: string, overrides: Partial<NewToken> = {}): NewToken => ({
   name,
   role: "reader",
   tenant: null,
   notBeforeMs: undefined,
   expiresAtMs: undefined,
-  ...more,
+  ...overrides,
 });
-const made = (...names: string[]): EditableTokens =>
-  names.reduce((tokens, name) => withToken(tokens, newToken(name), `secret-${name}`, nowMs, undefined), noTokens);
+const tokensNamed = (...names: string[]): EditableTokens =>
+  names.reduce((tokens, name) => withToken(tokens, newToken(name), `secret-${name}`, nowMs, undefined), emptyTokenFile);
 
 test("a generated secret is a prefix plus 43 characters", () => {
   const random: Random = { bytes: (count) => new Uint8Array(count).fill(0xff) };
-  assert.is(makeSecret(random), `kron_${"_".repeat(42)}8`);
+  assert.is(createSecret(random), `kron_${"_".repeat(42)}8`);
 });
 
 test("withToken() stores a digest and validity period, and preserves unknown fields", () => {
@@ -41,14 +41,14 @@ test("withToken() stores a digest and validity period, and preserves unknown fie
   const disk = new SimDisk();
   disk.put(path, Buffer.from(JSON.stringify({ comment: "ours", tokens: [old] })));
   const token = newToken("ci", { tenant: "shop", notBeforeMs: nowMs, expiresAtMs: nowMs + hourMs });
-  writeTokens(disk, path, withToken(readEditable(disk, path) ?? noTokens, token, "secret", nowMs, undefined));
+  writeTokens(disk, path, withToken(readEditable(disk, path) ?? emptyTokenFile, token, "secret", nowMs, undefined));
   assert.equal(JSON.parse(disk.contents(path).toString("utf8")), {
     comment: "ours",
     tokens: [
       old,
       {
         name: "ci",
-        token_sha256: digestOf("secret"),
+        token_sha256: hashToken("secret"),
         role: "reader",
         tenant_id: "shop",
         not_before: "2026-01-01T00:00:00.000Z",
@@ -59,7 +59,7 @@ test("withToken() stores a digest and validity period, and preserves unknown fie
 });
 
 test("withToken() rejects a duplicate name unless the old token gets an expiry", () => {
-  const tokens = made("a", "b");
+  const tokens = tokensNamed("a", "b");
   assert.throws(
     () => withToken(tokens, newToken("a"), "new", nowMs, undefined),
     (error: unknown) => isKronError(error, "KRON_CONFLICT"),
@@ -83,7 +83,7 @@ test("withToken() rejects a duplicate name unless the old token gets an expiry",
 });
 
 test("withoutToken() removes every token with the name", () => {
-  const tokens = withToken(made("a", "b"), newToken("a"), "new", nowMs, hourMs);
+  const tokens = withToken(tokensNamed("a", "b"), newToken("a"), "new", nowMs, hourMs);
   const without = withoutToken(tokens, "a");
   assert.equal([without.removed, without.tokens.entries.map(({ name }) => name)], [2, ["b"]]);
   assert.is(withoutToken(tokens, "c").removed, 0);
@@ -91,16 +91,16 @@ test("withoutToken() removes every token with the name", () => {
 
 test("writeTokens() is atomic under disk faults and power loss", () => {
   const before = new SimDisk();
-  writeTokens(before, path, made("a"));
+  writeTokens(before, path, tokensNamed("a"));
   const calls = before.calls;
   const namesOn = (disk: SimDisk): string => (readEditable(disk, path)?.entries ?? []).map(({ name }) => name).join();
-  let kept = 0;
+  let oldFileCount = 0;
   for (let call = 1; call <= calls + 2; call += 1) {
     const disk = before.copy();
     disk.failAt = { call, code: "EIO" };
     let isDone = true;
     try {
-      writeTokens(disk, path, made("a", "b"));
+      writeTokens(disk, path, tokensNamed("a", "b"));
     } catch {
       isDone = false;
     }
@@ -113,12 +113,12 @@ test("writeTokens() is atomic under disk faults and power loss", () => {
       });
       const found = namesOn(after);
       assert.ok(found === "a,b" || (found === "a" && !isDone), `call ${call}, ${names} names: ${found}`);
-      if (found === "a") kept += 1;
+      if (found === "a") oldFileCount += 1;
     }
-    writeTokens(disk, path, made("c"));
+    writeTokens(disk, path, tokensNamed("c"));
     assert.is(namesOn(disk), "c", "leftovers from an interrupted write don't block the next one");
   }
-  assert.ok(kept > 0);
+  assert.ok(oldFileCount > 0);
 });
 
 test("readEditable() rejects a file that the server would reject", () => {

@@ -15,7 +15,7 @@ test("allows() implements the role matrix", () => {
     raft: "....x",
   };
   for (const role of roles) {
-    assert.is(required.map((one) => (allows(role, one) ? "x" : ".")).join(""), matrix[role], role);
+    assert.is(required.map((requiredRole) => (allows(role, requiredRole) ? "x" : ".")).join(""), matrix[role], role);
   }
   assert.equal([...roles].sort(), Object.keys(matrix).sort());
 });

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { makeRateLimiter } from "../../../src/server/auth/rate-limit.ts";
+import { createRateLimiter } from "../../../src/server/auth/rate-limit.ts";
 import { addressKey } from "../../../src/system/net/address-key.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { fc } from "../../support/fast-check.ts";
@@ -9,7 +9,7 @@ const test = suite("rate limit");
 
 test("take() allows a burst, then returns the time until the next refill", async () => {
   const clock = new VirtualClock();
-  const limiter = makeRateLimiter({ perSecond: 2, burst: 3, keysMax: 10 }, clock);
+  const limiter = createRateLimiter({ perSecond: 2, burst: 3, maxKeys: 10 }, clock);
   for (let count = 0; count < 3; count += 1) assert.equal(limiter.take("a"), { ok: true });
   assert.equal(limiter.take("a"), { ok: false, retryAfterMs: 500 });
   assert.equal(limiter.take("b"), { ok: true }, "another key has its own allowance");
@@ -22,7 +22,7 @@ test("take() allows a burst, then returns the time until the next refill", async
 
 test("take() doesn't accumulate more than the burst while idle", async () => {
   const clock = new VirtualClock();
-  const limiter = makeRateLimiter({ perSecond: 1, burst: 2, keysMax: 10 }, clock);
+  const limiter = createRateLimiter({ perSecond: 1, burst: 2, maxKeys: 10 }, clock);
   limiter.take("a");
   await clock.advance(3_600_000);
   assert.equal(
@@ -32,14 +32,14 @@ test("take() doesn't accumulate more than the burst while idle", async () => {
 });
 
 test("a key never exceeds the burst plus the refill over any interval", async () => {
-  const step = fc.record({ pauseMs: fc.integer({ min: 0, max: 700 }), cost: fc.integer({ min: 1, max: 5 }) });
+  const step = fc.record({ retryDelayMs: fc.integer({ min: 0, max: 700 }), cost: fc.integer({ min: 1, max: 5 }) });
   await fc.assert(
     fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 40 }), async (steps) => {
       const clock = new VirtualClock();
-      const limiter = makeRateLimiter({ perSecond: 4, burst: 5, keysMax: 1 }, clock);
+      const limiter = createRateLimiter({ perSecond: 4, burst: 5, maxKeys: 1 }, clock);
       const taken: { readonly atMs: number; readonly cost: number }[] = [];
-      for (const { pauseMs, cost } of steps) {
-        await clock.advance(pauseMs);
+      for (const { retryDelayMs, cost } of steps) {
+        await clock.advance(retryDelayMs);
         for (let left = cost; left > 0; left -= 1)
           if (limiter.take("a").ok) taken.push({ atMs: clock.monotonicMs(), cost: 1 });
       }
@@ -57,7 +57,7 @@ test("a key never exceeds the burst plus the refill over any interval", async ()
 
 test("excess keys share one allowance and can't evict a throttled key", async () => {
   const clock = new VirtualClock();
-  const limiter = makeRateLimiter({ perSecond: 1, burst: 2, keysMax: 2 }, clock);
+  const limiter = createRateLimiter({ perSecond: 1, burst: 2, maxKeys: 2 }, clock);
   for (const key of ["held", "held", "other", "other"]) limiter.take(key);
   const taken = Array.from({ length: 1_000 }, (_, number) => limiter.take(`new ${number}`).ok);
   assert.is(taken.filter((ok) => ok).length, 2);

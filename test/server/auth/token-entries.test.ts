@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { tenantSeparator } from "../../../src/core/model/ids.ts";
-import { digestOf, readTokenEntries, type TokenEntry, whyNoName } from "../../../src/server/auth/token-entries.ts";
+import { checkName, hashToken, parseTokenEntries, type TokenEntry } from "../../../src/server/auth/token-entries.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("token entries");
@@ -8,13 +8,13 @@ const test = suite("token entries");
 const digest = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
 
 function entriesOf(...tokens: unknown[]): readonly TokenEntry[] {
-  const read = readTokenEntries(JSON.stringify({ tokens }));
+  const read = parseTokenEntries(JSON.stringify({ tokens }));
   if (read.kind === "refused") throw new Error(read.reason);
   return read.entries;
 }
 
 function reasonOf(text: string): string {
-  const read = readTokenEntries(text);
+  const read = parseTokenEntries(text);
   return read.kind === "refused" ? read.reason : "read";
 }
 
@@ -53,7 +53,7 @@ test("parses digests in either case, plaintext tokens, validity periods and tena
     ],
   );
   assert.equal(entriesOf(), []);
-  assert.is(digestOf("test"), digest);
+  assert.is(hashToken("test"), digest);
 });
 
 test("rejects the whole file for one invalid entry, and names the entry", () => {
@@ -102,8 +102,8 @@ test("never includes a token in an error message", () => {
 });
 
 test("token names can use letters from any script", () => {
-  assert.equal(["ci", "Ōsaka 大阪", "a:b/c"].map(whyNoName), [undefined, undefined, undefined]);
-  assert.ok([" a", "a\n", "\u202eabc", 5].every((name) => whyNoName(name) !== undefined));
+  assert.equal(["ci", "Ōsaka 大阪", "a:b/c"].map(checkName), [undefined, undefined, undefined]);
+  assert.ok([" a", "a\n", "\u202eabc", 5].every((name) => checkName(name) !== undefined));
 });
 
 test.run();

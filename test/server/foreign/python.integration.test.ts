@@ -27,11 +27,11 @@ if (!hasPython) {
   test.skip("the Python client and worker work unchanged", "requires Python 3.9 or later");
 } else {
   test(`the Python client and worker work unchanged (${wheel === undefined ? "stand-in" : "real package"})`, async () => {
-    const folder = wheel === undefined ? repositoryPath("test/server/foreign/stand-in") : await install(wheel);
+    const directory = wheel === undefined ? repositoryPath("test/server/foreign/stand-in") : await install(wheel);
     const rig = await startRig();
     try {
       const script = repositoryPath("test/server/foreign/session.py");
-      const environment = { ...process.env, PYTHONPATH: folder };
+      const environment = { ...process.env, PYTHONPATH: directory };
       const { stdout } = await run("python3", [script, `http://127.0.0.1:${rig.port}`, "admin"], { env: environment });
       const steps = stdout
         .trimEnd()
@@ -40,7 +40,7 @@ if (!hasPython) {
       assert.equal(Object.fromEntries(steps), expected);
     } finally {
       await rig.close();
-      if (wheel !== undefined) rmSync(folder, { recursive: true });
+      if (wheel !== undefined) rmSync(directory, { recursive: true });
     }
   });
 }
@@ -64,10 +64,20 @@ const expected = {
 
 test.run();
 
-async function install(found: string): Promise<string> {
-  const folder = mkdtempSync(join(tmpdir(), "kron-python-"));
-  await run("python3", ["-m", "pip", "install", "--quiet", "--no-index", "--no-deps", "--target", folder, found]);
-  return folder;
+async function install(wheelPath: string): Promise<string> {
+  const directory = mkdtempSync(join(tmpdir(), "kron-python-"));
+  await run("python3", [
+    "-m",
+    "pip",
+    "install",
+    "--quiet",
+    "--no-index",
+    "--no-deps",
+    "--target",
+    directory,
+    wheelPath,
+  ]);
+  return directory;
 }
 
 /** Returns the path of pip's cached wheel, or undefined if there isn't one or Python isn't installed. */

@@ -29,7 +29,7 @@ const exceptions: Readonly<Record<string, Role | "server" | "anyone">> = {
   readiness: "anyone",
 };
 
-const who: Readonly<Record<Role | "server" | "anyone", readonly Role[]>> = {
+const allowedRoles: Readonly<Record<Role | "server" | "anyone", readonly Role[]>> = {
   anyone: roles,
   reader: ["admin", "operator", "reader"],
   operator: ["admin", "operator"],
@@ -56,17 +56,22 @@ test.run();
 async function checkRoute(port: number, route: Route): Promise<void> {
   const name = route.id;
   const rule = exceptions[name] ?? (route.method === "GET" ? "reader" : "operator");
-  assert.is(await judged(port, route, undefined), rule === "anyone" ? "in" : 401, `${name} without a token`);
+  assert.is(await accessResult(port, route, undefined), rule === "anyone" ? "in" : 401, `${name} without a token`);
   for (const role of roles) {
     for (const tenant of ["", "@acme"]) {
-      const isIn = who[rule].includes(role) && ((rule !== "server" && name !== "listTenants") || tenant === "");
-      assert.is(await judged(port, route, `${role}${tenant}`), isIn ? "in" : 403, `${name} as ${role}${tenant}`);
+      const isAllowed =
+        allowedRoles[rule].includes(role) && ((rule !== "server" && name !== "listTenants") || tenant === "");
+      assert.is(
+        await accessResult(port, route, `${role}${tenant}`),
+        isAllowed ? "in" : 403,
+        `${name} as ${role}${tenant}`,
+      );
     }
   }
 }
 
 /** Returns 401 or 403 if the caller is denied, and "in" for any other response. */
-function judged(port: number, { method, path }: Route, token: string | undefined): Promise<number | "in"> {
+function accessResult(port: number, { method, path }: Route, token: string | undefined): Promise<number | "in"> {
   const headers = {
     "content-type": "application/json",
     ...(token !== undefined && { authorization: `Bearer ${token}` }),

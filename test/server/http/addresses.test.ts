@@ -1,17 +1,17 @@
 /** Listen addresses, and the Host and Origin headers that a server accepts. */
 
 import * as assert from "uvu/assert";
-import { addressText, parseAddress } from "../../../src/core/options/option-parser.ts";
+import { formatAddress, parseAddress } from "../../../src/core/options/option-parser.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { isOurHost, isOwnOrigin } from "../../../src/server/http/gate.ts";
-import { checkIsPrivate, isLoopback, resolveHost } from "../../../src/server/http/node-server.ts";
+import { isAllowedHostName, isOwnOrigin } from "../../../src/server/http/gate.ts";
+import { checkTransportSecurity, isLoopback, resolveHost } from "../../../src/server/http/node-server.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("HTTP addresses");
 
 test("addresses round-trip through parsing and formatting", () => {
   for (const text of ["127.0.0.1:7379", "localhost:0", "[::1]:65535", "kron.example:80"]) {
-    assert.is(addressText(parseAddress(text, "--http")), text);
+    assert.is(formatAddress(parseAddress(text, "--http")), text);
   }
   for (const text of ["", "7379", ":7379", "::1:7379", "host:", "host:65536", "host:1:2", "[::1]"]) {
     assert.throws(
@@ -26,9 +26,9 @@ test("only loopback addresses are exempt from TLS by default", () => {
   for (const ip of ["127.0.0.1", "127.8.8.8", "::1", "::ffff:127.0.0.1"]) assert.ok(isLoopback(ip), ip);
   for (const ip of ["0.0.0.0", "::", "10.0.0.1", "128.0.0.1", "::ffff:10.0.0.1", "fe80::1"]) {
     assert.not.ok(isLoopback(ip), ip);
-    assert.throws(() => checkIsPrivate(ip, false, false), /requires TLS/);
-    checkIsPrivate(ip, true, false);
-    checkIsPrivate(ip, false, true);
+    assert.throws(() => checkTransportSecurity(ip, false, false), /requires TLS/);
+    checkTransportSecurity(ip, true, false);
+    checkTransportSecurity(ip, false, true);
   }
 });
 
@@ -44,9 +44,9 @@ test("resolveHost() returns an IP address and rejects unknown names", async () =
 test("accepts IP addresses, localhost and configured names in the Host header", () => {
   const names = new Set(["kron.example"]);
   const ours = ["127.0.0.1", "127.0.0.1:7379", "[::1]:7379", "10.1.2.3", "localhost:1", "Kron.Example:7379", undefined];
-  for (const host of ours) assert.ok(isOurHost(host, names), host);
+  for (const host of ours) assert.ok(isAllowedHostName(host, names), host);
   for (const host of ["evil.example", "127.0.0.1.evil.example", "", "kron.example.evil", "a b", "1.2.3", "[x]"]) {
-    assert.not.ok(isOurHost(host, names), host);
+    assert.not.ok(isAllowedHostName(host, names), host);
   }
 });
 

@@ -16,7 +16,7 @@ const authorization = "authorization: Bearer reader\r\n";
 
 async function withLimits(limits: Partial<HttpLimits>, use: (rig: HttpRig) => Promise<void>): Promise<void> {
   const rig = await startRig({
-    limits: { ...httpLimits, headersMs: 600_000, requestMs: 600_000, idleMs: 600_000, ...limits },
+    limits: { ...httpLimits, headersTimeoutMs: 600_000, requestTimeoutMs: 600_000, idleTimeoutMs: 600_000, ...limits },
   });
   try {
     await use(rig);
@@ -35,11 +35,11 @@ function open({ port }: HttpRig) {
 }
 
 test("idle connections don't lock out a client with a token, or displace its stream", () =>
-  withLimits({ connectionsMax: 8, unauthenticated: { maxConnections: 3, timeoutMs: 600_000 } }, async (rig) => {
+  withLimits({ maxConnections: 8, unauthenticated: { maxConnections: 3, timeoutMs: 600_000 } }, async (rig) => {
     const stream = await follow(rig.port, "/v1/events");
     using idle = await openIdleSockets({ port: rig.port, host: "127.0.0.1" }, 20);
     await until(() => idle.openCount() === 3, "the oldest are closed");
-    is((await rig.ask("PUT", "/v1/timers/a", { token: "admin", body: { task: "t", every: "1h" } })).status, 200);
+    is((await rig.send("PUT", "/v1/timers/a", { token: "admin", body: { task: "t", every: "1h" } })).status, 200);
     await stream.until(/TIMER_CREATED/);
   }));
 
@@ -88,13 +88,13 @@ test("ignores an Upgrade header, even on a pipelined request", () =>
   }));
 
 test("one tenant's streams and polls can take only half of the connections", () =>
-  withLimits({ connectionsMax: 8 }, async (rig) => {
+  withLimits({ maxConnections: 8 }, async (rig) => {
     const stream = () => follow(rig.port, "/v1/events", { authorization: "Bearer reader@a" });
     const [first] = [await stream(), await stream(), await stream(), await stream()];
     const poll = { token: "worker@a", body: { worker_id: "w", tasks: ["t"], wait_ms: 0 } };
-    const pollStatus = async (): Promise<number> => (await rig.ask("POST", "/v1/workers/poll", poll)).status;
+    const pollStatus = async (): Promise<number> => (await rig.send("POST", "/v1/workers/poll", poll)).status;
     is(await pollStatus(), 429);
-    is((await rig.ask("GET", "/v1/timers", { token: "reader@b" })).status, 200);
+    is((await rig.send("GET", "/v1/timers", { token: "reader@b" })).status, 200);
     first?.response.destroy();
     await until(async () => (await pollStatus()) === 200, "the tenant has room again");
   }));

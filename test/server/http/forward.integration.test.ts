@@ -19,10 +19,10 @@ test.before(async () => {
   const second = await TcpNode.start({ join: [first.log.address] });
   nodes = [first, second];
   leader = await startRig({ cluster: first.log });
-  const refuse = () => Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader"));
+  const rejectAsFollower = () => Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader"));
   follower = await startRig({
     cluster: second.log,
-    api: { ...leader.api, ask: refuse, claim: refuse },
+    api: { ...leader.api, call: rejectAsFollower, claim: rejectAsFollower },
   });
 });
 test.after(async () => {
@@ -33,14 +33,14 @@ test.after(async () => {
 });
 
 test("with forward=true, a follower relays the leader's response and audits the caller", async () => {
-  const ask = (query: string, body: object) => follower.ask("POST", `/v1/timers${query}`, { token: "operator", body });
-  const made = await ask("?forward=true&tenant_id=acme", timer);
-  assert.is(made.status, 200, made.text);
-  const { json } = await leader.ask("GET", "/v1/timers/t?tenant_id=acme", { token: "reader" });
+  const ask = (query: string, body: object) => follower.send("POST", `/v1/timers${query}`, { token: "operator", body });
+  const created = await ask("?forward=true&tenant_id=acme", timer);
+  assert.is(created.status, 200, created.text);
+  const { json } = await leader.send("GET", "/v1/timers/t?tenant_id=acme", { token: "reader" });
   assert.is((json as { tenant_id: string }).tenant_id, "acme");
-  const refused = await ask("?forward=true", { ...timer, every: "soon" });
-  assert.is(refused.status, 400);
-  assert.match(refused.text, /KRON_DURATION_INVALID.*"hint"/);
+  const rejected = await ask("?forward=true", { ...timer, every: "soon" });
+  assert.is(rejected.status, 400);
+  assert.match(rejected.text, /KRON_DURATION_INVALID.*"hint"/);
   assert.is((await ask("", timer)).status, 409, "without forward=true, the follower redirects");
   assert.equal(
     follower.audited.map(({ actor, status }) => `${actor} ${status}`),
@@ -50,15 +50,15 @@ test("with forward=true, a follower relays the leader's response and audits the 
 
 test("a forwarded request is limited to its token's permissions", async () => {
   const body = { name: "c", every: "1h", command: ["true"] };
-  assert.is((await follower.ask("POST", "/v1/timers?forward=true", { token: "operator", body })).status, 403);
-  const foreign = await follower.ask("POST", "/v1/timers/t/pause?forward=true", { token: "operator@other" });
+  assert.is((await follower.send("POST", "/v1/timers?forward=true", { token: "operator", body })).status, 403);
+  const foreign = await follower.send("POST", "/v1/timers/t/pause?forward=true", { token: "operator@other" });
   assert.is(foreign.status, 404);
 });
 
 test("a forwarded poll receives runs, and is cancelled on the leader when the worker disconnects", async () => {
   const body = { worker_id: "w", tasks: ["now"], max: 1, wait_ms: 60_000 };
   const poll = (signal: AbortSignal) =>
-    follower.ask("POST", "/v1/workers/poll?forward=true", { token: "worker", body, signal });
+    follower.send("POST", "/v1/workers/poll?forward=true", { token: "worker", body, signal });
   const waiting = (count: number) => until(() => leader.api.metrics().workersWaiting === count, `${count} wait`);
   const leaving = new AbortController();
   const left = poll(leaving.signal).catch(() => undefined);
@@ -66,18 +66,18 @@ test("a forwarded poll receives runs, and is cancelled on the leader when the wo
   leaving.abort();
   await Promise.all([left, waiting(0)]);
   const polled = poll(new AbortController().signal);
-  await leader.ask("POST", "/v1/timers", { token: "operator", body: { name: "n", task: "now", after: 0 } });
+  await leader.send("POST", "/v1/timers", { token: "operator", body: { name: "n", task: "now", after: 0 } });
   assert.match((await polled).text, /"timer_id":"n".*"attempt":1/);
 });
 
 test("the outcome is unknown if the leader dies after receiving a request", async () => {
-  nodes[0].log.answerRequests("resumeTimer", () => new Promise(() => void nodes[0].stop()));
-  const { status, json } = await follower.ask("POST", "/v1/timers/t/resume?forward=true", { token: "operator" });
+  nodes[0].log.handleRequests("resumeTimer", () => new Promise(() => void nodes[0].stop()));
+  const { status, json } = await follower.send("POST", "/v1/timers/t/resume?forward=true", { token: "operator" });
   assert.equal([status, (json as { code: string }).code], [504, "KRON_OUTCOME_UNKNOWN"]);
 });
 
 test("the follower responds with not_leader when no leader is reachable", async () => {
-  const { status, json } = await follower.ask("POST", "/v1/timers?forward=true", { token: "operator", body: timer });
+  const { status, json } = await follower.send("POST", "/v1/timers?forward=true", { token: "operator", body: timer });
   assert.equal([status, (json as { error: string }).error], [409, "not_leader"]);
 });
 

@@ -29,8 +29,8 @@ test("a read-only server is live but not ready", async () => {
   const api: ServerApi = { ...inner.api, status: () => status };
   const rig = await startRig({ api });
   await withRig(rig, async () => {
-    assert.is((await rig.ask("GET", "/healthz")).status, 200);
-    const { status: code, json } = await rig.ask("GET", "/readyz");
+    assert.is((await rig.send("GET", "/healthz")).status, 200);
+    const { status: code, json } = await rig.send("GET", "/readyz");
     assert.is(code, 503);
     assert.equal((json as { reason: string }).reason, "The disk is full");
     assert.equal(rig.audited, [], "probes aren't audited");
@@ -39,10 +39,10 @@ test("a read-only server is live but not ready", async () => {
 
 test("a follower responds with the leader's address", async () => {
   const details = { leaderId: 2, leaderHttp: "10.0.0.2:7379" };
-  const ask = () => Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader", { details }));
-  const rig = await startRig({ api: { ...inner.api, ask } });
+  const call = () => Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader", { details }));
+  const rig = await startRig({ api: { ...inner.api, call } });
   await withRig(rig, async () => {
-    const { status, json } = await rig.ask("POST", "/v1/timers", { token: "operator", body: timer });
+    const { status, json } = await rig.send("POST", "/v1/timers", { token: "operator", body: timer });
     assert.equal([status, json], [409, { error: "not_leader", leader_id: 2, leader_http: "10.0.0.2:7379" }]);
   });
 });
@@ -50,7 +50,7 @@ test("a follower responds with the leader's address", async () => {
 test("removes a node by its ID, and directs joins to kron server join", async () => {
   const rig = await startRig({ api: inner.api });
   await withRig(rig, async () => {
-    const ask = (path: string, body: object) => rig.ask("POST", `/v1/cluster/${path}`, { token: "admin", body });
+    const ask = (path: string, body: object) => rig.send("POST", `/v1/cluster/${path}`, { token: "admin", body });
     assert.equal((await ask("leave", { node_id: "n3" })).json, { left: true });
     assert.equal(rig.removed, [3]);
     for (const name of ["east", "rack1-n3", "n3.east"]) assert.is((await ask("leave", { node_id: name })).status, 400);
@@ -62,24 +62,24 @@ test("removes a node by its ID, and directs joins to kron server join", async ()
 });
 
 test("reads wait for the node to catch up unless consistency=stale", async () => {
-  const caughtUp = () => Promise.reject(new KronError("KRON_DEADLINE", "No leader confirmed a read"));
-  const rig = await startRig({ api: { ...inner.api, caughtUp } });
+  const catchUp = () => Promise.reject(new KronError("KRON_DEADLINE", "No leader confirmed a read"));
+  const rig = await startRig({ api: { ...inner.api, catchUp } });
   await withRig(rig, async () => {
     for (const path of ["/v1/timers", "/v1/timers/t", "/v1/runs", "/v1/workers"]) {
-      const { status, json, headers } = await rig.ask("GET", path, { token: "reader" });
+      const { status, json, headers } = await rig.send("GET", path, { token: "reader" });
       assert.equal(
         [status, (json as { code: string }).code, headers["retry-after"]],
         [503, "KRON_DEADLINE", "1"],
         path,
       );
-      assert.is((await rig.ask("GET", `${path}?consistency=stale`, { token: "reader" })).status, 200, path);
+      assert.is((await rig.send("GET", `${path}?consistency=stale`, { token: "reader" })).status, 200, path);
     }
     assert.is(
-      (await rig.ask("GET", "/v1/cluster/status", { token: "reader" })).status,
+      (await rig.send("GET", "/v1/cluster/status", { token: "reader" })).status,
       200,
       "cluster status is always available",
     );
-    assert.is((await rig.ask("GET", "/v1/timers?consistency=newest", { token: "reader" })).status, 400);
+    assert.is((await rig.send("GET", "/v1/timers?consistency=newest", { token: "reader" })).status, 400);
   });
 });
 
@@ -89,7 +89,7 @@ test("hides the details of an internal error from the caller", async () => {
   };
   const rig = await startRig({ api: { ...inner.api, pages } });
   await withRig(rig, async () => {
-    const { status, json } = await rig.ask("GET", "/v1/timers", { token: "reader" });
+    const { status, json } = await rig.send("GET", "/v1/timers", { token: "reader" });
     assert.equal([status, json], [500, { error: "internal error", code: "KRON_INTERNAL" }]);
   });
 });
@@ -97,9 +97,9 @@ test("hides the details of an internal error from the caller", async () => {
 test("metrics report request and timer counts", async () => {
   const rig = await startRig({ api: inner.api });
   await withRig(rig, async () => {
-    await rig.ask("POST", "/v1/timers", { token: "operator", body: { ...timer, name: "counted" } });
-    await rig.ask("GET", "/v1/nothing", { token: "reader" });
-    const { text } = await rig.ask("GET", "/metrics", { token: "reader" });
+    await rig.send("POST", "/v1/timers", { token: "operator", body: { ...timer, name: "counted" } });
+    await rig.send("GET", "/v1/nothing", { token: "reader" });
+    const { text } = await rig.send("GET", "/metrics", { token: "reader" });
     assert.match(text, /^kron_http_requests_total\{route="createTimer",status="200"\} 1$/m);
     assert.match(text, /^kron_http_requests_total\{route="none",status="404"\} 1$/m);
     assert.match(text, /^kron_http_request_seconds_count [1-9]/m);

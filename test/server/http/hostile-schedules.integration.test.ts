@@ -5,7 +5,7 @@ import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
 
 const test = suite("hostile schedules");
-const countMax = 10_000;
+const maxCount = 10_000;
 let rig: HttpRig;
 
 test.before(async () => {
@@ -17,11 +17,11 @@ const newYork = { timezone: "America/New_York" };
 /** 2:30 a.m. on the day that New York's clocks skip that time. */
 const inGap = { ...newYork, cron: "30 2 8-14 3 +SUN" };
 
-/** Each schedule, with a check on its number of due times through the year 9999, capped at `countMax`. */
-const accepted: readonly (readonly [what: string, schedule: object, due: (count: number) => boolean])[] = [
-  ["every second", { cron: "* * * * * *" }, (count) => count === countMax],
-  ["every second of every year", { cron: "* * * * * * *" }, (count) => count === countMax],
-  ["the same range 190 times", { cron: `${"0-59,".repeat(190)}0 * * * *` }, (count) => count === countMax],
+/** Each schedule, with a check on its number of due times through the year 9999, capped at `maxCount`. */
+const accepted: readonly (readonly [description: string, schedule: object, due: (count: number) => boolean])[] = [
+  ["every second", { cron: "* * * * * *" }, (count) => count === maxCount],
+  ["every second of every year", { cron: "* * * * * * *" }, (count) => count === maxCount],
+  ["the same range 190 times", { cron: `${"0-59,".repeat(190)}0 * * * *` }, (count) => count === maxCount],
   ["a leap day that falls on a Monday", { cron: "0 0 29 2 +MON", ...newYork }, (count) => count > 200 && count < 400],
   ["a time in a DST gap, run after the gap", inGap, (count) => count > 7_000 && count < 8_000],
   ["a time in a DST gap, skipped", { ...inGap, dst: "skip" }, (count) => count === 0],
@@ -29,28 +29,28 @@ const accepted: readonly (readonly [what: string, schedule: object, due: (count:
 
 // Must be the first test to use this time zone, because its transitions are cached afterward.
 test("stays responsive while scanning 8,000 years of time zone transitions", async () => {
-  let [isDone, answers] = [false, 0];
-  const asking = nextRuns({ cron: "0 0 1 1 *", ...newYork }).finally(() => {
+  let [isDone, responseCount] = [false, 0];
+  const pending = nextRuns({ cron: "0 0 1 1 *", ...newYork }).finally(() => {
     isDone = true;
   });
   while (!isDone) {
-    assert.is((await rig.ask("GET", "/healthz")).status, 200);
-    answers += 1;
+    assert.is((await rig.send("GET", "/healthz")).status, 200);
+    responseCount += 1;
   }
-  assert.ok((await asking).length > 7_000);
+  assert.ok((await pending).length > 7_000);
   // Even a blocking scan would let a few requests through, before it starts and after it ends.
-  assert.ok(answers > 8, `${answers} answers`);
+  assert.ok(responseCount > 8, `${responseCount} answers`);
 });
 
-for (const [what, schedule, isRight] of accepted) {
-  test(`${what}: lists up to ${countMax} due times`, async () => {
+for (const [description, schedule, isExpectedCount] of accepted) {
+  test(`${description}: lists up to ${maxCount} due times`, async () => {
     const dueMs = await nextRuns(schedule);
-    assert.ok(isRight(dueMs.length), `${dueMs.length} due times`);
+    assert.ok(isExpectedCount(dueMs.length), `${dueMs.length} due times`);
     assert.ok(dueMs.every((ms, at) => at === 0 || ms > (dueMs[at - 1] ?? 0)));
   });
 }
 
-const refused: readonly (readonly [what: string, schedule: object, error: RegExp])[] = [
+const rejected: readonly (readonly [description: string, schedule: object, error: RegExp])[] = [
   ["a date that doesn't exist", { cron: "0 0 30 2 *" }, /No date from 1970 to 9999 matches/],
   ["a step of zero", { cron: "*/0 * * * *" }, /a step from 1 to 60/],
   ["a 900-digit number", { cron: `1-${"9".repeat(900)} * * * *` }, /minute from 0 to 59/],
@@ -63,9 +63,9 @@ const refused: readonly (readonly [what: string, schedule: object, error: RegExp
   ["a regular expression as a time zone", { cron: "* * * * *", timezone: "((a+)+)+$" }, /IANA time zone/],
 ];
 
-for (const [what, schedule, error] of refused) {
-  test(`${what}: 400`, async () => {
-    const { status, json, text } = await rig.ask("PUT", "/v1/timers/u", {
+for (const [description, schedule, error] of rejected) {
+  test(`${description}: 400`, async () => {
+    const { status, json, text } = await rig.send("PUT", "/v1/timers/u", {
       token: "admin",
       body: { task: "x", ...schedule },
     });
@@ -75,7 +75,7 @@ for (const [what, schedule, error] of refused) {
 }
 
 test("too many due times requested: 400", async () => {
-  const { status } = await rig.ask("GET", `/v1/timers/t/next?count=${countMax + 1}`, { token: "reader" });
+  const { status } = await rig.send("GET", `/v1/timers/t/next?count=${maxCount + 1}`, { token: "reader" });
   assert.is(status, 400);
 });
 
@@ -90,13 +90,13 @@ const filters = [
 for (const [path, names] of filters) {
   test(`${path}${pattern} matches literally`, async () => {
     for (const name of [pattern, `${"a".repeat(190)}!`]) {
-      const made = await rig.ask("PUT", `/v1/timers/${encodeURIComponent(name)}`, {
+      const created = await rig.send("PUT", `/v1/timers/${encodeURIComponent(name)}`, {
         token: "admin",
         body: { task: name, every: "1h" },
       });
-      assert.is(made.status, 200, made.text);
+      assert.is(created.status, 200, created.text);
     }
-    const { status, json } = await rig.ask("GET", path + encodeURIComponent(pattern), { token: "reader" });
+    const { status, json } = await rig.send("GET", path + encodeURIComponent(pattern), { token: "reader" });
     assert.equal([status, (json as readonly { id: string }[]).map(({ id }) => id)], [200, names]);
   });
 }
@@ -105,9 +105,9 @@ test.run();
 
 /** Creates a timer with `schedule` and returns its upcoming due times. */
 async function nextRuns(schedule: object): Promise<readonly number[]> {
-  const made = await rig.ask("PUT", "/v1/timers/t", { token: "admin", body: { task: "x", ...schedule } });
-  assert.is(made.status, 200, made.text);
-  const { status, json } = await rig.ask("GET", `/v1/timers/t/next?count=${countMax}`, { token: "reader" });
+  const created = await rig.send("PUT", "/v1/timers/t", { token: "admin", body: { task: "x", ...schedule } });
+  assert.is(created.status, 200, created.text);
+  const { status, json } = await rig.send("GET", `/v1/timers/t/next?count=${maxCount}`, { token: "reader" });
   assert.is(status, 200);
   return (json as readonly string[]).map((text) => Date.parse(text));
 }

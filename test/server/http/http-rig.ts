@@ -6,13 +6,13 @@ import * as assert from "uvu/assert";
 import type { ServerApi } from "../../../src/api/handlers/engine-api.ts";
 import type { AuditEvent } from "../../../src/server/audit/audit-record.ts";
 import { type Authenticator, type Role, roles } from "../../../src/server/auth/identity.ts";
-import { makeRateLimiter, type RateLimit } from "../../../src/server/auth/rate-limit.ts";
-import { HttpServer, type HttpServerParts } from "../../../src/server/http/http-server.ts";
+import { createRateLimiter, type RateLimit } from "../../../src/server/auth/rate-limit.ts";
+import { HttpServer, type HttpServerDeps } from "../../../src/server/http/http-server.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { openTestApi, silent, type TestApi } from "./open-api.ts";
 
 /** Request options. A body that isn't a string is sent as JSON. */
-export interface Question {
+export interface RequestOptions {
   /** A role name such as `reader`, or `reader@acme` for a tenant token. */
   readonly token?: string | undefined;
   readonly body?: unknown;
@@ -23,7 +23,7 @@ export interface Question {
 }
 
 /** A buffered HTTP response. */
-export interface Answer {
+export interface HttpResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly text: string;
@@ -40,37 +40,37 @@ export interface HttpRig {
   readonly audited: readonly AuditEvent[];
   /** The IDs of the nodes that the server was asked to remove. */
   readonly removed: readonly number[];
-  ask(method: string, path: string, question?: Question): Promise<Answer>;
+  send(method: string, path: string, requestOptions?: RequestOptions): Promise<HttpResponse>;
   close(): Promise<void>;
 }
 
 /** Overrides for `startRig`. */
 export interface RigOptions
-  extends Partial<Pick<HttpServerParts, "credentials" | "clock" | "api" | "limits" | "cluster">> {
+  extends Partial<Pick<HttpServerDeps, "credentials" | "clock" | "api" | "limits" | "cluster">> {
   /** Defaults to `byName`. */
   readonly authenticator?: Authenticator;
   readonly limit?: RateLimit;
 }
 
-const plenty: RateLimit = { perSecond: 1e6, burst: 1e6, keysMax: 1_000 };
+const unlimited: RateLimit = { perSecond: 1e6, burst: 1e6, maxKeys: 1_000 };
 
 /** Accepts a role name as the token, optionally followed by `@` and a tenant. */
 export const byName: Authenticator = {
   authenticate(authorization) {
     const [, name = "", tenant = null] = /^Bearer (\w+)(?:@(\w+))?$/.exec(authorization ?? "") ?? [];
-    const role = roles.find((one) => one === name) as Role | undefined;
+    const role = roles.find((candidate) => candidate === name) as Role | undefined;
     return role === undefined ? { refusal: "unknown token" } : { actor: name, role, tenant };
   },
 };
 
 /** Starts a server on a free local port. */
 export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
-  const { clock = systemClock(), limit = plenty, credentials, limits, authenticator = byName } = options;
+  const { clock = systemClock(), limit = unlimited, credentials, limits, authenticator = byName } = options;
   const own = options.api === undefined ? await openTestApi({ targets: ["task", "command"] }) : undefined;
   const api = options.api ?? (own as TestApi).api;
   const audited: AuditEvent[] = [];
   const removed: number[] = [];
-  const limiter = makeRateLimiter(limit, clock);
+  const limiter = createRateLimiter(limit, clock);
   const server = await HttpServer.listen(
     {
       api,
@@ -79,7 +79,7 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
       nodeId: "n1",
       version: "1.2.3",
       removeNode: async (id) => void removed.push(id),
-      gate: { authenticator, strangers: limiter, callers: limiter, hostNames: new Set(["kron.test"]) },
+      gate: { authenticator, unauthenticated: limiter, authenticated: limiter, hostNames: new Set(["kron.test"]) },
       audit: {
         record: (event) => void audited.push(event),
         flushed: () => Promise.resolve(),
@@ -98,7 +98,7 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
     port,
     audited,
     removed,
-    ask: (method, path, question) => ask(port, method, path, question),
+    send: (method, path, requestOptions) => send(port, method, path, requestOptions),
     async close() {
       await server.close(0);
       await own?.close();
@@ -107,8 +107,13 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
 }
 
 /** Sends one request on a new connection. Rejects if there's no response. */
-export function ask(port: number, method: string, path: string, question: Question = {}): Promise<Answer> {
-  const { token, body, headers, signal, isPython = false } = question;
+export function send(
+  port: number,
+  method: string,
+  path: string,
+  requestOptions: RequestOptions = {},
+): Promise<HttpResponse> {
+  const { token, body, headers, signal, isPython = false } = requestOptions;
   const text = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
   return new Promise((resolve, reject) => {
     const sent = request({
@@ -133,14 +138,14 @@ export function ask(port: number, method: string, path: string, question: Questi
       response.once("end", () => {
         const answered = Buffer.concat(chunks).toString();
         const { statusCode: status = 0, headers: received } = response;
-        resolve({ status, headers: received, text: answered, json: parsed(answered) });
+        resolve({ status, headers: received, text: answered, json: tryParseJson(answered) });
       });
     });
     sent.end(text);
   });
 }
 
-function parsed(text: string): unknown {
+function tryParseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {

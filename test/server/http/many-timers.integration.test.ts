@@ -7,7 +7,7 @@ import type { Caller } from "../../../src/server/http/call.ts";
 import { timerHandlers } from "../../../src/server/http/timer-handlers.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { suite } from "../../support/suite.ts";
-import { type Answer, type HttpRig, type Question, startRig } from "./http-rig.ts";
+import { type HttpResponse, type HttpRig, type RequestOptions, startRig } from "./http-rig.ts";
 
 const test = suite("HTTP timer updates and lists");
 let rig: HttpRig;
@@ -17,12 +17,12 @@ test.before(async () => {
 });
 test.after(() => rig.close());
 
-function put(token: string, name: string, options: object): Promise<Answer> {
-  return rig.ask("PUT", `/v1/timers/${name}`, { token, body: { task: "work", every: "1h", ...options } });
+function put(token: string, name: string, options: object): Promise<HttpResponse> {
+  return rig.send("PUT", `/v1/timers/${name}`, { token, body: { task: "work", every: "1h", ...options } });
 }
 
-async function statusOf(method: string, path: string, question: Question): Promise<number> {
-  return (await rig.ask(method, path, question)).status;
+async function statusOf(method: string, path: string, question: RequestOptions): Promise<number> {
+  return (await rig.send(method, path, question)).status;
 }
 
 test("PATCH changes only the given options: null clears one, and a new schedule replaces the old", async () => {
@@ -34,7 +34,7 @@ test("PATCH changes only the given options: null clears one, and a new schedule 
     payload: 1,
   });
   const patch = async (body: object): Promise<Readonly<Record<string, unknown>>> => {
-    const { status, json, text } = await rig.ask("PATCH", "/v1/timers/patched", { token: "operator", body });
+    const { status, json, text } = await rig.send("PATCH", "/v1/timers/patched", { token: "operator", body });
     assert.is(status, 200, text);
     return (json as { options: Readonly<Record<string, unknown>> }).options;
   };
@@ -51,10 +51,10 @@ test("concurrent updates to different options both take effect", async () => {
   await put("operator", "twice", {});
   await Promise.all(
     [{ timeout: "1m" }, { overlap: "skip" }].map((body) =>
-      rig.ask("PATCH", "/v1/timers/twice", { token: "operator", body }),
+      rig.send("PATCH", "/v1/timers/twice", { token: "operator", body }),
     ),
   );
-  const { json } = await rig.ask("GET", "/v1/timers/twice", { token: "reader" });
+  const { json } = await rig.send("GET", "/v1/timers/twice", { token: "reader" });
   const { timeout, overlap } = (json as { options: Readonly<Record<string, unknown>> }).options;
   assert.equal([timeout, overlap], ["1m", "skip"]);
 });
@@ -67,15 +67,15 @@ test("an update doesn't overwrite a concurrent change", async () => {
   const define = handlers["timer.define"]({ ...call, input: { id: "both", task: "work", every: "1h", payload: 2 } });
   const update = handlers["timer.update"]({ ...call, input: { id: "both", timeout: "1m" } });
   await Promise.all([define, update]);
-  const { json } = await rig.ask("GET", "/v1/timers/both", { token: "reader" });
+  const { json } = await rig.send("GET", "/v1/timers/both", { token: "reader" });
   const { options, payload } = json as { options: { timeout: string }; payload: number };
   assert.equal([options.timeout, payload], ["1m", 2]);
 
   const cancel = handlers["timer.cancel"]({ ...call, input: { id: "both" } });
   const late = Promise.resolve(handlers["timer.update"]({ ...call, input: { id: "both", timeout: "2m" } }));
-  const refusal = await late.catch((error: KronError) => error.code);
+  const errorCode = await late.catch((error: KronError) => error.code);
   assert.equal(
-    [await cancel, refusal],
+    [await cancel, errorCode],
     [{ timerId: "both", changed: true }, "KRON_TIMER_STATE"],
     "an update doesn't revive a cancelled timer",
   );
@@ -83,24 +83,24 @@ test("an update doesn't overwrite a concurrent change", async () => {
 
 test("updating a finished timer requires a new schedule, since it would otherwise be due immediately", async () => {
   await put("operator", "ended", { every: null, at: "2099-01-01T00:00:00Z" });
-  await rig.ask("DELETE", "/v1/timers/ended", { token: "operator" });
+  await rig.send("DELETE", "/v1/timers/ended", { token: "operator" });
   const path = "/v1/timers/ended";
   assert.is(await statusOf("PATCH", path, { token: "operator", body: { payload: 1 } }), 409);
   assert.is(await statusOf("PATCH", path, { token: "operator", body: { after: "1h" } }), 200);
 });
 
 test("a follower responds with not_leader rather than not found", async () => {
-  const elsewhere = new KronError("KRON_NOT_LEADER", "Another one leads");
-  const follower = await startRig({ api: { ...rig.api, ask: () => Promise.reject(elsewhere) } });
-  const { status, json } = await follower.ask("PATCH", "/v1/timers/none", { token: "operator", body: { payload: 1 } });
+  const notLeader = new KronError("KRON_NOT_LEADER", "Another one leads");
+  const follower = await startRig({ api: { ...rig.api, call: () => Promise.reject(notLeader) } });
+  const { status, json } = await follower.send("PATCH", "/v1/timers/none", { token: "operator", body: { payload: 1 } });
   assert.equal([status, (json as { error: string }).error], [409, "not_leader"]);
   await follower.close();
 });
 
 test("a route without its own body schema accepts its operation's fields", async () => {
   await put("operator", "held", { every: "1h" });
-  await rig.ask("POST", "/v1/timers/held/pause", { token: "operator" });
-  const resume = (body?: object) => rig.ask("POST", "/v1/timers/held/resume", { token: "operator", body });
+  await rig.send("POST", "/v1/timers/held/pause", { token: "operator" });
+  const resume = (body?: object) => rig.send("POST", "/v1/timers/held/resume", { token: "operator", body });
   assert.is((await resume({ catch_up: 1 })).status, 422);
   assert.equal((await resume({ catch_up: true })).json, { timer_id: "held", changed: true });
   assert.equal((await resume()).json, { timer_id: "held", changed: false });
@@ -118,28 +118,28 @@ test("paginates with Link headers, and doesn't chunk a long list for a client th
   const nameOf = (index: number): string => `t${String(index).padStart(5, "0")}`;
   const options = { task: "work", every: "1h" };
   const keys = Array.from({ length: total }, (_, index) => `many␟${nameOf(index)}`);
-  await Promise.all(keys.map((id) => rig.api.ask("timer.schedule", { id, options })));
+  await Promise.all(keys.map((id) => rig.api.call("timer.schedule", { id, options })));
   const seen: string[] = [];
   let path: string | undefined = "/v1/timers?limit=500";
   while (path !== undefined) {
-    const { json, headers } = await rig.ask("GET", path, { token: "reader@many" });
+    const { json, headers } = await rig.send("GET", path, { token: "reader@many" });
     seen.push(...(json as { id: string }[]).map(({ id }) => id));
     path = /^<(.+)>; rel="next"$/.exec(String(headers.link ?? ""))?.[1];
   }
   assert.is(new Set(seen).size, total);
-  const answer = await untilClosed("GET /v1/timers HTTP/1.1\r\nHost: [::1]\r\nAuthorization: Bearer reader@many\r\n");
-  const [head = "", body = ""] = answer.split("\r\n\r\n", 2);
+  const response = await untilClosed("GET /v1/timers HTTP/1.1\r\nHost: [::1]\r\nAuthorization: Bearer reader@many\r\n");
+  const [head = "", body = ""] = response.split("\r\n\r\n", 2);
   assert.not.match(head, /transfer-encoding/i);
   assert.is((JSON.parse(body) as unknown[]).length, total);
 });
 
 test("since accepts the same time expressions as search", async () => {
-  await rig.api.ask("timer.schedule", { id: "words␟t", options: { task: "work", every: "1h" } });
-  const ask = (path: string) => rig.ask("GET", `/v1/timers${path}`, { token: "reader@words" });
+  await rig.api.call("timer.schedule", { id: "words␟t", options: { task: "work", every: "1h" } });
+  const ask = (path: string) => rig.send("GET", `/v1/timers${path}`, { token: "reader@words" });
   const paths = ["?since=yesterday", "?since=2h", "?since=2100-01-01", "?since=2000-01-01T00:00:00Z"];
-  const answers = await Promise.all([...paths, "/t/occurrences?since=2h&before=today"].map(ask));
+  const responses = await Promise.all([...paths, "/t/occurrences?since=2h&before=today"].map(ask));
   assert.equal(
-    answers.map(({ json }) => (json as unknown[]).length),
+    responses.map(({ json }) => (json as unknown[]).length),
     [1, 1, 0, 1, 0],
   );
   assert.is((await ask("?since=soon")).status, 400);
@@ -149,33 +149,35 @@ test("lists omit large payloads unless requested, and then cap the page size", a
   const payload = "x".repeat(200 * 1024);
   const keys = Array.from({ length: 12 }, (_, index) => `long␟t${index}`);
   await Promise.all(
-    keys.map((id) => rig.api.ask("timer.schedule", { id, options: { task: "work", every: "1h", payload } })),
+    keys.map((id) => rig.api.call("timer.schedule", { id, options: { task: "work", every: "1h", payload } })),
   );
-  await rig.api.ask("timer.schedule", { id: "long␟short", options: { task: "work", every: "1h", payload: "y" } });
+  await rig.api.call("timer.schedule", { id: "long␟short", options: { task: "work", every: "1h", payload: "y" } });
   interface Listed {
     readonly payload?: unknown;
     readonly payload_omitted?: true;
   }
-  const list = async (query: string): Promise<{ readonly items: readonly Listed[]; readonly answer: Answer }> => {
-    const answer = await rig.ask("GET", `/v1/timers${query}`, { token: "reader@long" });
-    return { items: answer.json as readonly Listed[], answer };
+  const list = async (
+    query: string,
+  ): Promise<{ readonly items: readonly Listed[]; readonly response: HttpResponse }> => {
+    const response = await rig.send("GET", `/v1/timers${query}`, { token: "reader@long" });
+    return { items: response.json as readonly Listed[], response };
   };
-  const shown = await list("");
+  const byDefault = await list("");
   assert.equal(
-    shown.items.map((item) => [item.payload, item.payload_omitted]),
+    byDefault.items.map((item) => [item.payload, item.payload_omitted]),
     [["y", undefined], ...keys.map(() => [undefined, true])],
   );
-  const whole = await list("?payloads=true");
-  assert.is(whole.items.filter((item) => item.payload === payload).length, keys.length);
-  const { json } = await rig.ask("GET", "/v1/timers", { token: "reader@long", isPython: true });
+  const withPayloads = await list("?payloads=true");
+  assert.is(withPayloads.items.filter((item) => item.payload === payload).length, keys.length);
+  const { json } = await rig.send("GET", "/v1/timers", { token: "reader@long", isPython: true });
   assert.equal(
     (json as { target: Listed }[]).map(({ target }) => target.payload),
-    whole.items.map((item) => item.payload),
+    withPayloads.items.map((item) => item.payload),
     "Kron for Python gets them all",
   );
   const page = await list("?payloads=true&limit=1000");
   assert.ok(
-    page.items.length < keys.length && page.answer.headers.link !== undefined,
+    page.items.length < keys.length && page.response.headers.link !== undefined,
     "pages are capped at about a megabyte",
   );
 });

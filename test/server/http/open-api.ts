@@ -4,12 +4,12 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type ApiOptions, openApi, type ServerApi } from "../../../src/api/handlers/engine-api.ts";
-import { checkKronOptions } from "../../../src/config/kron-options.ts";
+import { parseKronOptions } from "../../../src/config/kron-options.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import type { Logger } from "../../../src/ports.ts";
-import { Embedded } from "../../../src/runtime/local/engine-host.ts";
-import { embeddedService, outputEvents } from "../../../src/runtime/local/local-service.ts";
+import { EngineHost } from "../../../src/runtime/local/engine-host.ts";
+import { createLocalService, createOutputEmitter } from "../../../src/runtime/local/local-service.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 
 /** An open API. `close` also removes its directory. */
@@ -25,11 +25,11 @@ export const silent: Logger = { debug: ignore, info: ignore, warn: ignore, error
 export async function openTestApi(options: ApiOptions = {}): Promise<TestApi> {
   const dataDir = mkdtempSync(join(tmpdir(), "kron-api-"));
   const events = new EventHub({ has: () => false, emit: ignore });
-  const settings = checkKronOptions({ logger: silent, keepAlive: false, snapshot: "file" });
-  const output = outputEvents(events, silent);
+  const settings = parseKronOptions({ logger: silent, keepAlive: false, snapshot: "file" });
+  const output = createOutputEmitter(events, silent);
   const recurrences = new Recurrences(systemZones());
-  const embedded = await Embedded.open(dataDir, { settings, recurrences, events, output });
-  const service = embeddedService(embedded, {
+  const embedded = await EngineHost.open(dataDir, { settings, recurrences, events, output });
+  const service = createLocalService(embedded, {
     dataDir,
     mode: "server",
     events,

@@ -10,7 +10,7 @@ import { fc } from "../../support/fast-check.ts";
 import { seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
-import { type Answer, type HttpRig, startRig } from "./http-rig.ts";
+import { type HttpResponse, type HttpRig, startRig } from "./http-rig.ts";
 import { valuesOf } from "./schema-values.ts";
 
 const test = suite("OpenAPI document");
@@ -39,16 +39,16 @@ const special: ReadonlySet<string> = new Set(["events", "shutdown"]);
 
 test.before(async () => {
   rig = await startRig();
-  document = (await rig.ask("GET", "/v1/openapi.json", { token: "reader" })).json as Document;
+  document = (await rig.send("GET", "/v1/openapi.json", { token: "reader" })).json as Document;
 });
 test.after(() => rig.close());
 
 test("documents exactly the routes that are served", () => {
-  const told = Object.entries(document.paths).flatMap(([path, operations]) =>
+  const documented = Object.entries(document.paths).flatMap(([path, operations]) =>
     Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
   );
   const served = Object.values(routes).map(({ method, path }) => `${method} ${path}`);
-  assert.equal(told.sort(), served.map((one) => one.replace(/:(\w+)/g, "{$1}")).sort());
+  assert.equal(documented.sort(), served.map((one) => one.replace(/:(\w+)/g, "{$1}")).sort());
   const expected = Object.values<ListedOperation>(operations).flatMap(({ http }) => http ?? []);
   assert.equal(served.sort(), expected.sort(), "each operation with a route is served");
 });
@@ -75,11 +75,11 @@ test("each role can call exactly the routes that the table allows", async () => 
     if (mediaType === "text/event-stream") continue;
     for (const token of roles) {
       // The unknown parameter gives authorized callers a 400, so nothing is executed.
-      const { status } = await rig.ask(method, `${path.replace(/:\w+/g, "x")}?nobody=1`, { token });
-      const isLetIn = allowed[role]?.includes(token) === true;
-      assert.is(status, isLetIn ? 400 : 403, `${method} ${path} with ${token}`);
+      const { status } = await rig.send(method, `${path.replace(/:\w+/g, "x")}?nobody=1`, { token });
+      const isAllowed = allowed[role]?.includes(token) === true;
+      assert.is(status, isAllowed ? 400 : 403, `${method} ${path} with ${token}`);
     }
-    const { status } = await rig.ask(method, `${path.replace(/:\w+/g, "x")}?nobody=1`);
+    const { status } = await rig.send(method, `${path.replace(/:\w+/g, "x")}?nobody=1`);
     assert.is(status, role === "anyone" ? 400 : 401, `${method} ${path} without a token`);
   }
 });
@@ -91,15 +91,15 @@ test("every response matches the document", async () => {
     ),
   );
   const plain = [...operations].filter(([, { operationId }]) => !special.has(operationId));
-  const questions = fc.constantFrom(...plain).chain(([what, operation]) =>
+  const requests = fc.constantFrom(...plain).chain(([what, operation]) =>
     fc.record({
       what: fc.constant(what),
       path: pathsOf(what.split(" ", 2)[1] ?? "", operation),
       body: operation.requestBody === undefined ? fc.constant(undefined) : bodiesOf(operation),
     }),
   );
-  const property = fc.asyncProperty(questions, async ({ what, path, body }) => {
-    const answer = await rig.ask(what.split(" ", 1)[0] ?? "", path, { token: "admin", body });
+  const property = fc.asyncProperty(requests, async ({ what, path, body }) => {
+    const answer = await rig.send(what.split(" ", 1)[0] ?? "", path, { token: "admin", body });
     assertDescribed(operations.get(what) as Operation, answer);
     assert.ok(answer.status < 500 || answer.status === 503, answer.text);
   });
@@ -131,16 +131,16 @@ function pathsOf(path: string, { parameters }: Operation): fc.Arbitrary<string> 
 function bodiesOf({ requestBody }: Operation): fc.Arbitrary<unknown> {
   const schema = requestBody?.content["application/json"]?.schema ?? {};
   // Keep polls from blocking.
-  const fitting = valuesOf(schema).map((body) => quick(body));
-  return fc.oneof({ arbitrary: fitting, weight: 5 }, { arbitrary: fc.jsonValue({ maxDepth: 2 }), weight: 1 });
+  const valid = valuesOf(schema).map((body) => withoutWait(body));
+  return fc.oneof({ arbitrary: valid, weight: 5 }, { arbitrary: fc.jsonValue({ maxDepth: 2 }), weight: 1 });
 }
 
-function quick(body: unknown): unknown {
+function withoutWait(body: unknown): unknown {
   const isPoll = typeof body === "object" && body !== null && "tasks" in body && !("lease_seconds" in body);
   return isPoll ? { ...body, wait_ms: 0 } : body;
 }
 
-function assertDescribed(operation: Operation, { status, headers, text, json }: Answer): void {
+function assertDescribed(operation: Operation, { status, headers, text, json }: HttpResponse): void {
   const response = operation.responses[status];
   assert.ok(response, `${operation.operationId} returned undocumented status ${status}: ${text}`);
   const type = String(headers["content-type"]).replace("; charset=utf-8", "");

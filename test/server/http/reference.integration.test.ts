@@ -12,14 +12,14 @@ let rig: HttpRig;
 
 test.before(async () => {
   const started = await startRig();
-  rig = { ...started, ask: (method, path, question) => started.ask(method, path, { ...question, isPython: true }) };
+  rig = { ...started, send: (method, path, question) => started.send(method, path, { ...question, isPython: true }) };
 });
 test.after(() => rig.close());
 
 /** Builds a request body the way the Python client does, with null for every unset option. */
-function newTimer(name: string, more: object = {}): object {
+function newTimer(name: string, overrides: object = {}): object {
   const unset = { cron: null, every: null, after: null, at: null };
-  return { name, task: "send", payload: { to: "all" }, ...unset, timezone: "UTC", max_attempts: 3, ...more };
+  return { name, task: "send", payload: { to: "all" }, ...unset, timezone: "UTC", max_attempts: 3, ...overrides };
 }
 
 function pick(value: unknown, ...names: readonly string[]): object {
@@ -28,7 +28,7 @@ function pick(value: unknown, ...names: readonly string[]): object {
 }
 
 test("creating a timer returns its summary", async () => {
-  const { status, json } = await rig.ask("POST", "/v1/timers", {
+  const { status, json } = await rig.send("POST", "/v1/timers", {
     token: "operator",
     body: newTimer("summary", { every: "15m" }),
   });
@@ -48,18 +48,18 @@ test("other clients without a User-Agent, such as node:http, get the standard fo
   const path = "/v1/timers/usual";
   const stateFor = async (method: string, target: string, headers: object, body?: object) => {
     const sent = { authorization: "Bearer operator", "content-type": "application/json", ...headers };
-    const asked = request({ host: "127.0.0.1", port: rig.port, method, path: target, agent: false, headers: sent });
-    const [answer] = await once(asked.end(body && JSON.stringify(body)), "response");
-    return pick(await readJson(answer), "state", "last_status");
+    const outgoing = request({ host: "127.0.0.1", port: rig.port, method, path: target, agent: false, headers: sent });
+    const [response] = await once(outgoing.end(body && JSON.stringify(body)), "response");
+    return pick(await readJson(response), "state", "last_status");
   };
   const options = { task: "send", every: "15m" };
-  const usual = { state: "scheduled", last_status: undefined };
+  const standard = { state: "scheduled", last_status: undefined };
   assert.equal(
     await stateFor("POST", "/v1/timers", { connection: "keep-alive" }, { name: "usual", ...options }),
-    usual,
+    standard,
   );
-  assert.equal(await stateFor("PUT", path, {}, options), usual);
-  assert.equal(await stateFor("GET", path, {}), usual);
+  assert.equal(await stateFor("PUT", path, {}, options), standard);
+  assert.equal(await stateFor("GET", path, {}), standard);
   assert.equal(await stateFor("GET", path, { "content-length": 0 }), {
     state: "Scheduled",
     last_status: "TIMER_CREATED",
@@ -67,19 +67,19 @@ test("other clients without a User-Agent, such as node:http, get the standard fo
 });
 
 test("status returns a summary, and null for a missing timer", async () => {
-  await rig.ask("POST", "/v1/timers", { token: "admin", body: newTimer("there", { after: "1h" }) });
-  const { json } = await rig.ask("GET", "/v1/timers/there", { token: "reader" });
+  await rig.send("POST", "/v1/timers", { token: "admin", body: newTimer("there", { after: "1h" }) });
+  const { json } = await rig.send("GET", "/v1/timers/there", { token: "reader" });
   assert.is((json as { id: string }).id, "there");
-  const none = await rig.ask("GET", "/v1/timers/none", { token: "reader" });
+  const none = await rig.send("GET", "/v1/timers/none", { token: "reader" });
   assert.equal([none.status, none.text], [200, "null"]);
-  const history = await rig.ask("GET", "/v1/timers/none/history", { token: "reader" });
+  const history = await rig.send("GET", "/v1/timers/none/history", { token: "reader" });
   assert.equal([history.status, history.json], [200, []]);
 });
 
 test("lists timers as an array sorted by name, with a Content-Length", async () => {
   for (const name of ["list-b", "list-a"])
-    await rig.ask("POST", "/v1/timers", { token: "admin", body: newTimer(name, { after: "1h" }) });
-  const { json, headers } = await rig.ask("GET", "/v1/timers", { token: "reader" });
+    await rig.send("POST", "/v1/timers", { token: "admin", body: newTimer(name, { after: "1h" }) });
+  const { json, headers } = await rig.send("GET", "/v1/timers", { token: "reader" });
   const names = (json as { id: string }[]).map(({ id }) => id).filter((id) => id.startsWith("list-"));
   assert.equal(names, ["list-a", "list-b"]);
   // The Python client reads until the connection closes and doesn't support chunked encoding.
@@ -88,14 +88,14 @@ test("lists timers as an array sorted by name, with a Content-Length", async () 
 
 test("a worker registers, polls, and reports success", async () => {
   const worker = { worker_id: "w1", tasks: ["work"] };
-  const registered = await rig.ask("POST", "/v1/workers/register", {
+  const registered = await rig.send("POST", "/v1/workers/register", {
     token: "worker",
     body: { ...worker, lease_seconds: 30 },
   });
   assert.equal([registered.status, registered.json], [200, { registered: true }]);
   const body = newTimer("work", { task: "work", after: "0s" });
-  await rig.ask("POST", "/v1/timers", { token: "operator", body });
-  const polled = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: worker });
+  await rig.send("POST", "/v1/timers", { token: "operator", body });
+  const polled = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: worker });
   const run = polled.json as { run_id: string; fencing_token: number };
   assert.equal(pick(run, "timer", "tenant_id", "task", "payload", "attempt"), {
     timer: "work",
@@ -104,27 +104,27 @@ test("a worker registers, polls, and reports success", async () => {
     payload: { to: "all" },
     attempt: 1,
   });
-  const heartbeat = await rig.ask("POST", "/v1/workers/heartbeat", { token: "worker", body: { worker_id: "w1" } });
+  const heartbeat = await rig.send("POST", "/v1/workers/heartbeat", { token: "worker", body: { worker_id: "w1" } });
   assert.is((heartbeat.json as { ok: boolean }).ok, true);
   const report = { worker_id: "w1", fencing_token: run.fencing_token };
-  const ended = await rig.ask("POST", `/v1/runs/${run.run_id}/succeed`, { token: "worker", body: report });
-  assert.equal([ended.status, ended.json], [200, { ok: true }]);
-  const history = await rig.ask("GET", "/v1/timers/work/history", { token: "reader" });
+  const succeeded = await rig.send("POST", `/v1/runs/${run.run_id}/succeed`, { token: "worker", body: report });
+  assert.equal([succeeded.status, succeeded.json], [200, { ok: true }]);
+  const history = await rig.send("GET", "/v1/timers/work/history", { token: "reader" });
   const types = (history.json as { type: string }[]).map(({ type }) => type);
   assert.equal(types, ["TIMER_CREATED", "RUN_CLAIMED", "RUN_SUCCEEDED"]);
 });
 
 test("rejects stale or foreign reports with Kron for Python's messages", async () => {
   const body = newTimer("late", { task: "late", after: "0s" });
-  await rig.ask("POST", "/v1/timers", { token: "operator", body });
-  const polled = await rig.ask("POST", "/v1/workers/poll", {
+  await rig.send("POST", "/v1/timers", { token: "operator", body });
+  const polled = await rig.send("POST", "/v1/workers/poll", {
     token: "worker",
     body: { worker_id: "w1", tasks: ["late"] },
   });
   const { run_id: id, fencing_token: token } = polled.json as { run_id: string; fencing_token: number };
   const report = async (path: string, worker: string, fencing: number): Promise<readonly [number, unknown]> => {
-    const told = { worker_id: worker, fencing_token: fencing, error: "no luck" };
-    const { status, json } = await rig.ask("POST", `/v1/runs/${path}/fail`, { token: "worker", body: told });
+    const reportBody = { worker_id: worker, fencing_token: fencing, error: "no luck" };
+    const { status, json } = await rig.send("POST", `/v1/runs/${path}/fail`, { token: "worker", body: reportBody });
     return [status, (json as { error?: string }).error];
   };
   assert.equal(await report(id, "w2", token), [400, "IPC unavailable: worker is not run owner"]);
@@ -134,29 +134,32 @@ test("rejects stale or foreign reports with Kron for Python's messages", async (
 });
 
 test("rejects a missing token or an insufficient role", async () => {
-  const without = await rig.ask("GET", "/v1/timers");
+  const without = await rig.send("GET", "/v1/timers");
   assert.equal([without.status, without.json], [401, { error: "unauthorized" }]);
-  const reader = await rig.ask("POST", "/v1/timers", { token: "reader", body: newTimer("x", { after: "1s" }) });
+  const reader = await rig.send("POST", "/v1/timers", { token: "reader", body: newTimer("x", { after: "1s" }) });
   assert.equal([reader.status, reader.json], [403, { error: "forbidden", required_role: "operator" }]);
 });
 
 test("rejects invalid schedules and explains why", async () => {
-  const refused = async (more: object): Promise<readonly [number, string]> => {
-    const { status, json } = await rig.ask("POST", "/v1/timers", { token: "operator", body: newTimer("x", more) });
+  const errorFor = async (overrides: object): Promise<readonly [number, string]> => {
+    const { status, json } = await rig.send("POST", "/v1/timers", {
+      token: "operator",
+      body: newTimer("x", overrides),
+    });
     return [status, (json as { error: string }).error];
   };
   const several = "invalid cron expression: expected exactly one of cron, every, after, at";
-  assert.equal(await refused({}), [400, several]);
-  assert.equal(await refused({ every: "1s", after: "1s" }), [400, several]);
-  assert.match((await refused({ every: "soon" }))[1], /^invalid cron expression: .*"soon"/);
-  const missing = await rig.ask("POST", "/v1/timers", { token: "operator", body: { name: "x" } });
+  assert.equal(await errorFor({}), [400, several]);
+  assert.equal(await errorFor({ every: "1s", after: "1s" }), [400, several]);
+  assert.match((await errorFor({ every: "soon" }))[1], /^invalid cron expression: .*"soon"/);
+  const missing = await rig.send("POST", "/v1/timers", { token: "operator", body: { name: "x" } });
   assert.is(missing.status, 400);
-  const wrong = await rig.ask("POST", "/v1/timers", { token: "operator", body: { task: "x", every: "1s" } });
+  const wrong = await rig.send("POST", "/v1/timers", { token: "operator", body: { task: "x", every: "1s" } });
   assert.is(wrong.status, 422);
 });
 
 test("shutdown doesn't require a body", async () => {
-  const { status, json } = await rig.ask("POST", "/v1/runtime/shutdown", { token: "admin" });
+  const { status, json } = await rig.send("POST", "/v1/runtime/shutdown", { token: "admin" });
   assert.equal([status, json], [200, { shutdown: "requested" }]);
 });
 

@@ -23,7 +23,7 @@ export function valuesOf(schema: Schema): fc.Arbitrary<unknown> {
   const { type, anyOf } = schema;
   if (schema.enum !== undefined) return fc.constantFrom(...schema.enum);
   if (anyOf !== undefined) return fc.oneof(...anyOf.map(valuesOf));
-  if (typeof type === "object") return fc.oneof(...type.map((one) => valuesOf({ ...schema, type: one })));
+  if (typeof type === "object") return fc.oneof(...type.map((memberType) => valuesOf({ ...schema, type: memberType })));
   switch (type) {
     case "null":
       return fc.constant(null);
@@ -50,11 +50,11 @@ export function valuesOf(schema: Schema): fc.Arbitrary<unknown> {
 function objectsOf({ properties, required = [] }: Schema): fc.Arbitrary<unknown> {
   if (properties === undefined)
     return fc.dictionary(fc.string({ maxLength: 5 }), fc.jsonValue({ maxDepth: 1 }), { maxKeys: 2 });
-  const members = Object.entries(properties).map(([name, schema]) => [name, valuesOf(schema)] as const);
+  const fields = Object.entries(properties).map(([name, schema]) => [name, valuesOf(schema)] as const);
   // Pick only a few optional fields. With all of them set, almost no timer would be valid.
-  const few = fc.subarray(Object.keys(properties), { maxLength: Math.min(3, members.length) });
-  return fc.tuple(fc.record(Object.fromEntries(members)), few).map(([whole, chosen]) => {
+  const few = fc.subarray(Object.keys(properties), { maxLength: Math.min(3, fields.length) });
+  return fc.tuple(fc.record(Object.fromEntries(fields)), few).map(([full, chosen]) => {
     const names = new Set([...required, ...chosen]);
-    return Object.fromEntries(Object.entries(whole).filter(([name]) => names.has(name)));
+    return Object.fromEntries(Object.entries(full).filter(([name]) => names.has(name)));
   });
 }

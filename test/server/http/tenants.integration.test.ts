@@ -3,7 +3,7 @@
 import { get } from "node:http";
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
-import { type Answer, type HttpRig, startRig } from "./http-rig.ts";
+import { type HttpResponse, type HttpRig, startRig } from "./http-rig.ts";
 
 const test = suite("HTTP tenant isolation");
 let rig: HttpRig;
@@ -14,11 +14,11 @@ test.beforeEach(async () => {
 test.afterEach(() => rig.close());
 
 /** `token` looks like `operator@acme`. A token without a tenant can access every tenant. */
-const ask = (token: string, method: string, path: string, body?: unknown): Promise<Answer> =>
-  rig.ask(method, path, { token, body });
+const send = (token: string, method: string, path: string, body?: unknown): Promise<HttpResponse> =>
+  rig.send(method, path, { token, body });
 
 async function create(token: string, name: string, task: string, more: object = {}): Promise<void> {
-  const answer = await ask(token, "POST", "/v1/timers", { id: name, task, every: "1d", ...more });
+  const answer = await send(token, "POST", "/v1/timers", { id: name, task, every: "1d", ...more });
   assert.is(answer.status, 200, answer.text);
 }
 
@@ -27,40 +27,40 @@ async function poll(
   worker = "w",
 ): Promise<{ timer_id: string; tenant_id: string | null; run_id: string; fencing_token: number }[]> {
   const body = { worker_id: worker, tasks: ["send"], max: 10, wait_ms: 0 };
-  return ((await ask(token, "POST", "/v1/workers/poll", body)).json as { runs: never }).runs;
+  return ((await send(token, "POST", "/v1/workers/poll", body)).json as { runs: never }).runs;
 }
 
-const namesOf = ({ json }: Answer): unknown[] =>
+const namesOf = ({ json }: HttpResponse): unknown[] =>
   (json as { id: string; tenant_id: string | null }[]).map(({ id, tenant_id }) => [tenant_id, id]);
 
 test("each tenant, including the default one, has its own ID namespace", async () => {
   for (const tenant of ["@acme", "@globex", ""])
     await create(`operator${tenant}`, "daily", `task${tenant}`.replace("@", "-"));
   const taskOf = async (token: string): Promise<unknown> =>
-    ((await ask(token, "GET", "/v1/timers/daily")).json as { options: { task: string } }).options.task;
+    ((await send(token, "GET", "/v1/timers/daily")).json as { options: { task: string } }).options.task;
   assert.equal(await Promise.all(["reader@acme", "reader@globex", "reader"].map(taskOf)), [
     "task-acme",
     "task-globex",
     "task",
   ]);
-  assert.equal(namesOf(await ask("reader@acme", "GET", "/v1/timers")), [["acme", "daily"]]);
-  assert.is(namesOf(await ask("reader", "GET", "/v1/timers")).length, 3);
-  assert.equal(namesOf(await ask("reader", "GET", "/v1/timers?tenant_id=globex")), [["globex", "daily"]]);
-  await ask("operator@acme", "DELETE", "/v1/timers/daily");
+  assert.equal(namesOf(await send("reader@acme", "GET", "/v1/timers")), [["acme", "daily"]]);
+  assert.is(namesOf(await send("reader", "GET", "/v1/timers")).length, 3);
+  assert.equal(namesOf(await send("reader", "GET", "/v1/timers?tenant_id=globex")), [["globex", "daily"]]);
+  await send("operator@acme", "DELETE", "/v1/timers/daily");
   assert.is(await taskOf("reader@globex"), "task-globex");
 });
 
 test("no route reveals or changes another tenant's data", async () => {
   await create("operator@acme", "secret", "send", { payload: { card: "4711" } });
-  const { run_id: runId } = (await ask("operator@acme", "POST", "/v1/timers/secret/trigger", {})).json as {
+  const { run_id: runId } = (await send("operator@acme", "POST", "/v1/timers/secret/trigger", {})).json as {
     run_id: string;
   };
-  const before = (await ask("reader@acme", "GET", "/v1/timers/secret")).text;
+  const before = (await send("reader@acme", "GET", "/v1/timers/secret")).text;
   const spellings = ["secret", "acme%E2%90%9Fsecret", "acme%00secret", "..%2Facme%2Fsecret"];
   for (const token of ["@globex", "@ACME"]) {
     for (const name of spellings) {
       const timer = `/v1/timers/${name}`;
-      const looks = [
+      const readPaths = [
         timer,
         `${timer}/history`,
         `${timer}/next`,
@@ -69,8 +69,8 @@ test("no route reveals or changes another tenant's data", async () => {
         "/v1/runs",
         `/v1/runs/${runId}`,
       ];
-      for (const path of looks) {
-        const { text, status } = await ask(`reader${token}`, "GET", path);
+      for (const path of readPaths) {
+        const { text, status } = await send(`reader${token}`, "GET", path);
         assert.not.match(text, /4711|"id":"secret"/, `${path} ${status}`);
         assert.ok(["null", "[]"].includes(text) || status === 404 || status === 400, `${path}: ${status} ${text}`);
       }
@@ -83,43 +83,43 @@ test("no route reveals or changes another tenant's data", async () => {
         ["POST", `/v1/runs/${runId}/cancel`, {}],
         ["POST", `/v1/runs/${runId}/retry`, {}],
       ] as const) {
-        const { status, text } = await ask(`operator${token}`, method, path, body);
+        const { status, text } = await send(`operator${token}`, method, path, body);
         assert.ok(status === 404 || status === 400, `${method} ${path}: ${status} ${text}`);
       }
     }
   }
-  assert.is((await ask("reader@acme", "GET", "/v1/timers/secret")).text, before);
+  assert.is((await send("reader@acme", "GET", "/v1/timers/secret")).text, before);
 });
 
 test("a tenant token can't specify another tenant in the query or body", async () => {
   const asked = [
-    await ask("reader@acme", "GET", "/v1/timers?tenant_id=globex"),
-    await ask("operator@acme", "POST", "/v1/timers", { id: "a", task: "send", every: "1d", tenant_id: "globex" }),
-    await ask("operator@acme", "PUT", "/v1/timers/a?tenant_id=globex", { task: "send", every: "1d" }),
+    await send("reader@acme", "GET", "/v1/timers?tenant_id=globex"),
+    await send("operator@acme", "POST", "/v1/timers", { id: "a", task: "send", every: "1d", tenant_id: "globex" }),
+    await send("operator@acme", "PUT", "/v1/timers/a?tenant_id=globex", { task: "send", every: "1d" }),
   ];
   for (const { status, json } of asked) {
     assert.is(status, 400);
     assert.is((json as { error: string }).error, "token tenant does not match requested tenant");
   }
   assert.is(
-    (await ask("operator@acme", "POST", "/v1/timers", { id: "a", task: "send", every: "1d", tenant_id: "acme" }))
+    (await send("operator@acme", "POST", "/v1/timers", { id: "a", task: "send", every: "1d", tenant_id: "acme" }))
       .status,
     200,
   );
-  assert.equal(namesOf(await ask("reader", "GET", "/v1/timers")), [["acme", "a"]]);
+  assert.equal(namesOf(await send("reader", "GET", "/v1/timers")), [["acme", "a"]]);
 });
 
 test("enqueue is scoped to the caller's tenant and is atomic", async () => {
   const enqueue = (token: string, jobs: readonly object[], more: object = {}) =>
-    ask(token, "POST", "/v1/jobs", { jobs, ...more });
+    send(token, "POST", "/v1/jobs", { jobs, ...more });
   const job = { task: "send", id: "once", max_attempts: 5, payload: { to: "ada" } };
-  const made = [{ timer_id: "once", action: "created" }];
+  const created = [{ timer_id: "once", action: "created" }];
   for (const token of ["operator@acme", "operator@globex", "operator"])
-    assert.equal((await enqueue(token, [job])).json, made, token);
+    assert.equal((await enqueue(token, [job])).json, created, token);
   assert.equal((await enqueue("operator", [job], { tenant_id: "acme" })).json, [
     { timer_id: "once", action: "unchanged" },
   ]);
-  const { options, payload } = (await ask("reader@acme", "GET", "/v1/timers/once")).json as Record<string, object>;
+  const { options, payload } = (await send("reader@acme", "GET", "/v1/timers/once")).json as Record<string, object>;
   assert.match(JSON.stringify(options), /"max_attempts":5/);
   assert.equal(payload, { to: "ada" });
   assert.is((await enqueue("operator@acme", [job], { tenant_id: "globex" })).status, 400);
@@ -134,7 +134,7 @@ test("enqueue is scoped to the caller's tenant and is atomic", async () => {
     400,
   );
   assert.is((await enqueue("operator@acme", [{ task: "send", command: ["true"] }])).status, 422);
-  assert.equal(namesOf(await ask("reader@acme", "GET", "/v1/timers")), [["acme", "once"]]);
+  assert.equal(namesOf(await send("reader@acme", "GET", "/v1/timers")), [["acme", "once"]]);
   assert.equal(
     (await poll("worker@acme")).map(({ timer_id, tenant_id }) => [tenant_id, timer_id]),
     [["acme", "once"]],
@@ -146,9 +146,9 @@ test("workers can claim and complete only their own tenant's runs", async () => 
     await create(`operator${tenant}`, "due", "send", { every: undefined, after: "0s" });
   const [acme, ...more] = await poll("worker@acme");
   assert.equal([acme?.tenant_id, acme?.timer_id, more.length], ["acme", "due", 0]);
-  const end = (token: string, worker = "w"): Promise<Answer> => {
+  const end = (token: string, worker = "w"): Promise<HttpResponse> => {
     const body = { worker_id: worker, fencing_token: acme?.fencing_token };
-    return ask(token, "POST", `/v1/runs/${acme?.run_id}/succeed`, body);
+    return send(token, "POST", `/v1/runs/${acme?.run_id}/succeed`, body);
   };
   // The same worker ID under another tenant is a different worker.
   assert.is((await end("worker@globex")).status, 400);
@@ -156,7 +156,7 @@ test("workers can claim and complete only their own tenant's runs", async () => 
   assert.equal((await poll("worker")).map(({ tenant_id: tenant }) => tenant).sort(), ["globex", null].sort());
   assert.equal((await end("worker@acme")).json, { ok: true });
   const workersOf = async (token: string): Promise<number> =>
-    ((await ask(token, "GET", "/v1/workers")).json as unknown[]).length;
+    ((await send(token, "GET", "/v1/workers")).json as unknown[]).length;
   assert.equal([await workersOf("reader@acme"), await workersOf("reader@globex")], [1, 0]);
 });
 
@@ -165,7 +165,7 @@ test("a worker whose token has no tenant can select one", async () => {
     await create(`operator${tenant}`, "due", "send", { every: undefined, after: "0s" });
   }
   const body = { worker_id: "w", tasks: ["send"], max: 10, wait_ms: 0 };
-  const polled = await ask("worker", "POST", "/v1/workers/poll?tenant_id=acme", body);
+  const polled = await send("worker", "POST", "/v1/workers/poll?tenant_id=acme", body);
   const { runs } = polled.json as { runs: { tenant_id: string; run_id: string; fencing_token: number }[] };
   assert.equal(
     runs.map(({ tenant_id: tenant }) => tenant),
@@ -173,31 +173,32 @@ test("a worker whose token has no tenant can select one", async () => {
   );
   const [run] = runs;
   const report = { worker_id: "w", fencing_token: run?.fencing_token };
-  const ended = await ask("worker", "POST", `/v1/runs/${run?.run_id}/succeed?tenant_id=acme`, report);
-  assert.equal(ended.json, { ok: true });
+  const succeeded = await send("worker", "POST", `/v1/runs/${run?.run_id}/succeed?tenant_id=acme`, report);
+  assert.equal(succeeded.json, { ok: true });
 });
 
 test("metrics and status are scoped to the caller's tenant", async () => {
   await create("operator@acme", "a", "send");
   for (const name of ["b", "c"]) await create("operator@globex", name, "send");
-  await ask("operator@acme", "POST", "/v1/timers/a/trigger", {});
+  await send("operator@acme", "POST", "/v1/timers/a/trigger", {});
   await poll("worker@globex");
-  const figures = async (token: string): Promise<unknown[]> => {
-    const { text } = await ask(token, "GET", "/metrics");
-    const { json } = await ask(token, "GET", "/v1/cluster/status");
+  const stats = async (token: string): Promise<unknown[]> => {
+    const { text } = await send(token, "GET", "/metrics");
+    const { json } = await send(token, "GET", "/v1/cluster/status");
     const { timers, workers } = json as { timers: number; workers: number };
     return [/^kron_timers (\d+)/m.exec(text)?.[1], /^kron_runs_waiting (\d+)/m.exec(text)?.[1], timers, workers];
   };
-  assert.equal(await figures("reader@acme"), ["1", "1", 1, 0]);
-  assert.equal(await figures("reader@globex"), ["2", "0", 2, 1]);
-  assert.equal(await figures("reader"), ["3", "1", 3, 1]);
-  assert.not.match((await ask("reader@acme", "GET", "/metrics")).text, /journal|http|events/);
+  assert.equal(await stats("reader@acme"), ["1", "1", 1, 0]);
+  assert.equal(await stats("reader@globex"), ["2", "0", 2, 1]);
+  assert.equal(await stats("reader"), ["3", "1", 3, 1]);
+  assert.not.match((await send("reader@acme", "GET", "/metrics")).text, /journal|http|events/);
 });
 
 test("a token that can't define commands can't pass payloads to them either", async () => {
   const command = { every: "1d", command: ["cat"], tenant_id: "acme" };
-  assert.is((await ask("admin", "PUT", "/v1/timers/report", command)).status, 200);
-  const trigger = (token: string, body: object) => ask(token, "POST", "/v1/timers/report/trigger?tenant_id=acme", body);
+  assert.is((await send("admin", "PUT", "/v1/timers/report", command)).status, 200);
+  const trigger = (token: string, body: object) =>
+    send(token, "POST", "/v1/timers/report/trigger?tenant_id=acme", body);
   for (const token of ["operator@acme", "admin@acme", "operator"]) {
     assert.is((await trigger(token, { payload: "rm" })).status, 403, token);
   }
@@ -215,9 +216,9 @@ test("a tenant never receives another tenant's events", async () => {
     ["acme", "globex"],
     ["globex", "acme"],
   ] as const) {
-    const told = await eventsUntil(`reader@${tenant}`, `last-of-${tenant}`);
-    assert.match(told, `first-of-${tenant}`);
-    assert.not.match(told, `of-${other}`);
+    const received = await eventsUntil(`reader@${tenant}`, `last-of-${tenant}`);
+    assert.match(received, `first-of-${tenant}`);
+    assert.not.match(received, `of-${other}`);
   }
 });
 
@@ -226,11 +227,11 @@ function eventsUntil(token: string, text: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const options = { port: rig.port, path: "/v1/events?after=0-0", headers: { authorization: `Bearer ${token}` } };
     const asked = get({ ...options, agent: false }, (response) => {
-      let told = "";
+      let received = "";
       response.setEncoding("utf8").on("data", (more: string) => {
-        told += more;
-        if (!told.includes(text)) return;
-        resolve(told);
+        received += more;
+        if (!received.includes(text)) return;
+        resolve(received);
         asked.destroy();
       });
     });

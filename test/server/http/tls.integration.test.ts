@@ -27,7 +27,7 @@ function filesOf(name: string, requiresClient = false) {
   return { certPath: pathOf(name), keyPath: pathOf(`${name}.key`), caPath: pathOf("ca"), requiresClient };
 }
 
-interface Secured {
+interface TlsResponse {
   readonly status: number | undefined;
   readonly protocol: string | null;
   /** The common name in the server's certificate. */
@@ -35,14 +35,14 @@ interface Secured {
 }
 
 /** Sends one request over TLS. Rejects if the handshake fails. */
-function askSecurely({ port }: HttpRig, options: object = {}): Promise<Secured> {
+function requestOverTls({ port }: HttpRig, options: object = {}): Promise<TlsResponse> {
   return new Promise((resolve, reject) => {
     const sent = request({ host: "localhost", port, path: "/healthz", agent: false, ca: pem("ca"), ...options });
     sent.once("error", reject);
     sent.once("response", (response) => {
       const socket = response.socket as TLSSocket;
-      const answer = { protocol: socket.getProtocol(), name: socket.getPeerCertificate().subject.CN };
-      response.resume().once("end", () => resolve({ status: response.statusCode, ...answer }));
+      const details = { protocol: socket.getProtocol(), name: socket.getPeerCertificate().subject.CN };
+      response.resume().once("end", () => resolve({ status: response.statusCode, ...details }));
     });
     sent.end();
   });
@@ -57,8 +57,8 @@ async function withRig(credentials: Credentials, work: (rig: HttpRig) => Promise
   }
 }
 
-async function isRefused(asked: Promise<unknown>): Promise<boolean> {
-  return await asked.then(
+async function isRejected(pending: Promise<unknown>): Promise<boolean> {
+  return await pending.then(
     () => false,
     () => true,
   );
@@ -66,56 +66,56 @@ async function isRefused(asked: Promise<unknown>): Promise<boolean> {
 
 test("a server with a certificate accepts only TLS 1.3", () =>
   withRig(readCredentials(filesOf("server")), async (rig) => {
-    assert.equal(await askSecurely(rig), { status: 200, protocol: "TLSv1.3", name: "server" });
-    assert.ok(await isRefused(askSecurely(rig, { maxVersion: "TLSv1.2" })));
-    assert.ok(await isRefused(rig.ask("GET", "/healthz")), "plain HTTP");
+    assert.equal(await requestOverTls(rig), { status: 200, protocol: "TLSv1.3", name: "server" });
+    assert.ok(await isRejected(requestOverTls(rig, { maxVersion: "TLSv1.2" })));
+    assert.ok(await isRejected(rig.send("GET", "/healthz")), "plain HTTP");
     const offer = { connection: "Upgrade", upgrade: "h2c" };
-    assert.is((await askSecurely(rig, { headers: offer })).status, 200, "with an Upgrade header");
+    assert.is((await requestOverTls(rig, { headers: offer })).status, 200, "with an Upgrade header");
   }));
 
 test("a required client certificate must be signed by the configured CA", () =>
   withRig(readCredentials(filesOf("server", true)), async (rig) => {
     const known = { cert: pem("client"), key: pem("client.key") };
-    assert.is((await askSecurely(rig, known)).status, 200);
-    assert.ok(await isRefused(askSecurely(rig)), "no certificate");
+    assert.is((await requestOverTls(rig, known)).status, 200);
+    assert.ok(await isRejected(requestOverTls(rig)), "no certificate");
     assert.ok(
-      await isRefused(askSecurely(rig, { cert: pem("stranger"), key: pem("stranger.key") })),
+      await isRejected(requestOverTls(rig, { cert: pem("stranger"), key: pem("stranger.key") })),
       "a certificate from another CA",
     );
   }));
 
 test("reloads renewed certificates while running and ignores invalid ones", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "kron-tls-"));
-  const files = { ...filesOf("server"), certPath: join(folder, "cert.pem"), keyPath: join(folder, "key.pem") };
+  const directory = mkdtempSync(join(tmpdir(), "kron-tls-"));
+  const files = { ...filesOf("server"), certPath: join(directory, "cert.pem"), keyPath: join(directory, "key.pem") };
   const put = (name: string): void => {
     copyFileSync(pathOf(name), files.certPath);
     copyFileSync(pathOf(`${name}.key`), files.keyPath);
   };
   const clock = new VirtualClock();
-  const told: string[] = [];
-  const tell = (_fields: object, message: string): void => void told.push(message);
-  const logger = { debug: tell, info: tell, warn: tell, error: tell };
+  const messages: string[] = [];
+  const record = (_fields: object, message: string): void => void messages.push(message);
+  const logger = { debug: record, info: record, warn: record, error: record };
   const debug = (): void => undefined;
   put("server");
   await withRig(readCredentials(files), async (rig) => {
     const current = currentCredentials(files, { clock, logger: { debug, info: debug, warn: debug, error: debug } });
-    const stop = watchCredentials(files, (credentials) => rig.server.renew(credentials), { clock, logger });
+    const stop = watchCredentials(files, (credentials) => rig.server.updateCredentials(credentials), { clock, logger });
     await clock.advance(60_000);
-    assert.equal(told, []);
+    assert.equal(messages, []);
     writeFileSync(files.certPath, "nothing");
     await clock.advance(60_000);
-    assert.equal(told, ["Cannot load the new TLS certificate; still using the old one"]);
-    assert.is((await askSecurely(rig)).name, "server");
+    assert.equal(messages, ["Cannot load the new TLS certificate; still using the old one"]);
+    assert.is((await requestOverTls(rig)).name, "server");
     assert.equal(current().cert, pem("server"));
     put("renewed");
     assert.equal(current().cert, pem("server"), "the files aren't reread for every connection");
     await clock.advance(60_000);
-    assert.is(told[1], "Reloaded the TLS certificate");
-    assert.is((await askSecurely(rig)).name, "renewed");
+    assert.is(messages[1], "Reloaded the TLS certificate");
+    assert.is((await requestOverTls(rig)).name, "renewed");
     assert.equal(current().cert, pem("renewed"));
     stop();
   });
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });
 
 test("rejects a key that doesn't match the certificate", () => {

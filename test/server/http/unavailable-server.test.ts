@@ -12,9 +12,9 @@ const test = suite("unavailable server");
 test("responds with 503 and Retry-After, but passes the health check", async () => {
   const port = await freePort();
   const unavailable = await UnavailableServer.listen({ host: "127.0.0.1", port }, undefined, systemClock());
-  const refused = await fetch(`http://127.0.0.1:${port}/v1/timers`, { method: "POST", body: "{}" });
-  assert.equal([refused.status, refused.headers.get("retry-after")], [503, "1"]);
-  assert.is(((await refused.json()) as { code: string }).code, "KRON_NODE_BEHIND");
+  const rejected = await fetch(`http://127.0.0.1:${port}/v1/timers`, { method: "POST", body: "{}" });
+  assert.equal([rejected.status, rejected.headers.get("retry-after")], [503, "1"]);
+  assert.is(((await rejected.json()) as { code: string }).code, "KRON_NODE_BEHIND");
   assert.is((await fetch(`http://127.0.0.1:${port}/healthz`)).status, 200);
   await unavailable.close();
   // The port is released immediately.
@@ -26,12 +26,12 @@ test("responds with 503 and Retry-After, but passes the health check", async () 
 test("close() responds to in-flight requests first", async () => {
   const port = await freePort();
   const unavailable = await UnavailableServer.listen({ host: "127.0.0.1", port }, undefined, systemClock());
-  const silent = connect(port, "127.0.0.1");
-  const asked = fetch(`http://127.0.0.1:${port}/readyz`);
+  const idle = connect(port, "127.0.0.1");
+  const pending = fetch(`http://127.0.0.1:${port}/readyz`);
   await unavailable.close();
-  assert.is((await asked).status, 503);
+  assert.is((await pending).status, 503);
   // Idle connections are dropped rather than waited for.
-  await new Promise((resolve) => silent.once("close", resolve).resume());
+  await new Promise((resolve) => idle.once("close", resolve).resume());
 });
 
 test.run();

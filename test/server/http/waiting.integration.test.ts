@@ -13,7 +13,7 @@ import { VirtualClock } from "../../../src/testing.ts";
 import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
-import { type Answer, byName, follow, type HttpRig, startRig } from "./http-rig.ts";
+import { byName, follow, type HttpResponse, type HttpRig, startRig } from "./http-rig.ts";
 
 const test = suite("long polling");
 let rig: HttpRig;
@@ -25,8 +25,8 @@ test.afterEach(() => rig.close());
 
 const poll = { worker_id: "w1", tasks: ["send"], wait_ms: 10_000 };
 
-function dueNow(name: string): Promise<Answer> {
-  return rig.ask("POST", "/v1/timers", { token: "operator", body: { name, task: "send", after: "0s" } });
+function dueNow(name: string): Promise<HttpResponse> {
+  return rig.send("POST", "/v1/timers", { token: "operator", body: { name, task: "send", after: "0s" } });
 }
 
 /** Resolves once a worker's poll is waiting on the server. */
@@ -36,24 +36,24 @@ async function untilWaiting(): Promise<void> {
 
 test("a poll returns an array of runs with max, and a single run or null without it", async () => {
   for (const name of ["a", "b", "c"]) await dueNow(name);
-  const two = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, max: 2 } });
+  const two = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, max: 2 } });
   assert.is((two.json as { runs: unknown[] }).runs.length, 2);
-  const one = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
+  const one = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: poll });
   assert.is((one.json as { timer_id: string }).timer_id, "c");
-  const none = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, wait_ms: 0 } });
+  const none = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, wait_ms: 0 } });
   assert.is(none.text, "null");
-  const empty = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, wait_ms: 0, max: 9 } });
+  const empty = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, wait_ms: 0, max: 9 } });
   assert.equal(empty.json, { runs: [] });
 });
 
 test("waiting for an unfinished run returns null on timeout", async () => {
-  await rig.ask("POST", "/v1/timers", { token: "operator", body: { name: "later", task: "send", after: "1h" } });
-  const { status, text } = await rig.ask("GET", "/v1/finished/later?wait_ms=1", { token: "reader" });
+  await rig.send("POST", "/v1/timers", { token: "operator", body: { name: "later", task: "send", after: "1h" } });
+  const { status, text } = await rig.send("GET", "/v1/finished/later?wait_ms=1", { token: "reader" });
   assert.equal([status, text], [200, "null"]);
 });
 
 test("a waiting poll returns as soon as a run is due", async () => {
-  const waiting = rig.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
+  const waiting = rig.send("POST", "/v1/workers/poll", { token: "worker", body: poll });
   await untilWaiting();
   await dueNow("later");
   assert.is(((await waiting).json as { timer_id: string }).timer_id, "later");
@@ -61,18 +61,18 @@ test("a waiting poll returns as soon as a run is due", async () => {
 
 test("an abandoned poll releases its runs", async () => {
   const gone = new AbortController();
-  const waiting = rig.ask("POST", "/v1/workers/poll", { token: "worker", body: poll, signal: gone.signal });
+  const waiting = rig.send("POST", "/v1/workers/poll", { token: "worker", body: poll, signal: gone.signal });
   await untilWaiting();
   gone.abort();
   await waiting.then(() => assert.unreachable(), ignore);
   while (rig.api.metrics().workersWaiting > 0) await new Promise(setImmediate);
   await dueNow("kept");
-  const next = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, worker_id: "w2" } });
+  const next = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, worker_id: "w2" } });
   assert.is((next.json as { timer_id: string }).timer_id, "kept");
 });
 
 test("close() completes waiting polls with null", async () => {
-  const waiting = rig.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
+  const waiting = rig.send("POST", "/v1/workers/poll", { token: "worker", body: poll });
   await untilWaiting();
   await rig.server.close(10_000);
   assert.is((await waiting).text, "null");
@@ -133,7 +133,7 @@ test("a poll can wait while the previous response is still being written", async
 });
 
 /** Starts a second server on the same API. Setting `token.now` overrides every request's token, to simulate a change to the token file. */
-async function startChanging(api = rig.api) {
+async function startWithMutableToken(api = rig.api) {
   const clock = new VirtualClock();
   const token = { now: undefined as string | undefined, checks: 0 };
   const authenticator: Authenticator = {
@@ -147,34 +147,34 @@ async function startChanging(api = rig.api) {
 
 test("a waiting request gets no runs, events or results once its token is revoked or restricted", async () => {
   for (const now of ["revoked", "raft", "admin@acme"]) {
-    const { clock, token, server } = await startChanging();
+    const { clock, token, server } = await startWithMutableToken();
     const name = `secret-${now}`;
-    await rig.ask("POST", "/v1/timers", { token: "operator", body: { name, task: "send", after: "1h" } });
-    const waiting = server.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
-    const finished = server.ask("GET", `/v1/finished/${name}?wait_ms=10000`, { token: "reader" });
+    await rig.send("POST", "/v1/timers", { token: "operator", body: { name, task: "send", after: "1h" } });
+    const waiting = server.send("POST", "/v1/workers/poll", { token: "worker", body: poll });
+    const finished = server.send("GET", `/v1/finished/${name}?wait_ms=10000`, { token: "reader" });
     const reader = await follow(server.port, "/v1/events");
     const ended = once(reader.response, "end");
     await untilWaiting();
     await until(() => token.checks === 3, "three requests");
     token.now = now;
     await clock.advance(1);
-    await rig.ask("POST", `/v1/timers/${name}/trigger`, { token: "operator" });
+    await rig.send("POST", `/v1/timers/${name}/trigger`, { token: "operator" });
     assert.is((await waiting).status, 401);
     await ended;
     assert.not.match(reader.text(), /secret/);
-    const next = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, worker_id: "w2" } });
+    const next = await rig.send("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, worker_id: "w2" } });
     assert.equal([(next.json as { timer_id: string }).timer_id, (next.json as { attempt: number }).attempt], [name, 1]);
-    await rig.ask("DELETE", `/v1/timers/${name}`, { token: "operator" });
+    await rig.send("DELETE", `/v1/timers/${name}`, { token: "operator" });
     const { run_id, fencing_token } = next.json as { run_id: string; fencing_token: number };
-    await rig.ask("POST", `/v1/runs/${run_id}/succeed`, { token: "worker", body: { worker_id: "w2", fencing_token } });
+    await rig.send("POST", `/v1/runs/${run_id}/succeed`, { token: "worker", body: { worker_id: "w2", fencing_token } });
     assert.is((await finished).status, 401);
     await server.close();
   }
 });
 
 test("idle waiting requests end when their token is revoked, but not when it gains permissions", async () => {
-  const { clock, token, server } = await startChanging();
-  const waiting = server.ask("POST", "/v1/workers/poll", { token: "worker@acme", body: { ...poll, wait_ms: 60_000 } });
+  const { clock, token, server } = await startWithMutableToken();
+  const waiting = server.send("POST", "/v1/workers/poll", { token: "worker@acme", body: { ...poll, wait_ms: 60_000 } });
   const reader = await follow(server.port, "/v1/events");
   const ended = once(reader.response, "end");
   await untilWaiting();
@@ -196,7 +196,7 @@ test("rejects a body that arrives after its token was revoked or restricted", as
     ["revoked", 401],
     ["operator", 403],
   ] as const) {
-    const { clock, token, server } = await startChanging();
+    const { clock, token, server } = await startWithMutableToken();
     const headers = { authorization: "Bearer admin", "content-type": "application/json" };
     const sent = request({ port: server.port, method: "PUT", path: "/v1/timers/late", headers, agent: false });
     sent.flushHeaders();
@@ -205,7 +205,7 @@ test("rejects a body that arrives after its token was revoked or restricted", as
     await clock.advance(1);
     const [response] = await once(sent.end(JSON.stringify({ every: "1h", command: ["true"] })), "response");
     assert.is(response.resume().statusCode, status);
-    assert.is(await rig.api.ask("timer.get", { id: "late", orNull: true }), null);
+    assert.is(await rig.api.call("timer.get", { id: "late", orNull: true }), null);
     assert.is(server.audited.at(-1)?.outcome, status === 401 ? "unauthorized" : "forbidden");
     await server.close();
   }
@@ -221,16 +221,16 @@ test("truncates a streaming list when its token is revoked", async () => {
       yield { items, next: undefined };
     }
   };
-  const { clock, token, server } = await startChanging({ ...rig.api, pages });
-  const { text, json } = await server.ask("GET", "/v1/timers", { token: "reader" });
+  const { clock, token, server } = await startWithMutableToken({ ...rig.api, pages });
+  const { text, json } = await server.send("GET", "/v1/timers", { token: "reader" });
   assert.equal([text.match(/"first"/g)?.length, json], [1, undefined]);
   await server.close();
 });
 
 test("a poll counts against the rate limit only once", async () => {
-  const strict = await startRig({ api: rig.api, limit: { perSecond: 0.001, burst: 1, keysMax: 10 } });
+  const strict = await startRig({ api: rig.api, limit: { perSecond: 0.001, burst: 1, maxKeys: 10 } });
   await dueNow("one");
-  const { status, json } = await strict.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
+  const { status, json } = await strict.send("POST", "/v1/workers/poll", { token: "worker", body: poll });
   assert.equal([status, (json as { timer_id: string }).timer_id], [200, "one"]);
   await strict.close();
 });
@@ -241,7 +241,7 @@ test("the event stream is live, resumes from Last-Event-ID, and ends when the se
   await dueNow("another");
   await first.until(/event: TIMER_CREATED\ndata: .*"timer_id":"told"/);
   first.response.destroy();
-  await rig.ask("POST", "/v1/timers/told/pause", { token: "operator" });
+  await rig.send("POST", "/v1/timers/told/pause", { token: "operator" });
   const lastId = first.lastId();
   const second = await follow(rig.port, "/v1/events?timer_id=told", { "last-event-id": lastId });
   await second.until(/event: TIMER_PAUSED/);

@@ -34,7 +34,7 @@ const later: Entry = [atMs, [Kind.CLOCK_STEPPED, 0]];
 /** The last index of each batch. A segment holds three batches. */
 const batchEnds = [1, 3, 4, 6, 7, 8, 10];
 /** The indexes of the older and newest snapshots, or 0 for none. */
-const ages = [
+const snapshotIndexes = [
   [0, 0],
   [0, 3],
   [1, 4],
@@ -45,32 +45,32 @@ const ages = [
 const newestPath = `${directory}/kron.snapshot.pages`;
 
 function open(disk: SimDisk): Promise<Machine> {
-  const limits = { segmentBytesMin: 2_048, segmentBytesMax: 2_048, segmentBytesLeast: 1_024 };
+  const limits = { minSegmentBytes: 2_048, maxSegmentBytes: 2_048, lowSpaceSegmentBytes: 1_024 };
   return Machine.open({ directory, disk, clock, limits, isSimulated: true, tick: () => clock.advance(10) });
 }
 
 /** The location of an entry's frame. */
-interface Place {
+interface FrameLocation {
   readonly index: number;
   readonly path: string;
   readonly offset: number;
   readonly bytes: number;
 }
 
-async function makeDirectory(older: number, newest: number): Promise<{ disk: SimDisk; places: Place[] }> {
+async function createDirectory(older: number, newest: number): Promise<{ disk: SimDisk; frames: FrameLocation[] }> {
   const disk = new SimDisk();
   const machine = await open(disk);
   for (const end of batchEnds) {
     await machine.commit(...entries.slice(machine.state.appliedIndex, end));
-    if (end === older) await machine.keeper.compact();
-    if (end === newest) await machine.keeper.checkpoint();
+    if (end === older) await machine.checkpointer.compact();
+    if (end === newest) await machine.checkpointer.checkpoint();
   }
   await machine.close();
-  const places: Place[] = [];
+  const frames: FrameLocation[] = [];
   readJournal(directory, disk, (index, _term, _entry, { segment, offset, bytes }) => {
-    places.push({ index, path: `${directory}/${segment}`, offset, bytes });
+    frames.push({ index, path: `${directory}/${segment}`, offset, bytes });
   });
-  return { disk, places };
+  return { disk, frames };
 }
 
 function flipped(disk: SimDisk, path: string, at: number): SimDisk {
@@ -84,12 +84,12 @@ const filesOf = (disk: SimDisk): unknown => disk.paths().map((path) => [path, di
 const digests = [...entries, later].map((_, count) => digest(stateOf(entries.slice(0, count))));
 
 /** Checks that reading, repair, and startup all retain the first `count` entries. Returns the kinds of notices reported at startup. */
-async function checkKept(disk: SimDisk, count: number, what: string): Promise<string[]> {
-  const isWhole = count === entries.length;
+async function checkRecovered(disk: SimDisk, count: number, what: string): Promise<string[]> {
+  const isComplete = count === entries.length;
   const { state, snapshot, reading } = await readDirectory(directory, disk, clock);
   await snapshot.file?.store.close();
-  deepEqual([digest(state), reading.verdict.kind === "corrupt"], [digests[count], !isWhole], what);
-  if (!isWhole) {
+  deepEqual([digest(state), reading.verdict.kind === "corrupt"], [digests[count], !isComplete], what);
+  if (!isComplete) {
     const before = filesOf(disk);
     await rejects(open(disk), { code: "KRON_JOURNAL_CORRUPT" }, what);
     deepEqual(filesOf(disk), before, what);
@@ -97,33 +97,37 @@ async function checkKept(disk: SimDisk, count: number, what: string): Promise<st
   const base = await readBase(directory, disk, clock);
   const acquireLock = () => ({ release: () => undefined });
   const repair = repairJournal(directory, disk, { base, clock, acquireLock, acceptLoss: true });
-  const outcome = isWhole ? "nothing to do" : "repaired";
+  const outcome = isComplete ? "nothing to do" : "repaired";
   deepEqual([repair.outcome, repair.lastIndex, repair.knownIndex], [outcome, count, entries.length], what);
   const machine = await open(disk);
   equal(machine.digest, digests[count], what);
   const notices = machine.notices.map(({ kind }) => kind);
-  if (isWhole && notices.every((kind) => kind === "snapshot-set-aside")) return notices;
-  const killedAtOnce = disk.copy();
+  if (isComplete && notices.every((kind) => kind === "snapshot-set-aside")) return notices;
+  const killedImmediately = disk.copy();
   await machine.commit(later);
-  equal((await open(killedAtOnce)).digest, digests[count], `${what}, second start`);
+  equal((await open(killedImmediately)).digest, digests[count], `${what}, second start`);
   equal((await open(disk.copy())).digest, machine.digest, `${what}, start after a write`);
   return notices;
 }
 
-for (const [older, newest] of ages) {
+for (const [older, newest] of snapshotIndexes) {
   test(`a flipped byte loses nothing recoverable with snapshots at ${older} and ${newest}`, async () => {
-    const { disk, places } = await makeDirectory(older, newest);
-    const firstRead = places.find(({ index }) => index === Math.min(newest + 1, entries.length))?.path;
+    const { disk, frames } = await createDirectory(older, newest);
+    const firstRead = frames.find(({ index }) => index === Math.min(newest + 1, entries.length))?.path;
     for (const path of disk.paths()) {
       const bytes = disk.contents(path);
-      const placeAt = (at: number) =>
-        places.find((one) => one.path === path && at >= one.offset && at < one.offset + one.bytes);
+      const frameAt = (at: number) =>
+        frames.find((one) => one.path === path && at >= one.offset && at < one.offset + one.bytes);
       const isFiller = (at: number): boolean =>
-        placeAt(at) === undefined && bytes[at] === bytes[at - 1] && bytes[at] === bytes[at + 1];
+        frameAt(at) === undefined && bytes[at] === bytes[at - 1] && bytes[at] === bytes[at + 1];
       for (const at of casesOf([...bytes.keys()].filter((one) => !isFiller(one) || one % 251 === 0))) {
         const what = `${basename(path)}:${at}`;
-        const index = placeAt(at)?.index ?? 0;
-        const notices = await checkKept(flipped(disk, path, at), index > newest ? index - 1 : entries.length, what);
+        const index = frameAt(at)?.index ?? 0;
+        const notices = await checkRecovered(
+          flipped(disk, path, at),
+          index > newest ? index - 1 : entries.length,
+          what,
+        );
         if (path === newestPath) deepEqual(notices, ["snapshot-set-aside"], what);
         if (path === firstRead && index > 0 && index <= newest) deepEqual(notices, ["damage-skipped"], what);
       }
@@ -132,8 +136,8 @@ for (const [older, newest] of ages) {
 }
 
 test("a destroyed sector, truncated file, or missing file loses nothing recoverable", async () => {
-  for (const [older, newest] of ages) {
-    const { disk, places } = await makeDirectory(older, newest);
+  for (const [older, newest] of snapshotIndexes) {
+    const { disk, frames } = await createDirectory(older, newest);
     for (const path of disk.paths()) {
       const bytes = disk.contents(path);
       const sectors = [0, 512, 1_024, 1_536].filter((at) => at < bytes.length);
@@ -146,23 +150,27 @@ test("a destroyed sector, truncated file, or missing file loses nothing recovera
         const damaged = disk.copy();
         if (content === undefined) damaged.drop(path);
         else damaged.put(path, content);
-        const lost = places.find(
+        const lost = frames.find(
           (one) => one.path === path && one.index > newest && one.offset < to && one.offset + one.bytes > from,
         );
         const what = `${older} and ${newest}, ${basename(path)}:${from} to ${to}`;
-        await checkKept(damaged, lost === undefined ? entries.length : lost.index - 1, what);
+        await checkRecovered(damaged, lost === undefined ? entries.length : lost.index - 1, what);
       }
     }
   }
 });
 
 test("recovers as much as possible when both an entry and a snapshot are damaged", async () => {
-  for (const [older, newest] of ages.filter(([, one]) => one > 0)) {
-    const { disk, places } = await makeDirectory(older, newest);
+  for (const [older, newest] of snapshotIndexes.filter(([, one]) => one > 0)) {
+    const { disk, frames } = await createDirectory(older, newest);
     // With no entry 1 and no snapshot, there'd be nothing to start from.
-    for (const { index, path, offset } of places.filter((one) => one.index > 1 || older > 0)) {
+    for (const { index, path, offset } of frames.filter((one) => one.index > 1 || older > 0)) {
       const check = (damaged: SimDisk, base: number, how: string) =>
-        checkKept(damaged, index > base ? index - 1 : entries.length, `${older} and ${newest}, entry ${index}, ${how}`);
+        checkRecovered(
+          damaged,
+          index > base ? index - 1 : entries.length,
+          `${older} and ${newest}, entry ${index}, ${how}`,
+        );
       const damaged = flipped(disk, path, offset + (index % 2 === 0 ? 10 : 41));
       await check(flipped(damaged, newestPath, 0), older, "damaged");
       damaged.drop(newestPath);

@@ -2,12 +2,12 @@
 
 import { suite } from "../../support/suite.ts";
 import { fileRig, simRig } from "../rigs.ts";
-import { testStoreContract } from "../store-contract.ts";
+import { testBackendContract } from "../store-contract.ts";
 
 const test = suite("file backend");
-testStoreContract(test, fileRig);
+testBackendContract(test, fileRig);
 test.run();
 
 const simulated = suite("file backend on a simulated disk");
-testStoreContract(simulated, simRig);
+testBackendContract(simulated, simRig);
 simulated.run();

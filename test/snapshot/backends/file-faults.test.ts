@@ -2,27 +2,27 @@
 
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { createHash } from "node:crypto";
-import type { SnapshotStore } from "../../../src/ports.ts";
+import type { SnapshotBackend } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { openFileStore } from "../../../src/snapshot/backends/file-backend.ts";
+import { openFileBackend } from "../../../src/snapshot/backends/file-backend.ts";
 import {
   entryBytesOf,
   footerBytes,
   hashBytes,
   packFooter,
   packHeader,
-  readIndex,
+  unpackIndex,
   writeEntry,
 } from "../../../src/snapshot/backends/pages-file.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { diskError, SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
-import { dice } from "../damage.ts";
+import { seededRoll } from "../damage.ts";
 import { bytesOf, pairsOf, put } from "../store-contract.ts";
 
-function packEntry(text: string, place: { position: number; bytes: number }): Buffer {
+function packEntry(text: string, location: { position: number; bytes: number }): Buffer {
   const entry = Buffer.alloc(entryBytesOf(text));
-  writeEntry(entry, 0, text, place);
+  writeEntry(entry, 0, text, location);
   return entry;
 }
 
@@ -33,16 +33,16 @@ const hasCode = (code: string) => (error: unknown) => isKronError(error) && erro
 
 function newDisk(): SimDisk {
   const disk = new SimDisk();
-  disk.makeDirectory("/data");
+  disk.createDirectory("/data");
   return disk;
 }
 
-function open(disk: SimDisk): Promise<SnapshotStore> {
-  return openFileStore(path, { disk, clock });
+function open(disk: SimDisk): Promise<SnapshotBackend> {
+  return openFileBackend(path, { disk, clock });
 }
 
 /** Returns a disk with the initial state already synced. */
-async function written(): Promise<SimDisk> {
+async function createWrittenDisk(): Promise<SimDisk> {
   const disk = newDisk();
   const store = await open(disk);
   await put(store, { a: "old", b: "old".repeat(500), c: "old" });
@@ -53,19 +53,19 @@ async function written(): Promise<SimDisk> {
 const older = { a: "old", b: "old".repeat(500), c: "old" };
 const newer = { a: "new", b: "old".repeat(500), d: "new".repeat(400) };
 
-async function change(store: SnapshotStore): Promise<void> {
+async function change(store: SnapshotBackend): Promise<void> {
   await put(store, { a: "new", c: undefined, d: "new".repeat(400) });
 }
 
-function contentOf(store: SnapshotStore): Record<string, string> {
+function contentOf(store: SnapshotBackend): Record<string, string> {
   return Object.fromEntries(pairsOf(store));
 }
 
 test("a failure in any disk call leaves the write atomic, and the next write succeeds", async () => {
-  const begun = await written();
+  const initial = await createWrittenDisk();
   for (const code of ["EIO", "ENOSPC"]) {
     for (let call = 1; ; call += 1) {
-      const disk = begun.copy();
+      const disk = initial.copy();
       const store = await open(disk);
       const openFiles = disk.openCount;
       disk.failAt = { call: disk.calls + call, code };
@@ -100,11 +100,11 @@ test("a failure in any disk call leaves the write atomic, and the next write suc
 });
 
 test("power loss at any point leaves either the old file or the new one", async () => {
-  const begun = await written();
-  const roll = dice(Number(process.env.KRON_SEED ?? 3));
+  const initial = await createWrittenDisk();
+  const roll = seededRoll(Number(process.env.KRON_SEED ?? 3));
   const seen = new Set<string>();
   for (let call = 1; ; call += 1) {
-    const disk = begun.copy();
+    const disk = initial.copy();
     const store = await open(disk);
     const crashed: SimDisk[] = [];
     const start = disk.calls;
@@ -135,7 +135,7 @@ test("power loss at any point leaves either the old file or the new one", async 
     if (disk.calls - start < call) break;
   }
   equal(seen.size, 2);
-  const disk = begun.copy();
+  const disk = initial.copy();
   const store = await open(disk);
   await change(store);
   const after = disk.crash({ sector: () => "old", size: () => "old", names: () => 0 });
@@ -143,19 +143,19 @@ test("power loss at any point leaves either the old file or the new one", async 
 });
 
 test("detects a flipped, missing, or extra byte on open", async () => {
-  const begun = await written();
-  const bytes = begun.contents(path);
+  const initial = await createWrittenDisk();
+  const bytes = initial.contents(path);
   for (let at = 0; at < bytes.length; at += 1) {
     const damaged = Buffer.from(bytes);
     damaged[at] = (damaged[at] ?? 0) ^ (1 << (at % 8));
-    begun.put(path, damaged);
-    await rejects(open(begun), hasCode("KRON_SNAPSHOT_CORRUPT"));
+    initial.put(path, damaged);
+    await rejects(open(initial), hasCode("KRON_SNAPSHOT_CORRUPT"));
   }
   for (const other of [Buffer.alloc(0), bytes.subarray(0, 63), bytes.subarray(0, -1), Buffer.concat([bytes, bytes])]) {
-    begun.put(path, other);
-    await rejects(open(begun), hasCode("KRON_SNAPSHOT_CORRUPT"));
+    initial.put(path, other);
+    await rejects(open(initial), hasCode("KRON_SNAPSHOT_CORRUPT"));
   }
-  equal(begun.openCount, 0);
+  equal(initial.openCount, 0);
 });
 
 /** Concatenates `parts` and appends a valid SHA-256. */
@@ -171,7 +171,7 @@ test("rejects a newer version, and treats a malformed file with a valid hash as 
   disk.put(path, fileOf(later, packFooter(16, 0)));
   await rejects(open(disk), hasCode("KRON_DATA_VERSION"));
   disk.put(path, Buffer.concat([later, packFooter(16, 0), Buffer.alloc(32)]));
-  await rejects(openFileStore(path, { disk, clock }), hasCode("KRON_SNAPSHOT_CORRUPT"));
+  await rejects(openFileBackend(path, { disk, clock }), hasCode("KRON_SNAPSHOT_CORRUPT"));
   const entry = packEntry("a", { position: 16, bytes: 8 });
   for (const bad of [
     fileOf(Buffer.alloc(16), packFooter(16, 0)),
@@ -186,7 +186,7 @@ test("rejects a newer version, and treats a malformed file with a valid hash as 
   }
   disk.put(path, fileOf(packHeader(), packFooter(16, 0)));
   deepEqual(contentOf(await open(disk)), {});
-  const of = (...entries: Uint8Array[]): unknown => readIndex(Buffer.concat(entries), 24, entries.length);
+  const of = (...entries: Uint8Array[]): unknown => unpackIndex(Buffer.concat(entries), 24, entries.length);
   equal(of(packEntry("", { position: 16, bytes: 8 })), "invalid entry size");
   equal(of(packEntry("k".repeat(65), { position: 16, bytes: 8 })), "invalid entry size");
   equal(of(entry, entry), "keys out of order");
@@ -197,7 +197,7 @@ test("rejects a newer version, and treats a malformed file with a valid hash as 
 });
 
 test("isolates a value that's corrupted after opening, and refuses to copy it", async () => {
-  const disk = await written();
+  const disk = await createWrittenDisk();
   const store = await open(disk);
   const bytes = disk.contents(path);
   const at = bytes.indexOf("oldoldold") + 4;
@@ -215,12 +215,12 @@ test("isolates a value that's corrupted after opening, and refuses to copy it", 
 });
 
 test("closes the file to replace it if the OS requires that, and reopens it if the rename still fails", async () => {
-  const disk = await written();
+  const disk = await createWrittenDisk();
   const store = await open(disk);
-  let refusals = 1;
+  let failuresLeft = 1;
   disk.failIf = (call) => {
-    if (call !== "rename" || refusals === 0) return undefined;
-    refusals -= 1;
+    if (call !== "rename" || failuresLeft === 0) return undefined;
+    failuresLeft -= 1;
     return "EPERM";
   };
   await change(store);
@@ -236,7 +236,7 @@ test("closes the file to replace it if the OS requires that, and reopens it if t
 });
 
 test("rejects a write even if its callback swallows a disk error", async () => {
-  const disk = await written();
+  const disk = await createWrittenDisk();
   const store = await open(disk);
   const big = new Uint8Array(300_000);
   const writing = store.write(async (batch) => {
@@ -250,9 +250,9 @@ test("rejects a write even if its callback swallows a disk error", async () => {
 });
 
 test("copyTo() leaves no temporary file when any disk call fails", async () => {
-  const begun = await written();
+  const initial = await createWrittenDisk();
   for (let call = 1; ; call += 1) {
-    const disk = begun.copy();
+    const disk = initial.copy();
     const store = await open(disk);
     const before = disk.calls;
     disk.failAt = { call: before + call, code: "ENOSPC" };

@@ -2,20 +2,20 @@
 
 import { equal } from "node:assert/strict";
 import { suite } from "../../support/suite.ts";
-import { tryDamage } from "../damage-trial.ts";
+import { runDamageTrial } from "../damage-trial.ts";
 
 const test = suite("lmdb damage campaign", 540_000);
 const firstSeed = Number(process.env.KRON_SEED ?? 100);
 
 test("files that pass verification never crash LMDB or return wrong values", async () => {
-  const sums = { refused: 0, accepted: 0 };
+  const totals = { refused: 0, accepted: 0 };
   for (let seed = firstSeed; seed < firstSeed + 3; seed += 1) {
-    const { refused, accepted, trouble } = await tryDamage(seed, 1000, 25);
-    sums.refused += refused;
-    sums.accepted += accepted;
-    equal(trouble, undefined, `seed ${seed}`);
+    const { refused, accepted, failure } = await runDamageTrial(seed, 1000, 25);
+    totals.refused += refused;
+    totals.accepted += accepted;
+    equal(failure, undefined, `seed ${seed}`);
   }
-  process.stdout.write(`${sums.refused} rejected, ${sums.accepted} accepted, starting at seed ${firstSeed}\n`);
+  process.stdout.write(`${totals.refused} rejected, ${totals.accepted} accepted, starting at seed ${firstSeed}\n`);
 });
 
 test.run();

@@ -5,13 +5,13 @@
 
 import { equal, ok } from "node:assert/strict";
 import { suite } from "../../support/suite.ts";
-import { tryDamage } from "../damage-trial.ts";
+import { runDamageTrial } from "../damage-trial.ts";
 
 const test = suite("lmdb damage");
 
 test("files that pass verification never crash LMDB or return wrong values", async () => {
-  const { refused, accepted, trouble } = await tryDamage(1, 300, 6);
-  equal(trouble, undefined);
+  const { refused, accepted, failure } = await runDamageTrial(1, 300, 6);
+  equal(failure, undefined);
   ok(refused > 0 && accepted > 0, `${refused} refused, ${accepted} accepted`);
 });
 

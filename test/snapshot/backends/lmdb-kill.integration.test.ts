@@ -5,30 +5,30 @@ import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
-import { openLmdbStore } from "../../../src/snapshot/backends/lmdb-backend.ts";
+import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts";
 import { suite } from "../../support/suite.ts";
-import { dice } from "../damage.ts";
+import { seededRoll } from "../damage.ts";
 import { temporaryDirectory } from "../rigs.ts";
 
 const test = suite("lmdb backend after process death");
 const child = fileURLToPath(new URL("../write-child.js", import.meta.url));
 
 /** Runs the child until it exits, or kills it `afterMs` after its output satisfies `isEnough`. */
-function runChild(path: string, ending: string, afterMs: number, isEnough: (printed: string) => boolean) {
+function runChild(path: string, exitMode: string, afterMs: number, isEnough: (output: string) => boolean) {
   return new Promise<{ code: number | null; signal: string | null; rounds: number[] }>((resolve) => {
-    const started = spawn(process.execPath, [child, path, ending, String(afterMs)], {
+    const childProcess = spawn(process.execPath, [child, path, exitMode, String(afterMs)], {
       stdio: ["ignore", "pipe", "ignore"],
     });
-    let printed = "";
+    let output = "";
     let isKilled = false;
-    started.stdout.on("data", (bytes: Buffer) => {
-      printed += bytes.toString();
-      if (isKilled || !isEnough(printed)) return;
+    childProcess.stdout.on("data", (bytes: Buffer) => {
+      output += bytes.toString();
+      if (isKilled || !isEnough(output)) return;
       isKilled = true;
-      setTimeout(() => started.kill("SIGKILL"), afterMs);
+      setTimeout(() => childProcess.kill("SIGKILL"), afterMs);
     });
-    started.on("close", (code, signal) => {
-      resolve({ code, signal, rounds: printed.trimEnd().split("\n").filter(Boolean).map(Number) });
+    childProcess.on("close", (code, signal) => {
+      resolve({ code, signal, rounds: output.trimEnd().split("\n").filter(Boolean).map(Number) });
     });
   });
 }
@@ -36,7 +36,7 @@ function runChild(path: string, ending: string, afterMs: number, isEnough: (prin
 /** Returns the round that the file holds. Throws if it has a mix of two rounds. */
 async function roundOf(path: string): Promise<number> {
   if (!nodeDisk.exists(path)) return 0;
-  const store = await openLmdbStore(path, { disk: nodeDisk });
+  const store = await openLmdbBackend(path, { disk: nodeDisk });
   const rounds = new Set<string>();
   let count = 0;
   store.visit({ from: Buffer.from("k"), to: Buffer.from("l") }, (_key, value) => {
@@ -54,7 +54,7 @@ async function roundOf(path: string): Promise<number> {
 test("kill -9 leaves exactly the last acknowledged write or the next one", async () => {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
-  const roll = dice(Number(process.env.KRON_SEED ?? 5));
+  const roll = seededRoll(Number(process.env.KRON_SEED ?? 5));
   for (let time = 0; time < 8; time += 1) {
     const before = await roundOf(path);
     const enough = 1 + roll(3);
@@ -71,10 +71,10 @@ test("process.exit() or an uncaught error during a write exits without losing ac
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
   for (const afterMs of [1, 30, 60, 80, 95, 105, 120, 140, 170, 200]) {
-    const ending = afterMs % 3 === 0 ? "throw" : "exit";
+    const exitMode = afterMs % 3 === 0 ? "throw" : "exit";
     const before = await roundOf(path);
-    const { code, rounds } = await runChild(path, ending, afterMs, () => false);
-    equal(code, ending === "exit" ? 7 : 1);
+    const { code, rounds } = await runChild(path, exitMode, afterMs, () => false);
+    equal(code, exitMode === "exit" ? 7 : 1);
     const acknowledged = rounds.at(-1) ?? before;
     const found = await roundOf(path);
     ok(found === acknowledged || found === acknowledged + 1, `found ${found}, acknowledged ${acknowledged}`);

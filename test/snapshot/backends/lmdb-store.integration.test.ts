@@ -3,11 +3,11 @@
 import { deepEqual } from "node:assert/strict";
 import { suite } from "../../support/suite.ts";
 import { lmdbRig } from "../rigs.ts";
-import { pairsOf, put, testStoreContract } from "../store-contract.ts";
+import { pairsOf, put, testBackendContract } from "../store-contract.ts";
 
 const test = suite("lmdb backend");
 
-testStoreContract(test, lmdbRig);
+testBackendContract(test, lmdbRig);
 
 test("the first write after opening preserves a file that takes several transactions to copy", async () => {
   const rig = lmdbRig();

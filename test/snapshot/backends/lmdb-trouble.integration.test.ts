@@ -6,10 +6,10 @@ import { mkdirSync, readdirSync, readFileSync, statfsSync, statSync, writeFileSy
 import { constants } from "node:os";
 import { dirname, join } from "node:path";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
-import type { Disk, SnapshotStore } from "../../../src/ports.ts";
+import type { Disk, SnapshotBackend } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { openLmdbStore } from "../../../src/snapshot/backends/lmdb-backend.ts";
-import { isDiskTrouble, lmdbFailure } from "../../../src/snapshot/errors.ts";
+import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts";
+import { isDiskError, lmdbWriteError } from "../../../src/snapshot/errors.ts";
 import { suite } from "../../support/suite.ts";
 import { lmdbRig, temporaryDirectory } from "../rigs.ts";
 import { pairsOf, put } from "../store-contract.ts";
@@ -17,8 +17,8 @@ import { pairsOf, put } from "../store-contract.ts";
 const test = suite("lmdb faults");
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
 
-function open(path: string, disk: Disk = nodeDisk): Promise<SnapshotStore> {
-  return openLmdbStore(path, { disk });
+function open(path: string, disk: Disk = nodeDisk): Promise<SnapshotBackend> {
+  return openLmdbBackend(path, { disk });
 }
 
 test("creates private files and leaves no temporary ones", async () => {
@@ -84,14 +84,14 @@ test("rejects empty, truncated, garbage, and wrong-version files", async () => {
   const store = await rig.open();
   await put(store, { a: "1" });
   await store.close();
-  const whole = rig.readFile();
-  const version = Buffer.from(whole);
+  const intact = rig.readFile();
+  const version = Buffer.from(intact);
   version.writeUInt32LE(1, 28);
   for (const bytes of [
     Buffer.alloc(0),
-    whole.subarray(0, 100),
-    whole.subarray(0, 4096),
-    whole.subarray(0, 8192),
+    intact.subarray(0, 100),
+    intact.subarray(0, 4096),
+    intact.subarray(0, 8192),
     Buffer.alloc(8192, 7),
     Buffer.alloc(8192),
     version,
@@ -109,7 +109,7 @@ test("a read-only backend sees a stable state and writes nothing to the director
   await put(writer, { a: "1".repeat(5000), b: "2" });
   const original = pairsOf(writer);
   const { mtimeMs } = statSync(directory);
-  const reader = await openLmdbStore(path, { disk: nodeDisk, readOnly: true });
+  const reader = await openLmdbBackend(path, { disk: nodeDisk, readOnly: true });
   equal(statSync(directory).mtimeMs, mtimeMs);
   for (let round = 0; round < 4; round += 1) {
     await put(writer, { a: `${round}`.repeat(6000), c: `${round}` });
@@ -139,7 +139,7 @@ test("a reader copies the file again if a commit overlapped its copy", async () 
     if (opens === 2) rig.writeFile(second);
     return nodeDisk.openRead(path);
   };
-  const reader = await openLmdbStore(rig.path("kron.snapshot"), { disk: { ...nodeDisk, openRead }, readOnly: true });
+  const reader = await openLmdbBackend(rig.path("kron.snapshot"), { disk: { ...nodeDisk, openRead }, readOnly: true });
   deepEqual(pairsOf(reader), [["a", "2"]]);
   await reader.close();
   rig.dispose();
@@ -204,14 +204,15 @@ test("treats EIO, but not other read errors, as corruption", async () => {
 test("maps LMDB errors to KRON_DISK_FULL or KRON_SNAPSHOT_FAILED", () => {
   const { ENOSPC, EDQUOT, EIO, EINVAL } = constants.errno;
   const path = join(temporary, "kron.snapshot");
-  const codeOf = (code: number | undefined): string => lmdbFailure(path, { kind: "failed", message: "m", code }).code;
+  const codeOf = (code: number | undefined): string =>
+    lmdbWriteError(path, { kind: "failed", message: "m", code }).code;
   deepEqual([ENOSPC, EDQUOT, -30792].map(codeOf), Array(3).fill("KRON_DISK_FULL"));
   deepEqual([EIO, EINVAL, -30781, undefined].map(codeOf), Array(4).fill("KRON_SNAPSHOT_FAILED"));
   const missing = { kind: "unavailable", reason: "no binary" } as const;
-  equal(lmdbFailure(path, missing).code, "KRON_SNAPSHOT_FAILED");
-  const isTrouble = (code: number): boolean => isDiskTrouble({ kind: "failed", message: "m", code });
+  equal(lmdbWriteError(path, missing).code, "KRON_SNAPSHOT_FAILED");
+  const isTrouble = (code: number): boolean => isDiskError({ kind: "failed", message: "m", code });
   deepEqual([ENOSPC, EDQUOT, EIO, EINVAL].map(isTrouble), [true, true, true, false]);
-  equal(isDiskTrouble(missing), false);
+  equal(isDiskError(missing), false);
 });
 
 const temporary = dirname(process.execPath);
@@ -220,14 +221,14 @@ const mounted = spawnSync("mount", ["-t", "tmpfs", "-o", "size=3m", "tmpfs", ful
 
 async function onFullDisk(): Promise<void> {
   const path = join(full.directory, "kron.snapshot");
-  const tooMuch = (store: SnapshotStore): Promise<void> =>
+  const writeTooMuch = (store: SnapshotBackend): Promise<void> =>
     put(store, Object.fromEntries(Array.from({ length: 2000 }, (_, index) => [`k${index}`, "x".repeat(3000)])));
   const store = await open(path);
-  await rejects(tooMuch(store), hasCode("KRON_DISK_FULL"));
+  await rejects(writeTooMuch(store), hasCode("KRON_DISK_FULL"));
   deepEqual(readdirSync(full.directory), []);
   await put(store, { a: "1", b: "y".repeat(100_000) });
   for (let time = 0; time < 3; time += 1) {
-    await rejects(tooMuch(store), hasCode("KRON_DISK_FULL"));
+    await rejects(writeTooMuch(store), hasCode("KRON_DISK_FULL"));
     deepEqual(pairsOf(store, "a", "b"), [["a", "1"]]);
     ok(statfsSync(full.directory).bavail > 600, "the failed write's space is freed");
   }
@@ -242,9 +243,9 @@ async function onFullDisk(): Promise<void> {
   spawnSync("rm", [join(full.directory, "filler")]);
   await put(store, { d: "4" });
   await store.close();
-  const again = await open(path);
-  equal(pairsOf(again).length, 4);
-  await again.close();
+  const recovered = await open(path);
+  equal(pairsOf(recovered).length, 4);
+  await recovered.close();
   equal(readFileSync(`${path}.1`).subarray(24, 28).toString("hex"), "dec0efbe");
 }
 

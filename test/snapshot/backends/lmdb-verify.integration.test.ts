@@ -5,13 +5,13 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 import { bytesAt } from "../damage.ts";
 import { lmdbRig } from "../rigs.ts";
-import { pairsOf, put, type StoreRig } from "../store-contract.ts";
+import { type BackendRig, pairsOf, put } from "../store-contract.ts";
 
 const test = suite("lmdb verification");
 const pageBytes = 4096;
 
 /** Builds a file with branch pages, large values, free pages, and a leaf in each tree. */
-async function makeWhole(): Promise<Buffer> {
+async function createIntactFile(): Promise<Buffer> {
   const rig = lmdbRig();
   const store = await rig.open();
   const keys = Array.from({ length: 300 }, (_, index) => `key ${String(index).padStart(3, "0")}`);
@@ -24,20 +24,20 @@ async function makeWhole(): Promise<Buffer> {
   return bytes;
 }
 
-const whole = await makeWhole();
-const metaAt = whole.readUInt32LE(152) > whole.readUInt32LE(pageBytes + 152) ? 0 : pageBytes;
-const mainRoot = whole.readUInt32LE(metaAt + 136) * pageBytes;
-const freeRoot = whole.readUInt32LE(metaAt + 88) * pageBytes;
-const nodeAt = (page: number, index: number): number => page + 24 + whole.readUInt16LE(page + 24 + 2 * index);
-const leaf = whole.readUInt32LE(nodeAt(mainRoot, 0)) * pageBytes;
+const intact = await createIntactFile();
+const metaAt = intact.readUInt32LE(152) > intact.readUInt32LE(pageBytes + 152) ? 0 : pageBytes;
+const mainRoot = intact.readUInt32LE(metaAt + 136) * pageBytes;
+const freeRoot = intact.readUInt32LE(metaAt + 88) * pageBytes;
+const nodeAt = (page: number, index: number): number => page + 24 + intact.readUInt16LE(page + 24 + 2 * index);
+const leaf = intact.readUInt32LE(nodeAt(mainRoot, 0)) * pageBytes;
 const bigNode = nodeAt(leaf, 7);
 const freeNode = nodeAt(freeRoot, 0);
 
 type Damage = (bytes: Buffer) => unknown;
 
-async function withFile<T>(damage: Damage, use: (rig: StoreRig) => Promise<T>): Promise<T> {
+async function withFile<T>(damage: Damage, use: (rig: BackendRig) => Promise<T>): Promise<T> {
   const rig = lmdbRig();
-  const bytes = Buffer.from(whole);
+  const bytes = Buffer.from(intact);
   const result = damage(bytes);
   rig.writeFile(result instanceof Buffer ? result : bytes);
   try {
@@ -48,7 +48,7 @@ async function withFile<T>(damage: Damage, use: (rig: StoreRig) => Promise<T>): 
 }
 
 /** Performs a few writes, then reopens the file to verify it again and returns its contents. */
-async function contentAfterWrites(rig: StoreRig): Promise<[string, string][]> {
+async function contentAfterWrites(rig: BackendRig): Promise<[string, string][]> {
   const store = await rig.open();
   for (const round of ["a", "b"]) await put(store, { "key 001": round, "key 299": round.repeat(9000) });
   await store.close();

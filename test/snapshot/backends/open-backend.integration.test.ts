@@ -6,33 +6,33 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
-import type { SnapshotStore } from "../../../src/ports.ts";
+import type { SnapshotBackend } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { openFileStore } from "../../../src/snapshot/backends/file-backend.ts";
-import { openLmdbStore } from "../../../src/snapshot/backends/lmdb-backend.ts";
+import { openFileBackend } from "../../../src/snapshot/backends/file-backend.ts";
+import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts";
 import { probeLmdb } from "../../../src/snapshot/backends/lmdb-write.ts";
-import { type OpenStoreOptions, openStore } from "../../../src/snapshot/backends/open-backend.ts";
-import { setAside } from "../../../src/snapshot/backends/snapshot-files.ts";
+import { type OpenBackendOptions, openSnapshotBackend } from "../../../src/snapshot/backends/open-backend.ts";
+import { quarantine } from "../../../src/snapshot/backends/snapshot-files.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 import { temporaryDirectory } from "../rigs.ts";
-import { bytesOf, pairsOf, put, testStoreContract, turn } from "../store-contract.ts";
+import { bytesOf, pairsOf, put, testBackendContract, turn } from "../store-contract.ts";
 
 const test = suite("snapshot backend selection");
 const clock = systemClock();
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
 const clockOnly = "const systemClock = () => ({ monotonicMs: () => performance.now() });";
-const works = async (): Promise<undefined> => undefined;
-const missing = async (): Promise<string> => "no binary";
+const workingProbe = async (): Promise<undefined> => undefined;
+const failingProbe = async (): Promise<string> => "no binary";
 
 /** Reads the version that these tests store under the key "age". Higher is newer. */
-function age(store: SnapshotStore): number {
+function age(store: SnapshotBackend): number {
   return Number(Buffer.from(store.get(bytesOf("age")) ?? "0").toString());
 }
 
-function open(directory: string, options: Partial<OpenStoreOptions> = {}): Promise<SnapshotStore> {
-  return openStore(directory, { disk: nodeDisk, clock, wish: "auto", age, plainBytesMax: 0, ...options });
+function open(directory: string, options: Partial<OpenBackendOptions> = {}): Promise<SnapshotBackend> {
+  return openSnapshotBackend(directory, { disk: nodeDisk, clock, wish: "auto", age, maxPlainBytes: 0, ...options });
 }
 
 async function inDirectory(body: (directory: string) => Promise<void>): Promise<void> {
@@ -46,7 +46,7 @@ async function inDirectory(body: (directory: string) => Promise<void>): Promise<
 
 test("auto uses a plain file for a small snapshot and switches to LMDB as it grows", () =>
   inDirectory(async (directory) => {
-    const store = await open(directory, { plainBytesMax: 50_000 });
+    const store = await open(directory, { maxPlainBytes: 50_000 });
     await put(store, { a: "1" });
     deepEqual([store.kind, readdirSync(directory)], ["file", ["kron.snapshot.pages"]]);
     await put(store, { b: "x".repeat(60_000) });
@@ -70,27 +70,27 @@ test("auto picks LMDB but creates nothing until the first write", () =>
     ok(store.bytes > 0);
     await store.close();
     throws(() => store.get(bytesOf("a")), hasCode("KRON_STOPPED"));
-    const again = await open(directory);
-    equal(pairsOf(again).length, 2);
-    await again.close();
+    const reopened = await open(directory);
+    equal(pairsOf(reopened).length, 2);
+    await reopened.close();
   }));
 
 test("auto falls back to a plain file without LMDB and reports why", () =>
   inDirectory(async (directory) => {
-    const told: string[] = [];
-    const store = await open(directory, { probe: missing, onPlainFile: (reason) => told.push(reason) });
-    deepEqual(told, []);
+    const reasons: string[] = [];
+    const store = await open(directory, { probe: failingProbe, onPlainFile: (reason) => reasons.push(reason) });
+    deepEqual(reasons, []);
     await put(store, { a: "1" });
     await put(store, { a: "2" });
-    deepEqual(told, ["no binary"]);
+    deepEqual(reasons, ["no binary"]);
     deepEqual([store.kind, readdirSync(directory)], ["file", ["kron.snapshot.pages"]]);
     await store.close();
   }));
 
 test("never falls back from an explicitly requested backend", () =>
   inDirectory(async (directory) => {
-    await rejects(open(directory, { wish: "lmdb", probe: missing }), hasCode("KRON_SNAPSHOT_FAILED"));
-    const file = await open(directory, { wish: "file", probe: missing });
+    await rejects(open(directory, { wish: "lmdb", probe: failingProbe }), hasCode("KRON_SNAPSHOT_FAILED"));
+    const file = await open(directory, { wish: "file", probe: failingProbe });
     equal(file.kind, "file");
     await put(file, { a: "1" });
     await file.close();
@@ -135,13 +135,13 @@ test("uses the newer snapshot when both backends have one, and leaves a single f
     ["1", "2", "file"],
   ] as const) {
     await inDirectory(async (directory) => {
-      const lmdb = await openLmdbStore(join(directory, "kron.snapshot"), { disk: nodeDisk });
+      const lmdb = await openLmdbBackend(join(directory, "kron.snapshot"), { disk: nodeDisk });
       await put(lmdb, { age: lmdbAge, lmdb: "1", stale: "1" });
       await lmdb.close();
-      const file = await openFileStore(join(directory, "kron.snapshot.pages"), { disk: nodeDisk, clock });
+      const file = await openFileBackend(join(directory, "kron.snapshot.pages"), { disk: nodeDisk, clock });
       await put(file, { age: fileAge, file: "1" });
       await file.close();
-      const store = await open(directory, { wish, probe: works });
+      const store = await open(directory, { wish, probe: workingProbe });
       const newest = fileAge > lmdbAge ? "file" : "lmdb";
       equal(age(store), 2);
       equal(store.kind, newest);
@@ -158,23 +158,23 @@ test("reports a damaged file's path, and opens once the file is set aside", () =
   inDirectory(async (directory) => {
     const path = join(directory, "kron.snapshot");
     const pages = join(directory, "kron.snapshot.pages");
-    const file = await openFileStore(pages, { disk: nodeDisk, clock });
+    const file = await openFileBackend(pages, { disk: nodeDisk, clock });
     await put(file, { a: "1" });
     await file.close();
     for (const bad of [path, pages]) {
-      if (bad === pages) await put(await openLmdbStore(path, { disk: nodeDisk }), { b: "2" });
+      if (bad === pages) await put(await openLmdbBackend(path, { disk: nodeDisk }), { b: "2" });
       writeFileSync(bad, "garbage");
       const error: unknown = await open(directory).catch((thrown: unknown) => thrown);
       ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"));
       equal(error.details?.path, bad);
-      equal(setAside(nodeDisk, bad, 5), `${bad}.damaged-5`);
+      equal(quarantine(nodeDisk, bad, 5), `${bad}.damaged-5`);
       equal(readFileSync(`${bad}.damaged-5`, "utf8"), "garbage");
       const store = await open(directory);
       equal(pairsOf(store).length, 1);
       await store.close();
     }
     writeFileSync(path, "again");
-    equal(setAside(nodeDisk, path, 5), `${path}.damaged-5-2`);
+    equal(quarantine(nodeDisk, path, 5), `${path}.damaged-5-2`);
   }));
 
 test("removes leftovers from interrupted writes", () =>
@@ -265,14 +265,14 @@ test("close() aborts a migration in progress", () =>
 test.run();
 
 const contract = suite("snapshot backend selection, plain file on a simulated disk");
-testStoreContract(contract, () => {
+testBackendContract(contract, () => {
   const disk = new SimDisk();
-  disk.makeDirectory("/data");
+  disk.createDirectory("/data");
   const path = "/data/kron.snapshot.pages";
   const options = { disk, clock, wish: "file", age } as const;
   return {
-    open: () => openStore("/data", options),
-    openAt: (at) => openFileStore(at, options),
+    open: () => openSnapshotBackend("/data", options),
+    openAt: (at) => openFileBackend(at, options),
     path: (name) => join("/data", name),
     readFile: () => disk.contents(path),
     writeFile: (bytes) => disk.put(path, bytes),

@@ -31,8 +31,8 @@ test("starts a child, marks it ready, and stops it", async () => {
   assert.equal(rig.last.signals, ["term"]);
   rig.last.exit();
   await stopped;
-  assert.equal(rig.told, ["ready", "exited", "stopped"]);
-  assert.ok(rig.driver.isOver);
+  assert.equal(rig.reports, ["ready", "exited", "stopped"]);
+  assert.ok(rig.driver.isFinished);
   assert.is(rig.clock.pendingWaits, 0);
 });
 
@@ -57,14 +57,14 @@ test("restarts a child that isn't ready in time", async () => {
   rig.last.exit();
   await rig.clock.advance(0);
   assert.is(rig.processes.length, 2);
-  assert.equal(rig.told, ["not-ready", "exited", "restarting"]);
+  assert.equal(rig.reports, ["not-ready", "exited", "restarting"]);
   assert.is(rig.driver.restartCount, 1);
 });
 
 test("backs off on repeated failures, then gives up", async () => {
-  const rig = new Rig({ restartsMax: 3 });
+  const rig = new Rig({ maxRestarts: 3 });
   rig.driver.start();
-  const over = rig.driver.whenOver();
+  const over = rig.driver.whenFinished();
   for (const delayMs of [0, 1_000, 2_000]) {
     const count = rig.processes.length;
     rig.last.exit(crash);
@@ -81,7 +81,7 @@ test("backs off on repeated failures, then gives up", async () => {
 
 test("reload() replaces the process, and stops the old one once it has drained", async () => {
   const rig = await ready();
-  const [old] = rig.processes as [Process];
+  const [old] = rig.processes as [FakeProcess];
   const reloaded = rig.driver.reload();
   assert.is(rig.processes.length, 2);
   assert.is(rig.driver.current, old, "the old process serves until the new one is ready");
@@ -100,7 +100,7 @@ test("reload() replaces the process, and stops the old one once it has drained",
 
 test("a replaced process gets one stop timeout to drain and another to exit", async () => {
   const rig = await ready();
-  const [old] = rig.processes as [Process];
+  const [old] = rig.processes as [FakeProcess];
   const reloaded = rig.driver.reload();
   rig.last.listener.ready();
   await reloaded;
@@ -112,21 +112,21 @@ test("a replaced process gets one stop timeout to drain and another to exit", as
   assert.equal(old.signals, ["term", "kill"]);
   const stopped = rig.driver.stop();
   rig.last.exit();
-  assert.not.ok(rig.driver.isOver, "one process is left");
+  assert.not.ok(rig.driver.isFinished, "one process is left");
   old.exit();
   await stopped;
 });
 
 test("a failed reload() rejects with the reason and keeps the old process", async () => {
   const rig = await ready();
-  const [old] = rig.processes as [Process];
+  const [old] = rig.processes as [FakeProcess];
   const exited = rig.driver.reload();
   rig.last.exit(crash);
   await assertRejects(exited, /exited with code 7/);
   assert.is(rig.driver.current, old);
 
   const late = assertRejects(rig.driver.reload(), /wasn't ready within 30s/);
-  const [, , slow] = rig.processes as [Process, Process, Process];
+  const [, , slow] = rig.processes as [FakeProcess, FakeProcess, FakeProcess];
   await rig.clock.advance(30_000);
   await late;
   assert.is(rig.driver.current, old);
@@ -138,14 +138,14 @@ test("a failed reload() rejects with the reason and keeps the old process", asyn
 
 test("a reload continues when the old process dies during it", async () => {
   const rig = await ready();
-  const [old] = rig.processes as [Process];
+  const [old] = rig.processes as [FakeProcess];
   const reloaded = rig.driver.reload();
   old.exit(crash);
   assert.is(rig.processes.length, 2);
   rig.last.listener.ready();
   await reloaded;
   assert.is(rig.driver.state, "ready");
-  assert.equal(rig.told, ["ready", "exited", "ready"]);
+  assert.equal(rig.reports, ["ready", "exited", "ready"]);
 });
 
 test("restart() drains and stops the process before starting another", async () => {
@@ -190,11 +190,11 @@ test("restart() rejects if the new process dies, and reload() rejects while stop
 
 test("force() kills all processes, including replaced ones", async () => {
   const rig = await ready();
-  const [old] = rig.processes as [Process];
+  const [old] = rig.processes as [FakeProcess];
   const reloaded = rig.driver.reload();
   rig.last.listener.ready();
   await reloaded;
-  const over = rig.driver.whenOver();
+  const over = rig.driver.whenFinished();
   rig.driver.force();
   assert.equal([old.signals, rig.last.signals], [["kill"], ["kill"]]);
   old.exit();
@@ -206,15 +206,15 @@ test("force() kills all processes, including replaced ones", async () => {
 
 test("reloads only once when memory stays high", async () => {
   const rig = await ready();
-  void rig.driver.noteMemoryHigh(5_000);
-  void rig.driver.noteMemoryHigh(6_000);
+  void rig.driver.onMemoryHigh(5_000);
+  void rig.driver.onMemoryHigh(6_000);
   assert.is(rig.processes.length, 2);
   assert.is(rig.driver.state, "reloading");
 });
 
 test.run();
 
-class Process implements ChildProcessHandle {
+class FakeProcess implements ChildProcessHandle {
   readonly signals: string[] = [];
   readonly pid: number;
   readonly listener: ChildProcessListener;
@@ -235,9 +235,9 @@ class Process implements ChildProcessHandle {
 
 class Rig implements ChildProcesses {
   readonly clock = new VirtualClock();
-  readonly processes: Process[] = [];
+  readonly processes: FakeProcess[] = [];
   readonly drained: (() => void)[] = [];
-  readonly told: ChildReport["what"][] = [];
+  readonly reports: ChildReport["what"][] = [];
   readonly driver: ChildDriver;
 
   constructor(policy: Partial<ChildPolicy> = {}) {
@@ -245,16 +245,16 @@ class Rig implements ChildProcesses {
       processes: this,
       policy: { ...defaultChildPolicy, ...policy },
       clock: this.clock,
-      report: ({ what }) => this.told.push(what),
+      report: ({ what }) => this.reports.push(what),
     });
   }
 
-  get last(): Process {
-    return this.processes.at(-1) as Process;
+  get last(): FakeProcess {
+    return this.processes.at(-1) as FakeProcess;
   }
 
   spawn(listener: ChildProcessListener): ChildProcessHandle {
-    const process = new Process(100 + this.processes.length, listener);
+    const process = new FakeProcess(100 + this.processes.length, listener);
     this.processes.push(process);
     return process;
   }

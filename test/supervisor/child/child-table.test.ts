@@ -7,14 +7,14 @@ import {
   type ChildState,
   defaultChildPolicy,
   type ExitInfo,
-  newChild,
+  initialChild,
 } from "../../../src/supervisor/child/child.ts";
 import { stepChild } from "../../../src/supervisor/child/child-table.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("child table");
 
-const policy: ChildPolicy = { ...defaultChildPolicy, restartsMax: 3, windowMs: 100_000 };
+const policy: ChildPolicy = { ...defaultChildPolicy, maxRestarts: 3, windowMs: 100_000 };
 const crash: ExitInfo = { code: 7, signal: undefined, isFailure: true };
 const clean: ExitInfo = { code: 0, signal: undefined, isFailure: false };
 
@@ -133,13 +133,13 @@ for (const [name, state] of Object.entries(states)) {
   test(`handles every event in the ${name} state`, () => {
     const cells = expected[name] ?? {};
     for (const event of events) {
-      assert.is(stepText({ ...newChild, state }, event), cells[event.kind] ?? name, `${name} × ${event.kind}`);
+      assert.is(formatStep({ ...initialChild, state }, event), cells[event.kind] ?? name, `${name} × ${event.kind}`);
     }
   });
 }
 
 test("restarts, stops or fails depending on the policy and the exit code", () => {
-  const child: Child = { ...newChild, state: { kind: "ready" }, readyAtMs: 0 };
+  const child: Child = { ...initialChild, state: { kind: "ready" }, readyAtMs: 0 };
   const after = (restart: ChildPolicy["restart"], exit: ExitInfo): string => {
     const step = stepChild(child, { kind: "exited", exit }, { ...policy, restart }, 1);
     return step.child.state.kind;
@@ -153,13 +153,13 @@ test("restarts, stops or fails depending on the policy and the exit code", () =>
 });
 
 test("without waitReady, a process that's still running at the ready timeout counts as ready", () => {
-  const child: Child = { ...newChild, state: { kind: "starting" } };
+  const child: Child = { ...initialChild, state: { kind: "starting" } };
   const step = stepChild(child, { kind: "readyTimeout" }, { ...policy, waitReady: false }, 7);
   assert.equal([step.child.state.kind, step.child.readyAtMs], ["ready", 7]);
 });
 
 test("a process that never became ready counts as failed, whatever its exit code", () => {
-  const child: Child = { ...newChild, state: { kind: "stopping", goal: "judge" } };
+  const child: Child = { ...initialChild, state: { kind: "stopping", goal: "judge" } };
   const step = stepChild(child, { kind: "exited", exit: clean }, policy, 1);
   assert.is(step.child.state.kind, "backoff");
   const never = stepChild(child, { kind: "exited", exit: clean }, { ...policy, restart: "never" }, 1);
@@ -167,9 +167,9 @@ test("a process that never became ready counts as failed, whatever its exit code
 });
 
 test("restart delays grow exponentially, and reset after a stable run", () => {
-  const long: ChildPolicy = { ...policy, restartsMax: 100 };
+  const long: ChildPolicy = { ...policy, maxRestarts: 100 };
   const delays: number[] = [];
-  let child: Child = { ...newChild, state: { kind: "starting" } };
+  let child: Child = { ...initialChild, state: { kind: "starting" } };
   for (let i = 0; i < 9; i++) {
     const step = stepChild(child, { kind: "exited", exit: crash }, long, i);
     delays.push(delayOf(step.actions));
@@ -187,7 +187,7 @@ test("restart delays grow exponentially, and reset after a stable run", () => {
 
 test("gives up when a child exceeds the restart limit within the window", () => {
   const exits = (gapMs: number): string => {
-    let child: Child = { ...newChild, state: { kind: "starting" } };
+    let child: Child = { ...initialChild, state: { kind: "starting" } };
     const kinds: string[] = [];
     for (let i = 0; i < 4; i++) {
       child = { ...stepChild(child, { kind: "exited", exit: crash }, policy, i * gapMs).child };
@@ -214,14 +214,14 @@ function delayOf(actions: readonly ChildAction[]): number {
   return arm?.do === "arm" ? arm.delayMs : -1;
 }
 
-function stepText(child: Child, event: ChildEvent): string {
+function formatStep(child: Child, event: ChildEvent): string {
   const step = stepChild(child, event, policy, 50);
   const { state } = step.child;
   const name = state.kind === "stopping" ? `${state.kind}/${state.goal}` : state.kind;
-  return step.actions.length === 0 ? name : `${name}: ${step.actions.map(actionText).join(", ")}`;
+  return step.actions.length === 0 ? name : `${name}: ${step.actions.map(formatAction).join(", ")}`;
 }
 
-function actionText(action: ChildAction): string {
+function formatAction(action: ChildAction): string {
   switch (action.do) {
     case "spawn":
       return `spawn ${action.role}`;

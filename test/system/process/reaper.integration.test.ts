@@ -12,13 +12,13 @@ import { suite } from "../../support/suite.ts";
 const test = suite("reaper");
 const ownerPath = fileURLToPath(new URL("../../supervisor/reaper-owner.js", import.meta.url));
 
-interface Owner {
+interface Parent {
   readonly process: ChildProcess;
   /** Returns the most recently reported PID for `name`. */
   pid(name: "child" | "reaper"): number;
   lines(): string[];
   /** Resolves once the parent has printed `line`. */
-  said(line: string): Promise<void>;
+  waitForLine(line: string): Promise<void>;
 }
 
 const plain = "echo up; exec sleep 300";
@@ -28,7 +28,7 @@ const busy = "trap '' TERM; echo up; while :; do :; done";
 
 const started: number[] = [];
 
-function own(phase: string, text: string, graceMs = 300): Owner {
+function spawnParent(phase: string, text: string, graceMs = 300): Parent {
   const owner = spawn(process.execPath, [ownerPath, phase, String(graceMs), text], {
     stdio: ["ignore", "pipe", "inherit"],
   });
@@ -47,11 +47,11 @@ function own(phase: string, text: string, graceMs = 300): Owner {
     process: owner,
     pid,
     lines,
-    said: async (line) => void (await until(() => lines().includes(line), `the parent prints ${line}`)),
+    waitForLine: async (line) => void (await until(() => lines().includes(line), `the parent prints ${line}`)),
   };
 }
 
-async function bothGone(owner: Owner): Promise<void> {
+async function assertBothExit(owner: Parent): Promise<void> {
   const [child, reaper] = [owner.pid("child"), owner.pid("reaper")];
   assert.ok(child > 1 && reaper > 1, "both were started");
   await until(() => !isAlive(child), "the child is gone");
@@ -64,34 +64,34 @@ test.after(() => {
 });
 
 test("a child exits when its parent is killed", async () => {
-  const owner = own("watched", plain);
-  await owner.said("up");
-  await owner.said("ready");
+  const owner = spawnParent("watched", plain);
+  await owner.waitForLine("up");
+  await owner.waitForLine("ready");
   assert.ok(isAlive(owner.pid("child")));
   owner.process.kill("SIGKILL");
-  await bothGone(owner);
+  await assertBothExit(owner);
 });
 
 test("a child that ignores SIGTERM is killed after the grace period", async () => {
-  const owner = own("watched", stubborn);
-  await owner.said("up");
-  await owner.said("ready");
+  const owner = spawnParent("watched", stubborn);
+  await owner.waitForLine("up");
+  await owner.waitForLine("ready");
   owner.process.kill("SIGKILL");
-  await bothGone(owner);
+  await assertBothExit(owner);
 });
 
 test("a CPU-bound child is killed after the grace period", async () => {
-  const owner = own("watched", busy);
-  await owner.said("up");
-  await owner.said("ready");
+  const owner = spawnParent("watched", busy);
+  await owner.waitForLine("up");
+  await owner.waitForLine("ready");
   owner.process.kill("SIGKILL");
-  await bothGone(owner);
+  await assertBothExit(owner);
 });
 
 test("grandchildren in the process group are killed too", async () => {
-  const owner = own("watched", "sleep 300 & echo grandchild $!; echo up; wait");
-  await owner.said("up");
-  await owner.said("ready");
+  const owner = spawnParent("watched", "sleep 300 & echo grandchild $!; echo up; wait");
+  await owner.waitForLine("up");
+  await owner.waitForLine("ready");
   const grandchild = Number(
     owner
       .lines()
@@ -100,36 +100,36 @@ test("grandchildren in the process group are killed too", async () => {
   );
   assert.ok(isAlive(grandchild));
   owner.process.kill("SIGKILL");
-  await bothGone(owner);
+  await assertBothExit(owner);
   await until(() => !isAlive(grandchild), "the grandchild is gone");
 });
 
 test("a child is reaped if its parent dies before the reaper has read the child's PID", async () => {
-  const owner = own("early", plain);
+  const owner = spawnParent("early", plain);
   await new Promise((resolve) => owner.process.once("close", resolve));
-  await bothGone(owner);
+  await assertBothExit(owner);
 });
 
 if (process.platform === "linux") {
   test("a child is reaped if its parent dies between spawning and registering it", async () => {
-    const owner = own("expected", plain);
+    const owner = spawnParent("expected", plain);
     await new Promise((resolve) => owner.process.once("close", resolve));
-    await bothGone(owner);
+    await assertBothExit(owner);
   });
 } else {
   test.skip("a child is reaped if its parent dies between spawning and registering it", "requires /proc");
 }
 
 test("a child is reaped when its parent exits without cleaning up", async () => {
-  const owner = own("exit", stubborn);
+  const owner = spawnParent("exit", stubborn);
   await new Promise((resolve) => owner.process.once("close", resolve));
-  await bothGone(owner);
+  await assertBothExit(owner);
 });
 
 test("a released child is left alone", async () => {
-  const owner = own("released", plain);
-  await owner.said("up");
-  await owner.said("ready");
+  const owner = spawnParent("released", plain);
+  await owner.waitForLine("up");
+  await owner.waitForLine("ready");
   owner.process.kill("SIGKILL");
   const [child, reaper] = [owner.pid("child"), owner.pid("reaper")];
   await until(() => !isAlive(reaper), "the reaper is gone");
@@ -138,31 +138,31 @@ test("a released child is left alone", async () => {
 });
 
 test("close() stops all watched processes and the reaper", async () => {
-  const owner = own("closed", plain);
-  await owner.said("ready");
-  await bothGone(owner);
+  const owner = spawnParent("closed", plain);
+  await owner.waitForLine("ready");
+  await assertBothExit(owner);
   owner.process.kill("SIGKILL");
 });
 
 test("a killed reaper is restarted with the current list of children", async () => {
-  const owner = own("watched", plain);
-  await owner.said("up");
-  await owner.said("ready");
+  const owner = spawnParent("watched", plain);
+  await owner.waitForLine("up");
+  await owner.waitForLine("ready");
   const first = owner.pid("reaper");
   process.kill(first, "SIGKILL");
   await until(() => owner.pid("reaper") !== first, "a new reaper has started");
   assert.is(owner.lines().filter((line) => line.startsWith("warned")).length, 1);
   owner.process.kill("SIGKILL");
-  await bothGone(owner);
+  await assertBothExit(owner);
 });
 
 test("the reaper ignores SIGTERM, SIGINT and SIGHUP", async () => {
-  const owner = own("watched", plain);
-  await owner.said("up");
-  await owner.said("ready");
+  const owner = spawnParent("watched", plain);
+  await owner.waitForLine("up");
+  await owner.waitForLine("ready");
   for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.kill(owner.pid("reaper"), signal);
   owner.process.kill("SIGKILL");
-  await bothGone(owner);
+  await assertBothExit(owner);
 });
 
 test("does nothing and warns once on a platform without process groups", () => {

@@ -34,7 +34,7 @@ test("start({ signals: true }) drains runs on Ctrl-C, then exits", async () => {
   await running.line(/begun/);
   const ended = once(running.child, "close");
   running.child.kill("SIGINT");
-  await running.said(/Waiting for 1 run to finish/);
+  await running.waitForStderr(/Waiting for 1 run to finish/);
   running.child.stdin?.write("end");
   equal(await ended, [0, null]);
   equal(running.lines, ["begun", "done"]);
@@ -45,7 +45,7 @@ test("a second signal exits immediately", async () => {
   await running.line(/begun/);
   const ended = once(running.child, "close");
   running.child.kill("SIGTERM");
-  await running.said(/Waiting for 1 run/);
+  await running.waitForStderr(/Waiting for 1 run/);
   running.child.kill("SIGTERM");
   equal(await ended, [143, null]);
 });
@@ -69,7 +69,7 @@ test("an app's own signal listener is called once and decides when to exit", asy
     running.child.kill("SIGTERM");
     await running.line(/shut down/);
     running.child.stdin?.write("end");
-    equal(await running.end(), 7);
+    equal(await running.exited(), 7);
     equal(running.lines, ["ready", "asked", "shut down"]);
   }
 });
@@ -94,7 +94,7 @@ test("under Next.js, runs finish before the framework's own listener exits the p
   running.child.kill("SIGTERM");
   await running.line(/app|Next/);
   running.child.stdin?.write("end");
-  equal(await running.end(), 143);
+  equal(await running.exited(), 143);
   equal(running.lines, ["started", "app", "finished", "Next.js got SIGTERM stopped"]);
 });
 
@@ -108,7 +108,7 @@ test("under Next.js, a failed start hands the signals back to the framework", as
   );
   await running.line(/KRON_DIR_UNUSABLE/);
   running.child.kill("SIGTERM");
-  equal(await running.end(), 7);
+  equal(await running.exited(), 7);
 });
 
 test("after a signal, requests can enqueue jobs until the app closes its web server", async () => {
@@ -129,7 +129,7 @@ test("after a signal, requests can enqueue jobs until the app closes its web ser
   running.child.kill("SIGTERM");
   await running.line(/asked/);
   for (const path of ["/first", "/last"]) equal(await (await fetch(url + path)).text(), "accepted");
-  equal(await running.end(), 0);
+  equal(await running.exited(), 0);
   equal(running.stderr, "");
 });
 
@@ -156,7 +156,7 @@ test("runs still drain when a listener re-raises the signal, as NestJS does", as
   running.child.kill("SIGTERM");
   await running.line(/sent again/);
   running.child.stdin?.write("end");
-  equal(await running.end(), 0);
+  equal(await running.exited(), 0);
   equal(running.lines, ["begun", "closed", "sent again", "done"]);
 });
 
@@ -178,11 +178,11 @@ test("a second signal exits immediately even if a listener was removed after the
   );
   await running.line(/begun/);
   running.child.kill("SIGINT");
-  await running.said(/Waiting for 1 run/);
+  await running.waitForStderr(/Waiting for 1 run/);
   running.child.stdin?.write("close");
   await running.line(/closed/);
   running.child.kill("SIGINT");
-  equal(await running.end(), 130);
+  equal(await running.exited(), 130);
 });
 
 test("exits when a listener re-raises the signal just as the shutdown completes", async () => {
@@ -202,7 +202,7 @@ test("exits when a listener re-raises the signal just as the shutdown completes"
   );
   await running.line(/ready/);
   running.child.kill("SIGTERM");
-  equal(await running.end(), 0);
+  equal(await running.exited(), 0);
 });
 
 test("signal-exit's passive listener doesn't keep the process alive", async () => {
@@ -216,7 +216,7 @@ test("signal-exit's passive listener doesn't keep the process alive", async () =
   );
   await running.line(/ready/);
   running.child.kill("SIGTERM");
-  equal(await running.end(), 0);
+  equal(await running.exited(), 0);
   equal(running.lines, ["ready", "exit 0"]);
 });
 
@@ -227,7 +227,7 @@ test("an attached process drains its runs even after losing the leader", async (
   const attached = app(dataDir, true);
   await attached.line(/begun/);
   holder.child.kill("SIGKILL");
-  await attached.said(/The leader has exited/);
+  await attached.waitForStderr(/The leader has exited/);
   const ended = once(attached.child, "close");
   attached.child.kill("SIGTERM");
   attached.child.stdin?.write("end");
@@ -262,7 +262,7 @@ test("a signal during startup doesn't cut short other instances or listeners", a
     const running = new LiveProcess(child);
     await running.line(/KRON_STOPPED/);
     child.stdin.write("end");
-    equal(await running.end(), 0);
+    equal(await running.exited(), 0);
     equal(running.lines, ["KRON_STOPPED", "done"]);
   }
 });
@@ -294,7 +294,7 @@ test("a signal during a blocked startup exits cleanly", async () => {
     const run = spawnKron(command);
     await once(server, "connection");
     run.child.kill("SIGTERM");
-    equal(await run.end(), 0);
+    equal(await run.exited(), 0);
     match(run.stderr, /Shutting down; waiting for active runs/);
     not.match(run.stderr, /KRON_|"level":[45]0/);
   }
