@@ -15,7 +15,7 @@ import { verifyAudit } from "../src/server/audit/read-audit.ts";
 import { hashToken, type TokenEntry } from "../src/server/auth/token-entries.ts";
 import { TokenIndex } from "../src/server/auth/token-file.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
-import { formatNumber, printTable } from "./support/figures.ts";
+import { formatNumber, printTable } from "./support/stats.ts";
 
 const durationMs = Number(process.argv[2] ?? 2) * 1_000;
 const ignore = (): void => undefined;

@@ -8,8 +8,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Claim, Report } from "../src/api/contract/work-api.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 import { openServedApi, type ServedApi } from "./support/served-api.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const seconds = Number(process.argv[2] ?? 3);
 const rounds = Number(process.argv[3] ?? 3);

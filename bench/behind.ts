@@ -18,11 +18,11 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { Client } from "../src/client.ts";
 import { scratchDirectory } from "../test/bin/command-line.ts";
-import { allocateEndpoints } from "../test/cluster/gate-network.ts";
+import { allocateEndpoints } from "../test/cluster/proxy-network.ts";
 import { leaderOf, nodesOf, ServerProcess, token, waitForVoters, waitMs } from "../test/cluster/server-cluster.ts";
 import { repositoryPath } from "../test/tooling/source-files.ts";
-import { formatNumber, printTable } from "./support/figures.ts";
 import type { LoadCommand, LoadStats } from "./support/log-load.ts";
+import { formatNumber, printTable } from "./support/stats.ts";
 
 const callers = 64;
 const inFlight = 10_000;

@@ -16,9 +16,9 @@ import { fileURLToPath } from "node:url";
 import { Client, Worker } from "../src/client.ts";
 import { Kron } from "../src/index.ts";
 import { scratchDirectory } from "../test/bin/command-line.ts";
-import { allocateEndpoints } from "../test/cluster/gate-network.ts";
+import { allocateEndpoints } from "../test/cluster/proxy-network.ts";
 import { leaderOf, ServerProcess, token, waitForVoters, waitMs } from "../test/cluster/server-cluster.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const timers = 5_000;
 const callers = 64;

@@ -12,7 +12,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import type { Samples } from "./support/build-load.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const warmLoads = ["callbacks", "callbacks-1", "callbacks-4096", "flow"];
 const coldLoads = ["jobs", "backlog", "one-shots", "triggers"];

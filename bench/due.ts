@@ -10,8 +10,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Kron } from "../src/index.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
-import { measureSyncLatenciesUs } from "./support/floor.ts";
+import { measureSyncLatenciesUs } from "./support/baseline.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const rounds = Number(process.argv[2] ?? 5);
 const burst = 10_000;

@@ -10,10 +10,10 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { scratchDirectory } from "../test/bin/command-line.ts";
-import { allocateEndpoints } from "../test/cluster/gate-network.ts";
+import { allocateEndpoints } from "../test/cluster/proxy-network.ts";
 import { leaderOf, nodesOf, ServerProcess, waitForVoters, waitMs } from "../test/cluster/server-cluster.ts";
 import { until } from "../test/support/deadline.ts";
-import { formatNumber, printTable, quantile } from "./support/figures.ts";
+import { formatNumber, printTable, quantile } from "./support/stats.ts";
 
 type Profile = "standard" | "edge";
 type Nodes = readonly ServerProcess[];

@@ -14,8 +14,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { fastify } from "fastify";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
 import { RawConnection } from "./support/raw-http.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const callers = 32;
 const batch = 16;

@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Kron } from "../src/index.ts";
 import { systemClock } from "../src/system/system.ts";
-import { formatNumber, median, printTable } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/stats.ts";
 
 interface Idle {
   readonly cpuPercent: number;

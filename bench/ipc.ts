@@ -20,7 +20,7 @@ import { FrameWriter } from "../src/ipc/frames.ts";
 import { type IpcMethod, IpcServer } from "../src/ipc/server.ts";
 import { FRAME_KIND } from "../src/journal/format/frame.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const inFlight = 256;
 const rounds = 5;

@@ -12,7 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Kron } from "../src/index.ts";
-import { formatNumber, median, printTable } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/stats.ts";
 
 const schedules = 100;
 const callers = 4_096;

@@ -17,7 +17,7 @@ import type { Flow, Lateness, Throughput } from "./peers/measure.ts";
 import { installPackages } from "./peers/packages.ts";
 import type { Settings } from "./peers/peer.ts";
 import { startServices } from "./peers/services.ts";
-import { formatNumber, median, printTable } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/stats.ts";
 
 const jobs = Number(process.argv[2] ?? 30_000);
 const rounds = Number(process.argv[3] ?? 5);

@@ -11,7 +11,7 @@ import { connect, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Kron } from "../src/index.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const seconds = Number(process.argv[2] ?? 3);
 const rounds = Number(process.argv[3] ?? 3);

@@ -8,9 +8,9 @@
 import { NO_MEMBERS } from "../src/raft/core/membership.ts";
 import type { Message } from "../src/raft/core/message.ts";
 import { RawNode } from "../src/raft/core/raw-node.ts";
+import { flattenReady } from "../test/raft/flatten-ready.ts";
 import { MemoryStorage } from "../test/raft/memory-storage.ts";
-import { flattenReady } from "../test/raft/work.ts";
-import { formatNumber, printTable } from "./support/figures.ts";
+import { formatNumber, printTable } from "./support/stats.ts";
 
 const durationMs = Number(process.argv[2] ?? 2) * 1_000;
 const voters = [1, 2, 3];

@@ -10,8 +10,8 @@ import { rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Log } from "../src/ports.ts";
 import { BareReplication } from "./support/bare-replication.ts";
-import { formatNumber, median } from "./support/figures.ts";
 import { type Counter, entryOf, ThreeNodes, TimedLog } from "./support/raft-nodes.ts";
+import { formatNumber, median } from "./support/stats.ts";
 
 const rounds = 3;
 const runMs = 1_000;

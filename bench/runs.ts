@@ -11,8 +11,8 @@ import { join } from "node:path";
 import { Kron } from "../src/index.ts";
 import { nodeDisk } from "../src/journal/fs/node-disk.ts";
 import type { Disk } from "../src/ports.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
-import { measureBareLog, measureSyncLatenciesUs } from "./support/floor.ts";
+import { measureBareLog, measureSyncLatenciesUs } from "./support/baseline.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const seconds = Number(process.argv[2] ?? 2);
 const rounds = Number(process.argv[3] ?? 3);

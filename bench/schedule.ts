@@ -8,8 +8,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Kron } from "../src/index.ts";
-import { formatNumber, median, printTable } from "./support/figures.ts";
-import { measureSyncLatenciesUs } from "./support/floor.ts";
+import { measureSyncLatenciesUs } from "./support/baseline.ts";
+import { formatNumber, median, printTable } from "./support/stats.ts";
 
 const timers = Number(process.argv[2] ?? 200_000);
 const rounds = Number(process.argv[3] ?? 5);

@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { crc32 } from "node:zlib";
-import { formatNumber, median, printTable } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/stats.ts";
 
 /** We measure the bundled package. The `string` type stops the compiler from resolving its declarations, which are built later. */
 const shipped: string = "kron-scheduler";

@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
-import { formatNumber, median, printTable } from "./support/figures.ts";
+import { formatNumber, median, printTable } from "./support/stats.ts";
 
 /** An app with 20 timers, half of them cron. Its startup time is measured from process start. */
 const application = `

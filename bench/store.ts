@@ -22,7 +22,7 @@ import { PostgresServer } from "../test/support/postgres-server.ts";
 import type { Flow } from "./peers/measure.ts";
 import { installPackages } from "./peers/packages.ts";
 import type { Settings } from "./peers/peer.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const rounds = Number(process.argv[2] ?? 5);
 const runs = Number(process.argv[3] ?? 1_000_000);

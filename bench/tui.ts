@@ -17,7 +17,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { Kron } from "../src/index.ts";
 import { hasTmux, Terminal } from "../test/tui/tmux.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 /** The unit of CPU times in /proc (USER_HZ). */
 const ticksPerSecond = 100;

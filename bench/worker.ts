@@ -20,7 +20,7 @@ import { parseKronOptions } from "../src/config/kron-options.ts";
 import { Kron } from "../src/index.ts";
 import { parseNodeFlags } from "../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../src/runtime/modes/server-node.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const token = "token-of-the-bench";
 const timers = 20_000;

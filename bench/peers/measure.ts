@@ -3,7 +3,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as wait } from "node:timers/promises";
-import { quantile } from "../support/figures.ts";
+import { quantile } from "../support/stats.ts";
 import { openBullMq } from "./bullmq.ts";
 import { openGraphileWorker } from "./graphile-worker.ts";
 import { openKron, openKronOnPostgres } from "./kron.ts";

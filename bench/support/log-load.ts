@@ -11,7 +11,7 @@ import { createInterface } from "node:readline";
 import { type Entry, Kind } from "../../src/core/model/record.ts";
 import { LogWriter } from "../../src/engine/log-writer.ts";
 import { ReplicatedLog } from "../../src/raft/log/replicated-log.ts";
-import { quantile } from "./figures.ts";
+import { quantile } from "./stats.ts";
 
 /** Proposes `count` entries with `inFlight` outstanding, sets a steady rate of `perSecond`, or just fetches the stats. */
 export type LoadCommand =

@@ -79,9 +79,9 @@ export class LiveProcess {
   }
 }
 
-/** Starts `commanded-runtime.ts` and waits until it's ready. */
+/** Starts `controlled-runtime.ts` and waits until it's ready. */
 export async function startRuntime(dataDir: string, timers = 0): Promise<LiveProcess> {
-  const path = repositoryPath("dist/test/bin/commanded-runtime.js");
+  const path = repositoryPath("dist/test/bin/controlled-runtime.js");
   const child = spawn(process.execPath, [path, dataDir, String(timers)], { stdio: ["pipe", "pipe", "pipe"] });
   const runtime = new LiveProcess(child);
   await runtime.line(/^ready$/);

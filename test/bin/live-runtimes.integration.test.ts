@@ -141,7 +141,7 @@ test("shutdown lists the interrupted runs, and the process exits cleanly", async
 
 test("a connected client doesn't keep an idle process alive", async () => {
   const directory = join(scratchDirectory(), "data");
-  const path = repositoryPath("dist/test/bin/unheld-runtime.js");
+  const path = repositoryPath("dist/test/bin/idle-runtime.js");
   const idle = new LiveProcess(spawn(process.execPath, [path, directory], { stdio: ["pipe", "pipe", "inherit"] }));
   await idle.line(/^ready$/);
   const client = await IpcClient.connect(directory, { clock: systemClock() });

@@ -13,9 +13,9 @@ import { parseArgs } from "node:util";
 import { Seeded } from "../support/seeded.ts";
 import { ClusterLab } from "./cluster-lab.ts";
 import { faults } from "./faults.ts";
-import { ProxyNetwork } from "./gate-network.ts";
 import { machineFaults } from "./machine-faults.ts";
 import { MachineNetwork } from "./machine-network.ts";
+import { ProxyNetwork } from "./proxy-network.ts";
 
 const { values } = parseArgs({
   options: {
@@ -32,7 +32,7 @@ if (![rounds, count].every((one) => Number.isSafeInteger(one) && one > 0) || !Nu
 
 if (values.machines) {
   // Importing this module restarts the process in its own network namespace.
-  const { networkSkipReason } = await import("../support/own-network.ts");
+  const { networkSkipReason } = await import("../support/private-network.ts");
   if (networkSkipReason !== undefined) throw new Error(`Cannot use --machines here: ${networkSkipReason}`);
 }
 

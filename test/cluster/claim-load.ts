@@ -10,7 +10,7 @@ import { HttpWorkerTransport, ServerCalls } from "../../src/client/server-calls.
 import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { Seeded } from "../support/seeded.ts";
-import { type Call, CallRecorder, findViolation } from "./linear-order.ts";
+import { type Call, CallRecorder, findViolation } from "./linearizability.ts";
 import { waitMs } from "./server-cluster.ts";
 
 /** A worker's request about a run. */

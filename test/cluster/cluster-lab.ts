@@ -9,10 +9,10 @@ import { Client, isKronError, type KronErrorCode, type ScheduleOptions, Worker }
 import { until } from "../support/deadline.ts";
 import type { Seeded } from "../support/seeded.ts";
 import { ClaimLoad, findDoubleHold } from "./claim-load.ts";
-import { ProxyNetwork } from "./gate-network.ts";
-import type { Call } from "./linear-order.ts";
+import { checkJob, checkOccurrences, checkRecurringTimer, Executions } from "./history-checks.ts";
+import type { Call } from "./linearizability.ts";
 import type { NodeNetwork } from "./node-network.ts";
-import { checkJob, checkOccurrences, checkRecurringTimer, Executions } from "./occurrence-account.ts";
+import { ProxyNetwork } from "./proxy-network.ts";
 import { leaderOf, type ServerProcess, slowDisk, startCluster, token, waitMs } from "./server-cluster.ts";
 import { findRegisterViolation, RegisterLoad } from "./timer-register.ts";
 

@@ -4,7 +4,7 @@ import { emptyDisk, fillDisk, mountDisk } from "../support/small-disk.ts";
 import { suite } from "../support/suite.ts";
 import { ClusterLab } from "./cluster-lab.ts";
 import { waitUntilHealthy } from "./faults.ts";
-import { ProxyNetwork } from "./gate-network.ts";
+import { ProxyNetwork } from "./proxy-network.ts";
 import { ensureFirstNodeLeads, leaderOf, startServer, waitForVoters } from "./server-cluster.ts";
 
 const test = suite("cluster with a full disk", 150_000);

@@ -1,7 +1,7 @@
 /** A cluster whose nodes run in separate network namespaces, where faults drop packets silently. */
 
-import "../support/own-network.ts";
-import { networkSkipReason } from "../support/own-network.ts";
+import "../support/private-network.ts";
+import { networkSkipReason } from "../support/private-network.ts";
 import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 import { ClusterLab } from "./cluster-lab.ts";

@@ -1,5 +1,5 @@
 /**
- * The network between a test's nodes. `gate-network.ts` implements it with loopback proxies and works everywhere. `machine-network.ts` uses
+ * The network between a test's nodes. `proxy-network.ts` implements it with loopback proxies and works everywhere. `machine-network.ts` uses
  * network namespaces where they're available.
  */
 

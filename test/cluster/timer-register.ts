@@ -11,7 +11,7 @@ import { isKronError, type KronErrorCode } from "../../src/primitives/errors.ts"
 import { HttpConnections } from "../../src/system/net/http-connections.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import type { Seeded } from "../support/seeded.ts";
-import { type Call, CallRecorder, findViolation } from "./linear-order.ts";
+import { type Call, CallRecorder, findViolation } from "./linearizability.ts";
 import { waitMs } from "./server-cluster.ts";
 
 /** An operation on the register. `PUT` sets both fields, and `PATCH` sets only the timeout. */

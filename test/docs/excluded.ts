@@ -17,13 +17,13 @@ export const excluded: readonly Exclusion[] = [
   ...["npm init -y", "npm install ../kron", "node app.mjs &", "kill -9 $!", "npx kron "].map((prefix) => ({
     page: "docs/quickstart.md",
     what: prefix,
-    why: "run in a single shell session, with background jobs, by test/docs/five-minutes.ts",
+    why: "run in a single shell session, with background jobs, by test/docs/quick-start.ts",
   })),
   ...[
     { page: "docs/operations/troubleshooting.md", what: "kron " },
     { page: "docs/operations/production.md", what: "kron " },
     { page: "docs/operations/cluster-runbooks.md", what: "kron " },
-  ].map((exclusion) => ({ ...exclusion, why: "run in the block's scenario by scenes.integration.test.ts" })),
+  ].map((exclusion) => ({ ...exclusion, why: "run in the block's scenario by scenarios.integration.test.ts" })),
   { page: "docs/migrate/crontab.md", what: "crontab -l >", why: "would delete the crontab of whoever runs the tests" },
   {
     page: "docs/guide/cli.md",

@@ -12,7 +12,7 @@ import { postgresMissing } from "../support/postgres-server.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { JsonOutputs, typesOfCommands } from "./json-outputs.ts";
-import { printFromFiles, printFromStore, printWithRuntime, printWithServer } from "./json-scenes.ts";
+import { printFromFiles, printFromStore, printWithRuntime, printWithServer } from "./json-scenarios.ts";
 import { parsePage } from "./markdown.ts";
 import { compilePages } from "./project.ts";
 

@@ -4,7 +4,7 @@
  */
 
 // The samples start servers on fixed ports.
-import "../support/own-network.ts";
+import "../support/private-network.ts";
 import { copyFileSync, mkdirSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";

@@ -6,7 +6,7 @@ import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
-import { runQuickStart } from "./five-minutes.ts";
+import { runQuickStart } from "./quick-start.ts";
 import { hasLines, stepsOf } from "./shell-session.ts";
 
 const test = suite("README");

@@ -16,11 +16,11 @@ import { RunCommands } from "../../src/engine/commands/run-commands.ts";
 import type { AttemptResult } from "../../src/ports.ts";
 import type { RunContext } from "../../src/runners/callback-context.ts";
 import { checkAccount } from "../support/account-check.ts";
-import { assertLogVerifies } from "../support/audit-check.ts";
 import { EngineRig } from "../support/engine-rig.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { SimulatedWorkers, type WorkersHost } from "../support/simulated-workers.ts";
 import { suite } from "../support/suite.ts";
+import { assertLogVerifies } from "../support/verify-log.ts";
 
 const test = suite("engine simulation");
 

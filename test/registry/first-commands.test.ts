@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
-import { runQuickStart } from "../docs/five-minutes.ts";
+import { runQuickStart } from "../docs/quick-start.ts";
 import { blocksOf, ShellSession } from "../docs/shell-session.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";

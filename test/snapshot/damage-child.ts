@@ -10,8 +10,8 @@ import { join } from "node:path";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { SnapshotBackend } from "../../src/ports.ts";
 import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
+import { pairsOf } from "./backend-contract.ts";
 import { valueFor } from "./damage.ts";
-import { pairsOf } from "./store-contract.ts";
 
 const directory = process.argv[2] ?? "";
 const contents = JSON.parse(readFileSync(join(directory, "job.json"), "utf8")) as Record<string, [string, number][]>;

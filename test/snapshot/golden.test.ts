@@ -11,7 +11,7 @@ import { openFileBackend } from "../../src/snapshot/backends/file-backend.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
-import { bytesOf, pairsOf } from "./store-contract.ts";
+import { bytesOf, pairsOf } from "./backend-contract.ts";
 
 const test = suite("snapshot golden files");
 const golden = join("test", "golden", "snapshot", "v1", "kron.snapshot.pages");

@@ -8,7 +8,7 @@ import { openFileBackend } from "../../src/snapshot/backends/file-backend.ts";
 import { openLmdbBackend } from "../../src/snapshot/backends/lmdb-backend.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { SimDisk } from "../support/sim-disk.ts";
-import type { BackendRig } from "./store-contract.ts";
+import type { BackendRig } from "./backend-contract.ts";
 
 /** Creates a temporary directory. Call `dispose` to remove it. */
 export function temporaryDirectory(): { readonly directory: string; dispose(): void } {

@@ -6,11 +6,11 @@ import { Seeded } from "../support/seeded.ts";
 import { checkWithDoctor } from "./doctor-check.ts";
 import type { Fact } from "./facts.ts";
 import { HistoryLedger } from "./history-ledger.ts";
-import { type ProcessResult, runProcess } from "./life.ts";
-import { finalProcessPlan, type ProcessPlan, randomProcessPlan } from "./life-plan.ts";
+import { finalProcessPlan, type ProcessPlan, randomProcessPlan } from "./process-plan.ts";
 import { Recorder } from "./recorder.ts";
+import { type ProcessResult, runProcess } from "./run-process.ts";
 import { randomDirectoryPlan } from "./runtime-options.ts";
-import { addTo, emptyStats, type TortureStats } from "./tally.ts";
+import { addTo, emptyStats, type TortureStats } from "./stats.ts";
 import { tear } from "./tear.ts";
 
 /** The problems found in a directory. */

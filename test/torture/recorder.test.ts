@@ -6,7 +6,7 @@ import { suite } from "../support/suite.ts";
 import type { Fact, Rule, SurveyedRow, SurveyedTimer } from "./facts.ts";
 import { Occurrences } from "./occurrences.ts";
 import { Recorder } from "./recorder.ts";
-import { emptyStats, findCoverageGaps } from "./tally.ts";
+import { emptyStats, findCoverageGaps } from "./stats.ts";
 
 const test = suite("torture/recorder");
 

@@ -7,10 +7,10 @@
  * - Every occurrence is accounted for exactly once (see `occurrences.ts`).
  */
 
-import { PendingRequests } from "./asks.ts";
 import type { Fact, SurveyedTimer } from "./facts.ts";
-import { RunTracker } from "./run-book.ts";
-import { TimerTracker } from "./timer-book.ts";
+import { PendingRequests } from "./pending-requests.ts";
+import { RunTracker } from "./run-tracker.ts";
+import { TimerTracker } from "./timer-tracker.ts";
 
 /** Checks one directory. */
 export class Recorder {

@@ -10,8 +10,8 @@ import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
 import { faultyDisk } from "./faulty-disk.ts";
 import { randomOptions } from "./random-options.ts";
-import { type Change, onceRate, type RequestFact } from "./replica-book.ts";
-import { reportFact } from "./tell.ts";
+import { type Change, onceRate, type RequestFact } from "./replica-checker.ts";
+import { reportFact } from "./report-fact.ts";
 
 /** A replica's configuration. */
 export interface ReplicaPlan {

@@ -11,7 +11,7 @@ import { postgresMissing } from "../support/postgres-server.ts";
 import { seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 import { formatFailure, torture } from "./rounds.ts";
-import { findCoverageGaps, formatStats } from "./tally.ts";
+import { findCoverageGaps, formatStats } from "./stats.ts";
 
 const test = suite("replica torture", 500_000);
 const rounds = 8;

@@ -22,8 +22,8 @@ import { Seeded } from "../support/seeded.ts";
 import type { ChainResult } from "./chain.ts";
 import { checkWithDoctor } from "./doctor-check.ts";
 import type { ReplicaPlan } from "./replica.ts";
-import { ReplicaChecker, type ReplicaFact } from "./replica-book.ts";
-import { emptyStats } from "./tally.ts";
+import { ReplicaChecker, type ReplicaFact } from "./replica-checker.ts";
+import { emptyStats } from "./stats.ts";
 
 const program = fileURLToPath(new URL("./replica.js", import.meta.url));
 const replicaCount = 3;

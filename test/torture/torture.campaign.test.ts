@@ -10,7 +10,7 @@ import * as assert from "uvu/assert";
 import { seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 import { formatFailure, torture } from "./rounds.ts";
-import { addTo, emptyStats, findCoverageGaps, formatStats } from "./tally.ts";
+import { addTo, emptyStats, findCoverageGaps, formatStats } from "./stats.ts";
 
 const test = suite("torture", 500_000);
 const rounds = 100;

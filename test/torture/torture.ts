@@ -12,7 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { formatFailure, torture } from "./rounds.ts";
-import { findCoverageGaps, formatStats } from "./tally.ts";
+import { findCoverageGaps, formatStats } from "./stats.ts";
 
 const progressMs = 10_000;
 

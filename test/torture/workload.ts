@@ -1,18 +1,18 @@
 /**
- * Works a data directory as hard as possible until it's killed, and immediately reports each acknowledged change to its parent. `life.ts`
+ * Works a data directory as hard as possible until it's killed, and immediately reports each acknowledged change to its parent. `run-process.ts`
  * starts it as `node workload.js <plan as JSON>`.
  */
 
 import { isKronError, Kron, type RunContext, type ScheduleOptions } from "../../src/index.ts";
 import { Seeded } from "../support/seeded.ts";
-import { Requester } from "./asker.ts";
 import type { Mark } from "./facts.ts";
 import { faultyDisk } from "./faulty-disk.ts";
-import type { ProcessPlan } from "./life-plan.ts";
+import type { ProcessPlan } from "./process-plan.ts";
 import { farFutureOptions, randomBulkOptions, randomOptions, randomPadding } from "./random-options.ts";
+import { reportFact } from "./report-fact.ts";
+import { Requester } from "./requester.ts";
 import { runtimeOptions } from "./runtime-options.ts";
 import { survey } from "./survey.ts";
-import { reportFact } from "./tell.ts";
 
 const processPlan = JSON.parse(process.argv[2] ?? "") as ProcessPlan;
 const random = new Seeded(processPlan.seed);

@@ -2,10 +2,10 @@ import { equal, instance, is, match, ok } from "uvu/assert";
 import type { InputOf, OutputOf } from "../../../src/api/contract/operations.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { until } from "../../support/deadline.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("bulk changes");
 

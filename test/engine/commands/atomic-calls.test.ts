@@ -2,9 +2,9 @@ import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { codeOf } from "../../../src/primitives/errors.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, type RigOptions } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("atomic calls");
 

@@ -1,9 +1,9 @@
 import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { ChangePlan } from "../../../src/core/plan/schedule-plan.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("cancelling and changing timers");
 

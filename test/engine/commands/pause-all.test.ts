@@ -5,10 +5,10 @@ import type { QueryContext } from "../../../src/api/handlers/reads.ts";
 import { scopeToTenant } from "../../../src/core/model/ids.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("pausing everything");
 

@@ -1,9 +1,9 @@
 import * as assert from "uvu/assert";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
 import { nextDueMs } from "../../../src/engine/views.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("pausing a timer");
 

@@ -1,9 +1,9 @@
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import { maxWakeMs } from "../../../src/engine/engine.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("scheduling");
 

@@ -3,10 +3,10 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, rigStart } from "../../support/engine-rig.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("clocks that are behind");
 

@@ -4,10 +4,10 @@ import { executeOperation, type HandlerName } from "../../../src/api/handlers/ha
 import { Kind } from "../../../src/core/model/record.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("evicted timers");
 

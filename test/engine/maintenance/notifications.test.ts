@@ -6,9 +6,9 @@ import type { NotifyOptions } from "../../../src/core/options/notify-options.ts"
 import { Alerts } from "../../../src/core/state/alerts.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, type RigOptions, rigStart } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("notifications");
 const http = "https://hooks.example/s3cret";

@@ -1,9 +1,9 @@
 import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
 const test = suite("misfire policies");

@@ -5,9 +5,9 @@ import type { ConfState, Entry } from "../../../src/raft/core/entry.ts";
 import { decodeConfChange } from "../../../src/raft/core/membership.ts";
 import type { Message, MessageType } from "../../../src/raft/core/message.ts";
 import { RawNode } from "../../../src/raft/core/raw-node.ts";
-import { roundTrip } from "../carried.ts";
+import { type FlatReady, flattenReady } from "../flatten-ready.ts";
 import { MemoryStorage } from "../memory-storage.ts";
-import { type FlatReady, flattenReady } from "../work.ts";
+import { roundTrip } from "../round-trip.ts";
 
 /** A node, its storage, and everything it has applied since it started. */
 export interface Member {

@@ -5,8 +5,8 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import type { Entry } from "../../../src/raft/core/entry.ts";
 import type { RawNode } from "../../../src/raft/core/raw-node.ts";
 import { suite } from "../../support/suite.ts";
+import { flattenReady } from "../flatten-ready.ts";
 import type { MemoryStorage } from "../memory-storage.ts";
-import { flattenReady } from "../work.ts";
 import { bytes, Cluster, storageWith, texts } from "./cluster.ts";
 
 const test = suite("raft replication");

@@ -5,7 +5,7 @@ import type { Entry, Snapshot } from "../../../src/raft/core/entry.ts";
 import { encodeConfChange, NO_MEMBERS } from "../../../src/raft/core/membership.ts";
 import { NO_BYTES } from "../../../src/raft/core/message.ts";
 import { suite } from "../../support/suite.ts";
-import { flattenReady } from "../work.ts";
+import { flattenReady } from "../flatten-ready.ts";
 import { bytes, Cluster, storageWith, texts } from "./cluster.ts";
 
 const test = suite("raft snapshots");

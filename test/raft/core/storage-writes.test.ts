@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import type { Entry } from "../../../src/raft/core/entry.ts";
 import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, type Message } from "../../../src/raft/core/message.ts";
 import { suite } from "../../support/suite.ts";
-import { flattenReady } from "../work.ts";
+import { flattenReady } from "../flatten-ready.ts";
 import { bytes, Cluster, texts } from "./cluster.ts";
 
 const test = suite("raft storage writes");

@@ -17,8 +17,8 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import type { ConfState, Entry } from "../../../src/raft/core/entry.ts";
 import { type ConfChange, type ConfChangeType, decodeConfChange } from "../../../src/raft/core/membership.ts";
 import type { Message } from "../../../src/raft/core/message.ts";
+import type { FlatReady } from "../flatten-ready.ts";
 import { MemoryStorage } from "../memory-storage.ts";
-import type { FlatReady } from "../work.ts";
 import { bytes, Cluster } from "./cluster.ts";
 
 /** Runs the commands in `text` and returns the transcript with their current output. */

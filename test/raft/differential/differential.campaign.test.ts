@@ -9,8 +9,8 @@ import type { RaftState } from "../../../src/raft/core/message.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { bytes, Cluster } from "../core/cluster.ts";
-import { ReferenceCluster } from "./other-cluster.ts";
-import { loadReferenceCore, type ReferenceCore } from "./other-core.ts";
+import { ReferenceCluster } from "./reference-cluster.ts";
+import { loadReferenceCore, type ReferenceCore } from "./reference-core.ts";
 
 const test = suite("differential");
 const core = loadReferenceCore();

@@ -16,7 +16,7 @@ import { ReplicatedLog, type RoleListener } from "../../../src/raft/log/replicat
 import { directory, entryOf, TestClock, testRandom, turns } from "../../journal/harness.ts";
 import { Seeded } from "../../support/seeded.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
-import { roundTrip } from "../carried.ts";
+import { roundTrip } from "../round-trip.ts";
 
 const limits = { minSegmentBytes: 64 * 1024, maxSegmentBytes: 256 * 1024 };
 

@@ -7,8 +7,8 @@
  */
 
 import { parseArgs } from "node:util";
-import { MutationRunner } from "./hunt.ts";
 import { mutants } from "./mutants.ts";
+import { MutationRunner } from "./mutation-runner.ts";
 
 const { values } = parseArgs({
   options: { only: { type: "string", default: "" }, simulation: { type: "boolean", default: false } },

@@ -1,8 +1,8 @@
 import { isKronError } from "../../../src/primitives/errors.ts";
 import type { Entry } from "../../../src/raft/core/entry.ts";
 import type { ReadState } from "../../../src/raft/core/message.ts";
+import { InvariantViolation } from "./invariant-checker.ts";
 import type { SimNode } from "./node.ts";
-import { InvariantViolation } from "./referee.ts";
 
 interface Write {
   readonly node: SimNode;

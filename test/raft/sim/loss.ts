@@ -4,8 +4,8 @@
  */
 
 import { MemoryStorage } from "../memory-storage.ts";
+import { InvariantViolation } from "./invariant-checker.ts";
 import type { SimNode } from "./node.ts";
-import { InvariantViolation } from "./referee.ts";
 import { tickMs, type World } from "./world.ts";
 
 /** Enough simulated time for many elections, even with slow disks. */

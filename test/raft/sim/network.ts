@@ -1,6 +1,6 @@
 import type { Message } from "../../../src/raft/core/message.ts";
 import type { Seeded } from "../../support/seeded.ts";
-import { roundTrip } from "../carried.ts";
+import { roundTrip } from "../round-trip.ts";
 import type { Timeline } from "./timeline.ts";
 
 /** A network that drops, delays, duplicates, and reorders messages. Links can be cut in one direction or both. */

@@ -11,7 +11,7 @@ import {
 import { RawNode } from "../../../src/raft/core/raw-node.ts";
 import type { MemoryStorage } from "../memory-storage.ts";
 import { SimDisk } from "./disk.ts";
-import type { InvariantChecker, ObservedNode } from "./referee.ts";
+import type { InvariantChecker, ObservedNode } from "./invariant-checker.ts";
 import type { Timeline } from "./timeline.ts";
 
 /** The simulated environment that a node runs in. */

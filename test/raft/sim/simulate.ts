@@ -1,6 +1,6 @@
+import { InvariantViolation } from "./invariant-checker.ts";
 import { loseLeaderInChange, loseOneNode } from "./loss.ts";
 import { injectFault, stopFaults } from "./nemesis.ts";
-import { InvariantViolation } from "./referee.ts";
 import { World, type WorldKind } from "./world.ts";
 
 /** A summary of one simulation. */

@@ -11,9 +11,9 @@ import { Seeded } from "../../support/seeded.ts";
 import { MemoryStorage } from "../memory-storage.ts";
 import { Client } from "./client.ts";
 import { Damage } from "./damage.ts";
+import { InvariantChecker } from "./invariant-checker.ts";
 import { Network } from "./network.ts";
 import { type SimEnvironment, SimNode } from "./node.ts";
-import { InvariantChecker } from "./referee.ts";
 import { Timeline } from "./timeline.ts";
 
 /** The nominal tick interval. Each node's clock drifts slightly. */

@@ -6,7 +6,7 @@ import { type Route, routes } from "../../../src/api/contract/routes.ts";
 import { type Role, roles } from "../../../src/server/auth/identity.ts";
 import { suite } from "../../support/suite.ts";
 import { startRig } from "./http-rig.ts";
-import { openTestApi } from "./open-api.ts";
+import { openTestApi } from "./test-api.ts";
 
 const test = suite("HTTP access control");
 

@@ -5,7 +5,7 @@ import type { ServerApi } from "../../../src/api/handlers/engine-api.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
-import { openTestApi, type TestApi } from "./open-api.ts";
+import { openTestApi, type TestApi } from "./test-api.ts";
 
 const test = suite("server health and status");
 const timer = { name: "t", task: "work", every: "1h" };

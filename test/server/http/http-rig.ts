@@ -9,7 +9,7 @@ import { type Authenticator, type Role, roles } from "../../../src/server/auth/i
 import { createRateLimiter, type RateLimit } from "../../../src/server/auth/rate-limit.ts";
 import { HttpServer, type HttpServerDeps } from "../../../src/server/http/http-server.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { openTestApi, silent, type TestApi } from "./open-api.ts";
+import { openTestApi, silent, type TestApi } from "./test-api.ts";
 
 /** Request options. A body that isn't a string is sent as JSON. */
 export interface RequestOptions {

@@ -1,8 +1,8 @@
 /** Runs the snapshot backend contract against the file backend, on both a real and a simulated disk. */
 
 import { suite } from "../../support/suite.ts";
+import { testBackendContract } from "../backend-contract.ts";
 import { fileRig, simRig } from "../rigs.ts";
-import { testBackendContract } from "../store-contract.ts";
 
 const test = suite("file backend");
 testBackendContract(test, fileRig);

@@ -17,8 +17,8 @@ import {
 import { systemClock } from "../../../src/system/system.ts";
 import { diskError, SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
+import { bytesOf, pairsOf, put } from "../backend-contract.ts";
 import { seededRoll } from "../damage.ts";
-import { bytesOf, pairsOf, put } from "../store-contract.ts";
 
 function packEntry(text: string, location: { position: number; bytes: number }): Buffer {
   const entry = Buffer.alloc(entryBytesOf(text));

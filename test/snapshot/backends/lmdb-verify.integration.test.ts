@@ -3,9 +3,9 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
+import { type BackendRig, pairsOf, put } from "../backend-contract.ts";
 import { bytesAt } from "../damage.ts";
 import { lmdbRig } from "../rigs.ts";
-import { type BackendRig, pairsOf, put } from "../store-contract.ts";
 
 const test = suite("lmdb verification");
 const pageBytes = 4096;

@@ -16,8 +16,8 @@ import { quarantine } from "../../../src/snapshot/backends/snapshot-files.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
+import { bytesOf, pairsOf, put, testBackendContract, turn } from "../backend-contract.ts";
 import { temporaryDirectory } from "../rigs.ts";
-import { bytesOf, pairsOf, put, testBackendContract, turn } from "../store-contract.ts";
 
 const test = suite("snapshot backend selection");
 const clock = systemClock();

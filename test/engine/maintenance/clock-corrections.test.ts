@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
 const test = suite("clock corrections");

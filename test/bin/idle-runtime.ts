@@ -1,5 +1,5 @@
 /**
- * A runtime with `keepAlive: false`: `node unheld-runtime.js <directory>`. Prints `ready`, and exits when stdin closes because nothing else
+ * A runtime with `keepAlive: false`: `node idle-runtime.js <directory>`. Prints `ready`, and exits when stdin closes because nothing else
  * keeps the process alive.
  */
 

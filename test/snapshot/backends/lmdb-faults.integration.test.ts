@@ -11,8 +11,8 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts";
 import { isDiskError, lmdbWriteError } from "../../../src/snapshot/errors.ts";
 import { suite } from "../../support/suite.ts";
+import { pairsOf, put } from "../backend-contract.ts";
 import { lmdbRig, temporaryDirectory } from "../rigs.ts";
-import { pairsOf, put } from "../store-contract.ts";
 
 const test = suite("lmdb faults");
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;

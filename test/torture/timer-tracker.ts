@@ -4,10 +4,10 @@
  */
 
 import type { MissedEvent, TimerEvent, TimerState } from "../../src/index.ts";
-import type { PendingRequests, ReportedRequest } from "./asks.ts";
 import type { Rule, SurveyedTimer } from "./facts.ts";
 import { HistoryOrder, missedKey } from "./history-order.ts";
 import { Occurrences, type Period } from "./occurrences.ts";
+import type { PendingRequests, ReportedRequest } from "./pending-requests.ts";
 
 /** `done` is a one-time timer whose occurrence has passed. */
 type Status = "absent" | "active" | "paused" | "done" | "cancelled";

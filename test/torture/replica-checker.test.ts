@@ -2,7 +2,7 @@
 
 import { equal, match } from "uvu/assert";
 import { suite } from "../support/suite.ts";
-import { ReplicaChecker, type ReplicaFact } from "./replica-book.ts";
+import { ReplicaChecker, type ReplicaFact } from "./replica-checker.ts";
 
 const test = suite("torture/replica-checker");
 

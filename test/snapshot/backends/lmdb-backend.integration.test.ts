@@ -2,8 +2,8 @@
 
 import { deepEqual } from "node:assert/strict";
 import { suite } from "../../support/suite.ts";
+import { pairsOf, put, testBackendContract } from "../backend-contract.ts";
 import { lmdbRig } from "../rigs.ts";
-import { pairsOf, put, testBackendContract } from "../store-contract.ts";
 
 const test = suite("lmdb backend");
 

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { Deadline } from "../support/deadline.ts";
 import type { Fact } from "./facts.ts";
-import type { ProcessPlan } from "./life-plan.ts";
+import type { ProcessPlan } from "./process-plan.ts";
 
 /** The result of running one process. */
 export interface ProcessResult {

@@ -1,5 +1,5 @@
 /**
- * A runtime for CLI tests to control: `node commanded-runtime.js <directory> [<extra timer count>]`. Prints `ready`, and later a line each
+ * A runtime for CLI tests to control: `node controlled-runtime.js <directory> [<extra timer count>]`. Prints `ready`, and later a line each
  * for shutdown and exit. Exits after a shutdown or when stdin closes.
  */
 

@@ -1,7 +1,7 @@
 /**
  * Measures the tombstones of finished jobs: memory use, time per operation, and the time for a full pass.
  *
- * Usage: `node --expose-gc dist/bench/ended-ids.js [ids]` (default: 1,000,000)
+ * Usage: `node --expose-gc dist/bench/tombstones.js [ids]` (default: 1,000,000)
  */
 
 import { outcomeCode, Status } from "../src/core/model/outcome.ts";

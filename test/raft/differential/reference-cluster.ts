@@ -1,6 +1,6 @@
 /** Drives the reference implementation the way `Cluster` drives ours, with the same order of work and messages. */
 
-import type { ReferenceCore, ReferenceMessage, ReferenceNode, ReferenceStorage } from "./other-core.ts";
+import type { ReferenceCore, ReferenceMessage, ReferenceNode, ReferenceStorage } from "./reference-core.ts";
 
 interface Member {
   readonly storage: ReferenceStorage;

@@ -9,7 +9,7 @@ import {
   type ScheduleOptions,
 } from "../../src/index.ts";
 import type { Mark, RequestKind } from "./facts.ts";
-import { reportFact } from "./tell.ts";
+import { reportFact } from "./report-fact.ts";
 
 interface RequestResult {
   readonly changed: boolean;

@@ -4,7 +4,7 @@
  * The history comes from real jobs for 20 tasks, spread over 29 days of virtual time. Each job has a payload of about 200 bytes and is
  * tagged with one of 50,000 customers, and 1% of them fail. A fresh process takes the measurements.
  *
- * Usage: `node dist/bench/kept-runs.js [runs …]`. The defaults are 1,000,000 and 10,000,000, which needs 2 GB of temporary space.
+ * Usage: `node dist/bench/history-size.js [runs …]`. The defaults are 1,000,000 and 10,000,000, which needs 2 GB of temporary space.
  */
 
 import { execFileSync } from "node:child_process";
@@ -15,7 +15,7 @@ import { monitorEventLoopDelay } from "node:perf_hooks";
 import { fileURLToPath } from "node:url";
 import { Kron, type SearchQuery } from "../src/index.ts";
 import { VirtualClock } from "../src/testing.ts";
-import { formatNumber, median, printTable, quantile } from "./support/figures.ts";
+import { formatNumber, median, printTable, quantile } from "./support/stats.ts";
 
 const dayMs = 86_400_000;
 const spanMs = 29 * dayMs;

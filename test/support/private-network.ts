@@ -1,5 +1,5 @@
 /**
- * Import this first, as `import "../support/own-network.ts"`. It re-executes the process in a private network namespace, where every port
+ * Import this first, as `import "./private-network.ts"`. It re-executes the process in a private network namespace, where every port
  * is free and nothing can affect the host's network. The namespace starts with only a loopback interface, and disappears when the process
  * exits.
  *

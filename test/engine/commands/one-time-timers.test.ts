@@ -4,9 +4,9 @@ import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts
 import { parseRegistration, RegisteredCallbacks } from "../../../src/engine/commands/registration.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import type { KronError } from "../../../src/primitives/errors.ts";
-import { assertLogVerifies } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("one-time timers");
 
