@@ -135,7 +135,7 @@ test("detects running attempts beyond the concurrency limit, unless the limit ch
 });
 
 test("detects broken timer lookups and an incorrect timer count", () => {
-  assertDetects(/can't be found by its ID/, ({ timers }) => overwrite(timers, { slotOf: () => undefined }));
+  assertDetects(/can't be found by its ID/, ({ timers }) => overwrite(timers, { indexOf: () => undefined }));
   assertDetects(/can't be found by its reference/, ({ timers, timerIndex }) =>
     overwrite(timers, { reference: () => timerIndex + 5 }),
   );
