@@ -16,7 +16,16 @@ export class MutationRunner {
   readonly #root = mkdtempSync(repositoryPath("dist/mutants-"));
 
   constructor() {
-    for (const directory of ["src/core", "src/journal", "src/raft", "test/raft", "test/support", "test/tooling"]) {
+    for (const directory of [
+      "src/primitives",
+      "src/text",
+      "src/core",
+      "src/journal",
+      "src/raft",
+      "test/raft",
+      "test/support",
+      "test/tooling",
+    ]) {
       cpSync(repositoryPath(`dist/${directory}`), join(this.#root, directory), { recursive: true });
     }
   }
