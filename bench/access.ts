@@ -53,7 +53,7 @@ function lookUpRate(tokens: number): number {
       digest: hashToken(`kron_${number}`),
       role: "reader",
       tenant: null,
-      isPlain: false,
+      isPlaintext: false,
       ...limits,
     };
   });

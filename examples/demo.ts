@@ -36,7 +36,7 @@ const dashboard = await listenOnLoopback({
   canChange: true,
   logger: dashboardContextOf(kron).logger,
   about: () => ({ title: "demo", source: dashboardContextOf(kron).source ?? null }),
-  ask: (name, input) => dashboardContextOf(kron).execute(name, input as never),
+  execute: (name, input) => dashboardContextOf(kron).execute(name, input as never),
   onLink: (link) => print("cyan", "·", "dashboard", `new link for another browser: ${link}`),
 });
 kron.on("run", (event) => void showRun(event));

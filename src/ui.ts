@@ -80,7 +80,7 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
     logger,
     about: () => ({ title, source: dashboardContextOf(kron).source ?? null }),
     authenticate: async ({ native }) => toViewer(await authorize(native as FrameworkRequest)),
-    async ask(name, input) {
+    async execute(name, input) {
       // A shutdown waits for in-flight requests, so an open page's event stream has to end.
       if (name === "pulse" && kron.state === "draining") throw new KronError("KRON_STOPPED", "Kron is shutting down");
       return dashboardContextOf(kron).execute(name, input as never);

@@ -165,10 +165,10 @@ export class Client implements Disposable {
   async schedule<Payload = unknown>(
     id: string,
     options: ScheduleOptions<Payload>,
-    more: { readonly ifAbsent?: boolean | undefined } = {},
+    flags: { readonly ifAbsent?: boolean | undefined } = {},
   ): Promise<Scheduled> {
     const { ifAbsent: ifAbsentOption = false } = validateOptions(
-      more,
+      flags,
       "the third argument of schedule()",
       "",
       scheduleFlagNames,
@@ -192,8 +192,8 @@ export class Client implements Disposable {
     options?: JobOptions,
   ): Promise<EnqueuedJob<Result>>;
   enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
-  async enqueue(first: string | readonly Job[], ...more: unknown[]): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
-    const jobs = parseEnqueueArguments([first, ...more], this.#random);
+  async enqueue(first: string | readonly Job[], ...rest: unknown[]): Promise<EnqueuedJob | readonly EnqueuedJob[]> {
+    const jobs = parseEnqueueArguments([first, ...rest], this.#random);
     const sent = jobs.map((job) => ({ ...toRequestBody(job.options), id: job.id }));
     const response = await this.#call(
       "job.enqueue",
@@ -285,8 +285,8 @@ export class Client implements Disposable {
 
   /** Returns a timer, or undefined if it doesn't exist. */
   async status(id: string): Promise<TimerView | undefined> {
-    const found = await this.#call("timer.get", { id: validateId(id) });
-    return found ? toTimerView(found) : undefined;
+    const timer = await this.#call("timer.get", { id: validateId(id) });
+    return timer ? toTimerView(timer) : undefined;
   }
 
   /** Lists the tenant's timers, sorted by ID. If the client has no tenant, lists the timers without one. */
@@ -303,8 +303,8 @@ export class Client implements Disposable {
 
   /** Searches runs and jobs like `kron.search()`, with the same tenant scope as `list()`. */
   async search(query: string | (SearchQuery & TenantsFilter) = {}): Promise<SearchPage> {
-    const { allTenants: given = false, ...rest } = typeof query === "string" ? { words: query } : query;
-    const allTenants = parseBoolean(given, "allTenants");
+    const { allTenants: allTenantsOption = false, ...rest } = typeof query === "string" ? { words: query } : query;
+    const allTenants = parseBoolean(allTenantsOption, "allTenants");
     const fetchPage = async (input: InputOf<"search">): Promise<SearchPage> => {
       const { items, ...page } = await this.#call("search", { ...input, allTenants });
       return {
@@ -328,8 +328,8 @@ export class Client implements Disposable {
 
   /** Returns an unfinished run, or undefined if there is none with this ID. */
   async run(runId: string): Promise<RunView | undefined> {
-    const found = await this.#call("run.status", { runId: validateId(runId, "runId") });
-    return found ? toRunView(found) : undefined;
+    const run = await this.#call("run.status", { runId: validateId(runId, "runId") });
+    return run ? toRunView(run) : undefined;
   }
 
   /** Cancels a run. The resulting state is `cancelled`, or `stopping` if a running attempt was signaled to stop. */

@@ -82,12 +82,12 @@ const hint = 'Write "https://kron.example.org:7379"';
  * `KRON_OPTION_INVALID`.
  */
 export function parseAddresses(value: unknown): readonly ServerAddress[] {
-  const given: readonly unknown[] = Array.isArray(value) ? value : [value];
-  if (given.length > maxAddresses) {
-    throw optionError("server", `Expected at most ${maxAddresses} addresses, got ${given.length}`, hint);
+  const addresses: readonly unknown[] = Array.isArray(value) ? value : [value];
+  if (addresses.length > maxAddresses) {
+    throw optionError("server", `Expected at most ${maxAddresses} addresses, got ${addresses.length}`, hint);
   }
-  if (given.length === 0) throw optionError("server", "No server address given", hint);
-  return given.map(parseServerAddress);
+  if (addresses.length === 0) throw optionError("server", "No server address given", hint);
+  return addresses.map(parseServerAddress);
 }
 
 /**

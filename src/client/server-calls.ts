@@ -7,7 +7,7 @@ import type { IncomingMessage } from "node:http";
 import { fromJson } from "../api/contract/json-codec.ts";
 import type { ServerEvent } from "../api/contract/results.ts";
 import { buildRequest, type HttpName, type RouteInput, type RouteOutput, routes } from "../api/contract/routes.ts";
-import { claims as claimsForm } from "../api/contract/run-schemas.ts";
+import { claims as claimsSchema } from "../api/contract/run-schemas.ts";
 import { event } from "../api/contract/server-schemas.ts";
 import type { Claim, HeartbeatResponse, ProgressReport, Report, ReportResult } from "../api/contract/work-api.ts";
 import { formatRate, type TaskLimit } from "../core/policy/task-limit.ts";
@@ -96,8 +96,8 @@ export class ServerCalls {
 
 /** Extracts the cursor from `Link: </v1/timers?cursor=…>; rel="next"` (RFC 8288). */
 function nextCursor(link: string | string[] | undefined): string | undefined {
-  const found = /<([^>]*)>;\s*rel="?next"?/.exec(String(link ?? ""))?.[1];
-  return found === undefined ? undefined : (new URL(found, "http://next").searchParams.get("cursor") ?? undefined);
+  const url = /<([^>]*)>;\s*rel="?next"?/.exec(String(link ?? ""))?.[1];
+  return url === undefined ? undefined : (new URL(url, "http://next").searchParams.get("cursor") ?? undefined);
 }
 
 interface FeedOptions {
@@ -220,7 +220,7 @@ export class HttpWorkerTransport implements WorkerTransport {
       deadlineMs: waitMs + deadlineMs,
       responseTimeoutMs: waitMs + responseTimeoutMs,
     });
-    return fromJson(claimsForm, response).runs;
+    return fromJson(claimsSchema, response).runs;
   }
 
   async report(workerId: string, reports: readonly Report[], requestId: string): Promise<readonly ReportResult[]> {

@@ -360,9 +360,9 @@ export class TaskWorker {
     if (stored === undefined) return [report, baseBytes];
     if ("value" in stored && transport.canSend(stored.value))
       return [{ ...report, result: stored.value }, baseBytes + stored.bytes];
-    const why =
+    const reason =
       "note" in stored ? stored.note : "JSON can't represent binary data or bigints, so convert them to strings";
-    logger.warn({ runId, task }, `Handler result was not sent: ${why}`);
+    logger.warn({ runId, task }, `Handler result was not sent: ${reason}`);
     return [report, baseBytes];
   }
 
@@ -413,8 +413,8 @@ export class TaskWorker {
     this.#onResponse();
     for (const { runId, fencingToken, reason } of stop) {
       const run = this.#runs.get(fencingToken);
-      const [code, how] = stopErrors[reason];
-      if (run !== undefined) this.#abort(run, new KronError(code, `Run ${runId} ${how}`));
+      const [code, suffix] = stopErrors[reason];
+      if (run !== undefined) this.#abort(run, new KronError(code, `Run ${runId} ${suffix}`));
     }
     if (!known) this.register().catch((error: unknown) => this.#onRequestFailed(error));
   }
@@ -486,11 +486,11 @@ export class TaskWorker {
     });
   }
 
-  /** Retries a request with backoff until it succeeds or `signal` is aborted. Only rejects with one of `finalCodes`. */
+  /** Retries a request with backoff until it succeeds or `signal` is aborted. Only rejects with one of `fatalCodes`. */
   async #retry(
     request: () => Promise<void>,
     { signal }: AbortController,
-    finalCodes: readonly KronErrorCode[] = [],
+    fatalCodes: readonly KronErrorCode[] = [],
   ): Promise<void> {
     const { clock, random } = this.#deps;
     const backoff = new Backoff(random);
@@ -499,7 +499,7 @@ export class TaskWorker {
         await request();
         return;
       } catch (error) {
-        if (finalCodes.some((code) => isKronError(error, code))) throw error;
+        if (fatalCodes.some((code) => isKronError(error, code))) throw error;
         if (!signal.aborted) this.#onRequestFailed(error);
         await sleep(clock, backoff.failed(), signal);
       }
@@ -519,7 +519,7 @@ export class TaskWorker {
   }
 }
 
-/** A cancelled attempt is marked so that it is not tried again, even if the server has forgotten the cancellation. */
+/** Sets `noRetry` on a cancelled attempt, in case the server no longer has a record of the cancellation. */
 function failureReport({ claim: { runId, fencingToken }, abortReason }: TaskRun, thrown: unknown): SizedReport {
   const [name, message, stack, code, details] = toLoggedError(thrown);
   const error = {

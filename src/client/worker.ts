@@ -312,7 +312,7 @@ function newWorkerId(): string {
   return `${hostname().slice(0, 100)}-${process.pid}-${randomId(systemRandom(), 4)}`;
 }
 
-/** The signal's reason tells why the attempt was aborted. */
+/** Ends the span. If the attempt was aborted, the abort reason determines its outcome. */
 function endSpan(span: AttemptSpan, result: AttemptResult, { aborted, reason }: AbortSignal): void {
   if (isKronError(reason, "KRON_RUN_TIMEOUT")) span.end("TIMED_OUT", toLoggedError(reason));
   else if (result.kind === "succeeded") span.end("SUCCEEDED");

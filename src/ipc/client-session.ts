@@ -248,7 +248,7 @@ class ClientRequests implements LinkCarrier {
 
   sendMessage(seq: number, message: readonly unknown[]): void {
     if (!this.#open.has(seq)) return;
-    const cap = this.#welcome?.requestBytesMax ?? this.#options.limits.requestBytesMax;
+    const cap = this.#welcome?.maxRequestBytes ?? this.#options.limits.maxRequestBytes;
     this.#options.writer.append(FRAME_KIND.messages, seq, CHANNEL.link, message, cap);
     this.#options.wake();
   }
@@ -337,7 +337,7 @@ class ClientRequests implements LinkCarrier {
   }
 
   get #hasRoom(): boolean {
-    if (this.#welcome === undefined || this.#open.size >= this.#welcome.inFlightMax) return false;
+    if (this.#welcome === undefined || this.#open.size >= this.#welcome.maxInFlight) return false;
     // Only encode requests when there's room, so that many large ones can't exhaust memory.
     return this.queuedBytes <= this.#options.limits.softMaxQueuedBytes;
   }
@@ -368,7 +368,7 @@ class ClientRequests implements LinkCarrier {
     }
     const body = channel === CHANNEL.stream ? [method, deadlineMs, params, window] : [method, deadlineMs, params];
     const seq = this.#lastSeq + 1;
-    const cap = this.#welcome?.requestBytesMax ?? this.#options.limits.requestBytesMax;
+    const cap = this.#welcome?.maxRequestBytes ?? this.#options.limits.maxRequestBytes;
     try {
       this.#options.writer.frame(FRAME_KIND.request, seq, channel, body, cap);
     } catch (error) {
@@ -391,7 +391,7 @@ class ClientRequests implements LinkCarrier {
   }
 
   #frame(kind: number, seq: number, channel: number, body: readonly unknown[]): void {
-    this.#options.writer.frame(kind, seq, channel, body, this.#options.limits.requestBytesMax);
+    this.#options.writer.frame(kind, seq, channel, body, this.#options.limits.maxRequestBytes);
     this.#options.wake();
   }
 }
@@ -403,8 +403,8 @@ function deadlineError({ method, deadlineMs }: AnyExchange): KronError {
 }
 
 function disconnectedError(error: KronError | undefined): KronError {
-  const why = error === undefined ? "it was closed" : `${error.code}: ${error.message}`;
-  return new KronError("KRON_DISCONNECTED", `The connection was lost before a response arrived (${why})`, {
+  const reason = error === undefined ? "it was closed" : `${error.code}: ${error.message}`;
+  return new KronError("KRON_DISCONNECTED", `The connection was lost before a response arrived (${reason})`, {
     cause: error,
     hint: "The request may have been executed, so check before retrying it",
   });

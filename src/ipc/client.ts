@@ -254,16 +254,16 @@ function toConnectError(directory: string, error: unknown): unknown {
   }
   if (!isKronError(error, "KRON_DISCONNECTED")) return error;
   const code = codeOf(error.cause);
-  const why = typeof code === "string" ? `the connection failed (${code})` : "the server closed the connection";
-  return unreachable(directory, why, error);
+  const reason = typeof code === "string" ? `the connection failed (${code})` : "the server closed the connection";
+  return unreachable(directory, reason, error);
 }
 
 function isBusy(error: unknown): boolean {
   return isKronError(error, "KRON_DISCONNECTED") && codeOf(error.cause) === "EAGAIN";
 }
 
-function unreachable(directory: string, why: string, cause?: unknown): KronError {
-  return new KronError("KRON_UNREACHABLE", `Cannot reach Kron for ${directory}: ${why}`, {
+function unreachable(directory: string, reason: string, cause?: unknown): KronError {
+  return new KronError("KRON_UNREACHABLE", `Cannot reach Kron for ${directory}: ${reason}`, {
     cause,
     hint: "Start your app or run `kron runtime start`, or specify a different data directory",
   });
@@ -409,7 +409,7 @@ export interface IpcClientOptions {
   readonly deadlineMs?: number;
   readonly limits?: Partial<IpcLimits>;
   /** Receives errors that don't belong to a request, such as those thrown by listeners. By default, they're rethrown in a microtask. */
-  readonly report?: (error: unknown, what: string) => void;
+  readonly report?: (error: unknown, message: string) => void;
   /** Whether the connection keeps the process alive. Default: true. */
   readonly keepAlive?: boolean;
 }
@@ -451,7 +451,7 @@ function openSession(socket: Socket, token: Uint8Array | undefined, port: number
       onOpen: (server) => resolve({ server, session, closed }),
       onEnd: (error) => reject(error ?? new KronError("KRON_DISCONNECTED", "The connection was closed")),
     });
-    new Connection(socket, session, { clock, closeMs: limits.closeTimeoutMs, onClosed });
+    new Connection(socket, session, { clock, closeTimeoutMs: limits.closeTimeoutMs, onClosed });
   });
   return { opened, destroy: () => socket.destroy() };
 }

@@ -12,7 +12,7 @@ import type { Session } from "./session.ts";
 export interface ConnectionOptions {
   readonly clock: Clock;
   /** How long to wait for the peer to close after the session has ended. */
-  readonly closeMs: number;
+  readonly closeTimeoutMs: number;
   /** Called once, when the socket has closed and the session has ended. */
   readonly onClosed: () => void;
 }
@@ -108,7 +108,11 @@ export class Connection {
     this.#socket.resume();
     this.#socket.end();
     this.#cancelTimer?.();
-    this.#cancelTimer = this.#options.clock.wakeAfter(this.#options.closeMs, () => this.#socket.destroy(), false);
+    this.#cancelTimer = this.#options.clock.wakeAfter(
+      this.#options.closeTimeoutMs,
+      () => this.#socket.destroy(),
+      false,
+    );
   }
 
   #arm(atMs: number): void {

@@ -43,10 +43,10 @@ export function temporarySocketPath(path: string): string {
 
 /** Whether there is a socket at `path`. Throws `KRON_IPC_ENDPOINT` if something else is there. Doesn't follow symbolic links. */
 export function isSocketAt(path: string): boolean {
-  const found = lstatSync(path, { throwIfNoEntry: false });
-  if (found === undefined) return false;
-  if (found.isSocket()) return true;
-  const what = found.isSymbolicLink() ? "a symbolic link" : found.isDirectory() ? "a directory" : "a file";
+  const stats = lstatSync(path, { throwIfNoEntry: false });
+  if (stats === undefined) return false;
+  if (stats.isSocket()) return true;
+  const what = stats.isSymbolicLink() ? "a symbolic link" : stats.isDirectory() ? "a directory" : "a file";
   throw new KronError("KRON_IPC_ENDPOINT", `${path} should be a socket, but it's ${what}`, {
     hint: "Find out what created it, then move it out of the way",
   });
@@ -65,8 +65,8 @@ export function portFileContent(port: number, pid: number): Uint8Array {
 }
 
 function readPort(path: string): IpcEndpoint | undefined {
-  const createError = (why: string): KronError =>
-    new KronError("KRON_IPC_ENDPOINT", `Cannot use the port file ${path}: ${why}`, {
+  const createError = (reason: string): KronError =>
+    new KronError("KRON_IPC_ENDPOINT", `Cannot use the port file ${path}: ${reason}`, {
       hint: "Find out what created it, then move it out of the way",
     });
   const bytes = readPrivateFile(path, maxPortFileBytes, createError);
@@ -103,19 +103,19 @@ export function prepareRemote(socket: Socket): void {
 
 /** Whether `directory` exists. Throws `KRON_DIR_UNUSABLE` if it exists but isn't a directory that's owned by `uid` and closed to others. */
 export function isPrivateDirectory(directory: string, uid = currentUid()): boolean {
-  const found = lstatSync(directory, { throwIfNoEntry: false });
-  if (found === undefined) return false;
-  const createError = (why: string, hint: string): KronError =>
-    new KronError("KRON_DIR_UNUSABLE", `Cannot use ${directory} as a private directory: ${why}`, { hint });
-  if (!found.isDirectory()) {
+  const stats = lstatSync(directory, { throwIfNoEntry: false });
+  if (stats === undefined) return false;
+  const createError = (reason: string, hint: string): KronError =>
+    new KronError("KRON_DIR_UNUSABLE", `Cannot use ${directory} as a private directory: ${reason}`, { hint });
+  if (!stats.isDirectory()) {
     throw createError("it isn't a directory (symbolic links aren't followed)", "Use the real path");
   }
-  const why = checkPrivate(found, uid);
-  if (why === undefined || !supportsModes(directory)) return true;
-  const isOurs = found.uid === uid;
+  const reason = checkPrivate(stats, uid);
+  if (reason === undefined || !supportsModes(directory)) return true;
+  const isOurs = stats.uid === uid;
   throw createError(
-    why,
-    isOurs ? `If no other user needs it: chmod 700 ${directory}` : `Run as its owner, user ${found.uid}`,
+    reason,
+    isOurs ? `If no other user needs it: chmod 700 ${directory}` : `Run as its owner, user ${stats.uid}`,
   );
 }
 
@@ -126,7 +126,7 @@ export function isPrivateDirectory(directory: string, uid = currentUid()): boole
 export function readPrivateFile(
   path: string,
   maxBytes: number,
-  createError: (why: string) => KronError,
+  createError: (reason: string) => KronError,
   uid = currentUid(),
 ): Buffer | undefined {
   let file: number;
@@ -139,10 +139,10 @@ export function readPrivateFile(
     throw createError(code === "ELOOP" ? "it's a symbolic link" : `it can't be opened (${code})`);
   }
   try {
-    const found = fstatSync(file);
-    const why = found.isFile() ? checkPrivate(found, uid) : "it isn't a regular file";
-    if (why !== undefined && !(found.isFile() && !supportsModes(dirname(path)))) throw createError(why);
-    if (found.size > maxBytes) throw createError(`it's too large (${found.size} bytes)`);
+    const stats = fstatSync(file);
+    const reason = stats.isFile() ? checkPrivate(stats, uid) : "it isn't a regular file";
+    if (reason !== undefined && !(stats.isFile() && !supportsModes(dirname(path)))) throw createError(reason);
+    if (stats.size > maxBytes) throw createError(`it's too large (${stats.size} bytes)`);
     const bytes = Buffer.alloc(maxBytes);
     return bytes.subarray(0, readSync(file, bytes, 0, maxBytes, 0));
   } finally {
@@ -172,8 +172,8 @@ const tokenBytes = 32;
 /** Reads the directory's token, or returns undefined if it has none. Throws `KRON_TOKEN_INVALID`. */
 export function readToken(directory: string, uid = currentUid()): Uint8Array | undefined {
   const path = join(directory, tokenFileName);
-  const createError = (why: string): KronError =>
-    new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${why}`, {
+  const createError = (reason: string): KronError =>
+    new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${reason}`, {
       hint: "Stop Kron, delete the file, and start Kron again to generate a new one",
     });
   const bytes = readPrivateFile(path, tokenBytes + 1, createError, uid);
@@ -184,8 +184,8 @@ export function readToken(directory: string, uid = currentUid()): Uint8Array | u
 
 /** Returns the directory's token, creating it if necessary. The caller must hold the directory lock. */
 export function ensureToken(directory: string, random: Random): Uint8Array {
-  const found = readToken(directory);
-  if (found !== undefined) return found;
+  const existing = readToken(directory);
+  if (existing !== undefined) return existing;
   const token = random.bytes(tokenBytes);
   writeToken(directory, token);
   return token;

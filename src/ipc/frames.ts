@@ -180,8 +180,8 @@ function unpack(kind: number, bytes: Uint8Array, start: number, end: number): un
   try {
     return unpackValue(bytes, start, end, maxContainers, allowsUndefined(kind));
   } catch (cause) {
-    const why = cause instanceof KronError ? cause.message : "the decoder failed";
-    throw new KronError("KRON_IPC_PROTOCOL", why, { cause, details: { fault: "body" } });
+    const message = cause instanceof KronError ? cause.message : "the decoder failed";
+    throw new KronError("KRON_IPC_PROTOCOL", message, { cause, details: { fault: "body" } });
   }
 }
 

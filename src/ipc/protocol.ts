@@ -57,9 +57,9 @@ export interface ServerHello {
 
 /** The server limits that the client must respect. */
 export interface Welcome {
-  readonly inFlightMax: number;
-  readonly requestBytesMax: number;
-  readonly windowMax: number;
+  readonly maxInFlight: number;
+  readonly maxRequestBytes: number;
+  readonly maxWindow: number;
 }
 
 /** A parsed request. */
@@ -110,8 +110,8 @@ export function parseChallenge(body: readonly unknown[]): ServerHello {
   const [protocol, uuid, mode, pid, nonce] = body;
   return {
     protocol: parseInteger(protocol, 0, 0xffff, "a version"),
-    uuid: text(uuid, "a UUID"),
-    mode: text(mode, "a mode"),
+    uuid: parseString(uuid, "a UUID"),
+    mode: parseString(mode, "a mode"),
     pid: parseInteger(pid, 0, 2 ** 53 - 1, "a PID"),
     nonce: parseBytes(nonce, nonceBytes, "a nonce"),
   };
@@ -125,15 +125,15 @@ export function parseProof(body: readonly unknown[]): Uint8Array {
 
 /** Builds a WELCOME body. */
 export function welcomeBody(welcome: Welcome): readonly unknown[] {
-  return [welcome.inFlightMax, welcome.requestBytesMax, welcome.windowMax];
+  return [welcome.maxInFlight, welcome.maxRequestBytes, welcome.maxWindow];
 }
 
 /** Parses a WELCOME body, like `parseHello`. */
 export function parseWelcome(body: readonly unknown[]): Welcome {
   return {
-    inFlightMax: parseInteger(body[0], 1, 0xffff_ffff, "an in-flight limit"),
-    requestBytesMax: parseInteger(body[1], 1, 0xffff_ffff, "a request size limit"),
-    windowMax: parseInteger(body[2], 1, 0xffff_ffff, "a window"),
+    maxInFlight: parseInteger(body[0], 1, 0xffff_ffff, "an in-flight limit"),
+    maxRequestBytes: parseInteger(body[1], 1, 0xffff_ffff, "a request size limit"),
+    maxWindow: parseInteger(body[2], 1, 0xffff_ffff, "a window"),
   };
 }
 
@@ -141,7 +141,7 @@ export function parseWelcome(body: readonly unknown[]): Welcome {
 export function parseRequest(body: readonly unknown[], channel: Channel, maxWindow: number): Request {
   checkFieldCount(body, channel === CHANNEL.stream ? 4 : 3, "a request");
   return {
-    method: text(body[0], "a method"),
+    method: parseString(body[0], "a method"),
     deadlineMs: parseInteger(body[1], 0, maxDeadlineMs, "a deadline"),
     params: body[2],
     window: channel === CHANNEL.stream ? parseInteger(body[3], 1, maxWindow, "a window") : 0,
@@ -168,8 +168,8 @@ export function parseMessages(body: readonly unknown[]): readonly (readonly unkn
 
 /** Returns a frame kind's name, for error messages. */
 export function kindName(kind: number): string {
-  const found = Object.entries(FRAME_KIND).find(([, value]) => value === kind);
-  return found === undefined ? `a frame of kind ${kind}` : found[0].toUpperCase();
+  const entry = Object.entries(FRAME_KIND).find(([, value]) => value === kind);
+  return entry === undefined ? `a frame of kind ${kind}` : entry[0].toUpperCase();
 }
 
 /** Checks that a body has exactly `count` fields. Throws `KRON_IPC_PROTOCOL`. */
@@ -183,7 +183,7 @@ function parseInteger(value: unknown, min: number, max: number, label: string): 
   throw protocolError(`Expected ${label} from ${min} to ${max}`);
 }
 
-function text(value: unknown, label: string): string {
+function parseString(value: unknown, label: string): string {
   if (typeof value === "string" && value.length <= maxTextBytes) return value;
   throw protocolError(`Expected ${label} of at most ${maxTextBytes} characters`);
 }
@@ -207,11 +207,11 @@ export interface IpcLimits {
   /** The maximum body size before the handshake completes. */
   readonly maxHandshakeBytes: number;
   /** The maximum body size for a client's requests and messages. */
-  readonly requestBytesMax: number;
+  readonly maxRequestBytes: number;
   /** The maximum number of open requests per connection, including streams and links. Further requests are rejected. */
-  readonly inFlightMax: number;
+  readonly maxInFlight: number;
   /** The maximum credit for a stream. */
-  readonly windowMax: number;
+  readonly maxWindow: number;
   /** Above this many unsent bytes, the server stops reading requests and accepting stream items. */
   readonly softMaxQueuedBytes: number;
   /** Above this many unsent bytes, the connection is closed with `KRON_IPC_OVERLOADED`. */
@@ -230,9 +230,9 @@ export const defaultLimits: IpcLimits = {
   frameTimeoutMs: 10_000,
   closeTimeoutMs: 1_000,
   maxHandshakeBytes: 4 * kib,
-  requestBytesMax: mib,
-  inFlightMax: 4_096,
-  windowMax: 65_536,
+  maxRequestBytes: mib,
+  maxInFlight: 4_096,
+  maxWindow: 65_536,
   softMaxQueuedBytes: mib,
   maxQueuedBytes: 32 * mib,
   maxBufferedBytes: 4 * mib,

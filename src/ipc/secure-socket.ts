@@ -45,7 +45,7 @@ export async function dialSecure(
   prepareRemote(socket);
   let received = Buffer.alloc(0);
   let cause: Error | undefined;
-  const ended = new Promise<void>((resolve) => {
+  const greetedOrClosed = new Promise<void>((resolve) => {
     const read = (chunk: Buffer): void => {
       received = Buffer.concat([received, chunk]);
       if (!received.includes("\n")) return;
@@ -57,12 +57,12 @@ export async function dialSecure(
       cause = error;
     });
   });
-  const isInTime = await resolvesWithin(clock, ended, deadlineMs);
+  const isInTime = await resolvesWithin(clock, greetedOrClosed, deadlineMs);
   if (received.includes("\n")) return { socket, greeting: received.toString() };
   socket.destroy();
-  const failed =
+  const reason =
     cause === undefined ? "it closed the connection" : `the connection failed (${codeOf(cause) ?? cause.message})`;
-  throw new KronError("KRON_UNREACHABLE", isInTime ? failed : `it didn't respond within ${deadlineMs} ms`, { cause });
+  throw new KronError("KRON_UNREACHABLE", isInTime ? reason : `it didn't respond within ${deadlineMs} ms`, { cause });
 }
 
 /** Listens for connections from other machines. Port 0 picks a free port. Rejects with `KRON_LISTEN_FAILED`. */

@@ -100,7 +100,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
         return;
       case FRAME_KIND.credit: {
         if (frame.channel !== CHANNEL.stream) throw unexpectedFrameError(frame);
-        const count = parseCredit(frame.body, this.#options.limits.windowMax);
+        const count = parseCredit(frame.body, this.#options.limits.maxWindow);
         if (open?.channel === CHANNEL.stream) this.#guard(open, () => open.call.grant(count));
         return;
       }
@@ -184,15 +184,15 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     }
     if (frame.channel > CHANNEL.link) throw unexpectedFrameError(frame);
     const channel = frame.channel as Channel;
-    const request = parseRequest(frame.body, channel, limits.windowMax);
+    const request = parseRequest(frame.body, channel, limits.maxWindow);
     this.#lastSeq = seq;
     const method = methods.get(request.method);
     if (method === undefined || channels[method.kind] !== channel) {
       this.#sendError(seq, channel, unknownMethod(request.method, method));
       return;
     }
-    if (this.inFlight >= limits.inFlightMax) {
-      const message = `Too many requests in flight (limit: ${limits.inFlightMax})`;
+    if (this.inFlight >= limits.maxInFlight) {
+      const message = `Too many requests in flight (limit: ${limits.maxInFlight})`;
       this.#sendError(seq, channel, new KronError("KRON_IPC_OVERLOADED", message));
       return;
     }
@@ -234,7 +234,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
 
   #openStream(seq: number, method: IpcMethod & { kind: "stream" }, request: Request, deadlineAtMs: number): void {
     const { peer, limits } = this.#options;
-    const call = new ServerStream(this, seq, peer, deadlineAtMs, request.window, limits.windowMax);
+    const call = new ServerStream(this, seq, peer, deadlineAtMs, request.window, limits.maxWindow);
     const open: OpenRequest = { channel: CHANNEL.stream, call, isPending: false };
     this.#add(seq, open);
     const onError = (thrown: unknown): void => call.fail(this.#toClientError(thrown, request.method));
@@ -377,9 +377,9 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   }
 }
 
-function unknownMethod(name: string, found: IpcMethod | undefined): KronError {
-  const what = found === undefined ? "doesn't exist on this server" : `is a ${found.kind} method on this server`;
-  return new KronError("KRON_IPC_METHOD_UNKNOWN", `Method ${quote(name)} ${what}`, {
+function unknownMethod(name: string, method: IpcMethod | undefined): KronError {
+  const problem = method === undefined ? "doesn't exist on this server" : `is a ${method.kind} method on this server`;
+  return new KronError("KRON_IPC_METHOD_UNKNOWN", `Method ${quote(name)} ${problem}`, {
     hint: "Make sure both processes use the same Kron version",
   });
 }

@@ -73,7 +73,7 @@ export class ServerSession extends Session {
     switch (kind) {
       case FRAME_KIND.request:
       case FRAME_KIND.messages:
-        return limits.requestBytesMax;
+        return limits.maxRequestBytes;
       case FRAME_KIND.hello:
       case FRAME_KIND.proof:
       case FRAME_KIND.cancel:
@@ -81,7 +81,7 @@ export class ServerSession extends Session {
         return limits.maxHandshakeBytes;
       case FRAME_KIND.close:
       case FRAME_KIND.error:
-        return limits.requestBytesMax;
+        return limits.maxRequestBytes;
       default:
         return undefined;
     }

@@ -134,7 +134,7 @@ export class IpcServer {
   }
 
   /**
-   * Stops accepting connections and notifies the clients. Resolves once all connections are closed, which takes at most twice `closeMs`.
+   * Stops accepting connections and notifies the clients. Resolves once all connections are closed, which takes at most twice `closeTimeoutMs`.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -197,8 +197,8 @@ function createFileRemover(path: string): () => void {
   const created = lstatSync(path);
   return () => {
     try {
-      const found = lstatSync(path, { throwIfNoEntry: false });
-      if (found?.ino === created.ino && found.dev === created.dev) rmSync(path, { force: true });
+      const current = lstatSync(path, { throwIfNoEntry: false });
+      if (current?.ino === created.ino && current.dev === created.dev) rmSync(path, { force: true });
     } catch {
       // The directory has become read-only. Clients and the next start will notice that nothing is listening.
     }
@@ -238,10 +238,10 @@ async function listening(server: Server, options: Parameters<Server["listen"]>[0
 
 /** Removes a socket left behind by a killed process, after checking that nothing is listening on it. */
 async function removeStale(path: string, clock: Clock): Promise<void> {
-  const found = await probe(path, clock);
-  if (found === "ENOENT") return;
-  if (found !== "ECONNREFUSED") {
-    const message = `The socket ${path} may be in use by another process (connection result: ${found})`;
+  const result = await probe(path, clock);
+  if (result === "ENOENT") return;
+  if (result !== "ECONNREFUSED") {
+    const message = `The socket ${path} may be in use by another process (connection result: ${result})`;
     throw new KronError("KRON_IPC_ENDPOINT", message, {
       hint: "Find out which process is listening on it without holding the data directory's lock",
     });
@@ -252,10 +252,10 @@ async function removeStale(path: string, clock: Clock): Promise<void> {
 /** Tries to connect to `path`, and returns the error code or a description of what happened. */
 async function probe(path: string, clock: Clock): Promise<string> {
   const socket = connect(path);
-  let found = "no response";
+  let result = "no response";
   const settled = new Promise<void>((resolve) => {
-    const settle = (what: string): void => {
-      found = what;
+    const settle = (outcome: string): void => {
+      result = outcome;
       resolve();
     };
     socket.once("connect", () => settle("connected"));
@@ -263,7 +263,7 @@ async function probe(path: string, clock: Clock): Promise<string> {
   });
   await resolvesWithin(clock, settled, probeMs);
   socket.destroy();
-  return found;
+  return result;
 }
 
 /** Dependencies shared by all of a server's connections. */
@@ -325,7 +325,7 @@ class ServerConnections {
     return this.#clients.size;
   }
 
-  /** Notifies the clients and rejects new connections. Resolves once all connections are closed, which takes at most twice `closeMs`. */
+  /** Notifies the clients and rejects new connections. Resolves once all connections are closed, which takes at most twice `closeTimeoutMs`. */
   async close(): Promise<void> {
     this.#isClosing = true;
     const empty = new Promise<void>((resolve) => {
@@ -359,7 +359,7 @@ class ServerConnections {
     const session = new ServerSession({
       limits,
       now: () => clock.monotonicMs(),
-      report: (error, what) => logger.error({ error }, what),
+      report: (error, message) => logger.error({ error }, message),
       identity: { ...identity, pid: process.pid },
       random,
       ...access,
@@ -372,7 +372,7 @@ class ServerConnections {
       if (endError !== undefined) logger.debug({ error: endError }, "Control socket connection closed");
       if (this.#clients.size === 0) this.#whenEmpty();
     };
-    const connection = new Connection(socket, session, { clock, closeMs: limits.closeTimeoutMs, onClosed });
+    const connection = new Connection(socket, session, { clock, closeTimeoutMs: limits.closeTimeoutMs, onClosed });
     const client: Client = { session, connection };
     this.#clients.add(client);
   }
@@ -381,13 +381,13 @@ class ServerConnections {
    * Sends the reason, then closes the connection once the client has closed it or had time to read. If too many rejected connections are
    * pending, closes it immediately.
    */
-  #reject(socket: Socket, why: KronError): void {
+  #reject(socket: Socket, reason: KronError): void {
     const { clock, limits } = this.#deps;
     socket.on("error", () => {
       // The rejected client may have disconnected already.
     });
     const writer = new FrameWriter();
-    writer.frame(FRAME_KIND.error, 0, 0, errorBody(why), limits.maxHandshakeBytes);
+    writer.frame(FRAME_KIND.error, 0, 0, errorBody(reason), limits.maxHandshakeBytes);
     const bytes = writer.take();
     const isOverLimit = this.#rejected.size >= limits.maxUnauthenticated;
     if (bytes === undefined || isOverLimit) {

@@ -146,7 +146,7 @@ export abstract class Session {
       }
     }
     if (notifyPeer && error !== undefined) {
-      this.writer.frame(FRAME_KIND.error, 0, 0, errorBody(error), this.limits.requestBytesMax);
+      this.writer.frame(FRAME_KIND.error, 0, 0, errorBody(error), this.limits.maxRequestBytes);
     }
     this.#wake();
   }

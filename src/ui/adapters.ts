@@ -10,7 +10,7 @@ import type { DashboardRequest, DashboardResponse } from "./handler.ts";
 
 /** The part of `Handler` that the adapters use. */
 interface RequestHandler<Native> {
-  handle(arrival: DashboardRequest<Native>): Promise<DashboardResponse>;
+  handle(request: DashboardRequest<Native>): Promise<DashboardResponse>;
 }
 
 /** A `node:http` request and its response. */

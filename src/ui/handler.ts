@@ -90,7 +90,7 @@ export interface Backend<Native, ViewerType extends Viewer = Viewer> {
   /** Exchanges a one-time link's secret for a token. Throws `KRON_UNAUTHORIZED`. */
   redeem?(link: unknown): string;
   /** Executes an operation. IDs are tenant-qualified, and streaming operations resolve to an array. */
-  ask(name: CallableName, input: object, signal: AbortSignal): Promise<unknown>;
+  execute(name: CallableName, input: object, signal: AbortSignal): Promise<unknown>;
   /** Audits a call, with its error if it failed. The response waits for this. */
   record?(viewer: ViewerType, call: DashboardCall, error: unknown): Promise<void>;
 }
@@ -109,12 +109,12 @@ const maxListItems = 500;
 const waitMs = 300;
 
 /** Handles the requests for one dashboard. */
-export class Handler<Native, Who extends Viewer = Viewer> {
-  readonly #backend: Backend<Native, Who>;
+export class Handler<Native, ViewerType extends Viewer = Viewer> {
+  readonly #backend: Backend<Native, ViewerType>;
   readonly #calls = new TenantQuota(maxConcurrentCalls);
   readonly #streams = new TenantQuota(maxPulseStreams);
 
-  constructor(backend: Backend<Native, Who>) {
+  constructor(backend: Backend<Native, ViewerType>) {
     this.#backend = backend;
   }
 
@@ -147,7 +147,7 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     const viewer = await backend.authenticate(request);
     if (query.has("session")) return json(this.#session(viewer));
     if (query.has("pulse")) return this.#openPulse(request, viewer);
-    const name = allowedOperations.find((one) => one === query.get("call"));
+    const name = allowedOperations.find((allowed) => allowed === query.get("call"));
     if (name === undefined) {
       throw optionError("call", `Unknown dashboard operation: ${describe(query.get("call"))}`);
     }
@@ -198,7 +198,7 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     return new Promise((resolve, reject) => {
       const onTimeout = (): void => reject(new KronError("KRON_DEADLINE", `${name} timed out after ${deadlineMs} ms`));
       const cancel = this.#backend.clock.wakeAfter(deadlineMs, onTimeout, false);
-      void this.#backend.ask(name, input, signal).then(resolve, reject).finally(cancel);
+      void this.#backend.execute(name, input, signal).then(resolve, reject).finally(cancel);
     });
   }
 
@@ -309,8 +309,8 @@ function resolveTenant({ query }: DashboardRequest<unknown>, viewer: Viewer): Te
 }
 
 /** Validates an operation's input and restricts it to `tenant`. */
-function scopedInput(name: CallableName, given: unknown, tenant: Tenant, viewer: Viewer): RawOptions {
-  const input: Record<string, unknown> = { ...parseInput(name, given) };
+function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: Viewer): RawOptions {
+  const input: Record<string, unknown> = { ...parseInput(name, body) };
   const { properties } = operations[name].input.json;
   for (const field of ["id", "timerId"]) {
     const id = input[field];
@@ -347,7 +347,7 @@ function json(value: unknown, status = 200): DashboardResponse {
 
 /** A `JSON.stringify` replacer for payload values that JSON can't represent. */
 function jsonReplacer(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {
-  const given = this[key];
-  if (given instanceof Uint8Array) return { base64: Buffer.from(given).toString("base64") };
+  const original = this[key];
+  if (original instanceof Uint8Array) return { base64: Buffer.from(original).toString("base64") };
   return typeof value === "bigint" ? value.toString() : value;
 }

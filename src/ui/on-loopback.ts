@@ -9,13 +9,13 @@ import type { IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
 import { KronError, messageOf } from "../primitives/errors.ts";
 import { markAuthenticated } from "../server/http/connection-limits.ts";
-import { makeServer } from "../server/http/node-server.ts";
+import { createHttpServer } from "../server/http/node-server.ts";
 import { systemClock } from "../system/system.ts";
 import { handleNodeRequest } from "./adapters.ts";
 import { type Backend, getAuthorization, Handler } from "./handler.ts";
 
 /** Options for `listenOnLoopback`. */
-export interface LoopbackDeps extends Pick<Backend<IncomingMessage>, "about" | "ask" | "logger"> {
+export interface LoopbackDeps extends Pick<Backend<IncomingMessage>, "about" | "execute" | "logger"> {
   /** 0 picks a free port. */
   readonly port: number;
   /** The local user's name. */
@@ -65,7 +65,7 @@ export async function listenOnLoopback(deps: LoopbackDeps): Promise<LoopbackDash
       return token;
     },
   });
-  const server = makeServer(
+  const server = createHttpServer(
     (request, response) => void handleNodeRequest(handler, { native: request, request, response }),
     undefined,
   );

@@ -55,10 +55,10 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
         socket,
         headers: { ...headers, origin: undefined, authorization: getAuthorization({ header }) },
       };
-      const { identity, refusal } = admit(gate, incoming, { role: "reader", scope: "tenant" });
-      if (refusal !== undefined) auditRejection("ui", identity, refusal);
-      if (refusal?.status === 429) throw new KronError("KRON_QUEUE_FULL", "Too many requests");
-      if (refusal !== undefined || identity === undefined) {
+      const { identity, rejection } = admit(gate, incoming, { role: "reader", scope: "tenant" });
+      if (rejection !== undefined) auditRejection("ui", identity, rejection);
+      if (rejection?.status === 429) throw new KronError("KRON_QUEUE_FULL", "Too many requests");
+      if (rejection !== undefined || identity === undefined) {
         const hint = "Create one with: kron token create <name> --role reader";
         throw new KronError("KRON_UNAUTHORIZED", "A token with the reader, operator, or admin role is required", {
           hint,
@@ -66,7 +66,7 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
       }
       return { identity, name: identity.actor, tenant: identity.tenant, canChange: allows(identity.role, "operator") };
     },
-    ask: (name, input, signal) => callOperation(caller, name, input as never, { signal }),
+    execute: (name, input, signal) => callOperation(caller, name, input as never, { signal }),
     async record({ identity }, { name, tenant, input }, error) {
       const target = auditTarget(input, tenant);
       const action = routes[name as HttpName]?.action ?? name;

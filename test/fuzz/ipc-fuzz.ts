@@ -19,7 +19,7 @@ import { clientTranscript, serverTranscript } from "./transcripts.ts";
 /** Memory limits for the sessions under test. */
 const limits = {
   ...defaultLimits,
-  inFlightMax: 16,
+  maxInFlight: 16,
   softMaxQueuedBytes: 4_096,
   maxQueuedBytes: 65_536,
   maxBufferedBytes: 4_096,
@@ -131,7 +131,7 @@ function check(session: Session, chunkBytes: number): void {
   if (queuedBytes > limits.maxQueuedBytes + slackBytes) throw new Error(`${queuedBytes} bytes queued`);
   if (unreadBytes > 16 * 1024 * 1024 + chunkBytes) throw new Error(`${unreadBytes} bytes unread`);
   const { inFlight } = session as Session & { readonly inFlight?: number };
-  if (inFlight !== undefined && inFlight > limits.inFlightMax) throw new Error(`${inFlight} requests in flight`);
+  if (inFlight !== undefined && inFlight > limits.maxInFlight) throw new Error(`${inFlight} requests in flight`);
 }
 
 /** Creates a client with calls, streams, and links already pending. */

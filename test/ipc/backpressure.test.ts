@@ -95,7 +95,7 @@ test("rejects each request beyond the in-flight limit", () => {
   const never = new Promise(() => undefined);
   const { session } = openServer({
     methods: { wait: { kind: "unary", call: () => never } },
-    limits: { inFlightMax: 2 },
+    limits: { maxInFlight: 2 },
   });
   for (let seq = 1; seq <= 4; seq += 1) session.feed(frame(FRAME_KIND.request, ["wait", 0, null], { seq }));
   equal(
@@ -154,7 +154,7 @@ test("a client with a permanent backlog doesn't retain completed requests", asyn
 test("limits a stream's credit", () => {
   const { session } = openServer({
     methods: { mute: { kind: "stream", open: () => undefined } },
-    limits: { windowMax: 10 },
+    limits: { maxWindow: 10 },
   });
   const credit = (count: number): Uint8Array => frame(FRAME_KIND.credit, [count], { seq: 1, stream: 1 });
   session.feed(frame(FRAME_KIND.request, ["mute", 0, null, 4], { seq: 1, stream: 1 }));

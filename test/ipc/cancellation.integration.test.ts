@@ -331,7 +331,7 @@ test("queues calls beyond the server's in-flight limit", async () => {
         },
       },
     },
-    { limits: { inFlightMax: 3 } },
+    { limits: { maxInFlight: 3 } },
   );
   const client = await rig.connect();
   const responses = await Promise.all(Array.from({ length: 50 }, (_, index) => client.call("slow", index)));

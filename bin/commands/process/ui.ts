@@ -41,7 +41,7 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
           output.message(`kron: ${message}: ${printable(messageOf(err))}`),
       },
       about: () => ({ title, source: store === undefined ? dataDir : "PostgreSQL" }),
-      ask: (name, input, signal) => sources.ask(name, input, signal),
+      execute: (name, input, signal) => sources.execute(name, input, signal),
       onLink(link) {
         removeRedirect?.();
         printLink(link, "Link for another browser");
@@ -119,7 +119,7 @@ class SourceCache {
     await this.#current();
   }
 
-  async ask(name: CallableName, input: object, signal: AbortSignal, isRetry = false): Promise<unknown> {
+  async execute(name: CallableName, input: object, signal: AbortSignal, isRetry = false): Promise<unknown> {
     try {
       const { client, calls } = await this.#current();
       const call = callOperation(client, name, input as never, { signal });
@@ -129,7 +129,7 @@ class SourceCache {
       if (isKronError(error, "KRON_PATH_NOT_FOUND")) throw new KronError("KRON_UNREACHABLE", error.message);
       const canRetry = !isRetry && operations[name].kind !== "change" && isKronError(error, "KRON_DISCONNECTED");
       if (!canRetry) throw error;
-      return this.ask(name, input, signal, true);
+      return this.execute(name, input, signal, true);
     }
   }
 

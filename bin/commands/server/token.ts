@@ -85,15 +85,15 @@ export async function tokenList(context: CommandContext): Promise<void> {
   checkDirectory(dataDir);
   const entries = readEditable(nodeDisk, join(dataDir, tokenFileName))?.entries ?? [];
   const tokens = entries.map((entry) => {
-    const { name, role, tenant, isPlain } = entry;
+    const { name, role, tenant, isPlaintext } = entry;
     const [notBefore, expiresAt] = [entry.notBeforeMs, entry.expiresAtMs].map(instantJson);
-    return { name, role, tenant, state: stateOf(entry, nowMs()), notBefore, expiresAt, isPlain };
+    return { name, role, tenant, state: stateOf(entry, nowMs()), notBefore, expiresAt, isPlain: isPlaintext };
   });
   printList(context, {}, ["tokens", tokens], "(no tokens)", () => {
     const zone = displayZone(context);
     return { columns, rows: entries.map((entry) => rowOf(entry, zone, nowMs())) };
   });
-  const plainTextCount = entries.filter(({ isPlain }) => isPlain).length;
+  const plainTextCount = entries.filter(({ isPlaintext }) => isPlaintext).length;
   const note = `note: the token file holds ${pluralize(plainTextCount, "token")} in plain text; new tokens are stored as hashes`;
   if (plainTextCount > 0) output.message(note);
 }

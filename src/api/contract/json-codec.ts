@@ -121,14 +121,14 @@ function arrayCodec(item: Codec): Codec {
 function objectCodec(properties: Readonly<Record<string, JsonSchema>>, required: readonly string[]): Codec {
   const fields = Object.entries(properties).map(([name, schema]) => ({
     name,
-    own: jsonName(name, schema),
+    wireName: jsonName(name, schema),
     codec: optionProperties.has(name) ? optionCodec : codecOf(schema),
     isRequired: required.includes(name),
   }));
   return {
     write(value) {
       const json: Record<string, unknown> = {};
-      for (const { name, own: wireName, codec, isRequired } of fields) {
+      for (const { name, wireName, codec, isRequired } of fields) {
         const field = (value as Readonly<Record<string, unknown>>)[name];
         if (field === undefined || field === null) {
           if (isRequired || field === null) json[wireName] = null;
@@ -140,13 +140,13 @@ function objectCodec(properties: Readonly<Record<string, JsonSchema>>, required:
     },
     read(json) {
       const value: Record<string, unknown> = {};
-      for (const { name, own: wireName, codec, isRequired } of fields) {
+      for (const { name, wireName, codec, isRequired } of fields) {
         const field = (json as Readonly<Record<string, unknown>>)[wireName];
         // Other Kron versions may not send this property.
         if (field === undefined) continue;
         // Views use null, not undefined, for "no tenant".
-        const read = name === "tenant" ? field : codec.read(field, wireName);
-        if (read !== undefined || isRequired) value[name] = read;
+        const decoded = name === "tenant" ? field : codec.read(field, wireName);
+        if (decoded !== undefined || isRequired) value[name] = decoded;
       }
       return value;
     },

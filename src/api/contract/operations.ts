@@ -116,7 +116,7 @@ const change = {
   worksOffline: false,
 } as const;
 /** For operations that report on the responding process itself. */
-const here = { isLinearizable: false, worksOffline: false } as const;
+const localOnly = { isLinearizable: false, worksOffline: false } as const;
 const work = { ...change, role: "worker", audit: "all" } as const;
 
 const id = string();
@@ -394,7 +394,7 @@ export const operations = {
     ...read,
     summary: "Get the issues that need attention, the active runs, and start delays over the last hour",
     input: object({ tenant: singleTenant, wait }),
-    output: typed<Overview>("`{ needs, running, processes, lastHour, … }`"),
+    output: typed<Overview>("`{ issues, running, processes, lastHour, … }`"),
   },
   timeline: {
     ...read,
@@ -622,7 +622,7 @@ export const operations = {
   },
   "run.output": {
     ...stream,
-    ...here,
+    ...localOnly,
     summary: "Stream a run's output",
     input: object({ timerId, runId, follow: optional(boolean("Keep streaming until the run finishes")) }),
     output: typed<Uint8Array>(
@@ -631,7 +631,7 @@ export const operations = {
   },
   "output.list": {
     ...read,
-    ...here,
+    ...localOnly,
     summary: "List a timer's runs whose output is available from this process",
     input: object({ timerId }),
     output: typed<readonly string[]>("run IDs, newest first"),
@@ -699,7 +699,7 @@ export const operations = {
   },
   "runtime.metrics": {
     ...read,
-    ...here,
+    ...localOnly,
     audit: "refusals",
     summary: "Get metrics for the scheduler, its recurring timers and its tasks",
     input: object({ tenant, maxTimers }),
@@ -748,7 +748,7 @@ export const operations = {
   },
   "cluster.status": {
     ...read,
-    ...here,
+    ...localOnly,
     summary: "Get the status of this node and its cluster",
     input: object({}),
     output: typed<ClusterView>(
@@ -758,7 +758,7 @@ export const operations = {
   },
   "cluster.missing": {
     ...read,
-    ...here,
+    ...localOnly,
     summary: "List timers that can't run on some cluster nodes because a prerequisite is missing",
     input: object({ here: optional(boolean("Check only the node that receives the request")) }),
     output: typed<MissingOnNodes>(
@@ -795,7 +795,7 @@ export const operations = {
   },
   "server.health": {
     ...read,
-    ...here,
+    ...localOnly,
     role: "anyone",
     scope: "any",
     audit: "refusals",
@@ -804,7 +804,7 @@ export const operations = {
   },
   "server.readiness": {
     ...read,
-    ...here,
+    ...localOnly,
     role: "anyone",
     scope: "any",
     audit: "refusals",
@@ -813,14 +813,14 @@ export const operations = {
   },
   "server.metrics": {
     ...read,
-    ...here,
+    ...localOnly,
     audit: "refusals",
     summary: "Get Prometheus metrics. A tenant-scoped token sees only its own tenant's",
     http: "GET /metrics",
   },
   "server.openapi": {
     ...read,
-    ...here,
+    ...localOnly,
     scope: "any",
     audit: "refusals",
     summary: "Get this OpenAPI document",

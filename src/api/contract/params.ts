@@ -133,13 +133,13 @@ const selectionOptionNames: ReadonlySet<string> = new Set(["dryRun", "limit", "c
 /** Builds the `selection.change` input from the arguments of `changeSelection()`. Throws `KRON_OPTION_INVALID`. */
 export function parseSelection(action: unknown, selection: unknown, options: unknown): InputOf<"selection.change"> {
   const { state, ...rest } = validateOptions(selection, "the selection", "", selectionNames);
-  const given = validateOptions(options, "the options of changeSelection()", "", selectionOptionNames);
+  const validOptions = validateOptions(options, "the options of changeSelection()", "", selectionOptionNames);
   // Treating null as an omitted filter would silently widen the selection.
   const [name] = Object.entries({ ...rest, state }).find(([, value]) => value === null) ?? [];
   if (name !== undefined) throw optionError(name, `Expected ${name} to have a value, got null`);
   return parseInput("selection.change", {
     ...rest,
-    ...given,
+    ...validOptions,
     action,
     state: typeof state === "string" ? [state] : state,
   });
@@ -201,8 +201,8 @@ export type TimerChanges<Payload = unknown> = {
 };
 
 const filters = {
-  "timer.list": { what: "the filter of list()", names: ["prefix", "state", "task", "tags"] },
-  "run.list": { what: "the filter of runs()", names: ["timerId", "state"] },
+  "timer.list": { label: "the filter of list()", names: ["prefix", "state", "task", "tags"] },
+  "run.list": { label: "the filter of runs()", names: ["timerId", "state"] },
 };
 
 /**
@@ -214,13 +214,13 @@ export function parseFilter<Name extends keyof typeof filters>(
   filter: unknown,
   ...extraNames: readonly string[]
 ): InputOf<Name> {
-  const { what: label, names } = filters[name];
+  const { label, names } = filters[name];
   if (typeof filter === "string") {
     const hint = `Write { ${names[0]}: ${describe(filter)} }`;
     throw optionError("filter", `Expected ${label} to be an object, got ${describe(filter)}`, hint);
   }
-  const given = validateOptions(filter, label, "", new Set([...names, ...extraNames]));
-  const { state, ...rest } = Object.fromEntries(names.map((property) => [property, given[property]]));
+  const fields = validateOptions(filter, label, "", new Set([...names, ...extraNames]));
+  const { state, ...rest } = Object.fromEntries(names.map((property) => [property, fields[property]]));
   return parseInput(name, { ...rest, state: state === undefined ? undefined : [state] });
 }
 

@@ -165,7 +165,7 @@ const report = object({
   ...output,
 });
 
-/** The run and worker entries of `forms` in `routes.ts`. */
+/** The run and worker entries of `routeSchemas` in `routes.ts`. */
 export const runRouteSchemas = {
   "run.list": {
     id: "listRuns",

@@ -159,8 +159,8 @@ export function optional<Value>(schema: Schema<Value>): Optional<Value> {
 }
 
 /** A value that matches either schema. */
-export function either<A, B>(one: Schema<A>, other: Schema<B>, description = ""): Schema<A | B> {
-  return { json: { ...descriptionKeyword(description), anyOf: [one.json, other.json] } };
+export function either<A, B>(first: Schema<A>, second: Schema<B>, description = ""): Schema<A | B> {
+  return { json: { ...descriptionKeyword(description), anyOf: [first.json, second.json] } };
 }
 
 const nullSchema: Schema<null> = { json: { type: "null" } };

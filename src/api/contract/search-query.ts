@@ -53,14 +53,14 @@ const names: ReadonlySet<string> = new Set([
 
 /** Builds the `search` input from the method's argument. `timezone` is the fallback time zone. Throws `KRON_OPTION_INVALID`. */
 export function parseSearchQuery(query: string | SearchQuery, timezone?: string): InputOf<"search"> {
-  const given: SearchQuery =
+  const fields: SearchQuery =
     typeof query === "string" ? { words: query } : validateOptions(query, "the query", "", names);
-  const { outcome, state, text, since, until, late = false, ...rest } = given;
+  const { outcome, state, text, since, until, late = false, ...rest } = fields;
   if (typeof text === "number")
     throw optionError("text", `Expected text to be a string, got ${describe(text)}`, `Write "${text}"`);
   return parseInput("search", {
     ...rest,
-    timezone: given.timezone ?? timezone,
+    timezone: fields.timezone ?? timezone,
     outcome: toArray(outcome),
     state: toArray(state),
     text: toArray(text),

@@ -21,8 +21,8 @@ export function formatSelectionResult(result: SelectionResult): string {
   const { matchedCount, changedCount, leftCount } = result;
   if (matchedCount === 0) return "No timers match the selection";
   const part = changedCount === matchedCount ? "" : `${formatCount(changedCount)} of `;
-  const left = leftCount === 0 ? "" : `; ${formatCount(leftCount)} more skipped because of the limit`;
-  return `${part}${formatTimerCount(matchedCount)} ${formatAction(result)}${left}`;
+  const skipped = leftCount === 0 ? "" : `; ${formatCount(leftCount)} more skipped because of the limit`;
+  return `${part}${formatTimerCount(matchedCount)} ${formatAction(result)}${skipped}`;
 }
 
 /** Formats a count, such as `1 timer` or `1,203 timers`. */

@@ -60,7 +60,7 @@ export const event = object({
   fencingToken: optional(integer()),
 });
 
-/** The server and cluster entries of `forms` in `routes.ts`. */
+/** The server and cluster entries of `routeSchemas` in `routes.ts`. */
 export const serverRouteSchemas = {
   events: {
     id: "events",

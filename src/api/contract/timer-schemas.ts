@@ -176,7 +176,7 @@ export const occurrence = object({
   ...runFacts,
 });
 
-/** The timer entries of `forms` in `routes.ts`. */
+/** The timer entries of `routeSchemas` in `routes.ts`. */
 export const timerRouteSchemas = {
   "timer.create": {
     id: "createTimer",

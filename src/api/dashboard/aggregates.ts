@@ -1,7 +1,7 @@
 /**
  * Keeps dashboard polling cheap, no matter how many timers and runs there are.
  *
- * - Queries over the run history use a `IncrementalAggregate`, which folds in each row once. The first request reads backward from the newest row
+ * - Queries over the run history use an `IncrementalAggregate`, which folds in each row once. The first request reads backward from the newest row
  *   until its deadline. Later requests pick up new rows, then continue the backfill.
  * - Queries over all timers use `cachedScan`, which lets requests share a result when there are many timers.
  *
@@ -47,7 +47,7 @@ const scanQuotas = new WeakMap<Engine, TenantQuota>();
  * Returns the tenant's cached value for `key`, calling `create` on a miss. Entries expire after five idle minutes. When the cache is full, the
  * tenant with the most entries loses its least recently used one.
  */
-export function kept<Value>(engine: Engine, tenant: Tenant, key: readonly unknown[], create: () => Value): Value {
+export function cached<Value>(engine: Engine, tenant: Tenant, key: readonly unknown[], create: () => Value): Value {
   const cache: Cache = caches.get(engine) ?? new Map();
   caches.set(engine, cache);
   const cacheKey = JSON.stringify([tenant, key]);
@@ -69,7 +69,7 @@ function scheduleEviction(cache: WeakRef<Cache>, cacheKey: string): CancelWait {
 }
 
 /**
- * Runs `walk`, a pass over all timers. At `minTimersToCacheScans` timers or more, callers with the same tenant and `key` share the scan in flight and
+ * Runs `scan`, a pass over all timers. At `minTimersToCacheScans` timers or more, callers with the same tenant and `key` share the scan in flight and
  * then reuse its result until it goes stale. Failures are not cached.
  *
  * @throws `KRON_QUEUE_FULL`, synchronously, if a new shared scan would exceed the tenant's share of `maxConcurrentScans`.
@@ -81,7 +81,7 @@ export function cachedScan<Result>(
   scan: () => Promise<Result>,
 ): Promise<Result> {
   if (engine.data.timers.size < minTimersToCacheScans) return scan();
-  const entry = kept<{ result?: Promise<Result>; staleAtMs: number }>(engine, tenant, ["walk", ...key], () => ({
+  const entry = cached<{ result?: Promise<Result>; staleAtMs: number }>(engine, tenant, ["scan", ...key], () => ({
     staleAtMs: 0,
   }));
   const startMs = clock.monotonicMs();
@@ -114,7 +114,7 @@ export function withFirstRequestDeadline<Result>(
   deadline: Deadline,
 ): Promise<Result | undefined> {
   if (engine.data.timers.size < minTimersToCacheScans) return pendingScan;
-  const requests = kept(engine, tenant, ["requests", ...key], () => ({ count: 0 }));
+  const requests = cached(engine, tenant, ["requests", ...key], () => ({ count: 0 }));
   return requests.count++ === 0 ? deadline.race(pendingScan, scanGraceMs) : pendingScan;
 }
 
@@ -170,7 +170,7 @@ export class IncrementalAggregate<State extends Aggregate> {
 
   async #read(history: QueryContext["history"], deadline: Deadline): Promise<boolean> {
     const timeSlice = new TimeSlice(clock);
-    let count = 0;
+    let cost = 0;
     if (history.count > this.#lastSeenSeq)
       this.#unreadRanges.push({ above: this.#lastSeenSeq, below: history.count + 1 });
     this.#lastSeenSeq = history.count;
@@ -178,10 +178,10 @@ export class IncrementalAggregate<State extends Aggregate> {
       for await (const { rows, below } of history.read({ ...this.#filter, ...range })) {
         for (const row of rows) this.aggregate.add(row);
         // Every row scanned costs 0.1, matching or not. A match adds 1, or 10 for a dead run, whose error makes it slower to read.
-        count +=
+        cost +=
           (range.below - below) / 10 + rows.reduce((total, { outcome }) => total + (outcome === "DEAD" ? 10 : 1), 0);
         range.below = below;
-        if (count >= minReadCost && deadline.isExpired) return false;
+        if (cost >= minReadCost && deadline.isExpired) return false;
         if (timeSlice.isOver) await timeSlice.next();
       }
       this.#unreadRanges.pop();

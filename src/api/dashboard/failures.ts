@@ -15,12 +15,12 @@ import { TimeSlice } from "../../system/time-slice.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import {
   type Aggregate,
+  cached,
   type Deadline,
   floorToMultiple,
   getOrCreate,
   IncrementalAggregate,
   increment,
-  kept,
 } from "./aggregates.ts";
 import { formatGroupKey, isDead, overflowGroup, type TimerGrouping } from "./groups.ts";
 import { median } from "./median.ts";
@@ -77,12 +77,12 @@ export function errorOf(row: FinishedRun): { readonly key: string; readonly name
 
 class FailureAggregate implements Aggregate {
   readonly groups = new Map<string, ErrorGroup>();
-  readonly open = new Map<string, UnresolvedFailure>();
+  readonly unresolved = new Map<string, UnresolvedFailure>();
   readonly #grouping: TimerGrouping;
   readonly #detailsFromMs: number;
 
-  constructor(subjects: TimerGrouping, detailsFromMs: number) {
-    this.#grouping = subjects;
+  constructor(grouping: TimerGrouping, detailsFromMs: number) {
+    this.#grouping = grouping;
     this.#detailsFromMs = detailsFromMs;
   }
 
@@ -131,9 +131,9 @@ class FailureAggregate implements Aggregate {
       last: run,
     }));
     if (atMs > failures.last.atMs) Object.assign(failures, { last: run, recovery: undefined });
-    const previous = this.open.get(timerId);
-    if (previous === undefined ? this.open.size < maxUnresolvedFailures : previous.n < seq)
-      this.open.set(timerId, { n: seq, group, failures, run });
+    const previous = this.unresolved.get(timerId);
+    if (previous === undefined ? this.unresolved.size < maxUnresolvedFailures : previous.n < seq)
+      this.unresolved.set(timerId, { n: seq, group, failures, run });
     if (!isRecent) return;
     const minute = getOrCreate(failures.byMinute, floorToMultiple(atMs, minuteMs), () => ({
       count: 0,
@@ -159,18 +159,18 @@ export function lastPeriod({ engine }: QueryContext, spanMs: number): Period {
 /** Lists the failures in a period, plus timers that failed earlier and haven't run since. `key` limits the result to one group. */
 export async function listFailures(
   context: QueryContext,
-  subjects: TimerGrouping,
+  grouping: TimerGrouping,
   period: Period,
   deadline: Deadline,
   key?: string,
 ): Promise<FailureList> {
   const { engine } = context;
-  const { tenant, prefixes } = subjects;
+  const { tenant, prefixes } = grouping;
   const atMs = engine.clock.nowMs();
   const detailsFromMs = floorToMultiple(period.fromMs, 6 * hourMs);
-  const incremental = kept(engine, tenant, ["failures", prefixes, detailsFromMs], () => {
+  const incremental = cached(engine, tenant, ["failures", prefixes, detailsFromMs], () => {
     const sinceMs = detailsFromMs - baselineDays * dayMs;
-    return new IncrementalAggregate(new FailureAggregate(subjects, detailsFromMs), {
+    return new IncrementalAggregate(new FailureAggregate(grouping, detailsFromMs), {
       tenant,
       sinceMs,
       outcomes: ["DEAD"],
@@ -178,20 +178,21 @@ export async function listFailures(
   });
   const isComplete = await incremental.catchUp(context, deadline);
   const timeSlice = new TimeSlice(systemClock());
-  const open = await findUnresolved(context, incremental.aggregate, period, timeSlice);
-  const found: (readonly [ErrorGroup, FailureGroup])[] = [];
+  const unresolved = await findUnresolved(context, incremental.aggregate, period, timeSlice);
+  const matches: (readonly [ErrorGroup, FailureGroup])[] = [];
   for (const group of incremental.aggregate.groups.values()) {
-    const view = key === undefined || key === group.key ? toFailureGroup(group, open, period, isComplete) : undefined;
-    if (view !== undefined) found.push([group, view]);
+    const view =
+      key === undefined || key === group.key ? toFailureGroup(group, unresolved, period, isComplete) : undefined;
+    if (view !== undefined) matches.push([group, view]);
     if (timeSlice.isOver) await timeSlice.next();
   }
-  found.sort(
+  matches.sort(
     ([, a], [, b]) =>
       Number(b.needsAttention) - Number(a.needsAttention) || b.count - a.count || b.lastAtMs - a.lastAtMs,
   );
   const starts = isComplete ? startsOf(engine.data, tenant) : [];
   const groups: FailureGroup[] = [];
-  for (const [group, view] of found.slice(0, displayLimits.groups)) {
+  for (const [group, view] of matches.slice(0, displayLimits.groups)) {
     const withCauses: FailedTimerGroup[] = [];
     for (const subject of view.subjects) {
       const failures = group.byTimerGroup.get(formatGroupKey(subject)) as GroupFailures;
@@ -201,11 +202,11 @@ export async function listFailures(
     groups.push({
       ...view,
       subjects: withCauses,
-      afterStart: await findPrecedingStart(context, subjects, group, view, starts),
+      afterStart: await findPrecedingStart(context, grouping, group, view, starts),
     });
   }
-  const count = found.reduce((total, [, { counts }]) => counts.reduce((a, b) => a + b, total), 0);
-  return { atMs, isComplete, fromMs: period.fromMs, count, groupCount: found.length, groups };
+  const count = matches.reduce((total, [, { counts }]) => counts.reduce((a, b) => a + b, total), 0);
+  return { atMs, isComplete, fromMs: period.fromMs, count, groupCount: matches.length, groups };
 }
 
 /** Returns the unresolved failures, which are those that are still their timer's latest result. Evicts the rest from the aggregate. */
@@ -216,28 +217,28 @@ async function findUnresolved(
   timeSlice: TimeSlice,
 ): Promise<Map<GroupFailures, DeadRun[]>> {
   const { data } = engine;
-  const open = new Map<GroupFailures, DeadRun[]>();
-  for (const [id, { n: seq, failures, run }] of aggregate.open) {
+  const unresolved = new Map<GroupFailures, DeadRun[]>();
+  for (const [id, { n: seq, failures, run }] of aggregate.unresolved) {
     const timerIndex = data.timers.indexOf(id);
     const tombstone = timerIndex === undefined ? data.tombstones.get(id) : undefined;
-    const isOpen =
+    const isUnresolved =
       timerIndex === undefined
         ? tombstone?.lastRow === seq && stateOfTombstone(tombstone) === "dead"
         : isDead(data, timerIndex) && data.timers.lastRow.get(timerIndex) === seq;
     const isDueAgain = timerIndex !== undefined && data.timers.nextAtMs.get(timerIndex) !== 0;
-    if (!isOpen) aggregate.open.delete(id);
+    if (!isUnresolved) aggregate.unresolved.delete(id);
     else if (run.atMs < period.toMs && (run.atMs >= period.fromMs || isDueAgain)) {
-      getOrCreate(open, failures, () => []).push(run);
+      getOrCreate(unresolved, failures, () => []).push(run);
     }
     if (timeSlice.isOver) await timeSlice.next();
   }
-  return open;
+  return unresolved;
 }
 
 /** Returns undefined if the group has no failures in the period. */
 function toFailureGroup(
   group: ErrorGroup,
-  open: Map<GroupFailures, DeadRun[]>,
+  unresolved: Map<GroupFailures, DeadRun[]>,
   period: Period,
   isComplete: boolean,
 ): FailureGroup | undefined {
@@ -245,14 +246,14 @@ function toFailureGroup(
   const counts = Array.from({ length: chartBuckets }, () => 0);
   let lastDayCount = 0;
   const subjects = [...group.byTimerGroup.values()].flatMap((failures): FailedTimerGroup[] => {
-    const openRuns = open.get(failures) ?? [];
+    const openRuns = unresolved.get(failures) ?? [];
     const earlier = openRuns.filter(({ atMs }) => atMs < fromMs);
     let count = earlier.length;
     let firstAtMs = earlier.reduce((first, { atMs }) => Math.min(first, atMs), toMs);
     for (const [minute, counted] of failures.byMinute) {
       if (minute < fromMs || minute >= toMs) continue;
-      const part = Math.floor(((minute - fromMs) / (toMs - fromMs)) * chartBuckets);
-      counts[part] = (counts[part] as number) + counted.count;
+      const bucket = Math.floor(((minute - fromMs) / (toMs - fromMs)) * chartBuckets);
+      counts[bucket] = (counts[bucket] as number) + counted.count;
       count += counted.count;
       if (minute >= toMs - dayMs - minuteMs) lastDayCount += counted.count;
       firstAtMs = Math.min(firstAtMs, counted.firstAtMs);
@@ -264,7 +265,7 @@ function toFailureGroup(
   if (subjects.length === 0) return undefined;
   const latest = subjects.reduce((a, b) => (b.last.atMs > a.last.atMs ? b : a)).last;
   const openIds = [...group.byTimerGroup.values()]
-    .flatMap((failures) => open.get(failures) ?? [])
+    .flatMap((failures) => unresolved.get(failures) ?? [])
     .map(({ timerId }) => timerId);
   const isBaseline = isComplete && matchesBaseline(group, lastDayCount, toMs);
   subjects.sort((a, b) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.last.atMs - a.last.atMs);
@@ -304,27 +305,27 @@ function matchesBaseline({ key, byHour }: ErrorGroup, lastDayCount: number, toMs
 /** Splits a message's first line into `FailureGroup.parts`. */
 function differingParts(message: string, messages: readonly string[]): string[] {
   const compared = messages.map(splitMessage);
-  const deps = [""];
+  const parts = [""];
   for (const [at, part] of splitMessage(message).entries()) {
-    if (at % 2 === 1 && compared.some((other) => other[at] !== part)) deps.push(part, "");
-    else deps[deps.length - 1] += part;
+    if (at % 2 === 1 && compared.some((other) => other[at] !== part)) parts.push(part, "");
+    else parts[parts.length - 1] += part;
   }
-  return deps;
+  return parts;
 }
 
 /** Splits a message's first line wherever its pattern has a `…`. */
 function splitMessage(message: string): string[] {
   const [line = ""] = message.split("\n");
   const [first = "", ...fixed] = errorPattern(line).split("…");
-  const deps = [first];
+  const parts = [first];
   let at = first.length;
   for (const text of fixed) {
     const next = text === "" ? line.length : line.indexOf(text, at + 1);
     if (next < 0) return [line];
-    deps.push(line.slice(at, next), text);
+    parts.push(line.slice(at, next), text);
     at = next + text.length;
   }
-  return deps;
+  return parts;
 }
 
 /** The maximum number of rows to read when looking for the first success. */
@@ -346,22 +347,22 @@ async function findRecovery(
   const deadCount = engine.data.timers.deadCount.get(timerIndex);
   if (failures.recovery?.deadCount === deadCount) return failures.recovery.sinceMs;
   const lastMs = engine.data.timers.lastFinishedAtMs.get(timerIndex);
-  const found = (sinceMs: number | undefined): number | undefined => {
+  const cacheResult = (sinceMs: number | undefined): number | undefined => {
     failures.recovery = { deadCount, sinceMs };
     return sinceMs;
   };
   const sinceMs = last.atMs + 1;
-  if ((await newestRun(history, { timerId, sinceMs, outcomes: ["DEAD"] })) !== undefined) return found(undefined);
+  if ((await newestRun(history, { timerId, sinceMs, outcomes: ["DEAD"] })) !== undefined) return cacheResult(undefined);
   // History is read newest first, so start with a short window in case the timer runs often.
   for (let [fromMs, withinMs] = [sinceMs, minuteMs]; fromMs <= lastMs; fromMs += withinMs, withinMs *= 16) {
     let [count, firstMs]: [number, number | undefined] = [0, undefined];
     const successes = history.read({ timerId, sinceMs: fromMs, beforeMs: fromMs + withinMs, outcomes: ["SUCCEEDED"] });
     for await (const { rows } of successes) {
       count += rows.length;
-      if (count > maxSuccessesToScan) return found(undefined);
+      if (count > maxSuccessesToScan) return cacheResult(undefined);
       firstMs = rows.at(-1)?.finishedAtMs ?? firstMs;
     }
-    if (count > 0) return found(firstMs);
+    if (count > 0) return cacheResult(firstMs);
   }
   return undefined;
 }

@@ -79,12 +79,12 @@ export class TimerGrouping implements Scope {
   /** Scans a tenant's timers to find its groups. */
   static of(context: QueryContext, tenant: Tenant): Promise<TimerGrouping> {
     const { data } = context.engine;
-    return cachedScan(context.engine, tenant, ["subjects"], async () => {
+    return cachedScan(context.engine, tenant, ["grouping"], async () => {
       const grouping = new TimerGrouping(data, tenant);
       const prefixIndex = grouping.#prefixIndex;
       await scanAllTimers(context, (timerIndex) => {
-        const isOwn = prefixIndex.load(data.timers.ids, timerIndex);
-        const kind = !isOwn
+        const isInTenant = prefixIndex.load(data.timers.ids, timerIndex);
+        const kind = !isInTenant
           ? Classification.FOREIGN
           : taskOfJob(data, timerIndex) !== undefined
             ? Classification.JOB
@@ -145,7 +145,7 @@ export class TimerGrouping implements Scope {
     return this.#sharedGroup(task) ?? { kind: "timer", id: this.nameOf(row.timerId) };
   }
 
-  /** Returns the task's group, or without a task, the prefix group of the most recently read ID. */
+  /** Returns the task's group, or without a task, the prefix group of the most recently loaded ID. */
   #sharedGroup(task: string | undefined): Prefix["subject"] {
     if (task === undefined) return this.#prefixIndex.lookup()?.subject;
     let group = this.#byTask.get(task);

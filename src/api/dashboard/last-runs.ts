@@ -1,7 +1,7 @@
 /** A timer's most recent runs, for sparklines and typical durations. */
 
 import type { QueryContext } from "../handlers/reads.ts";
-import { kept } from "./aggregates.ts";
+import { cached } from "./aggregates.ts";
 import { median } from "./median.ts";
 import type { LastRun } from "./responses.ts";
 
@@ -19,17 +19,17 @@ export async function lastRunsOf(context: QueryContext, timerId: string): Promis
   const { rowCount, lastRow } = historyOf(context, timerId);
   if (rowCount === 0) return [];
   const cache = cacheOf(context);
-  const cached = cache.get(timerId) ?? { seq: 0, runs: [] };
-  if (cached.seq === lastRow) return cached.runs;
+  const previous = cache.get(timerId) ?? { seq: 0, runs: [] };
+  if (previous.seq === lastRow) return previous.runs;
   const wanted = Math.min(maxLastRuns, rowCount);
   const newer: LastRun[] = [];
-  for await (const { rows } of context.history.read({ timerId, above: cached.seq, below: lastRow + 1 })) {
+  for await (const { rows } of context.history.read({ timerId, above: previous.seq, below: lastRow + 1 })) {
     for (const { outcome, startedAtMs, tookUs } of rows.slice(0, maxLastRuns)) {
       newer.unshift({ outcome, durationMs: startedAtMs === 0 ? undefined : tookUs / 1_000 });
     }
     if (newer.length >= wanted) break;
   }
-  const runs = [...cached.runs, ...newer].slice(-wanted);
+  const runs = [...previous.runs, ...newer].slice(-wanted);
   if (cache.size >= maxCachedTimers) cache.clear();
   cache.set(timerId, { seq: lastRow, runs });
   return runs;
@@ -42,8 +42,8 @@ export function peekLastRuns(
 ): { readonly runs: readonly LastRun[] | undefined; readonly isCurrent: boolean } {
   const { rowCount, lastRow } = historyOf(context, timerId);
   if (rowCount === 0) return { runs: [], isCurrent: true };
-  const cached = cacheOf(context).get(timerId);
-  return { runs: cached?.runs, isCurrent: cached?.seq === lastRow };
+  const entry = cacheOf(context).get(timerId);
+  return { runs: entry?.runs, isCurrent: entry?.seq === lastRow };
 }
 
 /** Returns the median duration of the runs that succeeded. */
@@ -59,5 +59,5 @@ function historyOf({ engine }: QueryContext, timerId: string): { readonly rowCou
 }
 
 function cacheOf({ engine }: QueryContext): Map<string, CachedRuns> {
-  return kept(engine, null, ["last runs"], () => new Map());
+  return cached(engine, null, ["last runs"], () => new Map());
 }

@@ -14,12 +14,12 @@ import { delayedBy, type QueryContext } from "../handlers/reads.ts";
 import { DelayHistogram } from "../telemetry/run-counters.ts";
 import {
   type Aggregate,
+  cached,
   cachedScan,
   type Deadline,
   floorToMultiple,
   getOrCreate,
   IncrementalAggregate,
-  kept,
   withFirstRequestDeadline,
 } from "./aggregates.ts";
 import { lastPeriod, listFailures, needsAttention } from "./failures.ts";
@@ -32,7 +32,7 @@ import type { CronTimer, GroupKey, Issue, Overview, ProcessRow, RunningTimerGrou
 export const minOverdueMs = minuteMs;
 const minPeakSize = 50;
 const maxTimerGroups = 200;
-const displayLimits = { needs: 20, running: 10, processes: 10, crons: 50 };
+const displayLimits = { issues: 20, running: 10, processes: 10, crons: 50 };
 const missed = outcomeCode("MISSED");
 
 /** Builds one tenant's overview. */
@@ -46,7 +46,7 @@ export async function overview(
   const completedScan = await withFirstRequestDeadline(
     engine,
     tenant,
-    ["survey"],
+    ["overview"],
     scanOverview(context, grouping),
     deadline,
   );
@@ -79,7 +79,7 @@ export async function overview(
     jobCount,
     isEmpty:
       completedScan?.storedCount === 0 && (await newestRun(history, { tenant, sinceMs: atMs - dayMs })) === undefined,
-    issues: issues.slice(0, displayLimits.needs),
+    issues: issues.slice(0, displayLimits.issues),
     issueCount: issues.length,
     failureKeys: groups.map(({ key }) => key),
     running: await runningOf(context, scan),
@@ -210,7 +210,7 @@ class OverviewScan {
 }
 
 function scanOverview(context: DashboardContext, grouping: TimerGrouping): Promise<OverviewScan> {
-  return cachedScan(context.engine, grouping.tenant, ["survey"], async () => {
+  return cachedScan(context.engine, grouping.tenant, ["overview"], async () => {
     const scan = new OverviewScan(context, grouping);
     await grouping.forEachTimer(context, (timerIndex, shared) => scan.visit(timerIndex, shared));
     return scan;
@@ -260,7 +260,7 @@ async function missedIssues(
   scan: OverviewScan,
 ): Promise<Extract<Issue, { kind: "missed" }>[]> {
   const issues: Extract<Issue, { kind: "missed" }>[] = [];
-  const latest = [...scan.missed.values()].sort((a, b) => a.atMs - b.atMs).slice(0, displayLimits.needs);
+  const latest = [...scan.missed.values()].sort((a, b) => a.atMs - b.atMs).slice(0, displayLimits.issues);
   for (const { subject, count, atMs, id } of latest) {
     const row = await newestRun(history, { timerId: id, outcomes: ["MISSED"], sinceMs: -atMs });
     if (row !== undefined && isUnexpectedMiss(row)) issues.push({ kind: "missed", subject, count, atMs: -atMs });
@@ -336,7 +336,7 @@ async function lastHourOf(
 ): Promise<{ readonly isComplete: boolean; readonly lastHour: Lateness }> {
   const { fromMs } = lastPeriod(context, hourMs);
   const sinceMs = floorToMultiple(fromMs, hourMs / 2);
-  const incremental = kept(context.engine, tenant, ["hour", sinceMs], () => {
+  const incremental = cached(context.engine, tenant, ["hour", sinceMs], () => {
     return new IncrementalAggregate(new LastHourAggregate(context.engine.data), {
       tenant,
       sinceMs,

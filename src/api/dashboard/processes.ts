@@ -55,7 +55,7 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }
     silentSinceMs: view.silentSinceMs,
   });
   const state = phase?.() ?? "running";
-  const own = {
+  const self = {
     pid: process.pid,
     process: processName(),
     tasks: taskHolders?.()[0]?.tasks ?? [],
@@ -64,7 +64,7 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }
     startedAtMs: startedAtMs ?? null,
   };
   return [
-    rowOf("runtime", own),
+    rowOf("runtime", self),
     ...(apps?.() ?? []).map((view) => rowOf("application", view)),
     ...(hosts?.() ?? []).map((view) => rowOf("host", view)),
   ];
@@ -95,9 +95,9 @@ function workersOf({ engine }: DashboardContext, tenant: Tenant): ProcessRow[] {
     all.flatMap(({ id, isLost, tasks }) => (isLost || ![null, tenant].includes(splitScopedId(id).tenant) ? [] : tasks)),
   );
   return all.flatMap(({ id, number, isLost, tasks, runningCount, registeredAtMs, seenAtMs }): ProcessRow[] => {
-    const { name, tenant: own } = splitScopedId(id);
+    const { name, tenant: workerTenant } = splitScopedId(id);
     const row = { kind: "worker", name, tasks, runningCount, startedAtMs: registeredAtMs } as const;
-    if (own !== tenant) return [];
+    if (workerTenant !== tenant) return [];
     if (!isLost) return [{ ...row, state: "ready" }];
     const silentSinceMs = engine.workerRegistry.monitor.lastSeenAtMs(number) ?? seenAtMs;
     const isNeeded = silentSinceMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
@@ -113,8 +113,9 @@ export function startsOf({ restarts, workers }: State, tenant: Tenant): ProcessS
     return lastMs === 0 ? [] : [{ kind: "runtime", atMs, name }];
   });
   for (const { id, number, registeredAtMs } of workers.values()) {
-    const { name, tenant: own } = splitScopedId(id);
-    if (!workers.isApp(number) && own === tenant) starts.push({ kind: "application", atMs: registeredAtMs, name });
+    const { name, tenant: workerTenant } = splitScopedId(id);
+    if (!workers.isApp(number) && workerTenant === tenant)
+      starts.push({ kind: "application", atMs: registeredAtMs, name });
   }
   return starts.sort((a, b) => b.atMs - a.atMs);
 }

@@ -8,7 +8,7 @@
 import { optionError } from "../../core/options/option-parser.ts";
 import { describe } from "../../primitives/describe.ts";
 
-/** A row's place in the sort order. */
+/** A row's position in the sort order. */
 export interface Position {
   readonly key: number;
   readonly id: string;

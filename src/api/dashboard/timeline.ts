@@ -19,12 +19,12 @@ import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../contract/operations.ts";
 import {
   type Aggregate,
+  cached,
   type Deadline,
   floorToMultiple,
   getOrCreate,
   IncrementalAggregate,
   increment,
-  kept,
   withFirstRequestDeadline,
 } from "./aggregates.ts";
 import { DueCounts, dueTimes, PeakFinder } from "./due-counts.ts";
@@ -184,7 +184,7 @@ export async function timeline(
   const quarterMs = Math.ceil(spanMs / 4);
   const sinceMs = floorToMultiple(window.fromMs, quarterMs);
   const key = ["timeline", prefixes, stepMs, wanted, sinceMs, match];
-  const incremental = kept(engine, tenant, key, () => {
+  const incremental = cached(engine, tenant, key, () => {
     const past = new PastAggregate(grouping, stepMs, toMs + quarterMs, match);
     return new IncrementalAggregate(past, { tenant, sinceMs, beforeMs: toMs + spanMs + dayMs });
   });
@@ -194,7 +194,7 @@ export async function timeline(
   const unhealthyRows = new Set(
     failures.groups.flatMap(({ subjects: failed, isBaseline }) =>
       failed
-        .filter((one) => needsAttention(one, isBaseline))
+        .filter((subject) => needsAttention(subject, isBaseline))
         .map(({ kind, id }) => aggregate.rowOf({ kind, id }, true)),
     ),
   );
@@ -253,7 +253,7 @@ async function forecast(
 /** Scans the active timers. `rowOf` assigns each one to a row, or returns undefined to skip it. */
 async function scanPresent(
   context: DashboardContext,
-  grouping: Scope,
+  scope: Scope,
   window: TimelineWindow,
   rowOf: (timerIndex: number, shared: GroupKey | undefined) => PastRow | undefined,
 ): Promise<{ readonly rows: Map<PastRow, PresentRow>; readonly scanMs: number }> {
@@ -270,12 +270,12 @@ async function scanPresent(
   const markRunning = (row: PresentRow, timerIndex: number): void => {
     for (const run of data.runs.ofTimer(timerIndex)) {
       if (run.state !== "running" || row.running.length >= maxRunningMarks) continue;
-      const named = { timerId: grouping.nameOf(timers.idOf(timerIndex) ?? ""), runId: formatRunId(run.id) };
+      const named = { timerId: scope.nameOf(timers.idOf(timerIndex) ?? ""), runId: formatRunId(run.id) };
       const dueAtMs = run.attempt === 1 && !run.isManual ? run.scheduledAtMs : run.startedAtMs;
       row.running.push({ outcome: "RUNNING", ...named, dueAtMs, fromMs: run.startedAtMs, toMs: nowMs, count: 1 });
     }
   };
-  const scanMs = await grouping.forEachTimer(context, (timerIndex, shared) => {
+  const scanMs = await scope.forEachTimer(context, (timerIndex, shared) => {
     const past = isAlive(data, timerIndex) ? rowOf(timerIndex, shared) : undefined;
     if (past === undefined) return;
     const row = getOrCreate(rows, past, newRow);
@@ -303,23 +303,23 @@ function toTimelineRow(
   past: PastRow,
   present: PresentRow | undefined,
   window: TimelineWindow,
-  usual: ReadonlySet<string>,
+  baselineKeys: ReadonlySet<string>,
 ): Omit<TimelineRow, "needsAttention"> {
   const { fromMs, stepMs, steps } = window;
   const toCounts = (...maps: readonly Map<number, number>[]): number[] =>
     Array.from({ length: steps }, (_, at) => maps.reduce((sum, map) => sum + (map.get(fromMs / stepMs + at) ?? 0), 0));
-  const failedOf = (isBaseline: boolean) =>
-    [...past.dead].flatMap(([key, map]) => (usual.has(key) === isBaseline ? [map] : []));
+  const deadCountsOf = (isBaseline: boolean) =>
+    [...past.dead].flatMap(([key, map]) => (baselineKeys.has(key) === isBaseline ? [map] : []));
   const ran = {
     succeeded: toCounts(past.succeeded),
-    dead: toCounts(...failedOf(false)),
-    usual: toCounts(...failedOf(true)),
+    dead: toCounts(...deadCountsOf(false)),
+    usual: toCounts(...deadCountsOf(true)),
   };
   const finished = past.marks?.filter((mark) => mark.toMs >= fromMs && mark.fromMs < fromMs + steps * stepMs);
   const hasAllMarks = finished !== undefined && finished.length <= maxMarks;
   const marks = (hasAllMarks ? finished : []).map(({ errorKey, ...mark }) => ({
     ...mark,
-    isBaseline: usual.has(errorKey ?? "") || undefined,
+    isBaseline: baselineKeys.has(errorKey ?? "") || undefined,
   }));
   const {
     due,
@@ -328,11 +328,11 @@ function toTimelineRow(
     pausedCount = 0,
     waitingCount = 0,
     tag = past.tag,
-    ...more
+    ...rest
   } = present ?? {};
   return {
     ...past.group,
-    ...more,
+    ...rest,
     nextAtMs: due?.nextAtMs,
     timerCount,
     runCount: Object.values(ran)
@@ -361,11 +361,11 @@ function sumCounts(all: readonly StepCounts[]): StepCounts {
 }
 
 function compareRows(a: TimelineRow, b: TimelineRow): number {
-  const [one, other] = [a, b].map(({ needsAttention: isTroubled, kind, tag, id }) => {
-    const section = isTroubled
+  const [keyA, keyB] = [a, b].map(({ needsAttention, kind, tag, id }) => {
+    const section = needsAttention
       ? "0"
       : { others: "4", task: "3", timer: "", prefix: "" }[kind] || (tag === undefined ? "2" : `1${tag}`);
     return `${section}\n${id}`;
   }) as [string, string];
-  return one < other ? -1 : 1;
+  return keyA < keyB ? -1 : 1;
 }

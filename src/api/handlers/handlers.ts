@@ -114,7 +114,7 @@ export function executeOperation<Name extends HandlerName>(
 ): Promise<ResponseOf<Name>> {
   // The compiler can't resolve an operation's types while its name is generic.
   if (isList(name)) return listAll<ListName>(context, name, input as InputOf<ListName>) as Promise<ResponseOf<Name>>;
-  const handler = handlers[name as keyof typeof handlers] as (...given: unknown[]) => unknown;
+  const handler = handlers[name as keyof typeof handlers] as (...args: unknown[]) => unknown;
   try {
     return Promise.resolve(handler(context, input, signal) as ResponseOf<Name>);
   } catch (error) {
@@ -213,9 +213,9 @@ export function requestKey(method: string, scope: Tenant | undefined, id: string
 function scheduleTimer({ engine, commands }: QueryContext, input: InputOf<"timer.schedule">): Promise<ScheduleResult> {
   const { id, options, isDeclared, ifAbsent, imported, requestId } = input;
   const { tenant, name } = splitScopedId(id);
-  const askedAtMs = imported?.fromMs ?? engine.clock.nowMs();
+  const requestedAtMs = imported?.fromMs ?? engine.clock.nowMs();
   const registration = {
-    ...scopeToTenant(tenant, parseRegistration(name, options, engine.recurrences, askedAtMs)),
+    ...scopeToTenant(tenant, parseRegistration(name, options, engine.recurrences, requestedAtMs)),
     requestId,
   };
   if (registration.definition.target.kind === "callback" && imported === undefined) {
@@ -240,8 +240,8 @@ const finishedStates: readonly TimerState[] = ["cancelled", "completed", "dead",
 /** Updates the given options of a timer, preserving the rest, including its secrets and callback. */
 function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.update">): Promise<ScheduleResult> {
   const { data, clock } = engine;
-  const { id, options: given, requestId } = input;
-  const hasSchedule = hasOneOf(given, scheduleChoices);
+  const { id, options: updates, requestId } = input;
+  const hasSchedule = hasOneOf(updates, scheduleChoices);
   return commands.scheduleWithLock(id, () => {
     const timerIndex = findTimer(data, id);
     const state = stateOf(data, timerIndex, undefined);
@@ -261,7 +261,7 @@ function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.u
     const tags = data.timers.ownTags(timerIndex);
     const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(timerIndex)), payload, tags };
     // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder ID.
-    const options = mergeOptions(before, given, input.timezone);
+    const options = mergeOptions(before, updates, input.timezone);
     const registration = { ...parseRegistration("update", options, engine.recurrences, clock.nowMs()), id, requestId };
     if (registration.definition.target.kind === "callback" && definition.target.kind !== "callback") {
       throw optionError(
@@ -276,24 +276,24 @@ function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.u
   });
 }
 
-/** Merges `given` into `before`, removing options that are null. A new schedule or target replaces the old one entirely. */
-function mergeOptions(before: RawOptions, given: RawOptions, timezone: string | undefined): RawOptions {
+/** Merges `updates` into `before`, removing options that are null. A new schedule or target replaces the old one entirely. */
+function mergeOptions(before: RawOptions, updates: RawOptions, timezone: string | undefined): RawOptions {
   const dropped = [
-    ...(hasOneOf(given, scheduleChoices)
-      ? [...scheduleChoices, ...(hasOneOf(given, ["cron"]) ? [] : cronOnlyNames)]
+    ...(hasOneOf(updates, scheduleChoices)
+      ? [...scheduleChoices, ...(hasOneOf(updates, ["cron"]) ? [] : cronOnlyNames)]
       : []),
-    ...(hasOneOf(given, targetChoices) ? targetOptionNames : []),
+    ...(hasOneOf(updates, targetChoices) ? targetOptionNames : []),
   ];
   const retained = Object.fromEntries(Object.entries(before).filter(([name]) => !dropped.includes(name)));
-  const options: Record<string, unknown> = { ...retained, ...given };
+  const options: Record<string, unknown> = { ...retained, ...updates };
   // The attempt limit and the backoff can be updated independently.
-  if (isPlainObject(before.retry) && (given.retry === undefined || isPlainObject(given.retry))) {
-    const replaced = given.maxAttempts === undefined ? {} : { maxAttempts: undefined };
-    const retry = Object.entries({ ...before.retry, ...replaced, ...given.retry });
+  if (isPlainObject(before.retry) && (updates.retry === undefined || isPlainObject(updates.retry))) {
+    const replaced = updates.maxAttempts === undefined ? {} : { maxAttempts: undefined };
+    const retry = Object.entries({ ...before.retry, ...replaced, ...updates.retry });
     options.retry = Object.fromEntries(retry.filter(([, value]) => value !== null));
   }
   for (const name of ["misfire", "jitter", "history"]) {
-    const [old, changes] = [before[name], given[name]];
+    const [old, changes] = [before[name], updates[name]];
     if (!isPlainObject(old) || !isPlainObject(changes)) continue;
     // One misfire mode's limits may be invalid in another.
     if (name !== "misfire" || (changes.mode ?? old.mode) === old.mode) options[name] = { ...old, ...changes };

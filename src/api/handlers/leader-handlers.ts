@@ -30,7 +30,7 @@ export class LeaderGuard {
     return this.#leadership.catchUp();
   }
 
-  /** Runs a change on the leader. `isWritten` tells whether the result was committed to the log. Rejects with `KRON_NOT_LEADER`. */
+  /** Runs a change on the leader. `isWritten` returns whether the result was committed to the log. Rejects with `KRON_NOT_LEADER`. */
   async run<Result>(
     change: () => Promise<Result>,
     isWritten: (result: Result) => boolean = wasWritten,

@@ -64,22 +64,22 @@ export async function resumeAll({ engine }: QueryContext, input: InputOf<"all.re
   const { pauses } = engine.data;
   const tenant = parseTenant(input.tenant);
   let changed = pauses.get(tenant) !== undefined;
-  const other = (timerTenant: Tenant): Pause | undefined => pauses.get(tenant === null ? timerTenant : null);
+  const otherPause = (timerTenant: Tenant): Pause | undefined => pauses.get(tenant === null ? timerTenant : null);
   const isResumed = (timerTenant: Tenant): boolean =>
-    changed && isCoveredBy(timerTenant, tenant) && (timerTenant === null || other(timerTenant) === undefined);
+    changed && isCoveredBy(timerTenant, tenant) && (timerTenant === null || otherPause(timerTenant) === undefined);
   const effect = await computeEffect(engine, engine.clock.nowMs(), isResumed);
   if (changed && input.dryRun !== true) {
     engine.requireOpen();
     changed = (await engine.logWriter.submit([Kind.ALL_RESUMED, tenant ?? "", 0])).kind !== "refused";
   }
-  const pause = tenant === null ? undefined : other(tenant);
+  const pause = tenant === null ? undefined : otherPause(tenant);
   return { changed, ...(pause !== undefined && { pause }), ...effect };
 }
 
 /** Lists the active pauses, or only those that cover `tenant`. */
 export function listPauses({ engine }: QueryContext, { tenant }: InputOf<"pause.list">): readonly Pause[] {
-  const found = engine.data.pauses.all.filter((pause) => tenant === undefined || isCoveredBy(tenant, pause.tenant));
-  return found.map((pause) => ({ ...pause }));
+  const pauses = engine.data.pauses.all.filter((pause) => tenant === undefined || isCoveredBy(tenant, pause.tenant));
+  return pauses.map((pause) => ({ ...pause }));
 }
 
 function isCoveredBy(tenant: Tenant, paused: Tenant): boolean {
@@ -134,9 +134,7 @@ async function computeEffect(engine: Engine, asOfMs: number, isWanted: (tenant: 
     totals.runCount += passed.runCount;
     totals.missedCount += passed.missedCount;
     if (mostAffected.length < maxNamedTimers || passed.missedCount > (mostAffected.at(-1)?.missedCount ?? 0)) {
-      mostAffected = [...mostAffected, passed]
-        .sort((one, other) => other.missedCount - one.missedCount)
-        .slice(0, maxNamedTimers);
+      mostAffected = [...mostAffected, passed].sort((a, b) => b.missedCount - a.missedCount).slice(0, maxNamedTimers);
     }
   });
   return { asOfMs, ...totals, passedCount: totals.runCount + totals.missedCount, timers: mostAffected };

@@ -106,8 +106,8 @@ export async function* paginate<Name extends ListName, Sent>(
   let last: string | number = "";
   let count = 0;
   const gaps: HistoryGaps = {};
-  for await (const part of lists[name](context, input, (found) => Object.assign(gaps, found))) {
-    for (const [item, cursor] of part) {
+  for await (const chunk of lists[name](context, input, (newGaps) => Object.assign(gaps, newGaps))) {
+    for (const [item, cursor] of chunk) {
       const sent = serialize(item);
       const size = Number.isFinite(maxBytes) ? roughBytes(sent) : 0;
       if (items.length === maxItems || (items.length > 0 && bytes + size > maxBytes)) {
@@ -177,28 +177,28 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
   const viewEvicted = createEvictedViewer();
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
   let last = "";
-  let part: [TimerRow, string][] = [];
+  let chunk: [TimerRow, string][] = [];
   for (const id of sortIncrementally(ids)) {
-    if (id === undefined || part.length === rowsPerChunk) {
-      yield part;
-      part = [];
+    if (id === undefined || chunk.length === rowsPerChunk) {
+      yield chunk;
+      chunk = [];
     }
     // An ID appears twice if its timer was removed and recreated during the scan.
     if (id === undefined || id === last) continue;
     last = id;
     const timerIndex = timers.indexOf(id);
-    const ended =
+    const evictedTimer =
       timerIndex === undefined ? (evicted.get(id) ?? (await readEvictedTimer(data, history, id))) : undefined;
     const row =
       timerIndex !== undefined && matches(timerIndex)
         ? view(timerIndex, scheduler.blockedReasonOf(timerIndex))
-        : ended && viewEvicted(ended);
+        : evictedTimer && viewEvicted(evictedTimer);
     if (row === undefined || state?.includes(row.timer.state) === false) continue;
-    part.push([row, id]);
+    chunk.push([row, id]);
     remaining -= 1;
     if (remaining === 0) break;
   }
-  yield part;
+  yield chunk;
 }
 
 /** The maximum number of timers per chunk. */
@@ -218,22 +218,25 @@ async function* findEvicted(
   ids: string[],
 ): AsyncGenerator<Chunk<never>, ReadonlyMap<string, EvictedTimer>> {
   const isFiltered = [prefix, task, tags, since].some((filterValue) => filterValue !== undefined);
-  const states = finishedStates.filter((one) => state?.includes(one) ?? (isFiltered || one === "dead"));
+  const states = finishedStates.filter(
+    (candidate) => state?.includes(candidate) ?? (isFiltered || candidate === "dead"),
+  );
   const filter = { tenant: tenant === "" ? null : tenant, task, tags, sinceMs: since };
-  const found = new Map<string, EvictedTimer>();
+  const evictedById = new Map<string, EvictedTimer>();
   let bytes = 0;
   for await (const rows of lastRowsOf(data, history, states, filter)) {
-    for (const [row, ended] of rows) {
+    for (const [row, tombstone] of rows) {
       if (!isWanted(row.timerId) || row.createdAtMs < (since ?? 0)) continue;
       ids.push(row.timerId);
-      const evicted = bytes < maxEvictedBytes && ended.rowCount === 1 ? evictedTimerOf(ended, [row]) : undefined;
+      const evicted =
+        bytes < maxEvictedBytes && tombstone.rowCount === 1 ? evictedTimerOf(tombstone, [row]) : undefined;
       if (evicted === undefined) continue;
-      found.set(row.timerId, evicted);
+      evictedById.set(row.timerId, evicted);
       bytes += evictedOverheadBytes + loggedBytes(row.payload);
     }
     yield [];
   }
-  return found;
+  return evictedById;
 }
 
 /** The most IDs to sort in one step, which takes under a millisecond. */
@@ -332,9 +335,9 @@ function* listRuns({ engine }: QueryContext, input: InputOf<"run.list">): Iterab
     belongsToTenant(engine, run.timerIndex, tenant);
   for (const run of timerId === undefined ? data.runs.values() : data.runs.ofTimer(findTimer(data, timerId))) {
     if (run.id > lastId || remaining === 0) return;
-    const part = isWanted(run) ? [[viewRun(engine, run), run.id] as const] : [];
-    remaining -= part.length;
-    yield part;
+    const chunk = isWanted(run) ? [[viewRun(engine, run), run.id] as const] : [];
+    remaining -= chunk.length;
+    yield chunk;
   }
 }
 

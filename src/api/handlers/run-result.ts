@@ -66,9 +66,9 @@ export async function waitForRunResult(
   const { timers } = data;
   const last = timers.indexOf(awaited.id) === undefined ? await findEvictedResult(runtime, awaited) : undefined;
   if (last !== undefined) return toResultEntry(last);
-  const found = resolveRun(data, awaited);
-  if (found.timerIndex === undefined) return await findResultByRunId(runtime, awaited.id, found.run);
-  const { timerIndex, run } = found;
+  const resolved = resolveRun(data, awaited);
+  if (resolved.timerIndex === undefined) return await findResultByRunId(runtime, awaited.id, resolved.run);
+  const { timerIndex, run } = resolved;
   const timerId = timers.idOf(timerIndex) ?? "";
   const reference = timers.reference(timerIndex);
   while (timers.resolve(reference) === timerIndex && isPending(data, timerIndex, run))

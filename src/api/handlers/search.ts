@@ -78,21 +78,21 @@ export async function search(
     const sinceMs = page.next === undefined ? filter.since : (page.searchedToMs ?? Number.POSITIVE_INFINITY);
     return { ...page, ...(await context.history.gaps({ outcomes: historyFilter.outcomes, sinceMs })) };
   };
-  for await (const part of context.history.read({ ...historyFilter, below })) {
-    for (const row of part.rows) {
+  for await (const chunk of context.history.read({ ...historyFilter, below })) {
+    for (const row of chunk.rows) {
       const isNew = row.run === 0 || !shown.has(formatRunId(row.run));
       if (isNew && matcher.matchesRow(row) && addAndCheckFull(finishedItem(row))) {
         return withGaps({ items, next: `f${row.n}`, searchedToMs: row.finishedAtMs });
       }
       if (timeSlice.isOver) await yieldToEventLoop();
     }
-    const reachedMs = part.reachedMs ?? part.rows.at(-1)?.finishedAtMs;
+    const reachedMs = chunk.reachedMs ?? chunk.rows.at(-1)?.finishedAtMs;
     if (reachedMs !== undefined) reached = { searchedToMs: Math.min(reachedMs, reached.searchedToMs ?? reachedMs) };
     signal.throwIfAborted();
     // Every page must make progress.
-    const hasAdvanced = part.below < (below ?? context.history.count + 1) && part.below > 1;
+    const hasAdvanced = chunk.below < (below ?? context.history.count + 1) && chunk.below > 1;
     if (hasAdvanced && clock.monotonicMs() >= deadlineMs)
-      return withGaps({ items, next: `f${part.below}`, ...reached });
+      return withGaps({ items, next: `f${chunk.below}`, ...reached });
   }
   return withGaps({ items, ...reached });
 }
@@ -109,19 +109,19 @@ function parseCursor(cursor: string | undefined): { readonly after?: Position; r
 }
 
 function parseFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor">, nowMs: number): SearchFilter {
-  const { words = "", timezone = "UTC", since, until, late, ...given } = query;
-  const present: TimeContext = { nowMs, zone: systemZones().get(timezone) };
+  const { words = "", timezone = "UTC", since, until, late, ...fields } = query;
+  const timeContext: TimeContext = { nowMs, zone: systemZones().get(timezone) };
   const parseTime = (time: string | number | undefined, label: string): number | undefined => {
-    if (typeof time === "string") return parseMoment(time, label, present, label === "until");
+    if (typeof time === "string") return parseMoment(time, label, timeContext, label === "until");
     return time === undefined ? undefined : parseInstant(time, label);
   };
   // URL query parameters are always strings.
   const lateMs =
     late === undefined ? undefined : parseDuration(late === "true" ? minLateMs : late, "late", { minMs: 1 });
-  parseTags(given.tags);
-  const parsed = { ...given, since: parseTime(since, "since"), until: parseTime(until, "until"), late: lateMs };
+  parseTags(fields.tags);
+  const parsed = { ...fields, since: parseTime(since, "since"), until: parseTime(until, "until"), late: lateMs };
   // `mergeFilters` drops undefined properties.
-  const filter = mergeFilters(parseSearchQuery(words, present), parsed as SearchFilter);
+  const filter = mergeFilters(parseSearchQuery(words, timeContext), parsed as SearchFilter);
   if (filter.runId === undefined || parseRunId(filter.runId) !== undefined) return filter;
   throw optionError("runId", `Expected a run ID such as ${formatRunId(1)}, got ${describe(filter.runId)}`);
 }
@@ -278,8 +278,8 @@ class UnfinishedCollector {
     const { data } = this.#engine;
     if (run === undefined ? data.timers.nextAtMs.get(timerIndex) === 0 : run.state === "finished") return;
     // A job keeps its position when it becomes a run.
-    const isOfTimer = run === undefined || (!run.isManual && isOneShot(data.definitionOf(timerIndex)));
-    const position: Position = isOfTimer
+    const usesTimerPosition = run === undefined || (!run.isManual && isOneShot(data.definitionOf(timerIndex)));
+    const position: Position = usesTimerPosition
       ? [data.timers.createdAtMs.get(timerIndex), timerIndex, 0]
       : [run.dueAtMs, timerIndex, run.id];
     if (this.#after !== undefined && compare(position, this.#after) <= 0) return;
@@ -291,7 +291,7 @@ class UnfinishedCollector {
   }
 
   newest(): Match[] {
-    return this.#matches.sort((one, other) => compare(one.position, other.position)).slice(0, this.#limit);
+    return this.#matches.sort((a, b) => compare(a.position, b.position)).slice(0, this.#limit);
   }
 
   #itemOf({ timerIndex, run }: Candidate): SearchItem | undefined {
@@ -349,8 +349,8 @@ class UnfinishedCollector {
 }
 
 /** Sorts newest first. */
-function compare(one: Position, other: Position): number {
-  return other[0] - one[0] || other[1] - one[1] || other[2] - one[2];
+function compare(a: Position, b: Position): number {
+  return b[0] - a[0] || b[1] - a[1] || b[2] - a[2];
 }
 
 function finishedItem(row: FinishedRun): SearchItem {
@@ -421,7 +421,7 @@ function createBytePrefilter(words: readonly string[]): ((bytes: Uint8Array) => 
   // Names and values are encoded separately, and case-insensitive byte matching only works for ASCII.
   const parts = words.flatMap((word) => word.split(/[^ -9;-~]/).map((part) => part.trim()));
   const number = parts.find((part) => /^[1-9]\d{3,8}$/.test(part));
-  const [longest] = parts.filter(isText).sort((one, other) => other.length - one.length);
+  const [longest] = parts.filter(isText).sort((a, b) => b.length - a.length);
   const source = number === undefined ? longest && escapeBytes(Buffer.from(longest)) : numberPattern(Number(number));
   if (source === undefined) return undefined;
   const pattern = new RegExp(source, "i");

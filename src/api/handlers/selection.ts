@@ -74,7 +74,7 @@ async function changeWithPins(
   };
   const earlier = findEarlierResponse();
   if (earlier !== undefined) return earlier;
-  const { plans, lines: responseItems, matchedCount, leftCount } = await findChanges(context, input, pinned);
+  const { plans, responseItems, matchedCount, leftCount } = await findChanges(context, input, pinned);
   const outcomes = isDryRun || plans.size === 0 ? undefined : await commands.changeMany(plans, requestId);
   let at = 0;
   const timers = responseItems.map((item) =>
@@ -84,7 +84,7 @@ async function changeWithPins(
     if (outcome?.kind === "timer") commands.abortRuns(engine.data.timers.reference(outcome.timerIndex));
   }
   const changedCount = timers.filter(({ changed }) => changed).length;
-  const left = { leftCount, ...(leftCount > 0 && { next: [...plans.keys()].at(-1) }) };
+  const remainder = { leftCount, ...(leftCount > 0 && { next: [...plans.keys()].at(-1) }) };
   // The original request may have committed during our scan.
   return (
     (changedCount === 0 ? findEarlierResponse() : undefined) ?? {
@@ -92,7 +92,7 @@ async function changeWithPins(
       isDryRun,
       matchedCount,
       changedCount,
-      ...left,
+      ...remainder,
       timers,
     }
   );
@@ -116,29 +116,34 @@ function validateInput({ action, ids, all, prefix, tags, task, state, error, abo
 async function findChanges(context: QueryContext, input: Input, pinned: Set<string>) {
   const { limit = maxSelectionSize, tenant, ids } = input;
   const timeSlice = new TimeSlice(systemClock());
-  const found = { plans: new Map<string, TimerPlan>(), lines: [] as ResponseItem[], matchedCount: 0, leftCount: 0 };
+  const changes = {
+    plans: new Map<string, TimerPlan>(),
+    responseItems: [] as ResponseItem[],
+    matchedCount: 0,
+    leftCount: 0,
+  };
   const runs = new RunCommands(context.engine, context.commands, context.history);
   let bytes = 0;
   for await (const { id, timer } of restoreCandidates(context, input, pinned)) {
     if (timeSlice.isOver) await timeSlice.next();
     if (!matchesSelection(timer, input)) continue;
-    found.matchedCount += 1;
+    changes.matchedCount += 1;
     const item = { timerId: tenant === undefined ? id : timer.id, changed: true };
     const plan = await planOf({ ...context, runs }, id, input);
     const records = isEvicted(context.engine.data, id) ? planEvicted(timer, input) : context.commands.tryPlan(plan);
     if ("kind" in records || records.length === 0) {
-      const isListed = ids !== undefined || found.lines.length - found.plans.size < maxUnchanged;
-      if (isListed) found.lines.push(toResponseItem(input, item, "kind" in records ? records : undefined));
-    } else if (found.plans.size === limit) found.leftCount += 1;
+      const isListed = ids !== undefined || changes.responseItems.length - changes.plans.size < maxUnchanged;
+      if (isListed) changes.responseItems.push(toResponseItem(input, item, "kind" in records ? records : undefined));
+    } else if (changes.plans.size === limit) changes.leftCount += 1;
     else {
       bytes += roughBytes(records);
-      if (bytes > maxRecordBytes) throw tooMany(`more than ${maxRecordBytes} bytes of payloads`, found.plans.size);
-      found.plans.set(id, plan);
-      found.lines.push(item);
+      if (bytes > maxRecordBytes) throw tooMany(`more than ${maxRecordBytes} bytes of payloads`, changes.plans.size);
+      changes.plans.set(id, plan);
+      changes.responseItems.push(item);
     }
   }
-  if (found.leftCount === 0 || input.limit !== undefined) return found;
-  throw tooMany(`${maxSelectionSize + found.leftCount} timers (limit: ${maxSelectionSize})`, maxSelectionSize);
+  if (changes.leftCount === 0 || input.limit !== undefined) return changes;
+  throw tooMany(`${maxSelectionSize + changes.leftCount} timers (limit: ${maxSelectionSize})`, maxSelectionSize);
 }
 
 function tooMany(size: string, limit: number): KronError {

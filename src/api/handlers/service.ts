@@ -82,12 +82,12 @@ function createMethod(runtime: ServedRuntime, leader: LeaderGuard, name: MethodN
     const send = streams[name as keyof Streams] as Streams["stats"];
     return { kind, open: (params, stream) => send(runtime, parseInput(name, params), stream) };
   }
-  const answer = { ...calls, ...handlers }[name as keyof Calls] as (...given: unknown[]) => unknown;
+  const handler = { ...calls, ...handlers }[name as keyof Calls] as (...args: unknown[]) => unknown;
   return {
     kind: "unary",
     async call(params, { signal }) {
       const input = parseInput(name, params);
-      const execute = async () => answer(runtime, input, signal);
+      const execute = async () => handler(runtime, input, signal);
       return requiresLeader ? leader.run(execute) : execute();
     },
   };
@@ -141,7 +141,7 @@ async function missingOnNodes(runtime: ServedRuntime, { here }: InputOf<"cluster
   const cluster = runtime.cluster?.();
   if (here === true || cluster === undefined) return { nodes: [await missingOnNode(runtime)] };
   const responses = await cluster.broadcast("cluster.missing", { here: true });
-  return { nodes: [...responses.values()].flatMap((answer) => (answer as MissingOnNodes).nodes) };
+  return { nodes: [...responses.values()].flatMap((response) => (response as MissingOnNodes).nodes) };
 }
 
 async function transferLeadership(
@@ -178,10 +178,10 @@ async function missingOnNode(runtime: ServedRuntime): Promise<MissingOnNode> {
 async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSignal): Promise<readonly TaskView[]> {
   const { data, scheduler } = runtime.engine;
   const { timers, workers } = data;
-  const found = new Map<string, ReturnType<typeof emptyView>>();
+  const views = new Map<string, ReturnType<typeof emptyView>>();
   const viewOf = (task: string): ReturnType<typeof emptyView> => {
-    const view = found.get(task) ?? emptyView(task);
-    found.set(task, view);
+    const view = views.get(task) ?? emptyView(task);
+    views.set(task, view);
     return view;
   };
   for (const { pid, tasks } of runtime.taskHolders()) for (const task of tasks) viewOf(task).pids.push(pid);
@@ -205,12 +205,12 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     for (const [{ task }] of rows) if (task !== undefined) viewOf(task).deadCount += 1;
   }
   const pause = data.pauses.get(null);
-  for (const view of found.values()) {
+  for (const view of views.values()) {
     if (pause !== undefined) view.delayedBy = formatPause(pause);
     const isDue = scheduler.tasks.waiting.has({ tasks: [view.task], scope: undefined });
     if (isDue) view.delayedBy = scheduler.tasks.limits.delayedBy(view.task, null) ?? null;
   }
-  return [...found.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
+  return [...views.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
 }
 
 /** Whether a job is dead, or a recurring timer's last run is. Evicted jobs are counted by the same rule. */

@@ -39,7 +39,7 @@ export interface RingEvent {
 
 /** Selects the events of a cursor and receives its notifications. */
 export interface Subscriber {
-  /** The engine creates events only for names that somebody subscribes to. */
+  /** The engine creates events only for names that have a subscriber. */
   readonly names: readonly EventName[];
   /** Narrows `names` down. Must always return the same result for the same event. */
   readonly accepts?: (event: RingEvent) => boolean;
@@ -51,7 +51,7 @@ export interface Subscriber {
   readonly onDrop: (event: RingEvent) => void;
 }
 
-/** A subscriber's place in the ring. */
+/** A subscriber's position in the ring. */
 export interface EventCursor {
   /** Returns the oldest unread event without consuming it. */
   peek(): RingEvent | undefined;
@@ -107,7 +107,7 @@ class EventRing {
     return {
       peek: () => (cursor.backlog === 0 ? undefined : this.#at(cursor.next)),
       advance: () => this.#advance(cursor),
-      fork: (other) => this.open(other, cursor.next),
+      fork: (forked) => this.open(forked, cursor.next),
       seal: () => {
         cursor.isSealed = true;
       },

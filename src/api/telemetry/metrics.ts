@@ -30,9 +30,9 @@ export async function collectMetrics(context: QueryContext, input: InputOf<"runt
   const { tenant, maxTimers = defaultMaxMetricTimers } = input;
   const { engine } = context;
   const stats = statsOf(context);
-  const found = await selectSeries(engine, tenant, maxTimers);
+  const series = await selectSeries(engine, tenant, maxTimers);
   const lastRuns = new LastRuns(context, stats);
-  const failing = await confirmFailing(engine, found.suspects, lastRuns);
+  const failing = await confirmFailing(engine, series.suspects, lastRuns);
   const pause = engine.data.pauses.of(tenant || null);
   return [
     ...(tenant === undefined ? [...engineMetrics(stats.read()), channelMetric(engine)] : []),
@@ -41,10 +41,10 @@ export async function collectMetrics(context: QueryContext, input: InputOf<"runt
     gauge(
       "kron_timers_omitted",
       "Recurring timers that have no series because of the cardinality limit.",
-      found.omittedCount,
+      series.omittedCount,
     ),
-    ...(await taskMetrics(found.tasks, tenant, stats, lastRuns)),
-    ...(await timerMetrics(engine, found.timers, failing, lastRuns)),
+    ...(await taskMetrics(series.tasks, tenant, stats, lastRuns)),
+    ...(await timerMetrics(engine, series.timers, failing, lastRuns)),
   ];
 }
 
@@ -168,7 +168,7 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
   });
   const all = [...byTenant.values()];
   const tasks = takeRoundRobin(
-    all.map((one) => [...one.tasks]),
+    all.map((candidates) => [...candidates.tasks]),
     maxTasks,
   );
   // The operator's own tagged timers don't wait for a turn.
@@ -192,7 +192,7 @@ function mayBeFailing({ timers }: Engine["data"], timerIndex: number): boolean {
   );
 }
 
-/** Returns the `suspects` that haven't succeeded since their last dead run. One that the history can't clear stays failing. */
+/** Returns the `suspects` that haven't succeeded since their last dead run. If the history is inconclusive, a timer counts as failing. */
 async function confirmFailing(
   { data: { timers } }: Engine,
   suspects: readonly number[],
@@ -257,7 +257,7 @@ async function taskMetrics(
     labels: { task: string };
     lastMs: number | undefined;
     lastDeadMs: number | undefined;
-    ended: Sample[];
+    finished: Sample[];
   })[] = [];
   for (const [task, load] of tasks) {
     const labels = { task };
@@ -273,7 +273,7 @@ async function taskMetrics(
       labels,
       lastMs,
       lastDeadMs,
-      ended: counters === undefined ? [] : samplesBy("outcome", labels, counters.ended),
+      finished: counters === undefined ? [] : samplesBy("outcome", labels, counters.finished),
     });
   }
   const each = (samples: (row: (typeof rows)[number]) => Sample[]): Sample[] => rows.flatMap(samples);
@@ -286,7 +286,7 @@ async function taskMetrics(
     counter(
       "kron_task_ended_total",
       "Succeeded and dead runs, by outcome.",
-      each(({ ended }) => ended),
+      each(({ finished }) => finished),
     ),
     gauge(
       "kron_task_waiting_seconds",
@@ -314,7 +314,7 @@ async function timerMetrics(
 ): Promise<Metric[]> {
   const { timers } = data;
   const timeSlice = new TimeSlice(systemClock());
-  const rows: Record<"ended" | "failing" | "paused" | "created" | "next" | "duration" | "success", Sample[]>[] = [];
+  const rows: Record<"outcomes" | "failing" | "paused" | "created" | "next" | "duration" | "success", Sample[]>[] = [];
   for (const reference of references) {
     if (timeSlice.isOver) await timeSlice.next();
     const timerIndex = timers.resolve(reference);
@@ -331,7 +331,7 @@ async function timerMetrics(
     ];
     const knownMs = outcome === "SUCCEEDED" ? finishedAtMs : 0;
     rows.push({
-      ended: samplesBy("outcome", labels, { succeeded, dead, missed, skipped }),
+      outcomes: samplesBy("outcome", labels, { succeeded, dead, missed, skipped }),
       failing: [{ labels, value: Number(failing.has(reference)) }],
       paused: [
         {
@@ -350,7 +350,7 @@ async function timerMetrics(
   }
   const each = (key: keyof (typeof rows)[number]): Sample[] => rows.flatMap((row) => row[key]);
   return [
-    counter("kron_timer_ended_total", "Finished occurrences, by outcome.", each("ended")),
+    counter("kron_timer_ended_total", "Finished occurrences, by outcome.", each("outcomes")),
     gauge("kron_timer_failing", "Whether the timer's last run is dead.", each("failing")),
     gauge("kron_timer_paused", "Whether the timer is paused, individually or globally.", each("paused")),
     gauge("kron_timer_created_timestamp_seconds", "When the timer was created.", each("created")),
@@ -434,7 +434,7 @@ export function roleMetrics(isReady: boolean, isLeader: boolean): Metric[] {
   ];
 }
 
-/** The only one of `roleMetrics` that a tenant sees. */
+/** Returns the readiness gauge, the only role metric that tenants can see. */
 export function readyMetric(isReady: boolean): Metric {
   return gauge("kron_ready", "Whether this process accepts writes.", isReady);
 }
@@ -463,5 +463,5 @@ export function formatMetrics(metrics: readonly Metric[]): string {
 }
 
 function escapeLabelValue(text: string): string {
-  return text.replace(/[\\"\n]/g, (found) => (found === "\n" ? "\\n" : `\\${found}`));
+  return text.replace(/[\\"\n]/g, (char) => (char === "\n" ? "\\n" : `\\${char}`));
 }

@@ -22,9 +22,9 @@ export class RunCounters {
   readonly #state: State;
   readonly #listeners: TimingListeners;
 
-  constructor(state: State, times: TimingListeners) {
+  constructor(state: State, listeners: TimingListeners) {
     this.#state = state;
-    this.#listeners = times;
+    this.#listeners = listeners;
   }
 
   /** Counts a record that has been applied. */
@@ -94,14 +94,14 @@ export class DelayHistogram {
   }
 
   /** Merges the histograms and returns their percentiles. */
-  static lateness(parts: readonly DelayHistogram[]): Lateness {
+  static lateness(histograms: readonly DelayHistogram[]): Lateness {
     const sums = new Float64Array(bucketCount);
     let count = 0;
-    for (const part of parts) {
+    for (const histogram of histograms) {
       for (let at = 0; at < bucketCount; at++) {
-        const here = part.#counts[at] ?? 0;
-        sums[at] = (sums[at] ?? 0) + here;
-        count += here;
+        const bucketTotal = histogram.#counts[at] ?? 0;
+        sums[at] = (sums[at] ?? 0) + bucketTotal;
+        count += bucketTotal;
       }
     }
     return { count, p50Ms: percentile(sums, count, 0.5), p99Ms: percentile(sums, count, 0.99) };

@@ -29,12 +29,12 @@ export function sendEvents(
   let isCheckpointPending = false;
   let isReplaced = false;
 
-  const pass = ({ index }: RingEvent): void => {
+  const advancePast = ({ index }: RingEvent): void => {
     if (index !== undefined) position = nextPosition(position, index);
   };
   const onDrop = (event: RingEvent): void => {
     droppedCount += 1;
-    pass(event);
+    advancePast(event);
   };
   /** Returns whether the client has been sent everything. */
   const flush = (): boolean => {
@@ -48,7 +48,7 @@ export function sendEvents(
       const { name, type, event, index } = next;
       try {
         if (!stream.push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
-        pass(next);
+        advancePast(next);
       } catch {
         // The event can't be encoded.
         onDrop(next);

@@ -117,7 +117,7 @@ const attemptBounds = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300
 
 /** One task's counters. */
 interface TaskCounters {
-  readonly ended: { succeeded: number; dead: number };
+  readonly finished: { succeeded: number; dead: number };
   succeededAtMs: number;
   diedAtMs: number;
 }
@@ -156,7 +156,7 @@ export class Stats {
 
   /** Returns a task's counters, summed over all tenants. */
   ofTask(task: string): TaskCounters {
-    return this.#tasks.get(task) ?? { ended: { succeeded: 0, dead: 0 }, succeededAtMs: 0, diedAtMs: 0 };
+    return this.#tasks.get(task) ?? { finished: { succeeded: 0, dead: 0 }, succeededAtMs: 0, diedAtMs: 0 };
   }
 
   /** Returns the current gauges and cumulative counters. */
@@ -206,7 +206,7 @@ export class Stats {
     const counters = this.ofTask(task);
     if (!this.#tasks.has(task) && this.#taskQuota.tryAcquire(data.timers.tenantOf(outcome.timerIndex)))
       this.#tasks.set(task, counters);
-    counters.ended[record[0] === Kind.RUN_SUCCEEDED ? "succeeded" : "dead"] += 1;
+    counters.finished[record[0] === Kind.RUN_SUCCEEDED ? "succeeded" : "dead"] += 1;
     counters[record[0] === Kind.RUN_SUCCEEDED ? "succeededAtMs" : "diedAtMs"] = atMs;
   }
 }
@@ -220,16 +220,16 @@ export async function tenantStats(
   const { data, clock } = runtime.engine;
   const { timers } = data;
   const nowMs = clock.nowMs();
-  const found = { timers: 0, running: 0, waiting: 0 };
+  const counts = { timers: 0, running: 0, waiting: 0 };
   await scanTimers(runtime, (timerIndex) => {
     if (timers.tenantOf(timerIndex) !== tenant) return;
     const isDue = timers.status.get(timerIndex) === Status.ACTIVE && timers.nextAtMs.get(timerIndex) <= nowMs;
-    found.timers += 1;
-    found.running += timers.runningRuns.get(timerIndex);
-    found.waiting += timers.waitingRuns.get(timerIndex) + (isDue && timers.liveRuns.get(timerIndex) === 0 ? 1 : 0);
+    counts.timers += 1;
+    counts.running += timers.runningRuns.get(timerIndex);
+    counts.waiting += timers.waitingRuns.get(timerIndex) + (isDue && timers.liveRuns.get(timerIndex) === 0 ? 1 : 0);
   });
   return {
-    ...found,
+    ...counts,
     workersAlive: workers.filter(({ state }) => state === "alive").length,
     workersWaiting: workers.filter(({ isWaiting }) => isWaiting).length,
   };

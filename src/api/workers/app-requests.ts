@@ -193,8 +193,8 @@ function isInstant(value: unknown): value is number {
 }
 
 function malformedRequest(cause?: KronError): KronError {
-  const why = cause === undefined ? "" : ` (${cause.message})`;
-  return new KronError("KRON_IPC_PROTOCOL", `Malformed request from an attached app${why}`, {
+  const detail = cause === undefined ? "" : ` (${cause.message})`;
+  return new KronError("KRON_IPC_PROTOCOL", `Malformed request from an attached app${detail}`, {
     hint: "Make sure both processes use the same Kron version",
     cause,
   });

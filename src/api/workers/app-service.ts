@@ -142,7 +142,7 @@ export class AppService {
       state: app.state === "absent" ? "draining" : app.state,
       callbacks: this.#options.engine.apps.callbackCountOf(app),
       running: app.runCount,
-      attachedAtMs: attachedAtMs,
+      attachedAtMs,
       process: parseProcess(request.process ?? "") ?? null,
       tasks: [...app.tasks.keys()],
       ...(app.unresponsiveMs > 0 && { silentSinceMs: this.#options.engine.clock.nowMs() - app.unresponsiveMs }),

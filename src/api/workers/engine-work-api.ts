@@ -397,16 +397,16 @@ class KnownWorkers {
     // Kron for Python workers always request 30 s and never send heartbeats, so the server's lease option has to override that value.
     const isDefault = leaseMs === undefined || leaseMs === defaultLeaseMs;
     const lease = isDefault ? this.#leaseMs : parseInteger(leaseMs, "leaseMs", minLeaseMs, maxLeaseMs);
-    const known = parseTaskNames(tasks);
+    const taskNames = parseTaskNames(tasks);
     const existing = this.find(id, tenant);
-    const fingerprint = JSON.stringify([lease, known, limits, tags, process]);
+    const fingerprint = JSON.stringify([lease, taskNames, limits, tags, process]);
     const fingerprintOf = (worker: Worker): string =>
       JSON.stringify([worker.leaseMs, worker.tasks, worker.limits ?? [], worker.tags ?? [], worker.process]);
     if (existing !== undefined && fingerprintOf(existing) === fingerprint) {
       this.#engine.workerRegistry.heartbeat(existing.number);
       return existing;
     }
-    const record = [Kind.WORKER_REGISTERED, name, known, lease] as const;
+    const record = [Kind.WORKER_REGISTERED, name, taskNames, lease] as const;
     this.#engine.requireOpen();
     const isBare = limits.length + tags.length === 0 && process === undefined;
     const described = [...record, limits, process ?? null] as const;

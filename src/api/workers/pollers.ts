@@ -348,7 +348,7 @@ class Waiters<Item extends Waiter> {
   }
 }
 
-function firstOf<One>(waiters: Iterable<One> | undefined, isEligible: (waiter: One) => boolean): One | undefined {
+function firstOf<Item>(waiters: Iterable<Item> | undefined, isEligible: (waiter: Item) => boolean): Item | undefined {
   if (waiters !== undefined) for (const waiter of waiters) if (isEligible(waiter)) return waiter;
   return undefined;
 }

@@ -13,7 +13,7 @@ import { formatAddress, type NetworkAddress, toNumberIfNumeric } from "../../cor
 import type { Logger } from "../../ports.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import { isAllowedHostName } from "../../server/http/gate.ts";
-import { httpLimits, makeServer } from "../../server/http/node-server.ts";
+import { createHttpServer, httpLimits } from "../../server/http/node-server.ts";
 import { systemClock } from "../../system/system.ts";
 
 /** Returns the output of `kron.metrics()`. */
@@ -67,13 +67,13 @@ export async function serveMetrics(
     "x-content-type-options": "nosniff",
     connection: "close",
   };
-  const server = makeServer(
+  const server = createHttpServer(
     (request, response) =>
       void respond(request).then(([status, text]) => response.writeHead(status, headers).end(text)),
     undefined,
     limits,
   );
-  // A replayed request arrives on a plain stream instead of a socket (see `makeServer`).
+  // A replayed request arrives on a plain stream instead of a socket (see `createHttpServer`).
   server.on("connection", (socket) => socket instanceof Socket && socket.unref());
   try {
     await once(server.listen(address.port, address.host), "listening");

@@ -183,14 +183,14 @@ function parseTlsFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: No
       "--require-client-cert",
       "--require-client-cert requires --tls-ca with the CA that signs client certificates",
     );
-  return { certPath: tlsCert, keyPath: tlsKey, caPath: tlsCa, requiresClient: requireClientCert };
+  return { certPath: tlsCert, keyPath: tlsKey, caPath: tlsCa, requiresClientCert: requireClientCert };
 }
 
 /** Nodes authenticate each other against a shared CA, so all three files are required. */
 function parseRaftFiles({ raftCert, raftKey, raftCa }: NodeFlags): CredentialFiles | undefined {
   if (raftCert === undefined && raftKey === undefined && raftCa === undefined) return undefined;
   if (raftCert !== undefined && raftKey !== undefined && raftCa !== undefined)
-    return { certPath: raftCert, keyPath: raftKey, caPath: raftCa, requiresClient: true };
+    return { certPath: raftCert, keyPath: raftKey, caPath: raftCa, requiresClientCert: true };
   throw optionError("--raft-cert", "--raft-cert, --raft-key and --raft-ca must be used together");
 }
 

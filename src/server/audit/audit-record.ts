@@ -186,14 +186,14 @@ export class AuditChain {
     return this.#end;
   }
 
-  /** Verifies the next line. `number` is its line number, for error messages. A bad line leaves `end` unchanged. */
+  /** Verifies the next line. `lineNumber` is used in error messages. A bad line leaves `end` unchanged. */
   check(line: string, lineNumber: number): CheckedLine {
     const record = parseAuditLine(line);
     if (typeof record === "string") return { kind: "bad", fault: `line=${lineNumber} ${record}` };
     const { seq, prev_hash: previous, hash } = record;
     // Older files may have been pruned, so trust the first record's `prev_hash` unless it's record 1.
     const end = this.#end ?? (seq === 1 ? emptyChain : { seq: seq - 1, hash: previous });
-    const bad = (what: string): CheckedLine => ({ kind: "bad", fault: `record seq=${seq} ${what}` });
+    const bad = (problem: string): CheckedLine => ({ kind: "bad", fault: `record seq=${seq} ${problem}` });
     if (seq !== end.seq + 1) return bad(`sequence mismatch, expected ${end.seq + 1}`);
     if (previous !== end.hash) return bad("prev_hash mismatch");
     if (hash !== hashRecord(record)) return bad("hash mismatch");

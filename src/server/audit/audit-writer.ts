@@ -95,7 +95,7 @@ export class AuditWriter implements AuditLog {
     const { disk, directory, logger, maxBytes } = options;
     // Pruning deletes whole files, so keep each one well below the total limit.
     const maxFileBytes = Math.min(options.maxFileBytes, Math.ceil(maxBytes / 4));
-    const { end, firstSeq, setAside, isBehind } = recoverOrThrow(options);
+    const { end, firstSeq, quarantined, isBehind } = recoverOrThrow(options);
     this.#options = options;
     this.#end = end;
     this.#synced = end;
@@ -110,13 +110,13 @@ export class AuditWriter implements AuditLog {
       this.record(internalEvent("audit.lost", "error", "the server exited while records could not be written"));
       this.#behindSeq = this.#end.seq;
     }
-    if (setAside === undefined) return;
-    logger.warn(setAside, "Found a torn write at the end of the audit log and moved it to a separate file");
+    if (quarantined === undefined) return;
+    logger.warn(quarantined, "Found a torn write at the end of the audit log and moved it to a separate file");
     this.record(
       internalEvent(
         "audit.recover",
         "ok",
-        `moved a torn write of ${setAside.bytes} ${setAside.bytes === 1 ? "byte" : "bytes"} to a separate file`,
+        `moved a torn write of ${quarantined.bytes} ${quarantined.bytes === 1 ? "byte" : "bytes"} to a separate file`,
       ),
     );
   }
@@ -435,7 +435,7 @@ export class ThrottledAuditLog implements AuditLog {
 
   record(event: AuditEvent): void {
     // A request whose token was revoked while it was open still has a role, so it isn't rate limited.
-    if (event.outcome !== "unauthorized" || event.role !== "none" || this.#limiter.take("strangers").ok) {
+    if (event.outcome !== "unauthorized" || event.role !== "none" || this.#limiter.take("unauthenticated").ok) {
       this.#log.record(event);
       return;
     }

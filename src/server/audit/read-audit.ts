@@ -114,7 +114,7 @@ function* readLocations(disk: Disk, directory: string, last: number | undefined)
   // File names sort in record order. List them again each time, because a running server may rotate the log.
   let read = "";
   for (;;) {
-    const path = auditPaths(disk, directory).find((one) => one > read);
+    const path = auditPaths(disk, directory).find((candidate) => candidate > read);
     if (path === undefined) return;
     yield { path, offset: 0 };
     read = path;
@@ -148,7 +148,7 @@ export interface RecoveredAudit {
   /** The sequence number of the active file's first record. */
   readonly firstSeq: number;
   /** A torn write that was moved to `path`. */
-  readonly setAside: { readonly path: string; readonly bytes: number } | undefined;
+  readonly quarantined: { readonly path: string; readonly bytes: number } | undefined;
   /** Whether the previous server exited with unwritten records. */
   readonly isBehind: boolean;
 }
@@ -156,7 +156,7 @@ export interface RecoveredAudit {
 /** Finds the end of the log in `directory` and repairs a torn write. Throws `KRON_AUDIT_TAMPERED` or an I/O error. */
 export function recoverAudit(disk: Disk, directory: string, nowMs: number): RecoveredAudit {
   const path = join(directory, auditFileName);
-  const sealed = auditPaths(disk, directory).filter((one) => one !== path);
+  const sealed = auditPaths(disk, directory).filter((candidate) => candidate !== path);
   const newest = sealed.at(-1);
   const before = newest === undefined ? undefined : endOfSealed(disk, newest);
   const bytes = disk.stat(path)?.bytes ?? 0;
@@ -165,7 +165,7 @@ export function recoverAudit(disk: Disk, directory: string, nowMs: number): Reco
   const quarantined =
     validBytes === bytes ? undefined : quarantineTail(disk, directory, { path, validBytes, bytes, nowMs });
   const firstSeq = validBytes === 0 ? end.seq + 1 : (recordAt(disk, path, 0)?.seq ?? end.seq);
-  return { end, firstSeq, setAside: quarantined, isBehind: disk.exists(join(directory, behindFileName)) };
+  return { end, firstSeq, quarantined, isBehind: disk.exists(join(directory, behindFileName)) };
 }
 
 /** Verifies the tail of a file, where the last write may be torn. */
@@ -208,9 +208,9 @@ function recordAt(disk: Disk, path: string, offset: number): AuditRecord | undef
 function quarantineTail(
   disk: Disk,
   directory: string,
-  found: { readonly path: string; readonly validBytes: number; readonly bytes: number; readonly nowMs: number },
+  tail: { readonly path: string; readonly validBytes: number; readonly bytes: number; readonly nowMs: number },
 ): { readonly path: string; readonly bytes: number } {
-  const { path, validBytes, bytes, nowMs } = found;
+  const { path, validBytes, bytes, nowMs } = tail;
   const quarantinePath = unusedPath(disk, join(directory, `kron.audit.torn-${nowMs}`));
   const tornData = Buffer.alloc(bytes - validBytes);
   const file = disk.openWrite(path, { create: false });

@@ -27,7 +27,7 @@ export interface Identity {
 /** A failed authentication. */
 export interface AuthFailure {
   /** The reason, for the audit log only. It must never be sent to the client. */
-  readonly refusal: string;
+  readonly failure: string;
 }
 
 /** Resolves a bearer token to an identity. */

@@ -27,7 +27,7 @@ export interface RateLimit {
 }
 
 // Can't collide with a real key, since those never contain NUL.
-const overflowKey = "\0strangers";
+const overflowKey = "\0overflow";
 
 /** Creates a limiter in which every bucket starts full. */
 export function createRateLimiter({ perSecond, burst, maxKeys }: RateLimit, clock: Clock): RateLimiter {

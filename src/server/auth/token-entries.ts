@@ -28,7 +28,7 @@ export interface TokenEntry {
   readonly notBeforeMs: number;
   readonly expiresAtMs: number;
   /** Whether the file stores this token in plaintext. */
-  readonly isPlain: boolean;
+  readonly isPlaintext: boolean;
 }
 
 /** A file's entries, or the reason the whole file was rejected. */
@@ -117,7 +117,7 @@ function parseEntry(entry: unknown, index: number): TokenEntry {
     tenant: tenant === "*" ? null : (tenant as string | null),
     notBeforeMs: parseTime(entry, "not_before", label, Number.NEGATIVE_INFINITY),
     expiresAtMs: parseTime(entry, "expires_at", label, Number.POSITIVE_INFINITY),
-    isPlain: isSet(entry.token),
+    isPlaintext: isSet(entry.token),
   };
 }
 
@@ -167,17 +167,17 @@ function readTokenText(
   path: string,
 ): { readonly text: string; readonly isReadableByOthers: boolean } | { readonly reason: string } | undefined {
   const uid = currentUid();
-  const found = disk.stat(path);
-  if (found === undefined) return undefined;
-  if (found.kind !== "file") return { reason: "not a regular file (symbolic links aren't followed)" };
+  const stats = disk.stat(path);
+  if (stats === undefined) return undefined;
+  if (stats.kind !== "file") return { reason: "not a regular file (symbolic links aren't followed)" };
   const hasModes = uid !== undefined;
   // A file owned by root is fine, since root could tamper with this process anyway.
-  if (hasModes && found.uid !== uid && found.uid !== 0)
-    return { reason: `it's owned by another user (UID ${found.uid})` };
-  if (hasModes && (found.mode & writableByOthers) !== 0) return { reason: "it's writable by other users" };
-  if (found.bytes > maxTokenFileBytes) return { reason: `it's too large (${found.bytes} bytes)` };
+  if (hasModes && stats.uid !== uid && stats.uid !== 0)
+    return { reason: `it's owned by another user (UID ${stats.uid})` };
+  if (hasModes && (stats.mode & writableByOthers) !== 0) return { reason: "it's writable by other users" };
+  if (stats.bytes > maxTokenFileBytes) return { reason: `it's too large (${stats.bytes} bytes)` };
   const text = readSmallFile(disk, path)?.toString("utf8") ?? "";
-  return { text, isReadableByOthers: hasModes && (found.mode & readableByOthers) !== 0 };
+  return { text, isReadableByOthers: hasModes && (stats.mode & readableByOthers) !== 0 };
 }
 
 /** Reads and parses the token file. Returns undefined if it doesn't exist. Never throws. */
@@ -192,7 +192,7 @@ export function readTokenFile(disk: Disk, path: string): TokenFileResult | undef
   if ("reason" in read) return { kind: "refused", reason: `unable to read token file: ${read.reason}` };
   const parsed = parseTokenEntries(read.text);
   const isExposed =
-    read.isReadableByOthers && parsed.kind === "read" && parsed.entries.some(({ isPlain: isPlaintext }) => isPlaintext);
+    read.isReadableByOthers && parsed.kind === "read" && parsed.entries.some(({ isPlaintext }) => isPlaintext);
   return isExposed
     ? {
         kind: "refused",
@@ -278,17 +278,17 @@ export function withToken(
     });
   }
   const endMs = nowMs + (keepOldMs ?? 0);
-  const kept = tokens.raw.map((raw, at) => {
+  const updated = tokens.raw.map((raw, at) => {
     const isLonger = (tokens.entries[at]?.expiresAtMs ?? 0) > endMs;
     return isOld(at) && isLonger ? { ...raw, expires_at: formatInstant(endMs) } : raw;
   });
-  return withEntries(tokens.file, [...kept, toRawEntry(token, secret)]);
+  return withEntries(tokens.file, [...updated, toRawEntry(token, secret)]);
 }
 
 /** Removes every token named `name`, and returns how many there were. */
 export function withoutToken(tokens: EditableTokens, name: string): { tokens: EditableTokens; removed: number } {
-  const kept = tokens.raw.filter((_, at) => tokens.entries[at]?.name !== name);
-  return { tokens: withEntries(tokens.file, kept), removed: tokens.raw.length - kept.length };
+  const remaining = tokens.raw.filter((_, at) => tokens.entries[at]?.name !== name);
+  return { tokens: withEntries(tokens.file, remaining), removed: tokens.raw.length - remaining.length };
 }
 
 /** An empty token file. */

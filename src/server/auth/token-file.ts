@@ -66,18 +66,18 @@ export class TokenFile implements Authenticator {
 
   authenticate(authorization: string | undefined): Identity | AuthFailure {
     const token = /^Bearer +([\x21-\x7e]+)$/i.exec(authorization ?? "")?.[1];
-    if (token === undefined) return { refusal: "missing bearer token" };
+    if (token === undefined) return { failure: "missing bearer token" };
     if (this.#options.clock.monotonicMs() - this.#checkedAtMs >= checkIntervalMs) this.#check();
-    const found = this.#find(token);
+    const result = this.#find(token);
     // On a miss, check the file again, since the token may have just been created.
-    if (!("refusal" in found)) return found;
+    if (!("failure" in result)) return result;
     this.#check();
     return this.#find(token);
   }
 
   #find(token: string): Identity | AuthFailure {
-    if (this.#fileError !== undefined) return { refusal: this.#fileError };
-    return this.#index.find(token, this.#options.clock.nowMs()) ?? { refusal: "unknown token" };
+    if (this.#fileError !== undefined) return { failure: this.#fileError };
+    return this.#index.find(token, this.#options.clock.nowMs()) ?? { failure: "unknown token" };
   }
 
   #check(): void {
@@ -120,7 +120,7 @@ export class TokenFile implements Authenticator {
       tenant: null,
       notBeforeMs: Number.NEGATIVE_INFINITY,
       expiresAtMs: Number.POSITIVE_INFINITY,
-      isPlain: false,
+      isPlaintext: false,
     } as const;
     return new TokenIndex([legacy], random);
   }

@@ -16,7 +16,7 @@ export interface Caller {
   /** Aborted when the client disconnects, its token no longer authorizes the request, or the server shuts down. */
   readonly signal: AbortSignal;
   /** Used to recheck the token. */
-  readonly pass: OpenSession;
+  readonly session: OpenSession;
   /** The `Last-Event-ID` header. */
   readonly lastEventId: string | undefined;
   /** Calls `undo` once if the response can't be fully sent. */
@@ -71,19 +71,19 @@ export class WaitingCallers {
 
 /** Options for `createCaller`. */
 interface CallerOptions {
-  readonly pass: OpenSession;
+  readonly session: OpenSession;
   readonly lastEventId: string | undefined;
   readonly waiting: WaitingCallers;
 }
 
 /** Creates the `Caller` for a response. Its signal is set up lazily, since most handlers don't use it. */
-export function createCaller(response: ServerResponse, { pass, lastEventId, waiting }: CallerOptions): Caller {
+export function createCaller(response: ServerResponse, { session, lastEventId, waiting }: CallerOptions): Caller {
   let controller: AbortController | undefined;
   return {
-    pass,
+    session,
     lastEventId,
     get signal() {
-      controller ??= watchCaller(response, pass, waiting);
+      controller ??= watchCaller(response, session, waiting);
       return controller.signal;
     },
     onUndelivered(undo) {
@@ -93,7 +93,7 @@ export function createCaller(response: ServerResponse, { pass, lastEventId, wait
   };
 }
 
-function watchCaller(response: ServerResponse, pass: OpenSession, waiting: WaitingCallers): AbortController {
+function watchCaller(response: ServerResponse, session: OpenSession, waiting: WaitingCallers): AbortController {
   const controller = new AbortController();
   if (isClosed(response)) {
     controller.abort();
@@ -104,7 +104,7 @@ function watchCaller(response: ServerResponse, pass: OpenSession, waiting: Waiti
     waiting.delete(controller);
     controller.abort();
   };
-  const unwatch = pass.watch(end);
+  const unwatch = session.watch(end);
   waiting.add(controller);
   response.once("close", end);
   // A response with no socket is pipelined behind an earlier one, so don't let it block too. Over TLS, Node notices only later in this
@@ -127,9 +127,9 @@ export interface OpenSession {
   /** The token's identity as of the last check. */
   readonly identity: Identity;
   /** Rechecks the token, and returns an error if it no longer authorizes the request. A failure is permanent. */
-  refusal(): HttpError | undefined;
+  recheck(): HttpError | undefined;
   /** Calls `end` once if the token stops authorizing the request. Returns a function that stops watching. */
-  watch(end: (refusal: HttpError) => void): () => void;
+  watch(end: (error: HttpError) => void): () => void;
 }
 
 /** An HTTP error response. */

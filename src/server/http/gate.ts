@@ -33,10 +33,10 @@ export interface GateDeps {
   readonly hostNames: ReadonlySet<string> | undefined;
 }
 
-/** The admission decision. The request is accepted unless `refusal` is set. A rejected request may still have an identity. */
+/** The admission decision. The request is accepted unless `rejection` is set. A rejected request may still have an identity. */
 export interface Admission {
   readonly identity: Identity | undefined;
-  readonly refusal: HttpError | undefined;
+  readonly rejection: HttpError | undefined;
 }
 
 /** The identity used for public routes. */
@@ -55,21 +55,21 @@ export function admit(
   }
   if (!isOwnOrigin(headers.origin, headers.host)) return rejectWith(403, "cross-site requests aren't allowed");
   // Don't rate limit public routes. Unauthenticated clients may share a load balancer's address, and could make its health checks fail.
-  if (route?.role === "anyone") return { identity: anonymous, refusal: undefined };
-  const found = authenticator.authenticate(headers.authorization);
-  if ("refusal" in found) {
+  if (route?.role === "anyone") return { identity: anonymous, rejection: undefined };
+  const auth = authenticator.authenticate(headers.authorization);
+  if ("failure" in auth) {
     // Rate-limited requests aren't audited, since they would flood the log.
-    const { refusal } = applyRateLimit(
+    const { rejection } = applyRateLimit(
       unauthenticated,
       `address:${addressKey(socket.remoteAddress ?? "unknown")}`,
       anonymous,
     );
-    if (refusal !== undefined) return { identity: undefined, refusal };
-    return { identity: undefined, refusal: unauthorized(found.refusal) };
+    if (rejection !== undefined) return { identity: undefined, rejection };
+    return { identity: undefined, rejection: unauthorized(auth.failure) };
   }
-  const limited = applyRateLimit(authenticated, `token:${found.actor}`, found);
-  if (limited.refusal !== undefined) return limited;
-  if (!markAuthenticated(socket, found.tenant)) {
+  const limited = applyRateLimit(authenticated, `token:${auth.actor}`, auth);
+  if (limited.rejection !== undefined) return limited;
+  if (!markAuthenticated(socket, auth.tenant)) {
     return rejectWith(
       429,
       "too many open connections for this tenant",
@@ -79,10 +79,10 @@ export function admit(
   }
   if (route === undefined) return limited;
   const { role, scope } = route;
-  const isInScope = scope !== "server" || found.tenant === null;
-  if (allows(found.role, role) && isInScope) return limited;
+  const isInScope = scope !== "server" || auth.tenant === null;
+  if (allows(auth.role, role) && isInScope) return limited;
   const body = { error: "forbidden", required_role: role, ...(!isInScope && { hint: "Use a token without a tenant" }) };
-  return { identity: found, refusal: new HttpError(403, body, {}, { outcome: "forbidden", reason: role }) };
+  return { identity: auth, rejection: new HttpError(403, body, {}, { outcome: "forbidden", reason: role }) };
 }
 
 /** Creates a 401 response. The reason goes only to the audit log. */
@@ -93,7 +93,7 @@ export function unauthorized(reason: string): HttpError {
 
 function applyRateLimit(limiter: RateLimiter, key: string, identity: Identity): Admission {
   const limited = limiter.take(key);
-  if (limited.ok) return { identity, refusal: undefined };
+  if (limited.ok) return { identity, rejection: undefined };
   const seconds = Math.max(1, Math.ceil(limited.retryAfterMs / 1_000));
   return rejectWith(429, "too many requests", {}, { "retry-after": String(seconds) });
 }
@@ -104,7 +104,7 @@ function rejectWith(
   extra: Readonly<Record<string, unknown>> = {},
   headers: Readonly<Record<string, string>> = {},
 ): Admission {
-  return { identity: undefined, refusal: new HttpError(status, { error, ...extra }, headers, null) };
+  return { identity: undefined, rejection: new HttpError(status, { error, ...extra }, headers, null) };
 }
 
 /**
@@ -140,7 +140,7 @@ type AuthCache = Map<string | undefined, Identity | AuthFailure>;
 export class OpenSessions {
   readonly #authenticator: Authenticator;
   readonly #clock: Clock;
-  readonly #watchers = new Set<(found: AuthCache) => void>();
+  readonly #watchers = new Set<(cache: AuthCache) => void>();
   #cancelWait: CancelWait | undefined;
 
   constructor(authenticator: Authenticator, clock: Clock) {
@@ -151,34 +151,34 @@ export class OpenSessions {
   /** Issues the `OpenSession` for a request that was just admitted to a route requiring the `required` role. */
   issue({ headers: { authorization } }: IncomingRequest, admitted: Identity, required: Role | "anyone"): OpenSession {
     let checkedAtMs = this.#clock.monotonicMs();
-    let refusal: HttpError | undefined;
+    let rejection: HttpError | undefined;
     const check = (cache?: AuthCache): HttpError | undefined => {
       const nowMs = this.#clock.monotonicMs();
-      if (refusal !== undefined || required === "anyone" || nowMs - checkedAtMs < checkTtlMs) return refusal;
+      if (rejection !== undefined || required === "anyone" || nowMs - checkedAtMs < checkTtlMs) return rejection;
       checkedAtMs = nowMs;
-      const found = cache?.get(authorization) ?? this.#authenticator.authenticate(authorization);
-      cache?.set(authorization, found);
-      if ("refusal" in found) refusal = unauthorized(found.refusal);
-      else if (allows(found.role, required) && [null, admitted.tenant].includes(found.tenant)) {
+      const result = cache?.get(authorization) ?? this.#authenticator.authenticate(authorization);
+      cache?.set(authorization, result);
+      if ("failure" in result) rejection = unauthorized(result.failure);
+      else if (allows(result.role, required) && [null, admitted.tenant].includes(result.tenant)) {
         // The request stays scoped to its tenant, even if the token now covers all tenants.
-        pass.identity = { ...found, tenant: admitted.tenant };
-      } else refusal = unauthorized("the token's role or tenant has changed");
-      return refusal;
+        session.identity = { ...result, tenant: admitted.tenant };
+      } else rejection = unauthorized("the token's role or tenant has changed");
+      return rejection;
     };
-    const pass = {
+    const session = {
       identity: admitted,
-      refusal: () => check(),
-      watch: (end: (refusal: HttpError) => void) => {
+      recheck: () => check(),
+      watch: (end: (rejection: HttpError) => void) => {
         const watcher = (cache: AuthCache): void => {
-          const found = check(cache);
-          if (found !== undefined && this.#watchers.delete(watcher)) end(found);
+          const result = check(cache);
+          if (result !== undefined && this.#watchers.delete(watcher)) end(result);
         };
         this.#watchers.add(watcher);
         this.#checkLater();
         return () => void this.#watchers.delete(watcher);
       },
     };
-    return pass;
+    return session;
   }
 
   #checkLater(): void {
@@ -194,7 +194,7 @@ export class OpenSessions {
 }
 
 /** Throws if the token no longer authorizes the request. */
-export function ensureAuthorized(pass: Pick<OpenSession, "refusal">): void {
-  const refusal = pass.refusal();
-  if (refusal !== undefined) throw refusal;
+export function ensureAuthorized(session: Pick<OpenSession, "recheck">): void {
+  const rejection = session.recheck();
+  if (rejection !== undefined) throw rejection;
 }

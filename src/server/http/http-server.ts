@@ -15,10 +15,10 @@ import { HttpError, toHttpError, WaitingCallers } from "./call.ts";
 import { admit, type GateDeps, OpenSessions } from "./gate.ts";
 import {
   type Credentials,
+  createHttpServer,
   type HttpLimits,
   httpLimits,
   limitConnectionsPerAddress,
-  makeServer,
   tlsOptions,
 } from "./node-server.ts";
 import { type RouteDeps, ServedRoute, sendError, Validator } from "./served-route.ts";
@@ -70,24 +70,24 @@ export class HttpServer {
   /** Starts the server. Rejects with `KRON_LISTEN_FAILED`. */
   static async listen(deps: HttpServerDeps, address: NetworkAddress): Promise<HttpServer> {
     const { api, gate, audit, clock, logger, credentials, limits = httpLimits } = deps;
-    const tally = new RequestCounters();
+    const requestCounters = new RequestCounters();
     const waiting = new WaitingCallers();
     const connections = new Set<Socket>();
-    const stats = () => ({ requests: tally, connections: connections.size });
+    const stats = () => ({ requests: requestCounters, connections: connections.size });
     const handlerDeps = { ...deps, httpAddress: deps.httpAddress, stats };
     const sessions = new OpenSessions(gate.authenticator, clock);
     const app = createApp({
       gate,
       sessions,
       audit,
-      tally,
+      requestCounters,
       logger,
       waiting,
       cluster: deps.cluster,
-      caughtUp: () => api.catchUp(),
+      catchUp: () => api.catchUp(),
       handlers: { ...timerHandlers(api, clock), ...workHandlers(api), ...serverHandlers(handlerDeps) },
       createServer: (handle) => {
-        const server = makeServer(withDashboard(handle, deps, waiting), credentials, limits);
+        const server = createHttpServer(withDashboard(handle, deps, waiting), credentials, limits);
         limitConnectionsPerAddress(server, limits.maxConnectionsPerAddress, (address) =>
           logger.warn({ address }, "Connection limit reached for an address; rejecting its new connections"),
         );
@@ -179,9 +179,9 @@ function createApp(deps: AppDeps): FastifyInstance {
     return503OnClosing: false,
     forceCloseConnections: "idle" as const,
     bodyLimit: maxBodyBytes,
-    routerOptions: { maxParamLength: maxParamLength },
+    routerOptions: { maxParamLength },
     serverFactory: deps.createServer,
-    // `makeServer` already responds to malformed HTTP.
+    // `createHttpServer` already responds to malformed HTTP.
     clientErrorHandler: () => undefined,
     frameworkErrors: (error, _request, reply) => void sendError(reply, toHttpError(error)),
   });
@@ -190,12 +190,12 @@ function createApp(deps: AppDeps): FastifyInstance {
   for (const name of Object.keys(routes)) new ServedRoute(deps, validator, name as HttpName).serve(app);
   app.addHook("onRequest", (request, _reply, done) => {
     // Authenticate 404s too, so unauthenticated clients can't probe for paths.
-    done(request.is404 ? admit(deps.gate, request, undefined).refusal : undefined);
+    done(request.is404 ? admit(deps.gate, request, undefined).rejection : undefined);
   });
   app.setNotFoundHandler((request, reply) => sendError(reply, notFound(request)));
   app.setErrorHandler((error, _request, reply) => void sendError(reply, toHttpError(error)));
   app.addHook("onResponse", (request, reply, done) => {
-    if (request.is404) deps.tally.add("none", reply.statusCode, reply.elapsedTime);
+    if (request.is404) deps.requestCounters.add("none", reply.statusCode, reply.elapsedTime);
     done();
   });
   return app;
@@ -270,14 +270,10 @@ const backslash = 0x5c;
 
 /** Returns the index of the quote that closes the string at `start`. A quote after an odd number of backslashes is escaped. */
 function findStringEnd(bytes: Buffer, start: number): number {
-  for (
-    let destroyAll = bytes.indexOf(quote, start + 1);
-    destroyAll >= 0;
-    destroyAll = bytes.indexOf(quote, destroyAll + 1)
-  ) {
-    let first = destroyAll;
+  for (let end = bytes.indexOf(quote, start + 1); end >= 0; end = bytes.indexOf(quote, end + 1)) {
+    let first = end;
     while (bytes[first - 1] === backslash) first -= 1;
-    if ((destroyAll - first) % 2 === 0) return destroyAll;
+    if ((end - first) % 2 === 0) return end;
   }
   return bytes.length;
 }

@@ -52,8 +52,8 @@ const errorPrefixes: ReadonlyMap<unknown, string> = new Map([
 
 /** Adds the message prefix that Kron for Python uses for this error. */
 export function toPythonError({ status, body, headers }: HttpError): HttpError {
-  const beginning = errorPrefixes.get(body.error) ?? errorPrefixes.get(body.code) ?? "";
-  return new HttpError(status, { ...body, error: beginning + body.error }, headers);
+  const prefix = errorPrefixes.get(body.error) ?? errorPrefixes.get(body.code) ?? "";
+  return new HttpError(status, { ...body, error: prefix + body.error }, headers);
 }
 
 /** Returns the timer fields that are added or overridden for Kron for Python clients. */
@@ -133,13 +133,13 @@ function occurrenceEvents(item: HistoryEntry): PartialEvent[] {
   const { outcome, runId, finishedAtMs } = item;
   if (runId === undefined) return [{ type: `RUN_${outcome}`, atMs: item.lastScheduledAtMs }];
   const failures = item.failures.flatMap((failure) => failureEvents(runId, failure));
-  const owner = { workerId: item.workerId, fencingToken: item.fencingToken };
+  const holder = { workerId: item.workerId, fencingToken: item.fencingToken };
   if (outcome !== "SUCCEEDED") return [...failures, { type: `RUN_${outcome}`, runId, atMs: finishedAtMs }];
   const startedAtMs = finishedAtMs - (item.durationMs ?? 0);
-  const attempt = { runId, attempt: item.attempts, ...owner };
+  const attempt = { runId, attempt: item.attempts, ...holder };
   return [
     ...failures,
-    { type: beginning(item.workerId), atMs: startedAtMs, ...attempt },
+    { type: startEventType(item.workerId), atMs: startedAtMs, ...attempt },
     { type: "RUN_SUCCEEDED", atMs: finishedAtMs, ...attempt },
   ];
 }
@@ -150,7 +150,7 @@ function failureEvents(runId: string, failure: AttemptView): PartialEvent[] {
   // Kron for Python's name for this event.
   const end = outcome === "LOST" && workerId !== undefined ? "LEASE_EXPIRED" : outcome;
   return [
-    { type: beginning(workerId), atMs: endedAtMs - durationMs, ...fields },
+    { type: startEventType(workerId), atMs: endedAtMs - durationMs, ...fields },
     { type: `RUN_${end}`, atMs: endedAtMs, ...fields, error: error.message },
   ];
 }
@@ -159,9 +159,9 @@ function runEvents({ runId, attempt, state, startedAtMs, workerId, fencingToken,
   const events = failures.flatMap((failure) => failureEvents(runId, failure));
   if (state !== "running" || startedAtMs === undefined) return events;
   const fields = { runId, attempt, workerId, fencingToken };
-  return [...events, { type: beginning(workerId), atMs: startedAtMs, ...fields }];
+  return [...events, { type: startEventType(workerId), atMs: startedAtMs, ...fields }];
 }
 
-function beginning(workerId: string | undefined): string {
+function startEventType(workerId: string | undefined): string {
   return workerId === undefined ? "RUN_STARTED" : "RUN_CLAIMED";
 }

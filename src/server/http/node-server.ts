@@ -23,7 +23,7 @@ import { ConnectionLimits } from "./connection-limits.ts";
 /** TLS keys and certificates, in PEM format. */
 export interface Credentials extends Pick<SecureContextOptions, "key" | "cert" | "ca"> {
   /** Whether clients must present a certificate signed by `ca` (mutual TLS). */
-  readonly requiresClient: boolean;
+  readonly requiresClientCert: boolean;
 }
 
 /** Size, time, and connection limits for a server. */
@@ -70,7 +70,7 @@ const parserErrors: Readonly<Record<string, readonly [status: string, error: str
 };
 
 /** Creates a server that calls `handle` for each request. With `credentials`, it requires TLS 1.3. */
-export function makeServer(handle: Handle, credentials: Credentials | undefined, limits = httpLimits): Server {
+export function createHttpServer(handle: Handle, credentials: Credentials | undefined, limits = httpLimits): Server {
   const { maxHeaders, handshakeTimeoutMs, maxConnections } = limits;
   const options = serverOptions(limits);
   const connections = new ConnectionLimits(limits.unauthenticated, limits.maxConnections);
@@ -147,9 +147,9 @@ export function limitConnectionsPerAddress(
 }
 
 /** Returns the TLS server options for `credentials`. */
-export function tlsOptions({ key, cert, ca, requiresClient: requiresClientCert }: Credentials): TlsOptions {
-  const own = { key, cert, ...(ca !== undefined && { ca }) };
-  return { ...own, minVersion: "TLSv1.3", requestCert: requiresClientCert, rejectUnauthorized: requiresClientCert };
+export function tlsOptions({ key, cert, ca, requiresClientCert }: Credentials): TlsOptions {
+  const pem = { key, cert, ...(ca !== undefined && { ca }) };
+  return { ...pem, minVersion: "TLSv1.3", requestCert: requiresClientCert, rejectUnauthorized: requiresClientCert };
 }
 
 function secureServer(options: SecureServerOptions, onRequest: Handle): Server {
@@ -264,7 +264,7 @@ export class UnavailableServer {
     credentials: Credentials | undefined,
     clock: Clock,
   ): Promise<UnavailableServer> {
-    const server = makeServer(respondUnavailable, credentials);
+    const server = createHttpServer(respondUnavailable, credentials);
     server.listen(port, host);
     await once(server, "listening");
     // Don't keep the process alive if the directory fails to open.
@@ -304,10 +304,10 @@ export interface CredentialFiles {
   readonly keyPath: string;
   /** The CA bundle used to verify client certificates. */
   readonly caPath: string | undefined;
-  readonly requiresClient: boolean;
+  readonly requiresClientCert: boolean;
 }
 
-const lookEveryMs = 5_000;
+const pollIntervalMs = 5_000;
 
 /** Dependencies for polling the files. */
 interface CredentialDeps {
@@ -316,17 +316,12 @@ interface CredentialDeps {
 }
 
 /** Reads the TLS files. Throws `KRON_TLS_INVALID` if one is missing or invalid, or if the key doesn't match the certificate. */
-export function readCredentials({
-  certPath,
-  keyPath,
-  caPath,
-  requiresClient: requiresClientCert,
-}: CredentialFiles): Credentials {
+export function readCredentials({ certPath, keyPath, caPath, requiresClientCert }: CredentialFiles): Credentials {
   try {
     const credentials = {
       cert: readFileSync(certPath),
       key: readFileSync(keyPath),
-      requiresClient: requiresClientCert,
+      requiresClientCert,
       ...(caPath !== undefined && { ca: readFileSync(caPath) }),
     };
     createSecureContext(tlsOptions(credentials));
@@ -354,9 +349,9 @@ export function watchCredentials(
   let cancel: CancelWait = () => undefined;
   const poll = (): void => {
     check();
-    cancel = clock.wakeAfter(lookEveryMs, poll, false);
+    cancel = clock.wakeAfter(pollIntervalMs, poll, false);
   };
-  cancel = clock.wakeAfter(lookEveryMs, poll, false);
+  cancel = clock.wakeAfter(pollIntervalMs, poll, false);
   return () => cancel();
 }
 
@@ -373,7 +368,7 @@ export function currentCredentials(files: CredentialFiles, { clock, logger }: Cr
   const check = createChangeCheck(files, renew, logger);
   return () => {
     const nowMs = clock.monotonicMs();
-    if (nowMs - checkedAtMs >= lookEveryMs) {
+    if (nowMs - checkedAtMs >= pollIntervalMs) {
       checkedAtMs = nowMs;
       check();
     }
@@ -409,6 +404,6 @@ function fingerprintFiles({ certPath, keyPath, caPath }: CredentialFiles): strin
 }
 
 function fingerprintFile(path: string): string {
-  const found = statSync(path, { throwIfNoEntry: false, bigint: true });
-  return found === undefined ? "none" : `${found.ino}:${found.size}:${found.mtimeNs}:${found.ctimeNs}`;
+  const stats = statSync(path, { throwIfNoEntry: false, bigint: true });
+  return stats === undefined ? "none" : `${stats.ino}:${stats.size}:${stats.mtimeNs}:${stats.ctimeNs}`;
 }

@@ -35,11 +35,11 @@ export interface RouteDeps {
   readonly sessions: OpenSessions;
   readonly handlers: Handlers<HttpName>;
   /** Resolves once this node has applied every change acknowledged before the call. */
-  readonly caughtUp: () => Promise<void>;
+  readonly catchUp: () => Promise<void>;
   /** Undefined outside a cluster. */
   readonly cluster: Pick<ClusterControl, "request" | "handleRequests"> | undefined;
   readonly audit: AuditLog;
-  readonly tally: RequestCounters;
+  readonly requestCounters: RequestCounters;
   readonly logger: Logger;
   readonly waiting: WaitingCallers;
 }
@@ -94,7 +94,7 @@ export class ServedRoute {
       handler: (request, reply) => this.#respond(request, reply),
       errorHandler: (error, request, reply) => this.#sendError(error, request, reply),
       onResponse: (_request, reply, done) => {
-        this.#deps.tally.add(this.#route.id, reply.statusCode, reply.elapsedTime);
+        this.#deps.requestCounters.add(this.#route.id, reply.statusCode, reply.elapsedTime);
         done();
       },
     });
@@ -103,9 +103,9 @@ export class ServedRoute {
   /** Admits or rejects the request before its body is read. */
   #admit(request: FastifyRequest): HttpError | undefined {
     const { gate, sessions } = this.#deps;
-    const { identity, refusal } = admit(gate, request, this.#route);
+    const { identity, rejection } = admit(gate, request, this.#route);
     if (identity !== undefined) this.#admitted.set(request, sessions.issue(request, identity, this.#route.role));
-    return refusal;
+    return rejection;
   }
 
   async #respond(request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
@@ -113,16 +113,16 @@ export class ServedRoute {
     this.#checkQuery(request.query);
     this.#checkBody(request.body);
     const { consistency, forward = false } = (request.query ?? {}) as Query;
-    if (this.#route.isLinearizable && consistency !== "stale") await this.#deps.caughtUp();
-    const pass = this.#admitted.get(request) as OpenSession;
+    if (this.#route.isLinearizable && consistency !== "stale") await this.#deps.catchUp();
+    const session = this.#admitted.get(request) as OpenSession;
     // Recheck the token, since the body may have arrived long after the headers.
-    ensureAuthorized(pass);
-    const response = (await this.#handleOrForward(this.#createCall(request, reply, pass), forward)) ?? null;
+    ensureAuthorized(session);
+    const response = (await this.#handleOrForward(this.#createCall(request, reply, session), forward)) ?? null;
     // Recheck again before sending data. A change that has already been applied is always acknowledged, and streams do their own checks.
     const hasEffect = this.#route.kind === "change" && !(this.#route.audit === "work" && isNoWork(response));
-    if (!hasEffect && !(response instanceof Readable)) ensureAuthorized(pass);
+    if (!hasEffect && !(response instanceof Readable)) ensureAuthorized(session);
     await this.#audit(request, response);
-    const { payload, next, gaps } = serializeResponse(response, this.#route, pass);
+    const { payload, next, gaps } = serializeResponse(response, this.#route, session);
     if (next !== undefined) reply.header("link", nextLink(request.url, next));
     if (gaps?.prunedUntilMs !== undefined) reply.header("kron-pruned-until-ms", gaps.prunedUntilMs);
     if (gaps?.isDamaged) reply.header("kron-history-damaged", "true");
@@ -154,9 +154,9 @@ export class ServedRoute {
     const signal = this.#route.audit === "work" ? caller.signal : undefined;
     const leaderResponse = await cluster.request(this.#route.id, text, signal).catch((error: unknown) => {
       if (signal?.aborted !== true) throw error;
-      throw caller.pass.refusal() ?? new HttpError(503, { error: "the request was aborted" }, {}, null);
+      throw caller.session.recheck() ?? new HttpError(503, { error: "the request was aborted" }, {}, null);
     });
-    if (signal !== undefined) ensureAuthorized(caller.pass);
+    if (signal !== undefined) ensureAuthorized(caller.session);
     const { response, refusal } = JSON.parse(leaderResponse as string) as ForwardedResponse;
     if (refusal !== undefined) throw new HttpError(...refusal);
     return response;
@@ -166,8 +166,8 @@ export class ServedRoute {
   async #handleForwarded(text: unknown, signal: AbortSignal): Promise<string> {
     const forwarded = JSON.parse(text as string) as Omit<AnyCall, "caller">;
     const noop = (): undefined => undefined;
-    const pass = { identity: forwarded.identity, refusal: noop, watch: () => noop };
-    const caller = { signal, pass, lastEventId: undefined, onUndelivered: noop };
+    const session = { identity: forwarded.identity, recheck: noop, watch: () => noop };
+    const caller = { signal, session, lastEventId: undefined, onUndelivered: noop };
     try {
       return JSON.stringify({ response: await this.#handle({ ...forwarded, caller }) });
     } catch (error) {
@@ -177,12 +177,12 @@ export class ServedRoute {
     }
   }
 
-  #createCall(request: FastifyRequest, reply: FastifyReply, pass: OpenSession): AnyCall {
-    const { identity } = pass;
+  #createCall(request: FastifyRequest, reply: FastifyReply, session: OpenSession): AnyCall {
+    const { identity } = session;
     const { tenant_id: requestedTenant } = (request.query ?? {}) as Query;
     const lastEventId = request.headers["last-event-id"];
     const caller = createCaller(reply.raw, {
-      pass,
+      session,
       lastEventId: typeof lastEventId === "string" ? lastEventId : undefined,
       waiting: this.#deps.waiting,
     });
@@ -210,17 +210,17 @@ export class ServedRoute {
 
   /** Converts an error to a response, and logs it if it's a server error. */
   #toHttpError(error: unknown): HttpError {
-    const refusal = toHttpError(error);
-    if (refusal.status >= 500 && !(error instanceof HttpError))
+    const httpError = toHttpError(error);
+    if (httpError.status >= 500 && !(error instanceof HttpError))
       this.#deps.logger.error({ err: error, route: this.#route.id }, "Request failed");
-    return refusal;
+    return httpError;
   }
 
   #sendError(error: unknown, request: FastifyRequest, reply: FastifyReply): void {
-    const refusal = this.#toHttpError(error);
-    if (refusal.audited !== null && this.#route.role !== "anyone")
-      this.#record(request, refusal.status, refusal.audited);
-    sendError(reply, isFromPython(request.raw) ? toPythonError(refusal) : refusal);
+    const httpError = this.#toHttpError(error);
+    if (httpError.audited !== null && this.#route.role !== "anyone")
+      this.#record(request, httpError.status, httpError.audited);
+    sendError(reply, isFromPython(request.raw) ? toPythonError(httpError) : httpError);
   }
 
   #record(
@@ -275,14 +275,14 @@ interface SerializedResponse {
 function serializeResponse(
   response: unknown,
   { response: schema, mediaType }: Route,
-  pass: OpenSession,
+  session: OpenSession,
 ): SerializedResponse {
   if (response instanceof Readable || (typeof response === "string" && mediaType !== undefined))
     return { payload: response };
   if (schema.json.type !== "array" || Array.isArray(response)) return { payload: serializeJson(schema, response) };
   if (Symbol.asyncIterator in (response as object)) {
     const pages = response as AsyncIterable<readonly unknown[]>;
-    return { payload: Readable.from(streamJsonArray(pages, schema, pass), { highWaterMark: 1 }) };
+    return { payload: Readable.from(streamJsonArray(pages, schema, session), { highWaterMark: 1 }) };
   }
   const { items, next, gaps } = response as Page<unknown>;
   return { payload: serializeJson(schema, items), next, gaps };
@@ -302,14 +302,14 @@ function serializeJson(schema: Schema<unknown>, response: unknown): string {
 async function* streamJsonArray(
   pages: AsyncIterable<readonly unknown[]>,
   schema: Schema<unknown>,
-  pass: OpenSession,
+  session: OpenSession,
 ): AsyncGenerator<string> {
   let separator = "[";
   for await (const page of pages) {
     if (page.length === 0) continue;
     // A slow client can stretch this out indefinitely, so recheck the token for each page. After the first page, an error aborts the
     // connection.
-    ensureAuthorized(pass);
+    ensureAuthorized(session);
     yield separator + serializeJson(schema, page).slice(1, -1);
     separator = ",";
   }
@@ -325,7 +325,7 @@ function nextLink(url: string, next: string): string {
 }
 
 /**
- * Throws a `HttpError` describing the first validation error. Query checks also coerce numbers, booleans, and single values to arrays, in
+ * Throws an `HttpError` describing the first validation error. Query checks also coerce numbers, booleans, and single values to arrays, in
  * place.
  */
 type Check = (value: unknown) => void;
@@ -372,7 +372,9 @@ function validationError(
   const where = fieldPath === "" ? subject : `${fieldPath} in ${subject}`;
   if (typeof unknown !== "string") {
     const allowed: unknown = first?.params.allowedValues;
-    const hint = Array.isArray(allowed) && { hint: `Use one of ${allowed.filter((one) => one !== null).join(", ")}` };
+    const hint = Array.isArray(allowed) && {
+      hint: `Use one of ${allowed.filter((value) => value !== null).join(", ")}`,
+    };
     const error = `${where} ${first?.message ?? "is not valid"}`;
     return new HttpError(status, { error, code: "KRON_OPTION_INVALID", ...hint });
   }

@@ -63,17 +63,18 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
       if (since !== undefined) await api.catchUp().catch(() => undefined);
       // Unknown types simply match nothing.
       const types = type === undefined ? undefined : (type.split(",") as ApiEventType[]);
-      const stream = new EventStream({ api, clock, pass: caller.pass }, { tenant, types, name, since });
+      const stream = new EventStream({ api, clock, session: caller.session }, { tenant, types, name, since });
       if (caller.signal.aborted) stream.finish();
       else caller.signal.addEventListener("abort", () => stream.finish(), { once: true });
       return stream;
     },
     async "cluster.status"({ tenant }) {
       const status = api.status();
-      const own = tenant === undefined ? undefined : await api.tenantStats(tenant);
-      const { timers, workers } = own === undefined ? status : { ...own, workers: own.workersAlive };
+      const tenantStats = tenant === undefined ? undefined : await api.tenantStats(tenant);
+      const { timers, workers } =
+        tenantStats === undefined ? status : { ...tenantStats, workers: tenantStats.workersAlive };
       const { state, reason = null, startedAtMs } = status;
-      const index = own === undefined ? status.appliedIndex : null;
+      const index = tenantStats === undefined ? status.appliedIndex : null;
       const ownId = status.cluster?.nodeId ?? numericNodeId(nodeId);
       const [leaderId, leaderHttp] =
         status.role === "leader" ? [ownId, httpAddress] : [status.leaderId, status.leaderHttp];
@@ -93,7 +94,7 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
         lastLogIndex: index,
         lastApplied: index === null ? null : { index, term: status.appliedTerm },
         term: status.cluster?.term ?? null,
-        nodes: own === undefined ? (status.cluster?.nodes ?? []) : [],
+        nodes: tenantStats === undefined ? (status.cluster?.nodes ?? []) : [],
         raft: "kron",
         raftNodeId: ownId,
       };
@@ -186,7 +187,7 @@ function operation(route: Route): JsonSchema {
         description: "Success",
         content: { [mediaType]: { schema: jsonSchemaOf(response.json) } },
       },
-      ...Object.fromEntries(errors.map(([status, description]) => [status, refusalAnswer(description)])),
+      ...Object.fromEntries(errors.map(([status, description]) => [status, errorResponseObject(description)])),
     },
   };
 }
@@ -207,7 +208,7 @@ function parametersOf(route: Route): readonly JsonSchema[] {
   return [...inPath, ...inQuery];
 }
 
-function refusalAnswer(description: string): JsonSchema {
+function errorResponseObject(description: string): JsonSchema {
   return { description, content: { [json]: { schema: { $ref: "#/components/schemas/Refusal" } } } };
 }
 
@@ -224,7 +225,7 @@ export interface EventStreamDeps {
   readonly api: ServerApi;
   readonly clock: Clock;
   /** Used to recheck the client's token before each send. */
-  readonly pass: Pick<OpenSession, "refusal">;
+  readonly session: Pick<OpenSession, "recheck">;
 }
 
 /** Streams events until the client disconnects or its token is no longer valid. */
@@ -275,7 +276,7 @@ export class EventStream extends Readable {
 
   #send(text: string): void {
     // The client will get the error when it reconnects.
-    if (this.#deps.pass.refusal() !== undefined) {
+    if (this.#deps.session.recheck() !== undefined) {
       this.finish();
       return;
     }
@@ -321,7 +322,7 @@ interface HttpStats {
 /** Renders metrics in the Prometheus text format, restricted to `tenant` if there is one. */
 async function serverMetrics(
   api: ServerApi,
-  own: HttpStats,
+  http: HttpStats,
   tenant: Tenant | undefined,
   maxTimers?: number,
 ): Promise<string> {
@@ -333,13 +334,13 @@ async function serverMetrics(
   return formatMetrics([
     ...roleMetrics(state === "ready", role === "leader"),
     ...metrics,
-    counter("kron_http_requests_total", "HTTP requests by route and status.", own.requests.counts),
+    counter("kron_http_requests_total", "HTTP requests by route and status.", http.requests.counts),
     histogram(
       "kron_http_request_seconds",
       "HTTP request duration, excluding worker polls and event streams.",
-      own.requests.seconds.read(),
+      http.requests.seconds.read(),
     ),
-    gauge("kron_http_connections", "Open HTTP connections.", own.connections),
+    gauge("kron_http_connections", "Open HTTP connections.", http.connections),
     ...processMetrics(startedAtMs),
   ]);
 }

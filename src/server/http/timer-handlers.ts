@@ -69,12 +69,17 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     "timer.create": ({ input, ...call }) => define({ ...call, input: fromPython(input) }),
     "timer.define": define,
     async "timer.update"({ identity, tenant, input, nulls, isPython }) {
-      const { id: name, requestId, tenantId, ...given } = input;
-      const own = resolveTenant(tenant, input);
+      const { id: name, requestId, tenantId, ...updates } = input;
+      const resolvedTenant = resolveTenant(tenant, input);
       const removed = nulls.map(toCamelCase).filter((field) => field !== "tenantId");
-      const options = { ...Object.fromEntries(removed.map((field) => [field, null])), ...given };
+      const options = { ...Object.fromEntries(removed.map((field) => [field, null])), ...updates };
       const targets = allowedTargets(identity);
-      const result = await api.call("timer.update", { id: qualifyId(own, name), options, requestId, targets });
+      const result = await api.call("timer.update", {
+        id: qualifyId(resolvedTenant, name),
+        options,
+        requestId,
+        targets,
+      });
       return toScheduleResponse(result, isPython);
     },
     async "job.enqueue"({ tenant, input }) {
@@ -176,12 +181,9 @@ async function firstPage<Name extends ListName, Sent>(
   return (await pages.next()).value as Page<Sent>;
 }
 
-async function* streamPages<Item>(
-  first: Page<Item>,
-  defaultHandlers: AsyncIterable<Page<Item>>,
-): AsyncGenerator<readonly Item[]> {
+async function* streamPages<Item>(first: Page<Item>, rest: AsyncIterable<Page<Item>>): AsyncGenerator<readonly Item[]> {
   yield first.items;
-  for await (const { items } of defaultHandlers) yield items;
+  for await (const { items } of rest) yield items;
 }
 
 /** Attributes a manual run to the token. A name in the request is appended, but can't replace it. */

@@ -2,7 +2,7 @@
 
 import { toJson } from "../../api/contract/json-codec.ts";
 import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
-import { claims as claimsForm } from "../../api/contract/run-schemas.ts";
+import { claims as claimsSchema } from "../../api/contract/run-schemas.ts";
 import type { Claim, ClaimRequest, Report } from "../../api/contract/work-api.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
@@ -43,7 +43,7 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
         leaseMs,
         process: process && formatProcess(process),
         limits: parsedLimits.filter((limit) => limit !== undefined),
-        tags: tags.map((one) => [parseTaskName(one.task, "task"), ...parseTags(one.tags)]),
+        tags: tags.map((entry) => [parseTaskName(entry.task, "task"), ...parseTags(entry.tags)]),
       });
       return { registered: true };
     },
@@ -56,9 +56,9 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
     async "worker.poll"({ tenant, input, caller }) {
       const { max, waitMs = defaultPollWaitMs } = input;
       const request = { ...input, tenant, max: max ?? 1, waitMs, signal: caller.signal };
-      const claims = await claimRuns(api, request, caller.pass);
+      const claims = await claimRuns(api, request, caller.session);
       if (claims.length > 0) caller.onUndelivered(() => void release(api, request, claims));
-      const response = toJson(claimsForm, { runs: claims }) as RouteOutput<"worker.poll">;
+      const response = toJson(claimsSchema, { runs: claims }) as RouteOutput<"worker.poll">;
       if (max !== undefined) return response;
       // Kron for Python workers claim one run at a time. They expect a `timer` field, and a null `payload` if there is none.
       const [run] = (response as { readonly runs: readonly object[] }).runs;
@@ -75,9 +75,9 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
 }
 
 /** Long-polls for runs. If the worker disconnected or its token was revoked during the wait, releases them and returns none. */
-async function claimRuns(api: ServerApi, request: ClaimRequest, pass: OpenSession): Promise<readonly Claim[]> {
+async function claimRuns(api: ServerApi, request: ClaimRequest, session: OpenSession): Promise<readonly Claim[]> {
   const claims = await api.claim(request);
-  if (claims.length === 0 || (!request.signal.aborted && pass.refusal() === undefined)) return claims;
+  if (claims.length === 0 || (!request.signal.aborted && session.recheck() === undefined)) return claims;
   await release(api, request, claims);
   return [];
 }

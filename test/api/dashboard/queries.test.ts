@@ -4,10 +4,10 @@ import { EventEmitter, once } from "node:events";
 import * as assert from "uvu/assert";
 import type { InputOf, ResponseOf } from "../../../src/api/contract/operations.ts";
 import {
+  cached,
   cachedScan,
   Deadline,
   IncrementalAggregate,
-  kept,
   withFirstRequestDeadline,
 } from "../../../src/api/dashboard/aggregates.ts";
 import { TimerGrouping } from "../../../src/api/dashboard/groups.ts";
@@ -227,13 +227,13 @@ test("allows at most 64 distinct concurrent scans when there are many timers", a
 
 test("one tenant can't monopolize scans or evict another tenant's cache", async () => {
   const engine = { data: { timers: { size: 20_000 } } } as Engine;
-  const cached = kept(engine, "b", [], () => ({}));
+  const entry = cached(engine, "b", [], () => ({}));
   const scan = (tenant: string, key: number) => codeOf(async () => cachedScan(engine, tenant, [key], async () => key));
   const codes = await Promise.all([...Array.from({ length: 64 }, (_, key) => scan("a", key)), scan("b", 0)]);
   assert.equal([codes[31], codes[32], codes[64]], ["none", "KRON_QUEUE_FULL", "none"]);
   assert.is(
-    kept(engine, "b", [], () => ({})),
-    cached,
+    cached(engine, "b", [], () => ({})),
+    entry,
   );
 });
 

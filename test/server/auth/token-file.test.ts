@@ -48,16 +48,16 @@ test("authenticate() returns the caller or the reason for rejection", () => {
   const cases: readonly (readonly [string | undefined, unknown])[] = [
     ["Bearer token-a", { actor: "a", role: "reader", tenant: "t" }],
     ["bearer  token-b", { actor: "b", role: "worker", tenant: null }],
-    ["Bearer token-c", { refusal: "unknown token" }],
-    ["Bearer token-", { refusal: "unknown token" }],
-    ["Bearer cluster", { refusal: "unknown token" }],
-    [`Bearer ${hashToken("token-a")}`, { refusal: "unknown token" }],
-    [undefined, { refusal: "missing bearer token" }],
-    ["", { refusal: "missing bearer token" }],
-    ["Bearer ", { refusal: "missing bearer token" }],
-    ["Bearer token-a token-b", { refusal: "missing bearer token" }],
-    ["Bearer token-ä", { refusal: "missing bearer token" }],
-    ["Basic dG9rZW4tYQ==", { refusal: "missing bearer token" }],
+    ["Bearer token-c", { failure: "unknown token" }],
+    ["Bearer token-", { failure: "unknown token" }],
+    ["Bearer cluster", { failure: "unknown token" }],
+    [`Bearer ${hashToken("token-a")}`, { failure: "unknown token" }],
+    [undefined, { failure: "missing bearer token" }],
+    ["", { failure: "missing bearer token" }],
+    ["Bearer ", { failure: "missing bearer token" }],
+    ["Bearer token-a token-b", { failure: "missing bearer token" }],
+    ["Bearer token-ä", { failure: "missing bearer token" }],
+    ["Basic dG9rZW4tYQ==", { failure: "missing bearer token" }],
   ];
   for (const [header, want] of cases) assert.equal(file.authenticate(header), want, String(header));
 });
@@ -74,7 +74,7 @@ test("authenticate() honors validity periods, even when two tokens share a secre
   for (const ms of [0, 999, 1, 999, 1, 1_000]) {
     await rig.clock.advance(ms);
     const caller = file.authenticate("Bearer x");
-    actors.push("actor" in caller ? caller.actor : caller.refusal);
+    actors.push("actor" in caller ? caller.actor : caller.failure);
   }
   assert.equal(actors, ["unknown token", "unknown token", "old", "old", "unknown token", "new"]);
 });
@@ -85,7 +85,7 @@ test("without a token file, only the cluster token is accepted, as an admin", ()
     role: "admin",
     tenant: null,
   });
-  assert.equal(new TokenFileRig().open().authenticate("Bearer cluster"), { refusal: "unknown token" });
+  assert.equal(new TokenFileRig().open().authenticate("Bearer cluster"), { failure: "unknown token" });
 });
 
 test("reloads a changed file, and rejects all requests while it's invalid", async () => {
@@ -99,7 +99,7 @@ test("reloads a changed file, and rejects all requests while it's invalid", asyn
   assert.equal([isAccepted("a"), isAccepted("b")], [false, true]);
   rig.write('{"tokens":[', 40_000);
   await rig.clock.advance(1_000);
-  assert.equal(file.authenticate("Bearer b"), { refusal: "invalid token file: not valid JSON" });
+  assert.equal(file.authenticate("Bearer b"), { failure: "invalid token file: not valid JSON" });
   rig.write([hashed("b", "b")], 30_000);
   await rig.clock.advance(1_000);
   assert.ok(isAccepted("b"));
@@ -137,7 +137,7 @@ test("keeps the previous tokens for five seconds while the file may be partially
     assert.ok("actor" in file.authenticate("Bearer a"), `after ${second} s`);
   }
   await rig.clock.advance(1_000);
-  assert.equal(file.authenticate("Bearer a"), { refusal: "invalid token file: not valid JSON" });
+  assert.equal(file.authenticate("Bearer a"), { failure: "invalid token file: not valid JSON" });
   assert.is(rig.messages.length, 1);
 });
 

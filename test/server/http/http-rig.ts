@@ -59,7 +59,7 @@ export const byName: Authenticator = {
   authenticate(authorization) {
     const [, name = "", tenant = null] = /^Bearer (\w+)(?:@(\w+))?$/.exec(authorization ?? "") ?? [];
     const role = roles.find((candidate) => candidate === name) as Role | undefined;
-    return role === undefined ? { refusal: "unknown token" } : { actor: name, role, tenant };
+    return role === undefined ? { failure: "unknown token" } : { actor: name, role, tenant };
   },
 };
 

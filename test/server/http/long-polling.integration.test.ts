@@ -112,7 +112,7 @@ test("a poll can wait while the previous response is still being written", async
     readFileSync(repositoryPath(`test/data/tls/${name}`)),
   );
   // Node reports a finished response late enough to trigger this only over TLS.
-  const secured = await startRig({ api: rig.api, credentials: { cert, key, requiresClient: false } });
+  const secured = await startRig({ api: rig.api, credentials: { cert, key, requiresClientCert: false } });
   const socket = connectSecurely({ port: secured.port, host: "127.0.0.1", rejectUnauthorized: false });
   const body = JSON.stringify(poll);
   socket.write(

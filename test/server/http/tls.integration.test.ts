@@ -23,8 +23,8 @@ const test = suite("HTTPS");
 const pathOf = (name: string): string => repositoryPath(`test/data/tls/${name}.pem`);
 const pem = (name: string): Buffer => readFileSync(pathOf(name));
 
-function filesOf(name: string, requiresClient = false) {
-  return { certPath: pathOf(name), keyPath: pathOf(`${name}.key`), caPath: pathOf("ca"), requiresClient };
+function filesOf(name: string, requiresClientCert = false) {
+  return { certPath: pathOf(name), keyPath: pathOf(`${name}.key`), caPath: pathOf("ca"), requiresClientCert };
 }
 
 interface TlsResponse {

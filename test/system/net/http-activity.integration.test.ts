@@ -3,7 +3,7 @@ import { hasSubscribers } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { createServer, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, connect, createServer as createTcpServer, type Socket } from "node:net";
-import { makeServer } from "../../../src/server/http/node-server.ts";
+import { createHttpServer } from "../../../src/server/http/node-server.ts";
 import { listeningServers, openRequests, trackHttpActivity } from "../../../src/system/net/http-activity.ts";
 import { until } from "../../support/deadline.ts";
 import { codeOf, freshDirectory, make } from "../../support/runtimes.ts";
@@ -88,7 +88,7 @@ test("a server that was already listening is found at its next request", async (
 });
 
 test("Kron's own servers and plain TCP servers aren't listed", async () => {
-  const own = makeServer(() => undefined, undefined);
+  const own = createHttpServer(() => undefined, undefined);
   await withClient(own, async (client) => {
     const tcp = createTcpServer();
     await once(tcp.listen(0, "127.0.0.1"), "listening");
