@@ -56,9 +56,9 @@ export function parseConfigTimers(value: unknown, zone: string | undefined, recu
   }
   for (const [id, raw] of Object.entries(value)) {
     const options = withDefaultZone(raw, zone);
-    const found = collectProblems(id, options, recurrences);
-    problems.push(...found);
-    if (found.length === 0) timers.push(toConfiguredTimer(id, options as DeclaredTimerOptions, recurrences));
+    const timerProblems = collectProblems(id, options, recurrences);
+    problems.push(...timerProblems);
+    if (timerProblems.length === 0) timers.push(toConfiguredTimer(id, options as DeclaredTimerOptions, recurrences));
   }
   return { timers, problems };
 }

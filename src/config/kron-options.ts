@@ -305,12 +305,12 @@ function parseDurability(value: unknown, label: string): Durability {
     const ms = parseDuration(value.slice("group:".length), label, { minMs: 1, maxMs: maxGroupMs });
     return { kind: "group", ms };
   }
-  const expected = `Expected ${label} to be "always", "group:<duration>" or "everysec", got ${describe(value)}`;
-  throw optionError(label, expected, 'For example, "group:5ms"');
+  const message = `Expected ${label} to be "always", "group:<duration>" or "everysec", got ${describe(value)}`;
+  throw optionError(label, message, 'For example, "group:5ms"');
 }
 
-function parseZone(given: unknown): string | undefined {
-  if (given !== undefined) return systemZones().get(parseNonEmptyString(given, "timezone")).name;
+function parseZone(value: unknown): string | undefined {
+  if (value !== undefined) return systemZones().get(parseNonEmptyString(value, "timezone")).name;
   return process.env.KRON_TZ ? systemZones().get(process.env.KRON_TZ, "KRON_TZ").name : undefined;
 }
 

@@ -86,15 +86,16 @@ export async function readConfig(request: ConfigRequest): Promise<Config> {
   const { path, flags, environment, directory, clock } = request;
   const loaded = await loadConfigFile({ path, directory, clock });
   const file = loaded?.file;
-  const checked = validateConfig({ file, exported: loaded?.exported, flags, environment }, systemZones());
-  const home = file === undefined ? directory : dirname(file);
-  const from = (name: string): string => (checked.layers.get(name)?.origin === "file" ? home : directory);
-  const { dataDir, baseDir } = checked.runtime;
+  const validated = validateConfig({ file, exported: loaded?.exported, flags, environment }, systemZones());
+  const configDirectory = file === undefined ? directory : dirname(file);
+  const baseFor = (name: string): string =>
+    validated.layers.get(name)?.origin === "file" ? configDirectory : directory;
+  const { dataDir, baseDir } = validated.runtime;
   return {
-    ...checked,
-    dataDir: dataDirectory(resolve(from("dataDir"), dataDir ?? ".kron")),
-    baseDir: resolve(home, baseDir ?? "."),
-    source: checked.name ?? file ?? directory,
+    ...validated,
+    dataDir: dataDirectory(resolve(baseFor("dataDir"), dataDir ?? ".kron")),
+    baseDir: resolve(configDirectory, baseDir ?? "."),
+    source: validated.name ?? file ?? directory,
   };
 }
 
@@ -126,29 +127,29 @@ const runtimeNames: readonly (keyof RuntimeOptions)[] = [
   ...(["dataDir", "baseDir", "durability", "profile", "concurrency", "maxWaiting"] as const),
   ...(["notify", "checkpoint", "history", "output", "threads", "snapshot", "segmentSize", "metrics"] as const),
 ];
-const ownNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
-const names: ReadonlySet<string> = new Set([...runtimeNames, ...ownNames]);
+const configOnlyNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
+const names: ReadonlySet<string> = new Set([...runtimeNames, ...configOnlyNames]);
 
 /** Validates a configuration. Throws `KRON_CONFIG_INVALID` with `details: { file, problems: [{ path, message, hint? }] }`. */
 export function validateConfig({ file, exported, flags, environment }: ConfigLayers, zones: Zones): ValidatedConfig {
   const problems: ConfigProblem[] = [];
-  const attempt = <Value>(path: string, read: () => Value): Value | undefined => {
+  const attempt = <Value>(path: string, parse: () => Value): Value | undefined => {
     try {
-      return read();
+      return parse();
     } catch (error) {
       if (!isKronError(error)) throw error;
       problems.push({ path: narrowPath(path, error), message: error.message, ...(error.hint && { hint: error.hint }) });
       return undefined;
     }
   };
-  const given = exported ?? {};
-  if (!isPlainObject(given)) {
-    const message = `Expected the configuration to be a plain object, got ${describe(given)}`;
+  const fileOptions = exported ?? {};
+  if (!isPlainObject(fileOptions)) {
+    const message = `Expected the configuration to be a plain object, got ${describe(fileOptions)}`;
     const hint = "Use export default defineConfig({ … }) or module.exports = { … }";
     throw invalidConfigError(file, [{ path: "default", message, hint }]);
   }
-  problems.push(...findUnknownOptions(given));
-  const layers = mergeLayers(flags, environment, given);
+  problems.push(...findUnknownOptions(fileOptions));
+  const layers = mergeLayers(flags, environment, fileOptions);
   const runtime: Record<string, unknown> = {};
   for (const name of runtimeNames) {
     const layer = layers.get(name);
@@ -158,21 +159,21 @@ export function validateConfig({ file, exported, flags, environment }: ConfigLay
       parseKronOptions({ [name]: layer.value } as KronOptions, (option) => (option === name ? layer.location : option)),
     );
   }
-  const read = <Value>(name: string, reader: (value: unknown, label: string) => Value): Value | undefined => {
+  const parseOption = <Value>(name: string, parse: (value: unknown, label: string) => Value): Value | undefined => {
     const layer = layers.get(name);
-    return layer === undefined ? undefined : attempt(layer.location, () => reader(layer.value, layer.location));
+    return layer === undefined ? undefined : attempt(layer.location, () => parse(layer.value, layer.location));
   };
-  const timezone = read("timezone", (value, label) => zones.get(parseNonEmptyString(value, label), label).name);
+  const timezone = parseOption("timezone", (value, label) => zones.get(parseNonEmptyString(value, label), label).name);
   const config = {
     file,
     layers,
     runtime,
     timezone,
-    name: read("name", parseNonEmptyString),
-    logLevel: read("logLevel", (value, label) => parseChoice(lowerCase(value), label, logLevels)),
-    drainMs: read("drain", parseDrain) ?? defaultDrainMs,
+    name: parseOption("name", parseNonEmptyString),
+    logLevel: parseOption("logLevel", (value, label) => parseChoice(lowerCase(value), label, logLevels)),
+    drainMs: parseOption("drain", parseDrain) ?? defaultDrainMs,
   };
-  const { timers, problems: timerProblems } = parseConfigTimers(given.timers, timezone, new Recurrences(zones));
+  const { timers, problems: timerProblems } = parseConfigTimers(fileOptions.timers, timezone, new Recurrences(zones));
   problems.push(...timerProblems);
   if (problems.length > 0) throw invalidConfigError(file, problems);
   return { ...config, layers: new Map([...layers].filter(([name]) => name !== "timers")), timers };
@@ -199,8 +200,8 @@ function mergeLayers(
   return options;
 }
 
-function findUnknownOptions(given: Readonly<Record<string, unknown>>): ConfigProblem[] {
-  return Object.keys(given)
+function findUnknownOptions(fileOptions: Readonly<Record<string, unknown>>): ConfigProblem[] {
+  return Object.keys(fileOptions)
     .filter((name) => !names.has(name))
     .map((name) => {
       const hint = kronOptionNames.has(name)
@@ -239,7 +240,7 @@ interface LoadedFile {
 }
 
 /** Where to look for a config file, and the clock for its load timeout. */
-interface ConfigLocation {
+interface ConfigSearch {
   /** An explicit file, or undefined to search `directory`. */
   readonly path: string | undefined;
   readonly directory: string;
@@ -251,15 +252,15 @@ const configNames: readonly string[] = ["kron.config.ts", "kron.config.js", "kro
 
 const maxLoadMs = 30_000;
 const worldWritable = 0o002;
-let loads = 0;
+let loadCount = 0;
 
 /**
  * Finds and loads `kron.config.{ts,js,mjs,json}`, if there is one. Rejects a world-writable file, because it controls what Kron executes.
  */
-export async function loadConfigFile({ path, directory, clock }: ConfigLocation): Promise<LoadedFile | undefined> {
+export async function loadConfigFile({ path, directory, clock }: ConfigSearch): Promise<LoadedFile | undefined> {
   const found = path === undefined ? findConfigFile(directory) : resolve(directory, path);
   if (found === undefined) return undefined;
-  const file = checked(found);
+  const file = checkConfigFile(found);
   return { file, exported: await importConfig(file, clock) };
 }
 
@@ -271,11 +272,11 @@ function findConfigFile(directory: string): string | undefined {
   });
 }
 
-function checked(path: string): string {
-  const found = statSync(path, { throwIfNoEntry: false });
-  if (found === undefined) throw configFileError(path, `Config file not found: ${path}`);
-  if (!found.isFile()) throw configFileError(path, `${path} is not a regular file`);
-  if (process.platform !== "win32" && (found.mode & worldWritable) !== 0) {
+function checkConfigFile(path: string): string {
+  const stats = statSync(path, { throwIfNoEntry: false });
+  if (stats === undefined) throw configFileError(path, `Config file not found: ${path}`);
+  if (!stats.isFile()) throw configFileError(path, `${path} is not a regular file`);
+  if (process.platform !== "win32" && (stats.mode & worldWritable) !== 0) {
     throw configFileError(path, `Cannot load ${path} because it's world-writable`, {
       hint: `chmod o-w ${path}`,
     });
@@ -300,8 +301,8 @@ async function importConfig(file: string, clock: Clock): Promise<unknown> {
   }
   // Bust both module caches: CommonJS caches by path, and ESM by URL.
   delete createRequire(import.meta.url).cache[file];
-  loads += 1;
-  const url = `${pathToFileURL(file).href}?load=${loads}`;
+  loadCount += 1;
+  const url = `${pathToFileURL(file).href}?load=${loadCount}`;
   try {
     const loaded: unknown = await withLoadTimeout(clock, import(url) as Promise<unknown>, file);
     return exportOf(loaded, file);

@@ -35,8 +35,8 @@ export function extractCallback(
 ): { readonly options: object; readonly callback: Callback | undefined } {
   // `parseScheduleOptions` rejects non-objects later.
   if (typeof options !== "object" || options === null) return { options, callback };
-  const other = fnAliases.find((name) => name in options);
-  if (other !== undefined) throw optionError(other, `Unknown option: "${other}"`, "Did you mean fn?");
+  const alias = fnAliases.find((name) => name in options);
+  if (alias !== undefined) throw optionError(alias, `Unknown option: "${alias}"`, "Did you mean fn?");
   const wrap = (rest: object, handler: Callback | undefined) =>
     extractRetryWhen(rest, typeof handler === "function" ? withMiddleware(middleware, null, handler) : handler);
   if (!("fn" in options)) return wrap(options, callback);

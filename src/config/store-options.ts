@@ -64,14 +64,8 @@ const outboxNames: ReadonlySet<string> = new Set(["url", "pool", "schema"]);
 
 /** Parses the `store` option. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function parseStore(value: unknown): StoreSettings {
-  const given = isPlainObject(value) ? value : { url: value };
-  const {
-    lease = "10s",
-    listen,
-    advertise,
-    application,
-    ...database
-  } = validateOptions(given, "store", "store.", names);
+  const raw = isPlainObject(value) ? value : { url: value };
+  const { lease = "10s", listen, advertise, application, ...database } = validateOptions(raw, "store", "store.", names);
   return {
     ...parseDatabase("store", database),
     leaseMs: parseDuration(lease, "store.lease", { minMs: 1_000, maxMs: 3_600_000 }),
@@ -83,8 +77,8 @@ export function parseStore(value: unknown): StoreSettings {
 
 /** Parses the `outbox` option. Throws `KRON_OPTION_INVALID`. */
 export function parseOutbox(value: unknown): OutboxSettings {
-  const given = isPlainObject(value) ? value : { url: value };
-  return parseDatabase("outbox", validateOptions(given, "outbox", "outbox.", outboxNames));
+  const raw = isPlainObject(value) ? value : { url: value };
+  return parseDatabase("outbox", validateOptions(raw, "outbox", "outbox.", outboxNames));
 }
 
 function parseDatabase(option: string, { url, pool, schema }: RawOptions): OutboxSettings {
@@ -106,19 +100,19 @@ function parseConnection(option: string, url: unknown, pool: unknown): string | 
   if (url !== undefined) throw optionError(`${option}.pool`, `Pass either ${option}.url or ${option}.pool, not both`);
   const { query, connect } = (pool ?? {}) as Partial<PgPool>;
   if (typeof query === "function" && typeof connect === "function") return pool as PgPool;
-  const expected = `Expected ${option}.pool to be a pg.Pool, got ${describe(pool)}`;
-  throw optionError(`${option}.pool`, expected);
+  const message = `Expected ${option}.pool to be a pg.Pool, got ${describe(pool)}`;
+  throw optionError(`${option}.pool`, message);
 }
 
 function parseUrl(option: string, url: unknown): string {
   // Undefined is an error too. Otherwise, every machine would run all timers from its own files.
   if (typeof url === "string" && /^postgres(ql)?:\/\//.test(url)) return url;
   // Don't echo the string, since it may contain a password.
-  const found = typeof url === "string" ? "a string with a different scheme" : describe(url);
+  const got = typeof url === "string" ? "a string with a different scheme" : describe(url);
   const hint = String(url).startsWith("prisma")
     ? "This URL only works with Prisma. Use the direct one, such as postgres://user:password@host/database"
     : `Use ${option}: process.env.DATABASE_URL, with a value such as postgres://user:password@host/database`;
-  throw optionError(option, `Expected ${option} to be a PostgreSQL URL, got ${found}`, hint);
+  throw optionError(option, `Expected ${option} to be a PostgreSQL URL, got ${got}`, hint);
 }
 
 /** Accepts only names that mean the same in SQL whether quoted or not (keywords aside). */
@@ -133,5 +127,5 @@ function parseSchema(option: string, value: unknown, hint?: string): string {
 }
 
 function parseAddressOption(value: unknown, option: string): NetworkAddress {
-  return parseAddress(parseNonEmptyString(value, option), option, "Write 10.0.0.1:7381");
+  return parseAddress(parseNonEmptyString(value, option), option, "For example, 10.0.0.1:7381");
 }

@@ -111,9 +111,11 @@ function settledMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Ma
 }
 
 /** Replaces the marks for `source`. A timer can only be marked by one source. */
-function withMarks(all: Marks, source: string, own: ReadonlyMap<string, Mark>): Marks {
-  const marks = new Map([...all].map(([name, ids]) => [name, new Map([...ids].filter(([id]) => !own.has(id)))]));
-  marks.set(source, new Map(own));
+function withMarks(all: Marks, source: string, sourceMarks: ReadonlyMap<string, Mark>): Marks {
+  const marks = new Map(
+    [...all].map(([name, ids]) => [name, new Map([...ids].filter(([id]) => !sourceMarks.has(id)))]),
+  );
+  marks.set(source, new Map(sourceMarks));
   return new Map([...marks].filter(([, ids]) => ids.size > 0));
 }
 
@@ -194,8 +196,8 @@ export function parseMarks(text: string | undefined): Marks {
 
 function parseMark(value: unknown): Mark {
   const { settled, pending } = isPlainObject(value) ? value : { settled: 0 };
-  for (const one of [settled, pending]) {
-    if (one !== undefined && typeof one !== "string") throw new TypeError("Expected fingerprints to be strings");
+  for (const hash of [settled, pending]) {
+    if (hash !== undefined && typeof hash !== "string") throw new TypeError("Expected fingerprints to be strings");
   }
   return { ...(typeof settled === "string" && { settled }), ...(typeof pending === "string" && { pending }) };
 }

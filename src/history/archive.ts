@@ -13,7 +13,7 @@ export interface ScannedBlock {
 
 /**
  * Stores one log's history blocks. Within a series, each block ends with a later row than the previous one. Blocks can overlap if two
- * processes sealed them at different rows. Any method can throw or reject with a disk or database error.
+ * processes closed them at different rows. Any method can throw or reject with a disk or database error.
  */
 export interface Archive {
   /** Yields a series' blocks that might match, newest first. Each step is short. */
@@ -69,10 +69,10 @@ export interface HistoryInspection extends DropNote {
 
 /** Verifies every block and counts its rows. Propagates the archive's errors. */
 export async function inspectHistory(archive: Archive, count: number): Promise<HistoryInspection> {
-  const kept: RetainedRows[] = [];
+  const retained: RetainedRows[] = [];
   const damaged: DamagedBlock[] = [];
   const find = createRowFinder({}, blockFilterOf({}), { nowMs: 0, ageMs: 0 });
-  const counted = await readDropNote(archive);
+  const initialNote = await readDropNote(archive);
   let below = 0;
   for await (const block of blocksOf(archive, count)) {
     if (!("header" in block)) {
@@ -80,21 +80,21 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
       continue;
     }
     const { series, rows, bytes, minMs, firstN, lastN } = block.header;
-    if (kept.at(-1)?.series !== series) {
-      kept.push({ series, rows: 0, bytes: 0, sinceMs: minMs });
+    if (retained.at(-1)?.series !== series) {
+      retained.push({ series, rows: 0, bytes: 0, sinceMs: minMs });
       below = count + 1;
     }
-    const sum = kept.at(-1) as RetainedRows;
+    const sum = retained.at(-1) as RetainedRows;
     sum.rows +=
-      lastN < below && !isDropped(counted, series, firstN, lastN)
+      lastN < below && !isDropped(initialNote, series, firstN, lastN)
         ? rows
-        : find(rowsOf(block), below).filter(({ n: seq }) => !isDropped(counted, series, seq)).length;
+        : find(rowsOf(block), below).filter(({ n: seq }) => !isDropped(initialNote, series, seq)).length;
     sum.bytes += bytes;
     sum.sinceMs = Math.min(sum.sinceMs, minMs);
     below = Math.min(below, firstN);
   }
   // Read again, in case a runtime has dropped segments in the meantime.
   const note = await readDropNote(archive);
-  const known = kept.reduce((sum, { rows }) => sum + rows, removedRowsOf(note));
-  return { count, kept, ...note, damaged, missingRows: Math.max(0, count - known) };
+  const accountedRows = retained.reduce((sum, { rows }) => sum + rows, removedRowsOf(note));
+  return { count, kept: retained, ...note, damaged, missingRows: Math.max(0, count - accountedRows) };
 }

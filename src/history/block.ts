@@ -268,7 +268,7 @@ export class OpenBlock {
     this.#texts = this.#texts.next();
     this.#values = this.#values.next();
     this.#terms = [];
-    for (const shared of [this.#tasks, this.#processes, this.#definitions]) shared.clear();
+    for (const interner of [this.#tasks, this.#processes, this.#definitions]) interner.clear();
     return block;
   }
 
@@ -334,8 +334,13 @@ export class OpenBlock {
   }
 
   /** A recurring timer's large payload would dominate every row, so it's only stored if `includesLarge`. */
-  #addPayload({ timers: { payloads } }: State, timerIndex: number, own: unknown, includesLarge: boolean): number {
-    if (own !== null) return own === noPayload ? 0 : this.#values.addValue(own);
+  #addPayload(
+    { timers: { payloads } }: State,
+    timerIndex: number,
+    ownPayload: unknown,
+    includesLarge: boolean,
+  ): number {
+    if (ownPayload !== null) return ownPayload === noPayload ? 0 : this.#values.addValue(ownPayload);
     if (payloads.hasLarge(timerIndex)) return includesLarge ? this.#values.addValue(payloads.get(timerIndex)) : 0;
     const end = payloads.copyInto(timerIndex, payloadView);
     return end === 0 ? 0 : this.#values.addShort(payloadView, end);
@@ -451,14 +456,14 @@ export async function deflateBlock(block: Block): Promise<Block> {
   );
 }
 
-/** A synchronous `deflated`. */
+/** The synchronous version of `deflateBlock`. */
 export function deflateBlockSync(block: Block): Block {
   if (!shouldDeflate(block)) return block;
   const [terms, head, body] = partsOf(block.bytes, block.header);
   return trustedBlock(assemble(block.header, "deflated", terms, deflateSync(head), deflateSync(body)));
 }
 
-let readNumbers: Float64Array | undefined;
+let decodedNumbers: Float64Array | undefined;
 
 /** Decodes a block's head. The body is inflated on first use. */
 export function rowsOf({ header, bytes }: Block): BlockRows {
@@ -467,14 +472,14 @@ export function rowsOf({ header, bytes }: Block): BlockRows {
     header.kind === "plain" || stored.length === 0 ? stored : inflateRawSync(stored);
   const head = inflate(storedHead);
   const reader = new ByteReader(head, "a history block");
-  readNumbers ??= new Float64Array(numberCount);
-  for (let from = 0; from < numberCount; from += stride) readColumn(reader, readNumbers, from, header.rows);
+  decodedNumbers ??= new Float64Array(numberCount);
+  for (let from = 0; from < numberCount; from += stride) readColumn(reader, decodedNumbers, from, header.rows);
   const valueEnds = readEnds(reader);
   const textEnds = readEnds(reader);
   let values: BytePool | undefined;
   return {
     count: header.rows,
-    numbers: readNumbers,
+    numbers: decodedNumbers,
     texts: new BytePool(head.subarray(reader.skip(0)), textEnds),
     values: () => {
       values ??= new BytePool(inflate(storedBody), valueEnds);
@@ -502,8 +507,8 @@ export function createRowFinder(
     return (ends[number] as number) - from === idBytes && sameBytes(view, from, id, 0, idBytes);
   };
   const hasTags = (texts: BytePool, number: number): boolean => {
-    const own = number === 0 ? noTags : texts.text(number).split(tagSeparator);
-    return (tags ?? noTags).every((tag) => own.includes(tag));
+    const rowTags = number === 0 ? noTags : texts.text(number).split(tagSeparator);
+    return (tags ?? noTags).every((tag) => rowTags.includes(tag));
   };
   return (rows, below) => {
     const { count, numbers, texts } = rows;
@@ -555,7 +560,7 @@ class Row implements FinishedRun {
   readonly #payload: number;
   readonly #detail: number;
   readonly #definition: number;
-  #readDetail: HistoryDetail | undefined;
+  #decodedDetail: HistoryDetail | undefined;
 
   constructor(rows: BlockRows, at: number) {
     const get = (from: number): number => rows.numbers[from + at] as number;
@@ -609,8 +614,8 @@ class Row implements FinishedRun {
   }
 
   get detail(): HistoryDetail | undefined {
-    this.#readDetail ??= this.#value(this.#detail) as HistoryDetail | undefined;
-    return this.#readDetail;
+    this.#decodedDetail ??= this.#value(this.#detail) as HistoryDetail | undefined;
+    return this.#decodedDetail;
   }
 
   get definition(): TimerDefinition | undefined {

@@ -24,13 +24,13 @@ export function deflate(bytes: Buffer): Promise<Buffer> {
   const stream = idle.pop() ?? runInRootContext(createDeflateRaw, { ...options, flush: constants.Z_FULL_FLUSH });
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
-    const take = (chunk: Buffer): number => chunks.push(chunk);
-    stream.on("data", take).on("error", reject);
+    const onData = (chunk: Buffer): number => chunks.push(chunk);
+    stream.on("data", onData).on("error", reject);
     stream.write(bytes, (error) => {
       if (error) return;
       // The stream may not have emitted all of its output yet.
       while (stream.readableLength > 0) stream.read();
-      stream.off("data", take).off("error", reject);
+      stream.off("data", onData).off("error", reject);
       if (idle.length < maxIdleStreams) idle.push(stream);
       else stream.close();
       resolve(Buffer.concat([...chunks, lastBlock]));

@@ -115,7 +115,7 @@ export class History implements HistorySource {
     let rows = 0;
     for (const series of seriesNames) {
       let above = 0;
-      for (const segment of segments.filter((one) => one.series === series)) {
+      for (const segment of segments.filter((summary) => summary.series === series)) {
         rows += await this.countRowsOf(segment, note, above, count);
         above = segment.lastN;
       }
@@ -128,7 +128,7 @@ export class History implements HistorySource {
     if (this.missingRows > 0) this.#deps.report?.({ kind: "history-missing", rows: this.missingRows });
   }
 
-  /** Counts the distinct rows of a segment with `above < n <= through`, except those that `note` has already counted. */
+  /** Counts a segment's distinct rows with sequence numbers in (above, through], except those that `note` has already counted. */
   async countRowsOf(segment: Summary, note: DropNote, above: number, through = segment.lastN): Promise<number> {
     const { series, firstN, lastN, outcomes, rows } = segment;
     const isInRange = firstN > above && lastN <= through;
@@ -182,11 +182,11 @@ export class History implements HistorySource {
     const timeSlice = new TimeSlice(systemClock());
     let reachedMs: number | undefined;
     for (let below = blocks.below; cursors.length > 0 && below > blocks.above + 1; ) {
-      const cursor = cursors.reduce((one, other) => (other.below > one.below ? other : one));
+      const cursor = cursors.reduce((a, b) => (b.below > a.below ? b : a));
       const { value: step } = await cursor.steps.next();
       cursor.rows = step?.rows ?? [];
       cursor.below = Math.max(blocks.above + 1, step?.below ?? 0);
-      below = Math.max(...cursors.map((one) => one.below));
+      below = Math.max(...cursors.map((candidate) => candidate.below));
       if (cursor.below === below) reachedMs = step?.reachedMs ?? reachedMs;
       yield { rows: takeFrom(cursors, below), below, reachedMs };
       if (timeSlice.isOver) await timeSlice.next();
@@ -213,8 +213,8 @@ export class History implements HistorySource {
       const { header } = block;
       if (header.series !== series || header.firstN >= below) continue;
       const terms = filter.terms.length > 0 ? termsOf(block.bytes, header) : undefined;
-      const isWanted = mayMatch(header, filter) && filter.terms.every((term) => terms?.includes(term));
-      yield pass(header.firstN, header.minMs, isWanted ? rowsOf(block) : undefined);
+      const isCandidate = mayMatch(header, filter) && filter.terms.every((term) => terms?.includes(term));
+      yield pass(header.firstN, header.minMs, isCandidate ? rowsOf(block) : undefined);
     }
     for await (const { firstN, minMs, bytes } of archive?.find(series, { ...filter, below }) ?? []) {
       const block = bytes && verifyBlock(bytes);
@@ -234,14 +234,14 @@ function hasOutcomes(series: Series, { outcomes }: BlockFilter): boolean {
   return (outcomes & (series === "dead" ? deadBit : ~deadBit)) !== 0;
 }
 
-/** Removes the rows at or above sequence number `n`, and returns them newest first. */
+/** Removes the rows at or above sequence number `seq`, and returns them newest first. */
 function takeFrom(cursors: readonly Cursor[], seq: number): FinishedRun[] {
   const taken: FinishedRun[] = [];
   let isMixed = false;
   for (const { rows } of cursors) {
-    const kept = rows.findLastIndex((row) => row.n < seq) + 1;
-    isMixed ||= taken.length > 0 && kept < rows.length;
-    while (rows.length > kept) taken.push(rows.pop() as FinishedRun);
+    const splitAt = rows.findLastIndex((row) => row.n < seq) + 1;
+    isMixed ||= taken.length > 0 && splitAt < rows.length;
+    while (rows.length > splitAt) taken.push(rows.pop() as FinishedRun);
   }
-  return isMixed ? taken.sort((one, other) => other.n - one.n) : taken;
+  return isMixed ? taken.sort((a, b) => b.n - a.n) : taken;
 }

@@ -50,14 +50,15 @@ export function chooseSegmentsToDrop(
 ): (readonly [Summary, DropReason])[] {
   const isOld = (segment: Summary): boolean => expiryOf(segment, retention) < nowMs;
   const chosen = segments.filter(isOld).map((segment): readonly [Summary, DropReason] => [segment, "age"]);
-  const retained = (series: Series): Summary[] => segments.filter((one) => one.series === series && !isOld(one));
+  const retained = (series: Series): Summary[] =>
+    segments.filter((segment) => segment.series === series && !isOld(segment));
   const [busy, dead] = [retained("busy"), retained("dead")];
   const others = [busy, retained("jobs"), retained("timers")];
   // The newest segment of a series stays, because callers may still be waiting for the results in it.
   const canShrink = ({ length }: readonly Summary[]): boolean => length > 1;
   while (bytesOf([...others.flat(), ...dead]) > retention.bytes) {
     const first = bytesOf(busy) > retention.bytes * busyShare ? [busy] : [];
-    const largestFirst = others.toSorted((one, other) => bytesOf(other) - bytesOf(one));
+    const largestFirst = others.toSorted((a, b) => bytesOf(b) - bytesOf(a));
     const segment = [...first, ...largestFirst, dead].find(canShrink)?.shift();
     if (segment === undefined) break;
     chosen.push([segment, "size"]);
@@ -84,15 +85,17 @@ export function withDropped(
   { series, bytes, maxMs, lastN }: Summary,
   { reason, rows, above }: { readonly reason: DropReason; readonly rows: number; readonly above: number },
 ): DropNote {
-  const touching = note.ranges.filter((one) => one.series === series && one.lastN >= above && one.firstN <= lastN + 1);
+  const touching = note.ranges.filter(
+    (existing) => existing.series === series && existing.lastN >= above && existing.firstN <= lastN + 1,
+  );
   const range: DroppedRange = {
     series,
-    firstN: Math.min(above + 1, ...touching.map((one) => one.firstN)),
-    lastN: Math.max(lastN, ...touching.map((one) => one.lastN)),
+    firstN: Math.min(above + 1, ...touching.map((existing) => existing.firstN)),
+    lastN: Math.max(lastN, ...touching.map((existing) => existing.lastN)),
   };
-  const ranges = [...note.ranges.filter((one) => !touching.includes(one)), range];
+  const ranges = [...note.ranges.filter((existing) => !touching.includes(existing)), range];
   if (rows === 0) return { ...note, ranges };
-  const before = note.dropped.find((one) => one.series === series && one.reason === reason);
+  const before = note.dropped.find((totals) => totals.series === series && totals.reason === reason);
   const sum: Dropped = {
     series,
     reason,
@@ -100,12 +103,12 @@ export function withDropped(
     bytes: bytes + (before?.bytes ?? 0),
     untilMs: Math.max(maxMs, before?.untilMs ?? 0),
   };
-  return { ...note, ranges, dropped: [...note.dropped.filter((one) => one !== before), sum] };
+  return { ...note, ranges, dropped: [...note.dropped.filter((totals) => totals !== before), sum] };
 }
 
 /** Whether the note has counted any row of the series from `firstN` through `lastN`. */
 export function isDropped({ ranges }: DropNote, series: Series, firstN: number, lastN = firstN): boolean {
-  return ranges.some((one) => one.series === series && one.firstN <= lastN && firstN <= one.lastN);
+  return ranges.some((existing) => existing.series === series && existing.firstN <= lastN && firstN <= existing.lastN);
 }
 
 /** Returns the number of rows that were dropped or written off. */

@@ -58,7 +58,7 @@ export class RecentBlocks implements HistorySink {
 
   add(timerIndex: number, row: HistoryRow, ownPayload: unknown): void {
     const series = seriesOf(this.state, timerIndex, row);
-    const open = this.#open[series] ?? this.#begin(series);
+    const open = this.#open[series] ?? this.#openBlock(series);
     open.add(this.state, timerIndex, row, ownPayload);
     this.oldestMs = Math.min(this.oldestMs, row.finishedAtMs);
     if (open.isFull) this.#close(series);
@@ -75,7 +75,7 @@ export class RecentBlocks implements HistorySink {
     this.#waitingBytes = this.#waiting.reduce((sum, { bytes }) => sum + bytes.length, 0);
   }
 
-  #begin(series: Series): OpenBlock {
+  #openBlock(series: Series): OpenBlock {
     const open = new OpenBlock(series);
     this.#open[series] = open;
     return open;

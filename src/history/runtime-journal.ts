@@ -1,6 +1,6 @@
 /**
- * What a runtime needs from its log, whether that's a local journal, a cluster node or PostgreSQL. It ties together the journal, snapshots
- * and history, so it lives in the lowest layer that can see all three.
+ * The interface between a runtime and its log, whether that's a local journal, a cluster node, or PostgreSQL. It ties together the journal,
+ * snapshots, and history, so it lives in the lowest layer that can see all three.
  */
 
 import type { ClusterControl } from "../engine/cluster-control.ts";
@@ -10,7 +10,7 @@ import type { CheckpointedJournal, Checkpointer } from "../snapshot/checkpointer
 import type { OpenedSnapshot } from "../snapshot/open-snapshot.ts";
 import type { Archive } from "./archive.ts";
 
-/** What a log needs from its runtime in order to start. */
+/** The runtime components that are passed to a log when it starts. */
 export interface JournalStartContext {
   readonly engine: Engine;
   /** Identifies this runtime. */

@@ -20,7 +20,7 @@ import { droppedFileName, historyPath, isHistoryName, listHistory, segmentName }
 import { maxBlocksPerSegment, SegmentReader, type StoredBlock } from "./segment.ts";
 import { type BlockFilter, type Header, mayMatch, mergeSummaries, type Series, type Summary } from "./summary.ts";
 
-/** Options for `SegmentFiles`. */
+/** The dependencies of `SegmentFiles`. */
 export interface SegmentFilesDeps {
   readonly directory: string;
   readonly disk: Disk;
@@ -75,7 +75,7 @@ export class SegmentFiles implements Archive {
   }
 
   async *find(series: Series, filter: BlockFilter): AsyncGenerator<ScannedBlock, void> {
-    await this.#loaded();
+    await this.#ensureLoaded();
     for (const segment of this.#segments.toReversed()) {
       const { path, summary, index } = segment;
       if (summary.series !== series || summary.firstN >= filter.below) continue;
@@ -95,7 +95,7 @@ export class SegmentFiles implements Archive {
   }
 
   async append(block: Block): Promise<void> {
-    await this.#loaded();
+    await this.#ensureLoaded();
     const { header, bytes } = block;
     const last = this.#segments.findLast(({ summary }) => summary.series === header.series);
     if (last !== undefined && last.summary.lastN >= header.lastN) return;
@@ -110,7 +110,7 @@ export class SegmentFiles implements Archive {
   }
 
   async sync(): Promise<void> {
-    await this.#loaded();
+    await this.#ensureLoaded();
     const { directory, disk } = this.#deps;
     const results = await Promise.allSettled(
       [...this.#openFiles].map(([segment, openFile]) => this.#sync(segment, openFile)),
@@ -123,7 +123,7 @@ export class SegmentFiles implements Archive {
   }
 
   async segments(): Promise<readonly Summary[]> {
-    await this.#loaded();
+    await this.#ensureLoaded();
     return this.#segments.map(({ summary }) => summary);
   }
 
@@ -156,7 +156,7 @@ export class SegmentFiles implements Archive {
     return this.#deps.retention !== undefined && !this.#isClosed;
   }
 
-  #loaded(): Promise<void> {
+  #ensureLoaded(): Promise<void> {
     this.#loading ??= this.#load().catch((error: unknown) => {
       this.#loading = undefined;
       throw error;
@@ -178,13 +178,13 @@ export class SegmentFiles implements Archive {
   /** Loads a file's blocks up to the snapshot, and truncates the rest. Returns undefined if nothing is left. */
   #open(path: string): Segment | undefined {
     const { disk, count } = this.#deps;
-    const found = this.#read(path, (reader) => {
+    const contents = this.#read(path, (reader) => {
       const trailer = reader.trailer();
       if (trailer !== undefined && trailer.lastN <= count) return { index: trailer, size: reader.size };
       return { index: reader.scan().filter(({ header }) => header.firstN <= count), size: reader.size };
     });
-    if (found === undefined) return undefined;
-    const { index, size } = found;
+    if (contents === undefined) return undefined;
+    const { index, size } = contents;
     if (!Array.isArray(index)) return { path, summary: index, index };
     const canTruncate = this.#isWriter;
     const last = index.at(-1);

@@ -57,7 +57,7 @@ export function mergeSummaries(older: Summary, newer: Summary): Summary {
 
 /** A block's header, or a sealed segment's trailer. */
 export interface Header extends Summary {
-  readonly kind: keyof typeof marks;
+  readonly kind: keyof typeof magics;
   /** The checksum of the rest of the block, or of the segment's table. */
   readonly checksum: number;
   /** The number of terms in a block, or of buckets in a segment. */
@@ -66,8 +66,8 @@ export interface Header extends Summary {
   readonly offset: number;
 }
 
-const marks = { plain: "KHBp", deflated: "KHBd", segment: "KHS1" } as const;
-const kinds = new Map(Object.entries(marks).map(([kind, mark]) => [mark as string, kind as Header["kind"]]));
+const magics = { plain: "KHBp", deflated: "KHBd", segment: "KHS1" } as const;
+const kinds = new Map(Object.entries(magics).map(([kind, magic]) => [magic as string, kind as Header["kind"]]));
 /** The magic bytes that every block header starts with. */
 export const blockMagic = "KHB";
 const words = ["checksum", "count", "offset", "bytes", "rows"] as const;
@@ -80,7 +80,7 @@ export const headerBytes = floatsAt + 8 * floats.length + 4;
 
 /** Writes `header` into `target` at offset `at`. */
 export function writeHeader(header: Header, target: Buffer, at: number): void {
-  target.write(marks[header.kind], at, "latin1");
+  target.write(magics[header.kind], at, "latin1");
   target.writeUInt16LE(seriesNames.indexOf(header.series), at + 4);
   target.writeUInt16LE(header.outcomes, at + 6);
   for (const [i, name] of words.entries()) target.writeUInt32LE(header[name], at + wordsAt + 4 * i);

@@ -35,13 +35,13 @@ export function writeUtf8(text: string, target: DataView, at: number): number {
   let to = at;
   for (let index = 0; index < text.length; index++) {
     const unit = text.charCodeAt(index);
-    if (unit >= 0x80) return writeWide(text, index, target, to);
+    if (unit >= 0x80) return writeMultibyte(text, index, target, to);
     target.setUint8(to++, unit);
   }
   return to;
 }
 
-function writeWide(text: string, from: number, target: DataView, at: number): number {
+function writeMultibyte(text: string, from: number, target: DataView, at: number): number {
   let to = at;
   for (let index = from; index < text.length; index++) {
     const code = text.codePointAt(index) as number;
@@ -61,24 +61,24 @@ function writeWide(text: string, from: number, target: DataView, at: number): nu
 /** The longest string that's decoded with a single `fromCharCode` call. */
 const maxFastDecodeLength = 255;
 /** Scratch arrays for decoding, one per length, since resizing an array is slow. */
-const unitLists: number[][] = [];
+const scratchArrays: number[][] = [];
 
 /** Decodes what `writeUtf8` wrote to `bytes[from..to)`. */
 export function readUtf8(bytes: DataView, from: number, to: number): string {
   const length = to - from;
-  if (length > maxFastDecodeLength) return readWide(bytes, from, to);
-  unitLists[length] ??= Array.from({ length }, () => 0);
-  const units = unitLists[length];
+  if (length > maxFastDecodeLength) return readMultibyte(bytes, from, to);
+  scratchArrays[length] ??= Array.from({ length }, () => 0);
+  const units = scratchArrays[length];
   for (let i = 0; i < length; i++) {
     const unit = bytes.getUint8(from + i);
-    if (unit >= 0x80) return readWide(bytes, from, to);
+    if (unit >= 0x80) return readMultibyte(bytes, from, to);
     units[i] = unit;
   }
   // A concatenated string takes twice as long to build and to read.
   return String.fromCharCode(...units);
 }
 
-function readWide(bytes: DataView, from: number, to: number): string {
+function readMultibyte(bytes: DataView, from: number, to: number): string {
   let text = "";
   let at = from;
   while (at < to) {
@@ -111,14 +111,14 @@ export function utf8Length(text: string): number {
   return bytes;
 }
 
-let viewed: Uint8Array | undefined;
-let view: DataView = new DataView(new ArrayBuffer(0));
+let cachedBytes: Uint8Array | undefined;
+let cachedView: DataView = new DataView(new ArrayBuffer(0));
 
 /** Returns a `DataView` over `bytes`. The last one is cached, since consecutive frames share a buffer. */
 export function viewOf(bytes: Uint8Array): DataView {
-  if (viewed !== bytes) {
-    viewed = bytes;
-    view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  if (cachedBytes !== bytes) {
+    cachedBytes = bytes;
+    cachedView = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   }
-  return view;
+  return cachedView;
 }

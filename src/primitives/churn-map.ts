@@ -90,7 +90,7 @@ export class SortedIntMap<Value extends object> {
   /** There are no live entries before this index. */
   #first = 0;
   /** The index of the last lookup. */
-  #found = 0;
+  #lastLookup = 0;
   readonly #outOfOrder = new ChurnMap<number, Value>();
 
   get size(): number {
@@ -145,7 +145,7 @@ export class SortedIntMap<Value extends object> {
     const keys = this.#keys;
     let last = keys.length - 1;
     if (this.#count === 0 || key > (keys[last] as number) || key < (keys[this.#first] as number)) return -1;
-    let at = this.#found < last && keys[this.#found] !== key ? this.#found + 1 : this.#found;
+    let at = this.#lastLookup < last && keys[this.#lastLookup] !== key ? this.#lastLookup + 1 : this.#lastLookup;
     if (keys[at] !== key) {
       for (at = this.#first; at < last; ) {
         const middle = (at + last) >>> 1;
@@ -153,7 +153,7 @@ export class SortedIntMap<Value extends object> {
         else last = middle;
       }
     }
-    this.#found = at;
+    this.#lastLookup = at;
     return keys[at] === key && this.#values[at] !== undefined ? at : -1;
   }
 
@@ -168,7 +168,7 @@ export class SortedIntMap<Value extends object> {
       this.#values.push(values[at]);
     }
     this.#first = 0;
-    this.#found = 0;
+    this.#lastLookup = 0;
   }
 }
 

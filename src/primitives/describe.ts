@@ -5,7 +5,7 @@ const maxQuotedLength = 60;
 /** Control characters (C0, C1, DEL), line and paragraph separators, and Unicode bidirectional controls. */
 const unsafeClass = "\\u0000-\\u001f\\u007f-\\u009f\\u061c\\u200e\\u200f\\u2028-\\u202e\\u2066-\\u2069";
 const unsafePattern = new RegExp(`[${unsafeClass}]`);
-const unsafeEverywhere = new RegExp(`[${unsafeClass}]`, "g");
+const unsafeGlobalPattern = new RegExp(`[${unsafeClass}]`, "g");
 
 /** Matches characters that must not reach a terminal: the unsafe ones, plus lone surrogates. It's global, for use with `replace`. */
 export const unsafeOnTerminal = new RegExp(`[${unsafeClass}\\p{Cs}]`, "gu");
@@ -44,7 +44,7 @@ export function describe(value: unknown): string {
 
 /** Quotes and escapes `text`, truncating it to `maxLength` characters (60 by default). */
 export function quote(text: string, maxLength = maxQuotedLength): string {
-  return JSON.stringify(truncateText(text, maxLength)).replace(unsafeEverywhere, escapeCharacter);
+  return JSON.stringify(truncateText(text, maxLength)).replace(unsafeGlobalPattern, escapeCharacter);
 }
 
 /** Escapes a character, as in `\u001b`. */

@@ -7,14 +7,14 @@ const maxWordLength = 64;
  */
 export function nearestWord(word: string, candidates: Iterable<string>): string | undefined {
   if (word.length === 0 || word.length > maxWordLength) return undefined;
-  const wanted = word.toLowerCase();
+  const lowercase = word.toLowerCase();
   let nearest: string | undefined;
-  let fewest = Math.floor(word.length / 3) + 1;
+  let minEdits = Math.floor(word.length / 3) + 1;
   for (const candidate of candidates) {
-    if (Math.abs(candidate.length - word.length) >= fewest) continue;
-    const edits = editDistance(wanted, candidate.toLowerCase());
-    if (edits < fewest) {
-      fewest = edits;
+    if (Math.abs(candidate.length - word.length) >= minEdits) continue;
+    const edits = editDistance(lowercase, candidate.toLowerCase());
+    if (edits < minEdits) {
+      minEdits = edits;
       nearest = candidate;
     }
   }

@@ -83,10 +83,10 @@ export function cellCode(tone: Tone, depth: ColorDepth, background: Background, 
     depth === "none"
       ? noColors
       : (depth === "8" ? basicPalettes : extendedPalettes)[background === "light" ? "light" : "dark"];
-  const own = background !== "unknown" || depth === "none" ? "" : depth === "8" ? "40;37" : "48;5;234;38;5;252";
+  const baseColors = background !== "unknown" || depth === "none" ? "" : depth === "8" ? "40;37" : "48;5;234;38;5;252";
   const row = rowStyle === undefined ? "" : palette[rowStyle];
   // In reverse video, the foreground color would become the background.
-  return [own, row, row === "7" ? "" : palette[tone]].filter((code) => code !== "").join(";");
+  return [baseColors, row, row === "7" ? "" : palette[tone]].filter((code) => code !== "").join(";");
 }
 
 /** Infers the background from `KRON_THEME`, or else from the last number in `COLORFGBG`, which is one of the 16 basic colors. */
@@ -137,16 +137,16 @@ export function colorDepth(env: TerminalEnvironment, isTerminal: boolean, flag: 
   if (flag === false) return "none";
   const { NO_COLOR = "", FORCE_COLOR } = env;
   if (flag === undefined && NO_COLOR !== "") return "none";
-  const own = terminalDepth(env);
+  const detected = terminalDepth(env);
   if (FORCE_COLOR !== undefined) {
-    const forced = forcedDepth(FORCE_COLOR, own);
+    const forced = forcedDepth(FORCE_COLOR, detected);
     if (forced !== "none" || flag === undefined) return forced;
   }
-  if (flag === true) return own === "none" ? "8" : own;
-  return isTerminal ? own : "none";
+  if (flag === true) return detected === "none" ? "8" : detected;
+  return isTerminal ? detected : "none";
 }
 
-function forcedDepth(text: string, own: ColorDepth): ColorDepth {
+function forcedDepth(text: string, detected: ColorDepth): ColorDepth {
   switch (text) {
     case "0":
     case "false":
@@ -158,6 +158,6 @@ function forcedDepth(text: string, own: ColorDepth): ColorDepth {
     case "3":
       return "true";
     default:
-      return own === "none" ? "8" : own;
+      return detected === "none" ? "8" : detected;
   }
 }

@@ -38,17 +38,17 @@ export function applyClock(state: State, atMs: number, record: ClockDistrusted |
 /** Whether this is a cron timer that was scheduled by the distrusted clock. It can't run until we know the time of day. */
 export function awaitsTrustedClock(state: State, timerIndex: number): boolean {
   return (
-    state.distrust?.timers.has(timerIndex) === true && state.timers.has(timerIndex) && isCalendar(state, timerIndex)
+    state.distrust?.timers.has(timerIndex) === true && state.timers.has(timerIndex) && isCronSchedule(state, timerIndex)
   );
 }
 
 /** Whether a cron timer's due time still dates from a distrusted clock. It's replaced, not run or counted as missed. */
 export function hasStaleDueTime(state: State, timerIndex: number): boolean {
   const nextAtMs = state.timers.nextAtMs.get(timerIndex);
-  return nextAtMs !== 0 && nextAtMs < state.timers.anchorMs.get(timerIndex) && isCalendar(state, timerIndex);
+  return nextAtMs !== 0 && nextAtMs < state.timers.anchorMs.get(timerIndex) && isCronSchedule(state, timerIndex);
 }
 
-function isCalendar(state: State, timerIndex: number): boolean {
+function isCronSchedule(state: State, timerIndex: number): boolean {
   const definition = state.definitionOf(timerIndex);
   return definition.schedule.kind === "cron" && !isReboot(definition);
 }
@@ -76,9 +76,9 @@ export function trackProvisional(
   else distrust.timers.delete(timerIndex);
 }
 
-function shiftProvisional(state: State, atMs: number, distrust: Distrust, byMs: number, applied: Applied): void {
+function shiftProvisional(state: State, atMs: number, distrust: Distrust, deltaMs: number, applied: Applied): void {
   const { timers } = state;
-  const shifted = (ms: number): number => Math.min(maxInstantMs, Math.max(1, ms + byMs));
+  const shifted = (ms: number): number => Math.min(maxInstantMs, Math.max(1, ms + deltaMs));
   for (const timerIndex of distrust.timers) {
     const kind = timers.has(timerIndex) ? state.definitionOf(timerIndex).schedule.kind : undefined;
     const hasDueTime = timers.nextAtMs.get(timerIndex) !== 0;

@@ -2,7 +2,7 @@
  * Turns the problems that `apply-alerts.ts` detects into notification jobs, and reports their recovery.
  *
  * A *subject* is what gets a line in a message: a timer, or all of a tenant's jobs for one task. A *group* is a series of notifications
- * about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's `addToNotification`, and
+ * about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's `gather`, and
  * later ones are `repeat` apart. A new subject starts another group rather than waiting for a repeat, so it's neither hidden nor delayed.
  *
  * Invariants:
@@ -28,7 +28,7 @@ import type { Applied } from "./applied.ts";
 import { applyTimer } from "./apply-timer.ts";
 import { errorPattern } from "./error-pattern.ts";
 
-/** The upper limit for a rule's `addToNotification` and `repeat`. */
+/** The upper limit for a rule's `gather` and `repeat`. */
 export const maxRuleIntervalMs = 86_400_000;
 /** A task has recovered once no attempt has failed for this long after a success. */
 const taskRecoveryMs = 60_000;
@@ -69,11 +69,11 @@ export function report(context: ApplyContext, alert: AlertEvent): void {
   for (const { entry, sends, tracks } of selectRules(state, alert)) {
     const [, rule, ruleKey] = entry;
     const incidentKey = `${ruleKey} ${subject}`;
-    const before = alerts.incidents.get(incidentKey);
-    const isFresh = tracks && before === undefined;
+    const previous = alerts.incidents.get(incidentKey);
+    const isNewIncident = tracks && previous === undefined;
     const hasReplaced =
-      isFresh && withdrawRecovery(context, ruleKey, subject, sends ? factsOf(context, rule, alert) : undefined);
-    const isAfterRecovery = isFresh && subject === subjectOf(alert.timer);
+      isNewIncident && withdrawRecovery(context, ruleKey, subject, sends ? factsOf(context, rule, alert) : undefined);
+    const isAfterRecovery = isNewIncident && subject === subjectOf(alert.timer);
     const { dueMs, isRelapse } =
       sends && !hasReplaced
         ? addToNotification(context, entry, alert, isAfterRecovery)
@@ -81,10 +81,10 @@ export function report(context: ApplyContext, alert: AlertEvent): void {
     if (!tracks) continue;
     const { 3: repeatMs } = rule;
     alerts.recordIncident(incidentKey, {
-      sinceMs: before?.sinceMs ?? atMs,
-      toldAtMs: Math.max(before?.toldAtMs ?? 0, dueMs),
-      afterToken: isFailure ? state.recordCount : (before?.afterToken ?? 0),
-      holdMs: before?.holdMs ?? (isRelapse ? repeatMs : 0),
+      sinceMs: previous?.sinceMs ?? atMs,
+      toldAtMs: Math.max(previous?.toldAtMs ?? 0, dueMs),
+      afterToken: isFailure ? state.recordCount : (previous?.afterToken ?? 0),
+      holdMs: previous?.holdMs ?? (isRelapse ? repeatMs : 0),
     });
   }
 }
@@ -140,28 +140,28 @@ export function markRecovering(
   token: number,
 ): void {
   const { state, atMs } = context;
-  for (const [key, trouble] of incidentsOf(state, alert.timer)) {
-    if (trouble.well !== undefined || token <= trouble.afterToken) continue;
-    const quietMs = Math.max(trouble.holdMs, alert.timer.isTask ? taskRecoveryMs : 0);
-    const recoveredAtMs = Math.max(atMs + quietMs, Math.min(trouble.toldAtMs + 1_000, atMs + maxRuleIntervalMs));
-    const timer = { ...alert.timer, sinceMs: trouble.sinceMs };
-    state.alerts.recordIncident(key, { ...trouble, well: { ...alert, timer, atMs: recoveredAtMs } });
+  for (const [key, incident] of incidentsOf(state, alert.timer)) {
+    if (incident.well !== undefined || token <= incident.afterToken) continue;
+    const quietMs = Math.max(incident.holdMs, alert.timer.isTask ? taskRecoveryMs : 0);
+    const recoveredAtMs = Math.max(atMs + quietMs, Math.min(incident.toldAtMs + 1_000, atMs + maxRuleIntervalMs));
+    const timer = { ...alert.timer, sinceMs: incident.sinceMs };
+    state.alerts.recordIncident(key, { ...incident, well: { ...alert, timer, atMs: recoveredAtMs } });
   }
 }
 
 /** Stops the countdown to "recovered" after a failed attempt. */
 export function cancelRecovering({ state }: ApplyContext, timer: NotifiedTimer): void {
-  for (const [key, { well, ...trouble }] of incidentsOf(state, timer)) {
-    if (well !== undefined) state.alerts.recordIncident(key, trouble);
+  for (const [key, { well: recovery, ...incident }] of incidentsOf(state, timer)) {
+    if (recovery !== undefined) state.alerts.recordIncident(key, incident);
   }
 }
 
-function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: string, trouble: Incident]> {
+function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: string, incident: Incident]> {
   const subject = subjectOf(timer);
   for (const [, { 4: match }, ruleKey] of alerts.rules) {
     const key = `${ruleKey} ${subject}`;
-    const trouble = alerts.incidents.get(key);
-    if (trouble !== undefined && matches(match, timer)) yield [key, trouble];
+    const incident = alerts.incidents.get(key);
+    if (incident !== undefined && matches(match, timer)) yield [key, incident];
   }
 }
 
@@ -171,18 +171,18 @@ export function reportRecoveries(context: ApplyContext): void {
   const { alerts } = state;
   const undelivered = undeliveredIncidents(state);
   alerts.nextRecoveryMs = Number.POSITIVE_INFINITY;
-  for (const [key, trouble] of alerts.incidents) {
-    const { well, toldAtMs } = trouble;
-    if (well === undefined) continue;
-    if (well.atMs > atMs) alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, well.atMs);
+  for (const [key, incident] of alerts.incidents) {
+    const { well: recovery, toldAtMs } = incident;
+    if (recovery === undefined) continue;
+    if (recovery.atMs > atMs) alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, recovery.atMs);
     else if (undelivered.has(key)) {
       const checkAtMs = atMs + Math.min(Math.max(1_000, atMs - toldAtMs), maxDeliveryCheckMs);
-      alerts.incidents.set(key, { ...trouble, well: { ...well, atMs: checkAtMs } });
+      alerts.incidents.set(key, { ...incident, well: { ...recovery, atMs: checkAtMs } });
       alerts.nextRecoveryMs = Math.min(alerts.nextRecoveryMs, checkAtMs);
     } else {
       alerts.incidents.delete(key);
       const entry = alerts.rules.find(([, , ruleKey]) => key.startsWith(`${ruleKey} `));
-      if (entry !== undefined) addToNotification(context, entry, { event: "recovered", ...well }, false);
+      if (entry !== undefined) addToNotification(context, entry, { event: "recovered", ...recovery }, false);
     }
   }
 }
@@ -214,10 +214,10 @@ function withdrawRecovery(
   const { state } = context;
   const { groups } = state.alerts;
   for (const key of groupKeys(`${ruleKey} recovered `, maxGroups + 1)) {
-    const found = groups.get(key);
-    const timerIndex = found && liveTimerIndexOf(state, found);
-    if (found === undefined || timerIndex === undefined) continue;
-    const { unsent, ...group } = found;
+    const existing = groups.get(key);
+    const timerIndex = existing && liveTimerIndexOf(state, existing);
+    if (existing === undefined || timerIndex === undefined) continue;
+    const { unsent, ...group } = existing;
     const stillUnsent = unsent && withoutRecovery(unsent.facts, subject);
     groups.set(key, { ...group, ...(stillUnsent && { unsent: { ...unsent, facts: stillUnsent } }) });
     const pending = pendingFacts(state, timerIndex);
@@ -263,9 +263,9 @@ function addToNotification(
     isAfterRecovery,
   );
   const last = activeGroup(context, key, rule);
-  const known = last?.subjects ?? [];
+  const knownSubjects = last?.subjects ?? [];
   const subject = subjectOf(alert.timer);
-  const subjects = isOverflow || known.includes(subject) ? known : [...known, subject];
+  const subjects = isOverflow || knownSubjects.includes(subject) ? knownSubjects : [...knownSubjects, subject];
   const facts: NotificationFacts = {
     ...factsOf(context, rule, alert),
     ...(alert.error && cause === "" && { hasOtherErrors: true }),

@@ -115,7 +115,7 @@ function checkOverlap(state: State, timerIndex: number, start: RunStart, worker:
       return rejected("KRON_QUEUE_FULL", "a run is already waiting");
   }
   if (start === 0) return undefined;
-  if ((start === 2) !== (definition.target.kind === "task")) return wrongStart();
+  if ((start === 2) !== (definition.target.kind === "task")) return wrongTargetKind();
   return checkCanStart(state, timerIndex, definition, { worker });
 }
 
@@ -199,7 +199,7 @@ function start(state: State, atMs: number, record: RunStarted): Run | Rejection 
   const { 1: id, 2: attempt, 3: ahead, 4: waitedFor } = record;
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
-  if (state.definitionOf(run.timerIndex).target.kind === "task") return wrongStart();
+  if (state.definitionOf(run.timerIndex).target.kind === "task") return wrongTargetKind();
   return startAttempt(state, atMs, run, { attempt, worker: 0, isPrefetched: ahead === 1, waitedFor });
 }
 
@@ -350,10 +350,10 @@ interface RunResult {
   readonly detail: HistoryDetail | undefined;
 }
 
-function finish(state: State, atMs: number, run: Run, end: RunResult, applied: Applied): Run {
+function finish(state: State, atMs: number, run: Run, result: RunResult, applied: Applied): Run {
   const { timers } = state;
-  const { outcome, tookUs } = end;
-  const detail = run.notes === undefined ? end.detail : { ...end.detail, ...run.notes };
+  const { outcome, tookUs } = result;
+  const detail = run.notes === undefined ? result.detail : { ...result.detail, ...run.notes };
   const { timerIndex } = run;
   const worker = state.workers.displayIdOf(run.worker);
   if (run.state === "running") endAttempt(state, run);
@@ -383,22 +383,22 @@ function finish(state: State, atMs: number, run: Run, end: RunResult, applied: A
     detail: worker === undefined ? detail : { ...detail, worker, token: run.token },
   };
   addHistory(state, timerIndex, row, run.payload);
-  advanceTimer(state, atMs, run, end);
+  advanceTimer(state, atMs, run, result);
   retireIfDone(state, timerIndex, applied);
   return run;
 }
 
 /** Advances the timer after a run. A fixed delay counts from the end of the run, and a one-time timer finishes with its only occurrence. */
-function advanceTimer(state: State, atMs: number, run: Run, end: RunResult): void {
+function advanceTimer(state: State, atMs: number, run: Run, result: RunResult): void {
   const { timers } = state;
   const { timerIndex } = run;
   if (timers.nextAtMs.get(timerIndex) !== 0 || timers.status.get(timerIndex) === Status.CANCELLED) return;
   const definition = state.definitionOf(timerIndex);
   if (isOneShot(definition)) {
-    if (!run.isManual) timers.status.set(timerIndex, statusAfter(end.outcome));
-  } else if (definition.schedule.kind === "every" && !run.isManual && end.nextAtMs !== 0) {
+    if (!run.isManual) timers.status.set(timerIndex, statusAfter(result.outcome));
+  } else if (definition.schedule.kind === "every" && !run.isManual && result.nextAtMs !== 0) {
     // Even if the clock was set back, the timer must keep going without repeating an occurrence.
-    timers.nextAtMs.set(timerIndex, Math.max(end.nextAtMs, timers.lastScheduledAtMs.get(timerIndex) + 1));
+    timers.nextAtMs.set(timerIndex, Math.max(result.nextAtMs, timers.lastScheduledAtMs.get(timerIndex) + 1));
   } else {
     ensureNextDueTime(state, timerIndex, atMs);
   }
@@ -419,7 +419,7 @@ export function unknownWorker(): Rejection {
   return rejected("KRON_CONFLICT", "the worker is unknown or was lost");
 }
 
-function wrongStart(): Rejection {
+function wrongTargetKind(): Rejection {
   return rejected("KRON_CONFLICT", "this record can't start a run with this kind of target");
 }
 

@@ -120,9 +120,9 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
   return { kind: "timer", timerIndex };
 }
 
-/** A re-created timer keeps its history and counters. Its due times are reset, except for the latest if that's at or before `keptMs`. */
-function resetDueTimes({ timers }: State, timerIndex: number, keptMs: number): void {
-  if (timers.lastScheduledAtMs.get(timerIndex) > keptMs) timers.lastScheduledAtMs.set(timerIndex, 0);
+/** A re-created timer keeps its history and counters. Its due times are reset, except for the latest if that's at or before `cutoffMs`. */
+function resetDueTimes({ timers }: State, timerIndex: number, cutoffMs: number): void {
+  if (timers.lastScheduledAtMs.get(timerIndex) > cutoffMs) timers.lastScheduledAtMs.set(timerIndex, 0);
   timers.lastDueAtMs.set(timerIndex, 0);
   timers.busyUntilMs.set(timerIndex, 0);
   timers.aheadFromMs.set(timerIndex, 0);
@@ -286,10 +286,10 @@ function rewind(state: State, atMs: number, timerIndex: number, record: TimerRew
 function recordAheadSpan({ timers }: State, timerIndex: number, nextAtMs: number, fromMs: number, toMs: number): void {
   const recordedMs = timers.aheadFromMs.get(timerIndex);
   // Don't extend a span that the timer has reached, because the occurrences between it and the new one haven't run.
-  const isOver = timers.aheadToMs.get(timerIndex) > 0 && recordedMs <= nextAtMs;
-  const isSame = !isOver && Math.abs(recordedMs - fromMs) < aheadMergeMs;
-  timers.aheadFromMs.set(timerIndex, isSame ? Math.min(fromMs, recordedMs) : fromMs);
-  timers.aheadToMs.set(timerIndex, isSame ? Math.max(toMs, timers.aheadToMs.get(timerIndex)) : toMs);
+  const isReached = timers.aheadToMs.get(timerIndex) > 0 && recordedMs <= nextAtMs;
+  const shouldMerge = !isReached && Math.abs(recordedMs - fromMs) < aheadMergeMs;
+  timers.aheadFromMs.set(timerIndex, shouldMerge ? Math.min(fromMs, recordedMs) : fromMs);
+  timers.aheadToMs.set(timerIndex, shouldMerge ? Math.max(toMs, timers.aheadToMs.get(timerIndex)) : toMs);
 }
 
 function isDue(state: State, atMs: number, timerIndex: number): boolean {

@@ -270,8 +270,8 @@ function resumeAll({ pauses }: State, [, tenant, untilMs]: AllResumed): Accepted
 
 /** Whether a run keeps executing in the previous leader's process after a new runtime starts. See `RuntimeStarted`. */
 export function outlivesRuntime(state: State, run: Run): boolean {
-  const isOwn = run.state === "running" && run.worker === 0;
-  return isOwn && state.isRunning && isAppId(state.boot);
+  const isRunningOnLeader = run.state === "running" && run.worker === 0;
+  return isRunningOnLeader && state.isRunning && isAppId(state.boot);
 }
 
 function transferPreviousLeaderAttempts(state: State, atMs: number): void {

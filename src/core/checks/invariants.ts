@@ -71,13 +71,13 @@ function checkTimer(state: State, timerIndex: number, runCounts: RunCounts | und
   for (const number of timers.numbers(timerIndex))
     if (!isCount(number)) problems.push(`${name} has the invalid column value ${number}`);
   const { live, running, waiting } = runCounts ?? { live: 0, running: 0, waiting: 0 };
-  for (const [kind, column, found] of [
+  for (const [kind, column, actual] of [
     ["live", timers.liveRuns, live],
     ["running", timers.runningRuns, running],
     ["waiting", timers.waitingRuns, waiting],
   ] as const) {
-    if (column.get(timerIndex) !== found)
-      problems.push(`${name} has a ${kind} run count of ${column.get(timerIndex)}, but should have ${found}`);
+    if (column.get(timerIndex) !== actual)
+      problems.push(`${name} has a ${kind} run count of ${column.get(timerIndex)}, but should have ${actual}`);
   }
   if (timers.revision.get(timerIndex) > state.recordCount)
     problems.push(`${name} was defined by a record that doesn't exist yet`);
@@ -110,14 +110,14 @@ function checkSchedule(state: State, timerIndex: number, name: string, problems:
   const isFinished = isFinishedStatus(status) && status !== Status.CANCELLED;
   if (isFinished && !isOneTime) problems.push(`${name} is recurring but marked completed or dead`);
   if (nextAtMs === 0) {
-    const mayHalt =
+    const canLackDueTime =
       isFinishedStatus(status) || timers.liveRuns.get(timerIndex) > 0 || definition.schedule.kind === "cron";
-    if (!mayHalt) problems.push(`${name} has neither a due time nor a run that would set one`);
+    if (!canLackDueTime) problems.push(`${name} has neither a due time nor a run that would set one`);
     return;
   }
   const lastMs = timers.lastScheduledAtMs.get(timerIndex);
-  const isNew = isOneTime ? nextAtMs !== lastMs : nextAtMs > lastMs;
-  if (!isNew) problems.push(`${name} is due at ${nextAtMs}, which is not after ${lastMs}`);
+  const isUnusedDueTime = isOneTime ? nextAtMs !== lastMs : nextAtMs > lastMs;
+  if (!isUnusedDueTime) problems.push(`${name} is due at ${nextAtMs}, which is not after ${lastMs}`);
 }
 
 function checkRetired(state: State, problems: string[]): void {
@@ -179,7 +179,7 @@ function checkRuns(state: State, problems: string[]): ReadonlyMap<number, RunCou
     checkAttempts(state, run, problems);
     if (run.token !== 0 && tokens.has(run.token)) problems.push(`run ${run.id} shares its fencing token`);
     tokens.add(run.token);
-    count(state, countsByTimer, run);
+    countRun(state, countsByTimer, run);
     if (run.state === "running") running += 1;
   }
   if (running !== state.runningCount)
@@ -236,7 +236,7 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
   if (committedAttempt > maxAttempts) problems.push(`run ${run.id} has attempt ${committedAttempt} of ${maxAttempts}`);
 }
 
-function count(state: State, countsByTimer: Map<number, RunCounts>, run: Run): void {
+function countRun(state: State, countsByTimer: Map<number, RunCounts>, run: Run): void {
   const runCounts = countsByTimer.get(run.timerIndex) ?? { live: 0, running: 0, waiting: 0, runningSinceUpdate: 0 };
   countsByTimer.set(run.timerIndex, runCounts);
   runCounts.live += 1;

@@ -181,10 +181,10 @@ export class TimerVerifier {
     this.#expectedMs.set(timerIndex, isInterval ? this.#state.timers.nextAtMs.get(timerIndex) : nextMs);
   }
 
-  #checkDropped(index: number, atMs: number, timerIndex: number, what: string): void {
+  #checkDropped(index: number, atMs: number, timerIndex: number, change: string): void {
     const expectedMs = this.#expectedMs.get(timerIndex);
     if (expectedMs === 0 || expectedMs > atMs) return;
-    const message = `The occurrence at ${formatTime(expectedMs)} has no outcome and was dropped by the ${what} at ${formatTime(atMs)}`;
+    const message = `The occurrence at ${formatTime(expectedMs)} has no outcome and was dropped by the ${change} at ${formatTime(atMs)}`;
     this.#findings.problem("occurrence-dropped", index, this.#state.timers.idOf(timerIndex), message);
   }
 
@@ -217,32 +217,33 @@ export class TimerVerifier {
   #checkNext(index: number, timerIndex: number, afterMs: number, recordedMs: number): void {
     const recurrence = this.#recurrence(index, timerIndex);
     if (recurrence === undefined) return;
-    let ruleMs = nextOccurrence(recurrence, afterMs) ?? 0;
-    // The occurrence that the writer's time zone rules put at `afterMs` may be the one that ours put at `ruleMs`.
-    const isOffRule = this.#zoneMismatches.has(timerIndex) && ruleMs !== 0 && ruleMs !== recordedMs;
-    if (isOffRule && ruleMs - afterMs <= maxZoneShiftMs) {
-      ruleMs = nextOccurrence(recurrence, ruleMs) ?? 0;
+    let computedMs = nextOccurrence(recurrence, afterMs) ?? 0;
+    // The occurrence that the writer's time zone rules put at `afterMs` may be the one that ours put at `computedMs`.
+    const isOffSchedule = this.#zoneMismatches.has(timerIndex) && computedMs !== 0 && computedMs !== recordedMs;
+    if (isOffSchedule && computedMs - afterMs <= maxZoneShiftMs) {
+      computedMs = nextOccurrence(recurrence, computedMs) ?? 0;
     }
-    if (ruleMs === recordedMs) return;
-    if (isZoneShift(recurrence, ruleMs, recordedMs)) this.#reportZoneMismatch(index, timerIndex, ruleMs, recordedMs);
-    else this.#reportOffRule(index, timerIndex, ruleMs, recordedMs);
+    if (computedMs === recordedMs) return;
+    if (isZoneShift(recurrence, computedMs, recordedMs))
+      this.#reportZoneMismatch(index, timerIndex, computedMs, recordedMs);
+    else this.#reportOffSchedule(index, timerIndex, computedMs, recordedMs);
   }
 
-  #checkEqual(index: number, timerIndex: number, ruleMs: number, recordedMs: number): void {
-    if (ruleMs !== recordedMs) this.#reportOffRule(index, timerIndex, ruleMs, recordedMs);
+  #checkEqual(index: number, timerIndex: number, computedMs: number, recordedMs: number): void {
+    if (computedMs !== recordedMs) this.#reportOffSchedule(index, timerIndex, computedMs, recordedMs);
   }
 
-  #reportOffRule(index: number, timerIndex: number, ruleMs: number, recordedMs: number): void {
-    const isLeftOut = ruleMs !== 0 && (recordedMs === 0 || recordedMs > ruleMs);
-    const code = isLeftOut ? "occurrence-left-out" : "occurrence-off-rule";
-    const message = `The schedule's next due time is ${formatTime(ruleMs)}, but the record has ${formatTime(recordedMs)}`;
+  #reportOffSchedule(index: number, timerIndex: number, computedMs: number, recordedMs: number): void {
+    const isOmitted = computedMs !== 0 && (recordedMs === 0 || recordedMs > computedMs);
+    const code = isOmitted ? "occurrence-left-out" : "occurrence-off-rule";
+    const message = `The schedule's next due time is ${formatTime(computedMs)}, but the record has ${formatTime(recordedMs)}`;
     this.#findings.problem(code, index, this.#state.timers.idOf(timerIndex), message);
   }
 
-  #reportZoneMismatch(index: number, timerIndex: number, ruleMs: number, recordedMs: number): void {
+  #reportZoneMismatch(index: number, timerIndex: number, computedMs: number, recordedMs: number): void {
     if (this.#zoneMismatches.has(timerIndex)) return;
     this.#zoneMismatches.add(timerIndex);
-    const message = `Time zone rules differ from those on the machine that wrote the log: ${formatTime(ruleMs)} here, ${formatTime(recordedMs)} there`;
+    const message = `Time zone rules differ from those on the machine that wrote the log: ${formatTime(computedMs)} here, ${formatTime(recordedMs)} there`;
     this.#findings.note("zone-rules-differ", index, this.#state.timers.idOf(timerIndex), message);
   }
 
@@ -268,9 +269,9 @@ interface Consumed {
   readonly nextMs: number;
 }
 
-function isZoneShift({ cron, definition }: Recurrence, ruleMs: number, recordedMs: number): boolean {
+function isZoneShift({ cron, definition }: Recurrence, computedMs: number, recordedMs: number): boolean {
   if (cron === undefined || definition.schedule.kind !== "cron" || definition.schedule.timezone === "UTC") return false;
-  if (ruleMs === 0 || Math.abs(ruleMs - recordedMs) > maxZoneShiftMs) return false;
+  if (computedMs === 0 || Math.abs(computedMs - recordedMs) > maxZoneShiftMs) return false;
   return !cron.matches(recordedMs);
 }
 

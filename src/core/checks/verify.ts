@@ -281,7 +281,12 @@ export class RunVerifier {
     return lastAttemptOf(run, this.#state.definitionOf(run.timerIndex).retry);
   }
 
-  #problem(code: Parameters<Findings["problem"]>[0], index: number, run: Run, what: string): void {
-    this.#findings.problem(code, index, this.#state.timers.idOf(run.timerIndex), `Run ${formatRunId(run.id)} ${what}`);
+  #problem(code: Parameters<Findings["problem"]>[0], index: number, run: Run, message: string): void {
+    this.#findings.problem(
+      code,
+      index,
+      this.#state.timers.idOf(run.timerIndex),
+      `Run ${formatRunId(run.id)} ${message}`,
+    );
   }
 }

@@ -49,7 +49,7 @@ export function definitionKey(definition: TimerDefinition): string {
 export function ownDefinition(definition: TimerDefinition): TimerDefinition {
   const { target } = definition;
   if (target.kind !== "task") return definition;
-  const own = {
+  const stripped = {
     ...definition,
     target: { kind: target.kind, task: target.task },
     ...(isInherited(definition, policyOptions.retry) && { retry: defaultRetry }),
@@ -57,9 +57,9 @@ export function ownDefinition(definition: TimerDefinition): TimerDefinition {
     ...(isInherited(definition, policyOptions.grace) && { graceMs: 0 }),
   };
   for (const policy of optionalPolicies) {
-    if (isInherited(definition, policy)) delete own[policy.field];
+    if (isInherited(definition, policy)) delete stripped[policy.field];
   }
-  return own;
+  return stripped;
 }
 
 /** Defaults are omitted to keep the common case cheap, since every `schedule` call builds a key. */

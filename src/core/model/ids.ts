@@ -81,13 +81,17 @@ export interface TenantName {
  * Returns the ID under which `name` is stored in the log. Throws `KRON_ID_INVALID` if it's invalid, or too long once the tenant is added.
  */
 export function scopedId(tenant: Tenant, name: unknown): string {
-  const own = parseTimerId(name);
-  if (tenant === null) return own;
-  const id = `${parseTimerId(tenant)}${tenantSeparator}${own}`;
+  const validName = parseTimerId(name);
+  if (tenant === null) return validName;
+  const id = `${parseTimerId(tenant)}${tenantSeparator}${validName}`;
   if (utf8Length(id) <= maxTimerIdBytes) return id;
-  throw new KronError("KRON_ID_INVALID", `This ID is too long for tenant "${tenant}" (${own.length} characters)`, {
-    hint: `The tenant and ID together can be at most ${maxTimerIdBytes - utf8Length(tenantSeparator)} bytes of UTF-8`,
-  });
+  throw new KronError(
+    "KRON_ID_INVALID",
+    `This ID is too long for tenant "${tenant}" (${validName.length} characters)`,
+    {
+      hint: `The tenant and ID together can be at most ${maxTimerIdBytes - utf8Length(tenantSeparator)} bytes of UTF-8`,
+    },
+  );
 }
 
 /** Returns the timer with its ID scoped to `tenant`. Throws as `scopedId` does. */
@@ -110,8 +114,8 @@ export function splitScopedId(id: string): TenantName {
 
 /** Whether the name starts with `prefix`. The prefix may include a tenant, since that's how the CLI prints IDs. */
 export function hasPrefix({ tenant, name }: TenantName, prefix: string): boolean {
-  const wanted = splitScopedId(prefix);
-  return (wanted.tenant === null || wanted.tenant === tenant) && name.startsWith(wanted.name);
+  const parsedPrefix = splitScopedId(prefix);
+  return (parsedPrefix.tenant === null || parsedPrefix.tenant === tenant) && name.startsWith(parsedPrefix.name);
 }
 
 /** Strips the tenant from a result's `timerId`. Values without a scoped `timerId` are returned as is. */

@@ -77,12 +77,12 @@ function detailsOf(error: Error): LoggedDetails | undefined {
 
 /** Keeps as many plain-data properties as fit, in order. */
 function trimDetails(details: Readonly<Record<string, unknown>>): Record<string, unknown> {
-  let kept: Record<string, unknown> = {};
+  let trimmed: Record<string, unknown> = {};
   for (const [name, property] of Object.entries(details).slice(0, maxDetailsProperties)) {
-    const candidate = { ...kept, [name]: property };
-    if (isLoggedDetails(candidate)) kept = candidate;
+    const candidate = { ...trimmed, [name]: property };
+    if (isLoggedDetails(candidate)) trimmed = candidate;
   }
-  return kept;
+  return trimmed;
 }
 
 function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {

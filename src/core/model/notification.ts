@@ -85,13 +85,13 @@ export function payloadToSend({ notification }: TimerDefinition, payload: unknow
   return { ...redacted, text: formatNotification(redacted) };
 }
 
-function redactError<Holder extends { readonly error?: ErrorInfo }>(holder: Holder): Holder {
-  const { error } = holder;
-  return error === undefined ? holder : { ...holder, error: { ...error, message: redactErrorText(error.message) } };
+function redactError<Facts extends { readonly error?: ErrorInfo }>(facts: Facts): Facts {
+  const { error } = facts;
+  return error === undefined ? facts : { ...facts, error: { ...error, message: redactErrorText(error.message) } };
 }
 
 /** Headline endings for a single timer, for several jobs of one task, and for a mixed list. */
-const headlines: Readonly<Record<NotifyEvent, readonly [one: string, jobs: string, many: string]>> = {
+const headlines: Readonly<Record<NotifyEvent, readonly [single: string, jobs: string, many: string]>> = {
   dead: ["has failed", "have failed", "runs have failed"],
   missed: ["did not run", "did not run", "runs were missed"],
   late: ["is late", "are late", "runs are late"],
@@ -123,25 +123,25 @@ function formatNotification(facts: NotificationFacts): string {
 
 /** The headline names the timer or task, because a phone may show nothing else. */
 function singleLines(event: NotifyEvent, count: number, timer: NotifiedTimer): string[] {
-  const [one, jobs] = headlines[event];
+  const [single, jobs] = headlines[event];
   const detail = detailOf(event, timer);
-  if (count === 1) return [`${labelOf(event, timer)} ${one}`, detail];
-  if (!timer.isTask) return [`${labelOf(event, timer)} ${one} ${formatCount(count)} times`, `first: ${detail}`];
+  if (count === 1) return [`${labelOf(event, timer)} ${single}`, detail];
+  if (!timer.isTask) return [`${labelOf(event, timer)} ${single} ${formatCount(count)} times`, `first: ${detail}`];
   return [`${jobsLabel(timer, count)} ${jobs}`, `first: ${timer.timerId}, ${detail}`];
 }
 
 function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedTimer[]): string[] {
   const [, , many] = headlines[event];
   const lineOf = (timer: NotifiedTimer): string => {
-    const { count: own = 1, isTask, error } = timer;
+    const { count: timerCount = 1, isTask, error } = timer;
     const ownError =
       error === undefined
         ? ""
         : `, ${truncateWithEllipsis(formatError(error).replace(/\s+/g, " "), maxInlineErrorChars)}`;
     const detail = `${detailOf(event, timer)}${ownError}`;
-    if (own === 1) return `${labelOf(event, timer)}: ${detail}`;
-    if (isTask) return `${jobsLabel(timer, own)}, first: ${timer.timerId}, ${detail}`;
-    return `${labelOf(event, timer)}, ${formatCount(own)} times, first: ${detail}`;
+    if (timerCount === 1) return `${labelOf(event, timer)}: ${detail}`;
+    if (isTask) return `${jobsLabel(timer, timerCount)}, first: ${timer.timerId}, ${detail}`;
+    return `${labelOf(event, timer)}, ${formatCount(timerCount)} times, first: ${detail}`;
   };
   return [`${formatCount(count)} ${many}`, ...timers.map(lineOf)];
 }

@@ -74,7 +74,7 @@ function stringBytes(text: string, traversal: Traversal): number {
 }
 
 function visitContainer(value: object, traversal: Traversal): void {
-  if (traversal.ancestors.length === maxPayloadDepth) throw tooDeep(value, traversal);
+  if (traversal.ancestors.length === maxPayloadDepth) throw tooDeepError(value, traversal);
   traversal.ancestors.push(value);
   if (Array.isArray(value)) visitElements(value, traversal);
   else visitProperties(value as Readonly<Record<string, unknown>>, traversal);
@@ -135,7 +135,7 @@ function containerBytes(count: number): number {
   return count < 16 ? 1 : count < 0x10000 ? 3 : 5;
 }
 
-function tooDeep(value: object, traversal: Traversal): KronError {
+function tooDeepError(value: object, traversal: Traversal): KronError {
   // Circular values end up here too, since they're infinitely deep.
   const ancestors = [...traversal.ancestors, value];
   const cycleIndex = ancestors.findIndex((ancestor, index) => ancestors.indexOf(ancestor) < index);
@@ -214,8 +214,8 @@ export function toLoggedPayload(payload: unknown): unknown {
 export const noPayload = Number.POSITIVE_INFINITY;
 
 /** Returns a run's logged payload, falling back to its timer's. Returns undefined if there's none. */
-export function payloadOfRun(own: unknown, timerPayload: unknown): unknown {
-  return own === noPayload ? undefined : (own ?? timerPayload);
+export function payloadOfRun(runPayload: unknown, timerPayload: unknown): unknown {
+  return runPayload === noPayload ? undefined : (runPayload ?? timerPayload);
 }
 
 /** Converts a logged payload back to a copy of what the user passed. */

@@ -89,7 +89,7 @@ const failure = [
   "interrupted?: flag",
 ] as const;
 
-const firstShapes = parseShapes({
+const format1Shapes = parseShapes({
   RUNTIME_STARTED: ["boot: text", "skipped?: count", "process?: text"],
   RUNTIME_STOPPED: [],
   CLOCK_STEPPED: ["deltaMs: delta"],
@@ -190,12 +190,12 @@ function parseShapes(table: { readonly [Name in KindName]: FieldSpecs<RecordOf<N
     validators: fields.map(([, type]) => fieldTypes[type].isValid),
   });
   const shapes: Shape[] = [];
-  for (const [name, texts] of Object.entries(table)) shapes[Kind[name as KindName]] = shapeOf(texts.map(parseField));
+  for (const [name, specs] of Object.entries(table)) shapes[Kind[name as KindName]] = shapeOf(specs.map(parseField));
   return shapes;
 }
 
 /** The record shapes for each format, starting at format 1. A released table never changes: a new format gets a modified copy. */
-const shapesByFormat: readonly Shapes[] = [firstShapes];
+const shapesByFormat: readonly Shapes[] = [format1Shapes];
 
 function shapesOf(format: number): Shapes {
   // Newer formats don't need a table unless they change a record.
@@ -296,6 +296,6 @@ function isKnownEnding(value: unknown): boolean {
   throw newerVersionError(`an attempt that ended as ${describe(value)}`);
 }
 
-function corrupt(where: string, what: string): KronError {
-  return new KronError("KRON_JOURNAL_CORRUPT", `Bad entry at ${where}: ${what}`, { hint: "Run `kron doctor`" });
+function corrupt(where: string, problem: string): KronError {
+  return new KronError("KRON_JOURNAL_CORRUPT", `Bad entry at ${where}: ${problem}`, { hint: "Run `kron doctor`" });
 }

@@ -163,7 +163,7 @@ export type TimerCreated = readonly [
  * ones.
  *
  * `another` is 1 if this reuses a one-time timer's ID for new work. Its unfinished runs then keep their payload, and if `nextAtMs` is -1,
- * it must not have started.
+ * the job must not have started.
  */
 export type TimerUpdated = readonly [
   kind: typeof Kind.TIMER_UPDATED,

@@ -75,32 +75,32 @@ export function lastAttemptOf({ interruptions }: Run, { maxAttempts }: RetryPoli
 }
 
 const digits = "0123456789abcdefghijklmnopqrstuvwxyz";
-const lowIds = 36 ** 5;
+const lowIdCount = 36 ** 5;
 /** Scratch space for the ID being formatted, minus its last digit. */
 const units = Array.from("run_000000000", (character) => character.charCodeAt(0));
 
 /** Caches all but the last digit of the latest formatted ID, since consecutive runs usually share that prefix. */
-const last = { firstId: Number.NaN, prefix: "" };
+const prefixCache = { firstId: Number.NaN, prefix: "" };
 
 /** Formats a run ID as `run_` plus ten base-36 digits, so that IDs sort in log order. */
 export function formatRunId(id: number): string {
-  const digit = id - last.firstId;
-  if (digit >= 0 && digit < 36) return last.prefix + digits.charAt(digit);
+  const digit = id - prefixCache.firstId;
+  if (digit >= 0 && digit < 36) return prefixCache.prefix + digits.charAt(digit);
   // With PostgreSQL, IDs have 51 bits, and `toString(36)` is several times slower than this.
-  const high = Math.floor(id / lowIds);
-  if (high >= lowIds) return `run_${id.toString(36)}`;
-  const low = (id - high * lowIds) | 0;
+  const high = Math.floor(id / lowIdCount);
+  if (high >= lowIdCount) return `run_${id.toString(36)}`;
+  const low = (id - high * lowIdCount) | 0;
   writeDigits(high, 4, 5);
   writeDigits(low / 36, 9, 4);
-  last.firstId = id - (low % 36);
-  last.prefix = String.fromCharCode(...units);
-  return last.prefix + digits.charAt(low % 36);
+  prefixCache.firstId = id - (low % 36);
+  prefixCache.prefix = String.fromCharCode(...units);
+  return prefixCache.prefix + digits.charAt(low % 36);
 }
 
 /** Writes `count` digits into `units`, starting at `at`. */
 function writeDigits(number: number, at: number, count: number): void {
-  for (let i = at + count - 1, left = number | 0; i >= at; i--, left = (left / 36) | 0) {
-    units[i] = digits.charCodeAt(left % 36);
+  for (let i = at + count - 1, remaining = number | 0; i >= at; i--, remaining = (remaining / 36) | 0) {
+    units[i] = digits.charCodeAt(remaining % 36);
   }
 }
 

@@ -44,6 +44,6 @@ export function hasTags(tags: readonly string[], required: readonly string[] = n
 }
 
 /** Whether two tag lists are equal, ignoring order. */
-export function isSameTags(one: readonly string[] = noTags, other: readonly string[] = noTags): boolean {
-  return one.length === other.length && hasTags(one, other);
+export function isSameTags(a: readonly string[] = noTags, b: readonly string[] = noTags): boolean {
+  return a.length === b.length && hasTags(a, b);
 }

@@ -34,7 +34,7 @@ export function formatPolicy(definition: TimerDefinition, policy: Policy): unkno
 }
 
 /** The options that are stored on the timer rather than in its definition. */
-interface OwnOptions {
+interface PerTimerOptions {
   readonly payload: unknown;
   readonly tags: readonly string[];
 }
@@ -46,7 +46,7 @@ interface OwnOptions {
 export function createOptionsFormatter(): (
   definition: TimerDefinition,
   anchorMs: number,
-  own: OwnOptions,
+  perTimer: PerTimerOptions,
 ) => ScheduleOptions {
   const cache = new Map<TimerDefinition, ScheduleOptions>();
   return (definition, anchorMs, { payload, tags }) => {

@@ -71,7 +71,7 @@ const delayHint =
 export const maxJobsPerEnqueue = 1_000;
 /** A generated ID starts with the task's name, unless that's longer than this. */
 const maxNameChars = 40;
-const randomCount = 12;
+const randomIdLength = 12;
 const colon = 0x3a;
 const idCharacters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
@@ -104,18 +104,21 @@ export function parseJob(task: unknown, payload: unknown, options: unknown, rand
   return toJobRequest({ ...parseImmediateOptions(options, "the job options", optionNames), task, payload }, random);
 }
 
-/** Parses the arguments of `task`: a name that isn't already in `known`, optional options, and a handler. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Parses the arguments of `task`: a name that isn't already in `registered`, an optional options object, and a handler. Throws
+ * `KRON_OPTION_INVALID`.
+ */
 export function parseTaskArguments(
   name: unknown,
   args: readonly unknown[],
-  known: ReadonlyMap<string, unknown>,
+  registered: ReadonlyMap<string, unknown>,
 ): { readonly task: string; readonly options: unknown; readonly callback: unknown } {
   const [options, callback] = args.length > 1 ? args : [{}, args[0]];
   const task = parseTaskName(name, "the task name");
   if (typeof callback !== "function") {
     throw optionError("task", `Expected the handler for task "${task}" to be a function, got ${describe(callback)}`);
   }
-  if (known.has(task)) throw optionError("task", `Task "${task}" already has a handler`);
+  if (registered.has(task)) throw optionError("task", `Task "${task}" already has a handler`);
   return { task, options, callback };
 }
 
@@ -163,13 +166,13 @@ export function jobIdPrefix(task: string): string {
 }
 
 function generateId(task: string, random: RandomBytes): string {
-  const head = jobIdPrefix(task);
-  const bytes = random.bytes(randomCount);
-  const units = new Array<number>(head.length + 1 + randomCount);
-  for (let at = 0; at < head.length; at++) units[at] = head.charCodeAt(at);
-  units[head.length] = colon;
-  for (let at = 0; at < randomCount; at++) {
-    units[head.length + 1 + at] = idCharacters.charCodeAt((bytes[at] as number) % idCharacters.length);
+  const prefix = jobIdPrefix(task);
+  const bytes = random.bytes(randomIdLength);
+  const units = new Array<number>(prefix.length + 1 + randomIdLength);
+  for (let at = 0; at < prefix.length; at++) units[at] = prefix.charCodeAt(at);
+  units[prefix.length] = colon;
+  for (let at = 0; at < randomIdLength; at++) {
+    units[prefix.length + 1 + at] = idCharacters.charCodeAt((bytes[at] as number) % idCharacters.length);
   }
   // Build a flat string, because a concatenated one is slower to read.
   return String.fromCharCode(...units);

@@ -103,10 +103,10 @@ function parseRule(value: unknown, label: string): NotifyRule {
 }
 
 function parseChannel(raw: RawOptions, label: string): TargetSpec {
-  const given = channels.filter((name) => raw[name] !== undefined);
-  if (given.length !== 1) {
-    const message = `Expected exactly one of http, command, or task in ${label}, got ${given.join(" and ") || "none"}`;
-    const isUnset = given.length === 0 && "http" in raw;
+  const provided = channels.filter((name) => raw[name] !== undefined);
+  if (provided.length !== 1) {
+    const message = `Expected exactly one of http, command, or task in ${label}, got ${provided.join(" and ") || "none"}`;
+    const isUnset = provided.length === 0 && "http" in raw;
     throw optionError(
       label,
       message,
@@ -121,7 +121,7 @@ function parseChannel(raw: RawOptions, label: string): TargetSpec {
   }
   const misplaced = ["format", "headers"].find((name) => raw[name] !== undefined);
   if (misplaced !== undefined) {
-    throw optionError(label, `${label}.${misplaced} requires http, and can't be used with ${given[0]}`);
+    throw optionError(label, `${label}.${misplaced} requires http, and can't be used with ${provided[0]}`);
   }
   if (command !== undefined)
     parseArray(command, `${label}.command`, 1, maxPatterns, 'For example, command: ["sh", "-c", "…"]');

@@ -73,12 +73,12 @@ export function validateOptions(value: unknown, label: string, prefix: string, n
 /** Returns the hint for an unknown option: the likely intended name, or else the full list. */
 export function optionHint(name: string, names: ReadonlySet<string>): string {
   // The HTTP API uses snake case.
-  const plain = (text: string): string => text.replaceAll("_", "").toLowerCase();
-  const word = plain(name.replace(/(Ms|Seconds|Mb|_ms|_seconds)$/, "")).replace(/bytes$/, "size");
+  const normalize = (text: string): string => text.replaceAll("_", "").toLowerCase();
+  const word = normalize(name.replace(/(Ms|Seconds|Mb|_ms|_seconds)$/, "")).replace(/bytes$/, "size");
   const all = [...names];
   const intended =
-    all.find((candidate) => commonMistakes[plain(candidate)]?.includes(word)) ??
-    all.find((candidate) => plain(candidate) === word);
+    all.find((candidate) => commonMistakes[normalize(candidate)]?.includes(word)) ??
+    all.find((candidate) => normalize(candidate) === word);
   if (intended !== undefined) return `Did you mean ${intended}?`;
   return (
     didYouMean(name, names) ?? (all.length === 0 ? "No options are supported here" : `Valid options: ${all.join(", ")}`)
@@ -170,10 +170,10 @@ export function parseString(value: unknown, label: string): string {
 
 /** Validates a non-blank string of up to `maxLength` UTF-16 code units, and returns it trimmed. */
 export function parseNonEmptyString(value: unknown, label: string, maxLength = 4_096): string {
-  const given = parseString(value, label);
-  if (given.length > maxLength)
-    throw optionError(label, `Expected ${label} to have at most ${maxLength} characters, got ${given.length}`);
-  const text = given.trim();
+  const raw = parseString(value, label);
+  if (raw.length > maxLength)
+    throw optionError(label, `Expected ${label} to have at most ${maxLength} characters, got ${raw.length}`);
+  const text = raw.trim();
   if (text === "") throw optionError(label, `Expected ${label} to be a string, got an empty string`);
   return text;
 }

@@ -64,12 +64,12 @@ interface NoField {
   readonly format?: never;
 }
 
-/** What a parser may need besides the options themselves. */
+/** Context for parsers that depend on the timer's schedule. */
 export interface ParseContext {
   readonly schedule: ScheduleSpec;
   /** The time between occurrences, or Infinity if it's too long to affect the default retry delay. */
   readonly intervalMs: number;
-  readonly named: OptionNamer;
+  readonly labelFor: OptionNamer;
 }
 
 /** The shape of a value. Its JSON schema and flag syntax are derived from this. `label` names the value in `--help`. */
@@ -90,7 +90,7 @@ export type OptionType =
 /** Converts between the value that a user passes and the one that's stored. */
 export interface Codec<Stored> {
   /** Validates user input. `name` is the option's name in the API. */
-  parse(value: unknown, name: string, named: OptionNamer): Stored;
+  parse(value: unknown, name: string, labelFor: OptionNamer): Stored;
   /** The inverse of `parse`, for views and exports. */
   format(stored: Stored): unknown;
   /** Checks a value from the log. It's more lenient than `parse`, so that tightening a limit doesn't make old logs unreadable. */
@@ -102,7 +102,7 @@ const identity = (stored: unknown): unknown => stored;
 /** A duration, stored in milliseconds. */
 export const duration: OptionType & Codec<number> = {
   kind: "duration",
-  parse: (value, name, named) => parseDuration(value, named(name)),
+  parse: (value, name, labelFor) => parseDuration(value, labelFor(name)),
   format: formatDuration,
   decode: asInteger,
 };
@@ -122,7 +122,7 @@ export function integer(min: number, max = Number.MAX_SAFE_INTEGER): OptionType 
     kind: "integer",
     min,
     max,
-    parse: (value, name, named) => parseInteger(value, named(name), min, max),
+    parse: (value, name, labelFor) => parseInteger(value, labelFor(name), min, max),
     format: identity,
     decode: (value, field) => asInteger(value, field, Number.MIN_SAFE_INTEGER),
   };
@@ -138,7 +138,7 @@ export function string(
     kind: "string",
     label,
     maxLength,
-    parse: (value, name, named) => validate(value, named(name), maxLength),
+    parse: (value, name, labelFor) => validate(value, labelFor(name), maxLength),
     format: identity,
     decode: asNonEmptyString,
   };
@@ -150,7 +150,7 @@ export function oneOf<Choice extends string>(label: string, choices: readonly Ch
     kind: "choice",
     label,
     choices,
-    parse: (value, name, named) => parseChoice(value, named(name), choices),
+    parse: (value, name, labelFor) => parseChoice(value, labelFor(name), choices),
     format: identity,
     decode(value, field) {
       const choice = choices.find((candidate) => candidate === value);

@@ -238,7 +238,7 @@ export function parseScheduleOptions(
   id: unknown,
   options: unknown,
   compile: (schedule: CronSpec) => Cron | undefined,
-  named = codeName,
+  labelFor = codeName,
 ): TimerRequest {
   const timerId = parseNewTimerId(id);
   if (typeof options === "string" || typeof options === "function")
@@ -250,20 +250,20 @@ export function parseScheduleOptions(
   if (isPlainObject(options) && isPlainObject(options.schedule))
     throw optionError("schedule", "Expected options, got a timer definition", "Pass its `options` property instead");
   const raw = validateOptions(options, "the options", "", optionNames);
-  const atMs = raw.at === undefined ? undefined : parseAt(raw.at, named("at"));
-  const schedule = parseSchedule(raw, named);
+  const atMs = raw.at === undefined ? undefined : parseAt(raw.at, labelFor("at"));
+  const schedule = parseSchedule(raw, labelFor);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
-  const context = { schedule, intervalMs: intervalMs(schedule, cron), named };
-  const fields: Record<string, unknown> = { schedule, target: parseTarget(raw, named) };
+  const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor };
+  const fields: Record<string, unknown> = { schedule, target: parseTarget(raw, labelFor) };
   for (const policy of policies) parsePolicy(policy, raw, context, fields);
   const inheritedOptions = raw.task === undefined ? 0 : inheritedBits(raw);
   if (inheritedOptions !== 0) fields.inheritedOptions = inheritedOptions;
   // Every required field has a row with a default or a parser.
   const definition = fields as unknown as TimerDefinition;
   const payload = raw.payload;
-  const payloadBytes = payload === undefined ? 0 : checkPayload(payload, named("payload"));
+  const payloadBytes = payload === undefined ? 0 : checkPayload(payload, labelFor("payload"));
   const request = { id: timerId, definition, atMs, payload, payloadBytes };
-  return raw.tags === undefined ? request : { ...request, tags: parseTags(raw.tags, named("tags")) };
+  return raw.tags === undefined ? request : { ...request, tags: parseTags(raw.tags, labelFor("tags")) };
 }
 
 /** Parses one option into `fields`, a definition under construction. */
@@ -275,19 +275,19 @@ function parsePolicy(
 ): void {
   const value = options[policy.name];
   if (policy.field === undefined) Object.assign(fields, policy.parse?.(options, context));
-  else if (value !== undefined) fields[policy.field] = policy.type.parse(value, policy.name, context.named);
+  else if (value !== undefined) fields[policy.field] = policy.type.parse(value, policy.name, context.labelFor);
   else if (policy.default !== undefined) fields[policy.field] = policy.default;
 }
 
 /** The bits of the inheritable options that `options` omits. An option and its alias share a bit, and either one clears it. */
 function inheritedBits(options: RawOptions): number {
   let all = 0;
-  let given = 0;
+  let provided = 0;
   for (const { name, inheritBit } of inheritedPolicies) {
     all |= inheritBit;
-    if (options[name] !== undefined) given |= inheritBit;
+    if (options[name] !== undefined) provided |= inheritBit;
   }
-  return all & ~given;
+  return all & ~provided;
 }
 
 /** Fills in `definition`'s inherited options and task tags from the task's `options`. Throws as `parseScheduleOptions` does. */
@@ -299,7 +299,7 @@ export function withTaskOptions(
   const { schedule, target } = definition;
   const tags = parseTags(options.tags);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
-  const context = { schedule, intervalMs: intervalMs(schedule, cron), named: codeName };
+  const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor: codeName };
   const filled = {
     ...ownDefinition(definition),
     ...(target.kind === "task" && {
@@ -312,29 +312,29 @@ export function withTaskOptions(
   return filled;
 }
 
-function parseSchedule(raw: RawOptions, named: OptionNamer): ScheduleSpec {
-  const given = scheduleChoices.filter((name) => raw[name] !== undefined);
-  const [kind] = given;
-  if (kind === undefined || given.length > 1) {
-    const got = kind === undefined ? "none" : given.join(" and ");
+function parseSchedule(raw: RawOptions, labelFor: OptionNamer): ScheduleSpec {
+  const provided = scheduleChoices.filter((name) => raw[name] !== undefined);
+  const [kind] = provided;
+  if (kind === undefined || provided.length > 1) {
+    const got = kind === undefined ? "none" : provided.join(" and ");
     throw optionError(
       "cron",
       `Expected exactly one of cron, every, after, or at, got ${got}`,
       'For example, every: "10m"',
     );
   }
-  if (kind === "cron") return parseCronSchedule(raw, named);
+  if (kind === "cron") return parseCronSchedule(raw, labelFor);
   const misplaced = cronOnlyNames.find((name) => raw[name] !== undefined);
   if (misplaced !== undefined)
     throw optionError(
       misplaced,
-      `${named(misplaced)} requires ${named("cron")}, and can't be used with ${named(kind)}`,
+      `${labelFor(misplaced)} requires ${labelFor("cron")}, and can't be used with ${labelFor(kind)}`,
     );
   switch (kind) {
     case "every":
-      return { kind, everyMs: parseDuration(raw.every, named(kind), { minMs: minEveryMs }) };
+      return { kind, everyMs: parseDuration(raw.every, labelFor(kind), { minMs: minEveryMs }) };
     case "after":
-      return { kind, afterMs: parseDuration(raw.after, named(kind)) };
+      return { kind, afterMs: parseDuration(raw.after, labelFor(kind)) };
     case "at":
       return atSchedule;
     /* c8 ignore next 2 */
@@ -343,13 +343,13 @@ function parseSchedule(raw: RawOptions, named: OptionNamer): ScheduleSpec {
   }
 }
 
-function parseCronSchedule(raw: RawOptions, named: OptionNamer): ScheduleSpec {
+function parseCronSchedule(raw: RawOptions, labelFor: OptionNamer): ScheduleSpec {
   const { cron, timezone = "UTC", dst = "vixie", dayMatch = "or" } = raw;
   return {
     kind: "cron",
     // Normalize whitespace, so that equal schedules are compiled and stored only once.
-    expression: scheduleOptions.cron.type.parse(cron, "cron", named).replace(/\s+/g, " "),
-    timezone: scheduleOptions.timezone.type.parse(timezone, "timezone", named),
+    expression: scheduleOptions.cron.type.parse(cron, "cron", labelFor).replace(/\s+/g, " "),
+    timezone: scheduleOptions.timezone.type.parse(timezone, "timezone", labelFor),
     dst: parseChoice(dst, "dst", dstPolicies),
     dayMatch: parseChoice(dayMatch, "dayMatch", dayMatches),
   };

@@ -79,14 +79,14 @@ export const retry: CustomOption = {
   }),
 };
 
-function parseRetry({ retry, maxAttempts }: RawOptions, { intervalMs, named }: ParseContext): RetryPolicy {
-  const policy = parseRetryPolicy(retry, intervalMs, named);
+function parseRetry({ retry, maxAttempts }: RawOptions, { intervalMs, labelFor }: ParseContext): RetryPolicy {
+  const policy = parseRetryPolicy(retry, intervalMs, labelFor);
   if (maxAttempts === undefined) return policy;
   if (retry === false || (isPlainObject(retry) && retry.maxAttempts !== undefined)) {
     const got = retry === false ? "retry: false" : "retry.maxAttempts";
     throw optionError("maxAttempts", `Pass either maxAttempts or ${got}, not both`);
   }
-  return { ...policy, maxAttempts: parseInteger(maxAttempts, named("maxAttempts"), 1, maxAttemptsLimit) };
+  return { ...policy, maxAttempts: parseInteger(maxAttempts, labelFor("maxAttempts"), 1, maxAttemptsLimit) };
 }
 
 /**
@@ -103,7 +103,7 @@ export function rejectRetryWhen(retry: unknown): void {
 }
 
 /** The default first retry delay is capped at the timer's interval. */
-function parseRetryPolicy(value: unknown, intervalMs: number, named: OptionNamer): RetryPolicy {
+function parseRetryPolicy(value: unknown, intervalMs: number, labelFor: OptionNamer): RetryPolicy {
   const defaultBaseMs = Math.min(defaultRetry.baseMs, intervalMs);
   if (value === undefined)
     return defaultBaseMs === defaultRetry.baseMs ? defaultRetry : { ...defaultRetry, baseMs: defaultBaseMs };
@@ -115,20 +115,20 @@ function parseRetryPolicy(value: unknown, intervalMs: number, named: OptionNamer
       "Use retry: { maxAttempts: 5 }, or omit it for the default",
     );
   rejectRetryWhen(value);
-  const given = validateOptions(value, "retry", "retry.", retryNames);
-  const { maxAttempts = defaultRetry.maxAttempts, maxInterruptions, base, maxDelay } = given;
-  const { backoff = defaultRetry.backoff, jitter = defaultRetry.jitter } = given;
-  const baseMs = durationOr(base, named("retry.base"), defaultBaseMs);
-  const maxDelayMs = durationOr(maxDelay, named("retry.maxDelay"), Math.max(defaultRetry.maxDelayMs, baseMs));
+  const raw = validateOptions(value, "retry", "retry.", retryNames);
+  const { maxAttempts = defaultRetry.maxAttempts, maxInterruptions, base, maxDelay } = raw;
+  const { backoff = defaultRetry.backoff, jitter = defaultRetry.jitter } = raw;
+  const baseMs = durationOr(base, labelFor("retry.base"), defaultBaseMs);
+  const maxDelayMs = durationOr(maxDelay, labelFor("retry.maxDelay"), Math.max(defaultRetry.maxDelayMs, baseMs));
   if (base !== undefined && baseMs > maxDelayMs)
     throw optionError(
       "retry.maxDelay",
-      `Expected ${named("retry.maxDelay")} to be at least ${named("retry.base")} (${formatDuration(baseMs)}), got ${formatDuration(maxDelayMs)}`,
+      `Expected ${labelFor("retry.maxDelay")} to be at least ${labelFor("retry.base")} (${formatDuration(baseMs)}), got ${formatDuration(maxDelayMs)}`,
     );
   return {
-    maxAttempts: parseInteger(maxAttempts, named("retry.maxAttempts"), 1, maxAttemptsLimit),
+    maxAttempts: parseInteger(maxAttempts, labelFor("retry.maxAttempts"), 1, maxAttemptsLimit),
     ...(maxInterruptions !== undefined && {
-      maxInterruptions: parseInteger(maxInterruptions, named("retry.maxInterruptions"), 0, maxAttemptsLimit),
+      maxInterruptions: parseInteger(maxInterruptions, labelFor("retry.maxInterruptions"), 0, maxAttemptsLimit),
     }),
     backoff: parseChoice(backoff, "retry.backoff", backoffs),
     baseMs: Math.min(baseMs, maxDelayMs),
@@ -151,8 +151,12 @@ const misfireNames = new Set(Object.keys(misfireProperties));
 /** The `misfire` option. */
 export const misfire: CustomOption = {
   type: either(string("mode"), object(misfireProperties)),
-  parse: (options, { schedule: { kind }, named }) => ({
-    misfire: parseMisfire(options.misfire, kind === "at" || kind === "after" ? oneShotMisfire : defaultMisfire, named),
+  parse: (options, { schedule: { kind }, labelFor }) => ({
+    misfire: parseMisfire(
+      options.misfire,
+      kind === "at" || kind === "after" ? oneShotMisfire : defaultMisfire,
+      labelFor,
+    ),
   }),
   // Omits the limits that the mode would reject.
   format: ({ misfire: { mode, withinMs, max } }) => ({
@@ -162,23 +166,26 @@ export const misfire: CustomOption = {
   }),
 };
 
-function parseMisfire(value: unknown, defaults: MisfirePolicy, named: OptionNamer): MisfirePolicy {
+function parseMisfire(value: unknown, defaults: MisfirePolicy, labelFor: OptionNamer): MisfirePolicy {
   if (value === undefined) return defaults;
-  const given = isPlainObject(value) ? validateOptions(value, "misfire", "misfire.", misfireNames) : undefined;
-  if (given === undefined) return { ...defaults, mode: parseChoice(value, "misfire", misfireModes) };
-  const { mode = defaults.mode, within, max = defaults.max } = given;
+  const raw = isPlainObject(value) ? validateOptions(value, "misfire", "misfire.", misfireNames) : undefined;
+  if (raw === undefined) return { ...defaults, mode: parseChoice(value, "misfire", misfireModes) };
+  const { mode = defaults.mode, within, max = defaults.max } = raw;
   const policy = parseChoice(mode, "misfire.mode", misfireModes);
   if (within !== undefined && policy === "skip")
     throw optionError(
       "misfire.within",
-      `${named("misfire.within")} requires mode "once" or "all", and can't be used with "skip"`,
+      `${labelFor("misfire.within")} requires mode "once" or "all", and can't be used with "skip"`,
     );
-  if (given.max !== undefined && policy !== "all")
-    throw optionError("misfire.max", `${named("misfire.max")} requires mode "all", and can't be used with "${policy}"`);
+  if (raw.max !== undefined && policy !== "all")
+    throw optionError(
+      "misfire.max",
+      `${labelFor("misfire.max")} requires mode "all", and can't be used with "${policy}"`,
+    );
   return {
     mode: policy,
-    withinMs: durationOr(within, named("misfire.within"), defaults.withinMs),
-    max: parseInteger(max, named("misfire.max"), 1, defaults.max),
+    withinMs: durationOr(within, labelFor("misfire.within"), defaults.withinMs),
+    max: parseInteger(max, labelFor("misfire.max"), 1, defaults.max),
   };
 }
 
@@ -199,18 +206,21 @@ export const jitter: CustomOption = {
     jitterMs > 0 ? { maxDelay: formatDuration(jitterMs), mode: jitterMode } : undefined,
 };
 
-function parseJitter(value: unknown, { schedule, named }: ParseContext): Pick<FixedFields, "jitterMs" | "jitterMode"> {
-  const given = isPlainObject(value) ? validateOptions(value, "jitter", "jitter.", jitterNames) : undefined;
-  if (given !== undefined && given.maxDelay === undefined)
-    throw optionError("jitter.maxDelay", `Expected ${named("jitter.maxDelay")} to be a duration, got undefined`);
-  const label = named(given === undefined ? "jitter" : "jitter.maxDelay");
-  const ms = durationOr(given === undefined ? value : given.maxDelay, label, 0);
-  const { mode: givenMode = "stable" } = given ?? {};
-  const mode = parseChoice(givenMode, "jitter.mode", jitterModes);
+function parseJitter(
+  value: unknown,
+  { schedule, labelFor }: ParseContext,
+): Pick<FixedFields, "jitterMs" | "jitterMode"> {
+  const raw = isPlainObject(value) ? validateOptions(value, "jitter", "jitter.", jitterNames) : undefined;
+  if (raw !== undefined && raw.maxDelay === undefined)
+    throw optionError("jitter.maxDelay", `Expected ${labelFor("jitter.maxDelay")} to be a duration, got undefined`);
+  const label = labelFor(raw === undefined ? "jitter" : "jitter.maxDelay");
+  const ms = durationOr(raw === undefined ? value : raw.maxDelay, label, 0);
+  const { mode: rawMode = "stable" } = raw ?? {};
+  const mode = parseChoice(rawMode, "jitter.mode", jitterModes);
   if (schedule.kind === "every" && ms > schedule.everyMs)
     throw optionError(
       label,
-      `Expected ${label} to be at most ${named("every")} (${formatDuration(schedule.everyMs)}), got ${formatDuration(ms)}`,
+      `Expected ${label} to be at most ${labelFor("every")} (${formatDuration(schedule.everyMs)}), got ${formatDuration(ms)}`,
       "Jitter longer than the interval would make occurrences run out of order",
     );
   // The mode has no effect without a delay. Normalize it, so that such timers share a definition.
@@ -220,17 +230,17 @@ function parseJitter(value: unknown, { schedule, named }: ParseContext): Pick<Fi
 /** The `concurrency` option. Stored as 0 if there's no limit. */
 export const concurrency: CustomOption = {
   type: integer(1),
-  parse: (options, { named }) => ({ concurrency: parseConcurrency(options, named) }),
+  parse: (options, { labelFor }) => ({ concurrency: parseConcurrency(options, labelFor) }),
   format: (definition) => (definition.concurrency > 0 ? definition.concurrency : undefined),
 };
 
-function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions, named: OptionNamer): number {
+function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions, labelFor: OptionNamer): number {
   if (value === undefined) return 0;
-  const limit = parseInteger(value, named("concurrency"), 1, maxConcurrency);
+  const limit = parseInteger(value, labelFor("concurrency"), 1, maxConcurrency);
   if (limit > 1 && overlap !== "allow")
     throw optionError(
       "concurrency",
-      `${named("concurrency")} above 1 requires ${named("overlap")} "allow", got ${limit} with "${overlap}"`,
+      `${labelFor("concurrency")} above 1 requires ${labelFor("overlap")} "allow", got ${limit} with "${overlap}"`,
     );
   return limit;
 }
@@ -244,8 +254,8 @@ const historyNames = new Set([...Object.keys(historyProperties), "size"]);
 /** The `history` option of a timer. */
 export const history: CustomOption = {
   type: object(historyProperties),
-  parse: (options, { named }) =>
-    options.history === undefined ? {} : { history: parseHistory(options.history, named) },
+  parse: (options, { labelFor }) =>
+    options.history === undefined ? {} : { history: parseHistory(options.history, labelFor) },
   format: ({ history: policy }) =>
     policy && {
       ...(policy.count !== undefined && { count: policy.count }),
@@ -253,15 +263,15 @@ export const history: CustomOption = {
     },
 };
 
-function parseHistory(value: unknown, named = codeName): HistoryPolicy {
+function parseHistory(value: unknown, labelFor = codeName): HistoryPolicy {
   const { count, age, size } = validateOptions(value, "history", "history.", historyNames);
   if (size !== undefined) {
     const hint = "All timers share the space, so use new Kron({ history: { size } })";
     throw optionError("history.size", "history.size can't be set on a timer", hint);
   }
   return {
-    ...(count !== undefined && { count: parseInteger(count, named("history.count"), 1, maxHistoryCount) }),
-    ...(age !== undefined && { ageMs: parseDuration(age, named("history.age"), { minMs: 1 }) }),
+    ...(count !== undefined && { count: parseInteger(count, labelFor("history.count"), 1, maxHistoryCount) }),
+    ...(age !== undefined && { ageMs: parseDuration(age, labelFor("history.age"), { minMs: 1 }) }),
   };
 }
 
@@ -282,7 +292,7 @@ const deadlineNames = new Set(Object.keys(deadlineProperties));
 /** The type of the `expect` option: `{ within }`, stored in milliseconds. */
 export const deadline: OptionType & Codec<number> = {
   ...object(deadlineProperties),
-  parse(value, name, named) {
+  parse(value, name, labelFor) {
     if (!isPlainObject(value))
       throw optionError(
         name,
@@ -290,7 +300,7 @@ export const deadline: OptionType & Codec<number> = {
         `For example, ${name}: { within: "2h" }`,
       );
     const { within } = validateOptions(value, name, `${name}.`, deadlineNames);
-    return parseDuration(within, named(`${name}.within`), { minMs: 1_000 });
+    return parseDuration(within, labelFor(`${name}.within`), { minMs: 1_000 });
   },
   format: (withinMs) => ({ within: formatDuration(withinMs) }),
   decode: (value, field) => asInteger(value, field, 1),

@@ -181,36 +181,41 @@ const reservedHeaders =
   /^(connection|content-length|expect|keep-alive|proxy-connection|te|trailer|transfer-encoding|upgrade|x-kron-.*)$/;
 
 /** Parses the target options into a copy. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body. */
-export function parseTarget(raw: RawOptions, named = codeName): TargetSpec {
-  const given = targetChoices.filter((name) => raw[name] !== undefined);
-  if (given.length > 1) {
-    throw optionError("module", `Expected at most one of module, command, http, or task, got ${given.join(" and ")}`);
+export function parseTarget(raw: RawOptions, labelFor = codeName): TargetSpec {
+  const provided = targetChoices.filter((name) => raw[name] !== undefined);
+  if (provided.length > 1) {
+    throw optionError(
+      "module",
+      `Expected at most one of module, command, http, or task, got ${provided.join(" and ")}`,
+    );
   }
-  const [kind] = given;
+  const [kind] = provided;
   for (const [name, required] of dependentOptions) {
     if (raw[name] !== undefined && required !== kind) {
-      const got = kind === undefined ? "" : `, and can't be used with ${named(kind)}`;
-      throw optionError(name, `${named(name)} requires ${named(required)}${got}`);
+      const got = kind === undefined ? "" : `, and can't be used with ${labelFor(kind)}`;
+      throw optionError(name, `${labelFor(name)} requires ${labelFor(required)}${got}`);
     }
   }
   if (kind === undefined) return callbackTarget;
-  const target = parsers[kind](raw, named);
-  checkSize(target, named(kind));
+  const target = parsers[kind](raw, labelFor);
+  checkSize(target, labelFor(kind));
   return target;
 }
 
-const parsers: Readonly<Record<(typeof targetChoices)[number], (raw: RawOptions, named: OptionNamer) => TargetSpec>> = {
+const parsers: Readonly<
+  Record<(typeof targetChoices)[number], (raw: RawOptions, labelFor: OptionNamer) => TargetSpec>
+> = {
   module: parseModule,
   command: parseCommand,
-  http: ({ http }, named) => parseHttp(http, named),
-  task: ({ task }, named) => ({ kind: "task", task: parseTaskName(task, named("task")) }),
+  http: ({ http }, labelFor) => parseHttp(http, labelFor),
+  task: ({ task }, labelFor) => ({ kind: "task", task: parseTaskName(task, labelFor("task")) }),
 };
 
 /** Validates a task name: 1 to 200 characters, none of them invisible. Throws `KRON_OPTION_INVALID`. */
-export function parseTaskName(value: unknown, what: string): string {
-  const name = parseArgument(parseNonEmptyString(value, what, maxTaskNameLength), what);
+export function parseTaskName(value: unknown, label: string): string {
+  const name = parseArgument(parseNonEmptyString(value, label, maxTaskNameLength), label);
   if (unsafeCharacterAt(name) < 0) return name;
-  throw optionError(what, `Expected ${what} to have no control characters, got ${describe(name)}`);
+  throw optionError(label, `Expected ${label} to have no control characters, got ${describe(name)}`);
 }
 
 /** Each string has been checked individually, but together they must also fit in a log entry. */
@@ -227,41 +232,41 @@ function checkSize(target: TargetSpec, kind: string): void {
   }
 }
 
-function parseModule(raw: RawOptions, named: OptionNamer): TargetSpec {
+function parseModule(raw: RawOptions, labelFor: OptionNamer): TargetSpec {
   const { export: exported = "default", isolate = "thread", maxHeap, maxRunsPerThread, maxMemory } = raw;
   return {
     kind: "module",
-    path: parseModulePath(raw.module, named("module")),
-    export: parseName(exported, named("export")),
-    isolate: parseChoice(isolate, named("isolate"), isolations),
+    path: parseModulePath(raw.module, labelFor("module")),
+    export: parseName(exported, labelFor("export")),
+    isolate: parseChoice(isolate, labelFor("isolate"), isolations),
     maxHeapMb:
       maxHeap === undefined
         ? 0
-        : Math.ceil(parseSize(maxHeap, named("maxHeap"), minHeapBytes, maxHeapBytes) / bytesPerMiB),
+        : Math.ceil(parseSize(maxHeap, labelFor("maxHeap"), minHeapBytes, maxHeapBytes) / bytesPerMiB),
     maxRunsPerThread:
       maxRunsPerThread === undefined
         ? 0
-        : parseInteger(maxRunsPerThread, named("maxRunsPerThread"), 1, maxRunsPerThreadLimit),
-    maxMemoryBytes: maxMemory === undefined ? 0 : parseSize(maxMemory, named("maxMemory")),
+        : parseInteger(maxRunsPerThread, labelFor("maxRunsPerThread"), 1, maxRunsPerThreadLimit),
+    maxMemoryBytes: maxMemory === undefined ? 0 : parseSize(maxMemory, labelFor("maxMemory")),
   };
 }
 
 /** Accepts a `URL`, or any object with an `href`. */
-function parseModulePath(value: unknown, what: string): string {
+function parseModulePath(value: unknown, label: string): string {
   const href = typeof value === "object" && value !== null ? (value as { readonly href?: unknown }).href : undefined;
-  const path = parseName(href ?? value, what);
+  const path = parseName(href ?? value, label);
   const scheme = /^([a-z][a-z0-9+.-]+):/i.exec(path)?.[1]?.toLowerCase();
   if (scheme === undefined || scheme === "file") return path;
-  throw optionError(what, `Expected ${what} to be a path or a file: URL, got a ${describe(`${scheme}:`)} URL`);
+  throw optionError(label, `Expected ${label} to be a path or a file: URL, got a ${describe(`${scheme}:`)} URL`);
 }
 
-function parseCommand({ command, cwd, env = {}, shell = false }: RawOptions, named: OptionNamer): TargetSpec {
+function parseCommand({ command, cwd, env = {}, shell = false }: RawOptions, labelFor: OptionNamer): TargetSpec {
   const isShell = parseBoolean(shell, "shell");
   return {
     kind: "command",
     command: isShell ? [parseShellCommand(command)] : parseArguments(command),
-    cwd: cwd === undefined ? undefined : parseName(cwd, named("cwd")),
-    env: parseEnv(env, named("env")),
+    cwd: cwd === undefined ? undefined : parseName(cwd, labelFor("cwd")),
+    env: parseEnv(env, labelFor("env")),
     shell: isShell,
   };
 }
@@ -289,110 +294,110 @@ function parseArguments(value: unknown): string[] {
 }
 
 /** Validates a string that can be passed to a program and stored in the log. Errors don't echo it, since it may be a secret. */
-function parseArgument(value: unknown, what: string): string {
-  const text = parseString(value, what);
+function parseArgument(value: unknown, label: string): string {
+  const text = parseString(value, label);
   if (text.length > maxTargetBytes) {
-    throw optionError(what, `Expected ${what} to have at most ${maxTargetBytes} characters, got ${text.length}`);
+    throw optionError(label, `Expected ${label} to have at most ${maxTargetBytes} characters, got ${text.length}`);
   }
   if (!text.includes("\0") && utf8Length(text) >= 0) return text;
-  throw optionError(what, `${what} can't contain NUL characters or lone surrogates`);
+  throw optionError(label, `${label} can't contain NUL characters or lone surrogates`);
 }
 
-function parseName(value: unknown, what: string): string {
-  return parseArgument(parseNonEmptyString(value, what), what);
+function parseName(value: unknown, label: string): string {
+  return parseArgument(parseNonEmptyString(value, label), label);
 }
 
 /** Sorted by name, so that the same variables always produce the same definition. */
-function parseEnv(value: unknown, what: string): Record<string, string> {
-  if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
+function parseEnv(value: unknown, label: string): Record<string, string> {
+  if (!isPlainObject(value)) throw optionError(label, `Expected ${label} to be a plain object, got ${describe(value)}`);
   const names = Object.keys(value).sort();
   if (names.length > maxEnvVariables)
-    throw optionError(what, `Expected at most ${maxEnvVariables} variables in ${what}, got ${names.length}`);
+    throw optionError(label, `Expected at most ${maxEnvVariables} variables in ${label}, got ${names.length}`);
   const variables = names.map((name): [string, string] => {
     if (!/^[A-Za-z_][A-Za-z0-9_]{0,255}$/.test(name) || name === "__proto__")
-      throw optionError(what, `Invalid environment variable name in ${what}: ${describe(name)}`);
-    return [name, parseArgument(value[name], `${what}.${name}`)];
+      throw optionError(label, `Invalid environment variable name in ${label}: ${describe(name)}`);
+    return [name, parseArgument(value[name], `${label}.${name}`)];
   });
   return Object.fromEntries(variables);
 }
 
 /** Parses the `http` option. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body. */
-export function parseHttp(value: unknown, named = codeName): HttpTarget {
+export function parseHttp(value: unknown, labelFor = codeName): HttpTarget {
   const raw: RawOptions =
     typeof value === "string" ? { url: value } : validateOptions(value, "http", "http.", httpNames);
   const { headers = {}, success = "2xx" } = raw;
-  const body = raw.body === undefined ? undefined : parseBody(raw.body, named("http.body"));
+  const body = raw.body === undefined ? undefined : parseBody(raw.body, labelFor("http.body"));
   return {
     kind: "http",
-    method: parseMethod(raw.method, body, named),
-    url: parseUrl(raw.url, named("http.url")),
-    headers: parseHeaders(headers, named("http.headers")),
+    method: parseMethod(raw.method, body, labelFor),
+    url: parseUrl(raw.url, labelFor("http.url")),
+    headers: parseHeaders(headers, labelFor("http.headers")),
     body,
-    success: parseSuccess(success, named("http.success")),
+    success: parseSuccess(success, labelFor("http.success")),
   };
 }
 
-function parseMethod(value: unknown, body: unknown, named: OptionNamer): string {
+function parseMethod(value: unknown, body: unknown, labelFor: OptionNamer): string {
   if (value === undefined) return body === undefined ? "GET" : "POST";
-  const method = parseChoice(value, named("http.method"), httpMethods);
+  const method = parseChoice(value, labelFor("http.method"), httpMethods);
   if (body === undefined || !methodsWithoutBody.has(method)) return method;
-  const what = named("http.body");
-  throw optionError(what, `${what} can't be used with ${method}`);
+  const label = labelFor("http.body");
+  throw optionError(label, `${label} can't be used with ${method}`);
 }
 
 /** Accepts only URLs that every client parses the same way. Errors don't echo the URL, since it may contain a secret. */
-function parseUrl(value: unknown, what: string): string {
-  const text = parseNonEmptyString(value, what);
+function parseUrl(value: unknown, label: string): string {
+  const text = parseNonEmptyString(value, label);
   const [, authority] = /^https?:\/\/([^/?#]*)/i.exec(text) ?? [];
   if (authority === undefined || /[\s\\\p{Cc}]/u.test(text) || utf8Length(text) < 0)
-    throw optionError(what, `Expected ${what} to start with http:// or https:// and contain no whitespace`);
+    throw optionError(label, `Expected ${label} to start with http:// or https:// and contain no whitespace`);
   if (authority.includes("@"))
     throw optionError(
-      what,
-      `${what} can't contain a username or password`,
+      label,
+      `${label} can't contain a username or password`,
       'Use headers: { authorization: "Basic …" } instead',
     );
   const [, host, port = ""] = /^(\[[\d.:A-Fa-f]+\]|[^:[\]<>^|%]+)(?::(\d{0,5}))?$/.exec(authority) ?? [];
   if (host === undefined || Number(port) > 65_535)
-    throw optionError(what, `Expected ${what} to have a valid host, got ${describe(authority)}`);
+    throw optionError(label, `Expected ${label} to have a valid host, got ${describe(authority)}`);
   return text;
 }
 
 /** Validates a webhook URL, or a reference to an environment variable that holds one. Throws `KRON_OPTION_INVALID`. */
-export function parseWebhookUrl(value: unknown, what: string): string {
-  return typeof value === "string" && isReference(value) ? value : parseUrl(value, what);
+export function parseWebhookUrl(value: unknown, label: string): string {
+  return typeof value === "string" && isReference(value) ? value : parseUrl(value, label);
 }
 
 /** Validates headers and returns them with lowercase names. Throws `KRON_OPTION_INVALID`. */
-export function parseHeaders(value: unknown, what: string): [string, string][] {
-  if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
-  const given = Object.entries(value);
-  if (given.length > maxHeaders)
-    throw optionError(what, `Expected at most ${maxHeaders} headers in ${what}, got ${given.length}`);
+export function parseHeaders(value: unknown, label: string): [string, string][] {
+  if (!isPlainObject(value)) throw optionError(label, `Expected ${label} to be a plain object, got ${describe(value)}`);
+  const provided = Object.entries(value);
+  if (provided.length > maxHeaders)
+    throw optionError(label, `Expected at most ${maxHeaders} headers in ${label}, got ${provided.length}`);
   const headers = new Map<string, string>();
-  for (const [name, text] of given) {
+  for (const [name, text] of provided) {
     const key = name.toLowerCase();
     if (!/^[!#$%&'*+.^_`|~0-9a-z-]{1,200}$/.test(key) || key === "__proto__")
-      throw optionError(what, `Invalid header name in ${what}: ${describe(name)}`);
+      throw optionError(label, `Invalid header name in ${label}: ${describe(name)}`);
     if (reservedHeaders.test(key))
-      throw optionError(what, `${what} can't include ${key}, because Kron manages that header`);
-    if (headers.has(key)) throw optionError(what, `Duplicate header: ${key}`);
-    headers.set(key, parseHeaderValue(text, `${what}.${key}`));
+      throw optionError(label, `${label} can't include ${key}, because Kron manages that header`);
+    if (headers.has(key)) throw optionError(label, `Duplicate header: ${key}`);
+    headers.set(key, parseHeaderValue(text, `${label}.${key}`));
   }
   return [...headers];
 }
 
 /** Errors don't echo the value, since it may be a secret. */
-function parseHeaderValue(value: unknown, what: string): string {
-  const text = parseString(value, what);
+function parseHeaderValue(value: unknown, label: string): string {
+  const text = parseString(value, label);
   if (text.length <= maxHeaderLength && !/[^\t\x20-\x7e\x80-\xff]/.test(text)) return text;
-  throw optionError(what, `Expected ${what} to be a single line of at most ${maxHeaderLength} Latin-1 characters`);
+  throw optionError(label, `Expected ${label} to be a single line of at most ${maxHeaderLength} Latin-1 characters`);
 }
 
 /** Returns a copy, since the caller may mutate the original. */
-function parseBody(value: unknown, what: string): unknown {
-  checkPayload(value, what);
-  return jsonCopy(copyPayload(value), what);
+function parseBody(value: unknown, label: string): unknown {
+  checkPayload(value, label);
+  return jsonCopy(copyPayload(value), label);
 }
 
 /** Copies plain data the way JSON would represent it. It avoids `JSON.stringify`, which a `toJSON` method could subvert. */
@@ -400,28 +405,28 @@ function jsonCopy(value: unknown, path: string): unknown {
   if (value === null || typeof value === "string" || typeof value === "boolean") return value;
   // JSON has no -0.
   if (typeof value === "number") return value + 0;
-  if (typeof value !== "object" || value instanceof Uint8Array) throw notJson(value, path);
+  if (typeof value !== "object" || value instanceof Uint8Array) throw notJsonError(value, path);
   if (Array.isArray(value)) return value.map((element, index) => jsonCopy(element, `${path}[${index}]`));
   const entries = Object.entries(value).filter(([, property]) => property !== undefined);
   return Object.fromEntries(entries.map(([key, property]) => [key, jsonCopy(property, `${path}.${key}`)]));
 }
 
-function notJson(value: unknown, path: string): KronError {
+function notJsonError(value: unknown, path: string): KronError {
   return new KronError("KRON_PAYLOAD_INVALID", `Expected ${quote(path)} to be JSON data, got ${describe(value)}`, {
     hint: "Convert bigints to strings, and bytes to base64",
     details: { path },
   });
 }
 
-function parseSuccess(value: unknown, what: string): [number, number][] {
+function parseSuccess(value: unknown, label: string): [number, number][] {
   const list: readonly unknown[] = Array.isArray(value) ? value : [value];
   if (list.length === 0 || list.length > maxStatusRanges)
-    throw optionError(what, `Expected 1 to ${maxStatusRanges} codes in ${what}, got ${list.length}`);
+    throw optionError(label, `Expected 1 to ${maxStatusRanges} codes in ${label}, got ${list.length}`);
   // Not `map`, which skips holes.
-  return Array.from(list, (item) => parseStatusRange(item, what));
+  return Array.from(list, (item) => parseStatusRange(item, label));
 }
 
-function parseStatusRange(value: unknown, what: string): [number, number] {
+function parseStatusRange(value: unknown, label: string): [number, number] {
   const text = typeof value === "number" || typeof value === "string" ? String(value) : "";
   const [, family] = /^([1-5])xx$/.exec(text) ?? [];
   if (family !== undefined) return [Number(family) * 100, Number(family) * 100 + 99];
@@ -429,7 +434,7 @@ function parseStatusRange(value: unknown, what: string): [number, number] {
   const [low, high] = [Number(from), Number(to)];
   if (low >= 100 && low <= high && high <= 599) return [low, high];
   throw optionError(
-    what,
-    `Expected ${what} to be status codes such as 200, "2xx", or "200-204", got ${describe(value)}`,
+    label,
+    `Expected ${label} to be status codes such as 200, "2xx", or "200-204", got ${describe(value)}`,
   );
 }

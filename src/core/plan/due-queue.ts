@@ -248,7 +248,7 @@ export class BacklogQueue implements Omit<DueQueue, "wouldBeFirst"> {
   #ranks = new Uint32Array(minPositions);
   #items = new Int32Array(minPositions);
   /** Each item's position, or 0 if it isn't in the array. */
-  #places = wordColumn();
+  #positionsByItem = wordColumn();
   #first = 1;
   #end = 1;
   #count = 0;
@@ -274,10 +274,10 @@ export class BacklogQueue implements Omit<DueQueue, "wouldBeFirst"> {
   }
 
   remove(item: number): boolean {
-    const place = this.#places.get(item);
-    if (place === 0) return this.#outOfOrder.size > 0 && this.#outOfOrder.remove(item);
-    this.#places.set(item, 0);
-    this.#items[place] = gap;
+    const position = this.#positionsByItem.get(item);
+    if (position === 0) return this.#outOfOrder.size > 0 && this.#outOfOrder.remove(item);
+    this.#positionsByItem.set(item, 0);
+    this.#items[position] = gap;
     this.#count -= 1;
     if (this.#count > 0) {
       while (this.#itemAt(this.#first) === gap) this.#first += 1;
@@ -291,7 +291,7 @@ export class BacklogQueue implements Omit<DueQueue, "wouldBeFirst"> {
   }
 
   has(item: number): boolean {
-    return this.#places.get(item) !== 0 || this.#outOfOrder.has(item);
+    return this.#positionsByItem.get(item) !== 0 || this.#outOfOrder.has(item);
   }
 
   peek(): number {
@@ -323,11 +323,11 @@ export class BacklogQueue implements Omit<DueQueue, "wouldBeFirst"> {
   }
 
   #append(item: number, dueMs: number, rank: number): void {
-    const place = this.#end++;
-    this.#dueMs[place] = dueMs;
-    this.#ranks[place] = rank;
-    this.#items[place] = item;
-    this.#places.set(item, place);
+    const position = this.#end++;
+    this.#dueMs[position] = dueMs;
+    this.#ranks[position] = rank;
+    this.#items[position] = item;
+    this.#positionsByItem.set(item, position);
   }
 
   /** Compacts the items to the front, growing the arrays if necessary so that at least half of the positions are free. */
@@ -344,7 +344,7 @@ export class BacklogQueue implements Omit<DueQueue, "wouldBeFirst"> {
 
   #shrink(): void {
     this.#allocate(minPositions);
-    this.#places = wordColumn();
+    this.#positionsByItem = wordColumn();
   }
 
   #allocate(length: number): void {
@@ -353,8 +353,8 @@ export class BacklogQueue implements Omit<DueQueue, "wouldBeFirst"> {
     this.#items = new Int32Array(length);
   }
 
-  #itemAt(place: number): number {
-    return this.#items[place] as number;
+  #itemAt(position: number): number {
+    return this.#items[position] as number;
   }
 }
 

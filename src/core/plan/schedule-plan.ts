@@ -71,11 +71,11 @@ export interface SchedulePlan {
  * record form. Due times are kept if the schedule is unchanged, unless the call requests another run of a one-time timer.
  */
 export function planSchedule(
-  planning: PlanContext,
+  context: PlanContext,
   request: TimerRequest,
   definitionField: unknown,
 ): SchedulePlan | undefined {
-  const plan = planChange(planning, request, definitionField);
+  const plan = planChange(context, request, definitionField);
   const { traceparent, definition, tags = noTags } = request;
   if (plan === undefined || traceparent === undefined || !isOneShot(definition)) return plan;
   // `traceparent` is positional, so the optional fields before it must be present.
@@ -84,17 +84,17 @@ export function planSchedule(
   return { ...plan, change: [...before, tags, traceparent] as unknown as SchedulePlan["change"] };
 }
 
-function planChange(planning: PlanContext, request: TimerRequest, definitionField: unknown): SchedulePlan | undefined {
-  const { state } = planning;
+function planChange(context: PlanContext, request: TimerRequest, definitionField: unknown): SchedulePlan | undefined {
+  const { state } = context;
   const { timers } = state;
   const { id, definition, key, atMs, tags = noTags, isDeclared = false } = request;
   const payload = request.payload ?? null;
   const timerIndex = timers.indexOf(id);
   if (timerIndex === undefined || timers.status.get(timerIndex) === Status.CANCELLED) {
-    const [anchorMs, nextAtMs] = firstTimes(planning, request, previousDueMs(planning, timerIndex));
+    const [anchorMs, nextAtMs] = firstTimes(context, request, previousDueMs(context, timerIndex));
     const created = [Kind.TIMER_CREATED, id, definitionField, anchorMs, nextAtMs, payload] as const;
     const change: TimerCreated = tags.length === 0 ? created : [...created, tags];
-    return withLateness(planning, request, { change, missed: undefined });
+    return withMissedIfLate(context, request, { change, missed: undefined });
   }
   const timer = timers.reference(timerIndex);
   const isSamePayload = isEqualPayload(timers.payload(timerIndex), payload);
@@ -119,7 +119,7 @@ function planChange(planning: PlanContext, request: TimerRequest, definitionFiel
       missed: undefined,
     };
   }
-  const missed = missedBefore(planning, timerIndex, "updated");
+  const missed = missedBefore(context, timerIndex, "updated");
   const lastMs = Math.max(timers.lastScheduledAtMs.get(timerIndex), missed?.[3] ?? 0);
   // This instant was already used under an earlier schedule. Only a request for a one-time timer that has since been moved needs another
   // run.
@@ -127,7 +127,7 @@ function planChange(planning: PlanContext, request: TimerRequest, definitionFiel
   if (atMs === lastMs && isSamePayload && missed === undefined && (isDeclared || isNewWorkFlag === 0)) {
     return { change: [Kind.TIMER_UPDATED, timer, definitionField, atMs, atMs, payload, 0, ...newTags], missed };
   }
-  const [anchorMs, nextAtMs] = firstTimes(planning, request, lastMs, timers.aheadOf(timerIndex));
+  const [anchorMs, nextAtMs] = firstTimes(context, request, lastMs, timers.aheadOf(timerIndex));
   const waitsForFinish = isFixedDelay(definition) && state.runs.ofTimer(timerIndex).some((run) => !run.isManual);
   const nextMs = waitsForFinish ? 0 : nextAtMs;
   const change: TimerUpdated = [
@@ -140,7 +140,7 @@ function planChange(planning: PlanContext, request: TimerRequest, definitionFiel
     isNewWorkFlag,
     ...newTags,
   ];
-  return withLateness(planning, request, { change, missed });
+  return withMissedIfLate(context, request, { change, missed });
 }
 
 /**
@@ -156,16 +156,16 @@ function planChange(planning: PlanContext, request: TimerRequest, definitionFiel
  *   need the record from `missedBefore` first. It also replaces the definition and payload. To keep them, pass
  *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payload(timerIndex) ?? null`.
  */
-export type ChangePlan = (planning: PlanContext, timerIndex: number) => readonly LogRecord[];
+export type ChangePlan = (context: PlanContext, timerIndex: number) => readonly LogRecord[];
 
 /** A plan must fit into one log entry. Once the timer is cancelled, the scheduler cancels any runs beyond this limit. */
 const maxRecordsPerCancel = 10_000;
 
 /** Cancels a timer, along with its due occurrences and its waiting or retrying runs. */
-export const planCancel: ChangePlan = (planning, timerIndex) => {
-  const { timers, runs } = planning.state;
+export const planCancel: ChangePlan = (context, timerIndex) => {
+  const { timers, runs } = context.state;
   if (timers.status.get(timerIndex) === Status.CANCELLED) return [];
-  const missed = missedBefore(planning, timerIndex, "cancelled");
+  const missed = missedBefore(context, timerIndex, "cancelled");
   const records: LogRecord[] = missed === undefined ? [] : [missed];
   for (const run of runs.ofTimer(timerIndex)) {
     if (records.length === maxRecordsPerCancel) break;
@@ -186,8 +186,8 @@ export const planPause: ChangePlan = ({ state }, timerIndex) =>
  * overdue one-time timer runs no matter how late it is. Throws `KRON_TIMER_STATE` if the timer has finished.
  */
 export function planResume(catchUp: boolean): ChangePlan {
-  return (planning, timerIndex) => {
-    const { state, nowMs } = planning;
+  return (context, timerIndex) => {
+    const { state, nowMs } = context;
     if (requireUnfinished(state, timerIndex) === Status.ACTIVE) return [];
     const timer = state.timers.reference(timerIndex);
     const resumed: LogRecord = [Kind.TIMER_RESUMED, timer];
@@ -195,7 +195,7 @@ export function planResume(catchUp: boolean): ChangePlan {
       const atMs = state.timers.nextAtMs.get(timerIndex);
       return atMs === 0 || atMs > nowMs ? [resumed] : [resumed, [Kind.RUN_DUE, timer, atMs, 0, 0, 0]];
     }
-    const missed = catchUp ? undefined : missedBefore(planning, timerIndex, "paused");
+    const missed = catchUp ? undefined : missedBefore(context, timerIndex, "paused");
     return missed === undefined ? [resumed] : [missed, resumed];
   };
 }
@@ -218,7 +218,7 @@ function previousDueMs({ state, nowMs }: PlanContext, timerIndex: number | undef
 }
 
 /** Marks an `at` as missed if it's too old to run, in cases where the scheduler couldn't tell from the due time alone. */
-function withLateness({ state, nowMs }: PlanContext, request: TimerRequest, plan: SchedulePlan): SchedulePlan {
+function withMissedIfLate({ state, nowMs }: PlanContext, request: TimerRequest, plan: SchedulePlan): SchedulePlan {
   const { definition, atMs, isDeclared } = request;
   if (atMs === undefined) return plan;
   const dueMs = nextAtMsOf(plan.change);
@@ -277,12 +277,12 @@ function firstTimes(
     return [dueMs - schedule.afterMs, dueMs];
   }
   const fromMs = imported?.fromMs ?? nowMs;
-  const doneMs = Math.max(fromMs, lastMs);
+  const usedThroughMs = Math.max(fromMs, lastMs);
   const recurrence = { ...recurrences.create(id, definition, fromMs), ahead };
-  return [fromMs, nextOccurrence(recurrence, doneMs) ?? restartMs(definition, doneMs)];
+  return [fromMs, nextOccurrence(recurrence, usedThroughMs) ?? restartMs(definition, usedThroughMs)];
 }
 
-/** Returns `wantedMs`, bumped to just after `lastMs` if necessary. If the clock was set back, the timer doesn't wait for it to catch up. */
-function unusedDueMs(wantedMs: number, lastMs: number, nowMs: number): number {
-  return wantedMs === lastMs || (wantedMs < lastMs && lastMs <= nowMs) ? lastMs + 1 : wantedMs;
+/** Returns `requestedMs`, bumped to just after `lastMs` if necessary. After a clock step back, the timer doesn't wait for the clock. */
+function unusedDueMs(requestedMs: number, lastMs: number, nowMs: number): number {
+  return requestedMs === lastMs || (requestedMs < lastMs && lastMs <= nowMs) ? lastMs + 1 : requestedMs;
 }

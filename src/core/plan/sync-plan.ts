@@ -113,9 +113,9 @@ export function planSync(input: SyncInput): SyncStep[] {
 
 /** Hashes a definition, minus its secrets, together with the value of `at`. It's stable across Kron versions, but isn't cryptographic. */
 export function fingerprint(definition: TimerDefinition, anchorMs: number | undefined): string {
-  const { inheritedOptions: _, ...own } = ownDefinition(definition);
+  const { inheritedOptions: _, ...stripped } = ownDefinition(definition);
   const text = JSON.stringify([
-    encodeDefinition(redactDefinition(own)),
+    encodeDefinition(redactDefinition(stripped)),
     definition.schedule.kind === "at" ? anchorMs : 0,
   ]);
   return [stableHash(text), stableHash(text, 1)].map((half) => half.toString(16).padStart(8, "0")).join("");
@@ -132,7 +132,7 @@ function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }
   const adopts = !isMarked(mark, stored);
   const isRedacted = stored.hidesSecrets === true;
   const comparable = isRedacted ? { ...declared, definition: redactDefinition(declared.definition) } : declared;
-  if (!isSame(comparable, stored))
+  if (!isUpToDate(comparable, stored))
     return { kind: "update", id, declared, changes: optionChanges(stored, comparable), adopts };
   const isUnsure =
     isRedacted && redactedOptions(comparable.definition.target, comparable.definition.heartbeat).length > 0;
@@ -153,12 +153,12 @@ function hasFinished({ definition, atMs }: DeclaredTimer, mark: Mark | undefined
 
 function isMarked(mark: Mark | undefined, { definition, anchorMs }: StoredTimer): boolean {
   if (mark === undefined) return false;
-  const found = fingerprint(definition, anchorMs);
-  return mark.settled === found || mark.pending === found;
+  const current = fingerprint(definition, anchorMs);
+  return mark.settled === current || mark.pending === current;
 }
 
 /** Whether `schedule` would be a no-op. */
-function isSame(declared: DeclaredTimer, recorded: StoredTimer): boolean {
+function isUpToDate(declared: DeclaredTimer, recorded: StoredTimer): boolean {
   const keys = [declared, recorded].map(({ definition }) => definitionKey(ownDefinition(definition)));
   if (keys[0] !== keys[1]) return false;
   if (declared.atMs !== undefined && declared.atMs !== recorded.anchorMs) return false;
@@ -167,16 +167,22 @@ function isSame(declared: DeclaredTimer, recorded: StoredTimer): boolean {
 
 /** The options that differ between a stored timer and its declaration. Compares the real values, but reports redacted ones. */
 export function optionChanges(recorded: StoredTimer, declared: DeclaredTimer): OptionChange[] {
-  const before = flattened(recorded, recorded.anchorMs);
-  const after = flattened(declared, declared.atMs ?? 0);
-  const shownBefore = flattened({ ...recorded, definition: redactDefinition(recorded.definition) }, recorded.anchorMs);
-  const shownAfter = flattened({ ...declared, definition: redactDefinition(declared.definition) }, declared.atMs ?? 0);
+  const before = flattenOptions(recorded, recorded.anchorMs);
+  const after = flattenOptions(declared, declared.atMs ?? 0);
+  const shownBefore = flattenOptions(
+    { ...recorded, definition: redactDefinition(recorded.definition) },
+    recorded.anchorMs,
+  );
+  const shownAfter = flattenOptions(
+    { ...declared, definition: redactDefinition(declared.definition) },
+    declared.atMs ?? 0,
+  );
   return [...new Set([...before.keys(), ...after.keys()])]
     .filter((option) => !isEqualPayload(before.get(option), after.get(option)))
     .map((option) => ({ option, before: shownBefore.get(option), after: shownAfter.get(option) }));
 }
 
-function flattened(
+function flattenOptions(
   { definition, payload, tags = noTags }: DeclaredTimer | StoredTimer,
   anchorMs: number,
 ): ReadonlyMap<string, unknown> {

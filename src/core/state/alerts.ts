@@ -47,8 +47,8 @@ export interface ChannelHealth {
 /** The whole alert state as plain data, for snapshots and the digest. */
 export type AlertLists = readonly [
   rules: readonly (readonly [source: string, rules: readonly NotifyRule[]])[],
-  groups: readonly (readonly [cause: string, group: NotificationGroup])[],
-  incidents: readonly (readonly [subject: string, incident: Incident])[],
+  groups: readonly (readonly [key: string, group: NotificationGroup])[],
+  incidents: readonly (readonly [key: string, incident: Incident])[],
   longestMs: readonly (readonly [task: string, ms: number])[],
   slowRuns: readonly number[],
   failingChannels: readonly (readonly [channel: string, sinceMs: number])[],
@@ -102,7 +102,7 @@ export class Alerts {
   }
 
   #hasChannel(channel: string): boolean {
-    return this.#rules.some(([own]) => own === channel);
+    return this.#rules.some(([ruleChannel]) => ruleChannel === channel);
   }
 
   /** One entry per rule. A channel is failing from a failed delivery until the next successful one. */
@@ -120,8 +120,8 @@ export class Alerts {
   }
 
   /** Stores an incident, evicting the oldest if there are too many. */
-  recordIncident(subject: string, incident: Incident): void {
-    setLatest(this.incidents, subject, incident);
+  recordIncident(key: string, incident: Incident): void {
+    setLatest(this.incidents, key, incident);
     this.nextRecoveryMs = Math.min(this.nextRecoveryMs, incident.well?.atMs ?? Number.POSITIVE_INFINITY);
   }
 
@@ -145,9 +145,9 @@ export class Alerts {
 
   /** Restores the result of `lists`. */
   restore([rules, groups, incidents, longestMs, slowRuns, failingChannels]: AlertLists): void {
-    for (const [source, own] of rules) this.declare(source, own);
-    for (const [cause, group] of groups) this.groups.set(cause, group);
-    for (const [subject, incident] of incidents) this.recordIncident(subject, incident);
+    for (const [source, sourceRules] of rules) this.declare(source, sourceRules);
+    for (const [key, group] of groups) this.groups.set(key, group);
+    for (const [key, incident] of incidents) this.recordIncident(key, incident);
     for (const [task, ms] of longestMs) this.recordLongest(task, ms);
     for (const run of slowRuns) this.slowRuns.add(run);
     for (const [channel, sinceMs] of failingChannels) this.#failingSinceMs.set(channel, sinceMs);

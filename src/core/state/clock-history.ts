@@ -43,7 +43,7 @@ export function distrustFields({ untilMs, shiftMs, timers, runs }: Distrust): Di
   return [untilMs, shiftMs, [...timers], [...runs]];
 }
 
-/** Returns the time that a clock showing `nowMs` has to reach before this log can trust it, or undefined if it already can. */
+/** Returns the time that a clock showing `nowMs` must reach to be trusted, or undefined if it's already trusted. */
 export function distrustedUntilMs(
   { distrust, atMs }: { readonly distrust: Distrust | undefined; readonly atMs: number },
   nowMs: number,
@@ -138,8 +138,8 @@ export class ClockHistory {
     const spans = this.#spans.sort((a, b) => a.fromMs - b.fromMs);
     const gaps = spans.slice(1).map(({ fromMs }, index) => fromMs - (spans[index] as Span).toMs);
     const at = gaps.indexOf(Math.min(...gaps));
-    const [one, other] = spans.slice(at, at + 2) as [Span, Span];
-    spans.splice(at, 2, { fromMs: one.fromMs, toMs: Math.max(one.toMs, other.toMs) });
+    const [earlier, later] = spans.slice(at, at + 2) as [Span, Span];
+    spans.splice(at, 2, { fromMs: earlier.fromMs, toMs: Math.max(earlier.toMs, later.toMs) });
     spans.push(...latest);
   }
 }

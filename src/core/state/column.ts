@@ -74,9 +74,9 @@ export class Column {
 
 /** Doubles `length` until it includes `cell`. */
 function lengthFor(cell: number, length: number): number {
-  let enough = length;
-  while (enough <= cell) enough *= 2;
-  return enough;
+  let grown = length;
+  while (grown <= cell) grown *= 2;
+  return grown;
 }
 
 /** Creates a column of 64-bit floats, for times and for counters that exceed 32 bits. */

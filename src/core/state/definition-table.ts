@@ -7,7 +7,7 @@ import { assert } from "../../primitives/assert.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import { decodeDefinition, definitionKey } from "../model/definition-codec.ts";
 
-interface Shared {
+interface InternedDefinition {
   readonly number: number;
   readonly definition: TimerDefinition;
   readonly key: string;
@@ -23,15 +23,15 @@ export interface DefinitionChanges {
 
 /** Reference-counted definitions, indexed by number and by canonical key. Numbers are never reused. */
 export class DefinitionTable {
-  readonly #byNumber = new Map<number, Shared>();
-  readonly #byKey = new Map<string, Shared>();
+  readonly #byNumber = new Map<number, InternedDefinition>();
+  readonly #byKey = new Map<string, InternedDefinition>();
   /** Keyed by object identity, which avoids building a key for records that refer to a definition by number. */
-  readonly #byDefinition = new Map<TimerDefinition, Shared>();
+  readonly #byDefinition = new Map<TimerDefinition, InternedDefinition>();
   /** Since the last checkpoint: the numbers assigned, and the previously written numbers that were dropped. */
   #added = new Set<number>();
   #removed: number[] = [];
   /** Caches the last lookup, since adjacent timers usually share a definition. */
-  #latest: Shared | undefined;
+  #latest: InternedDefinition | undefined;
   #lastNumber = 0;
   #rebootCount = 0;
   #taskCount = 0;
@@ -43,18 +43,18 @@ export class DefinitionTable {
   }
 
   get(number: number): TimerDefinition {
-    const shared = this.#sharedOf(number);
-    assert(shared !== undefined, "the definition exists");
-    return shared.definition;
+    const entry = this.#entryOf(number);
+    assert(entry !== undefined, "the definition exists");
+    return entry.definition;
   }
 
   keyOf(number: number): string {
-    const shared = this.#sharedOf(number);
-    assert(shared !== undefined, "the definition exists");
-    return shared.key;
+    const entry = this.#entryOf(number);
+    assert(entry !== undefined, "the definition exists");
+    return entry.key;
   }
 
-  #sharedOf(number: number): Shared | undefined {
+  #entryOf(number: number): InternedDefinition | undefined {
     if (this.#latest?.number !== number) this.#latest = this.#byNumber.get(number);
     return this.#latest;
   }
@@ -69,12 +69,12 @@ export class DefinitionTable {
 
   /** Increments a definition's reference count, interning it if it's new, and returns its number. */
   addUser(definition: TimerDefinition): number {
-    const shared = this.#byDefinition.get(definition) ?? this.#intern(definition);
-    shared.users += 1;
-    return shared.number;
+    const entry = this.#byDefinition.get(definition) ?? this.#intern(definition);
+    entry.users += 1;
+    return entry.number;
   }
 
-  #intern(definition: TimerDefinition): Shared {
+  #intern(definition: TimerDefinition): InternedDefinition {
     const key = definitionKey(definition);
     const existing = this.#byKey.get(key);
     if (existing !== undefined) return existing;
@@ -83,28 +83,28 @@ export class DefinitionTable {
     return this.#insert({ number: this.#lastNumber, definition, key, users: 0 });
   }
 
-  #insert(shared: Shared): Shared {
-    this.#byNumber.set(shared.number, shared);
-    this.#byKey.set(shared.key, shared);
-    this.#byDefinition.set(shared.definition, shared);
-    if (isReboot(shared.definition)) this.#rebootCount += 1;
-    if (shared.definition.target.kind === "task") this.#taskCount += 1;
-    if (usesAlerts(shared.definition)) this.#alertCount += 1;
-    return shared;
+  #insert(entry: InternedDefinition): InternedDefinition {
+    this.#byNumber.set(entry.number, entry);
+    this.#byKey.set(entry.key, entry);
+    this.#byDefinition.set(entry.definition, entry);
+    if (isReboot(entry.definition)) this.#rebootCount += 1;
+    if (entry.definition.target.kind === "task") this.#taskCount += 1;
+    if (usesAlerts(entry.definition)) this.#alertCount += 1;
+    return entry;
   }
 
   dropUser(number: number): void {
-    const shared = this.#sharedOf(number);
-    assert(shared !== undefined && shared.users > 0, "the definition has a user");
-    shared.users -= 1;
-    if (shared.users > 0) return;
+    const entry = this.#entryOf(number);
+    assert(entry !== undefined && entry.users > 0, "the definition has a user");
+    entry.users -= 1;
+    if (entry.users > 0) return;
     this.#latest = undefined;
     this.#byNumber.delete(number);
-    this.#byKey.delete(shared.key);
-    this.#byDefinition.delete(shared.definition);
-    if (isReboot(shared.definition)) this.#rebootCount -= 1;
-    if (shared.definition.target.kind === "task") this.#taskCount -= 1;
-    if (usesAlerts(shared.definition)) this.#alertCount -= 1;
+    this.#byKey.delete(entry.key);
+    this.#byDefinition.delete(entry.definition);
+    if (isReboot(entry.definition)) this.#rebootCount -= 1;
+    if (entry.definition.target.kind === "task") this.#taskCount -= 1;
+    if (usesAlerts(entry.definition)) this.#alertCount -= 1;
     if (!this.#added.delete(number)) this.#removed.push(number);
   }
 
@@ -130,9 +130,9 @@ export class DefinitionTable {
 
   /** Increments a restored definition's reference count. Returns false if it doesn't exist. */
   restoreUser(number: number): boolean {
-    const shared = this.#sharedOf(number);
-    if (shared === undefined) return false;
-    shared.users += 1;
+    const entry = this.#entryOf(number);
+    if (entry === undefined) return false;
+    entry.users += 1;
     return true;
   }
 

@@ -22,7 +22,7 @@ export function digest(state: State): string {
   hashDefinitions(hasher, state);
   hashTimers(hasher, state);
   hashRuns(hasher, state);
-  hashWork(hasher, state);
+  hashWorkersAndRequests(hasher, state);
   hasher.value(state.alerts.lists());
   // This order determines which timer is evicted next and which index is reused next, so it's part of the state.
   hasher.value([...state.retired.keys()]);
@@ -68,7 +68,7 @@ function hashRuns(hasher: Hasher, state: State): void {
   for (const run of runs) hashRun(hasher, run);
 }
 
-function hashWork(hasher: Hasher, { workers, requests, taskStarts, pauses }: State): void {
+function hashWorkersAndRequests(hasher: Hasher, { workers, requests, taskStarts, pauses }: State): void {
   for (const pause of pauses.all) hasher.value(pause);
   for (const { limits, process, tags, ...worker } of workers.values()) hasher.value([worker, limits, process, tags]);
   for (const [id, request] of requests.entries()) hasher.value([id, request.atMs, request.runs]);
@@ -96,7 +96,7 @@ function hashFailures(hasher: Hasher, failures: readonly AttemptRecord[] | null 
 }
 
 /** Type tags, which distinguish values such as the string "1" and the number 1. */
-const Tag = { NONE: 1, FALSE: 2, TRUE: 3, NUMBER: 4, TEXT: 5, BIGINT: 6, BYTES: 7, LIST: 8, MEMBERS: 9, TIME: 10 };
+const Tag = { NONE: 1, FALSE: 2, TRUE: 3, NUMBER: 4, STRING: 5, BIGINT: 6, BYTES: 7, ARRAY: 8, OBJECT: 9, DATE: 10 };
 
 /** A streaming hash over two 32-bit lanes. */
 class Hasher {
@@ -126,7 +126,7 @@ class Hasher {
         this.number(value);
         break;
       case "string":
-        this.#word(Tag.TEXT);
+        this.#word(Tag.STRING);
         this.text(value);
         break;
       case "boolean":
@@ -158,16 +158,16 @@ class Hasher {
       this.#word(value.length);
       for (const byte of value) this.#word(byte);
     } else if (Array.isArray(value)) {
-      this.#word(Tag.LIST);
+      this.#word(Tag.ARRAY);
       this.#word(value.length);
       for (const element of value as unknown[]) this.value(element);
     } else if (Object.prototype.toString.call(value) === "[object Date]") {
-      this.#word(Tag.TIME);
+      this.#word(Tag.DATE);
       this.number(Number(value));
     } else {
       const properties = value as Readonly<Record<string, unknown>>;
       const names = Object.keys(properties).sort();
-      this.#word(Tag.MEMBERS);
+      this.#word(Tag.OBJECT);
       this.#word(names.length);
       for (const name of names) {
         this.text(name);

@@ -42,9 +42,9 @@ export class IdTable {
   /** Scratch space for encoding the caller's ID. */
   readonly #scratch = new DataView(new ArrayBuffer(3 * maxIdLength));
   /** The last ID that `indexOf` didn't find, with its hash and its end offset in the scratch space. It's likely to be inserted next. */
-  #missing: string | undefined;
-  #missingHash = 0;
-  #missingEnd = 0;
+  #lastMiss: string | undefined;
+  #lastMissHash = 0;
+  #lastMissEnd = 0;
   /** A direct-mapped cache of recently read IDs, and their indexes plus 1. Each run reads its timer's ID several times. */
   readonly #cachedIds: string[] = Array.from({ length: cacheSize }, () => "");
   readonly #cachedIndexes = new Uint32Array(cacheSize);
@@ -65,16 +65,16 @@ export class IdTable {
 
   indexOf(id: string): number | undefined {
     // Creating a timer checks several times whether it exists.
-    if (id === this.#missing) return undefined;
-    this.#missing = undefined;
+    if (id === this.#lastMiss) return undefined;
+    this.#lastMiss = undefined;
     if (id.length > maxIdLength) return undefined;
     const end = writeUtf8(id, this.#scratch, 0);
     const hash = idHash(this.#scratch, 0, end);
     const timerIndex = this.#find(this.#scratch, 0, end, hash);
     if (timerIndex >= 0) return timerIndex;
-    this.#missing = id;
-    this.#missingHash = hash;
-    this.#missingEnd = end;
+    this.#lastMiss = id;
+    this.#lastMissHash = hash;
+    this.#lastMissEnd = end;
     return undefined;
   }
 
@@ -130,9 +130,9 @@ export class IdTable {
 
   /** Inserts a new ID at an unused index. */
   insert(timerIndex: number, id: string): void {
-    if (id !== this.#missing) assert(this.indexOf(id) === undefined, "the ID is new");
-    assert(this.#missing !== undefined, "an ID has at most 255 bytes");
-    this.#put(timerIndex, this.#scratch, 0, this.#missingEnd, this.#missingHash);
+    if (id !== this.#lastMiss) assert(this.indexOf(id) === undefined, "the ID is new");
+    assert(this.#lastMiss !== undefined, "an ID has at most 255 bytes");
+    this.#put(timerIndex, this.#scratch, 0, this.#lastMissEnd, this.#lastMissHash);
   }
 
   /** Inserts an ID from `bytes[from..to)` while restoring a snapshot. It can't be looked up until `linkRestored` is called. */
@@ -201,7 +201,7 @@ export class IdTable {
   #store(timerIndex: number, bytes: DataView, from: number, to: number): void {
     assert(Number.isInteger(timerIndex) && timerIndex >= 0 && timerIndex < maxIndexes, "the index is below 2^24");
     assert(!this.has(timerIndex), "the index is unused");
-    this.#missing = undefined;
+    this.#lastMiss = undefined;
     this.#positions.set(timerIndex, this.#slab.put(bytes, from, to));
     this.#size += 1;
   }

@@ -56,8 +56,8 @@ export class Pauses {
   }
 
   #findFirst(): void {
-    const ending = this.all.filter(({ untilMs }) => untilMs !== undefined);
-    this.#firstToEnd = ending.sort((a, b) => Number(a.untilMs) - Number(b.untilMs))[0];
+    const timed = this.all.filter(({ untilMs }) => untilMs !== undefined);
+    this.#firstToEnd = timed.sort((a, b) => Number(a.untilMs) - Number(b.untilMs))[0];
   }
 }
 
@@ -66,7 +66,7 @@ export function pauseOf(tenant: string, sinceMs: number, untilMs: number, reason
   return { tenant: tenant || null, sinceMs, ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }) };
 }
 
-/** Formats a pause, as in `everything is paused until 2026-11-24T11:30:00.000Z: move`. `time` formats the end time. */
+/** Formats a pause, as in `everything is paused until 2026-11-24T11:30:00.000Z: migration`. `formatTime` formats the end time. */
 export function formatPause(
   { tenant, untilMs, reason }: Pause,
   formatTime: (ms: number) => string = formatInstant,

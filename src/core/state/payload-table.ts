@@ -21,17 +21,17 @@ const maxDepth = 8;
 export const maxCopiedBytes = (maxSlabEntryBytes * (maxSlabEntryBytes + 3) + 1) >>> 1;
 
 /** msgpack type bytes. */
-const tag = {
-  none: 0xc0,
-  no: 0xc2,
-  yes: 0xc3,
-  float: 0xcb,
-  byte: 0xcc,
-  half: 0xcd,
-  word: 0xce,
-  text: 0xd9,
-  list: 0xdc,
-  members: 0xde,
+const msgpackType = {
+  nil: 0xc0,
+  false: 0xc2,
+  true: 0xc3,
+  float64: 0xcb,
+  uint8: 0xcc,
+  uint16: 0xcd,
+  uint32: 0xce,
+  str8: 0xd9,
+  array16: 0xdc,
+  map16: 0xde,
 } as const;
 const fixMap = 0x80;
 const fixArray = 0x90;
@@ -40,16 +40,16 @@ const negativeFixInt = 0xe0;
 const maxFixCount = 15;
 const maxFixStrBytes = 31;
 
-/** A value's size by its type byte, excluding a container's items and the contents of a `tag.text`. 0 marks unsupported types. */
+/** A value's size by its type byte, excluding a container's items and the contents of a `str8`. 0 marks unsupported types. */
 const sizes = Uint8Array.from({ length: 256 }, (_, typeByte) => {
-  if (typeByte >= fixStr && typeByte < tag.none) return 1 + typeByte - fixStr;
-  return typeByte < tag.none || typeByte >= negativeFixInt ? 1 : 0;
+  if (typeByte >= fixStr && typeByte < msgpackType.nil) return 1 + typeByte - fixStr;
+  return typeByte < msgpackType.nil || typeByte >= negativeFixInt ? 1 : 0;
 });
-for (const typeByte of [tag.none, tag.no, tag.yes]) sizes[typeByte] = 1;
-for (const typeByte of [tag.byte, tag.text]) sizes[typeByte] = 2;
-for (const typeByte of [tag.half, tag.list, tag.members]) sizes[typeByte] = 3;
-sizes[tag.word] = 5;
-sizes[tag.float] = 9;
+for (const typeByte of [msgpackType.nil, msgpackType.false, msgpackType.true]) sizes[typeByte] = 1;
+for (const typeByte of [msgpackType.uint8, msgpackType.str8]) sizes[typeByte] = 2;
+for (const typeByte of [msgpackType.uint16, msgpackType.array16, msgpackType.map16]) sizes[typeByte] = 3;
+sizes[msgpackType.uint32] = 5;
+sizes[msgpackType.float64] = 9;
 
 /** Scratch space for packing. It's large enough that no single string or number that starts within an entry can overflow it. */
 const packed = new DataView(new ArrayBuffer(4 * maxSlabEntryBytes + 16));
@@ -140,7 +140,7 @@ export class PayloadTable {
    * nothing, if the caller has to decode it instead. This halves startup time with a million payloads.
    */
   restore(timerIndex: number, bytes: DataView, from: number, to: number): boolean {
-    if (to === from + 1 && bytes.getUint8(from) === tag.none) return true;
+    if (to === from + 1 && bytes.getUint8(from) === msgpackType.nil) return true;
     return this.#store(timerIndex, this.#copy(bytes, from, to));
   }
 
@@ -187,11 +187,11 @@ export class PayloadTable {
       case "string":
         return packString(value, at);
       case "boolean":
-        packed.setUint8(at, value ? tag.yes : tag.no);
+        packed.setUint8(at, value ? msgpackType.true : msgpackType.false);
         return at + 1;
       case "object":
         if (value !== null) return nesting < maxDepth ? this.#packContainer(value, at, nesting + 1) : -1;
-        packed.setUint8(at, tag.none);
+        packed.setUint8(at, msgpackType.nil);
         return at + 1;
       default:
         return -1;
@@ -200,23 +200,23 @@ export class PayloadTable {
 
   #packContainer(value: object, at: number, nesting: number): number {
     if (Array.isArray(value)) {
-      let to = packCount(value.length, fixArray, tag.list, at);
+      let to = packCount(value.length, fixArray, msgpackType.array16, at);
       for (const item of value) to = this.#pack(item, to, nesting);
       return to;
     }
     // Byte arrays aren't packed.
     if (Object.getPrototypeOf(value) !== Object.prototype) return -1;
     const names = Object.keys(value);
-    let to = packCount(names.length, fixMap, tag.members, at);
+    let to = packCount(names.length, fixMap, msgpackType.map16, at);
     for (const name of names) {
       if (to < 0) return -1;
-      to = this.#pack(this.#numberOf(name) ?? name, to, nesting);
+      to = this.#pack(this.#internName(name) ?? name, to, nesting);
       to = this.#pack((value as Readonly<Record<string, unknown>>)[name], to, nesting);
     }
     return to;
   }
 
-  #numberOf(name: string): number | undefined {
+  #internName(name: string): number | undefined {
     const known = this.#numbers.get(name);
     // The snapshot decoder renames `__proto__`, so don't intern it.
     if (known !== undefined || this.#names.length === maxInternedNames || name === "__proto__") return known;
@@ -276,8 +276,8 @@ export class PayloadTable {
       return expected;
     }
     const size = sizeAt(bytes, at, to);
-    const from = at + (size > 0 && bytes.getUint8(at) === tag.text ? 2 : 1);
-    const name = size === 0 ? undefined : this.#numberOf(readUtf8(bytes, from, at + size));
+    const from = at + (size > 0 && bytes.getUint8(at) === msgpackType.str8 ? 2 : 1);
+    const name = size === 0 ? undefined : this.#internName(readUtf8(bytes, from, at + size));
     // Uninterned names and non-minimal length encodings are rare, so leave them to the slow path.
     if (name === undefined || !this.#isNameAt(name, bytes, at, to)) return -1;
     this.#nextName[this.#lastName] = name;
@@ -292,21 +292,23 @@ export class PayloadTable {
 }
 
 function isContainer(typeByte: number): boolean {
-  return (typeByte >= fixMap && typeByte < fixStr) || typeByte === tag.list || typeByte === tag.members;
+  return (
+    (typeByte >= fixMap && typeByte < fixStr) || typeByte === msgpackType.array16 || typeByte === msgpackType.map16
+  );
 }
 
 /** Returns the initial count for the container at `at`: keys plus values for an object, or the negated length for an array. */
 function initialRemaining(bytes: DataView, at: number): number {
   const typeByte = bytes.getUint8(at);
   const count = typeByte < fixStr ? typeByte % 16 : bytes.getUint16(at + 1);
-  return typeByte < fixArray || typeByte === tag.members ? 2 * count : 0 - count;
+  return typeByte < fixArray || typeByte === msgpackType.map16 ? 2 * count : 0 - count;
 }
 
 /** Returns the size of the value at `at`, or just the header for a container. Returns 0 if it's unsupported or extends past `to`. */
 function sizeAt(bytes: DataView, at: number, to: number): number {
   if (at >= to) return 0;
   const typeByte = bytes.getUint8(at);
-  const size = typeByte === tag.text && at + 1 < to ? 2 + bytes.getUint8(at + 1) : (sizes[typeByte] as number);
+  const size = typeByte === msgpackType.str8 && at + 1 < to ? 2 + bytes.getUint8(at + 1) : (sizes[typeByte] as number);
   return at + size <= to ? size : 0;
 }
 
@@ -316,7 +318,7 @@ function packNumber(value: number, at: number): number {
       packed.setUint8(at, value);
       return at + 1;
     }
-    packed.setUint8(at, tag.float);
+    packed.setUint8(at, msgpackType.float64);
     packed.setFloat64(at + 1, value);
     return at + 9;
   }
@@ -325,11 +327,11 @@ function packNumber(value: number, at: number): number {
     return at + 1;
   }
   if (value < 0x100) {
-    packed.setUint8(at, tag.byte);
+    packed.setUint8(at, msgpackType.uint8);
     packed.setUint8(at + 1, value);
     return at + 2;
   }
-  packed.setUint8(at, value < 0x1_0000 ? tag.half : tag.word);
+  packed.setUint8(at, value < 0x1_0000 ? msgpackType.uint16 : msgpackType.uint32);
   if (value < 0x1_0000) packed.setUint16(at + 1, value);
   else packed.setUint32(at + 1, value);
   return at + (value < 0x1_0000 ? 3 : 5);
@@ -342,14 +344,14 @@ function packString(text: string, at: number, headBytes = text.length <= maxFixS
   // A short string can still exceed 31 bytes, in which case its length needs a separate byte.
   if (headBytes === 1 && bytes > maxFixStrBytes) return packString(text, at, 2);
   if (bytes > maxSlabEntryBytes) return -1;
-  packed.setUint8(at, headBytes === 1 ? fixStr + bytes : tag.text);
+  packed.setUint8(at, headBytes === 1 ? fixStr + bytes : msgpackType.str8);
   if (headBytes === 2) packed.setUint8(at + 1, bytes);
   return to;
 }
 
-function packCount(count: number, fixTag: number, longTag: number, at: number): number {
+function packCount(count: number, fixType: number, longType: number, at: number): number {
   if (count > maxSlabEntryBytes) return -1;
-  packed.setUint8(at, count <= maxFixCount ? fixTag + count : longTag);
+  packed.setUint8(at, count <= maxFixCount ? fixType + count : longType);
   if (count <= maxFixCount) return at + 1;
   packed.setUint16(at + 1, count);
   return at + 3;
@@ -372,26 +374,26 @@ class Reader {
     if (typeByte < fixMap) return typeByte;
     if (typeByte < fixArray) return this.#object(typeByte - fixMap);
     if (typeByte < fixStr) return this.#array(typeByte - fixArray);
-    if (typeByte < tag.none) return this.#string(typeByte - fixStr);
+    if (typeByte < msgpackType.nil) return this.#string(typeByte - fixStr);
     if (typeByte >= negativeFixInt) return typeByte - 0x100;
     switch (typeByte) {
-      case tag.no:
+      case msgpackType.false:
         return false;
-      case tag.yes:
+      case msgpackType.true:
         return true;
-      case tag.byte:
+      case msgpackType.uint8:
         return this.#byte();
-      case tag.half:
+      case msgpackType.uint16:
         return this.#bytes.getUint16(this.#skip(2));
-      case tag.word:
+      case msgpackType.uint32:
         return this.#bytes.getUint32(this.#skip(4));
-      case tag.float:
+      case msgpackType.float64:
         return this.#bytes.getFloat64(this.#skip(8));
-      case tag.text:
+      case msgpackType.str8:
         return this.#string(this.#byte());
-      case tag.list:
+      case msgpackType.array16:
         return this.#array(this.#bytes.getUint16(this.#skip(2)));
-      case tag.members:
+      case msgpackType.map16:
         return this.#object(this.#bytes.getUint16(this.#skip(2)));
       default:
         return null;
@@ -403,12 +405,12 @@ class Reader {
   }
 
   #object(count: number): Readonly<Record<string, unknown>> {
-    const members: Record<string, unknown> = {};
+    const properties: Record<string, unknown> = {};
     for (let remaining = count; remaining > 0; remaining--) {
       const name = this.value();
-      members[typeof name === "number" ? (this.#names[name] as string) : (name as string)] = this.value();
+      properties[typeof name === "number" ? (this.#names[name] as string) : (name as string)] = this.value();
     }
-    return members;
+    return properties;
   }
 
   #string(length: number): string {

@@ -83,22 +83,22 @@ export class State {
 
   /** Returns a timer's tags, including its task's. */
   tagsOf(timerIndex: number): readonly string[] {
-    const own = this.timers.ownTags(timerIndex);
+    const timerTags = this.timers.ownTags(timerIndex);
     const { target } = this.definitionOf(timerIndex);
-    if (target.kind !== "task" || target.tags === undefined) return own;
-    return own.length === 0 ? target.tags : [...new Set([...target.tags, ...own])];
+    if (target.kind !== "task" || target.tags === undefined) return timerTags;
+    return timerTags.length === 0 ? target.tags : [...new Set([...target.tags, ...timerTags])];
   }
 }
 
 const noRuns: readonly Run[] = Object.freeze([]);
-const several = -1;
+const multiple = -1;
 
 /** The live runs. Only `apply` modifies this. */
 export class RunTable {
   readonly #byId = new SortedIntMap<Run>();
-  /** Per timer index: the ID of its only run, 0 if it has none, or `several`. */
+  /** Per timer index: the ID of its only run, 0 if it has none, or `multiple`. */
   readonly #idByTimer = floatColumn();
-  readonly #several = new ChurnMap<number, ChurnSet<Run>>();
+  readonly #multiple = new ChurnMap<number, ChurnSet<Run>>();
 
   get size(): number {
     return this.#byId.size;
@@ -121,27 +121,27 @@ export class RunTable {
   ofTimer(timerIndex: number): readonly Run[] {
     const id = this.#idByTimer.get(timerIndex);
     if (id === 0) return noRuns;
-    return id === several ? [...(this.#several.get(timerIndex) as ChurnSet<Run>)] : [this.#byId.get(id) as Run];
+    return id === multiple ? [...(this.#multiple.get(timerIndex) as ChurnSet<Run>)] : [this.#byId.get(id) as Run];
   }
 
   add(run: Run): void {
     const id = this.#idByTimer.get(run.timerIndex);
     this.#byId.set(run.id, run);
-    this.#idByTimer.set(run.timerIndex, id === 0 ? run.id : several);
+    this.#idByTimer.set(run.timerIndex, id === 0 ? run.id : multiple);
     if (id === 0) return;
-    const runs = this.#several.get(run.timerIndex) ?? new ChurnSet<Run>();
-    if (id !== several) runs.add(this.#byId.get(id) as Run);
+    const runs = this.#multiple.get(run.timerIndex) ?? new ChurnSet<Run>();
+    if (id !== multiple) runs.add(this.#byId.get(id) as Run);
     runs.add(run);
-    this.#several.set(run.timerIndex, runs);
+    this.#multiple.set(run.timerIndex, runs);
   }
 
   remove(run: Run): void {
     this.#byId.delete(run.id);
-    const runs = this.#several.get(run.timerIndex);
+    const runs = this.#multiple.get(run.timerIndex);
     runs?.delete(run);
     const isLast = runs === undefined ? this.#idByTimer.get(run.timerIndex) === run.id : runs.size === 0;
     if (!isLast) return;
-    this.#several.delete(run.timerIndex);
+    this.#multiple.delete(run.timerIndex);
     this.#idByTimer.set(run.timerIndex, 0);
   }
 }
@@ -308,8 +308,8 @@ export class TaskStarts {
     // Times in the future come from a clock that was ahead.
     for (let i = timesMs.length - 1; i >= 0 && (timesMs[i] as number) > atMs; i--) timesMs[i] = atMs;
     timesMs.push(atMs);
-    const outdatedCount = timesMs.findIndex((timeMs) => timeMs > atMs - withinMs);
-    timesMs.splice(0, Math.max(outdatedCount, timesMs.length - maxTaskLimit));
+    const expiredCount = timesMs.findIndex((timeMs) => timeMs > atMs - withinMs);
+    timesMs.splice(0, Math.max(expiredCount, timesMs.length - maxTaskLimit));
     this.restore(task, { withinMs, timesMs });
     for (const [oldest, starts] of this.#byTask) {
       if ((starts.timesMs.at(-1) as number) > atMs - starts.withinMs) return;

@@ -227,7 +227,7 @@ export class TimerTable {
     return this.#retries.get(timerIndex)?.total(nowMs) ?? 0;
   }
 
-  /** Serializes a timer's retry counts for the digest. Empty if it has never retried. */
+  /** Serializes a timer's retry counts for snapshots and the digest. Empty if it has never retried. */
   retryNumbers(timerIndex: number): readonly number[] {
     return this.#retries.get(timerIndex)?.numbers() ?? [];
   }

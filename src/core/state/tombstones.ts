@@ -63,15 +63,15 @@ const entryBytes = 16;
 const cacheLineBytes = 64;
 /** Up to this size, a loop moves entries faster than `copyWithin`. */
 const maxMovedBytes = 24 * entryBytes;
-const checkBits = 12;
-const partCount = 1 << checkBits;
+const taskHashBits = 12;
+const partCount = 1 << taskHashBits;
 const rowsPerGroup = 4_096;
-const checkMask = (1 << checkBits) - 1;
+const taskHashMask = (1 << taskHashBits) - 1;
 const noBytes = new Uint8Array(0);
 const deadCode = outcomeCode("DEAD");
 const batchSize = 64;
 /** Scratch space for the batch being added. Nothing reads `fetched`, but without it V8 would eliminate the prefetch loop. */
-const added = {
+const scratch = {
   numbers: new Uint32Array(batchSize),
   firstWords: new Uint32Array(batchSize),
   secondWords: new Uint32Array(batchSize),
@@ -88,7 +88,7 @@ export class Tombstones {
   /** How many tombstones are in each state. */
   readonly counts: Record<FinishedState, number> = { completed: 0, dead: 0, missed: 0, cancelled: 0 };
   /** Indexed by part number. Empty until the first tombstone is added. */
-  #deps: (Entries | undefined)[] = [];
+  #parts: (Entries | undefined)[] = [];
   readonly #changedGroups = new Set<number>();
   /** All zeros until the first tombstone is added. */
   readonly #key = new Uint32Array(2);
@@ -107,7 +107,7 @@ export class Tombstones {
 
   get(id: string): Tombstone | undefined {
     if (this.#size === 0) return undefined;
-    const part = this.#deps[this.#partNumberOf(id)];
+    const part = this.#parts[this.#partNumberOf(id)];
     const at = part?.find(this.#hash) ?? -1;
     return at < 0 ? undefined : part?.read(at);
   }
@@ -116,31 +116,32 @@ export class Tombstones {
    * Adds or replaces tombstones, except for those whose last row has already been pruned. An empty table derives its hash key from
    * `secret`, so that a tenant can't craft IDs that collide with another's.
    */
-  add(all: readonly NamedTombstone[], secret: string): void {
-    const kept: NamedTombstone[] = [];
-    for (const tombstone of all) {
+  add(tombstones: readonly NamedTombstone[], secret: string): void {
+    const retained: NamedTombstone[] = [];
+    for (const tombstone of tombstones) {
       if (this.#isDropped(tombstone)) this.delete(tombstone.id);
-      else kept.push(tombstone);
+      else retained.push(tombstone);
     }
-    if (this.#size === 0 && kept.length > 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
-    for (let from = 0; from < kept.length; from += batchSize) this.#addBatch(kept.slice(from, from + batchSize));
+    if (this.#size === 0 && retained.length > 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
+    for (let from = 0; from < retained.length; from += batchSize)
+      this.#addBatch(retained.slice(from, from + batchSize));
   }
 
   /** Cache misses dominate here, so a read-only pass first lets the CPU overlap them. */
   #addBatch(batch: readonly NamedTombstone[]): void {
     const hash = this.#hash;
     for (let i = 0; i < batch.length; i++) {
-      added.numbers[i] = this.#partNumberOf((batch[i] as NamedTombstone).id);
-      added.firstWords[i] = hash[0] as number;
-      added.secondWords[i] = hash[1] as number;
+      scratch.numbers[i] = this.#partNumberOf((batch[i] as NamedTombstone).id);
+      scratch.firstWords[i] = hash[0] as number;
+      scratch.secondWords[i] = hash[1] as number;
     }
     for (let i = 0; i < batch.length; i++) {
-      added.fetched[i] = this.#deps[added.numbers[i] as number]?.prefetch(added.firstWords[i] as number) ?? 0;
+      scratch.fetched[i] = this.#parts[scratch.numbers[i] as number]?.prefetch(scratch.firstWords[i] as number) ?? 0;
     }
     for (let i = 0; i < batch.length; i++) {
-      hash[0] = added.firstWords[i] as number;
-      hash[1] = added.secondWords[i] as number;
-      this.#put(this.#writablePart(added.numbers[i] as number), batch[i] as NamedTombstone);
+      hash[0] = scratch.firstWords[i] as number;
+      hash[1] = scratch.secondWords[i] as number;
+      this.#put(this.#writablePart(scratch.numbers[i] as number), batch[i] as NamedTombstone);
     }
   }
 
@@ -172,34 +173,36 @@ export class Tombstones {
     const through = Math.max(this.#jobsThrough, this.#deadThrough);
     const isDropped = (part: Entries, at: number): boolean =>
       part.lastRowAt(at) <= through && this.#isDropped(part.read(at));
-    for (const [number, existing] of this.#deps.entries()) {
+    for (const [number, existing] of this.#parts.entries()) {
       if (existing === undefined) continue;
-      let kept = 0;
-      while (kept < existing.length && !isDropped(existing, kept)) kept += entryBytes;
-      if (kept === existing.length) continue;
+      let writeAt = 0;
+      while (writeAt < existing.length && !isDropped(existing, writeAt)) writeAt += entryBytes;
+      if (writeAt === existing.length) continue;
       const part = this.#writablePart(number);
-      for (let at = kept; at < part.length; at += entryBytes) {
+      for (let at = writeAt; at < part.length; at += entryBytes) {
         if (isDropped(part, at)) this.#count(part.read(at), -1);
         else {
-          part.copy(part.view, at, kept);
-          kept += entryBytes;
+          part.copy(part.view, at, writeAt);
+          writeAt += entryBytes;
         }
       }
-      part.truncate(kept);
+      part.truncate(writeAt);
     }
   }
 
   /** Returns every non-empty part, in order. */
   parts(): NumberedBytes[] {
-    return this.#deps.flatMap((part, number): NumberedBytes[] => (part?.length ? [[number, part.sorted().bytes]] : []));
+    return this.#parts.flatMap((part, number): NumberedBytes[] =>
+      part?.length ? [[number, part.sorted().bytes]] : [],
+    );
   }
 
   /** Returns and resets the changes since the last call. Later changes don't affect the result. */
   takeChanges(): TombstoneChanges {
     const groups = [...this.#changedGroups].sort((a, b) => a - b);
     this.#changedGroups.clear();
-    for (const part of this.#deps) if (part !== undefined) part.isTaken = true;
-    return { groups, parts: [...this.#deps] };
+    for (const part of this.#parts) if (part !== undefined) part.isTaken = true;
+    return { groups, parts: [...this.#parts] };
   }
 
   /** Undoes `takeChanges` after a failed write. */
@@ -213,22 +216,22 @@ export class Tombstones {
     this.#key.set([key0, key1]);
     this.#jobsThrough = jobsThrough;
     this.#deadThrough = deadThrough;
-    if (size > 0) this.#deps = Array.from({ length: partCount });
+    if (size > 0) this.#parts = Array.from({ length: partCount });
     // Preallocate two standard deviations above the mean, which is enough for nearly every part.
     const capacity = Math.ceil(size / partCount + 2 * Math.sqrt(size / partCount)) * entryBytes;
-    const ends = new Uint32Array(256);
+    const countsByStateByte = new Uint32Array(256);
     visitGroups((group, bytes) => {
       const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
       const highRow = Math.floor((group * rowsPerGroup) / 2 ** 32);
       for (let at = 0; at < bytes.length; at += entryBytes) {
         const number = view.getUint16(at + 12, true);
-        this.#deps[number] ??= new Entries(noBytes, capacity);
-        this.#deps[number].append(view, at, highRow);
-        (ends[view.getUint8(at + 14)] as number) += 1;
+        this.#parts[number] ??= new Entries(noBytes, capacity);
+        this.#parts[number].append(view, at, highRow);
+        (countsByStateByte[view.getUint8(at + 14)] as number) += 1;
       }
     });
-    for (const [end, count] of ends.entries()) {
-      if (count > 0) this.counts[finishedStateOf(end >> 4, end & 15)] += count;
+    for (const [stateByte, count] of countsByStateByte.entries()) {
+      if (count > 0) this.counts[finishedStateOf(stateByte >> 4, stateByte & 15)] += count;
       this.#size += count;
     }
   }
@@ -237,20 +240,20 @@ export class Tombstones {
   #partNumberOf(id: string): number {
     const hash = this.#hash;
     keyedHash(id, this.#key, hash);
-    const number = (hash[1] as number) & checkMask;
-    hash[1] = (hash[1] as number) >>> checkBits;
+    const number = (hash[1] as number) & taskHashMask;
+    hash[1] = (hash[1] as number) >>> taskHashBits;
     return number;
   }
 
   /** Returns a writable part. A checkpoint may still be writing the bytes it took, so the first change after that copies them. */
   #writablePart(number: number): Entries {
-    const existing = this.#deps[number];
+    const existing = this.#parts[number];
     if (existing !== undefined && !existing.isTaken) return existing;
     const bytes = existing?.bytes ?? noBytes;
     const part = new Entries(bytes, grownCapacity(bytes.length));
     part.isSorted = existing?.isSorted ?? true;
-    if (this.#deps.length === 0) this.#deps = Array.from({ length: partCount });
-    this.#deps[number] = part;
+    if (this.#parts.length === 0) this.#parts = Array.from({ length: partCount });
+    this.#parts[number] = part;
     return part;
   }
 
@@ -260,27 +263,27 @@ export class Tombstones {
     return tombstone.lastRow <= (isDead ? this.#deadThrough : this.#jobsThrough);
   }
 
-  #count(tombstone: Tombstone, by: 1 | -1): void {
+  #count(tombstone: Tombstone, delta: 1 | -1): void {
     this.#changedGroups.add(groupOf(tombstone.lastRow));
-    this.counts[stateOfTombstone(tombstone)] += by;
-    this.#size += by;
+    this.counts[stateOfTombstone(tombstone)] += delta;
+    this.#size += delta;
   }
 }
 
 /** Builds the groups that changed, including any that are now empty. Yields the number of bytes scanned after each part. */
 export function* buildGroups({ groups, parts }: TombstoneChanges): Generator<number, NumberedBytes[]> {
-  const gathered = new Map(groups.map((group) => [group, new Entries(noBytes, 0)]));
-  const leastRow = groups.reduce((a, b) => Math.min(a, b), Number.POSITIVE_INFINITY) * rowsPerGroup;
+  const entriesByGroup = new Map(groups.map((group) => [group, new Entries(noBytes, 0)]));
+  const minRow = groups.reduce((a, b) => Math.min(a, b), Number.POSITIVE_INFINITY) * rowsPerGroup;
   for (const [number, part] of groups.length === 0 ? [] : parts.entries()) {
     if (part === undefined) continue;
     part.sorted();
     for (let at = 0; at < part.length; at += entryBytes) {
       const row = part.lastRowAt(at);
-      if (row >= leastRow) gathered.get(groupOf(row))?.append(part.view, at, number);
+      if (row >= minRow) entriesByGroup.get(groupOf(row))?.append(part.view, at, number);
     }
     yield part.length;
   }
-  return Array.from(gathered, ([group, { bytes }]) => [group, bytes]);
+  return Array.from(entriesByGroup, ([group, { bytes }]) => [group, bytes]);
 }
 
 function groupOf(row: number): number {
@@ -345,7 +348,7 @@ class Entries {
   #compare(at: number, hash: Uint32Array): number {
     const view = this.#view;
     const first = view.getUint32(at, true) - (hash[0] as number);
-    return first === 0 ? (view.getUint32(at + 4, true) >>> checkBits) - (hash[1] as number) : first;
+    return first === 0 ? (view.getUint32(at + 4, true) >>> taskHashBits) - (hash[1] as number) : first;
   }
 
   lastRowAt(at: number): number {
@@ -354,20 +357,20 @@ class Entries {
 
   read(at: number): Tombstone {
     const view = this.#view;
-    const end = view.getUint8(at + 14);
+    const stateByte = view.getUint8(at + 14);
     return {
       lastRow: this.lastRowAt(at),
-      status: end >> 4,
-      lastOutcome: end & 15,
+      status: stateByte >> 4,
+      lastOutcome: stateByte & 15,
       rowCount: view.getUint8(at + 15),
-      taskCheck: view.getUint32(at + 4, true) & checkMask,
+      taskCheck: view.getUint32(at + 4, true) & taskHashMask,
     };
   }
 
   write(at: number, hash: Uint32Array, { lastRow, status, lastOutcome, rowCount, taskCheck }: Tombstone): void {
     const view = this.#view;
     view.setUint32(at, hash[0] as number, true);
-    view.setUint32(at + 4, ((hash[1] as number) << checkBits) | taskCheck, true);
+    view.setUint32(at + 4, ((hash[1] as number) << taskHashBits) | taskCheck, true);
     view.setUint32(at + 8, lastRow, true);
     view.setUint16(at + 12, Math.floor(lastRow / 2 ** 32), true);
     view.setUint8(at + 14, (status << 4) | lastOutcome);
@@ -421,16 +424,16 @@ class Entries {
     for (let at = 0; at < this.length; at += entryBytes) {
       (ends[this.#estimateIndex(source.getUint32(at, true)) + 1] as number) += entryBytes;
     }
-    for (let place = 1; place < ends.length; place++) (ends[place] as number) += ends[place - 1] as number;
+    for (let bucket = 1; bucket < ends.length; bucket++) (ends[bucket] as number) += ends[bucket - 1] as number;
     // Zeroed entries sort before every hash.
     this.#bytes.fill(0);
     const hash = new Uint32Array(2);
     for (let at = 0; at < this.length; at += entryBytes) {
       hash[0] = source.getUint32(at, true);
-      hash[1] = source.getUint32(at + 4, true) >>> checkBits;
-      const place = this.#estimateIndex(hash[0]);
-      let to = ends[place] as number;
-      ends[place] = to + entryBytes;
+      hash[1] = source.getUint32(at + 4, true) >>> taskHashBits;
+      const bucket = this.#estimateIndex(hash[0]);
+      let to = ends[bucket] as number;
+      ends[bucket] = to + entryBytes;
       for (; to > 0 && this.#compare(to - entryBytes, hash) > 0; to -= entryBytes) {
         this.copy(this.#view, to - entryBytes, to);
       }

@@ -74,8 +74,10 @@ export class CronClock {
     const year = Math.floor(month / 12);
     this.#monthStart = firstDayOfMonth(month);
     this.#monthEnd = firstDayOfMonth(month + 1);
-    const named = this.#fields.months.has(month - year * 12 + 1) && nextYear(this.#fields.years, year) === year;
-    this.#monthMask = named ? this.#rule.maskOf(weekdayOfDay(this.#monthStart), this.#monthEnd - this.#monthStart) : 0;
+    const isMatch = this.#fields.months.has(month - year * 12 + 1) && nextYear(this.#fields.years, year) === year;
+    this.#monthMask = isMatch
+      ? this.#rule.maskOf(weekdayOfDay(this.#monthStart), this.#monthEnd - this.#monthStart)
+      : 0;
     return this.#monthMask;
   }
 
@@ -106,18 +108,18 @@ export class CronClock {
   /** Returns the first matching month number at or after `month`, or Infinity. */
   #nextMonth(month: number): number {
     const year = Math.floor(month / 12);
-    const named = nextYear(this.#fields.years, year);
-    const inYear = this.#fields.months.next(named === year ? month - year * 12 + 1 : 1);
-    if (inYear >= 0) return named * 12 + inYear - 1;
+    const matchingYear = nextYear(this.#fields.years, year);
+    const inYear = this.#fields.months.next(matchingYear === year ? month - year * 12 + 1 : 1);
+    if (inYear >= 0) return matchingYear * 12 + inYear - 1;
     return nextYear(this.#fields.years, year + 1) * 12 + this.#fields.months.next(1) - 1;
   }
 
   /** Returns the last matching month number at or before `month`, or -Infinity. */
   #prevMonth(month: number): number {
     const year = Math.floor(month / 12);
-    const named = prevYear(this.#fields.years, year);
-    const inYear = this.#fields.months.prev(named === year ? month - year * 12 + 1 : 12);
-    if (inYear >= 0) return named * 12 + inYear - 1;
+    const matchingYear = prevYear(this.#fields.years, year);
+    const inYear = this.#fields.months.prev(matchingYear === year ? month - year * 12 + 1 : 12);
+    if (inYear >= 0) return matchingYear * 12 + inYear - 1;
     return prevYear(this.#fields.years, year - 1) * 12 + this.#fields.months.prev(12) - 1;
   }
 

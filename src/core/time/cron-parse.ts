@@ -48,16 +48,16 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
   const words = splitWords(expression);
   const nickname = words[0];
   if (nickname?.text.startsWith("@") !== true) return parseFields(expression, words, hashSeed);
-  const place = { offset: nickname.offset, length: nickname.text.length };
+  const location = { offset: nickname.offset, length: nickname.text.length };
   if (words.length > 1) {
-    throw cronError(expression, place, `Expected ${quoted(nickname.text)} alone, got ${words.length} words`);
+    throw cronError(expression, location, `Expected ${quoted(nickname.text)} alone, got ${words.length} words`);
   }
   if (nickname.text === "@reboot") return { kind: "reboot" };
-  const meaning = nicknames.get(nickname.text);
-  if (meaning !== undefined) return parseFields(meaning, splitWords(meaning), hashSeed);
+  const expansion = nicknames.get(nickname.text);
+  if (expansion !== undefined) return parseFields(expansion, splitWords(expansion), hashSeed);
   const names = [...nicknames.keys(), "@reboot"];
-  const hint = didYouMean(nickname.text, names) ?? `Known: ${names.join(", ")}`;
-  throw cronError(expression, place, `Expected a nickname such as @daily, got ${quoted(nickname.text)}`, hint);
+  const hint = didYouMean(nickname.text, names) ?? `Valid nicknames: ${names.join(", ")}`;
+  throw cronError(expression, location, `Expected a nickname such as @daily, got ${quoted(nickname.text)}`, hint);
 }
 
 /**
@@ -69,13 +69,13 @@ export function rejectOpenWeekdayStep(expression: string): void {
   const { text, offset } = words[words.length === 5 ? 4 : 5] ?? { text: "", offset: 0 };
   const open = /(?<![\w/-])(?!0+\/|SUN\/)(\w+)\/(\d+)/i.exec(text);
   if (open === null || /^H/i.test(open[0])) return;
-  const [whole, from, step] = open;
+  const [match, from, step] = open;
   const hint = `Use ${from}-SAT/${step}, or ${from}-7/${step} to include Sunday as cron-parser does`;
-  const location = { field: "dayOfWeek", offset: offset + open.index, length: whole.length } as const;
+  const location = { field: "dayOfWeek", offset: offset + open.index, length: match.length } as const;
   throw cronError(
     expression,
     location,
-    `Invalid day-of-week field: expected a range with an explicit end, got ${quoted(whole)}`,
+    `Invalid day-of-week field: expected a range with an explicit end, got ${quoted(match)}`,
     hint,
   );
 }
@@ -174,7 +174,7 @@ export interface CronLocation {
   readonly length: number;
 }
 
-/** Creates a `KRON_CRON_INVALID` error. `place` locates the invalid part. */
+/** Creates a `KRON_CRON_INVALID` error. `location` points at the invalid part. */
 export function cronError(expression: string, location: CronLocation, message: string, hint?: string): KronError {
   return new KronError("KRON_CRON_INVALID", `${message} in cron expression ${quoted(expression)}`, {
     ...(hint === undefined ? {} : { hint }),
@@ -184,8 +184,11 @@ export function cronError(expression: string, location: CronLocation, message: s
 
 /** Quotes a string for a terminal, truncating it and escaping everything but printable ASCII. */
 export function quoted(text: string): string {
-  const cut = text.length > maxQuotedLength ? `${text.slice(0, maxQuotedLength)}...` : text;
-  return JSON.stringify(cut).replace(/[^ -~]/g, (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  const truncated = text.length > maxQuotedLength ? `${text.slice(0, maxQuotedLength)}...` : text;
+  return JSON.stringify(truncated).replace(
+    /[^ -~]/g,
+    (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
 }
 
 /** Parses one field. Call the method for its kind. They all throw `KRON_CRON_INVALID`. */
@@ -277,8 +280,8 @@ class CronField {
   #hashed(range: string, step: string | undefined): ParsedItem | undefined {
     const { min } = grammars[this.#name];
     // Every month has a day 28.
-    const whole = [min, this.#name === "dayOfMonth" ? 28 : min + this.#size - 1] as const;
-    const [from, to] = range.length === 1 ? whole : this.#endpointsOf(/^H\((.+)\)$/i.exec(range)?.[1] ?? "");
+    const fullRange = [min, this.#name === "dayOfMonth" ? 28 : min + this.#size - 1] as const;
+    const [from, to] = range.length === 1 ? fullRange : this.#endpointsOf(/^H\((.+)\)$/i.exec(range)?.[1] ?? "");
     if (from === undefined || to === undefined) return undefined;
     const until = to < from ? to + this.#size : to;
     const hash = stableHash(this.#name, this.#hashSeed);
@@ -333,25 +336,25 @@ class CronField {
   #invalidItem({ text, offset }: Word): KronError {
     const { title, min, max, names, hint } = grammars[this.#name];
     const pieces = text.split(/([-/#])/);
-    const isWrong = (part: string, index: number): boolean => {
+    const isInvalid = (part: string, index: number): boolean => {
       const sign = pieces[index - 1];
       if (index % 2 === 1) return false;
       if (sign === "/") return !this.#isStep(part);
       if (sign === "#") return !/^[1-5L]$/i.test(part);
       return this.#valueOf(part) === undefined && !/^(?:[*?HL]|\w+[LW])$/i.test(part);
     };
-    const wrong = pieces.findIndex(isWrong);
-    const start = pieces.slice(0, Math.max(wrong, 0)).join("").length;
-    const sign = pieces[wrong - 1];
-    let wanted = `${title} from ${min} to ${max}${names === undefined ? "" : ` or ${names[0]} to ${names.at(-1)}`}`;
-    if (sign === "/") wanted = `a step from 1 to ${this.#size}`;
-    else if (sign === "#") wanted = "L or a week from 1 to 5";
+    const invalidAt = pieces.findIndex(isInvalid);
+    const start = pieces.slice(0, Math.max(invalidAt, 0)).join("").length;
+    const sign = pieces[invalidAt - 1];
+    let expected = `${title} from ${min} to ${max}${names === undefined ? "" : ` or ${names[0]} to ${names.at(-1)}`}`;
+    if (sign === "/") expected = `a step from 1 to ${this.#size}`;
+    else if (sign === "#") expected = "L or a week from 1 to 5";
     const got = start < text.length ? quoted(text.slice(start)) : "nothing";
-    const word = pieces[wrong] ?? "";
+    const word = pieces[invalidAt] ?? "";
     const suggestion = didYouMean(word, names ?? []) ?? didYouMean(word.slice(0, 3), names ?? []);
     const location = { field: this.#name, offset: offset + start, length: Math.max(text.length - start, 1) };
-    const message = `Invalid ${title} field: expected ${wanted}, got ${got}`;
-    return cronError(this.#expression, location, message, wrong < 0 ? hint : suggestion);
+    const message = `Invalid ${title} field: expected ${expected}, got ${got}`;
+    return cronError(this.#expression, location, message, invalidAt < 0 ? hint : suggestion);
   }
 }
 

@@ -67,9 +67,9 @@ export interface Cron {
 }
 
 const rules: Record<Exclude<DstPolicy, "vixie">, DstRule> = {
-  fixed: { makesUp: true, repeats: false },
-  wildcard: { makesUp: false, repeats: true },
-  skip: { makesUp: false, repeats: false },
+  fixed: { runsAfterGap: true, runsTwiceInOverlap: false },
+  wildcard: { runsAfterGap: false, runsTwiceInOverlap: true },
+  skip: { runsAfterGap: false, runsTwiceInOverlap: false },
 };
 
 /**
@@ -230,8 +230,8 @@ function describeWeekDays({ days, nth, last }: WeekDays): string {
 
 function monthsAndYears(fields: CronFields): string {
   const words: string[] = [];
-  const named = months.filter((_, index) => fields.months.has(index + 1));
-  if (named.length < 12) words.push(`in ${joinList(named, "and")}`);
+  const monthNames = months.filter((_, index) => fields.months.has(index + 1));
+  if (monthNames.length < 12) words.push(`in ${joinList(monthNames, "and")}`);
   const everyYear = fields.years.some(({ from, to, step }) => from === minYear && to === maxYear && step === 1);
   if (!everyYear) words.push(`in ${joinList(fields.years.map(describeYears), "and")}`);
   return words.join(" ");
@@ -242,9 +242,9 @@ function describeYears({ from, to, step }: YearRange): string {
   return step === 1 ? `${from} to ${to}` : `every ${step} years from ${from} to ${to}`;
 }
 
-function clockChanges({ makesUp, repeats }: DstRule): string {
-  const gap = makesUp ? "skipped times run once, right after the change" : "skipped times don't run";
-  const overlap = repeats ? "repeated times run twice" : "repeated times run only the first time";
+function clockChanges({ runsAfterGap, runsTwiceInOverlap }: DstRule): string {
+  const gap = runsAfterGap ? "skipped times run once, right after the change" : "skipped times don't run";
+  const overlap = runsTwiceInOverlap ? "repeated times run twice" : "repeated times run only the first time";
   return `When clocks change, ${gap}, and ${overlap}.`;
 }
 
@@ -287,16 +287,16 @@ function capitalize(text: string): string {
 /** How due times are handled when clocks change. */
 interface DstRule {
   /** Whether due times in a gap run once, at its end. */
-  readonly makesUp: boolean;
+  readonly runsAfterGap: boolean;
   /** Whether due times in an overlap run on both passes, rather than only the first. */
-  readonly repeats: boolean;
+  readonly runsTwiceInOverlap: boolean;
 }
 
 // Times are clamped to this range, so that we never query a zone for years it has no rules for.
 const minSecond = -62_135_596_800; // 0001-01-01T00:00Z
 const maxSecond = 253_402_300_800; // 10000-01-01T00:00Z
 /** Exceeds the difference between any two clocks on Earth, so jumping ahead by local time can't skip a due time. */
-const clockSpread = 2 * secondsPerDay;
+const maxOffsetSpread = 2 * secondsPerDay;
 /**
  * A search visits about two spans for each due time that falls into a gap. After some 100 of those in a row, we conclude that the schedule
  * is never due, rather than probing 8,000 years of offsets.
@@ -310,14 +310,14 @@ function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
   let span = zone.spanAt(first);
   let low = first + span.offset;
   for (let visited = 0; visited < maxSpansPerSearch; visited++) {
-    if (rule.makesUp && span.start >= first && hasDueTimeInGap(clock, span)) return span.start;
-    const due = clock.next(rule.repeats ? low : Math.max(low, span.reached));
+    if (rule.runsAfterGap && span.start >= first && hasDueTimeInGap(clock, span)) return span.start;
+    const due = clock.next(rule.runsTwiceInOverlap ? low : Math.max(low, span.reached));
     if (due < span.end + span.offset) return due - span.offset;
     // Close to `first`, an overlap may repeat local seconds from before the search began, so visit every span. Further on, an overlap can
     // only repeat seconds that we've already seen.
-    const near = span.start < first + clockSpread;
+    const near = span.start < first + maxOffsetSpread;
     if (!near && due === Number.POSITIVE_INFINITY) return undefined;
-    span = zone.spanAt(near ? span.end : Math.max(span.end, due - clockSpread));
+    span = zone.spanAt(near ? span.end : Math.max(span.end, due - maxOffsetSpread));
     low = span.start + span.offset;
   }
   return undefined;
@@ -331,12 +331,12 @@ function prevDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
   let high = last + span.offset;
   for (let visited = 0; visited < maxSpansPerSearch; visited++) {
     const due = clock.prev(high);
-    const shown = span.start + span.offset;
-    if (due >= (rule.repeats ? shown : Math.max(shown, span.reached))) return due - span.offset;
-    if (rule.makesUp && hasDueTimeInGap(clock, span)) return span.start;
-    const near = span.end > last - clockSpread;
+    const localStart = span.start + span.offset;
+    if (due >= (rule.runsTwiceInOverlap ? localStart : Math.max(localStart, span.reached))) return due - span.offset;
+    if (rule.runsAfterGap && hasDueTimeInGap(clock, span)) return span.start;
+    const near = span.end > last - maxOffsetSpread;
     if (!near && due === Number.NEGATIVE_INFINITY) return undefined;
-    span = zone.spanAt(near ? span.start - 1 : Math.min(span.start - 1, due + clockSpread));
+    span = zone.spanAt(near ? span.start - 1 : Math.min(span.start - 1, due + maxOffsetSpread));
     high = span.end - 1 + span.offset;
   }
   return undefined;
@@ -351,10 +351,10 @@ function countDue(clock: CronClock, zone: Zone, rule: DstRule, from: number, unt
     const span = zone.spanAt(at);
     const end = Math.min(span.end, last);
     const low = at + span.offset;
-    count += clock.count(rule.repeats ? low : Math.max(low, span.reached), end + span.offset);
+    count += clock.count(rule.runsTwiceInOverlap ? low : Math.max(low, span.reached), end + span.offset);
     // Don't count it twice if the end of the gap is itself a due time.
-    const madeUp = rule.makesUp && span.start === at && hasDueTimeInGap(clock, span) && !clock.isDue(low);
-    if (madeUp) count += 1;
+    const hasGapRun = rule.runsAfterGap && span.start === at && hasDueTimeInGap(clock, span) && !clock.isDue(low);
+    if (hasGapRun) count += 1;
     assert(end > at, "a span ends after every second it contains");
     at = end;
   }
@@ -363,8 +363,8 @@ function countDue(clock: CronClock, zone: Zone, rule: DstRule, from: number, unt
 
 /** Whether there's a gap before this span that contains a due time. */
 function hasDueTimeInGap(clock: CronClock, span: ZoneSpan): boolean {
-  const shown = span.start + span.offset;
-  return span.reached < shown && clock.next(span.reached) < shown;
+  const localStart = span.start + span.offset;
+  return span.reached < localStart && clock.next(span.reached) < localStart;
 }
 
 /** The cache size. The oldest schedule is evicted first, and keeps working for timers that already hold it. */

@@ -17,7 +17,7 @@ export function isSecretName(name: string): boolean {
 }
 
 /** Whether `value` only names a variable, as in `${env:TOKEN}`, `Bearer ${env:TOKEN}` or `"$TOKEN"`. */
-function namesVariable(value: string): boolean {
+function isVariableReference(value: string): boolean {
   return /^"?(?:Bearer |Basic )?\$(?:\{env:\w+\}|\{[A-Z_]\w*\}|[A-Z_][A-Z\d_]*)"?$/.test(value);
 }
 
@@ -60,7 +60,7 @@ function hideNamedValues(text: string, namePattern: RegExp, valuePattern: RegExp
     const start = index + prefix.length;
     valuePattern.lastIndex = start;
     const [value] = valuePattern.exec(text) ?? [];
-    if (value === undefined || namesVariable(value)) continue;
+    if (value === undefined || isVariableReference(value)) continue;
     redacted += text.slice(copiedTo, start) + redactedPlaceholder;
     copiedTo = start + value.length;
   }
@@ -73,7 +73,7 @@ const variableAssignment = /(?<![^\s;&|("'])([A-Z_][A-Z\d_]*)=((?:"[^"]*"|'[^']*
 /** Like `redactText`, but also hides the value of every environment variable that the command line sets. */
 export function redactCommandLine(text: string): string {
   const redacted = text.replace(variableAssignment, (match, name: string, value: string) =>
-    namesVariable(value) ? match : `${name}=${redactedPlaceholder}`,
+    isVariableReference(value) ? match : `${name}=${redactedPlaceholder}`,
   );
   return redactText(redacted);
 }

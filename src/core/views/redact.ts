@@ -27,32 +27,32 @@ export function isReference(text: string): boolean {
 /** Hides environment, header and query values, and arguments that look like secrets. Variable references stay visible. */
 export function redactTarget(target: TargetSpec): TargetSpec {
   const args = target.kind === "command" ? redactArguments(target) : [];
-  return mapStrings(target, (text, place, index) => {
+  return mapStrings(target, (text, option, index) => {
     if (index !== undefined) return args[index] as string;
-    return place === "http.url" ? redactUrl(text) : hide(text);
+    return option === "http.url" ? redactUrl(text) : hide(text);
   });
 }
 
-/** Lists the options that contain `[redactValue]`, such as `env.TOKEN`, `command[2]`, `http.url` or `heartbeat`. */
+/** Lists the options that contain `[redacted]`, such as `env.TOKEN`, `command[2]`, `http.url`, or `heartbeat`. */
 export function redactedOptions(target: TargetSpec, heartbeat = ""): string[] {
-  const places = heartbeat.includes(redactedPlaceholder) ? ["heartbeat"] : [];
-  mapStrings(target, (text, place) => {
-    if (text.includes(redactedPlaceholder)) places.push(place);
+  const options = heartbeat.includes(redactedPlaceholder) ? ["heartbeat"] : [];
+  mapStrings(target, (text, option) => {
+    if (text.includes(redactedPlaceholder)) options.push(option);
     return text;
   });
-  return places;
+  return options;
 }
 
-/** Throws `KRON_OPTION_INVALID` if a target has `[redactValue]` in place of a secret. `hint` says where to get the secret. */
+/** Throws `KRON_OPTION_INVALID` if a target has `[redacted]` in place of a secret. `hint` says where to get the secret. */
 export function rejectRedacted(target: TargetSpec, hint: string): void {
-  const [place] = redactedOptions(target);
-  if (place === undefined) return;
-  throw optionError(place, `${place} contains ${redactedPlaceholder} instead of its secret value`, hint);
+  const [option] = redactedOptions(target);
+  if (option === undefined) return;
+  throw optionError(option, `${option} contains ${redactedPlaceholder} instead of its secret value`, hint);
 }
 
 /** Redacts free-form data, such as a payload or a runtime option called `name`, on a best-effort basis. */
 export function redactValue(value: unknown, name = ""): unknown {
-  if ((name === "notify" || name === "heartbeat") && value !== undefined) return redactValue(withoutHooks(value));
+  if ((name === "notify" || name === "heartbeat") && value !== undefined) return redactValue(redactWebhooks(value));
   if (isSecretName(name) && value !== undefined && value !== null) {
     return typeof value === "string" ? hide(value) : redactedPlaceholder;
   }
@@ -69,7 +69,7 @@ function hide(value: string): string {
 function redactUrl(url: string): string {
   const at = url.indexOf("?");
   if (at < 0) return url;
-  // A parameter without `=` is all value.
+  // A parameter without `=` is treated as a bare value.
   const hideValue = (parameter: string): string => {
     const start = parameter.indexOf("=") + 1;
     return start === parameter.length ? parameter : parameter.slice(0, start) + redactedPlaceholder;
@@ -99,19 +99,19 @@ function flagBefore(values: readonly unknown[], index: number): string {
   return isValue && typeof before === "string" && /^--?[A-Za-z][\w-]*$/.test(before) ? before : "";
 }
 
-function withoutHooks(value: unknown): unknown {
+function redactWebhooks(value: unknown): unknown {
   if (typeof value === "string") return redactCommandLine(withoutUrls(value));
-  if (Array.isArray(value)) return value.map(withoutHooks);
+  if (Array.isArray(value)) return value.map(redactWebhooks);
   if (!isPlainObject(value)) return value;
   const entries = Object.entries(value).map(([key, property]) => [
     key,
-    key === "headers" ? redactedPlaceholder : withoutHooks(property),
+    key === "headers" ? redactedPlaceholder : redactWebhooks(property),
   ]);
   return Object.fromEntries(entries);
 }
 
-/** `place` is the option that holds `text`. `index` is set for a command's arguments. */
-type MapString = (text: string, place: string, index?: number) => string;
+/** `option` is the option that holds `text`. `index` is set for a command's arguments. */
+type MapString = (text: string, option: string, index?: number) => string;
 
 /** Returns a frozen copy of `target`, with `map` applied to each string that can hold a secret. */
 function mapStrings(target: TargetSpec, map: MapString): TargetSpec {

@@ -75,24 +75,24 @@ const termPattern = /(?:[^\s"]|"[^"]*"?)+/g;
 
 /** Parses a search query. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function parseSearchQuery(words: string, context: TimeContext): SearchFilter {
-  const all = words.match(termPattern) ?? [];
-  if (all.length > maxSearchTerms) {
-    throw optionError("words", `Expected at most ${maxSearchTerms} search terms, got ${all.length}`);
+  const terms = words.match(termPattern) ?? [];
+  if (terms.length > maxSearchTerms) {
+    throw optionError("words", `Expected at most ${maxSearchTerms} search terms, got ${terms.length}`);
   }
-  return all.reduce<SearchFilter>((filter, word) => mergeFilters(filter, parseTerm(word, context)), {});
+  return terms.reduce<SearchFilter>((filter, word) => mergeFilters(filter, parseTerm(word, context)), {});
 }
 
 /** Merges two filters. Throws `KRON_OPTION_INVALID` if they disagree on a field that isn't a list. */
-export function mergeFilters(one: SearchFilter, other: SearchFilter): SearchFilter {
-  const joined: Record<string, unknown> = { ...one };
-  for (const [name, value] of Object.entries(other)) {
+export function mergeFilters(base: SearchFilter, extra: SearchFilter): SearchFilter {
+  const merged: Record<string, unknown> = { ...base };
+  for (const [name, value] of Object.entries(extra)) {
     if (value === undefined) continue;
-    const before = joined[name] ?? value;
-    if (Array.isArray(before)) joined[name] = [...new Set([...before, ...value])];
-    else if (before === value) joined[name] = value;
+    const existing = merged[name] ?? value;
+    if (Array.isArray(existing)) merged[name] = [...new Set([...existing, ...value])];
+    else if (existing === value) merged[name] = value;
     else throw optionError(name, `A search can have only one ${name.replace(/Ms$|Id$/, "")} filter`);
   }
-  return joined;
+  return merged;
 }
 
 function parseTerm(word: string, context: TimeContext): SearchFilter {

@@ -206,7 +206,7 @@ test("suggests corrections for common mistakes", () => {
   assert.match(errorOf("0 0 * * 1-3#2").hint ?? "", /^Use 5L or FRI#L/);
   assert.match(errorOf("0 0 L-31 * *").hint ?? "", /^Use L /);
   assert.equal(errorOf("@Daily").hint, "Did you mean @daily?");
-  assert.equal(errorOf("@sometimes").hint?.startsWith("Known: @yearly"), true);
+  assert.equal(errorOf("@sometimes").hint?.startsWith("Valid nicknames: @yearly"), true);
   assert.equal(errorOf("0 0 * JANUARY *").hint, "Did you mean JAN?");
   assert.equal(errorOf("0 0 * * FRYDAY").hint, "Did you mean FRI?");
   assert.equal(errorOf("0 0 * * XYZ").hint, undefined);
