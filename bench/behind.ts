@@ -1,7 +1,7 @@
 /**
  * Measures how fast a follower catches up on a million entries under load, and how that affects the leader.
  *
- *   node dist/bench/behind.js [killed | frozen | snapshot] [entries behind] [entries per second] [timers]
+ *   node dist/bench/behind.js [killed | suspended | snapshot] [entries behind] [entries per second] [timers]
  *
  * We start three server processes, kill or suspend one, commit entries without it, and bring it back. It normally catches up from the
  * leader's journal. With `snapshot`, the journals are compacted first, so it needs a snapshot.
@@ -50,8 +50,8 @@ async function startNode(members: readonly Node[]): Promise<Node> {
   const preload = repositoryPath("dist/bench/support/log-load.js");
   const env = { NODE_OPTIONS: `--import=${preload}`, LOG_LOAD_PORT: String(port), KRON_LOG_LEVEL: "warn" };
   const dataDir = join(scratchDirectory(), ".kron");
-  const places = members.map((node) => node.server.place);
-  const server = new ServerProcess({ dataDir, env, place: await allocateEndpoints(), members: places });
+  const endpoints = members.map((node) => node.server.place);
+  const server = new ServerProcess({ dataDir, env, place: await allocateEndpoints(), members: endpoints });
   await server.listening();
   return { server, port };
 }
@@ -77,7 +77,7 @@ async function watch(
   isOver: () => Promise<boolean>,
 ): Promise<Phase> {
   let [leaderMb, followerMb] = [0, 0];
-  await sendCommand(leader, { figures: true });
+  await sendCommand(leader, { stats: true });
   for (const endMs = performance.now() + phaseTimeoutMs; ; ) {
     leaderMb = Math.max(leaderMb, residentMb(leader));
     followerMb = Math.max(followerMb, residentMb(lagging));
@@ -85,7 +85,7 @@ async function watch(
     if (performance.now() > endMs) throw new Error(`Phase "${name}" timed out after ${phaseTimeoutMs} ms`);
     await waitMs(pollIntervalMs);
   }
-  return { name, load: await sendCommand(leader, { figures: true }), leaderMb, followerMb };
+  return { name, load: await sendCommand(leader, { stats: true }), leaderMb, followerMb };
 }
 
 /** Returns a predicate for `watch` that turns true after `ms`. */
@@ -100,11 +100,11 @@ async function termOf({ server }: Node): Promise<number> {
 
 /** Whether the current leader reports `lagging` as healthy and caught up. */
 async function hasCaughtUp(nodes: readonly Node[], lagging: Node): Promise<boolean> {
-  const seen = (await Promise.all(nodes.map(({ server }) => nodesOf(server)))).flat();
-  const found = seen.find(({ http, lag }) => lagging.server.url === `http://${http}` && lag !== null);
-  if (process.env.BENCH_TELL !== undefined)
-    console.log(found?.health, found?.lag, ...nodes.map(residentMb).map(Math.round));
-  return found?.health === "ok" && found.lag !== null && found.lag < maxLag;
+  const views = (await Promise.all(nodes.map(({ server }) => nodesOf(server)))).flat();
+  const view = views.find(({ http, lag }) => lagging.server.url === `http://${http}` && lag !== null);
+  if (process.env.BENCH_VERBOSE !== undefined)
+    console.log(view?.health, view?.lag, ...nodes.map(residentMb).map(Math.round));
+  return view?.health === "ok" && view.lag !== null && view.lag < maxLag;
 }
 
 async function startCluster(timers: number): Promise<readonly [leader: Node, other: Node, lagging: Node]> {
@@ -126,7 +126,7 @@ async function startCluster(timers: number): Promise<readonly [leader: Node, oth
 
 /** Kills or suspends a node. Returns a function that brings it back. */
 async function takeDown({ server }: Node, mode: string): Promise<() => Promise<void>> {
-  if (mode !== "frozen") {
+  if (mode !== "suspended") {
     await server.kill();
     return () => server.restart();
   }
@@ -155,7 +155,7 @@ async function measure(mode: string, missed: number, perSecond: number, timers: 
   const listening = bringBack().then(() => performance.now() - startMs);
   await recordPhase("catching up", () => hasCaughtUp(others, lagging));
   const caughtUpMs = performance.now() - startMs;
-  await recordPhase("afterwards", after(steadyMs));
+  await recordPhase("afterward", after(steadyMs));
   const isStillCaughtUp = await hasCaughtUp(others, lagging);
   const elections = (await termOf(leader)) - term;
   for (const { server } of [lagging, other, leader]) await server.kill();
@@ -174,6 +174,6 @@ The other two nodes committed ${formatNumber((fill.committed * 1_000) / fill.for
 and caught up after ${seconds(caughtUpMs)}; ${seconds(steadyMs)} later it ${isStillCaughtUp ? "was still caught up" : "had fallen behind"}. Elections: ${elections}.`);
 }
 
-const [way = "killed", missed = "1000000", perSecond = "5000", timers = "1000"] = process.argv.slice(2);
-await measure(way, Number(missed), Number(perSecond), Number(timers));
+const [mode = "killed", missed = "1000000", perSecond = "5000", timers = "1000"] = process.argv.slice(2);
+await measure(mode, Number(missed), Number(perSecond), Number(timers));
 process.exit(0);

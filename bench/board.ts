@@ -50,11 +50,11 @@ async function compare(): Promise<void> {
     const child = fork(fileURLToPath(import.meta.url), ["--role", String(role), "--minutes", values.minutes]);
     return new Promise<Measurement>((resolve) => child.once("message", resolve as (message: unknown) => void));
   });
-  for (const [at, found] of (await Promise.all(all)).entries()) {
-    const dayBytes = found.minuteBytes * minutesPerDay + found.checkpointBytes * checkpointsPerDay;
+  for (const [at, result] of (await Promise.all(all)).entries()) {
+    const dayBytes = result.minuteBytes * minutesPerDay + result.checkpointBytes * checkpointsPerDay;
     console.log(
-      `${settings[at]?.[0]}: ${megabytes(found.rssBytes - bareBytes)} over bare Node.js, ${megabytes(dayBytes)} written per day ` +
-        `(${kilobytes(found.minuteBytes)} per minute, ${kilobytes(found.checkpointBytes)} per checkpoint)`,
+      `${settings[at]?.[0]}: ${megabytes(result.rssBytes - bareBytes)} over bare Node.js, ${megabytes(dayBytes)} written per day ` +
+        `(${kilobytes(result.minuteBytes)} per minute, ${kilobytes(result.checkpointBytes)} per checkpoint)`,
     );
   }
 }

@@ -31,8 +31,13 @@ const silentLogger = { debug: noop, info: noop, warn: noop, error: noop };
 
 /** Starts a server that joins `members`, or bootstraps a cluster if there are none. Nodes connect directly, without a test proxy. */
 async function startNode(members: readonly ServerProcess[]): Promise<ServerProcess> {
-  const places = members.map(({ place }) => place);
-  const node = new ServerProcess({ dataDir: directory(), env: {}, place: await allocateEndpoints(), members: places });
+  const endpoints = members.map(({ place }) => place);
+  const node = new ServerProcess({
+    dataDir: directory(),
+    env: {},
+    place: await allocateEndpoints(),
+    members: endpoints,
+  });
   await node.listening();
   return node;
 }
@@ -134,7 +139,7 @@ class MemoryTable {
 }
 
 async function measure(forMs: number, rounds: number): Promise<void> {
-  const alone = await startNode([]);
+  const standalone = await startNode([]);
   const first = await startNode([]);
   const nodes = [first, await startNode([first]), await startNode([first])];
   await waitForVoters(nodes);
@@ -143,17 +148,17 @@ async function measure(forMs: number, rounds: number): Promise<void> {
   const leader = await leaderOf(nodes);
   const memory = new MemoryTable([
     ["embedded runtime", runtime],
-    ["single server", alone.process.child],
+    ["single server", standalone.process.child],
     ...nodes.map((node) => [node === leader ? "leader" : "follower", node.process.child] as const),
   ]);
   memory.sample("idle");
   runtime.send("run");
   await once(runtime, "message");
-  const rates = { cluster: [] as number[], alone: [] as number[] };
-  await fill(alone);
+  const rates = { cluster: [] as number[], standalone: [] as number[] };
+  await fill(standalone);
   await fill(leader);
   for (let round = 1; round <= rounds; round += 1) {
-    rates.alone.push(await rate(alone.url, forMs));
+    rates.standalone.push(await rate(standalone.url, forMs));
     rates.cluster.push(await rate(leader.url, forMs));
     memory.sample(`round ${round}`);
   }
@@ -162,11 +167,11 @@ async function measure(forMs: number, rounds: number): Promise<void> {
   printTable(
     "Worker throughput, durable runs/s",
     ["three nodes", "single server"],
-    [[formatNumber(median(rates.cluster)), formatNumber(median(rates.alone))]],
+    [[formatNumber(median(rates.cluster)), formatNumber(median(rates.standalone))]],
   );
   memory.print();
   runtime.kill("SIGKILL");
-  await alone.kill();
+  await standalone.kill();
   const times: number[] = [];
   for (let kill = 0; kill < kills; kill += 1) times.push(await failover(nodes));
   for (const node of nodes) await node.kill();

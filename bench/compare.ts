@@ -34,7 +34,7 @@ interface WorkloadProcess {
 
 async function start(build: string, load: string): Promise<WorkloadProcess> {
   const child = spawn(process.execPath, [program, build, load], { stdio: ["pipe", "pipe", "inherit"] });
-  const ended = once(child, "exit");
+  const exited = once(child, "exit");
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
   const nextLine = async (): Promise<string> => {
     const { done, value } = await lines.next();
@@ -49,7 +49,7 @@ async function start(build: string, load: string): Promise<WorkloadProcess> {
     },
     end() {
       child.stdin.end();
-      return ended;
+      return exited;
     },
   };
 }
@@ -64,12 +64,12 @@ async function measure(load: string): Promise<Samples[][]> {
     // Rotate which build goes first.
     for (let turn = round; turn < round + builds.length; turn++) {
       const at = turn % builds.length;
-      const loaded = warmProcesses[at] ?? (await start(builds[at] ?? "", load));
-      results[at]?.push(await loaded.sample());
-      if (warmProcesses.length === 0) await loaded.end();
+      const workload = warmProcesses[at] ?? (await start(builds[at] ?? "", load));
+      results[at]?.push(await workload.sample());
+      if (warmProcesses.length === 0) await workload.end();
     }
   }
-  for (const loaded of warmProcesses) await loaded.end();
+  for (const workload of warmProcesses) await workload.end();
   return results;
 }
 
@@ -81,11 +81,11 @@ function formatSpread(samples: readonly number[], digits = 0): string {
 
 for (const load of values.load) {
   const results = await measure(load);
-  const [own = []] = results;
-  const rows = Object.keys(own[0] ?? {}).flatMap((name) =>
+  const [current = []] = results;
+  const rows = Object.keys(current[0] ?? {}).flatMap((name) =>
     results.map((rounds, at) => {
       const rates = rounds.map((samples) => samples[name]?.perSecond ?? Number.NaN);
-      const ratios = rates.map((rate, round) => (own[round]?.[name]?.perSecond ?? Number.NaN) / rate);
+      const ratios = rates.map((rate, round) => (current[round]?.[name]?.perSecond ?? Number.NaN) / rate);
       const cpuUs = median(rounds.map((samples) => samples[name]?.cpuUs ?? Number.NaN));
       return [
         name,
@@ -97,7 +97,7 @@ for (const load of values.load) {
     }),
   );
   printTable(
-    `${load}: median and interquartile range of ${own.length} rounds`,
+    `${load}: median and interquartile range of ${current.length} rounds`,
     ["metric", "build", "ops/s", "CPU µs/op", "speed, this ÷ that"],
     rows,
   );

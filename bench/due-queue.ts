@@ -62,5 +62,5 @@ function bytesEach(): number {
 console.log(`${timers} timers, node ${process.version}, ${bytesEach().toFixed(1)} bytes per timer`);
 const all = Array.from({ length: rounds }, (_, index) => round(index + 1));
 for (const name of Object.keys(all[0] ?? {})) {
-  console.log(`${name.padEnd(18)} ${median(all.map((one) => one[name] ?? Number.NaN)).toFixed(1)} ns`);
+  console.log(`${name.padEnd(18)} ${median(all.map((results) => results[name] ?? Number.NaN)).toFixed(1)} ns`);
 }

@@ -74,10 +74,10 @@ function wait(ms: number): Promise<void> {
 function row(name: string, bursts: readonly Burst[]): string[] {
   return [
     name,
-    `${formatNumber(median(bursts.map((one) => one.p50Ms)))} ms`,
-    `${formatNumber(median(bursts.map((one) => one.p99Ms)))} ms`,
-    `${formatNumber(median(bursts.map((one) => one.allDoneMs)))} ms`,
-    bursts.every((one) => one.ranOnce) ? "yes" : "NO",
+    `${formatNumber(median(bursts.map((result) => result.p50Ms)))} ms`,
+    `${formatNumber(median(bursts.map((result) => result.p99Ms)))} ms`,
+    `${formatNumber(median(bursts.map((result) => result.allDoneMs)))} ms`,
+    bursts.every((result) => result.ranOnce) ? "yes" : "NO",
   ];
 }
 

@@ -4,7 +4,7 @@
  * We measure CPU use and wake-ups while idle, then failover time after the leader is killed or suspended. To its peers, a suspended leader
  * looks like a machine that has lost power.
  *
- * Usage: `node dist/bench/failover.js [samples] [measureIdle seconds] [profile]`
+ * Usage: `node dist/bench/failover.js [samples] [idle seconds] [profile]`
  */
 
 import { readFileSync } from "node:fs";
@@ -25,12 +25,12 @@ const tickMs = 10;
 
 async function startNode(members: Nodes, profile: Profile): Promise<ServerProcess> {
   const dataDir = join(scratchDirectory(), ".kron");
-  const places = members.map(({ place }) => place);
+  const endpoints = members.map(({ place }) => place);
   const node = new ServerProcess({
     dataDir,
     env: { KRON_PROFILE: profile },
     place: await allocateEndpoints(),
-    members: places,
+    members: endpoints,
   });
   await node.listening();
   return node;
@@ -61,7 +61,7 @@ async function measureIdle(nodes: Nodes, forMs: number): Promise<string[]> {
 }
 
 /** Returns the milliseconds from losing the leader until another node accepts writes. Restores the cluster before returning. */
-async function measureFailover(nodes: Nodes, fault: "killed" | "frozen"): Promise<number> {
+async function measureFailover(nodes: Nodes, fault: "killed" | "suspended"): Promise<number> {
   const leader = await leaderOf(nodes);
   const others = nodes.filter((node) => node !== leader);
   const startMs = performance.now();
@@ -72,8 +72,8 @@ async function measureFailover(nodes: Nodes, fault: "killed" | "frozen"): Promis
   if (fault === "killed") await leader.restart();
   else leader.process.child.kill("SIGCONT");
   await until(async () => {
-    const seen = await nodesOf(next);
-    return (seen.length === nodes.length && seen.every(({ health }) => health === "ok")) || undefined;
+    const views = await nodesOf(next);
+    return (views.length === nodes.length && views.every(({ health }) => health === "ok")) || undefined;
   }, "all nodes are healthy");
   return tookMs;
 }
@@ -87,7 +87,7 @@ for (const profile of ["standard", "edge"] as const) {
   const nodes = [first, await startNode([first], profile), await startNode([first], profile)];
   await waitForVoters(nodes);
   idleRows.push([profile, ...(await measureIdle(nodes, Number(idleSeconds) * 1_000))]);
-  for (const fault of ["killed", "frozen"] as const) {
+  for (const fault of ["killed", "suspended"] as const) {
     const tookMs: number[] = [];
     for (let time = 0; time < Number(times); time += 1) tookMs.push(await measureFailover(nodes, fault));
     failoverRows.push([

@@ -150,10 +150,10 @@ async function measure(): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), "kron-http-"));
   const serve = ["server", "start", "--http", "127.0.0.1:0", "--cluster-token", token, "--data-dir", directory];
   const [server, baseline] = [await start([program, ...serve]), await start([fileURLToPath(import.meta.url), "bare"])];
-  const creates = { server: [] as Cost[], floor: [] as number[] };
+  const creates = { server: [] as Cost[], baseline: [] as number[] };
   const cycles: Cost[] = [];
   for (let round = 0; round < rounds; round += 1) {
-    creates.floor.push(await rate(baseline.port, create));
+    creates.baseline.push(await rate(baseline.port, create));
     creates.server.push(await measureCost(server.port, create));
   }
   const client = await RawConnection.open(server.port, token);
@@ -165,15 +165,15 @@ async function measure(): Promise<void> {
   const kilobytes = await measureWaiting(server.port);
   for (const { child } of [server, baseline]) child.kill("SIGKILL");
   rmSync(directory, { recursive: true });
-  const row = (what: string, costs: readonly Cost[], goal = ""): string[] => [
-    ...[what, formatNumber(median(costs.map(({ perSecond }) => perSecond))), goal],
+  const row = (name: string, costs: readonly Cost[], goal = ""): string[] => [
+    ...[name, formatNumber(median(costs.map(({ perSecond }) => perSecond))), goal],
     formatNumber(median(costs.map(({ cpuUs }) => cpuUs))),
   ];
   printTable(
     `${callers} connections`,
     ["operation", "per second", "goal", "server CPU, µs/op"],
     [
-      ["requests to a bare handler", formatNumber(median(creates.floor)), "", ""],
+      ["requests to a bare handler", formatNumber(median(creates.baseline)), "", ""],
       row("timers created", creates.server),
       row(`runs claimed and completed, in batches of ${batch}`, cycles, "5,000"),
     ],

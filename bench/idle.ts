@@ -86,12 +86,12 @@ async function main(): Promise<void> {
     ["CPU", "wake-ups"],
     [
       [
-        `${formatNumber(median(busy.map((one) => one.cpuPercent)), 3)} %`,
-        formatNumber(median(busy.map((one) => one.wakeUps))),
+        `${formatNumber(median(busy.map((result) => result.cpuPercent)), 3)} %`,
+        formatNumber(median(busy.map((result) => result.wakeUps))),
       ],
     ],
   );
-  const rss = median(small.map((one) => one.rssMb));
+  const rss = median(small.map((result) => result.rssMb));
   printTable(
     "Resident memory, 10 timers",
     ["Kron", "bare Node.js", "overhead"],

@@ -182,9 +182,9 @@ async function measure(directory: string, durationMs: number): Promise<void> {
     rates.calls.push(await pipelined(client, "echo", durationMs));
     rates.later.push(await pipelined(client, "later", durationMs));
     rates.link.push(await linkMessages(client, durationMs));
-    const one = await echoSocket(directory);
-    latencies.echo.push(...(await measureSequential(() => echoOnce(one, frame), durationMs)));
-    one.destroy();
+    const latencySocket = await echoSocket(directory);
+    latencies.echo.push(...(await measureSequential(() => echoOnce(latencySocket, frame), durationMs)));
+    latencySocket.destroy();
     latencies.calls.push(...(await measureSequential(() => client.call("echo", params), durationMs)));
   }
   const baseline = median(rates.echo);

@@ -57,8 +57,8 @@ function entryOf(first: number, count: number): Entry {
 /** Returns the size on disk of a batch of `callers` records. */
 function batchBytes(callers: number, perEntry: number): number {
   let bytes = 0;
-  for (let left = callers; left > 0; left -= perEntry) {
-    const { start, end } = packValue(entryOf(1_000_000, Math.min(left, perEntry)));
+  for (let remaining = callers; remaining > 0; remaining -= perEntry) {
+    const { start, end } = packValue(entryOf(1_000_000, Math.min(remaining, perEntry)));
     bytes += frameBytes(end - start);
   }
   return Math.ceil(bytes / 512) * 512;
@@ -66,7 +66,7 @@ function batchBytes(callers: number, perEntry: number): number {
 
 /** Returns the bare loop's records per second. With `isPacking`, it also builds and encodes each batch's entries. */
 async function runBaseline(callers: number, perEntry: number, isPacking: boolean): Promise<number> {
-  const file = openSync(join(root, "floor"), "r+");
+  const file = openSync(join(root, "baseline"), "r+");
   const bytes = randomFillSync(Buffer.alloc(batchBytes(callers, perEntry)));
   let position = 0;
   let batches = 0;
@@ -88,8 +88,8 @@ const packr = new Packr({ useRecords: false, variableMapSize: true });
 
 function packBatch(into: Buffer, callers: number, perEntry: number): void {
   let at = 0;
-  for (let left = callers; left > 0; left -= perEntry) {
-    const packed = packr.pack(entryOf(1_000_000 + left, Math.min(left, perEntry)));
+  for (let remaining = callers; remaining > 0; remaining -= perEntry) {
+    const packed = packr.pack(entryOf(1_000_000 + remaining, Math.min(remaining, perEntry)));
     into.set(packed, at);
     at += frameBytes(packed.length);
   }
@@ -119,8 +119,8 @@ async function runJournal(callers: number, perEntry: number): Promise<number> {
   let freed = 0;
   let proposed = 0;
   const propose = (count: number): void => {
-    for (let left = count; left > 0; left -= perEntry) {
-      const records = Math.min(left, perEntry);
+    for (let remaining = count; remaining > 0; remaining -= perEntry) {
+      const records = Math.min(remaining, perEntry);
       journal.propose(entryOf(1_000_000 + proposed, records));
       proposed += records;
     }
@@ -156,7 +156,7 @@ async function runReplay(perEntry: number): Promise<number> {
   const journal = await open(directory);
   const total = 1_000_000;
   await new Promise<void>((done, fail) => {
-    let left = total;
+    let remaining = total;
     let proposed = 0;
     const more = (): void => {
       for (let burst = 0; burst < 4096 && proposed < total; burst += perEntry) {
@@ -166,9 +166,9 @@ async function runReplay(perEntry: number): Promise<number> {
     };
     journal.start({
       committed: (_index, _term, entry) => {
-        left -= entry.length - 1;
+        remaining -= entry.length - 1;
       },
-      settled: () => (left <= 0 ? done() : more()),
+      settled: () => (remaining <= 0 ? done() : more()),
       rejected: (_entries, error) => fail(error),
       failed: (error) => fail(error),
     });
@@ -187,13 +187,13 @@ async function runReplay(perEntry: number): Promise<number> {
 }
 
 function median(values: number[]): number {
-  return values.sort((one, other) => one - other)[Math.floor(values.length / 2)] ?? 0;
+  return values.sort((a, b) => a - b)[Math.floor(values.length / 2)] ?? 0;
 }
 
 const perSecond = (value: number): string => Math.round(value).toLocaleString("en").padStart(11);
 
 mkdirSync(root, { recursive: true });
-closeSync(openFilled(join(root, "floor"), baselineFileBytes));
+closeSync(openFilled(join(root, "baseline"), baselineFileBytes));
 
 console.log(`node ${process.version}, medians of ${rounds} runs of ${runMs} ms, records/s`);
 console.log("entries   callers        disk    baseline     journal  vs. disk  vs. base");

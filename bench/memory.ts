@@ -81,8 +81,8 @@ async function write(directory: string, timers: number, kind: Kind): Promise<voi
 }
 
 /**
- * Starts Kron on the directory, and measures after `idleMs`. Due jobs are queued within seconds of startup, but V8 only releases the memory
- * that took after about 30 idle seconds.
+ * Starts Kron on the directory, and measures after `idleMs`. Due jobs are queued within seconds of startup, but V8 doesn't release the memory
+ * used for that until it has been idle for about 30 seconds.
  */
 async function load(directory: string, idleMs: number): Promise<Footprint> {
   const kron = new Kron({ dataDir: directory, orphanAfter: 0 });
@@ -139,9 +139,9 @@ function inChild(...args: readonly string[]): Footprint {
   return JSON.parse(output) as Footprint;
 }
 
-/** The child process's entry point. With an unknown `what`, it measures just Node.js and this file's imports. */
-async function runChild(what = "", timersOrDirectory = "", timers = "", kind = "fresh"): Promise<Footprint> {
-  switch (what) {
+/** The child process's entry point. With an unknown `role`, it measures just Node.js and this file's imports. */
+async function runChild(role = "", timersOrDirectory = "", timers = "", kind = "fresh"): Promise<Footprint> {
+  switch (role) {
     case "write":
       await write(timersOrDirectory, Number(timers), kind as Kind);
       return { rssBytes: 0, gcMs: 0 };
@@ -171,8 +171,8 @@ function main(): void {
   const rounds = Number(process.argv[3] ?? 3);
   const times = (measure: () => Footprint): Footprint => {
     const all = Array.from({ length: rounds }, measure);
-    const [rssBytes, gcMs] = [median(all.map((one) => one.rssBytes)), median(all.map((one) => one.gcMs))];
-    return { rssBytes, gcMs, startMs: median(all.map((one) => one.startMs ?? 0)) };
+    const [rssBytes, gcMs] = [median(all.map((sample) => sample.rssBytes)), median(all.map((sample) => sample.gcMs))];
+    return { rssBytes, gcMs, startMs: median(all.map((sample) => sample.startMs ?? 0)) };
   };
   const root = mkdtempSync(join(tmpdir(), "kron-bench-"));
   const bare = times(bareNode).rssBytes;

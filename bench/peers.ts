@@ -53,9 +53,9 @@ function measure<T>(scenario: string, jobs: number, { peer, redisPort, concurren
   measurementCount += 1;
   const workDirectory = join(directory, `${measurementCount}`);
   mkdirSync(workDirectory);
-  const setting: Settings = { jobs, concurrency, directory: workDirectory, packages, redisPort, postgresUrl };
+  const settings: Settings = { jobs, concurrency, directory: workDirectory, packages, redisPort, postgresUrl };
   const script = fileURLToPath(new URL("./peers/measure.js", import.meta.url));
-  const output = execFileSync(process.execPath, [script, peer, scenario, JSON.stringify(setting)], {
+  const output = execFileSync(process.execPath, [script, peer, scenario, JSON.stringify(settings)], {
     encoding: "utf8",
     stdio: ["ignore", "pipe", "inherit"],
   });

@@ -58,7 +58,7 @@ async function withKron<T>(concurrency: number, body: (kron: Kron) => Promise<T>
 /** One round's throughput, and the CPU time per run in this process and in the host. */
 interface Rate {
   readonly runsPerSecond: number;
-  readonly ownUs: number;
+  readonly runtimeUs: number;
   readonly hostUs: number;
 }
 
@@ -82,7 +82,7 @@ function rate(isolate: Isolate, timers: number): Promise<Rate> {
     const { user, system } = process.cpuUsage(cpuBefore);
     const tookHostUs = cpuUs(host) - hostBefore;
     const runs = runsSoFar() - before;
-    return { runsPerSecond: (runs * 1_000) / tookMs, ownUs: (user + system) / runs, hostUs: tookHostUs / runs };
+    return { runsPerSecond: (runs * 1_000) / tookMs, runtimeUs: (user + system) / runs, hostUs: tookHostUs / runs };
   });
 }
 
@@ -115,11 +115,11 @@ function dispatchMs(isolate: "thread" | "process"): Promise<number[]> {
     });
     await kron.schedule("timer", { every: "1d", module: "clock.mjs", isolate });
     for (let n = 0; n < sampleCount; n++) {
-      const end = new Promise<void>((resolve) => {
+      const succeeded = new Promise<void>((resolve) => {
         onSucceeded = resolve;
       });
       await kron.trigger("timer");
-      await end;
+      await succeeded;
       const [entry] = await kron.history("timer", { limit: 1 });
       // Skip the first runs, which include starting the thread and loading the module.
       if (n >= 10) delays.push(Number(entry?.result) - startedMs);
@@ -176,7 +176,7 @@ async function medianRow(name: string, isolate: Isolate, timers: number): Promis
   for (let round = 0; round < rounds; round++) results.push(await rate(isolate, timers));
   const of = (field: keyof Rate): number => median(results.map((result) => result[field]));
   const host = isolate === "process" ? formatNumber(of("hostUs"), 1) : "";
-  return [name, formatNumber(timers), formatNumber(of("runsPerSecond")), formatNumber(of("ownUs"), 1), host];
+  return [name, formatNumber(timers), formatNumber(of("runsPerSecond")), formatNumber(of("runtimeUs"), 1), host];
 }
 
 const echoes: number[] = [];

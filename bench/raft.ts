@@ -43,16 +43,16 @@ async function compareThroughput(nodes: ThreeNodes, standalone: TimedLog): Promi
   const perSecond = (value: number): string => formatNumber(value).padStart(9);
   console.log("entries/s          3 nodes   journal only  CPU per entry, all nodes");
   for (const callers of callerCounts) {
-    const [three, one]: [number[], number[]] = [[], []];
+    const [clusterRates, standaloneRates]: [number[], number[]] = [[], []];
     const costs: number[] = [];
     for (let round = 0; round < rounds; round += 1) {
       const [usBefore, entriesBefore] = [await nodes.cpuUs(), nodes.commitIndex];
-      three.push(await throughput(nodes.leader.log, nodes.leader.sink, callers));
+      clusterRates.push(await throughput(nodes.leader.log, nodes.leader.sink, callers));
       const entries = nodes.commitIndex - entriesBefore;
       costs.push(((await nodes.cpuUs()) - usBefore) / entries);
-      one.push(await throughput(standalone.log, standalone.sink, callers));
+      standaloneRates.push(await throughput(standalone.log, standalone.sink, callers));
     }
-    const rates = `${perSecond(median(three))}      ${perSecond(median(one))}`;
+    const rates = `${perSecond(median(clusterRates))}      ${perSecond(median(standaloneRates))}`;
     console.log(`${callers.toString().padStart(5)} callers   ${rates}   ${median(costs).toFixed(1)} µs`);
   }
 }
@@ -74,15 +74,17 @@ async function compareLatency(variants: Record<string, () => Promise<void>>): Pr
   const times: number[][] = names.map(() => []);
   for (let turn = 0; turn <= latencyRounds; turn += 1) {
     for (const [index, append] of Object.values(variants).entries()) {
-      const took = await latency(append);
+      const tookMs = await latency(append);
       // The first round is a warm-up.
-      if (turn > 0) times[index]?.push(took);
+      if (turn > 0) times[index]?.push(tookMs);
     }
   }
   const last = times.at(-1) ?? [];
-  for (const [index, own] of times.entries()) {
-    const ratio = median(own.map((took, turn) => took / (last[turn] ?? Number.NaN)));
-    console.log(`  ${names[index]?.padEnd(20)} ${median(own).toFixed(2).padStart(6)} ms  ${ratio.toFixed(1)} times`);
+  for (const [index, samples] of times.entries()) {
+    const ratio = median(samples.map((tookMs, turn) => tookMs / (last[turn] ?? Number.NaN)));
+    console.log(
+      `  ${names[index]?.padEnd(20)} ${median(samples).toFixed(2).padStart(6)} ms  ${ratio.toFixed(1)} times`,
+    );
   }
 }
 
@@ -103,11 +105,11 @@ async function main(): Promise<void> {
   nodes.close();
   for (const syncMs of simulatedSyncMs) {
     const separateNodes = await ThreeNodes.start(join(root, `nodes-${syncMs}`), syncMs);
-    const own = await TimedLog.openStandalone(join(root, `alone-${syncMs}`), syncMs);
+    const separateJournal = await TimedLog.openStandalone(join(root, `alone-${syncMs}`), syncMs);
     console.log(`commit latency p50, separate disks with a simulated ${syncMs} ms sync`);
     await compareLatency({
       "three nodes": () => separateNodes.leader.commitOne(),
-      "journal only": () => own.commitOne(),
+      "journal only": () => separateJournal.commitOne(),
     });
     separateNodes.close();
   }

@@ -140,13 +140,13 @@ async function settle(): Promise<void> {
 }
 
 /** The cold start baseline: starting Node.js, then reading and checksumming the snapshot files. */
-async function floor(dataDir: string): Promise<Stats> {
+async function baseline(dataDir: string): Promise<Stats> {
   const { readFileSync } = await import("node:fs");
   const nodeMs = performance.now();
   for (const name of readdirSync(dataDir)) {
     if (name.startsWith("kron.snapshot") && !name.endsWith("-lock")) crc32(readFileSync(join(dataDir, name)));
   }
-  return { nodeMs, lastReadMs: performance.now() };
+  return { nodeMs, readMs: performance.now() };
 }
 
 function snapshotMb(dataDir: string): number {
@@ -157,7 +157,7 @@ function snapshotMb(dataDir: string): number {
   return bytes / 2 ** 20;
 }
 
-const tasks = { build, buildTail, start, stall, floor } as const;
+const tasks = { build, buildTail, start, stall, baseline } as const;
 
 function inChild(task: keyof typeof tasks, dataDir: string, count = 0): Stats {
   const args = ["--expose-gc", fileURLToPath(import.meta.url), task, dataDir, String(count)];
@@ -179,7 +179,7 @@ function main(rounds: number): void {
   for (const count of sizes) {
     const dataDir = join(mkdtempSync(join(tmpdir(), "kron-bench-")), "data");
     const { shutdownMs = Number.NaN } = inChild("build", dataDir, count);
-    const baselines = times(rounds, () => inChild("floor", dataDir));
+    const baselines = times(rounds, () => inChild("baseline", dataDir));
     const runs = times(rounds, () => inChild("start", dataDir));
     starts.push([
       formatNumber(count),

@@ -59,9 +59,11 @@ for (let round = 0; round < Number(values.rounds); round++) {
 const rows = (["first", "later"] as const).flatMap((kind) =>
   results.map(({ [kind]: starts }, index) => {
     const cells = ([0, 1] as const).flatMap((metric) => {
-      const ratios = starts.map((one, round) => (results[0]?.[kind][round]?.[metric] ?? Number.NaN) / one[metric]);
+      const ratios = starts.map(
+        (sample, round) => (results[0]?.[kind][round]?.[metric] ?? Number.NaN) / sample[metric],
+      );
       return [
-        formatNumber(median(starts.map((one) => one[metric])), 1),
+        formatNumber(median(starts.map((sample) => sample[metric])), 1),
         index === 0 ? "" : formatNumber(median(ratios), 3),
       ];
     });

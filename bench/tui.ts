@@ -104,11 +104,11 @@ function cpuSeconds(pid: number): number {
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
 }
 
-/** Returns the time from launching a terminal, shell, and program until `words` appears on screen. */
-async function firstScreenMs(words: string, args: readonly string[], program?: readonly string[]): Promise<number> {
+/** Returns the time from launching a terminal, shell, and program until `text` appears on screen. */
+async function firstScreenMs(text: string, args: readonly string[], program?: readonly string[]): Promise<number> {
   const startMs = performance.now();
   const terminal = new Terminal(args, { columns: 160, rows: 50, ...(program && { program }) });
-  while (!terminal.screen.includes(words)) await wait(2);
+  while (!terminal.screen.includes(text)) await wait(2);
   const tookMs = performance.now() - startMs;
   terminal.close();
   return tookMs;

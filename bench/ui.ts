@@ -91,8 +91,8 @@ async function serve(dataDir: string): Promise<void> {
 /** A child process that serves the dashboard. */
 interface Served {
   readonly url: string;
-  command(what: "figures" | "resume" | "pause"): Promise<Stats>;
-  query(name: string): Promise<{ readonly tookMs: number; readonly isWhole: boolean }>;
+  command(action: "stats" | "resume" | "pause"): Promise<Stats>;
+  query(name: string): Promise<{ readonly tookMs: number; readonly isComplete: boolean }>;
 }
 
 async function withRuntime<Result>(dataDir: string, use: (served: Served) => Promise<Result>): Promise<Result> {
@@ -101,8 +101,8 @@ async function withRuntime<Result>(dataDir: string, use: (served: Served) => Pro
   const url = `http://127.0.0.1:${port}/`;
   const result = await use({
     url,
-    async command(what) {
-      child.send(what);
+    async command(action) {
+      child.send(action);
       return (await once(child, "message"))[0];
     },
     async query(name) {
@@ -110,8 +110,8 @@ async function withRuntime<Result>(dataDir: string, use: (served: Served) => Pro
       const body = JSON.stringify(name === screens.timers ? { sort: "attention", summary: true, lastRuns: true } : {});
       const response = await fetch(`${url}?call=${name}`, { method: "POST", headers: { "x-kron": "1" }, body });
       if (!response.ok) throw new Error(`${name} failed: ${await response.text()}`);
-      const { isWhole } = (await response.json()) as { readonly isWhole: boolean };
-      return { tookMs: performance.now() - fromMs, isWhole };
+      const { isComplete } = (await response.json()) as { readonly isComplete: boolean };
+      return { tookMs: performance.now() - fromMs, isComplete };
     },
   });
   child.disconnect();
@@ -143,12 +143,12 @@ async function measureViews(dataDir: string): Promise<void> {
 }
 
 async function measureQueries(name: string, { command, query }: Served): Promise<string[]> {
-  await command("figures");
+  await command("stats");
   const responses = [await query(name)];
-  while (responses.at(-1)?.isWhole === false) responses.push(await query(name));
+  while (responses.at(-1)?.isComplete === false) responses.push(await query(name));
   const completeMs = responses.reduce((sum, { tookMs }) => sum + tookMs, 0);
   const again = await query(name);
-  const { maxStallMs } = await command("figures");
+  const { maxStallMs } = await command("stats");
   return [
     name,
     ...[responses[0]?.tookMs ?? 0, completeMs, responses.length, again.tookMs, maxStallMs].map((n) => formatNumber(n)),
@@ -160,18 +160,18 @@ async function measureThroughput({ command, query }: Served): Promise<void> {
   const runsPerSecond = async (screen?: string): Promise<number> => {
     // Leave out the first query, which scans all timers.
     if (screen !== undefined) await query(screen);
-    const before = await command("figures");
+    const before = await command("stats");
     for (const endMs = performance.now() + sliceMs; performance.now() < endMs; await wait(1_000)) {
       if (screen !== undefined) await query(screen);
     }
-    const after = await command("figures");
+    const after = await command("stats");
     return ((after.count - before.count) / (after.atMs - before.atMs)) * 1_000;
   };
   const rows = [];
   for (const screen of [screens.now, screens.timeline]) {
     const all: (readonly [number, number])[] = [];
     while (all.length < pairs) all.push([await runsPerSecond(), await runsPerSecond(screen)]);
-    const [without, open] = [median(all.map(([one]) => one)), median(all.map(([, other]) => other))];
+    const [without, open] = [median(all.map(([rate]) => rate)), median(all.map(([, rate]) => rate))];
     rows.push([screen, formatNumber(without), formatNumber(open), formatNumber((100 * open) / without)]);
   }
   await command("pause");

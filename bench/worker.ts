@@ -171,26 +171,26 @@ function wait(ms: number): Promise<void> {
 
 async function measure(directory: string, durationMs: number, rounds: number): Promise<void> {
   await fill(directory);
-  const [server, echoing] = await Promise.all([child("serve", directory), child("echo", directory)]);
+  const [server, echoServer] = await Promise.all([child("serve", directory), child("echo", directory)]);
   try {
     const rows = [];
     for (const concurrency of [1_000, 64, 16]) {
       const rates = { server: [] as number[], echo: [] as number[] };
       for (let round = 0; round < rounds; round += 1) {
-        rates.echo.push(await rate(echoing.address, concurrency, durationMs));
+        rates.echo.push(await rate(echoServer.address, concurrency, durationMs));
         rates.server.push(await rate(server.address, concurrency, durationMs));
       }
-      const [own, baseline] = [median(rates.server), median(rates.echo)];
+      const [measured, baseline] = [median(rates.server), median(rates.echo)];
       rows.push([
         formatNumber(concurrency),
-        formatNumber(own),
+        formatNumber(measured),
         formatNumber(baseline),
-        `${formatNumber((100 * own) / baseline)} %`,
+        `${formatNumber((100 * measured) / baseline)} %`,
       ]);
     }
     printTable("Worker throughput, durable runs", ["concurrency", "runs/s", "echo", "vs. echo"], rows);
   } finally {
-    for (const { process: started } of [server, echoing]) started.kill("SIGKILL");
+    for (const { process: started } of [server, echoServer]) started.kill("SIGKILL");
   }
 }
 

@@ -16,7 +16,7 @@ export const peers = {
   bullmq: openBullMq,
   "graphile-worker": openGraphileWorker,
   "pg-boss": openPgBoss,
-} satisfies Record<string, (setting: Settings) => Promise<Peer>>;
+} satisfies Record<string, (settings: Settings) => Promise<Peer>>;
 
 export interface Throughput {
   readonly addedPerSecond: number;
@@ -127,19 +127,19 @@ function processJobs(peer: Peer, jobs: number, onStarted: () => void): Promise<v
 
 const [name, scenario, text] = process.argv.slice(2);
 if (name !== undefined && text !== undefined) {
-  const setting = JSON.parse(text) as Settings;
+  const settings = JSON.parse(text) as Settings;
   const open = peers[name as keyof typeof peers];
   for (let round = 0; round < warmUps; round++) {
-    const directory = join(setting.directory, `warm-up-${round}`);
+    const directory = join(settings.directory, `warm-up-${round}`);
     mkdirSync(directory);
-    const warmUp = { ...setting, jobs: warmUpJobs, directory };
+    const warmUp = { ...settings, jobs: warmUpJobs, directory };
     const peer = await open(warmUp);
     await throughput(peer, warmUp);
     await peer.close();
   }
-  const peer = await open(setting);
+  const peer = await open(settings);
   const measure = { flow, lateness, throughput }[scenario ?? ""] ?? throughput;
-  console.log(JSON.stringify(await measure(peer, setting)));
+  console.log(JSON.stringify(await measure(peer, settings)));
   // The flow scenario still has jobs in flight.
   if (scenario !== "flow") await peer.close();
   process.exit(0);

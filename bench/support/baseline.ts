@@ -14,7 +14,7 @@ const packr = new Packr({ useRecords: false });
  */
 export async function measureBareLog(directory: string, inFlight: number, durationMs: number): Promise<number> {
   const buffer = new Uint8Array(inFlight * 64);
-  const path = join(directory, "append-floor");
+  const path = join(directory, "append-baseline");
   const file = openFilled(path, Math.max(16 << 20, buffer.length * 16));
   const endMs = performance.now() + durationMs;
   let bytes = 0;
@@ -52,7 +52,7 @@ export async function measureBareLog(directory: string, inFlight: number, durati
 
 /** Writes and syncs `bytes` repeatedly for `durationMs`, and returns each latency in microseconds. */
 export async function measureSyncLatenciesUs(directory: string, bytes: number, durationMs: number): Promise<number[]> {
-  const path = join(directory, "floor");
+  const path = join(directory, "baseline");
   const preallocated = Math.max(16 << 20, bytes * 64);
   const file = openFilled(path, preallocated);
   const buffer = new Uint8Array(bytes).fill(0x5a);

@@ -17,7 +17,7 @@ import { quantile } from "./stats.ts";
 export type LoadCommand =
   | { readonly count: number; readonly inFlight: number }
   | { readonly perSecond: number }
-  | { readonly figures: true };
+  | { readonly stats: true };
 
 /** Stats since the previous command. */
 export interface LoadStats {
@@ -70,7 +70,7 @@ LogWriter.prototype.settled = function (): void {
 function listen(port: number): void {
   const server = createServer((socket) => {
     createInterface(socket).on("line", (line) => {
-      void execute(JSON.parse(line) as LoadCommand).then((figures) => socket.write(`${JSON.stringify(figures)}\n`));
+      void execute(JSON.parse(line) as LoadCommand).then((stats) => socket.write(`${JSON.stringify(stats)}\n`));
     });
     socket.on("error", () => undefined);
   });
@@ -81,7 +81,7 @@ async function execute(command: LoadCommand): Promise<LoadStats> {
   if ("count" in command) await fill(command.count, command.inFlight);
   else if ("perSecond" in command) pace(command.perSecond);
   const nowMs = performance.now();
-  const figures = {
+  const stats = {
     committed,
     forMs: nowMs - sinceMs,
     stallMs: delays.max / 1e6,
@@ -91,20 +91,20 @@ async function execute(command: LoadCommand): Promise<LoadStats> {
   };
   [committed, sinceMs, latencies] = [0, nowMs, []];
   delays.reset();
-  return figures;
+  return stats;
 }
 
 /** Keeps `inFlight` entries outstanding until `count` have been proposed or this node loses leadership. */
 async function fill(count: number, inFlight: number): Promise<void> {
-  let left = count;
+  let remaining = count;
   await new Promise<void>((done) => {
     const refill = (): void => {
       const isLeading = log?.node.isLeading === true;
-      while (isLeading && left > 0 && (log?.pendingCount ?? 0) < inFlight) {
-        left -= 1;
+      while (isLeading && remaining > 0 && (log?.pendingCount ?? 0) < inFlight) {
+        remaining -= 1;
         propose();
       }
-      if (isLeading && left > 0) return;
+      if (isLeading && remaining > 0) return;
       clearInterval(watch);
       onCommitted = () => undefined;
       done();

@@ -93,9 +93,9 @@ export class ThreeNodes {
   readonly leader: TimedLog<ClusterLog>;
   readonly #followers: readonly ChildProcess[];
 
-  private constructor(leader: TimedLog<ClusterLog>, others: readonly ChildProcess[]) {
+  private constructor(leader: TimedLog<ClusterLog>, followers: readonly ChildProcess[]) {
     this.leader = leader;
-    this.#followers = others;
+    this.#followers = followers;
   }
 
   /** Creates `directory` and starts the nodes there. Resolves once all three are voters. See `diskOf` for `syncMs`. */
@@ -106,12 +106,12 @@ export class ThreeNodes {
     const leader = await startNode(join(directory, "1"), port, undefined, syncMs);
     const { membership } = leader.log;
     await waitUntil(() => membership.status.state === "leader");
-    const others = [2, 3].map((id) => {
-      const place = [join(directory, `${id}`), `${port + id}`, `127.0.0.1:${port}`];
-      return fork(fileURLToPath(import.meta.url), ["node", ...place, `${syncMs ?? ""}`]);
+    const followers = [2, 3].map((id) => {
+      const args = [join(directory, `${id}`), `${port + id}`, `127.0.0.1:${port}`];
+      return fork(fileURLToPath(import.meta.url), ["node", ...args, `${syncMs ?? ""}`]);
     });
     await waitUntil(() => membership.members.confState.voters.length === 3);
-    return new ThreeNodes(leader, others);
+    return new ThreeNodes(leader, followers);
   }
 
   get commitIndex(): number {
@@ -120,10 +120,10 @@ export class ThreeNodes {
 
   /** Returns the total CPU time of all nodes, in microseconds. */
   async cpuUs(): Promise<number> {
-    const times = this.#followers.map((other) => {
+    const times = this.#followers.map((follower) => {
       return new Promise<number>((resolve) => {
-        other.once("message", (us) => resolve(us as number));
-        other.send("time");
+        follower.once("message", (us) => resolve(us as number));
+        follower.send("time");
       });
     });
     return ownCpuUs() + (await Promise.all(times)).reduce((sum, us) => sum + us, 0);
@@ -131,7 +131,7 @@ export class ThreeNodes {
 
   /** Stops the followers and closes the leader's log. */
   close(): void {
-    for (const other of this.#followers) other.disconnect();
+    for (const follower of this.#followers) follower.disconnect();
     void this.leader.log.close();
   }
 }

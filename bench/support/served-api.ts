@@ -23,8 +23,8 @@ export async function openServedApi(dataDir: string): Promise<ServedApi> {
   const events = new EventHub({ has: () => false, emit: ignore });
   const output = createOutputEmitter(events, logger);
   const recurrences = new Recurrences(systemZones());
-  const embedded = await EngineHost.open(dataDir, { settings, recurrences, events, output });
-  const runtime = createLocalService(embedded, {
+  const host = await EngineHost.open(dataDir, { settings, recurrences, events, output });
+  const service = createLocalService(host, {
     dataDir,
     mode: "embedded",
     events,
@@ -33,12 +33,12 @@ export async function openServedApi(dataDir: string): Promise<ServedApi> {
     drainMs: () => 0,
     shutdown: ignore,
   });
-  const api = openApi(runtime);
+  const api = openApi(service);
   return {
     api,
     close: async () => {
       api.close();
-      await embedded.close(1_000);
+      await host.close(1_000);
     },
   };
 }
