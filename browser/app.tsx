@@ -18,7 +18,7 @@ import { findZone } from "./schedule-text.ts";
 import { cronScreen } from "./screens/cron.tsx";
 import { failuresScreen } from "./screens/failures.tsx";
 import { LoginScreen } from "./screens/login.tsx";
-import { nowScreen } from "./screens/overview.tsx";
+import { overviewScreen } from "./screens/overview.tsx";
 import { processesScreen } from "./screens/processes.tsx";
 import { runScreen } from "./screens/run.tsx";
 import { searchScreen } from "./screens/search.tsx";
@@ -30,7 +30,7 @@ import { HatchPatterns } from "./timeline/legend.tsx";
 import { timelineScreen } from "./timeline/screen.tsx";
 
 const screens = new Map<string, (route: Route, zoneName: string) => Promise<ScreenView>>([
-  ["now", nowScreen],
+  ["now", overviewScreen],
   ["timeline", timelineScreen],
   ["timers", timersScreen],
   ["failures", failuresScreen],
@@ -85,22 +85,22 @@ export function App(): VNode | null {
 function Page({ route }: { readonly route: Route }): VNode {
   const { pulse, times } = usePageState();
   const main = useRef<HTMLElement>(null);
-  const address = location.hash;
+  const hash = location.hash;
   // Keys the screen, so its state (such as an open dialog) survives as long as it shows the same resource.
   const screenKey = JSON.stringify([route.screen, route.id, route.query.get("run"), route.query.get("tenant")]);
-  const live = useLive(address, async () => ({
-    ...(await (screens.get(route.screen) ?? nowScreen)(route, times.zone.name)),
-    thing: screenKey,
+  const live = useLive(hash, async () => ({
+    ...(await (screens.get(route.screen) ?? overviewScreen)(route, times.zone.name)),
+    screenKey,
   }));
-  const apiError = live.error?.key === address ? live.error.apiError : undefined;
-  const isMissing = live.key !== address && apiError?.code !== undefined;
-  const shown = isMissing ? { ...errorScreen(apiError), thing: "" } : live.value;
-  const isLoaded = live.key === address || isMissing;
+  const apiError = live.error?.key === hash ? live.error.apiError : undefined;
+  const isMissing = live.key !== hash && apiError?.code !== undefined;
+  const shown = isMissing ? { ...errorScreen(apiError), screenKey: "" } : live.value;
+  const isLoaded = live.key === hash || isMissing;
 
   useEffect(() => {
     document.title = shown === undefined ? "Kron" : `${shown.title} · Kron`;
   }, [shown?.title]);
-  useScrollRestoration(main, shown?.thing, isLoaded ? address : undefined);
+  useScrollRestoration(main, shown?.screenKey, isLoaded ? hash : undefined);
   useEvent(window, "keydown", handleKey);
   return (
     <>
@@ -110,7 +110,7 @@ function Page({ route }: { readonly route: Route }): VNode {
         </button>
         <Header route={route} canFetch={shown !== undefined || apiError !== undefined} />
         <div role="status">
-          {connection.disconnection !== undefined && <OfflineBanner loss={connection.disconnection} />}
+          {connection.disconnection !== undefined && <OfflineBanner disconnection={connection.disconnection} />}
           {!pulse.isLive && (
             <div class="banner">
               <p>
@@ -139,17 +139,20 @@ function Page({ route }: { readonly route: Route }): VNode {
       </header>
       {!isLoaded && apiError === undefined && <div class="loading" />}
       <main ref={main} tabIndex={-1} class={shown?.isWide ? "" : "text"} aria-busy={!isLoaded}>
-        <div key={shown?.thing}>{shown?.content}</div>
+        <div key={shown?.screenKey}>{shown?.content}</div>
       </main>
       <HatchPatterns />
     </>
   );
 }
 
-function OfflineBanner({ loss }: { readonly loss: Disconnection }): VNode {
+function OfflineBanner({ disconnection }: { readonly disconnection: Disconnection }): VNode {
   const { times } = usePageState();
   const nowMs = connection.nowMs();
-  const next = loss.retryAtMs > nowMs ? `Retrying in ${formatRoughDuration(loss.retryAtMs - nowMs)}.` : "Retrying now.";
+  const next =
+    disconnection.retryAtMs > nowMs
+      ? `Retrying in ${formatRoughDuration(disconnection.retryAtMs - nowMs)}.`
+      : "Retrying now.";
   return (
     <div class="banner">
       <p>
@@ -173,7 +176,7 @@ function errorScreen(apiError: ApiError): ScreenView {
       ? "Can't connect to Kron"
       : "Couldn't load this page";
   const content = (
-    <div class="alone">
+    <div class="standalone">
       <h1 class="lead">{title}.</h1>
       <p class="soft">{formatApiError(apiError)}</p>
       <p>
@@ -188,19 +191,19 @@ function errorScreen(apiError: ApiError): ScreenView {
 function useScrollRestoration(
   main: { readonly current: HTMLElement | null },
   screenKey: string | undefined,
-  address: string | undefined,
+  hash: string | undefined,
 ): void {
   const previousKey = useRef(screenKey);
   const [positions] = useState(() => new Map<string, { readonly top: number; readonly link: string | null }>());
   const savePosition = ({ target }: Event): void => {
-    if (address !== location.hash || history.state === null) return;
+    if (hash !== location.hash || history.state === null) return;
     const link = target instanceof Element ? (target.closest("main a")?.getAttribute("href") ?? null) : null;
     positions.set(history.state, { top: scrollY, link });
   };
   useEvent(window, "scroll", savePosition);
   useEvent(window, "click", savePosition);
   useLayoutEffect(() => {
-    if (address === undefined) return;
+    if (hash === undefined) return;
     const isNewEntry = history.state === null;
     if (isNewEntry) history.replaceState(String(Math.random()), "");
     const { top = isNewEntry ? 0 : scrollY, link } = positions.get(history.state) ?? {};
@@ -210,7 +213,7 @@ function useScrollRestoration(
     }
     scrollTo(0, top);
     previousKey.current = screenKey;
-  }, [address, screenKey]);
+  }, [hash, screenKey]);
 }
 
 /** Keyboard shortcuts: `1` to `6` switch tabs, `/` focuses the search box, and `j` and `k` move to the next and previous row. */
@@ -222,7 +225,7 @@ function handleKey(event: KeyboardEvent): void {
   if (tab !== undefined) location.hash = href(tab);
   if (key === "/") {
     event.preventDefault();
-    document.querySelector<HTMLInputElement>(".find input")?.select();
+    document.querySelector<HTMLInputElement>(".search-box input")?.select();
   }
   if (key === "j" || key === "k") {
     const rows = [...document.querySelectorAll("main :is(ul > li, tbody > tr):has(a)")];

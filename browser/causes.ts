@@ -11,18 +11,18 @@ export function describeAfterStart({ afterStart, firstAtMs }: FailureGroup, time
   );
 }
 
-/** Returns the group's subjects other than `own`. */
-export function otherSubjects({ subjects }: FailureGroup, own: GroupKey): FailureGroup["subjects"] {
-  return subjects.filter(({ kind, id }) => kind !== own.kind || id !== own.id);
+/** Returns the group's subjects other than `subject`. */
+export function otherSubjects({ subjects }: FailureGroup, subject: GroupKey): FailureGroup["subjects"] {
+  return subjects.filter(({ kind, id }) => kind !== subject.kind || id !== subject.id);
 }
 
 /** Returns text like `price-sync hit the same error and recovered at 03:15.`, or undefined if nothing else hit the error. */
-export function describeSameError(group: FailureGroup, own: GroupKey, times: TimeFormatter): string | undefined {
-  const others = otherSubjects(group, own);
+export function describeSameError(group: FailureGroup, subject: GroupKey, times: TimeFormatter): string | undefined {
+  const others = otherSubjects(group, subject);
   const [first] = others;
   if (first === undefined) return undefined;
-  const sinceMs = others.length === 1 && first.openCount === 0 ? first.recoveredAtMs : undefined;
-  const recovery = sinceMs === undefined ? "" : ` and recovered ${times.at(sinceMs)}`;
+  const recoveredAtMs = others.length === 1 && first.openCount === 0 ? first.recoveredAtMs : undefined;
+  const recovery = recoveredAtMs === undefined ? "" : ` and recovered ${times.at(recoveredAtMs)}`;
   return `${formatNames(others, group.subjectCount - 1)} hit the same error${recovery}.`;
 }
 

@@ -39,7 +39,7 @@ export function ActionButton({
   );
 }
 
-/** An action button that opens a `ConfirmDialog` dialog. */
+/** An action button that opens a `ConfirmDialog`. */
 export function DialogButton({
   renderDialog,
   ...button
@@ -91,10 +91,10 @@ export function ConfirmDialog(
     <dialog ref={dialog} aria-labelledby={titleId} onClose={props.close}>
       <form class="form" onSubmit={submit}>
         <div>
-          <h2 class="question" id={titleId}>
+          <h2 class="dialog-title" id={titleId}>
             {props.title}
           </h2>
-          <p class="says">{props.description}</p>
+          <p class="description">{props.description}</p>
         </div>
         {props.children}
         {errorMessage && (
@@ -157,20 +157,20 @@ export interface TriggeredRun {
 
 type TriggerState =
   | { readonly kind: "sent" }
-  | { readonly kind: "refused"; readonly reason: string }
-  | { readonly kind: "begun"; readonly runId: string; readonly atMs: number };
+  | { readonly kind: "rejected"; readonly reason: string }
+  | { readonly kind: "triggered"; readonly runId: string; readonly atMs: number };
 
 /** Triggers runs of timer `id` and tracks the most recent one. */
 export function useTriggeredRun(id: string): TriggeredRun {
   const { times } = usePageState();
   const [state, setState] = useState<TriggerState>();
-  const runId = state?.kind === "begun" ? state.runId : undefined;
+  const runId = state?.kind === "triggered" ? state.runId : undefined;
   const live = useLive(runId, () => callApi("run.explain", { id, ...(runId && { runId }) }));
   const details = runId !== undefined && live.key === runId ? live.value : undefined;
-  const track = (runId: string): void => setState({ kind: "begun", runId, atMs: times.nowMs });
+  const track = (runId: string): void => setState({ kind: "triggered", runId, atMs: times.nowMs });
   let message: VNode | undefined;
-  if (state?.kind === "refused") message = <span class="bad">{state.reason}</span>;
-  if (state?.kind === "begun") {
+  if (state?.kind === "rejected") message = <span class="bad">{state.reason}</span>;
+  if (state?.kind === "triggered") {
     const [tone, text] = describeTriggeredRun(state.atMs, details, times);
     message = (
       <span class={tone}>
@@ -179,7 +179,7 @@ export function useTriggeredRun(id: string): TriggeredRun {
     );
   }
   return {
-    isBusy: state !== undefined && state.kind !== "refused" && details?.entry === undefined,
+    isBusy: state !== undefined && state.kind !== "rejected" && details?.entry === undefined,
     hasSucceeded: details?.entry?.outcome === "SUCCEEDED",
     message,
     track,
@@ -187,7 +187,7 @@ export function useTriggeredRun(id: string): TriggeredRun {
       setState({ kind: "sent" });
       refreshAfter(call()).then(
         ({ runId }) => track(runId),
-        (error: unknown) => setState({ kind: "refused", reason: formatApiError(toApiError(error)) }),
+        (error: unknown) => setState({ kind: "rejected", reason: formatApiError(toApiError(error)) }),
       );
     },
   };

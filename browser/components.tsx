@@ -29,7 +29,7 @@ const circle = "M2.5 8a5.5 5.5 0 1 0 11 0a5.5 5.5 0 1 0-11 0";
 const icons = {
   failed: ["bad", "M4 4l8 8m0-8l-8 8"],
   missed: ["warn", "M2.5 6V4h2m2.5 0h2m2.5 0h2v2m0 4v2h-2M9 12H7m-2.5 0h-2v-2"],
-  waits: ["warn", `${circle}M5.5 8h5`],
+  waiting: ["warn", `${circle}M5.5 8h5`],
   running: ["live", "M5 3.5l7 4.5-7 4.5z"],
   succeeded: ["", "M3 8.5l3.2 3.2L13 5"],
   scheduled: ["faint", `${circle}M8 5v3l2 1.5`],
@@ -51,7 +51,7 @@ export type IconName = keyof typeof icons;
 export function Icon({ name }: { readonly name: IconName }): VNode {
   const [tone, path] = icons[name];
   return (
-    <svg class={`sign ${tone}`} viewBox="0 0 16 16" aria-hidden="true">
+    <svg class={`icon ${tone}`} viewBox="0 0 16 16" aria-hidden="true">
       <path d={path} />
     </svg>
   );
@@ -82,7 +82,7 @@ export function Title({
     <div class="title">
       <div>
         <h1>{name}</h1>
-        <p class="says">{description}</p>
+        <p class="description">{description}</p>
       </div>
       {children}
     </div>
@@ -111,7 +111,7 @@ export function Section({
   return (
     <section>
       <header>
-        <h2 class="cut">{name}</h2>
+        <h2 class="truncate">{name}</h2>
         <span class="faint nowrap">{note}</span>
       </header>
       {children}
@@ -126,7 +126,7 @@ export function DescriptionList({
   readonly items: readonly (readonly [string, ComponentChildren])[];
 }): VNode {
   return (
-    <dl class="facts">
+    <dl class="details">
       {items
         .filter(([, value]) => value)
         .map(([name, value]) => (
@@ -156,7 +156,7 @@ export function formatJson(value: unknown): string {
 /** Shows the equivalent CLI command, shell-quoted, with a Copy button. */
 export function ShellCommand({ args }: { readonly args: readonly string[] }): VNode {
   const command = args
-    .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`))
+    .map((arg) => (/^[\w@%+=:,./-]+$/.test(arg) ? arg : `'${arg.replaceAll("'", "'\\''")}'`))
     .join(" ");
   const element = useRef<HTMLElement>(null);
   const [copied, setCopied] = useState("");
@@ -257,7 +257,7 @@ export function StableList<Row>(props: {
     redraw();
   };
   return (
-    <div class="steady" ref={element} onPointerLeave={redraw}>
+    <div class="stable-list" ref={element} onPointerLeave={redraw}>
       {newCount > 0 && (
         <button type="button" class="new" onClick={showAll}>
           {formatCount(newCount)} new

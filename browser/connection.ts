@@ -42,7 +42,7 @@ export interface LoginPrompt {
 type CallResult<Name extends CallableName> =
   Name extends MethodName<"stream"> ? { readonly items: readonly OutputOf<Name>[] } : OutputOf<Name>;
 
-const maxCallMs = 65_000;
+const callTimeoutMs = 65_000;
 /** The connection is considered lost after this long without a pulse. */
 const pulseTimeoutMs = 8_000;
 /** If the stream's first line takes longer than this, we assume that a proxy is buffering it, and poll instead. */
@@ -51,7 +51,7 @@ const pollMs = 1_000;
 const retryDelaysMs = [1_000, 1_000, 2_000, 4_000, 8_000];
 const maxRetryMs = 15_000;
 
-/** Emits `change` whenever a public field changes. `refreshAfter()` also dispatches `ownchange` on it. */
+/** Emits `change` whenever a public field changes. `refreshAfter()` also dispatches `useraction` on it. */
 class Connection extends EventTarget {
   session: Session | undefined;
   /** The most recent pulse. Retained while offline. */
@@ -94,9 +94,9 @@ class Connection extends EventTarget {
     this.open();
   }
 
-  async #listen(stopped: AbortSignal): Promise<never> {
+  async #listen(stopSignal: AbortSignal): Promise<never> {
     const idleTimeout = new AbortController();
-    const signal = AbortSignal.any([stopped, idleTimeout.signal]);
+    const signal = AbortSignal.any([stopSignal, idleTimeout.signal]);
     const startTimeout = () => setTimeout(() => idleTimeout.abort(), pulseTimeoutMs);
     let deadline = startTimeout();
     try {
@@ -171,12 +171,12 @@ function withFirstWait(name: CallableName, input: object): object {
   return { ...input, wait: Math.max(0, Math.round(firstQueryDeadlineMs - performance.now())) };
 }
 
-/** Calls an API operation. Concurrent identical calls share one request. Rejects with a `ApiError`. */
+/** Calls an API operation. Concurrent identical calls share one request. Rejects with an `ApiError`. */
 export function callApi<Name extends CallableName>(name: Name, input: InputOf<Name>): Promise<CallResult<Name>> {
   const key = JSON.stringify([name, input, currentRoute().query.get("tenant")]);
   const pending =
     inFlightCalls.get(key) ??
-    post(`call=${name}`, withFirstWait(name, input), AbortSignal.timeout(maxCallMs))
+    post(`call=${name}`, withFirstWait(name, input), AbortSignal.timeout(callTimeoutMs))
       .then((response) => response.json())
       .catch((error: unknown) => {
         // The host app checks the session only when the stream opens, so a stream can outlive its login. Reopen it to find out.
@@ -193,7 +193,7 @@ export function newRequestId(): string {
   return crypto.getRandomValues(new Uint32Array(4)).join("-");
 }
 
-/** Converts any thrown value to a `ApiError`. */
+/** Converts any thrown value to an `ApiError`. */
 export function toApiError(error: unknown): ApiError {
   return error instanceof ApiError ? error : new ApiError();
 }

@@ -45,7 +45,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
   return (
     <div class="top">
       <a class="brand" href={href("now")}>
-        Kron {session.title && <span class="wide cut">{session.title}</span>}
+        Kron {session.title && <span class="wide truncate">{session.title}</span>}
       </a>
       <nav class="tabs" aria-label="Views">
         {tabs.map(([screen, name]) => (
@@ -54,7 +54,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
             {screen === "failures" && failureCount > 0 && (
               <span class="count">
                 {failureCount}
-                <span class="spoken"> unresolved</span>
+                <span class="sr-only"> unresolved</span>
               </span>
             )}
           </a>
@@ -104,7 +104,7 @@ function SearchField({ query }: { readonly query: string }): VNode {
     document.querySelector("main")?.focus({ preventScroll: true });
   };
   return (
-    <search class="find">
+    <search class="search-box">
       <form onSubmit={submit}>
         <input
           type="search"

@@ -96,11 +96,11 @@ export function useLive<Value extends object>(
     };
     void refresh();
     connection.addEventListener("change", onPulse);
-    connection.addEventListener("ownchange", onUserAction);
+    connection.addEventListener("useraction", onUserAction);
     return () => {
       isActive = false;
       connection.removeEventListener("change", onPulse);
-      connection.removeEventListener("ownchange", onUserAction);
+      connection.removeEventListener("useraction", onUserAction);
     };
   }, [key]);
   return live;
@@ -109,7 +109,7 @@ export function useLive<Value extends object>(
 /** Awaits a user action, then refreshes all live data immediately. */
 export async function refreshAfter<Value>(change: Promise<Value>): Promise<Value> {
   const value = await change;
-  connection.dispatchEvent(new Event("ownchange"));
+  connection.dispatchEvent(new Event("useraction"));
   return value;
 }
 

@@ -56,7 +56,7 @@ export function FailureCounts({
         return (
           <rect
             key={x}
-            class={count === 0 ? "none" : isQuiet ? "calm" : "failed"}
+            class={count === 0 ? "none" : isQuiet ? "quiet" : "failed"}
             x={x}
             y={28 - height}
             width={5}
@@ -91,7 +91,7 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
           const hasLabel = fromEnd % labelEvery === 0 && left + step / 2 > 24;
           return (
             <g key={`${scheduledAtMs} ${runId}`}>
-              <g class={runId && "opens"} onPointerUp={() => runId && location.assign(runHref(timerId, runId))}>
+              <g class={runId && "clickable"} onPointerUp={() => runId && location.assign(runHref(timerId, runId))}>
                 <title>
                   {sentence(
                     times.when(scheduledAtMs, true),
@@ -193,12 +193,12 @@ export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }
 }
 
 function outcomeClass(outcome: keyof typeof outcomeLabels): string {
-  return outcome === "SKIPPED_OVERLAP" ? "calm" : outcomeLabels[outcome];
+  return outcome === "SKIPPED_OVERLAP" ? "quiet" : outcomeLabels[outcome];
 }
 
 function describeOutcomes(runs: readonly { readonly outcome: keyof typeof outcomeLabels }[]): string {
   const counts = Object.entries(outcomeLabels).map(
-    ([name, word]) => [runs.filter(({ outcome }) => outcome === name).length, word] as const,
+    ([name, label]) => [runs.filter(({ outcome }) => outcome === name).length, label] as const,
   );
-  return sentence(...counts.map(([count, word]) => count > 0 && `${count} ${word}`));
+  return sentence(...counts.map(([count, label]) => count > 0 && `${count} ${label}`));
 }

@@ -46,7 +46,7 @@ function CronTester({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNod
       <Title name="Cron" description="Enter an expression to see when it runs. This doesn't change any timers." />
       <div class="columns">
         <div>
-          <div class="try large">
+          <div class="cron-input large">
             <CronField expression={expression} setExpression={setExpression} isInvalid={parsed.cron === undefined} />
             <select
               aria-label="Time zone for the expression"
@@ -58,7 +58,7 @@ function CronTester({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNod
               ))}
             </select>
           </div>
-          <div class="verdict below" role="status">
+          <div class="explanation below" role="status">
             {parsed.cron === undefined ? parsed.problem : <h2>{describeSchedule(schedule, "")}</h2>}
           </div>
           {parsed.cron?.isReboot === false && (
@@ -158,7 +158,7 @@ export function tryParseCron(schedule: CronSpec, id: string): { readonly cron?: 
       <p>
         <code class="spaces">
           {expression.slice(0, from)}
-          <mark class="wrong">{expression.slice(from, to)}</mark>
+          <mark class="invalid">{expression.slice(from, to)}</mark>
           {expression.slice(to)}
         </code>
         <span class="bad block">{formatApiError(error)}</span>

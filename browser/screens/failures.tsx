@@ -67,7 +67,7 @@ function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly
   const isQuiet = isMuted || !group.needsAttention;
   const [latest] = subjects
     .flatMap(({ last, lastOpen }) => (openCount === 0 ? last : (lastOpen ?? [])))
-    .sort((one, other) => other.atMs - one.atMs);
+    .sort((a, b) => b.atMs - a.atMs);
   const retryLabel = `Retry ${pluralize(openIds.length, "run")}`;
   const retry = async (requestId: string): Promise<void> => {
     const { changedCount, timers } = await callApi("selection.change", {
@@ -83,7 +83,7 @@ function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly
   };
   const [requestId] = useState(newRequestId);
   return (
-    <li class={isQuiet ? "calm" : undefined}>
+    <li class={isQuiet ? "quiet" : undefined}>
       <Icon name={isQuiet ? "none" : "failed"} />
       <div>
         <h2 class="clamped" dir="auto">
@@ -95,7 +95,7 @@ function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly
                 ))}
           </a>
         </h2>
-        <p class="says">
+        <p class="description">
           {pluralize(count, "run")} of <a href={groupHref(group)}>{formatNames(subjects, subjectCount)}</a>.{" "}
           {sentences(describeCause(group, times), isMuted && "Muted in this browser.")}{" "}
           <span class="live" role="status">
@@ -136,7 +136,7 @@ function FailureRow({ group, isMuted }: { readonly group: FailureGroup; readonly
 /** Links to a search for the group's runs, using the longest fragment that their error messages have in common. */
 export function groupHref({ parts, subjects, subjectCount, firstAtMs }: FailureGroup): string {
   const shared = parts.filter((_, index) => index % 2 === 0).flatMap((part) => part.split(/["\n]/));
-  const [longest = ""] = shared.map((part) => part.trim().slice(0, 80)).sort((one, other) => other.length - one.length);
+  const [longest = ""] = shared.map((part) => part.trim().slice(0, 80)).sort((a, b) => b.length - a.length);
   const [only] = subjectCount === 1 ? subjects : [];
   const since = `since:${new Date(firstAtMs).toISOString().slice(0, 19)}Z`;
   return searchHref("is:failed", only ? subjectSearchTerm(only) : "", longest && searchTerm("error", longest), since);
@@ -145,7 +145,7 @@ export function groupHref({ parts, subjects, subjectCount, firstAtMs }: FailureG
 function describeCause(group: FailureGroup, times: TimeFormatter): string {
   const { subjects, isBaseline, openCount, lastAtMs } = group;
   if (isBaseline) return "In line with previous days.";
-  const unresolved = subjects.filter((one) => one.openCount > 0);
+  const unresolved = subjects.filter((subject) => subject.openCount > 0);
   const recovered = subjects.filter(({ openCount, recoveredAtMs }) => openCount === 0 && recoveredAtMs !== undefined);
   const verb = (count: number): string => (count === 1 ? "has" : "have");
   return sentences(

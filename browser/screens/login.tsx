@@ -15,7 +15,7 @@ export function LoginScreen({ kind, isTokenRejected, isBlocked }: LoginPrompt): 
   };
   return (
     <main>
-      <div class="alone login">
+      <div class="standalone login">
         <h1 class="lead">Log in to Kron</h1>
         {kind === "token" && (
           <>

@@ -1,4 +1,4 @@
-/** The Now screen: a one-line verdict, then any issues, then current activity. */
+/** The Now screen: a one-line status, then any issues, then current activity. */
 
 import type { ComponentChildren, VNode } from "preact";
 import type { Issue, Overview, RunningTimerGroup } from "../../src/api/dashboard/responses.ts";
@@ -40,7 +40,7 @@ import {
 } from "../text.ts";
 
 /** Route: `#/now`. */
-export async function nowScreen(): Promise<ScreenView> {
+export async function overviewScreen(): Promise<ScreenView> {
   const overview = await callApi("overview", {});
   return {
     title: "Now",
@@ -81,7 +81,7 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
                   <a href={href("timeline")}>timeline</a> shows past and upcoming runs.
                 </p>
               ) : (
-                <ul class="items needs" aria-label="Issues">
+                <ul class="items issues" aria-label="Issues">
                   {shown.map((issue) => (
                     <IssueItem key={keyOf(issue)} issue={issue} />
                   ))}
@@ -133,7 +133,7 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
               <ul class="lines">
                 {overview.processes.map((process) => (
                   <li key={`${process.kind} ${process.name} ${process.pid}`}>
-                    <span class="cut">{process.name}</span>
+                    <span class="truncate">{process.name}</span>
                     <span class={process.state === "silent" ? "end warn" : "end soft"}>
                       {formatProcessState(process, times)}
                       {process.state === "ready" &&
@@ -159,11 +159,11 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
                   <p class="soft">{isScanPending ? "Checking…" : "Nothing is running."}</p>
                 ) : (
                   <ul class="lines">
-                    {shown.map((one) => (
+                    {shown.map((group) => (
                       <RunningLine
-                        key={`${one.kind} ${one.id}`}
-                        running={one}
-                        isFinished={!overview.running.includes(one)}
+                        key={`${group.kind} ${group.id}`}
+                        running={group}
+                        isFinished={!overview.running.includes(group)}
                       />
                     ))}
                   </ul>
@@ -177,15 +177,15 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
   );
 }
 
-function Item(
-  props: WithChildren & { readonly sign: IconName; readonly name: string; readonly description: ComponentChildren },
+function IssueRow(
+  props: WithChildren & { readonly icon: IconName; readonly name: string; readonly description: ComponentChildren },
 ): VNode {
   return (
     <li>
-      <Icon name={props.sign} />
+      <Icon name={props.icon} />
       <div>
         <h2>{props.name}</h2>
-        <p class="says">{props.description}</p>
+        <p class="description">{props.description}</p>
       </div>
       <div class="actions">{props.children}</div>
     </li>
@@ -197,8 +197,8 @@ function IssueItem({ issue }: { readonly issue: Issue }): VNode {
   if (issue.kind === "dead") return <FailedItem issue={issue} />;
   if (issue.kind === "disk-full") {
     return (
-      <Item
-        sign="failed"
+      <IssueRow
+        icon="failed"
         name="The disk is full"
         description="Kron can't start runs or save changes. It will resume automatically once you free up space."
       />
@@ -206,23 +206,23 @@ function IssueItem({ issue }: { readonly issue: Issue }): VNode {
   }
   if (issue.kind === "notification") {
     return (
-      <Item
-        sign="failed"
+      <IssueRow
+        icon="failed"
         name={`Notifications for rule ${issue.rule} aren't being delivered`}
         description={`The first failure was ${times.recently(issue.sinceMs)}. Run "kron notify test" to check the channel.`}
       >
         <a class="button" href={searchHref("prefix:kron:notify:")}>
           View deliveries
         </a>
-      </Item>
+      </IssueRow>
     );
   }
   const { subject, count } = issue;
   const isSingle = subject.kind === "timer" || count === 1;
   if (issue.kind === "missed") {
     return (
-      <Item
-        sign="missed"
+      <IssueRow
+        icon="missed"
         name={`${describeSubject(subject, count)} missed a run ${times.recently(issue.atMs)}`}
         description={`It won't be made up, and ${isSingle ? "the timer hasn't" : "the timers haven't"} run since.`}
       >
@@ -232,12 +232,12 @@ function IssueItem({ issue }: { readonly issue: Issue }): VNode {
         >
           {isSingle ? "View details" : "View all"}
         </a>
-      </Item>
+      </IssueRow>
     );
   }
   return (
-    <Item
-      sign="waits"
+    <IssueRow
+      icon="waiting"
       name={`${describeSubject(subject, count)} ${isSingle ? "is waiting" : "are waiting"}`}
       description={describeWaiting(issue, times)}
     >
@@ -247,7 +247,7 @@ function IssueItem({ issue }: { readonly issue: Issue }): VNode {
       >
         {isSingle ? "View details" : "View all"}
       </a>
-    </Item>
+    </IssueRow>
   );
 }
 
@@ -268,8 +268,8 @@ function FailedItem({ issue: { subject, group } }: { readonly issue: Extract<Iss
     describeSameError(group, subject, times),
   );
   return (
-    <Item
-      sign={triggered.hasSucceeded ? "succeeded" : "failed"}
+    <IssueRow
+      icon={triggered.hasSucceeded ? "succeeded" : "failed"}
       name={`${describeSubject(subject, subject.openCount)} failed${isTimer ? ` ${times.recently(atMs)}` : ""}`}
       description={<ActionResult message={triggered.message}>{description}</ActionResult>}
     >
@@ -289,7 +289,7 @@ function FailedItem({ issue: { subject, group } }: { readonly issue: Extract<Iss
           View failures
         </a>
       )}
-    </Item>
+    </IssueRow>
   );
 }
 
@@ -312,7 +312,7 @@ function RunningLine({
   return (
     <li>
       <a
-        class="link cut"
+        class="link truncate"
         href={count === 1 ? runHref(timerId, runId) : searchHref(subjectSearchTerm(running), "is:running")}
       >
         {subjectName(running)}
@@ -330,7 +330,7 @@ function RunningLine({
 function EmptyState(): VNode {
   const { source } = usePageState().session;
   return (
-    <div class="alone">
+    <div class="standalone">
       <h1 class="lead">
         No timers yet. <span>They'll appear here as soon as you add one.</span>
       </h1>
@@ -371,12 +371,12 @@ function describeWaiting(
     return isOrphaned
       ? `${since}. No running process has a handler for it.`
       : `${since}${delayedBy ? ` (${delayedBy})` : ""}.`;
-  const who =
+  const subject =
     silent.length === 1
       ? `${bidiIsolate(first.name)}, the only process that registers this task,`
       : `All ${silent.length} processes that register this task`;
   const lastMs = Math.max(...silent.map(({ silentSinceMs = sinceMs }) => silentSinceMs));
-  return `${who} stopped responding ${times.at(lastMs)}. The jobs will run once ${silent.length === 1 ? "it's" : "one is"} back.`;
+  return `${subject} stopped responding ${times.at(lastMs)}. The jobs will run once ${silent.length === 1 ? "it's" : "one is"} back.`;
 }
 
 function describeLastHour({ isComplete, lastHour: { count, p50Ms, p99Ms } }: Overview): string {
@@ -416,7 +416,7 @@ function upcomingEvents({ peak, zones }: Overview, times: TimeFormatter): Upcomi
       effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs)[0]?.effect,
     }));
     // Timers that run throughout the day aren't worth mentioning.
-    const label = (["run once", "made up"] as const).map((effect) => {
+    const effectSentences = (["run once", "made up"] as const).map((effect) => {
       const ids = affected.filter((timer) => timer.effect === effect).map(({ id }) => shortId(id));
       return (
         ids.length > 0 &&
@@ -425,9 +425,9 @@ function upcomingEvents({ peak, zones }: Overview, times: TimeFormatter): Upcomi
     });
     const text = sentences(
       `Clocks${timezone === times.zone.name ? "" : ` in ${zoneCity(timezone)}`} ${describeZoneChange(change)}.`,
-      ...label,
+      ...effectSentences,
     );
     all.push({ atMs: change.atMs, text, link: "Timeline", url: href("timeline") });
   }
-  return all.sort((one, other) => one.atMs - other.atMs);
+  return all.sort((a, b) => a.atMs - b.atMs);
 }

@@ -60,8 +60,8 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
                   <tr key={keyOf(process)}>
                     <td>
                       <div class="named">
-                        <Icon name={process.state === "silent" ? "waits" : "none"} />
-                        <b class="cut" title={process.name}>
+                        <Icon name={process.state === "silent" ? "waiting" : "none"} />
+                        <b class="truncate" title={process.name}>
                           {process.name}
                         </b>
                       </div>
@@ -73,7 +73,7 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
                       )}
                     </td>
                     <td class={process.state === "silent" ? "warn" : "soft"}>{formatProcessState(process, times)}</td>
-                    <td class="medium soft cut" title={process.tasks.join(", ")}>
+                    <td class="medium soft truncate" title={process.tasks.join(", ")}>
                       {process.tasks.join(", ")}
                     </td>
                     <td class="wide soft">
@@ -130,13 +130,13 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
               <tr key={id}>
                 <td>
                   <div class="named">
-                    <Icon name={state === "ready" ? "none" : "waits"} />
+                    <Icon name={state === "ready" ? "none" : "waiting"} />
                     <b>Node {id}</b>
                   </div>
                 </td>
                 <td class="soft">{role}</td>
                 <td class={state === "ready" ? "soft" : "warn"}>{state}</td>
-                <td class="medium soft cut">{address}</td>
+                <td class="medium soft truncate">{address}</td>
                 <td class="wide soft">{clockOffsetMs !== null && formatClockSkew(clockOffsetMs)}</td>
                 <td class="right medium">{lag !== null && formatCount(lag)}</td>
               </tr>

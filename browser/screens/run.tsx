@@ -335,9 +335,9 @@ function Stack({ error }: { readonly error: ErrorInfo }): VNode | null {
     .split("\n")
     .filter((line) => /^\s+at /.test(line))
     .map((line) => line.trim().replace("file://", ""));
-  const own = lines.filter((line) => !/node_modules|\bnode:|<anonymous>\)$/.test(line));
+  const appFrames = lines.filter((line) => !/node_modules|\bnode:|<anonymous>\)$/.test(line));
   if (lines.length === 0) return null;
-  const shown = isExpanded || own.length === 0 ? lines : own;
+  const shown = isExpanded || appFrames.length === 0 ? lines : appFrames;
   return (
     <div class="below">
       <Code>
@@ -457,22 +457,22 @@ function findRelatedEvents(
   const all: RelatedEvent[] = [];
   if (off !== undefined)
     all.push({
-      icon: "waits",
+      icon: "waiting",
       text: `Kron was down when this run was due, from ${off.isExact ? "" : "about "}${times.when(off.fromMs)} to ${times.when(off.toMs)}`,
     });
   if (group !== undefined) {
     const link = [`View all ${pluralize(group.count, "", "").trim()}`, groupHref(group)] as const;
-    const own = group.subjects.find(({ kind, id }) => kind === subject.kind && id === subject.id);
+    const current = group.subjects.find(({ kind, id }) => kind === subject.kind && id === subject.id);
     const between = ({ firstAtMs, last }: (typeof group.subjects)[number]): string =>
       times.when(firstAtMs) === times.when(last.atMs)
         ? times.at(firstAtMs)
         : `from ${times.when(firstAtMs)} to ${times.when(last.atMs)}`;
     all.push({ icon: "started", text: describeAfterStart(group, times)?.slice(0, -1) });
-    if (own !== undefined && own.count > 1) {
-      const what = pluralize(own.count, `${subjectName(own)} run`);
+    if (current !== undefined && current.count > 1) {
+      const runs = pluralize(current.count, `${subjectName(current)} run`);
       all.push({
         icon: group.isBaseline ? "scheduled" : "failed",
-        text: `${what} failed with this error ${between(own)}${group.isBaseline ? ", in line with previous days" : ""}`,
+        text: `${runs} failed with this error ${between(current)}${group.isBaseline ? ", in line with previous days" : ""}`,
         link,
       });
     }
@@ -499,10 +499,10 @@ function findRelatedEvents(
     });
   }
   if (latest !== undefined) {
-    const word = outcomeLabels[latest.outcome];
-    const verb = word === "succeeded" || word === "failed" ? word : `was ${word}`;
+    const label = outcomeLabels[latest.outcome];
+    const verb = label === "succeeded" || label === "failed" ? label : `was ${label}`;
     all.push({
-      icon: word,
+      icon: label,
       text: `The latest run ${verb} ${times.at(latest.finishedAtMs)}`,
       ...(latest.runId && { link: ["View run", runHref(timerId, latest.runId)] }),
     });

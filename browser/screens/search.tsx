@@ -104,7 +104,7 @@ function Search({
       <StableList rows={items} keyOf={keyOf}>
         {(shown) =>
           shown.length > 0 && (
-            <ul class="items found">
+            <ul class="items results">
               {shown.map((item) => (
                 <SearchResult key={keyOf(item)} item={item} texts={texts} />
               ))}
@@ -124,7 +124,7 @@ function Search({
           <div class="actions">
             {hints.map((hint) => (
               <a key={hint} class="button" href={searchHref(words, hint)}>
-                <code class="cut">{hint}</code>
+                <code class="truncate">{hint}</code>
               </a>
             ))}
           </div>
@@ -143,7 +143,7 @@ function Search({
 
 function SearchResult({ item, texts }: { readonly item: SearchItem; readonly texts: readonly string[] }): VNode {
   const { timerId, runId, atMs, payload, tags, entry } = item;
-  const [icon, words] = describeState(item);
+  const [icon, status] = describeState(item);
   const excerptSources = [
     payload === undefined ? "" : (JSON.stringify(payload, undefined, 1) ?? "").replace(/\n */g, " "),
     tags.join(", "),
@@ -153,7 +153,7 @@ function SearchResult({ item, texts }: { readonly item: SearchItem; readonly tex
     `(${texts.map((text) => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|") || "$^"})`,
     "i",
   );
-  const source = excerptSources.find((one) => one !== "" && pattern.test(one)) ?? excerptSources[0] ?? "";
+  const source = excerptSources.find((text) => text !== "" && pattern.test(text)) ?? excerptSources[0] ?? "";
   const from = Math.max(0, source.search(pattern) - excerptChars / 2);
   return (
     <li>
@@ -171,8 +171,8 @@ function SearchResult({ item, texts }: { readonly item: SearchItem; readonly tex
         </p>
       </div>
       <div>
-        <p class={`cut ${iconTone(icon)}`} title={words}>
-          {highlight(words, pattern)}
+        <p class={`truncate ${iconTone(icon)}`} title={status}>
+          {highlight(status, pattern)}
         </p>
         <p class="faint">
           <Time atMs={atMs} />
@@ -195,8 +195,8 @@ function describeState({ state, outcome, error, delayedBy, entry }: SearchItem):
   if (outcome === "SUCCEEDED") return ["succeeded", `Completed in ${formatDurationLabel(entry?.durationMs ?? 0)}`];
   if (outcome === "DEAD") return ["failed", `Failed: ${message}`];
   if (outcome !== undefined) return [outcomeLabels[outcome], capitalize(outcomeLabels[outcome])];
-  if (state === "retrying") return ["waits", `Retrying: ${message}`];
-  if (state === "waiting") return ["waits", delayedBy === undefined ? "Waiting" : `Waiting: ${delayedBy}`];
+  if (state === "retrying") return ["waiting", `Retrying: ${message}`];
+  if (state === "waiting") return ["waiting", delayedBy === undefined ? "Waiting" : `Waiting: ${delayedBy}`];
   return state === "running" || state === "paused" ? [state, capitalize(state)] : ["scheduled", "Due"];
 }
 

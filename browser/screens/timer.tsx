@@ -69,8 +69,8 @@ function Timer(data: TimerData): VNode {
   const triggered = useTriggeredRun(id);
   const durations = entries
     .flatMap(({ outcome, durationMs }) => (outcome === "SUCCEEDED" ? (durationMs ?? []) : []))
-    .sort((one, other) => one - other);
-  const usualMs = durations[durations.length >> 1];
+    .sort((a, b) => a - b);
+  const typicalMs = durations[durations.length >> 1];
   const isFinished = ["completed", "dead", "missed", "cancelled"].includes(state);
   const run = (): void =>
     triggered.start(() =>
@@ -116,7 +116,7 @@ function Timer(data: TimerData): VNode {
             note={
               entries.length > 1 && (
                 <>
-                  {usualMs !== undefined && `usually ${formatDurationLabel(usualMs)} · `}
+                  {typicalMs !== undefined && `usually ${formatDurationLabel(typicalMs)} · `}
                   <a class="link" href={searchHref(searchTerm("id", id))}>
                     All runs
                   </a>
@@ -213,12 +213,12 @@ function State({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNo
 
 function HistoryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
   const { timerId, runId, outcome, count, dueAtMs, durationMs, failures, isManual } = entry;
-  const word = outcomeLabels[outcome];
+  const label = outcomeLabels[outcome];
   const when = <Time atMs={dueAtMs} />;
   const error = outcome === "DEAD" ? `: ${bidiIsolate(failures.at(-1)?.error.message.slice(0, 300) ?? "")}` : "";
   return (
     <li>
-      <Icon name={word} />
+      <Icon name={label} />
       <span class="day long">
         {runId === undefined ? (
           when
@@ -228,8 +228,8 @@ function HistoryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
           </a>
         )}
       </span>
-      <span class={`cut ${iconTone(word) || "soft"}`}>
-        {count > 1 ? `${pluralize(count, "run")} ${word}` : capitalize(word)}
+      <span class={`truncate ${iconTone(label) || "soft"}`}>
+        {count > 1 ? `${pluralize(count, "run")} ${label}` : capitalize(label)}
         {isManual && ", triggered manually"}
         {error}
       </span>
@@ -249,8 +249,8 @@ function SchedulePreview({
 }): VNode {
   const { times } = usePageState();
   const [expression, setExpression] = useQueryParam("cron", schedule.expression);
-  const other = { ...schedule, expression };
-  const { cron, problem } = tryParseCron(other, id);
+  const preview = { ...schedule, expression };
+  const { cron, problem } = tryParseCron(preview, id);
   const isUnchanged = expression === schedule.expression;
   return (
     <>
@@ -269,14 +269,14 @@ function SchedulePreview({
           </a>
         }
       >
-        <div class="try">
+        <div class="cron-input">
           <CronField
             expression={expression}
             setExpression={setExpression}
             isInvalid={cron === undefined && !isUnchanged}
           />
           <div role="status">
-            {cron === undefined && !isUnchanged ? problem : describeSchedule(other, id, times.zone.name)}
+            {cron === undefined && !isUnchanged ? problem : describeSchedule(preview, id, times.zone.name)}
           </div>
         </div>
         <p class="faint below">This is only a preview. To change the schedule, edit the timer's definition.</p>
@@ -285,7 +285,7 @@ function SchedulePreview({
         {isUnchanged || cron === undefined ? (
           <NextRuns dueMs={dueMs} schedule={schedule} id={id} times={times} />
         ) : (
-          <NextRuns dueMs={nextDueTimes(cron, times.nowMs, nextCount)} schedule={other} id={id} times={times} />
+          <NextRuns dueMs={nextDueTimes(cron, times.nowMs, nextCount)} schedule={preview} id={id} times={times} />
         )}
       </Section>
     </>
@@ -319,7 +319,7 @@ function Target({ target }: { readonly target: TargetSpec }): VNode {
 function formatTotals({ succeededCount, deadCount, missedCount, skippedCount }: TimerView): string {
   const counts = { succeeded: succeededCount, failed: deadCount, missed: missedCount, skipped: skippedCount };
   return Object.entries(counts)
-    .flatMap(([word, count]) => (count === 0 ? [] : pluralize(count, word, word)))
+    .flatMap(([label, count]) => (count === 0 ? [] : pluralize(count, label, label)))
     .join(", ");
 }
 

@@ -68,7 +68,7 @@ function Timers({
   const nextMs = (row: TableTimer | TableGroup): number => nextAtMsOf(row) ?? Number.MAX_VALUE;
   const all = [
     ...rows.slice(0, urgentCount),
-    ...[...rows.slice(urgentCount), ...groups].sort((one, other) => nextMs(one) - nextMs(other)),
+    ...[...rows.slice(urgentCount), ...groups].sort((a, b) => nextMs(a) - nextMs(b)),
   ];
   return (
     <>
@@ -95,7 +95,7 @@ function Timers({
                   <th class="medium">Schedule</th>
                   <th class="right">Next</th>
                   <th class="wide">
-                    <span class="spoken">From now</span>
+                    <span class="sr-only">From now</span>
                   </th>
                   <th class="wide">Typical duration</th>
                   <th class="medium">Last 20 runs</th>
@@ -130,9 +130,9 @@ function Timers({
 
 const stateIcons: Partial<Record<TableTimer["state"], readonly [IconName, string]>> = {
   running: ["running", "running"],
-  retrying: ["waits", "retrying"],
-  waiting: ["waits", "waiting"],
-  orphaned: ["waits", "waiting for a process"],
+  retrying: ["waiting", "retrying"],
+  waiting: ["waiting", "waiting"],
+  orphaned: ["waiting", "waiting for a process"],
   paused: ["paused", "paused"],
 };
 
@@ -149,14 +149,14 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
       <td>
         <div class="named">
           <Icon name={icon} />
-          <a class="cut" href={timerHref(timer.id)} title={sentences(timer.id, state && `(${state})`)} dir="auto">
+          <a class="truncate" href={timerHref(timer.id)} title={sentences(timer.id, state && `(${state})`)} dir="auto">
             <b>{timer.id}</b>
           </a>
-          <span class="spoken">{state}</span>
+          <span class="sr-only">{state}</span>
         </div>
-        <p class="second soft cut">{scheduleText}</p>
+        <p class="second soft truncate">{scheduleText}</p>
       </td>
-      <td class="medium soft cut" title={scheduleText}>
+      <td class="medium soft truncate" title={scheduleText}>
         {scheduleText}
       </td>
       <NextCells atMs={nextAtMsOf(timer)} fallback={timer.state === "dead" ? "never" : state} />
@@ -184,17 +184,17 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
       <td>
         <div class="named">
           <Icon name="none" />
-          <a class="cut" href={subjectHref(group)}>
+          <a class="truncate" href={subjectHref(group)}>
             <b>{subjectName(group)}</b>
           </a>
           <span class="faint">{formatCount(counts.all)}</span>
         </div>
-        <p class="second soft cut">{states || scheduleText}</p>
+        <p class="second soft truncate">{states || scheduleText}</p>
       </td>
-      <td class="medium soft cut">{scheduleText}</td>
+      <td class="medium soft truncate">{scheduleText}</td>
       <NextCells atMs={nextAtMs} fallback="" />
       <td class="wide" />
-      <td class="medium soft cut">{states}</td>
+      <td class="medium soft truncate">{states}</td>
     </tr>
   );
 }
@@ -203,8 +203,10 @@ function NextCells({ atMs, fallback }: { readonly atMs: number | undefined; read
   const { times } = usePageState();
   return (
     <>
-      <td class="right cut">{atMs === undefined ? <span class="faint">{fallback}</span> : <Time atMs={atMs} />}</td>
-      <td class="wide faint cut">{atMs !== undefined && times.relative(atMs)}</td>
+      <td class="right truncate">
+        {atMs === undefined ? <span class="faint">{fallback}</span> : <Time atMs={atMs} />}
+      </td>
+      <td class="wide faint truncate">{atMs !== undefined && times.relative(atMs)}</td>
     </>
   );
 }

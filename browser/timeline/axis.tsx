@@ -23,7 +23,7 @@ export function Axis({ context }: { readonly context: ChartContext }): VNode {
   const past = scale.steps(view, "past", succeeded, dead, usual);
   const future = scale.steps(view, "future", due);
   const size = { maxCount: largestCount([...past, ...future], 4), bottom: axisHeight, height: 30 };
-  const hours = axisTicks(context).filter(
+  const ticks = axisTicks(context).filter(
     ({ x }) => Math.abs(x - scale.middle) > 44 && x > scale.left + 16 && x < scale.right - 16,
   );
   return (
@@ -35,7 +35,7 @@ export function Axis({ context }: { readonly context: ChartContext }): VNode {
             {text}
           </text>
         ))}
-        {hours.map(({ x, atMs }) => (
+        {ticks.map(({ x, atMs }) => (
           <text key={atMs} class="faint" x={x} y={38} text-anchor="middle">
             {times.clock(atMs)}
           </text>
@@ -45,11 +45,11 @@ export function Axis({ context }: { readonly context: ChartContext }): VNode {
             All starts
           </text>
         )}
-        {steppedArea({ look: "past", steps: past, ...size }, scale)}
-        {steppedArea({ look: "later", steps: future, ...size }, scale)}
+        {steppedArea({ className: "past", steps: past, ...size }, scale)}
+        {steppedArea({ className: "later", steps: future, ...size }, scale)}
         <NowLine x={scale.middle} top={backgroundTop - 4}>
           <rect x={scale.middle - 23} y={25} width={46} height={18} rx={9} />
-          <text class="on-colour" x={scale.middle} y={38}>
+          <text class="on-color" x={scale.middle} y={38}>
             {times.clock(times.nowMs)}
           </text>
         </NowLine>
@@ -127,13 +127,13 @@ export function zoneChangesInView(
 
 /** Returns the visible instants whose local time is a multiple of `everyMs`. */
 function roundTimes({ scale, times }: ChartContext, everyMs: number): { readonly x: number; readonly atMs: number }[] {
-  const found = [];
+  const ticks = [];
   // Every UTC offset is a multiple of 15 minutes.
   const stepMs = Math.min(everyMs, 15 * minuteMs);
   for (let atMs = Math.ceil(scale.fromMs / stepMs) * stepMs; atMs < scale.toMs; atMs += stepMs) {
-    if (times.localMs(atMs) % everyMs === 0) found.push({ x: scale.x(atMs), atMs });
+    if (times.localMs(atMs) % everyMs === 0) ticks.push({ x: scale.x(atMs), atMs });
   }
-  return found;
+  return ticks;
 }
 
 function axisTicks(context: ChartContext): ReturnType<typeof roundTimes> {
@@ -159,7 +159,7 @@ function dayLabels(context: ChartContext): Label[] {
       times.date(atMs),
       times.weekday(atMs).slice(0, 3),
     ];
-    const text = texts.find((one) => textWidth(one) < availableWidth);
+    const text = texts.find((candidate) => textWidth(candidate) < availableWidth);
     return text === undefined ? [] : { x: x + 6, text };
   });
 }
@@ -176,9 +176,11 @@ function placeAnnotations({ view, scale, times }: ChartContext): Label[] {
     const [before, after] = [offsetBeforeMs, offsetAfterMs].map((offsetMs) =>
       formatLocalClock(atMs + offsetMs).replace(":00", ""),
     );
-    const own = kind === "gap" ? `${before}–${after} skipped (DST)` : `${after}–${before} repeats (DST)`;
+    const localText = kind === "gap" ? `${before}–${after} skipped (DST)` : `${after}–${before} repeats (DST)`;
     const long =
-      zone.name === times.zone.name ? own : `${zoneCity(zone.name)}: clocks go ${kind === "gap" ? "forward" : "back"}`;
+      zone.name === times.zone.name
+        ? localText
+        : `${zoneCity(zone.name)}: clocks go ${kind === "gap" ? "forward" : "back"}`;
     const lengthMs = Math.max(0, offsetBeforeMs - offsetAfterMs);
     candidates.push({ fromMs: atMs - lengthMs, toMs: atMs + lengthMs, texts: [long, "DST"] });
   }
@@ -201,11 +203,14 @@ function placeAnnotations({ view, scale, times }: ChartContext): Label[] {
     );
     // Keep annotations about the past to the left of the "now" line.
     const maxRight = toMs <= times.nowMs ? scale.middle : scale.right;
-    const note = choices.find(
+    const placement = choices.find(
       ({ x, end }) => x >= scale.left && end <= maxRight && occupied.every(({ from, to }) => end < from || x > to),
     );
-    if (note !== undefined)
-      occupied.push({ from: Math.min(note.x, scale.x(fromMs)) - 4, to: Math.max(note.end, scale.x(toMs)) + 4 });
-    return note ?? [];
+    if (placement !== undefined)
+      occupied.push({
+        from: Math.min(placement.x, scale.x(fromMs)) - 4,
+        to: Math.max(placement.end, scale.x(toMs)) + 4,
+      });
+    return placement ?? [];
   });
 }

@@ -19,7 +19,7 @@ export function Legend(): VNode {
     ["failed", 16, failedBlock(0, 16, 1)],
     ["failed, typical rate", 8, bar("usual", 0, 8, 4)],
     ["missed", 16, bar("missed", 1, 14)],
-    ["waiting", 22, bar("waits", 0, 22)],
+    ["waiting", 22, bar("waiting", 0, 22)],
     ["due, with typical duration", 22, [bar("length", 0, 22), bar("due", 0, 2)]],
     ["repeated hour (DST), runs once", 8, <circle key="" class="once" cx={4} cy={rowMiddle} r={3} />],
   ] as const;
@@ -41,7 +41,7 @@ export function Legend(): VNode {
 export function HatchPatterns(): VNode {
   return (
     <svg class="hatches" width={0} height={0} aria-hidden="true">
-      {Object.entries({ waits: 4, waited: 4, off: 5 }).map(([id, size]) => (
+      {Object.entries({ waiting: 4, waited: 4, off: 5 }).map(([id, size]) => (
         <pattern
           key={id}
           id={id}

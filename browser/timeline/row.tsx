@@ -88,7 +88,7 @@ export function drawRow(row: TimelineRow, context: ChartContext): DrawnRow {
       {drawing.shapes}
     </svg>
   );
-  return { row, scale: context.scale, chart, hotspots: drawing.hotspots.sort((one, other) => one.left - other.left) };
+  return { row, scale: context.scale, chart, hotspots: drawing.hotspots.sort((a, b) => a.left - b.left) };
 }
 
 function drawRuns(drawing: Drawing): void {
@@ -163,16 +163,16 @@ function drawMissed(drawing: Drawing): void {
 
 function drawFailures(drawing: Drawing): void {
   const { times, shapes, hotspots } = drawing;
-  for (const isUsual of [true, false]) {
+  for (const isBaseline of [true, false]) {
     const runs = spansFor(
       drawing,
-      isUsual ? "usual" : "dead",
-      (mark) => mark.outcome === "DEAD" && (mark.isBaseline ?? false) === isUsual,
+      isBaseline ? "usual" : "dead",
+      (mark) => mark.outcome === "DEAD" && (mark.isBaseline ?? false) === isBaseline,
     );
-    for (const failed of mergeSpans(runs, isUsual ? 1 : minFailureGap + 4)) {
+    for (const failed of mergeSpans(runs, isBaseline ? 1 : minFailureGap + 4)) {
       const { count, mark } = failed;
-      const { left, right } = widen(failed, isUsual ? 4 : blockWidth(count), drawing);
-      shapes.push(isUsual ? bar("usual", left, right - left, 6) : failedBlock(left, right - left, count));
+      const { left, right } = widen(failed, isBaseline ? 4 : blockWidth(count), drawing);
+      shapes.push(isBaseline ? bar("usual", left, right - left, 6) : failedBlock(left, right - left, count));
       const isSingle = count === 1 && mark !== undefined;
       hotspots.push({
         left,
@@ -180,8 +180,8 @@ function drawFailures(drawing: Drawing): void {
         title: isSingle
           ? `${capitalize(formatInstant(drawing, mark.fromMs))}, failed`
           : `${pluralize(count, "run")} failed, ${formatSpan(failed, times)}`,
-        text: isUsual ? "In line with previous days." : "",
-        tone: isUsual ? undefined : "bad",
+        text: isBaseline ? "In line with previous days." : "",
+        tone: isBaseline ? undefined : "bad",
         href: isSingle ? runHref(mark.timerId, mark.runId) : spanSearchHref(drawing, failed, "is:failed"),
         failed: mark,
       });
@@ -255,8 +255,8 @@ function drawCounts(drawing: Drawing): void {
   const size = { maxCount: largestCount([...past, ...future], 4), bottom: rowHeight - 4, height: rowHeight - 9 };
   const ran = scale.steps(view, "past", succeeded, dead, usual);
   shapes.push(
-    steppedArea({ look: "ran", steps: ran, ...size }, scale),
-    steppedArea({ look: "later", steps: future, ...size }, scale),
+    steppedArea({ className: "ran", steps: ran, ...size }, scale),
+    steppedArea({ className: "later", steps: future, ...size }, scale),
   );
   for (const step of past) {
     const { index, left, right, count } = step;
@@ -332,7 +332,7 @@ function drawCurrent({ row, scale, times, shapes, hotspots }: Drawing): void {
   if (waitingCount === 0 || times.nowMs - waitingSinceMs < 5_000) return;
   const left = Math.min(scale.x(waitingSinceMs), scale.middle - 6);
   const waitingLabel = `${formatCount(waitingCount)} waiting`;
-  shapes.push(bar("waits", left, scale.middle - left, 14), label("warn halo", scale.middle + 8, waitingLabel));
+  shapes.push(bar("waiting", left, scale.middle - left, 14), label("warn halo", scale.middle + 8, waitingLabel));
   hotspots.push({
     left,
     right: scale.middle + 8 + textWidth(waitingLabel),
@@ -345,7 +345,7 @@ function drawCurrent({ row, scale, times, shapes, hotspots }: Drawing): void {
 
 /** Returns the tallest bucket, if it reaches `minPeakCount` and is at least twice the median. */
 export function findPeak(steps: readonly Bucket[]): Bucket | undefined {
-  const sorted = steps.toSorted((one, other) => other.count - one.count);
+  const sorted = steps.toSorted((a, b) => b.count - a.count);
   const [peak] = sorted;
   const usualCount = sorted.length < 4 ? 0 : (sorted[sorted.length >> 1]?.count ?? 0);
   return peak !== undefined && peak.count >= Math.max(minPeakCount, 2 * usualCount) ? peak : undefined;
@@ -371,7 +371,7 @@ function marksToSpans(marks: readonly Mark[], scale: Scale): Span[] {
       right: scale.x(mark.toMs),
       mark,
     }))
-    .sort((one, other) => one.left - other.left);
+    .sort((a, b) => a.left - b.left);
 }
 
 /** Merges neighbors that are less than `gap` pixels apart. A merged span keeps the last one's mark. */
@@ -402,7 +402,7 @@ function widen({ left, right }: Span, minWidth: number, { scale }: Drawing): Pic
 /** Returns the median gap between neighbors, or Infinity if there are so few that they should always be drawn individually. */
 function medianGap(positions: readonly number[]): number {
   const gaps = positions.slice(1).map((x, index) => x - (positions[index] ?? 0));
-  return gaps.length < 4 ? Number.POSITIVE_INFINITY : (gaps.sort((one, other) => one - other)[gaps.length >> 1] ?? 0);
+  return gaps.length < 4 ? Number.POSITIVE_INFINITY : (gaps.sort((a, b) => a - b)[gaps.length >> 1] ?? 0);
 }
 
 function formatInstant({ view, times }: Drawing, atMs: number): string {
@@ -415,11 +415,11 @@ function formatSpan({ fromMs, toMs }: Span, times: TimeFormatter): string {
 }
 
 /** Links to a search for a span's runs. Buckets use a run's start time and search uses its finish time, so the range is extended. */
-function spanSearchHref({ row, view }: Drawing, { fromMs, toMs }: Span, word = ""): string {
+function spanSearchHref({ row, view }: Drawing, { fromMs, toMs }: Span, term = ""): string {
   const instant = (atMs: number): string => `${new Date(atMs).toISOString().slice(0, 19)}Z`;
   return searchHref(
     subjectSearchTerm(row),
-    word,
+    term,
     `since:${instant(fromMs)}`,
     `until:${instant(toMs + view.stepMs + (row.typicalMs ?? 0))}`,
   );

@@ -24,12 +24,12 @@ import { Legend } from "./legend.tsx";
 import { type DrawnRow, drawRow, type Hotspot } from "./row.tsx";
 import { chooseBucketMs, Scale } from "./scale.ts";
 
-const wholeDay = { name: "24h", words: "24 hours", halfMs: 24 * hourMs };
+const defaultSpan = { name: "24h", label: "24 hours", halfMs: 24 * hourMs };
 const spans = [
-  { name: "5m", words: "5 min", halfMs: 5 * minuteMs },
-  { name: "1h", words: "1 hour", halfMs: hourMs },
-  { name: "6h", words: "6 hours", halfMs: 6 * hourMs },
-  wholeDay,
+  { name: "5m", label: "5 min", halfMs: 5 * minuteMs },
+  { name: "1h", label: "1 hour", halfMs: hourMs },
+  { name: "6h", label: "6 hours", halfMs: 6 * hourMs },
+  defaultSpan,
 ];
 
 /** How close the pointer must be to a mark to show its tooltip, in pixels. */
@@ -37,7 +37,7 @@ const hoverRadius = 12;
 
 /** Route: `#/timeline?span=6h&q=mail`. */
 export async function timelineScreen({ query }: Route): Promise<ScreenView> {
-  const span = spans.find(({ name }) => name === query.get("span")) ?? wholeDay;
+  const span = spans.find(({ name }) => name === query.get("span")) ?? defaultSpan;
   const match = query.get("q") ?? "";
   const stepMs = chooseBucketMs(2 * span.halfMs, document.body.clientWidth - 48);
   // The chart keeps scrolling between fetches, so request a few buckets beyond its edges.
@@ -57,7 +57,7 @@ function Timeline({
   match,
 }: {
   readonly view: TimelineView;
-  readonly span: typeof wholeDay;
+  readonly span: typeof defaultSpan;
   readonly match: string;
 }): VNode {
   const { times } = usePageState();
@@ -70,14 +70,14 @@ function Timeline({
   );
   return (
     <>
-      <Title name="Timeline" description={summary(view, scale, span.words, times)}>
+      <Title name="Timeline" description={summary(view, scale, span.label, times)}>
         <div class="filters">
           <Filter label="Filter rows" />
           <SegmentedControl
             label="Time range"
             name="span"
             selected={span.name}
-            choices={spans.map(({ name, words: label }) => [name, `± ${label}`])}
+            choices={spans.map(({ name, label }) => [name, `± ${label}`])}
           />
         </div>
       </Title>
@@ -133,7 +133,7 @@ function Rows({ rows }: { readonly rows: readonly DrawnRow[] }): VNode {
       {[...groups].map(([name, members]) => (
         <Fragment key={name}>
           <h2>
-            <span class="cut">{name}</span>
+            <span class="truncate">{name}</span>
             {members[0]?.row.kind === "task" && name === "Tasks" && <small>jobs</small>}
           </h2>
           <ul>
@@ -149,7 +149,7 @@ function Rows({ rows }: { readonly rows: readonly DrawnRow[] }): VNode {
           </ul>
         </Fragment>
       ))}
-      <p class="spoken" role="status">
+      <p class="sr-only" role="status">
         {active?.isFromKeyboard && sentences(sentence(title), text, error)}
       </p>
     </>
@@ -162,30 +162,34 @@ function Row(props: {
   readonly error: string | undefined;
   readonly onSelect: (active: ActiveMark | undefined) => void;
 }): VNode {
-  const { drawn, active: reading, error, onSelect } = props;
+  const { drawn, active, error, onSelect } = props;
   const { row, scale, chart, hotspots } = drawn;
   const key = keyOf(row);
   const width = scale.right;
-  const shift = reading === undefined ? 0 : scale.pixels(reading.scale.fromMs - scale.fromMs);
-  const spot = reading && { ...reading.spot, left: reading.spot.left + shift, right: reading.spot.right + shift };
+  const shift = active === undefined ? 0 : scale.pixels(active.scale.fromMs - scale.fromMs);
+  const spot = active && { ...active.spot, left: active.spot.left + shift, right: active.spot.right + shift };
   const isActive = (other: Hotspot): boolean => spot?.title === other.title && Math.abs(spot.left - other.left) < 1;
-  const findPointed = ({ clientX, currentTarget, target }: TargetedPointerEvent<HTMLElement>): Hotspot | undefined =>
+  const hotspotAtPointer = ({
+    clientX,
+    currentTarget,
+    target,
+  }: TargetedPointerEvent<HTMLElement>): Hotspot | undefined =>
     target instanceof HTMLAnchorElement
       ? undefined
       : nearestHotspot(hotspots, clientX - currentTarget.getBoundingClientRect().left);
   const onHover = (event: TargetedPointerEvent<HTMLElement>): void => {
-    const near = findPointed(event);
-    if (near !== reading?.spot) onSelect(near && { key, scale, spot: near, isFromKeyboard: false });
+    const hotspot = hotspotAtPointer(event);
+    if (hotspot !== active?.spot) onSelect(hotspot && { key, scale, spot: hotspot, isFromKeyboard: false });
   };
   // Touch screens have no hover, so the first tap only shows the tooltip.
   const open = (event: TargetedPointerEvent<HTMLElement>): void => {
-    const near = findPointed(event);
-    if (near?.href !== undefined && isActive(near) && event.button === 0) location.assign(near.href);
+    const hotspot = hotspotAtPointer(event);
+    if (hotspot?.href !== undefined && isActive(hotspot) && event.button === 0) location.assign(hotspot.href);
     else onHover(event);
   };
   const onKeyDown = (event: KeyboardEvent): void => {
     if (event.key === "Escape") onSelect(undefined);
-    if (event.key === "Enter" && reading?.isFromKeyboard && spot?.href !== undefined) {
+    if (event.key === "Enter" && active?.isFromKeyboard && spot?.href !== undefined) {
       event.preventDefault();
       location.assign(spot.href);
     }
@@ -204,18 +208,24 @@ function Row(props: {
   const count = row.kind === "task" ? row.runCount : row.timerCount;
   return (
     <li
-      class={spot?.href === undefined ? undefined : "points"}
+      class={spot?.href === undefined ? undefined : "clickable"}
       onPointerMove={(event) => event.pointerType === "mouse" && onHover(event)}
       onPointerUp={open}
       onPointerLeave={(event) => event.pointerType === "mouse" && onSelect(undefined)}
     >
       <div class="name">
-        <a class="cut" href={subjectHref(row)} title={row.id} onKeyDown={onKeyDown} onBlur={() => onSelect(undefined)}>
+        <a
+          class="truncate"
+          href={subjectHref(row)}
+          title={row.id}
+          onKeyDown={onKeyDown}
+          onBlur={() => onSelect(undefined)}
+        >
           {subjectName(row)}
         </a>
         {row.kind !== "timer" && count > 0 && <small>{formatCount(count)}</small>}
       </div>
-      <span class="spoken">{sentences(...announced.map(({ title }) => sentence(title)))}</span>
+      <span class="sr-only">{sentences(...announced.map(({ title }) => sentence(title)))}</span>
       {chart}
       {spot !== undefined && (
         <div
@@ -227,12 +237,12 @@ function Row(props: {
               : { right: `${Math.max(0, Math.min(width - 300, width - spot.right - 16))}px` }
           }
         >
-          <p class="faint cut">{subjectName(row)}</p>
+          <p class="faint truncate">{subjectName(row)}</p>
           <strong class={spot.tone}>{spot.title}</strong>
           <p class="soft clamped">{sentences(spot.text, error)}</p>
         </div>
       )}
-      {spot !== undefined && reading?.isFromKeyboard && (
+      {spot !== undefined && active?.isFromKeyboard && (
         <div
           class="ring"
           style={{ left: `${spot.left - 4}px`, width: `${Math.max(3, spot.right - spot.left) + 8}px` }}
@@ -254,7 +264,7 @@ function useRunError(spot: Hotspot | undefined): string | undefined {
 function nearestHotspot(spots: readonly Hotspot[], x: number): Hotspot | undefined {
   const distance = ({ left, right, tone }: Hotspot): number =>
     Math.max(0, left - x, x - right) - (tone === undefined ? 0 : 2);
-  return spots.filter((spot) => distance(spot) < hoverRadius).sort((one, other) => distance(one) - distance(other))[0];
+  return spots.filter((spot) => distance(spot) < hoverRadius).sort((a, b) => distance(a) - distance(b))[0];
 }
 
 function keyOf({ kind, id }: TimelineRow): string {

@@ -8,11 +8,18 @@ import type { Bucket, Scale } from "./scale.ts";
 export const rowHeight = 24;
 export const rowMiddle = 12;
 
-/** A bar centered vertically in the row. `look` is a class from `charts.css`. */
-export function bar(look: string, left: number, width: number, height = 12): VNode {
-  const radius = look.startsWith("wait") ? 0 : Math.min(width / 2, height / 4 + 0.5);
+/** A bar centered vertically in the row. `className` is a class from `charts.css`. */
+export function bar(className: string, left: number, width: number, height = 12): VNode {
+  const radius = className.startsWith("wait") ? 0 : Math.min(width / 2, height / 4 + 0.5);
   return (
-    <rect class={look} x={left} y={rowMiddle - height / 2} width={Math.max(0, width)} height={height} rx={radius} />
+    <rect
+      class={className}
+      x={left}
+      y={rowMiddle - height / 2}
+      width={Math.max(0, width)}
+      height={height}
+      rx={radius}
+    />
   );
 }
 
@@ -30,16 +37,16 @@ export function failedBlock(left: number, width: number, count: number): VNode {
       {count === 1 ? (
         <path class="cross" d={`M${middle - 3} ${rowMiddle - 3}l6 6m0-6l-6 6`} />
       ) : (
-        label("on-colour", middle, formatCount(count))
+        label("on-color", middle, formatCount(count))
       )}
     </g>
   );
 }
 
 /** A text label centered vertically in the row. */
-export function label(look: string, x: number, text: string, anchor?: "end"): VNode {
+export function label(className: string, x: number, text: string, anchor?: "end"): VNode {
   return (
-    <text class={look} x={x} y={rowMiddle + 4} text-anchor={anchor}>
+    <text class={className} x={x} y={rowMiddle + 4} text-anchor={anchor}>
       {text}
     </text>
   );
@@ -47,7 +54,7 @@ export function label(look: string, x: number, text: string, anchor?: "end"): VN
 
 /** A stepped area chart. */
 export interface Area {
-  readonly look: "ran" | "past" | "later";
+  readonly className: "ran" | "past" | "later";
   readonly steps: readonly Bucket[];
   /** The count that maps to `height`. Heights use a square root scale, so small counts stay visible. */
   readonly maxCount: number;
@@ -56,7 +63,7 @@ export interface Area {
 }
 
 /** Draws counts as a stepped line with a light fill. The outline is left open at the chart's edges and at the "now" line. */
-export function steppedArea({ look, steps, maxCount, bottom, height }: Area, scale: Scale): VNode | null {
+export function steppedArea({ className, steps, maxCount, bottom, height }: Area, scale: Scale): VNode | null {
   if (steps.length === 0) return null;
   const isAtEdge = (x: number): boolean =>
     [scale.left, scale.middle, scale.right].some((edge) => Math.abs(edge - x) < 1);
@@ -75,7 +82,7 @@ export function steppedArea({ look, steps, maxCount, bottom, height }: Area, sca
     if (!isAtEdge(right)) outline += `V${bottom}`;
   });
   return (
-    <g class={look}>
+    <g class={className}>
       <path class="area" d={body} />
       <path class="outline" d={outline} />
     </g>
