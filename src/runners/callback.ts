@@ -81,7 +81,7 @@ export class CallbackRunner implements Runner {
     );
   }
 
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const context = new CallbackContext(spec, this.#clock, this.#output);
     const { target } = spec;
     const onDone =
@@ -102,11 +102,11 @@ export class CallbackRunner implements Runner {
   }
 
   /** Counts an attempt against the task's limit until the returned wrapper around `done` is called. */
-  #trackConcurrency(task: string, done: (end: AttemptResult) => void): (end: AttemptResult) => void {
+  #trackConcurrency(task: string, done: (result: AttemptResult) => void): (result: AttemptResult) => void {
     this.#executing.set(task, (this.#executing.get(task) ?? 0) + 1);
-    return (end) => {
+    return (result) => {
       this.#executing.set(task, (this.#executing.get(task) ?? 1) - 1);
-      done(end);
+      done(result);
     };
   }
 
@@ -120,17 +120,17 @@ export class CallbackRunner implements Runner {
 export function executeCallback(
   callback: Callback | undefined,
   context: CallbackContext,
-  done: (end: AttemptResult) => void,
+  done: (result: AttemptResult) => void,
   span?: AttemptSpan,
 ): void {
-  const end = call(span && callback ? (context) => span.around(() => callback(context)) : callback, context);
-  if (end instanceof Promise) {
-    end.then(
+  const outcome = call(span && callback ? (context) => span.around(() => callback(context)) : callback, context);
+  if (outcome instanceof Promise) {
+    outcome.then(
       (result) => done({ kind: "succeeded", result }),
       (error: unknown) => done({ kind: "failed", error }),
     );
   } else {
-    done(end);
+    done(outcome);
   }
 }
 

@@ -42,12 +42,12 @@ export class CommandRunner implements TargetRunner {
     this.#deps = { ...deps, onOutputError: (error) => this.#onOutputError(error) };
   }
 
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const { target } = spec;
     assert(target.kind === "command", "CommandRunner only runs command targets");
-    const attempt = new CommandAttempt(this.#deps, spec, target, (end) => {
+    const attempt = new CommandAttempt(this.#deps, spec, target, (result) => {
       this.#attempts.delete(attempt);
-      done(end);
+      done(result);
       this.#conditions.check();
     });
     this.#attempts.add(attempt);
@@ -102,7 +102,7 @@ class CommandAttempt implements AttemptHandle {
   readonly #deps: CommandDeps;
   readonly #spec: AttemptSpec;
   readonly #target: CommandTarget;
-  readonly #done: (end: AttemptResult) => void;
+  readonly #done: (result: AttemptResult) => void;
   readonly #log: RunLogWriter;
   readonly #stdout = new TailBuffer(maxStdoutBytes);
   readonly #stderr = new TailBuffer(maxStderrBytes);
@@ -117,7 +117,7 @@ class CommandAttempt implements AttemptHandle {
   #cancelDrain: CancelWait | undefined;
   #isFinished = false;
 
-  constructor(deps: CommandDeps, spec: AttemptSpec, target: CommandTarget, done: (end: AttemptResult) => void) {
+  constructor(deps: CommandDeps, spec: AttemptSpec, target: CommandTarget, done: (result: AttemptResult) => void) {
     this.#deps = deps;
     this.#spec = spec;
     this.#target = target;
@@ -132,21 +132,21 @@ class CommandAttempt implements AttemptHandle {
 
   /** Starts the process. `done` may be called before this returns. */
   start(): void {
-    let expected: PendingChild | undefined;
+    let pending: PendingChild | undefined;
     try {
       const { environment, reaper } = this.#deps;
       const variables = commandEnvironment(this.#target, this.#spec, environment());
       this.#envValues = Object.keys(this.#target.env).map((name) => variables[name] as string);
-      expected = reaper.expect();
-      const [name, mark] = expected.variable;
-      const child = this.#spawn({ ...variables, [name]: mark });
+      pending = reaper.expect();
+      const [name, value] = pending.variable;
+      const child = this.#spawn({ ...variables, [name]: value });
       this.#child = child;
-      if (child.pid === undefined) expected.drop();
-      else this.#release = expected.watch(child.pid);
+      if (child.pid === undefined) pending.drop();
+      else this.#release = pending.watch(child.pid);
       this.#listen(child);
     } catch (error) {
-      expected?.drop();
-      this.#finish({ kind: "failed", error: expected === undefined ? error : this.#startFailure(error) });
+      pending?.drop();
+      this.#finish({ kind: "failed", error: pending === undefined ? error : this.#toStartError(error) });
     }
   }
 
@@ -183,7 +183,7 @@ class CommandAttempt implements AttemptHandle {
   #listen(child: ChildProcess): void {
     child.once("error", (error) => {
       // No PID means the spawn failed. Otherwise the error came from a later operation, such as sending a signal.
-      if (child.pid === undefined) this.#finish({ kind: "failed", error: this.#startFailure(error) });
+      if (child.pid === undefined) this.#finish({ kind: "failed", error: this.#toStartError(error) });
       else
         this.#deps.logger.warn({ err: error, ...this.#logFields() }, "Failed to communicate with a command's process");
     });
@@ -209,7 +209,7 @@ class CommandAttempt implements AttemptHandle {
   #onClosed(): void {
     if (this.#exit === undefined || this.#isFinished) return;
     this.#signal("SIGKILL");
-    const end = toAttemptResult(this.#target, {
+    const result = toAttemptResult(this.#target, {
       ...this.#exit,
       abortReason: this.#abortReason,
       wasKilled: this.#wasKilled,
@@ -218,10 +218,10 @@ class CommandAttempt implements AttemptHandle {
       longStderr: this.#longStderr,
       envValues: this.#envValues,
     });
-    this.#finish(end);
+    this.#finish(result);
   }
 
-  #finish(end: AttemptResult): void {
+  #finish(result: AttemptResult): void {
     if (this.#isFinished) return;
     this.#isFinished = true;
     this.#cancelDrain?.();
@@ -230,7 +230,7 @@ class CommandAttempt implements AttemptHandle {
     this.#child?.stderr?.destroy();
     this.#release?.();
     this.#log.close();
-    this.#done(end);
+    this.#done(result);
   }
 
   #signal(name: "SIGTERM" | "SIGKILL"): void {
@@ -247,8 +247,8 @@ class CommandAttempt implements AttemptHandle {
     }
   }
 
-  #startFailure(error: unknown): Error {
-    return startFailure(this.#target, this.#directory, canEnter(this.#directory), error);
+  #toStartError(error: unknown): Error {
+    return startError(this.#target, this.#directory, canEnter(this.#directory), error);
   }
 
   #logFields(): object {
@@ -307,19 +307,19 @@ interface CommandExit {
 }
 
 /** Converts a process's exit into the attempt's result. */
-function toAttemptResult(target: CommandTarget, end: CommandExit): AttemptResult {
-  const { exitCode, signal, stdout, stderr } = end;
+function toAttemptResult(target: CommandTarget, exit: CommandExit): AttemptResult {
+  const { exitCode, signal, stdout, stderr } = exit;
   if (exitCode === 0) return { kind: "succeeded", result: { exitCode, ...tail("stdout", stdout) } };
   const details = { exitCode, signal, ...tail("stderr", stderr) };
-  const error = exitError(target, end, details);
-  if (end.wasKilled) return { kind: "failed", error, ending: "process-killed" };
-  return end.abortReason === undefined
+  const error = exitError(target, exit, details);
+  if (exit.wasKilled) return { kind: "failed", error, ending: "process-killed" };
+  return exit.abortReason === undefined
     ? { kind: "failed", error }
     : { kind: "failed", error, ending: "process-terminated" };
 }
 
 /** The error for a command that failed to start. `isDirectoryAccessible` is whether its working directory is accessible. */
-function startFailure(
+function startError(
   target: CommandTarget,
   directory: string,
   isDirectoryAccessible: boolean,
@@ -359,8 +359,8 @@ function hintFor(code: string | undefined, { command: argv, shell }: CommandTarg
   }
 }
 
-function exitError(target: CommandTarget, end: CommandExit, details: Readonly<Record<string, unknown>>): KronError {
-  const { exitCode, signal, abortReason, longStderr, stdout, envValues } = end;
+function exitError(target: CommandTarget, exit: CommandExit, details: Readonly<Record<string, unknown>>): KronError {
+  const { exitCode, signal, abortReason, longStderr, stdout, envValues } = exit;
   // The abort reason is the error. How the process exited goes in its details.
   if (abortReason instanceof KronError) {
     const { code, message, hint } = abortReason;

@@ -20,13 +20,13 @@ import { parseRetryAfter } from "./retry-after.ts";
 export class HookRunner implements TargetRunner {
   readonly #connections = new OutboundHttp();
 
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
-    const stop = new AbortController();
-    this.#send(spec, stop.signal).then(
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
+    const controller = new AbortController();
+    this.#send(spec, controller.signal).then(
       (status) => done({ kind: "succeeded", result: { status } }),
       (error: unknown) => done({ kind: "failed", error }),
     );
-    return { abort: (reason) => stop.abort(reason) };
+    return { abort: (reason) => controller.abort(reason) };
   }
 
   async close(): Promise<void> {
@@ -132,7 +132,7 @@ export class Heartbeats {
   readonly #connections = new OutboundHttp(16);
   /** The tail of each URL's queue. Removed once that heartbeat is sent or dropped. */
   readonly #queues = new Map<string, Promise<void>>();
-  #waitingCount = 0;
+  #pendingCount = 0;
   #warnedAtMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
 
@@ -145,15 +145,15 @@ export class Heartbeats {
   /** Queues a heartbeat and returns immediately. Failures are logged at most once a minute. */
   send(heartbeat: Heartbeat): void {
     const { url } = heartbeat;
-    if (this.#waitingCount >= maxPendingHeartbeats) return;
-    this.#waitingCount += 1;
+    if (this.#pendingCount >= maxPendingHeartbeats) return;
+    this.#pendingCount += 1;
     const staleAtMs = this.#clock.monotonicMs() + staleMs;
-    const line = (this.#queues.get(url) ?? Promise.resolve()).then(async () => {
+    const tail = (this.#queues.get(url) ?? Promise.resolve()).then(async () => {
       await this.#deliver(heartbeat, staleAtMs);
-      this.#waitingCount -= 1;
-      if (this.#queues.get(url) === line) this.#queues.delete(url);
+      this.#pendingCount -= 1;
+      if (this.#queues.get(url) === tail) this.#queues.delete(url);
     });
-    this.#queues.set(url, line);
+    this.#queues.set(url, tail);
   }
 
   /** Waits briefly for pending heartbeats, then closes the connections. */
@@ -165,12 +165,12 @@ export class Heartbeats {
 
   async #deliver(heartbeat: Heartbeat, staleAtMs: number): Promise<void> {
     for (let tries = 0; !this.#isClosed && this.#clock.monotonicMs() < staleAtMs; tries++) {
-      const stop = new AbortController();
-      const onTimeout = (): void => stop.abort(webhookError(`timed out after ${heartbeatTimeoutMs / 1_000} s`));
+      const controller = new AbortController();
+      const onTimeout = (): void => controller.abort(webhookError(`timed out after ${heartbeatTimeoutMs / 1_000} s`));
       const cancel = this.#clock.wakeAfter(heartbeatTimeoutMs, onTimeout, false);
       try {
         const request = heartbeatRequest(heartbeat);
-        if (request !== undefined) await sendRequest(this.#connections, request, stop.signal);
+        if (request !== undefined) await sendRequest(this.#connections, request, controller.signal);
         return;
       } catch (error) {
         this.#warn(heartbeat, error);

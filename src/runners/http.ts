@@ -42,18 +42,18 @@ export class HttpRunner implements TargetRunner {
     this.#idleMs = idleMs;
   }
 
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
-    const stop = new AbortController();
-    const finished = this.#execute(spec, stop.signal).then((end) => {
-      this.#attempts.delete(stop);
-      done(end);
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
+    const controller = new AbortController();
+    const finished = this.#execute(spec, controller.signal).then((result) => {
+      this.#attempts.delete(controller);
+      done(result);
     });
-    this.#attempts.set(stop, finished);
-    return { abort: (reason) => stop.abort(reason), terminate: () => abortRequest(stop) };
+    this.#attempts.set(controller, finished);
+    return { abort: (reason) => controller.abort(reason), terminate: () => abortRequest(controller) };
   }
 
   async close(): Promise<void> {
-    for (const stop of this.#attempts.keys()) abortRequest(stop);
+    for (const controller of this.#attempts.keys()) abortRequest(controller);
     await Promise.all(this.#attempts.values());
     this.#connections.close();
   }
@@ -99,8 +99,8 @@ export class HttpRunner implements TargetRunner {
   }
 }
 
-function abortRequest(stop: AbortController): void {
-  stop.abort(new KronError("KRON_STOPPED", "Kron aborted the request"));
+function abortRequest(controller: AbortController): void {
+  controller.abort(new KronError("KRON_STOPPED", "Kron aborted the request"));
 }
 
 /** Whether the timer counts this status as success. */

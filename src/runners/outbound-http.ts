@@ -94,13 +94,13 @@ interface ProxyAgent extends Agent {
 }
 
 function proxyFor(url: URL): URL | undefined {
-  const found = getProxyForUrl(url.href);
-  if (found === "") return undefined;
+  const configured = getProxyForUrl(url.href);
+  if (configured === "") return undefined;
   // The library completes a bare `host:port` with the target's scheme. For curl, Go and Python it means plain HTTP.
   const isVerbatim = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"].some(
-    (name) => process.env[name] === found,
+    (name) => process.env[name] === configured,
   );
-  const proxy = isVerbatim || url.protocol === "http:" ? found : found.replace(/^https:/, "http:");
+  const proxy = isVerbatim || url.protocol === "http:" ? configured : configured.replace(/^https:/, "http:");
   if (/^https?:/i.test(proxy) && URL.canParse(proxy)) return new URL(proxy);
   // The value may contain a password, so the error doesn't show it.
   throw new KronError("KRON_OPTION_INVALID", "The configured proxy isn't an http:// or https:// URL", {

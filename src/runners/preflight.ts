@@ -32,12 +32,12 @@ export function createPreflightCheck(
   state: State,
   options: PreflightOptions,
 ): (timerIndex: number) => string | undefined {
-  const found = new Map<TargetSpec, string | undefined>();
+  const cache = new Map<TargetSpec, string | undefined>();
   return (timerIndex) => {
     if (!state.timers.has(timerIndex) || isFinishedStatus(state.timers.status.get(timerIndex))) return undefined;
     const { target } = state.definitionOf(timerIndex);
-    if (!found.has(target)) found.set(target, findMissingDependency(target, options));
-    return found.get(target);
+    if (!cache.has(target)) cache.set(target, findMissingDependency(target, options));
+    return cache.get(target);
   };
 }
 

@@ -41,7 +41,7 @@ export interface TargetDeps {
   readonly outputLimits: OutputLimits;
   readonly clock: Clock;
   /** See `RunLogsDeps`. */
-  readonly settledMs: () => number;
+  readonly trustedNowMs: () => number;
   readonly random: Random;
   readonly logger: Logger;
   /** Receives log lines and progress from modules. */
@@ -78,23 +78,23 @@ async function loadHttp(): Promise<TargetRunner> {
   return new HttpRunner({ environment: () => process.env });
 }
 
-async function loadThreads(given: TargetDeps, resources: TargetResources): Promise<TargetRunner> {
+async function loadThreads(targetDeps: TargetDeps, resources: TargetResources): Promise<TargetRunner> {
   const [{ ModulePool }, { ModuleRunner }] = await Promise.all([
     import("./module/module-pool.ts"),
     import("./module/module-runner.ts"),
   ]);
-  const deps = await moduleDeps(given, resources);
-  const pool = new ModulePool(deps, (message, read) => {
-    read?.();
+  const deps = await moduleDeps(targetDeps, resources);
+  const pool = new ModulePool(deps, (message, acknowledge) => {
+    acknowledge?.();
     runner.receive(message);
   });
   const runner = new ModuleRunner(deps, pool);
   return runner;
 }
 
-async function loadHosts(given: TargetDeps, resources: TargetResources): Promise<TargetRunner> {
+async function loadHosts(targetDeps: TargetDeps, resources: TargetResources): Promise<TargetRunner> {
   const { ModuleHosts } = await importHosts();
-  const [deps, reaper] = await Promise.all([moduleDeps(given, resources), resources.reaper()]);
+  const [deps, reaper] = await Promise.all([moduleDeps(targetDeps, resources), resources.reaper()]);
   resources.hosts = new ModuleHosts({ ...deps, reaper });
   return resources.hosts;
 }
@@ -161,7 +161,7 @@ export class TargetResources {
 
   async #createLogs(): Promise<RunLogs> {
     const { RunLogs } = await importRunLogs();
-    const { dataDir, outputLimits, clock, settledMs: trustedNowMs, logger } = this.#deps;
+    const { dataDir, outputLimits, clock, trustedNowMs, logger } = this.#deps;
     return new RunLogs({ dataDir, limits: outputLimits, clock, trustedNowMs, logger });
   }
 
@@ -191,7 +191,7 @@ export class ModuleTargets implements TargetRunner {
     this.#options = options;
   }
 
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const { target } = spec;
     assert(target.kind === "module", "ModuleTargets only runs module targets");
     // A process memory limit requires a separate process.
@@ -230,13 +230,13 @@ export class LazyRunner implements TargetRunner {
     this.#clock = clock;
   }
 
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     if (this.#runner !== undefined) return this.#runner.start(spec, done);
     const waiting = new WaitingAttempt(spec, done, this.#clock);
     this.#loading ??= this.#loadOnce();
     this.#loading.then(
       (runner) => waiting.start(runner),
-      (error: unknown) => waiting.end({ kind: isKronError(error) ? "failed" : "lost", error }),
+      (error: unknown) => waiting.finish({ kind: isKronError(error) ? "failed" : "lost", error }),
     );
     return waiting;
   }
@@ -263,13 +263,13 @@ export class LazyRunner implements TargetRunner {
 /** An attempt whose runner is still loading. */
 class WaitingAttempt implements AttemptHandle {
   readonly #spec: AttemptSpec;
-  readonly #done: (end: AttemptResult) => void;
+  readonly #done: (result: AttemptResult) => void;
   readonly #clock: Clock;
   #handle: AttemptHandle | undefined;
   #startedAtMs = 0;
   #isFinished = false;
 
-  constructor(spec: AttemptSpec, done: (end: AttemptResult) => void, clock: Clock) {
+  constructor(spec: AttemptSpec, done: (result: AttemptResult) => void, clock: Clock) {
     this.#spec = spec;
     this.#done = done;
     this.#clock = clock;
@@ -283,14 +283,14 @@ class WaitingAttempt implements AttemptHandle {
   }
 
   /** Finishes an attempt that never started. */
-  end(end: AttemptResult): void {
+  finish(result: AttemptResult): void {
     if (this.#isFinished) return;
     this.#isFinished = true;
-    this.#done(end);
+    this.#done(result);
   }
 
   abort(reason: Error): void {
-    if (this.#handle === undefined) this.end({ kind: "failed", error: reason });
+    if (this.#handle === undefined) this.finish({ kind: "failed", error: reason });
     else this.#handle.abort(reason);
   }
 
@@ -352,7 +352,7 @@ export class RunnerSet implements Runner {
     this.#isRetired = true;
   }
 
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const { target } = spec;
     if (isHandlerTarget(target)) return this.#functions.start(spec, done);
     return this.#targets[target.kind === "http" && spec.notification !== undefined ? "hook" : target.kind].start(

@@ -56,9 +56,9 @@ export class ModuleFile {
    * minutes.
    */
   recordFailure(error: Error, version: string, nowMs: number): number {
-    const before = this.#failure?.version === version ? this.#failure.count : 0;
-    const waitMs = doubledMs(minBackoffMs, before, maxBackoffMs);
-    this.#failure = { error, version, count: before + 1, untilMs: nowMs + waitMs };
+    const previousCount = this.#failure?.version === version ? this.#failure.count : 0;
+    const waitMs = doubledMs(minBackoffMs, previousCount, maxBackoffMs);
+    this.#failure = { error, version, count: previousCount + 1, untilMs: nowMs + waitMs };
     this.loadedVersion = undefined;
     return waitMs;
   }
@@ -83,13 +83,13 @@ export function modulePath(path: string, baseDir: string): string {
  */
 function urlOf(path: string, baseDir: string): string {
   const url = path.startsWith("file:") ? path : pathToFileURL(resolve(baseDir, path)).href;
-  const before = pathOf(url).split(sep);
+  const segments = pathOf(url).split(sep);
   const base = resolve(baseDir).split(sep);
-  const release = base.findIndex((name, at) => name !== before[at]);
-  const isSiblingRelease = release > 0 && base.every((name, at) => at === release || name === before[at]);
-  if (!isSiblingRelease || existsSync(before.slice(0, release + 1).join(sep))) return url;
-  const now = [...base, ...before.slice(base.length)].join(sep);
-  return existsSync(now) ? pathToFileURL(now).href : url;
+  const release = base.findIndex((name, at) => name !== segments[at]);
+  const isSiblingRelease = release > 0 && base.every((name, at) => at === release || name === segments[at]);
+  if (!isSiblingRelease || existsSync(segments.slice(0, release + 1).join(sep))) return url;
+  const currentPath = [...base, ...segments.slice(base.length)].join(sep);
+  return existsSync(currentPath) ? pathToFileURL(currentPath).href : url;
 }
 
 function versionOf(url: string): string {

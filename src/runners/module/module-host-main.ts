@@ -25,9 +25,9 @@ let rssBytes = 0;
 let isSendScheduled = false;
 let sending = Promise.resolve();
 
-const pool = new ModulePool({ clock, threads: Number(process.argv[2]) }, (message, read) => {
+const pool = new ModulePool({ clock, threads: Number(process.argv[2]) }, (message, acknowledge) => {
   unsent.push(toSerializable(message));
-  if (read !== undefined) sentCallbacks.push(read);
+  if (acknowledge !== undefined) sentCallbacks.push(acknowledge);
   sendSoon();
 });
 process.title = "kron host";
@@ -60,10 +60,10 @@ function sendSoon(): void {
   sending = sending.then(nextTurn).then(async () => {
     isSendScheduled = false;
     const kronReport: HostReport = { messages: unsent.splice(0), rssBytes };
-    const reads = sentCallbacks.splice(0);
+    const callbacks = sentCallbacks.splice(0);
     // An error only means that the channel has closed.
     await new Promise((resolve) => process.send?.({ kronReport }, resolve));
-    for (const read of reads) read();
+    for (const acknowledge of callbacks) acknowledge();
   });
 }
 

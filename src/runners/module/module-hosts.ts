@@ -48,8 +48,8 @@ const memoryCheckDelayMs = 2_000;
 const stableMs = 10_000;
 const minBackoffMs = 1_000;
 const maxBackoffMs = 30_000;
-const maxLoggedLines = 100;
-const maxLineChars = 4_096;
+const maxLoggedChunks = 100;
+const maxChunkChars = 4_096;
 
 /** Manages a runtime's host processes. */
 export class ModuleHosts implements TargetRunner {
@@ -65,7 +65,7 @@ export class ModuleHosts implements TargetRunner {
     entryPath(entryName, initialEntryPath);
   }
 
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle {
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const { path, isolate, maxMemoryBytes } = spec.target as ModuleTarget;
     const key = isolate === "process" ? `${maxMemoryBytes} ${path}` : String(maxMemoryBytes);
     const latest = this.#latest.get(key);
@@ -81,7 +81,7 @@ export class ModuleHosts implements TargetRunner {
     const host = new Host(this.#deps, maxMemoryBytes, latest?.crashCount ?? 0);
     this.#latest.set(key, host);
     this.#alive.add(host);
-    void host.ended.then(() => this.#alive.delete(host));
+    void host.exited.then(() => this.#alive.delete(host));
     return host.runner.start(spec, done);
   }
 
@@ -114,7 +114,7 @@ export interface HostView {
 /** One host process, from its startup backoff to its exit, and the runner for its attempts. */
 class Host implements TaskPool {
   readonly runner: ModuleRunner;
-  readonly ended: Promise<void>;
+  readonly exited: Promise<void>;
   isReady = false;
   /** Whether it accepts new attempts. */
   isAccepting = true;
@@ -128,9 +128,9 @@ class Host implements TaskPool {
   #cancelWait: CancelWait | undefined;
   /** Timeouts for threads that are being terminated, by task ID. */
   readonly #terminations = new Map<number, CancelWait>();
-  #idleTimeout: IdleTimeout | undefined;
+  #responseTimeout: IdleTimeout | undefined;
   #readyAtMs = Number.POSITIVE_INFINITY;
-  #lineCount = 0;
+  #loggedChunkCount = 0;
   #isClosed = false;
   #hasExited = false;
 
@@ -141,7 +141,7 @@ class Host implements TaskPool {
     this.#maxMemoryBytes = maxMemoryBytes;
     this.crashCount = crashCount;
     this.runner = new ModuleRunner(this.#deps, this, () => this.#onIdle());
-    this.ended = new Promise((resolve) => {
+    this.exited = new Promise((resolve) => {
       this.#resolveExited = resolve;
     });
     this.#wait(crashCount < 2 ? 0 : doubledMs(minBackoffMs, crashCount - 2, maxBackoffMs), () => this.#spawn());
@@ -170,16 +170,16 @@ class Host implements TaskPool {
   }
 
   close(): Promise<void> {
-    if (this.#isClosed || this.#hasExited) return this.ended;
+    if (this.#isClosed || this.#hasExited) return this.exited;
     this.#isClosed = true;
     this.isAccepting = false;
-    this.#idleTimeout?.stop();
+    this.#responseTimeout?.stop();
     this.#wait(exitTimeoutMs, () => this.#signal("SIGKILL"));
     if (this.#child === undefined) this.#onExit(0, null);
     else if (this.#child.connected) this.#child.disconnect();
     // The host itself ignores SIGTERM. This is for any processes that its modules spawned.
     this.#signal("SIGTERM");
-    return this.ended;
+    return this.exited;
   }
 
   #wait(ms: number, wake: () => void, keepsAlive = true): void {
@@ -189,8 +189,8 @@ class Host implements TaskPool {
 
   #spawn(): void {
     const { baseDir, threads, reaper } = this.#deps;
-    const expected = reaper.expect();
-    const [name, value] = expected.variable;
+    const pending = reaper.expect();
+    const [name, value] = pending.variable;
     try {
       this.#child = spawn(
         process.execPath,
@@ -204,18 +204,18 @@ class Host implements TaskPool {
         },
       );
     } catch (error) {
-      expected.drop();
+      pending.drop();
       this.#onExit(null, null, error);
       return;
     }
     const child = this.#child;
-    if (child.pid === undefined) expected.drop();
-    else void this.ended.then(expected.watch(child.pid));
+    if (child.pid === undefined) pending.drop();
+    else void this.exited.then(pending.watch(child.pid));
     child.on("error", (error) => this.#onExit(null, null, error));
     child.on("exit", (code, signal) => this.#onExit(code, signal));
     // Preloaded code, such as Node's `--watch` mode, may send messages too.
-    child.on("message", (sent: { readonly kronReport?: HostReport } | null) => {
-      if (sent?.kronReport !== undefined) this.#onReport(sent.kronReport);
+    child.on("message", (message: { readonly kronReport?: HostReport } | null) => {
+      if (message?.kronReport !== undefined) this.#onReport(message.kronReport);
     });
     // Only the child process handle should keep us alive, and only while it has attempts. Bun's channel has no `unref`.
     child.channel?.unref?.();
@@ -231,7 +231,7 @@ class Host implements TaskPool {
   #onReport({ messages, rssBytes }: HostReport): void {
     if (this.#isClosed || this.#hasExited) return;
     if (!this.isReady) this.#becomeReady();
-    this.#idleTimeout?.reset();
+    this.#responseTimeout?.reset();
     for (const message of messages) {
       if (message.kind === "result") {
         this.#terminations.get(message.id)?.();
@@ -251,7 +251,7 @@ class Host implements TaskPool {
     this.isReady = true;
     this.#readyAtMs = clock.monotonicMs();
     this.#cancelWait?.();
-    this.#idleTimeout = new IdleTimeout(clock, unresponsiveTimeoutMs, () => this.#killUnresponsive());
+    this.#responseTimeout = new IdleTimeout(clock, unresponsiveTimeoutMs, () => this.#killUnresponsive());
     if (this.runner.activeCount === 0) this.#onIdle();
     else this.runner.sendWaiting();
   }
@@ -290,8 +290,8 @@ class Host implements TaskPool {
     const pid = this.#child?.pid ?? null;
     const details = { pid, exitCode, signal };
     if (!this.#isClosed) this.#deps.logger.warn({ host: pid, exitCode, signal, err: cause }, "A module host exited");
-    const ended = signal === null ? `exited with code ${exitCode}` : `was killed by ${signal}`;
-    const how = cause === undefined ? `${ended} (pid ${pid})` : "failed to start";
+    const exitReason = signal === null ? `exited with code ${exitCode}` : `was killed by ${signal}`;
+    const how = cause === undefined ? `${exitReason} (pid ${pid})` : "failed to start";
     const message = this.isReady
       ? `The process running the attempt ${how}`
       : `The module's process never became ready: it ${how}`;
@@ -305,7 +305,7 @@ class Host implements TaskPool {
     this.crashCount = this.#isClosed ? 0 : (wasStable ? 0 : this.crashCount) + 1;
     this.#hasExited = true;
     this.isAccepting = false;
-    this.#idleTimeout?.stop();
+    this.#responseTimeout?.stop();
     for (const cancel of [this.#cancelWait, ...this.#terminations.values()]) cancel?.();
     this.runner.onPoolLost(error, "process-killed");
     this.#resolveExited();
@@ -313,11 +313,11 @@ class Host implements TaskPool {
 
   /** Logs the host's own output, which comes from native code or from Node when it crashes. */
   #logOutput(text: string): void {
-    if (this.#lineCount >= maxLoggedLines) return;
-    this.#lineCount += 1;
-    const more = this.#lineCount === maxLoggedLines ? { note: "Further output is suppressed" } : {};
+    if (this.#loggedChunkCount >= maxLoggedChunks) return;
+    this.#loggedChunkCount += 1;
+    const more = this.#loggedChunkCount === maxLoggedChunks ? { note: "Further output is suppressed" } : {};
     this.#deps.logger.info(
-      { host: this.#child?.pid, output: text.slice(0, maxLineChars), ...more },
+      { host: this.#child?.pid, output: text.slice(0, maxChunkChars), ...more },
       "Module host output",
     );
   }
@@ -330,11 +330,11 @@ const inlineCodeFlags = /^(--eval|--print|-e|-p|-pe)(=|$)/;
 
 /** Filters `execArgv` down to the flags that make sense for a process running a different file. */
 export function hostArguments(execArgv: readonly string[]): string[] {
-  const kept: string[] = [];
+  const args: string[] = [];
   for (let at = 0; at < execArgv.length; at++) {
     const argument = execArgv[at] as string;
     if (inlineCodeFlags.test(argument)) at += argument.includes("=") ? 0 : 1;
-    else if (!excludedFlags.test(argument)) kept.push(argument);
+    else if (!excludedFlags.test(argument)) args.push(argument);
   }
-  return kept;
+  return args;
 }

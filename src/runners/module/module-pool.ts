@@ -29,8 +29,8 @@ export interface PoolDeps {
   readonly loadTimeoutMs?: number;
 }
 
-/** Receives a pool's messages. For output, it must call `read` once it has forwarded the message. */
-export type PoolListener = (message: PoolMessage, read?: () => void) => void;
+/** Receives a pool's messages. For output, it must call `acknowledge` once it has forwarded the message. */
+export type PoolListener = (message: PoolMessage, acknowledge?: () => void) => void;
 
 const defaultLoadTimeoutMs = 10_000;
 /** Idle threads exit after this long, except for the last one in a pool. */
@@ -158,8 +158,8 @@ export class ModulePool implements TaskPool {
       recordTiming: false,
       ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
     });
-    piscina.on("message", (sent: { readonly kronMessage?: ThreadOutput } | null | undefined) => {
-      if (sent?.kronMessage !== undefined) this.#forwardOutput(sent.kronMessage);
+    piscina.on("message", (message: { readonly kronMessage?: ThreadOutput } | null | undefined) => {
+      if (message?.kronMessage !== undefined) this.#forwardOutput(message.kronMessage);
     });
     // A thread died without a task. If it was still starting, piscina won't start another for the task that was waiting on it.
     piscina.on("error", (error: unknown) => {

@@ -35,7 +35,7 @@ export interface Task {
   readonly maxHeapMb: number;
   /** The thread is replaced after this many attempts. */
   readonly maxRuns: number;
-  readonly order: ContextSpec;
+  readonly spec: ContextSpec;
   readonly outputFile: OutputFile | undefined;
 }
 

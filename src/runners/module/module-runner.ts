@@ -33,13 +33,13 @@ export interface RunnerDeps {
   /** How many attempts run concurrently. At least 1. */
   readonly threads: number;
   /** Returns the file for an attempt's output, or undefined if there is none. */
-  readonly outputOf: (order: AttemptSpec) => OutputFile | undefined;
+  readonly outputOf: (spec: AttemptSpec) => OutputFile | undefined;
 }
 
 const maxCachedFiles = 1_000;
 
 interface Attempt {
-  readonly order: AttemptSpec;
+  readonly spec: AttemptSpec;
   readonly file: ModuleFile;
   /** Undefined once the attempt has finished. */
   done: ((result: AttemptResult) => void) | undefined;
@@ -84,9 +84,9 @@ export class ModuleRunner implements TargetRunner {
     this.#onIdle = onIdle;
   }
 
-  start(order: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
-    const file = this.#fileOf(order.target as ModuleTarget);
-    const attempt: Attempt = { order, file, done, task: undefined, dropCount: 0 };
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
+    const file = this.#fileOf(spec.target as ModuleTarget);
+    const attempt: Attempt = { spec, file, done, task: undefined, dropCount: 0 };
     this.activeCount += 1;
     const earlyError = this.#isClosed ? attemptStopped() : file.cachedError(this.#deps.clock);
     if (earlyError !== undefined) this.#finish(attempt, { kind: "failed", error: earlyError });
@@ -121,7 +121,7 @@ export class ModuleRunner implements TargetRunner {
   sendWaiting(): void {
     for (const [file, waiting] of this.#waiting) {
       if (this.#isClosed || !this.#pool.isReady || this.#running.size >= this.#deps.threads) return;
-      if (this.#isLoadingFirstTime(file)) continue;
+      if (this.#isFirstLoadInProgress(file)) continue;
       const [attempt] = waiting;
       if (attempt !== undefined) waiting.delete(attempt);
       // Move the module behind the others, where this loop finds it again.
@@ -145,11 +145,11 @@ export class ModuleRunner implements TargetRunner {
     const task = this.#tasks.get(message.id);
     if (task === undefined) return;
     const { output } = this.#deps;
-    const { order } = task.attempt;
+    const { spec } = task.attempt;
     if (message.kind === "started") this.#onStarted(task, message.atMs);
     else if (message.kind === "result") this.#onResult(task, message.result);
-    else if (message.kind === "line") output.line(order, message.level, message.text, message.fields, message.atMs);
-    else output.progress(order, message.fraction, message.note, message.atMs);
+    else if (message.kind === "line") output.line(spec, message.level, message.text, message.fields, message.atMs);
+    else output.progress(spec, message.fraction, message.note, message.atMs);
   }
 
   #fileOf(target: ModuleTarget): ModuleFile {
@@ -165,7 +165,7 @@ export class ModuleRunner implements TargetRunner {
   }
 
   /** Only one thread loads a new version of a module at first, so a module that hangs while loading can't block them all. */
-  #isLoadingFirstTime(file: ModuleFile): boolean {
+  #isFirstLoadInProgress(file: ModuleFile): boolean {
     for (const { attempt, startedAtMs, version } of this.#running) {
       if (attempt.file === file && startedAtMs === undefined && version !== file.loadedVersion) return true;
     }
@@ -174,7 +174,7 @@ export class ModuleRunner implements TargetRunner {
 
   #send(attempt: Attempt): void {
     const { clock, baseDir, outputOf } = this.#deps;
-    const { file, order } = attempt;
+    const { file, spec } = attempt;
     const version = file.version(clock.monotonicMs());
     if (version === missingVersion) {
       const hint = `Relative paths are resolved from ${baseDir}. If the app has moved, start it from its new directory or set baseDir`;
@@ -195,8 +195,8 @@ export class ModuleRunner implements TargetRunner {
       version,
       maxHeapMb: target.maxHeapMb,
       maxRuns,
-      order: toPlainSpec(order),
-      outputFile: outputOf(order),
+      spec: toPlainSpec(spec),
+      outputFile: outputOf(spec),
     });
   }
 
@@ -294,9 +294,9 @@ export class ModuleRunner implements TargetRunner {
 }
 
 /** A spec's fields may be getters, which don't survive structured cloning. */
-function toPlainSpec(order: AttemptSpec): ContextSpec {
-  const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = order;
-  const { scheduledAtMs, dueAtMs, startedAtMs, payload } = order;
+function toPlainSpec(spec: AttemptSpec): ContextSpec {
+  const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = spec;
+  const { scheduledAtMs, dueAtMs, startedAtMs, payload } = spec;
   const identity = { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey };
   return { ...identity, scheduledAtMs, dueAtMs, startedAtMs, payload };
 }

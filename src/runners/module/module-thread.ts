@@ -71,12 +71,12 @@ process
   .on("exit", onExit);
 
 /** Executes a task, and sends the result over its port. Never resolves if the thread must be replaced, so piscina can't reuse it. */
-export async function run(given: Assignment): Promise<void> {
-  const { task, port } = given;
-  assignment = given;
+export async function run(next: Assignment): Promise<void> {
+  const { task, port } = next;
+  assignment = next;
   isAborted = false;
   port.on("message", onAbort);
-  const result = await loadAndExecute(given);
+  const result = await loadAndExecute(next);
   const isReusable = canRun(task);
   // The pool terminates a thread that isn't reusable. If the thread exited on its own, Deno could lose the message.
   finish(result, isReusable);
@@ -110,10 +110,10 @@ async function loadAndExecute({ task, port }: Assignment): Promise<TaskResult> {
 async function load({ url, exportName, version }: Task): Promise<Callback> {
   const key = `${url}\n${exportName}`;
   if (!functions.has(key)) post({ kind: "loading" });
-  const call = functions.get(key) ?? (await loadExport(url, exportName));
-  functions.set(key, call);
+  const handler = functions.get(key) ?? (await loadExport(url, exportName));
+  functions.set(key, handler);
   versions.set(url, version);
-  return call;
+  return handler;
 }
 
 async function execute(task: Task, handler: Callback): Promise<TaskResult> {
@@ -156,20 +156,20 @@ class ThreadAttempt implements OutputSink {
   readonly #id: number;
   readonly #file: Task["outputFile"];
 
-  constructor({ id, order, outputFile }: Task) {
-    this.context = new CallbackContext(order, clock, this);
+  constructor({ id, spec, outputFile }: Task) {
+    this.context = new CallbackContext(spec, clock, this);
     this.#id = id;
     this.#file = outputFile;
   }
 
-  line({ runId }: ContextSpec, level: LogLevel, message: string, given: object | undefined, atMs: number): void {
-    const [text, fields] = [String(message), given === undefined ? undefined : clonableFields(given)];
+  line({ runId }: ContextSpec, level: LogLevel, message: string, rawFields: object | undefined, atMs: number): void {
+    const [text, fields] = [String(message), rawFields === undefined ? undefined : clonableFields(rawFields)];
     if (this === current) postOutput({ kind: "line", id: this.#id, level, text, fields, atMs });
     else postOutput({ kind: "outside", runId, text });
   }
 
-  progress(_: ContextSpec, fraction: number, given: string | undefined, atMs: number): void {
-    const note = given === undefined ? undefined : String(given);
+  progress(_: ContextSpec, fraction: number, rawNote: string | undefined, atMs: number): void {
+    const note = rawNote === undefined ? undefined : String(rawNote);
     if (this === current) postOutput({ kind: "progress", id: this.#id, fraction, note, atMs });
   }
 
@@ -202,12 +202,12 @@ function onExit(code: number): void {
  * the current one.
  */
 function onUncaughtError(thrown: unknown, finalResult: TaskResult | undefined): void {
-  const owner = storage.getStore() ?? current;
+  const source = storage.getStore() ?? current;
   const error = toLoggedError(thrown);
   isHealthy = false;
-  if (assignment === undefined || owner !== current || finalResult !== undefined) {
-    postOutput({ kind: "trouble", runId: owner?.context.runId, error });
-  } else if (owner === undefined) finish(loadFailure(assignment.task, `caused an error: ${error[1]}`), false);
+  if (assignment === undefined || source !== current || finalResult !== undefined) {
+    postOutput({ kind: "trouble", runId: source?.context.runId, error });
+  } else if (source === undefined) finish(loadFailure(assignment.task, `caused an error: ${error[1]}`), false);
   else finish({ kind: "failed", error }, false);
   // An attempt that isn't to blame gets to finish.
   if (assignment === undefined) process.exit(1);
@@ -215,12 +215,12 @@ function onUncaughtError(thrown: unknown, finalResult: TaskResult | undefined): 
 
 /** Attributes output to the attempt whose async context wrote it, or else to the running attempt, if any. */
 function routeOutput(bytes: Uint8Array): void {
-  const owner = storage.getStore() ?? current;
-  if (owner?.write(bytes) === true) return;
+  const source = storage.getStore() ?? current;
+  if (source?.write(bytes) === true) return;
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, Math.min(bytes.length, maxStrayOutputChars)).toString(
     "utf8",
   );
-  postOutput({ kind: "outside", runId: owner?.context.runId, text });
+  postOutput({ kind: "outside", runId: source?.context.runId, text });
 }
 
 function postOutput(output: Output): void {
@@ -287,11 +287,11 @@ async function loadExport(url: string, exportName: string): Promise<Callback> {
       hintFor(cause, path),
     );
   }
-  const found = exportOf(namespace, exportName);
-  if (typeof found === "function") return found as Callback;
+  const exported = exportOf(namespace, exportName);
+  if (typeof exported === "function") return exported as Callback;
   const names = Object.keys(namespace).map((name) => quote(name));
   throw unusableModuleError(
-    `Expected ${path} to export a function as ${quote(exportName)}, got ${describe(found)}`,
+    `Expected ${path} to export a function as ${quote(exportName)}, got ${describe(exported)}`,
     names.length === 0
       ? "Add `export default async function (context) { … }`"
       : `It exports ${names.slice(0, 10).join(", ")}. Choose one with the export option`,
@@ -318,10 +318,10 @@ async function installTsx(execArgv: readonly string[]): Promise<void> {
     .map((argument) => argument.replace(/^--import=/, ""))
     .find((argument) => argument === "tsx" || /^(tsx\/|file:.*\/tsx\/)/.test(argument));
   if (loader === undefined) return;
-  const from = createRequire(loader.startsWith("file:") ? loader : join(process.cwd(), "from-here.js"));
+  const requireFromApp = createRequire(loader.startsWith("file:") ? loader : join(process.cwd(), "from-here.js"));
   // `require.resolve()` would return the CommonJS entry point.
-  const manifest = from.resolve("tsx/package.json");
-  const { exports } = from(manifest) as TsxManifest;
+  const manifest = requireFromApp.resolve("tsx/package.json");
+  const { exports } = requireFromApp(manifest) as TsxManifest;
   const api = new URL(exports["./esm/api"].import.default, pathToFileURL(manifest));
   ((await import(api.href)) as { readonly register: () => unknown }).register();
 }

@@ -495,8 +495,8 @@ function createEngine(
   const referenceOf = (timerIndex: number): number => timers.reference(timerIndex);
   const targetOf = (timerIndex: number) => state.definitionOf(timerIndex).target;
   const callbacks = new CallbackRunner(clock, output, referenceOf);
-  const settledMs = (): number => state.clockHistory.trustedNowMs(state.atMs, clock.nowMs());
-  const targetDeps = { ...settings, dataDir, output, settledMs };
+  const trustedNowMs = (): number => state.clockHistory.trustedNowMs(state.atMs, clock.nowMs());
+  const targetDeps = { ...settings, dataDir, output, trustedNowMs };
   const resources = new TargetResources(targetDeps);
   const runners = new RunnerSet(callbacks, createTargetRunners(targetDeps, resources), targetOf, () =>
     resources.close(),

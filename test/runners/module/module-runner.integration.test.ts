@@ -33,7 +33,7 @@ async function startThree() {
     }),
   );
   await Promise.resolve();
-  const sent = (): unknown[] => tasks().map(({ order }) => order.payload);
+  const sent = (): unknown[] => tasks().map(({ spec }) => spec.payload);
   return { clock, requests, ends: outcomes, handles, start, finish, sent };
 }
 
