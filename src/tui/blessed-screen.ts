@@ -158,7 +158,7 @@ export class BlessedScreen implements Screen {
   /** Copies a row into blessed's line buffer. `shown` holds the cells currently on the terminal. */
   #fill(line: Line, shown: readonly Cell[], row: Row): void {
     const cells = this.#toCells(row);
-    if (line.every(([look, char], at) => look === cells[at]?.[0] && char === cells[at]?.[1])) return;
+    if (line.every(([attribute, char], at) => attribute === cells[at]?.[0] && char === cells[at]?.[1])) return;
     // The row may predate a resize, and the line must keep its length.
     const fitting = cells.slice(0, line.length);
     line.splice(0, fitting.length, ...fitting);
@@ -191,8 +191,8 @@ class StyleTable {
 
   /** Returns the blessed attribute that stands in for these escape codes. */
   attributeFor(codes: string): number {
-    const known = this.#codes.indexOf(codes);
-    const at = known < 0 ? this.#codes.push(codes) - 1 : known;
+    const index = this.#codes.indexOf(codes);
+    const at = index < 0 ? this.#codes.push(codes) - 1 : index;
     return codes === "" ? defaultAttribute : (defaultAttribute & ~(noColor << 9)) | ((firstColor + at) << 9);
   }
 
@@ -248,14 +248,14 @@ function keyName(char: string | undefined, { name, ctrl, shift }: Key): string {
 const escapeMs = 60;
 const maxPasteLength = 10_000;
 /** Matches an OSC 11 response, without its terminator. */
-const answer = `\\][^${BEL}${ESC}]{0,64}`;
+const oscResponseSource = `\\][^${BEL}${ESC}]{0,64}`;
 /** Matches an incomplete escape sequence at the end of the input. */
-const partialSequence = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*|O|${answer}${ESC}?)?$`);
+const partialSequence = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*|O|${oscResponseSource}${ESC}?)?$`);
 const tokenPattern = new RegExp(
-  `${ESC}(?:\\[[<?]?[\\d;]*[@-~]|O[@-~]|${answer}(?:${BEL}|${ESC}\\\\))?|[^${ESC}]`,
+  `${ESC}(?:\\[[<?]?[\\d;]*[@-~]|O[@-~]|${oscResponseSource}(?:${BEL}|${ESC}\\\\))?|[^${ESC}]`,
   "gu",
 );
-const known = new RegExp(
+const supportedToken = new RegExp(
   `^(?:[^${ESC}\\0]|${ESC}(?:\\[\\d*(?:;\\d+)?[A-Za-z~^$]|\\[<\\d+;\\d+;\\d+[Mm]|O[A-Za-z])?)$`,
   "u",
 );
@@ -332,7 +332,7 @@ class InputTokenizer extends EventEmitter {
       this.#onOscResponse(token);
     } else if (this.#paste === undefined) {
       if (token.length === 2 && token[0] !== ESC) this.#input({ kind: "key", key: token });
-      else if (known.test(token)) this.emit("data", token);
+      else if (supportedToken.test(token)) this.emit("data", token);
     } else if (token === `${ESC}[201~`) {
       this.#input({ kind: "paste", text: this.#paste });
       this.#paste = undefined;

@@ -28,7 +28,7 @@ declare module "blessed" {
     }
 
     /** A cell's packed attributes and its character. */
-    type Cell = [look: number, letter: string];
+    type Cell = [attribute: number, char: string];
 
     /** Set `dirty` to have the line redrawn. */
     type Line = Cell[] & { dirty: boolean };

@@ -182,8 +182,7 @@ export class Poller {
     this.#reader = undefined;
     if (query === undefined || this.#source === undefined) return;
     const { clock, dispatch } = this.#options;
-    const onBatch = (items: Parameters<ConstructorParameters<typeof EventReader>[2]>[0]): void =>
-      dispatch({ kind: "events", timerId: query.timerId, items });
+    const onBatch = (items: readonly EventInfo[]): void => dispatch({ kind: "events", timerId: query.timerId, items });
     this.#reader = new EventReader(clock, (signal) => (this.#source as Source).events(query, signal), onBatch);
   }
 }
@@ -252,11 +251,11 @@ class EventReader {
   }
 }
 
-/** `query` resolves to the time the scheduler spent on the query, in milliseconds. */
+/** `runQuery` resolves to the time the scheduler spent on the query, in milliseconds. */
 interface PollOptions {
   readonly clock: Clock;
   readonly intervalMs: number;
-  readonly runQuery: (want: unknown, signal: AbortSignal) => Promise<number>;
+  readonly runQuery: (query: unknown, signal: AbortSignal) => Promise<number>;
 }
 
 /** Wait this multiple of a query's cost before repeating it, so each poll uses at most 5% of the scheduler's time. */
@@ -280,12 +279,12 @@ class Poll {
   }
 
   /** Sets the query, or stops polling if it's undefined. */
-  want(want: unknown): void {
-    const key = want === undefined ? "" : JSON.stringify(want);
-    this.#query = want;
+  want(query: unknown): void {
+    const key = query === undefined ? "" : JSON.stringify(query);
+    this.#query = query;
     if (key === this.#key) return;
     this.#key = key;
-    if (want === undefined) {
+    if (query === undefined) {
       this.stop();
       return;
     }
@@ -316,20 +315,20 @@ class Poll {
   }
 
   async #fetch(): Promise<void> {
-    const want = this.#query;
-    if (want === undefined) return;
-    const { clock, intervalMs: everyMs, runQuery } = this.#options;
+    const query = this.#query;
+    if (query === undefined) return;
+    const { clock, intervalMs, runQuery } = this.#options;
     const controller = new AbortController();
     this.#controller = controller;
     this.#sentKey = this.#key;
     const startMs = clock.monotonicMs();
-    this.#costMs = await runQuery(want, controller.signal);
+    this.#costMs = await runQuery(query, controller.signal);
     if (this.#controller !== controller) return;
     this.#controller = undefined;
     const endMs = clock.monotonicMs();
     this.#cooldownUntilMs = endMs + Math.max(minCooldownMs, this.#costMs * cooldownFactor);
     this.#scheduleFetch(
-      this.#key === this.#sentKey ? Math.max(this.#cooldownUntilMs, startMs + everyMs) : this.#cooldownUntilMs,
+      this.#key === this.#sentKey ? Math.max(this.#cooldownUntilMs, startMs + intervalMs) : this.#cooldownUntilMs,
     );
   }
 }

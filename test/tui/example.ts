@@ -242,13 +242,13 @@ export const events: readonly EventInfo[] = [
   event("RUN_STARTED", "charge-cards", "attempt 1", 20_000, "run_00000a1b2c"),
   event("RUN_FAILED", "rates-ecb", "attempt 2 in 10.0s: Error: 503 from the bank", 18_000, "run_00000a1b4k"),
   event("RUN_RETRYING", "rates-ecb", "attempt 3", 18_000, "run_00000a1b4k"),
-  event("RUN_SKIPPED_OVERLAP", "sync-crm", "1 occurrence (the run before had not ended)", 15_000),
+  event("RUN_SKIPPED_OVERLAP", "sync-crm", "1 occurrence (the previous run hadn't finished)", 15_000),
   {
     type: "DROPPED",
     atMs: undefined,
     timerId: undefined,
     runId: undefined,
-    text: "1873 more came too fast to be shown",
+    text: "1,873 events arrived too fast to display",
   },
   event("LOG", "charge-cards", "attempt 1 charged 118 cards", 9_000, "run_00000a1b2c"),
   event("TIMER_PAUSED", "reindex-search", "", 6_000),
@@ -320,8 +320,8 @@ export const detail: TimerDetail = {
   timer: timers[4] as TimerInfo,
   lines: [
     ["schedule", "0 16 * * *"],
-    ["executes", "module ./jobs.js (export rates)"],
-    ["so far", "411 succeeded, 2 dead, 0 missed, 0 skipped, 5 retries in 7 days"],
+    ["target", "module ./jobs.js (export rates)"],
+    ["totals", "411 succeeded, 2 dead, 0 missed, 0 skipped, 5 retries in 7 days"],
     ["last error", boom],
     ["policy", "overlap delay"],
     ["", "misfire once within 1d"],
@@ -346,7 +346,7 @@ export const detail: TimerDetail = {
     };
   }),
   runs: [runs[2] as RunInfo],
-  output: { runId: "run_00000a1b4k", lines: ["asking the bank", "got 503, trying again"] },
+  output: { runId: "run_00000a1b4k", lines: ["fetching rates", "got 503, trying again"] },
   errorLines: stackOf(boom),
 };
 

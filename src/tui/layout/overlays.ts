@@ -169,9 +169,9 @@ function paletteRows(model: Model, height: number): Row[] {
   const matches = paletteMatches(model, overlay.text);
   const maxRows = Math.max(1, height - 4);
   const top = Math.max(0, Math.min(overlay.selected - Math.floor(maxRows / 2), matches.length - maxRows));
-  const lines = matches.slice(top, top + maxRows).map(({ name, description: label }, at): Row => {
+  const lines = matches.slice(top, top + maxRows).map(({ name, description }, at): Row => {
     const isSelected = top + at === overlay.selected;
-    const line = row([isSelected ? "› " : "  ", "accent"], cell(name, 22), [cell(label, 38), "dim"]);
+    const line = row([isSelected ? "› " : "  ", "accent"], cell(name, 22), [cell(description, 38), "dim"]);
     return isSelected ? { ...line, look: "selected" } : line;
   });
   if (matches.length === 0) lines.push(row([cell("  No matching commands", 62), "dim"]));

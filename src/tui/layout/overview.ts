@@ -116,13 +116,13 @@ function latenessSpans({ count, p50Ms, p99Ms }: RuntimeStats["lateness"]): Span[
   if (p50Ms === null || p99Ms === null) return [["no runs in the last minute", "dim"]];
   const tone = p99Ms >= 1_000 ? "bad" : p99Ms >= 100 ? "warn" : "good";
   return [
-    [`p50 ${ms(p50Ms)}  p99 `, "plain"],
-    [ms(p99Ms), tone],
+    [`p50 ${formatMs(p50Ms)}  p99 `, "plain"],
+    [formatMs(p99Ms), tone],
     [`  ${formatCount(count)} runs/min`, "dim"],
   ];
 }
 
-function ms(value: number): string {
+function formatMs(value: number): string {
   return value < 1_000 ? `${value}ms` : formatElapsed(value);
 }
 
@@ -133,7 +133,7 @@ function freeSpans(freeBytes: number | null): Span[] {
 
 function clockSpans({ zone }: Model, { count, lastAtMs, lastDeltaMs }: RuntimeStats["clock"]): Span[] {
   if (count === 0 || lastAtMs === null || lastDeltaMs === null) return [["steady", "dim"]];
-  const by = `${lastDeltaMs < 0 ? "-" : "+"}${ms(Math.abs(lastDeltaMs))}`;
+  const by = `${lastDeltaMs < 0 ? "-" : "+"}${formatMs(Math.abs(lastDeltaMs))}`;
   return [
     [`stepped ${by} at ${clockTime(lastAtMs, zone)}`, "warn"],
     [`, ${formatCount(count)} total`, "dim"],

@@ -132,15 +132,15 @@ const nodeColumns: readonly (readonly [heading: string, width: number])[] = [
   ["CLOCK", 8],
 ];
 
-function nodeRow(node: NodeInfo, ownId: number, columns: number): Row {
+function nodeRow(node: NodeInfo, localId: number, columns: number): Row {
   const { id, role, health, term, match, lag, clockOffsetMs, address, http } = node;
   const values: readonly Span[] = [
-    [id === ownId ? `${id} (here)` : String(id), "strong"],
+    [id === localId ? `${id} (here)` : String(id), "strong"],
     [role, role === "leader" ? "good" : role === "voter" ? "plain" : "info"],
     [health ?? "", health === "ok" ? "good" : health === "behind" ? "warn" : "bad"],
-    [countText(term), "plain"],
-    [countText(match), "plain"],
-    [countText(lag), lag !== null && lag > 0 ? "warn" : "plain"],
+    [formatOptionalCount(term), "plain"],
+    [formatOptionalCount(match), "plain"],
+    [formatOptionalCount(lag), lag !== null && lag > 0 ? "warn" : "plain"],
     [formatClockSkew(clockOffsetMs), Math.abs(clockOffsetMs ?? 0) >= 1_000 ? "warn" : "plain"],
   ];
   const spans = values.map(([text, tone], at): Span => [`${cell(text, nodeColumns[at]?.[1] ?? 0)} `, tone]);
@@ -148,7 +148,7 @@ function nodeRow(node: NodeInfo, ownId: number, columns: number): Row {
   return row("  ", ...spans, [where, "dim"]);
 }
 
-function countText(count: number | null): string {
+function formatOptionalCount(count: number | null): string {
   return count === null ? "" : formatCount(count);
 }
 

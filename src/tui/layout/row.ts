@@ -38,15 +38,15 @@ export function cell(text: string, width: number, align: "left" | "right" = "lef
 /** Pads or truncates a row to exactly `width` columns. Pass `isCovered` to omit the ellipsis when an overlay hides the rest. */
 export function fitRow(line: Row, width: number, isCovered = false): Row {
   const spans: Span[] = [];
-  let left = width;
+  let remaining = width;
   for (const [text, tone] of line.spans) {
-    if (left === 0) break;
+    if (remaining === 0) break;
     const clean = text.replace(unsafeOnTerminal, "·");
-    const part = displayWidth(clean) <= left ? clean : isCovered ? clip(clean, left) : cell(clean, left);
+    const part = displayWidth(clean) <= remaining ? clean : isCovered ? clip(clean, remaining) : cell(clean, remaining);
     if (part !== "") spans.push([part, tone]);
-    left -= displayWidth(part);
+    remaining -= displayWidth(part);
   }
-  if (left > 0) spans.push([" ".repeat(left), "plain"]);
+  if (remaining > 0) spans.push([" ".repeat(remaining), "plain"]);
   return { ...line, spans };
 }
 
@@ -61,7 +61,7 @@ export function rowText({ spans }: Row): string {
   return spans.map(([text]) => text).join("");
 }
 
-/** A section heading with a rule that extends to the right edge. `caption` is an optional caption at the right. */
+/** A section heading with a rule that extends to the right edge. The optional `caption` is right-aligned. */
 export function heading(title: string, width: number, caption = ""): Row {
   const rest = width - displayWidth(title) - displayWidth(caption) - (caption === "" ? 4 : 6);
   const line = "─".repeat(Math.max(0, rest));
@@ -75,8 +75,8 @@ export function heading(title: string, width: number, caption = ""): Row {
 export function sideBySide(left: readonly Row[], width: number, right: readonly Row[]): Row[] {
   const count = Math.max(left.length, right.length);
   return Array.from({ length: count }, (_, at) => {
-    const one = fitRow(left[at] ?? row(), width);
-    return { spans: [...one.spans, ["  ", "plain"], ...(right[at]?.spans ?? [])] };
+    const leftRow = fitRow(left[at] ?? row(), width);
+    return { spans: [...leftRow.spans, ["  ", "plain"], ...(right[at]?.spans ?? [])] };
   });
 }
 
@@ -98,8 +98,8 @@ export function dayTime(ms: number, zone: Zone): string {
 }
 
 function local(ms: number, zone: Zone): string {
-  const whole = Math.round(ms);
-  return formatInstant(whole + zone.offsetMs(whole));
+  const roundedMs = Math.round(ms);
+  return formatInstant(roundedMs + zone.offsetMs(roundedMs));
 }
 
 /** Formats a duration using its two largest units: `2d 4h`, `3m 02s`, `45s`. */
@@ -114,9 +114,9 @@ export function gist(ms: number): string {
 
 /** Formats the time until an instant: `in 3m 02s`, `now`, `4s late`. */
 export function countdown(ms: number, nowMs: number): string {
-  const left = ms - nowMs;
-  if (left >= 1_000) return `in ${span(left)}`;
-  return left > -2_000 ? "now" : `${span(-left)} late`;
+  const remainingMs = ms - nowMs;
+  if (remainingMs >= 1_000) return `in ${span(remainingMs)}`;
+  return remainingMs > -2_000 ? "now" : `${span(-remainingMs)} late`;
 }
 
 /** Formats a rate compactly: `0`, `0.4`, `12.3`, `9,876`. */

@@ -15,10 +15,10 @@ export function timelineRows(model: Model, columns: number, height: number): Row
   if (timeline === undefined) return [heading(title, columns), row(["  …", "dim"])];
   const { counts, overdue, bucketMs } = timeline;
   const total = counts.reduce((sum, count) => sum + count, 0);
-  const more = `${formatCount(total)} ${total === 1 ? "run" : "runs"}${overdue > 0 ? `, ${formatCount(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : span(bucketMs)} per column`;
+  const caption = `${formatCount(total)} ${total === 1 ? "run" : "runs"}${overdue > 0 ? `, ${formatCount(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : span(bucketMs)} per column`;
   const chartRows = Math.max(3, Math.min(12, Math.floor(height * 0.4)));
   return [
-    heading(title, columns, more),
+    heading(title, columns, caption),
     ...renderChart(model, chartRows),
     ...axis(model),
     row(),

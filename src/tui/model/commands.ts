@@ -91,7 +91,7 @@ function handleSearchInputKey(model: Model, text: string, key: string): Model {
   // Esc should return to a view that has a tab.
   const from =
     [view, view === "detail" ? detail?.from : undefined, search.from].find(
-      (one) => one !== undefined && one !== "search" && one !== "detail",
+      (candidate) => candidate !== undefined && candidate !== "search" && candidate !== "detail",
     ) ?? "overview";
   return {
     ...switchView(model, "search"),
@@ -475,7 +475,7 @@ const palette: readonly PaletteEntry[] = [
 
 /** Parses a bulk command such as `retry many task:mail error:"no route"`. Returns undefined for any other text. */
 function selectionEntry(text: string): PaletteEntry | undefined {
-  const action = selectionActions.find((one) => text.startsWith(`${one} many `));
+  const action = selectionActions.find((candidate) => text.startsWith(`${candidate} many `));
   if (action === undefined) return undefined;
   return entryWithArgs(text, `${action} many`, "id: prefix: tag: task: state: error: all:", (valuesOf) => {
     const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
@@ -514,7 +514,7 @@ function entryWithArgs(
     };
   }
   const action = createDryRun((key) => {
-    const values = args.filter(([, own]) => own === key).map(([, , quoted, plain]) => quoted ?? plain ?? "");
+    const values = args.filter(([, argKey]) => argKey === key).map(([, , quoted, plain]) => quoted ?? plain ?? "");
     return values.length === 0 ? undefined : values;
   });
   return {
@@ -532,12 +532,12 @@ export function paletteMatches(model: Model, text: string): readonly PaletteEntr
   const prefixMatches = palette.filter(({ name }) => name.startsWith(word));
   const substringMatches = palette.filter(({ name }) => !name.startsWith(word) && name.includes(word));
   const timers = model.timers.rows.filter(({ id }) => word !== "" && id.toLowerCase().includes(word)).slice(0, 5);
-  const found = timers.map(
+  const timerEntries = timers.map(
     ({ id }): PaletteEntry => ({
       name: id,
       description: "open timer",
-      run: (now) => ({ model: openTimer(now, id), effects: noEffects }),
+      run: (current) => ({ model: openTimer(current, id), effects: noEffects }),
     }),
   );
-  return [...prefixMatches, ...substringMatches, ...found];
+  return [...prefixMatches, ...substringMatches, ...timerEntries];
 }

@@ -62,7 +62,7 @@ type DataEvent = Exclude<TuiEvent, { readonly kind: "key" | "hit" | "done" | "qu
 function applyDataEvent(model: Model, event: DataEvent): Model {
   switch (event.kind) {
     case "resize":
-      return resized(model, event.columns, event.rows);
+      return handleResize(model, event.columns, event.rows);
     case "tick":
       return handleTick(model, event.nowMs);
     case "connected":
@@ -108,7 +108,7 @@ function applyDataEvent(model: Model, event: DataEvent): Model {
   }
 }
 
-function handleClick(model: Model, { ...target }: ClickTarget): UpdateResult {
+function handleClick(model: Model, target: ClickTarget): UpdateResult {
   switch (target.kind) {
     case "view":
       return { model: switchView(model, target.view), effects: [] };
@@ -144,7 +144,7 @@ function handleRowClick(model: Model, index: number): Model {
   return { ...model, timers: { ...timers, cursor: index, selectedId: timer.id } };
 }
 
-function resized(model: Model, columns: number, rows: number): Model {
+function handleResize(model: Model, columns: number, rows: number): Model {
   const { timers } = model;
   const resized = { ...model, columns, rows };
   return {
