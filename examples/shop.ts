@@ -92,7 +92,7 @@ export async function simulateLastWeek(): Promise<void> {
       }).flat(),
     );
 
-  const deployedMinutes = 300;
+  const deployMinutesAgo = 300;
   let kron = new Kron(options);
   addTasks(kron);
   await kron.start();
@@ -106,7 +106,7 @@ export async function simulateLastWeek(): Promise<void> {
   const stop = (): Promise<unknown> => Promise.all([kron.shutdown({ drain: 0 }), clock.advance("6s")]);
   for (let minutes = 24 * 60; minutes > 0; minutes -= 12) {
     await clock.advanceTo(Math.max(clock.nowMs(), nowMs - minutes * minuteMs));
-    if (minutes === deployedMinutes) {
+    if (minutes === deployMinutesAgo) {
       await stop();
       await clock.advance("20m");
       kron = new Kron(options);
@@ -114,8 +114,8 @@ export async function simulateLastWeek(): Promise<void> {
       await kron.start();
       await clock.advance("7m");
     }
-    const count = minutes === deployedMinutes ? 18 : 1 + Math.round(Math.sin(minutes / 200) ** 2);
-    await sell(kron, count, minutes > deployedMinutes ? "Acme" : undefined);
+    const count = minutes === deployMinutesAgo ? 18 : 1 + Math.round(Math.sin(minutes / 200) ** 2);
+    await sell(kron, count, minutes > deployMinutesAgo ? "Acme" : undefined);
   }
   await clock.advanceTo(Date.now() - 6_000);
   await stop();

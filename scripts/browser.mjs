@@ -7,7 +7,7 @@ import { build } from "esbuild";
 
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 
-/** esbuild takes a .cts file with type exports for an ES module, so give it the compiled file. */
+/** esbuild mistakes a .cts file with type exports for an ES module, so give it the compiled file. */
 const compiledCommonJs = {
   name: "compiled-commonjs",
   setup: ({ onResolve }) =>

@@ -109,21 +109,22 @@ function typeOnlyFiles() {
 /** Returns a message for each threshold that isn't met. */
 function findShortfalls() {
   const summary = JSON.parse(readFileSync(join(root, "coverage", "coverage-summary.json"), "utf8"));
-  const lines = [];
+  const shortfalls = [];
   const others = { covered: 0, total: 0 };
-  for (const [path, { lines: ofLines, branches }] of Object.entries(summary)) {
+  for (const [path, { lines, branches }] of Object.entries(summary)) {
     if (path === "total") continue;
     const file = relative(root, path).split(sep).join("/");
     if (fullyCoveredDirectories.some((directory) => file.startsWith(directory))) {
-      if (ofLines.covered < ofLines.total) lines.push(`${file}: ${ofLines.covered} of ${ofLines.total} lines`);
-      if (branches.covered < branches.total) lines.push(`${file}: ${branches.covered} of ${branches.total} branches`);
+      if (lines.covered < lines.total) shortfalls.push(`${file}: ${lines.covered} of ${lines.total} lines`);
+      if (branches.covered < branches.total)
+        shortfalls.push(`${file}: ${branches.covered} of ${branches.total} branches`);
     } else {
-      others.covered += ofLines.covered;
-      others.total += ofLines.total;
+      others.covered += lines.covered;
+      others.total += lines.total;
     }
   }
   const percent = others.total === 0 ? 100 : (100 * others.covered) / others.total;
   console.log(`coverage: ${percent.toFixed(1)}% of lines outside ${fullyCoveredDirectories.join(", ")}`);
-  if (percent < minLinesPercent) lines.push(`below the ${minLinesPercent}% threshold`);
-  return lines;
+  if (percent < minLinesPercent) shortfalls.push(`below the ${minLinesPercent}% threshold`);
+  return shortfalls;
 }

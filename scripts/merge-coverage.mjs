@@ -11,16 +11,16 @@ const batchFiles = 100;
 /** Replaces the coverage files in `directory` with one merged file, keeping only scripts whose URL starts with one of `prefixes`. */
 export function mergeCoverage(directory, prefixes) {
   const names = readdirSync(directory);
-  let sum = { result: [] };
+  let merged = { result: [] };
   for (let at = 0; at < names.length; at += batchFiles) {
-    const batch = names.slice(at, at + batchFiles).map((name) => readOne(join(directory, name), prefixes));
-    sum = mergeProcessCovs([sum, ...batch]);
+    const batch = names.slice(at, at + batchFiles).map((name) => readCoverage(join(directory, name), prefixes));
+    merged = mergeProcessCovs([merged, ...batch]);
   }
   for (const name of names) rmSync(join(directory, name));
-  writeFileSync(join(directory, "coverage-sum.json"), JSON.stringify(sum));
+  writeFileSync(join(directory, "coverage-sum.json"), JSON.stringify(merged));
 }
 
-function readOne(path, prefixes) {
+function readCoverage(path, prefixes) {
   try {
     const { result } = JSON.parse(readFileSync(path, "utf8"));
     return { result: result.filter(({ url }) => prefixes.some((prefix) => url.startsWith(prefix))) };

@@ -58,7 +58,7 @@ function reportInstallSize() {
 
 function filesIn(path) {
   const names = readdirSync(path, { recursive: true, encoding: "utf8" });
-  return names.map((name) => statSync(join(path, name))).filter((found) => found.isFile());
+  return names.map((name) => statSync(join(path, name))).filter((stats) => stats.isFile());
 }
 
 /** Checks that the installed package can find its other entry points: worker threads, host processes, and the LMDB writer. */
@@ -67,9 +67,9 @@ function checkThreads() {
   const script = `
     import { Kron } from "kron-scheduler";
     const kron = new Kron({ snapshot: "lmdb" });
-    const ended = [];
+    const results = [];
     const all = new Promise((resolve) => {
-      kron.on("run", ({ type, result }) => type === "RUN_SUCCEEDED" && ended.push(result) === 2 && resolve());
+      kron.on("run", ({ type, result }) => type === "RUN_SUCCEEDED" && results.push(result) === 2 && resolve());
     });
     for (const isolate of ["thread", "process"]) {
       await kron.schedule(isolate, { after: 0, payload: { n: 1 }, module: "./job.mjs", isolate });
@@ -78,7 +78,7 @@ function checkThreads() {
     await all;
     await kron.checkpoint();
     await kron.shutdown();
-    console.log(JSON.stringify(ended));
+    console.log(JSON.stringify(results));
   `;
   assert.equal(run(process.execPath, ["--input-type=module", "--eval", script]).trim(), "[2,2]", "runs of modules");
   assert.ok(readdirSync(join(directory, "data")).includes("kron.snapshot"), "a snapshot in LMDB");

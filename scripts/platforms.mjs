@@ -141,8 +141,8 @@ function npm(cwd, ...args) {
   const all = [...args, "--ignore-scripts", "--no-audit", "--no-fund"];
   // On Windows, npm is a batch file, which needs a shell.
   const shell = platform === "win32";
-  const words = shell ? all.map((arg) => `"${arg}"`) : all;
-  const { status, stdout, stderr } = spawnSync("npm", words, { cwd, shell, encoding: "utf8" });
+  const quotedArgs = shell ? all.map((arg) => `"${arg}"`) : all;
+  const { status, stdout, stderr } = spawnSync("npm", quotedArgs, { cwd, shell, encoding: "utf8" });
   if (status !== 0) throw new Error(`npm ${args.join(" ")} exited with code ${status}\n${stderr}`);
   return stdout;
 }

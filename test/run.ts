@@ -86,8 +86,7 @@ function parseTier(name: string): Tier {
 
 function parsePositiveInteger(option: string, text: string): number {
   const value = Number(text);
-  if (!Number.isSafeInteger(value) || value < 1)
-    throw new Error(`${option} must be a whole number of at least 1, got ${text}`);
+  if (!Number.isSafeInteger(value) || value < 1) throw new Error(`${option} must be a positive integer, got ${text}`);
   return value;
 }
 
@@ -115,9 +114,7 @@ function summarize(results: readonly FileResult[], unmatched: readonly string[],
       : `KRON_BASE_SEED=${process.env.KRON_BASE_SEED} npm test -- --all`;
   for (const { file, troubles, output } of results) {
     if (troubles.length === 0) continue;
-    console.log(
-      `FAIL ${file}: ${firstLine(troubles)}\n     again, alone: ${rerunCommand} ${file.replace(/\.js$/, "")}`,
-    );
+    console.log(`FAIL ${file}: ${firstLine(troubles)}\n     rerun: ${rerunCommand} ${file.replace(/\.js$/, "")}`);
     // Repeated here because CI systems often keep only the end of a long log.
     console.log(/^ +FAIL .*(\n.*){0,8}/m.exec(output)?.[0].slice(0, 1_500) ?? output.slice(-500));
   }

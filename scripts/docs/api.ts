@@ -41,7 +41,7 @@ export function apiPage(): string {
     list(
       groups.map(
         ({ title, members }) =>
-          `**${title}:** ${members.map((one) => linkTo(headingOf(one), code(one.name))).join(", ")}`,
+          `**${title}:** ${members.map((member) => linkTo(headingOf(member), code(member.name))).join(", ")}`,
       ),
     ),
     ...groups.flatMap(({ title, members }) => [`## ${title}`, ...members.map(renderExport)]),
@@ -184,7 +184,9 @@ function formatSignature(name: string, signature: ts.Signature, maxWidth = 100):
   const returns = node.type ? textOf(node.type) : formatInferredType(signature.getReturnType());
   const tail = ts.isConstructorDeclaration(node) ? "" : `: ${returns}`;
   const oneLine = `${head}(${parameters.join(", ")})${tail}`;
-  return oneLine.length <= maxWidth ? oneLine : `${head}(\n${parameters.map((one) => `  ${one},\n`).join("")})${tail}`;
+  return oneLine.length <= maxWidth
+    ? oneLine
+    : `${head}(\n${parameters.map((parameter) => `  ${parameter},\n`).join("")})${tail}`;
 }
 
 function typeParametersOf({

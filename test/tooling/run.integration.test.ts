@@ -115,7 +115,7 @@ test("kills a stalled file and names the test that hung", () => {
   const hangs = `const test = suite("s", 100); test("hangs", () => { ${hang} }); test.run();`;
   const run = runFixtures({ "hang.test.js": hangs }, ["--silence-ms", "300", "--all"]);
   assert.match(run.output, /FAIL hang\.test\.js: no progress for 0\.4 s in s: hangs; killed/);
-  assert.match(run.output, /again, alone: KRON_BASE_SEED=\d+ npm test -- --all hang\.test$/m);
+  assert.match(run.output, /rerun: KRON_BASE_SEED=\d+ npm test -- --all hang\.test$/m);
   assert.is(run.lastLine, "0 passed, 1 failed, 0 skipped");
   assert.is(run.exitCode, 1);
 });
