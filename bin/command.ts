@@ -10,7 +10,7 @@ import { truncateText } from "./format/printable.ts";
 /** A sample command line and its caption. */
 export interface Example {
   readonly line: string;
-  readonly does: string;
+  readonly caption: string;
 }
 
 /** A command's handler. Receives the positional arguments, then the options. Resolving without an exit code means success. */
@@ -56,8 +56,8 @@ export class KronCommand extends Command {
     return this.alias(alias);
   }
 
-  example(line: string, does: string): this {
-    this.#examples.push({ line, does });
+  example(line: string, caption: string): this {
+    this.#examples.push({ line, caption });
     return this;
   }
 
@@ -116,16 +116,16 @@ export class KronCommand extends Command {
    * Sets the handler to the export `name` of a lazily loaded module. It's called with the context, then `boundArgs`, then the positional
    * arguments, then the options (including global ones).
    */
-  does<Name extends string>(
+  handler<Name extends string>(
     load: () => Promise<{ readonly [Key in Name]: CommandHandler }>,
     name: Name,
     ...boundArgs: readonly unknown[]
   ): this {
     return this.action(async (...args: unknown[]) => {
       // Commander appends the command's local options and the command itself to the arguments.
-      const all = [...boundArgs, ...args.slice(0, -2), this.optsWithGlobals()];
+      const handlerArgs = [...boundArgs, ...args.slice(0, -2), this.optsWithGlobals()];
       // Commander has already validated the arguments.
-      await this.#run(async (context) => (await load())[name](context, ...(all as never[])));
+      await this.#run(async (context) => (await load())[name](context, ...(handlerArgs as never[])));
     });
   }
 
@@ -185,7 +185,7 @@ export class KronCommand extends Command {
 
 function parseChoice({ long }: Option, text: string, words: readonly string[]): string {
   const normalized = text.trim().toLowerCase();
-  const word = words.find((subcommand) => subcommand.toLowerCase() === normalized);
+  const word = words.find((candidate) => candidate.toLowerCase() === normalized);
   if (word !== undefined) return word;
   const message = `Expected ${long} to be one of ${words.join(", ")}, got "${truncateText(text, 60)}"`;
   throw new CommandError(ExitCode.USAGE, message, didYouMean(text, words));

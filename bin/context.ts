@@ -1,6 +1,6 @@
 /** The context that every command receives: its data directory, output streams and clock. */
 
-import { parseInteger as readWhole, toNumberIfNumeric } from "../src/core/options/option-parser.ts";
+import { parseInteger, toNumberIfNumeric } from "../src/core/options/option-parser.ts";
 import { parseInstant } from "../src/core/time/instant.ts";
 import { dataDirectory } from "../src/journal/fs/ownership.ts";
 import type { Progress } from "../src/ports.ts";
@@ -115,5 +115,5 @@ export function parseCountOption(
   min: number,
   max: number,
 ): number {
-  return text === undefined ? fallback : readWhole(toNumberIfNumeric(text), option, min, max);
+  return text === undefined ? fallback : parseInteger(toNumberIfNumeric(text), option, min, max);
 }

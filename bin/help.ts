@@ -17,10 +17,10 @@ const minDescriptionWidth = 30;
 
 /** Suggestions for new users, at the top of `kron --help`. */
 const gettingStarted: readonly Example[] = [
-  { line: "kron tui", does: "Watch timers and jobs live" },
-  { line: "kron timer list", does: "List timers and their next run times" },
-  { line: "kron history <timer>", does: "Show a timer's recent runs" },
-  { line: "kron supervise app.js", does: "Run an app and restart it if it crashes" },
+  { line: "kron tui", caption: "Watch timers and jobs live" },
+  { line: "kron timer list", caption: "List timers and their next run times" },
+  { line: "kron history <timer>", caption: "Show a timer's recent runs" },
+  { line: "kron supervise app.js", caption: "Run an app and restart it if it crashes" },
 ];
 
 /** Listed at the end of `kron --help`. */
@@ -44,7 +44,9 @@ export const helpLayout: HelpConfiguration = {
   visibleCommands(command: Command): Command[] {
     // `kron help …` covers every command, so don't list `help` in each group.
     const isTop = command.parent === null;
-    return Help.prototype.visibleCommands.call(this, command).filter((one) => isTop || one.name() !== "help");
+    return Help.prototype.visibleCommands
+      .call(this, command)
+      .filter((subcommand) => isTop || subcommand.name() !== "help");
   },
   subcommandTerm(command: Command): string {
     // A custom usage that starts with a flag, as in `pause --all`, replaces the arguments.
@@ -63,9 +65,9 @@ export const helpLayout: HelpConfiguration = {
   padWidth(command: Command, help: Help): number {
     return Math.min(maxTermWidth, Help.prototype.padWidth.call(this, command, help));
   },
-  styleUsage(createUsageError: string): string {
+  styleUsage(text: string): string {
     const indent = "Usage: ".length;
-    return joinIndented(wrapText(createUsageError, (this.helpWidth ?? defaultWidth) - indent), indent);
+    return joinIndented(wrapText(text, (this.helpWidth ?? defaultWidth) - indent), indent);
   },
   formatItem(term: string, termWidth: number, description: string): string {
     const width = this.helpWidth ?? defaultWidth;
@@ -121,27 +123,27 @@ function renderHelp(command: Command, help: Help, width: number): string {
   const termWidth = help.padWidth(command, help);
   const item = (term: string, description: string): string => help.formatItem(term, termWidth, description, help);
   const options = (list: readonly Option[]): string[] =>
-    list.map((one) => item(help.optionTerm(one), help.optionDescription(one)));
+    list.map((option) => item(help.optionTerm(option), help.optionDescription(option)));
   const section = (title: string, items: readonly string[]): string[] =>
     items.length === 0 ? [] : [[title, ...items].join("\n")];
-  const commands = groupByTitle(help.visibleCommands(command), (one) => one.helpGroup() || "Commands:");
-  const own = groupByTitle(help.visibleOptions(command), (one) => one.helpGroupHeading ?? "Options:");
+  const commands = groupByTitle(help.visibleCommands(command), (subcommand) => subcommand.helpGroup() || "Commands:");
+  const optionGroups = groupByTitle(help.visibleOptions(command), (option) => option.helpGroupHeading ?? "Options:");
   const parts = [
     `Usage: ${help.styleUsage(help.commandUsage(command))}`,
     wrapText(help.commandDescription(command), width).join("\n"),
     ...(command.parent === null
       ? section(
           "Get started:",
-          gettingStarted.map(({ line, does }) => item(line, does)),
+          gettingStarted.map(({ line, caption }) => item(line, caption)),
         )
       : []),
     ...commands.flatMap(([title, list]) =>
       section(
         title,
-        list.map((one) => item(help.subcommandTerm(one), help.subcommandDescription(one))),
+        list.map((subcommand) => item(help.subcommandTerm(subcommand), help.subcommandDescription(subcommand))),
       ),
     ),
-    ...own.flatMap(([title, list]) => section(title, options(list))),
+    ...optionGroups.flatMap(([title, list]) => section(title, options(list))),
     ...section("Global options:", options(help.visibleGlobalOptions(command))),
     ...renderFooter(command as KronCommand, width),
     ...(command.parent === null ? section("Exit codes:", exitCodeLines(width)) : []),
@@ -160,8 +162,8 @@ function rootOf(command: Command): Command {
 }
 
 function renderFooter({ notes, examples }: KronCommand, width: number): string[] {
-  const shown = examples.map((one) => formatExample(one, width));
-  return [...notes.map((text) => wrapText(text, width).join("\n")), `Examples:\n${shown.join("\n\n")}`];
+  const formatted = examples.map((example) => formatExample(example, width));
+  return [...notes.map((text) => wrapText(text, width).join("\n")), `Examples:\n${formatted.join("\n\n")}`];
 }
 
 /** Uses two columns if they fit. */
@@ -172,8 +174,8 @@ function exitCodeLines(width: number): string[] {
   return paired.every((line) => line.length <= width) ? paired : lines;
 }
 
-function formatExample({ line, does }: Example, width: number): string {
-  const comment = wrapText(does, width - 4).map((text) => `  # ${text}`);
+function formatExample({ line, caption }: Example, width: number): string {
+  const comment = wrapText(caption, width - 4).map((text) => `  # ${text}`);
   return [...comment, ...wrapCommandLine(line, width - 2).map((text) => `  ${text}`)].join("\n");
 }
 
@@ -238,7 +240,7 @@ export function installUsageErrors(command: KronCommand): void {
   command.exitOverride((error) => {
     throw usageError(error, command);
   });
-  for (const one of command.commands) installUsageErrors(one as KronCommand);
+  for (const subcommand of command.commands) installUsageErrors(subcommand as KronCommand);
 }
 
 /** Converts a commander error. The ones that it throws after printing help or the version pass through unchanged. */
@@ -247,12 +249,12 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
   const { path } = command;
   // A group without a subcommand has already printed its help. With `--json`, we report an error instead.
   if (error.code === "commander.help") {
-    return isJsonRequested(command) ? usage(`${path} requires a subcommand`, undefined, path) : error;
+    return isJsonRequested(command) ? createUsageError(`${path} requires a subcommand`, undefined, path) : error;
   }
   const name = /'([\s\S]*)'/.exec(error.message)?.[1] ?? "";
   switch (error.code) {
     case "commander.unknownCommand":
-      return usage(
+      return createUsageError(
         `Unknown command: ${path} ${printable(name)}`,
         suggestSupervise(command) ??
           suggestNestedCommand([name], command) ??
@@ -262,7 +264,7 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
         path,
       );
     case "commander.unknownOption":
-      return usage(
+      return createUsageError(
         `Unknown option: ${printable(name)}`,
         suggestOption(name, command) ?? suggestDoubleDash(command),
         path,
@@ -274,10 +276,10 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
         argumentName === "timer" || argumentName === "run"
           ? `This command takes one ${argumentName} at a time. If the ID contains spaces, quote it`
           : argumentName && "Quote any argument that contains spaces";
-      return usage(formatCommanderMessage(error), hint, path);
+      return createUsageError(formatCommanderMessage(error), hint, path);
     }
     default:
-      return usage(formatCommanderMessage(error), undefined, path);
+      return createUsageError(formatCommanderMessage(error), undefined, path);
   }
 }
 
@@ -294,7 +296,7 @@ function suggestOption(name: string, command: KronCommand): string | undefined {
   const appHint = names.includes("--instances") ? processManagerHints[flag] : undefined;
   if (command.name() === "enqueue" && timerOnlyFlags.includes(flag))
     return `That option belongs to timers: kron timer add <id> --task <task> ${flag} …`;
-  const suggestion = flagSynonyms[flag]?.find((one) => names.includes(one));
+  const suggestion = flagSynonyms[flag]?.find((synonym) => names.includes(synonym));
   return appHint ?? (suggestion === undefined ? didYouMean(flag, names) : `Did you mean ${suggestion}?`);
 }
 
@@ -315,17 +317,17 @@ function formatCommanderMessage({ message }: CommanderError): string {
 
 /** Suggests Kron's equivalent of another tool's command, looking in `command` and then in its groups. */
 function suggestSynonym(name: string, command: KronCommand): string | undefined {
-  const others = Object.hasOwn(commandSynonyms, name) ? (commandSynonyms[name] ?? []) : [];
-  const own = commandNames(command).filter((one) => others.includes(one));
-  return own.length > 0 ? `Did you mean ${orList(own)}?` : suggestNestedCommand(others, command);
+  const synonyms = Object.hasOwn(commandSynonyms, name) ? (commandSynonyms[name] ?? []) : [];
+  const matches = commandNames(command).filter((candidate) => synonyms.includes(candidate));
+  return matches.length > 0 ? `Did you mean ${orList(matches)}?` : suggestNestedCommand(synonyms, command);
 }
 
 /** Suggests subcommands one level down, for users who left out the group. */
 function suggestNestedCommand(names: readonly string[], command: KronCommand): string | undefined {
-  const found = command.commands
+  const matches = command.commands
     .flatMap((group) => group.commands)
-    .filter((one) => [one.name(), ...one.aliases()].some((own) => names.includes(own)));
-  const paths = found.map((one) => `\`${(one as KronCommand).path}\``);
+    .filter((subcommand) => [subcommand.name(), ...subcommand.aliases()].some((alias) => names.includes(alias)));
+  const paths = matches.map((subcommand) => `\`${(subcommand as KronCommand).path}\``);
   return paths.length === 0 ? undefined : `Did you mean ${orList(paths)}?`;
 }
 
@@ -335,7 +337,7 @@ export function isJsonRequested(command: KronCommand): boolean {
   return json === true || jsonl === true;
 }
 
-function usage(message: string, hint: string | undefined, path: string): CommandError {
+function createUsageError(message: string, hint: string | undefined, path: string): CommandError {
   const help = path.replace(/^kron\b/, "kron help");
   return new CommandError(ExitCode.USAGE, message, hint ?? `Run \`${help}\` for usage`);
 }
@@ -344,7 +346,7 @@ function commandNames(command: KronCommand): string[] {
   return command
     .createHelp()
     .visibleCommands(command)
-    .flatMap((one) => (one as KronCommand).visibleNames);
+    .flatMap((subcommand) => (subcommand as KronCommand).visibleNames);
 }
 
 function optionNames(command: KronCommand): string[] {

@@ -114,12 +114,12 @@ function addHelpCommands(program: KronCommand): void {
       .example(line, caption)
       .example(`kron completion ${shell} > ${file}`, "Install completion for all users")
       .withoutServiceDetection()
-      .does(loadCompletion, "completionScript", shell);
+      .handler(loadCompletion, "completionScript", shell);
   }
   program
     .command("__complete <shell> [words...]", { hidden: true })
     .description("Print completion candidates for a command line")
-    .does(loadCompletion, "complete", program);
+    .handler(loadCompletion, "complete", program);
   program
     .helpCommand(false)
     .command("help [command...]")
@@ -128,7 +128,9 @@ function addHelpCommands(program: KronCommand): void {
     .action((path: readonly string[]) => {
       let command = program;
       for (const name of path) {
-        const next = command.commands.find((one) => one.name() === name || one.aliases().includes(name));
+        const next = command.commands.find(
+          (subcommand) => subcommand.name() === name || subcommand.aliases().includes(name),
+        );
         if (next === undefined) command.parse([name], { from: "user" });
         else command = next as KronCommand;
       }

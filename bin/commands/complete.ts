@@ -45,9 +45,9 @@ export async function complete(
   try {
     const [line = "", breaks = ""] = args;
     const words = args.slice(0, -1);
-    const { typed, formatCandidate, ...before } =
-      shell === "bash" ? parseBashLine(line, breaks) : { words, typed: args.at(-1) ?? "", reply: undefined };
-    const expected = analyzeLine(program, before.words, typed);
+    const { typed, formatCandidate, ...parsed } =
+      shell === "bash" ? parseBashLine(line, breaks) : { words, typed: args.at(-1) ?? "", formatCandidate: undefined };
+    const expected = analyzeLine(program, parsed.words, typed);
     const { output } = context;
     const { kind } = expected.value;
     const isList = expected.value.kind === "words" && expected.value.isList;
@@ -73,16 +73,16 @@ async function findCandidates(
   const timeout = new AbortController();
   // In a comma-separated list, only the last item is being completed.
   const lastItemOffset = value.kind === "words" && value.isList ? typed.lastIndexOf(",") + 1 : 0;
-  const before = typed.slice(0, Math.max(expected.before.length, lastItemOffset));
+  const prefix = typed.slice(0, Math.max(expected.before.length, lastItemOffset));
   const targetContext =
     dataDir === undefined ? context : { ...context, dataDir: dataDirectory(dataDir.replace(/^~(?=\/)/, homedir())) };
   const candidates = await Promise.race([
     // If the lookup fails, offer nothing.
-    lookUpCandidates(targetContext, value, typed.slice(before.length), firstArgument).catch(() => [] as Candidate[]),
+    lookUpCandidates(targetContext, value, typed.slice(prefix.length), firstArgument).catch(() => [] as Candidate[]),
     wait(lookupTimeoutMs, [] as Candidate[], { signal: timeout.signal, ref: false }),
   ]);
   timeout.abort();
-  return [...names, ...candidates.map(([word, description]): Candidate => [before + word, description])]
+  return [...names, ...candidates.map(([word, description]): Candidate => [prefix + word, description])]
     .filter(([word]) => word.startsWith(typed))
     .slice(0, maxCandidates);
 }
@@ -120,11 +120,11 @@ async function lookUpCandidates(
 /** Queries the runtime. Resolves to undefined if it isn't running or the query fails. */
 async function tryQueryRuntime<T>(
   context: CommandContext,
-  ask: (connection: RuntimeConnection) => Promise<T>,
+  fetch: (connection: RuntimeConnection) => Promise<T>,
 ): Promise<T | undefined> {
   if (!hasEndpoint(context.dataDir)) return undefined;
   try {
-    return await withConnection(context, "runtime", ask);
+    return await withConnection(context, "runtime", fetch);
   } catch {
     // The caller falls back to the files.
     return undefined;
@@ -150,7 +150,7 @@ async function storedTimers(context: CommandContext): Promise<Candidate[]> {
     const id = state.timers.idOf(timerIndex);
     if (id !== undefined) candidates.push([id, stateOf(state, timerIndex, undefined)]);
   }
-  return candidates.sort(([one], [other]) => (one < other ? -1 : 1));
+  return candidates.sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
 async function storedRuns(context: CommandContext): Promise<Candidate[]> {
@@ -277,12 +277,14 @@ interface CompletionContext {
 function analyzeLine(program: KronCommand, words: readonly string[], typed: string): CompletionContext {
   const help = program.createHelp();
   let command: Command = program;
-  let [option, firstArgument, count]: [Option | undefined, string, number] = [undefined, "", 0];
+  let [option, firstArgument, argumentCount]: [Option | undefined, string, number] = [undefined, "", 0];
   let dataDir: string | undefined;
   const findOption = (name: string): Option | undefined =>
     [...command.options, ...program.options].find(({ long, short }) => name === long || name === short);
   for (const word of words.slice(1)) {
-    const next = command.commands.find((one) => one.name() === word || one.aliases().includes(word));
+    const next = command.commands.find(
+      (subcommand) => subcommand.name() === word || subcommand.aliases().includes(word),
+    );
     if (option !== undefined) {
       if (option.long === "--data-dir") dataDir = word;
       option = undefined;
@@ -290,36 +292,36 @@ function analyzeLine(program: KronCommand, words: readonly string[], typed: stri
       // Everything after `--` belongs to another program.
       return { names: [], value: { kind: "files" }, before: "", firstArgument, dataDir };
     } else if (word.startsWith("-")) {
-      const found = findOption(word);
-      if (found?.required === true) option = found;
+      const match = findOption(word);
+      if (match?.required === true) option = match;
       else if (word.startsWith("--data-dir=")) dataDir = word.slice("--data-dir=".length);
-    } else if (count === 0 && next !== undefined) {
+    } else if (argumentCount === 0 && next !== undefined) {
       // `kron help` takes a command path, so keep completing from the same command.
       if (word !== "help") command = next;
     } else {
-      if (count === 0) firstArgument = word;
-      count += 1;
+      if (argumentCount === 0) firstArgument = word;
+      argumentCount += 1;
     }
   }
-  const found = { names: [], before: "", firstArgument, dataDir };
-  if (option !== undefined) return { ...found, value: valueFor(option) };
+  const base = { names: [], before: "", firstArgument, dataDir };
+  if (option !== undefined) return { ...base, value: valueFor(option) };
   const [before, name] = /^(--[^=]+)=/.exec(typed) ?? [];
   if (before !== undefined && name !== undefined) {
-    const args = findOption(name);
-    return { ...found, value: args === undefined ? anyValue : valueFor(args), before };
+    const typedOption = findOption(name);
+    return { ...base, value: typedOption === undefined ? anyValue : valueFor(typedOption), before };
   }
   if (typed.startsWith("-")) {
     const options = [...help.visibleOptions(command), ...help.visibleGlobalOptions(command)];
     const names = options.flatMap(({ long, short, description }) =>
-      [long, short].flatMap((one): Candidate[] => (one ? [[one, description]] : [])),
+      [long, short].flatMap((flag): Candidate[] => (flag ? [[flag, description]] : [])),
     );
-    return { ...found, names, value: anyValue };
+    return { ...base, names, value: anyValue };
   }
-  const commands = count === 0 ? help.visibleCommands(command) : [];
-  const argument = command.registeredArguments[count]?.name() ?? "";
+  const commands = argumentCount === 0 ? help.visibleCommands(command) : [];
+  const argument = command.registeredArguments[argumentCount]?.name() ?? "";
   return {
-    ...found,
-    names: commands.map((one) => [one.name(), one.description()]),
+    ...base,
+    names: commands.map((subcommand) => [subcommand.name(), subcommand.description()]),
     value: { kind: valueKinds[argument] ?? "anything" },
   };
 }
@@ -331,7 +333,7 @@ function analyzeLine(program: KronCommand, words: readonly string[], typed: stri
 
 const scripts: Readonly<Record<string, string>> = {
   // Requires bash 3.2. Bash splits words at `:` and `=` and keeps their quotes, so we pass it the whole line and return quoted candidates.
-  bash: `# bash completion of kron. To use it: source <(kron completion bash)
+  bash: `# bash completion for kron. To enable it, run: source <(kron completion bash)
 _kron() {
   local kind typed line found=-f
   COMPREPLY=()
@@ -355,7 +357,7 @@ complete -F _kron kron
 `,
   // Requires zsh 5, which quotes candidates itself.
   zsh: `#compdef kron
-# zsh completion of kron. To use it: source <(kron completion zsh)
+# zsh completion for kron. To enable it, run: source <(kron completion zsh)
 _kron() {
   local -a lines found shown space
   lines=("\${(@f)$("\${(Q)words[1]}" __complete zsh -- "\${(@Q)words[1,CURRENT-1]}" "\${(Q)PREFIX}" 2>/dev/null)}")
@@ -372,7 +374,7 @@ _kron() {
 if [ "$funcstack[1]" = _kron ]; then _kron "$@"; else compdef _kron kron; fi
 `,
   // Requires fish 3.
-  fish: `# fish completion of kron. To use it: kron completion fish | source
+  fish: `# fish completion for kron. To enable it, run: kron completion fish | source
 function __kron_complete
   set -l words (commandline -opc)
   set -l typed (commandline -ct | string unescape)

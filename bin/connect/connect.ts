@@ -1,6 +1,6 @@
 /**
  * How commands reach the timers. `connect()` returns the same client whether it talks to a runtime, to the files in a data directory or
- * to PostgreSQL. It prefers the runtime, and falls back to the stored data if there's none.
+ * to PostgreSQL. It prefers the runtime, and falls back to the stored data if none is running.
  */
 
 import { DirectoryStorage } from "../../src/admin/directory-storage.ts";
@@ -20,8 +20,8 @@ import { printable } from "../format/printable.ts";
 import { formatLocation, lockOptions, reportDamage } from "./notes.ts";
 
 /**
- * What a command needs. `runtime` fails without one. Otherwise, `read` loads the stored data without a lock, and `write` locks it to make
- * changes. Neither runs any timers.
+ * The access that a command needs. `runtime` requires a running runtime. The other two fall back to the stored data, without running any
+ * timers: `read` takes no lock, and `write` does.
  */
 export type Access = "runtime" | "read" | "write";
 
@@ -52,14 +52,14 @@ export interface OfflineConnection {
   readonly report: () => ExitCodeValue;
 }
 
-/** Closing its client releases everything that it holds. */
+/** Either kind of connection. Closing its client releases all of its resources. */
 export type Connection = RuntimeConnection | OfflineConnection;
 
 type ConnectionFor<A extends Access> = A extends "runtime" ? RuntimeConnection : Connection;
 
 const pollMs = 250;
 
-/** Connects to the timers that `--data-dir` or `--store` names. With `runtime` access, rejects with `KRON_UNREACHABLE` if there's none. */
+/** Connects to the data directory or store. With `runtime` access, rejects with `KRON_UNREACHABLE` if no runtime is running. */
 export async function connect<A extends Access>(context: CommandContext, access: A): Promise<ConnectionFor<A>>;
 export async function connect(context: CommandContext, access: Access): Promise<Connection> {
   if (access === "runtime") {
@@ -131,12 +131,12 @@ export function query<T extends object>(
   });
 }
 
-/** Connects to the runtime if there's one that responds. */
+/** Connects to the runtime. Resolves to undefined if it isn't running or doesn't respond. */
 export function findRuntime(context: CommandContext): Promise<RuntimeConnection | undefined> {
   return withStorage(context, (storage) => findRuntimeIn(context, storage));
 }
 
-/** Runs `work` if there's a runtime. Resolves with undefined if there's none, or if it exits in the meantime. */
+/** Runs `work` against the runtime. Resolves to undefined if it isn't running, or exits during the call. */
 export async function tryRuntime<T>(
   context: CommandContext,
   work: (runtime: RuntimeConnection) => Promise<T>,
@@ -193,7 +193,7 @@ export async function withStorage<T>(context: CommandContext, work: (storage: St
   return work(storage).finally(() => storage.close());
 }
 
-/** Describes the runtime as of the time of connecting, or the stored data as it is now. */
+/** Describes the runtime's status when we connected, or the current state of the stored data. */
 export function describeSource(
   connection: Pick<RuntimeConnection, "status"> | Pick<OfflineConnection, "runtime" | "state">,
 ): DataSource {

@@ -34,9 +34,11 @@ export function withServiceDirectory(context: CommandContext, isQuiet = false): 
   const { dataDir, output } = context;
   if (hasEndpoint(dataDir)) return context;
   const services = [true, false].flatMap(readServices);
-  if (services.length === 0 || services.some((one) => one.dataDir === dataDir)) return context;
+  if (services.length === 0 || services.some((candidate) => candidate.dataDir === dataDir)) return context;
   const service = chooseService(services, process.cwd(), existsSync(dataDir));
-  const suggestions = services.map((one) => `--data-dir ${shellQuote(one.dataDir)} for the ${one.name} service`);
+  const suggestions = services.map(
+    (candidate) => `--data-dir ${shellQuote(candidate.dataDir)} for the ${candidate.name} service`,
+  );
   const note =
     service === undefined ? `using ${dataDir}; add ${suggestions.join(", or ")}` : formatServiceNote(service);
   if (!isQuiet && !output.options.isJson) output.message(`note: ${printable(note)}`);
@@ -85,7 +87,7 @@ function readServices(isUser: boolean): InstalledService[] {
     const directory = unitDirectory(isUser);
     // Symlinks point to other programs' units.
     const files = readdirSync(directory, { withFileTypes: true }).filter(
-      (one) => one.isFile() && one.name.endsWith(".service"),
+      (entry) => entry.isFile() && entry.name.endsWith(".service"),
     );
     return files.flatMap(({ name }) => readService(directory, name, isUser) ?? []);
   } catch {

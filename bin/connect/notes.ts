@@ -1,4 +1,4 @@
-/** Notes on stderr about where a result came from, and about damage that was found on the way. */
+/** Notes on stderr about where a result came from, and about any damage found while reading it. */
 
 import { formatSkipped } from "../../src/admin/doctor/next-start.ts";
 import type { DirectoryNotice, LockOptions } from "../../src/admin/locked-directory.ts";

@@ -58,7 +58,7 @@ export interface ProgressDisplay extends Progress {
 export class ProgressLine implements ProgressDisplay {
   readonly #screen: ProgressScreen;
   readonly #clock: ProgressClock;
-  #phase = { what: "", unit: "", total: undefined as number | undefined, beganMs: 0 };
+  #phase = { what: "", unit: "", total: undefined as number | undefined, startedAtMs: 0 };
   #done = 0;
   #steps = 0;
   #nextDrawAtMs: number;
@@ -72,7 +72,7 @@ export class ProgressLine implements ProgressDisplay {
   }
 
   begin(what: string, unit: string, total?: number): void {
-    this.#phase = { what, unit, total, beganMs: this.#clock.monotonicMs() };
+    this.#phase = { what, unit, total, startedAtMs: this.#clock.monotonicMs() };
     this.#done = 0;
     this.#update();
     if (Number.isFinite(this.#nextDrawAtMs)) this.#cancelWake ??= this.#scheduleRedraw();
@@ -115,15 +115,15 @@ export class ProgressLine implements ProgressDisplay {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#nextDrawAtMs) return;
     const { width, isUnicode, write } = this.#screen;
-    const { beganMs: startedAtMs, ...part } = this.#phase;
-    const work = { ...part, done: this.#done, elapsedMs: nowMs - startedAtMs };
+    const { startedAtMs, ...phase } = this.#phase;
+    const state = { ...phase, done: this.#done, elapsedMs: nowMs - startedAtMs };
     this.#nextDrawAtMs = nowMs + (width === undefined ? logIntervalMs : redrawIntervalMs);
     if (width === undefined) {
-      write(`${formatProgressLine(work, lineWidth, false)}\n`);
+      write(`${formatProgressLine(state, lineWidth, false)}\n`);
       return;
     }
     // Leave the last column empty, since some terminals wrap a full line.
-    const line = formatProgressLine(work, width - 1, isUnicode);
+    const line = formatProgressLine(state, width - 1, isUnicode);
     // EL: erase what's left of a longer previous line.
     write(`${this.#isVisible ? "\u001b[1A\r" : ""}${line}\u001b[K\n`);
     this.#isVisible = true;
@@ -146,23 +146,23 @@ const minBarWidth = 10;
 const maxBarWidth = 40;
 
 /** Formats a progress line to fit in `width` columns. To make room, it drops the amount, then the bar, then the rate. */
-export function formatProgressLine(work: ProgressState, width: number, isUnicode: boolean): string {
-  const start = [work.what, formatPercent(work)].filter((part) => part !== "");
-  const [amount, rate, eta] = [formatAmount(work), formatRate(work), formatEta(work)];
-  const ends = [[amount, rate, eta], [rate, eta], [eta], []].map((parts) => parts.filter((part) => part !== ""));
-  const fraction = fractionOf(work);
+export function formatProgressLine(state: ProgressState, width: number, isUnicode: boolean): string {
+  const prefix = [state.what, formatPercent(state)].filter((part) => part !== "");
+  const [amount, rate, eta] = [formatAmount(state), formatRate(state), formatEta(state)];
+  const suffixes = [[amount, rate, eta], [rate, eta], [eta], []].map((parts) => parts.filter((part) => part !== ""));
+  const fraction = fractionOf(state);
   if (fraction !== undefined) {
-    for (const end of ends.slice(0, 2)) {
-      const available = width - displayWidth([...start, "", ...end].join(gap));
+    for (const suffix of suffixes.slice(0, 2)) {
+      const available = width - displayWidth([...prefix, "", ...suffix].join(gap));
       if (available >= minBarWidth)
-        return [...start, bar(fraction, Math.min(maxBarWidth, available), isUnicode), ...end].join(gap);
+        return [...prefix, bar(fraction, Math.min(maxBarWidth, available), isUnicode), ...suffix].join(gap);
     }
   }
-  for (const end of ends) {
-    const line = [...start, ...end].join(gap);
+  for (const suffix of suffixes) {
+    const line = [...prefix, ...suffix].join(gap);
     if (displayWidth(line) <= width) return line;
   }
-  return truncateToWidth(start.join(gap), width);
+  return truncateToWidth(prefix.join(gap), width);
 }
 
 function fractionOf({ done, total }: ProgressState): number | undefined {
@@ -170,8 +170,8 @@ function fractionOf({ done, total }: ProgressState): number | undefined {
 }
 
 /** Rounds down, so it only shows 100% when the work is done. */
-function formatPercent(work: ProgressState): string {
-  const fraction = fractionOf(work);
+function formatPercent(state: ProgressState): string {
+  const fraction = fractionOf(state);
   return fraction === undefined ? "" : `${String(Math.floor(fraction * 100)).padStart(3)}%`;
 }
 
@@ -188,11 +188,11 @@ function formatRate({ done, unit, elapsedMs }: ProgressState): string {
   return unit === "bytes" ? `${formatBytes(perSecond)}/s` : `${formatCount(perSecond)}/s`;
 }
 
-function formatEta(work: ProgressState): string {
-  const fraction = fractionOf(work);
-  if (fraction === undefined) return formatShortDuration(work.elapsedMs);
+function formatEta(state: ProgressState): string {
+  const fraction = fractionOf(state);
+  if (fraction === undefined) return formatShortDuration(state.elapsedMs);
   if (fraction === 0) return "";
-  return `${formatShortDuration(Math.max(1_000, (work.elapsedMs * (1 - fraction)) / fraction))} left`;
+  return `${formatShortDuration(Math.max(1_000, (state.elapsedMs * (1 - fraction)) / fraction))} left`;
 }
 
 function bar(fraction: number, width: number, isUnicode: boolean): string {

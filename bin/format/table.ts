@@ -39,8 +39,8 @@ const gap = "  ";
 /** Removes the columns that contain only `-`, starting at index `from`. */
 export function withoutEmptyColumns({ columns, rows }: Table, from = 0): Table {
   const isKept = columns.map((_, at) => at < from || rows.some((row) => row[at] !== "-"));
-  const kept = <Item>(items: readonly Item[]): Item[] => items.filter((_, at) => isKept[at]);
-  return { columns: kept(columns), rows: rows.map(kept) };
+  const filterColumns = <Item>(items: readonly Item[]): Item[] => items.filter((_, at) => isKept[at]);
+  return { columns: filterColumns(columns), rows: rows.map(filterColumns) };
 }
 
 /** Prints a table with its headings, fitted to the terminal. Throws `OutputClosed`. */
@@ -72,14 +72,14 @@ export function* tableLines(
 /** Returns each column's width, with 0 for dropped columns. */
 function fitColumns(columns: readonly Column[], natural: readonly number[], width: number): number[] {
   const minWidthOf = (at: number): number => columns[at]?.minWidth ?? natural[at] ?? 0;
-  const kept = new Set(columns.keys());
-  const widths = (): number[] => natural.map((actualWidth, at) => (kept.has(at) ? actualWidth : 0));
+  const keptColumns = new Set(columns.keys());
+  const widths = (): number[] => natural.map((actualWidth, at) => (keptColumns.has(at) ? actualWidth : 0));
   for (;;) {
     const shrunk = shrink(widths(), width, minWidthOf);
     if (shrunk !== undefined) return shrunk;
-    const next = leastImportant(columns, kept);
+    const next = leastImportant(columns, keptColumns);
     if (next === undefined) break;
-    kept.delete(next);
+    keptColumns.delete(next);
   }
   const lastResortWidthOf = (at: number): number =>
     columns[at]?.isId === true && columns[at].minWidth === undefined ? minWidthOf(at) : 1;
@@ -87,7 +87,7 @@ function fitColumns(columns: readonly Column[], natural: readonly number[], widt
     const shrunk = shrink(widths(), width, lastResortWidthOf);
     if (shrunk !== undefined) return shrunk;
     // There isn't room for even one character per column, so drop columns from the right.
-    kept.delete(Math.max(...kept));
+    keptColumns.delete(Math.max(...keptColumns));
   }
 }
 
@@ -108,16 +108,16 @@ function shrink(widths: number[], width: number, minWidthOf: (at: number) => num
 }
 
 /** Ties go to the rightmost column. */
-function leastImportant(columns: readonly Column[], kept: ReadonlySet<number>): number | undefined {
-  let found: number | undefined;
+function leastImportant(columns: readonly Column[], keptColumns: ReadonlySet<number>): number | undefined {
+  let result: number | undefined;
   let highest = 1;
-  for (const at of kept) {
+  for (const at of keptColumns) {
     const priority = columns[at]?.priority ?? 0;
     if (priority < highest) continue;
-    found = at;
+    result = at;
     highest = priority;
   }
-  return found;
+  return result;
 }
 
 /** Renders a row, starting a new line after any ID that overflows its column. */
@@ -128,7 +128,7 @@ function renderRow(
   colorize: Colorize,
 ): string[] {
   const lines: string[] = [];
-  let visible = "";
+  let line = "";
   // Defer padding until more text follows, to avoid trailing spaces.
   let spaces = "";
   let column = 0;
@@ -137,8 +137,8 @@ function renderRow(
     const { text, tone, width: actualWidth } = measureCell(row[at]);
     column += width + gap.length;
     if (columns[at]?.isId === true && actualWidth > width) {
-      lines.push(visible + spaces + colorize(tone, text));
-      [visible, spaces] = ["", " ".repeat(column)];
+      lines.push(line + spaces + colorize(tone, text));
+      [line, spaces] = ["", " ".repeat(column)];
       continue;
     }
     const truncated = actualWidth > width ? truncateToWidth(text, width) : text;
@@ -146,12 +146,12 @@ function renderRow(
     const isRight = columns[at]?.align === "right";
     if (isRight) spaces += padding;
     if (truncated !== "") {
-      visible += spaces + (tone === "plain" ? truncated : colorize(tone, truncated));
+      line += spaces + (tone === "plain" ? truncated : colorize(tone, truncated));
       spaces = "";
     }
     spaces += isRight ? gap : padding + gap;
   }
-  if (visible !== "" || lines.length === 0) lines.push(visible);
+  if (line !== "" || lines.length === 0) lines.push(line);
   return lines;
 }
 

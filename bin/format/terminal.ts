@@ -45,9 +45,10 @@ export function enableNonBlockingOutput(onDropped: (lineCount: number) => void):
   const queueOf = (file: StandardFile, stream: Stream): OutputQueue =>
     new OutputQueue({ write: (bytes) => writeNonBlocking(file, stream, bytes), clock: systemClock(), onDropped });
   const output = queueOf(1, process.stdout);
-  const [first, second] = [fstatSync(1), fstatSync(2)];
+  const [stdoutStats, stderrStats] = [fstatSync(1), fstatSync(2)];
   // If both streams go to the same place, share a queue so that lines stay intact and in order.
-  const messages = first.dev === second.dev && first.ino === second.ino ? output : queueOf(2, process.stderr);
+  const messages =
+    stdoutStats.dev === stderrStats.dev && stdoutStats.ino === stderrStats.ino ? output : queueOf(2, process.stderr);
   redirectStandard((file, bytes) => (file === 1 ? output : messages).add(bytes));
   redirectStream(process.stdout, output);
   redirectStream(process.stderr, messages);
@@ -260,10 +261,10 @@ function createFormattedLogger(level: LogLevel, zone: DisplayZone): Logger {
 
 /** Formats a log line as text, without a trailing newline. */
 function formatTextLine({ fields, message }: LogLine, zone: DisplayZone): string {
-  const deps = Object.entries(fields)
+  const pairs = Object.entries(fields)
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => `${name}=${formatField(value, zone)}`);
-  return [printable(message), ...deps].join(" ");
+  return [printable(message), ...pairs].join(" ");
 }
 
 /** Logs the runtime's events. */

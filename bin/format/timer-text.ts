@@ -261,9 +261,9 @@ export function itemLines(item: SearchItem, time: (ms: number) => string): Label
     ["worker:", workerId && printable(workerId)],
     ["progress:", formatProgress(details?.progress)],
     ["result:", entry?.result === undefined ? entry?.resultNote : formatResult(entry.result, maxValueLength)],
-    ...failures.map(({ attempt, outcome, endedAtMs, process: attemptProcess, error: failed }) => {
+    ...failures.map(({ attempt, outcome, endedAtMs, process: attemptProcess, error: cause }) => {
       const where = attemptProcess === undefined ? "" : ` in ${formatProcessName(attemptProcess)}`;
-      return [`attempt ${attempt}:`, `${outcome} at ${time(endedAtMs)}${where}: ${errorSummary(failed)}`] as const;
+      return [`attempt ${attempt}:`, `${outcome} at ${time(endedAtMs)}${where}: ${errorSummary(cause)}`] as const;
     }),
     ...log.map((line, at) => [at === 0 ? "log:" : "", printable(formatLogLine(line, time))] as const),
     [

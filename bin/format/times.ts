@@ -157,7 +157,7 @@ export function reportPrunedHistory(context: CommandContext, { prunedUntilMs }: 
   context.output.message(`note: runs that finished up to ${time} may have been pruned; see the \`history\` option`);
 }
 
-/** The JSON fields for the gaps of a query. */
+/** The JSON fields that describe gaps in a query's history. */
 export function historyGapsJson({ prunedUntilMs, isDamaged }: HistoryGaps): object {
   return { prunedUntilMs, isDamaged: isDamaged === true };
 }

@@ -31,7 +31,7 @@ function renderCommand(command: KronCommand, level: string): string {
   const aliases = command.visibleNames.slice(1);
   // A pure group has no usage of its own, and borrows its examples from its subcommands.
   const isGroup = subcommands.length > 0 && command.registeredArguments.length === 0;
-  const examples = command.examples.map(({ line, does }) => `# ${does}\n${line}`).join("\n\n");
+  const examples = command.examples.map(({ line, caption }) => `# ${caption}\n${line}`).join("\n\n");
   return blocks(
     `${level} ${command.path}`,
     prose(command.description()),

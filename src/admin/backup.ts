@@ -49,14 +49,14 @@ export interface WrittenBackup {
   /** Why the newest snapshot couldn't be used. Undefined if it was used or doesn't exist. */
   readonly snapshotCause: unknown;
   /** Whether some history was damaged and had to be left out. */
-  readonly isInPart: boolean;
+  readonly isHistoryDamaged: boolean;
   readonly skipped: SkippedDamage | undefined;
 }
 
 type BackupOptions = Required<Pick<ReadDirectoryOptions, "progress" | "withUncommitted">>;
 
 /** What we know about the source, for verifying the written file. */
-interface Source extends Pick<WrittenBackup, "snapshotCause" | "isInPart" | "skipped"> {
+interface Source extends Pick<WrittenBackup, "snapshotCause" | "isHistoryDamaged" | "skipped"> {
   readonly digest: string;
 }
 
@@ -172,16 +172,16 @@ async function write(
   // Reading any entry also reads its segment's header, which contains the ID.
   if (uuid === undefined) throw new KronError("KRON_BACKUP_FAILED", "Cannot determine the journal's ID");
   const clock = systemClock();
-  let isInPart = false;
+  let isHistoryDamaged = false;
   const addHistory = async (batch: SnapshotBatch): Promise<void> => {
-    isInPart = !(await putHistory(history, batch, progress));
+    isHistoryDamaged = !(await putHistory(history, batch, progress));
   };
-  const store = backupStore(path, { disk: nodeDisk, clock, source: file?.store, progress, addHistory });
+  const store = createBackupBackend(path, { disk: nodeDisk, clock, source: file?.store, progress, addHistory });
   await writeCheckpoint(
     { state, store, clock, uuid, synced: () => Promise.resolve(), progress },
     file?.meta.serial ?? 0,
   );
-  return { digest: digest(state), snapshotCause: snapshot.cause, isInPart, skipped: reading.skipped };
+  return { digest: digest(state), snapshotCause: snapshot.cause, isHistoryDamaged, skipped: reading.skipped };
 }
 
 /** Copies all history blocks into the backup. Resolves to false if any are damaged or missing. */
@@ -200,12 +200,12 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
   }
   recent.closeAll();
   for (const block of recent.waiting) put(deflateBlockSync(block));
-  const note = await readDropNote(archive);
+  const pruneRecord = await readDropNote(archive);
   // A running scheduler may have pruned rows newer than the backup. Clip those ranges, since a restored directory will reuse the numbers.
-  const ranges = note.ranges
+  const ranges = pruneRecord.ranges
     .filter(({ firstN }) => firstN <= count)
     .map((range) => ({ ...range, lastN: Math.min(range.lastN, count) }));
-  if (removedRowsOf(note) > 0) batch.put(droppedKey, Buffer.from(JSON.stringify({ ...note, ranges })));
+  if (removedRowsOf(pruneRecord) > 0) batch.put(droppedKey, Buffer.from(JSON.stringify({ ...pruneRecord, ranges })));
   await history.verify();
   return isComplete && !history.isDamaged;
 }
@@ -224,7 +224,7 @@ async function verifyBackup(path: string, source: Source, progress: Progress): P
       unfinishedRuns: meta.runCount,
       bytes: store.bytes,
       snapshotCause: source.snapshotCause,
-      isInPart: source.isInPart,
+      isHistoryDamaged: source.isHistoryDamaged,
       skipped: source.skipped,
     };
   } finally {
@@ -235,7 +235,7 @@ async function verifyBackup(path: string, source: Source, progress: Progress): P
 // A snapshot backend for backups. It reads through to the source, and a checkpoint into it writes a standalone file containing the source's
 // data plus the new changes. The source isn't modified.
 
-interface BackupStoreOptions {
+interface BackupBackendOptions {
   readonly disk: Disk;
   readonly clock: Clock;
   /** The snapshot to back up, or undefined if there has never been a checkpoint. The caller closes it. */
@@ -246,7 +246,10 @@ interface BackupStoreOptions {
 }
 
 /** Creates the backend. It supports a single write. */
-function backupStore(path: string, { disk, clock, source, progress, addHistory }: BackupStoreOptions): SnapshotBackend {
+function createBackupBackend(
+  path: string,
+  { disk, clock, source, progress, addHistory }: BackupBackendOptions,
+): SnapshotBackend {
   return {
     kind: "file",
     bytes: 0,
@@ -292,9 +295,9 @@ export interface OpenedBackup {
  * `KRON_SNAPSHOT_…` code if it's unusable.
  */
 export async function openBackup(path: string, progress: Progress): Promise<OpenedBackup> {
-  const found = nodeDisk.stat(path);
-  if (found?.kind !== "file") {
-    const reason = found === undefined ? "file not found" : "not a regular file";
+  const stats = nodeDisk.stat(path);
+  if (stats?.kind !== "file") {
+    const reason = stats === undefined ? "file not found" : "not a regular file";
     throw new KronError("KRON_PATH_NOT_FOUND", `Cannot open backup ${path}: ${reason}`);
   }
   if (isExport(path)) {

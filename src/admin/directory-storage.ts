@@ -9,7 +9,7 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import type { ReadDirectoryOptions } from "../runtime/storage/read-directory.ts";
 import { systemClock } from "../system/system.ts";
 import type { WrittenBackup } from "./backup.ts";
-import type { Examined } from "./doctor/doctor.ts";
+import type { DoctorResult } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
 import type { Offline } from "./offline.ts";
 import type { WritableState } from "./offline-client.ts";
@@ -63,7 +63,7 @@ export class DirectoryStorage implements Storage {
     return (await import("./locked-directory.ts")).openForWriting(this.#options);
   }
 
-  async examine(): Promise<Examined> {
+  async examine(): Promise<DoctorResult> {
     return (await import("./doctor/doctor.ts")).examine(this.#options);
   }
 

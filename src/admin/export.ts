@@ -1,4 +1,4 @@
-/** The `kron export` format: a header line, then each timer followed by its history. See docs/operations/backup.md. */
+/** The `kron export` format: a header line, then the timers, then the run history. See docs/operations/backup.md. */
 
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";

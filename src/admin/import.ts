@@ -153,10 +153,10 @@ export class ImportParser {
     if (schedule.kind === "after" && anchorMs !== undefined) return anchorMs;
     if (nextAtMs === undefined || schedule.kind === "at") return undefined;
     if (schedule.kind !== "cron") return nextAtMs - (schedule.kind === "every" ? schedule.everyMs : schedule.afterMs);
-    const foundMs = nextOccurrence(this.#recurrences.create(id, definition, nextAtMs - 1), nextAtMs - 1);
-    if (foundMs === nextAtMs) return nextAtMs - 1;
+    const computedMs = nextOccurrence(this.#recurrences.create(id, definition, nextAtMs - 1), nextAtMs - 1);
+    if (computedMs === nextAtMs) return nextAtMs - 1;
     // A `@reboot` timer has no next due time.
-    if (foundMs === undefined) return undefined;
+    if (computedMs === undefined) return undefined;
     // The time zone rules differ here, so resume after the last occurrence that the export accounts for.
     this.moved += 1;
     return Math.min(nextAtMs - 1, this.#asOfMs ?? nextAtMs);
@@ -212,6 +212,6 @@ function parseStatus(value: unknown): "active" | "finished" {
 }
 
 function invalidKindError(expected: string, got: unknown): KronError {
-  const shown = typeof got === "string" ? `"${got.slice(0, 40)}"` : "none";
-  return optionError("kind", `Expected kind to be ${expected}, got ${shown}`);
+  const actual = typeof got === "string" ? `"${got.slice(0, 40)}"` : "none";
+  return optionError("kind", `Expected kind to be ${expected}, got ${actual}`);
 }

@@ -27,14 +27,14 @@ import { readBase, readFromOlderSnapshot } from "../runtime/storage/read-directo
 import { backendKinds, olderSnapshotPath, snapshotPath } from "../snapshot/backends/snapshot-files.ts";
 import { inspectSnapshots } from "../snapshot/inspect-snapshots.ts";
 import { systemClock } from "../system/system.ts";
-import type { Examined } from "./doctor/doctor.ts";
+import type { DoctorResult } from "./doctor/doctor.ts";
 import { isStale, predictStartup } from "./doctor/next-start.ts";
 import { type LockOptions, withLockedDirectory } from "./locked-directory.ts";
 import { type DirectoryOptions, retryOnConcurrentWrite } from "./offline.ts";
 import { checkDirectory, checkHasJournal } from "./presence.ts";
 
 /** The result of `verifyJournal`. */
-export interface VerifiedJournal extends Pick<Examined, "reading" | "snapshots" | "start"> {
+export interface VerifiedJournal extends Pick<DoctorResult, "reading" | "snapshots" | "start"> {
   readonly records: number;
 }
 
@@ -48,10 +48,10 @@ export async function verifyJournal(options: DirectoryOptions): Promise<Verified
 
 async function verify({ dataDir: directory, progress }: DirectoryOptions) {
   const disk = withReadProgress(nodeDisk, progress);
-  const context = { directory, disk, clock: systemClock() };
-  const found = readJournalInfo(directory, disk);
+  const readOptions = { directory, disk, clock: systemClock() };
+  const journalInfo = readJournalInfo(directory, disk);
   progress.begin("verifying snapshots", "bytes");
-  const snapshots = await inspectSnapshots(context, found);
+  const snapshots = await inspectSnapshots(readOptions, journalInfo);
   let records = 0;
   beginJournalProgress(progress, directory, disk, undefined);
   const reading = readJournal(directory, disk, (index, term, entry) => {
@@ -59,12 +59,12 @@ async function verify({ dataDir: directory, progress }: DirectoryOptions) {
     records += entry.length - 1;
   });
   // Check that the journal and snapshots together cover every entry.
-  const start = await predictStartup(context, found, { reading, baseIndex: 0, failedAt: 0 });
+  const start = await predictStartup(readOptions, journalInfo, { reading, baseIndex: 0, failedAt: 0 });
   return { reading, records, snapshots, start };
 }
 
-/** Returns false to stop the scan. Entries in PostgreSQL have no `where`. */
-export type EntryVisitor = (index: number, term: number, entry: Entry, where?: EntryLocation) => boolean;
+/** Returns false to stop the scan. Entries in PostgreSQL have no `location`. */
+export type EntryVisitor = (index: number, term: number, entry: Entry, location?: EntryLocation) => boolean;
 
 /** How many times a scan resumes after a concurrent writer prunes the next segment. */
 const maxScanAttempts = 20;
@@ -75,9 +75,9 @@ class ScanStopped extends Error {}
 export function scanJournal(dataDir: string, from: number, visit: EntryVisitor): JournalReadResult | undefined {
   checkDirectory(dataDir);
   let next = from;
-  const onEntry = (index: number, term: number, entry: Entry, where: EntryLocation): void => {
+  const onEntry = (index: number, term: number, entry: Entry, location: EntryLocation): void => {
     rejectNewerVersion(index, term, entry);
-    if (!visit(index, term, entry, where)) throw new ScanStopped();
+    if (!visit(index, term, entry, location)) throw new ScanStopped();
     next = index + 1;
   };
   try {
@@ -174,13 +174,13 @@ async function compact(options: CompactOptions, mayRepair = true): Promise<numbe
       options,
       async (opened, settings) => {
         if (mayRepair && (await repairHistory(options, opened.history.recent.baseCount))) return undefined;
-        const snapshots = createCheckpointer(dataDir, opened, settings);
+        const checkpointer = createCheckpointer(dataDir, opened, settings);
         // Nothing is appended. The journal is started only so that it can prune segments.
         const ignore = (): void => undefined;
         opened.journal.start({ committed: ignore, settled: ignore, rejected: ignore, failed: ignore });
-        await snapshots.compact({ writeOffMissing: true });
-        await snapshots.close();
-        return snapshots.snapshotIndex;
+        await checkpointer.compact({ writeOffMissing: true });
+        await checkpointer.close();
+        return checkpointer.snapshotIndex;
       },
       overrides,
     );
@@ -204,9 +204,9 @@ async function repairHistory(
   { dataDir: directory, onHistoryRestored, progress }: CompactOptions,
   count: number,
 ): Promise<boolean> {
-  const examine = () => inspectHistory(new SegmentFiles({ directory, disk: nodeDisk, count }), count);
+  const inspect = () => inspectHistory(new SegmentFiles({ directory, disk: nodeDisk, count }), count);
   progress.begin("verifying history", "");
-  const before = await examine();
+  const before = await inspect();
   if (before.missingRows === 0 && before.damaged.length === 0) return false;
   const replayed = await readFromOlderSnapshot(
     directory,
@@ -233,7 +233,7 @@ async function repairHistory(
       files.close();
     }
   }
-  const { missingRows } = await examine();
+  const { missingRows } = await inspect();
   onHistoryRestored(before.missingRows - missingRows, missingRows);
   return recent !== undefined;
 }

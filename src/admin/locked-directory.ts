@@ -68,14 +68,14 @@ async function lockDirectory({ dataDir, onNotice, progress }: LockOptions, overr
 }
 
 async function openDirectory(dataDir: string, settings: DirectorySettings): Promise<OpenedDirectory> {
-  const opening = new DirectoryOpener<FileJournal>(dataDir, settings);
+  const opener = new DirectoryOpener<FileJournal>(dataDir, settings);
   try {
-    const log = await opening.lock(lockJournal);
-    const snapshot = await opening.loadSnapshot(log);
-    return await opening.recover(log, snapshot, (index, term, entry) => {
+    const log = await opener.lock(lockJournal);
+    const snapshot = await opener.loadSnapshot(log);
+    return await opener.recover(log, snapshot, (index, term, entry) => {
       apply(snapshot.state, index, term, checkEntry(entry, `index ${index}`));
     });
   } catch (error) {
-    return await opening.abandon(error);
+    return await opener.abandon(error);
   }
 }

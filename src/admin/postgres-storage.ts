@@ -21,7 +21,7 @@ import type { ReadDirectoryOptions } from "../runtime/storage/read-directory.ts"
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
 import type { WrittenBackup } from "./backup.ts";
-import type { Examined } from "./doctor/doctor.ts";
+import type { DoctorResult } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
 import type { Offline } from "./offline.ts";
 import type { WritableState } from "./offline-client.ts";
@@ -42,7 +42,7 @@ export class PostgresStorage implements Storage {
 
   /** Rejects with `KRON_STORE_FAILED`, or with `KRON_STORE_UNUSABLE` if the schema has no tables. */
   static async open(url: string, options: StorageOptions): Promise<PostgresStorage> {
-    const deps = { clock: systemClock(), random: systemRandom(), isNewRefused: true };
+    const deps = { clock: systemClock(), random: systemRandom(), requiresTables: true };
     return new PostgresStorage(await StoreNode.open(parseStore(url), deps), options);
   }
 
@@ -91,9 +91,9 @@ export class PostgresStorage implements Storage {
     if (this.#dialError !== undefined) throw this.#dialError;
     const { table } = this.#node;
     const clock = systemClock();
-    const endedEpoch = await this.#node.findExitedLeader();
+    const exitedEpoch = await this.#node.findExitedLeader();
     const acquiredAtMs = clock.monotonicMs();
-    const term = await table.acquire(endedEpoch);
+    const term = await table.acquire(exitedEpoch);
     if (term === undefined) {
       throw new KronError("KRON_STORE_HELD", "Another process is leading this store, so nothing was changed", {
         hint: "Run the command again without --offline",
@@ -120,13 +120,13 @@ export class PostgresStorage implements Storage {
     }
   }
 
-  async examine(): Promise<Examined> {
+  async examine(): Promise<DoctorResult> {
     return (await import("./doctor/doctor-store.ts")).examineStore(this.#node, this.#options.nowMs());
   }
 
   async verify(): Promise<VerifiedJournal> {
-    const { reading, audit, snapshots, start } = await this.examine();
-    const records = [...audit.records.values()].reduce((sum, count) => sum + count, 0);
+    const { reading, verifier, snapshots, start } = await this.examine();
+    const records = [...verifier.records.values()].reduce((sum, count) => sum + count, 0);
     return { reading, records, snapshots, start };
   }
 

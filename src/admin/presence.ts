@@ -42,7 +42,7 @@ const recreateTimeoutMs = 5_000;
  */
 export async function waitForRecreation(directory: string): Promise<void> {
   if (!hasLostSocket(directory)) return;
-  const { pollUntil } = await import("../../src/system/waiting.ts");
+  const { pollUntil } = await import("../system/waiting.ts");
   await pollUntil(systemClock(), () => !hasLostSocket(directory), recreateTimeoutMs);
 }
 

@@ -50,7 +50,7 @@ export async function restoreBackup(
   try {
     createJournal(tempDir, nodeDisk, { uuid, firstIndex: backup.meta.appliedIndex + 1 });
     progress.begin("writing the snapshot", "bytes");
-    const kind = await writeStore(backup, tempDir, uuid);
+    const kind = await writeSnapshot(backup, tempDir, uuid);
     progress.begin("writing history", "bytes");
     await writeHistory(backup, tempDir, progress);
     await verifyRestored(backup, tempDir, progress);
@@ -64,7 +64,11 @@ export async function restoreBackup(
   }
 }
 
-async function writeStore(backup: OpenedBackup, directory: string, uuid: Uint8Array): Promise<SnapshotBackend["kind"]> {
+async function writeSnapshot(
+  backup: OpenedBackup,
+  directory: string,
+  uuid: Uint8Array,
+): Promise<SnapshotBackend["kind"]> {
   const clock = systemClock();
   const store = await openSnapshotBackend(directory, { disk: nodeDisk, clock, wish: "auto", age: () => 0 });
   try {
@@ -110,9 +114,9 @@ function restoredMeta(meta: SnapshotMeta, uuid: Uint8Array, writtenAtMs: number)
 /** Opens the directory as startup would, which also creates the first segment, and verifies that its state matches the backup. */
 async function verifyRestored({ state: expected }: OpenedBackup, dataDir: string, progress: Progress): Promise<void> {
   const notices: string[] = [];
-  const open = async (directory: OpenedDirectory): Promise<State> => directory.snapshot.state;
+  const readState = async (directory: OpenedDirectory): Promise<State> => directory.snapshot.state;
   const onNotice = ({ kind }: { readonly kind: string }): void => void notices.push(kind);
-  const state = await withLockedDirectory({ dataDir, progress, onNotice }, open);
+  const state = await withLockedDirectory({ dataDir, progress, onNotice }, readState);
   state.recordCount = expected.recordCount;
   if (notices.length === 0 && digest(state) === digest(expected)) return;
   const problem =

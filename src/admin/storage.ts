@@ -11,7 +11,7 @@ import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, type KronError } from "../primitives/errors.ts";
 import type { ReadDirectoryOptions } from "../runtime/storage/read-directory.ts";
 import type { WrittenBackup } from "./backup.ts";
-import type { Examined } from "./doctor/doctor.ts";
+import type { DoctorResult } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
 import type { LockOptions } from "./locked-directory.ts";
 import type { DirectoryOptions, Offline } from "./offline.ts";
@@ -21,25 +21,25 @@ import type { WritableState } from "./offline-client.ts";
 export interface Storage {
   /** Connects to the runtime. The connection outlives `close`. Rejects with `KRON_UNREACHABLE` if no runtime responds. */
   dial(): Promise<DialedRuntime>;
-  /** Like `dial`, but resolves with undefined if there's no runtime. It only rejects if there is one that can't be used. */
+  /** Like `dial`, but resolves to undefined if no runtime is running. Rejects only if one is running but can't be used. */
   findRuntime(): Promise<DialedRuntime | undefined>;
-  /** Reads the state and history without a lock, so it's safe while a runtime is writing. Close the result first. */
+  /** Reads the state and history without a lock, so it's safe while a runtime is writing. Close the result before closing the storage. */
   read(): Promise<Offline>;
   /** Reads only the state. It's empty if the data directory hasn't been created yet. */
   readState(): Promise<State>;
   /** Like `read`, but passes as many past entries as possible to `watch`, and doesn't load their history. */
   replay(watch: ReadDirectoryOptions): Promise<Offline>;
-  /** Takes the place of a runtime, to make changes. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_HELD` if one is running. */
+  /** Locks the stored data for offline changes. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_HELD` if a runtime is running. */
   lock(): Promise<WritableState>;
-  /** Runs the checks of `kron doctor`. */
-  examine(): Promise<Examined>;
+  /** Runs the `kron doctor` checks. */
+  examine(): Promise<DoctorResult>;
   /** Verifies the checksums of the log and the snapshots. */
   verify(): Promise<VerifiedJournal>;
-  /** Visits the log entries starting at index `from`. Resolves with how the journal ends, if the scan got that far. */
+  /** Visits the log entries starting at index `from`. Resolves to the journal's read result, unless the scan stopped early. */
   scan(from: number, visit: EntryVisitor): Promise<JournalReadResult | undefined>;
   /** Writes a backup file. `withUncommitted` only matters for a cluster node. */
   backUp(path: string, withUncommitted: boolean): Promise<WrittenBackup>;
-  /** Where `kron sync` records the timers that each configuration declared. */
+  /** Opens the store where `kron sync` records the timers that each configuration declared. */
   openMarks(): Promise<MarkStore>;
   close(): Promise<void>;
 }
@@ -50,7 +50,7 @@ export interface DialedRuntime {
   readonly status: RuntimeStatus;
 }
 
-/** Selects the storage to open. */
+/** Options for opening a `Storage`. */
 export interface StorageOptions extends DirectoryOptions, LockOptions {
   /** A PostgreSQL URL. If it's set, `dataDir` is ignored. */
   readonly store?: string | undefined;

@@ -47,12 +47,12 @@ export async function inBatches<Item>(
 export function timerStore(calls: TimerCalls, concurrency = maxConcurrentChanges): TimerStore {
   return {
     async recorded(ids) {
-      const found = new Map<string, StoredTimer>();
+      const timers = new Map<string, StoredTimer>();
       await inBatches([...ids], concurrency, async (id) => {
         const timer = await calls.find(id);
-        if (timer !== undefined) found.set(id, timer);
+        if (timer !== undefined) timers.set(id, timer);
       });
-      return found;
+      return timers;
     },
     async apply(changes) {
       const updated = new Set<string>();
@@ -71,7 +71,7 @@ export function runtimeTimerStore(client: Caller): OpenStore {
   return createOpenStore(client, createRemoteFinder(client), maxConcurrentRequests);
 }
 
-/** A store that reads `state`, and so can compare secrets. Without a `client` it's only good for a dry run. */
+/** Creates a store that reads `state` directly, so it can compare secrets. Without a `client`, it supports only dry runs. */
 export function offlineTimerStore(state: State, client: Caller = { call: rejectCall, stream: rejectCall }): OpenStore {
   return createOpenStore(client, async (id) => findInState(state, id), maxConcurrentChanges);
 }

@@ -48,7 +48,7 @@ export interface StoreNodeDeps {
   /** Aborts waiting for the database. */
   readonly signal?: AbortSignal;
   /** Whether to fail if Kron's tables are missing, instead of creating them. */
-  readonly isNewRefused?: boolean;
+  readonly requiresTables?: boolean;
 }
 
 /** How another thread can reach the leader. Plain data, so it can be cloned. */
@@ -149,7 +149,7 @@ export class StoreNode {
     const database = Database.openReserved(settings.connection);
     try {
       const { schema } = settings;
-      const find = () => (deps.isNewRefused ? readSecret(database, schema) : migrate(database, settings, deps));
+      const find = () => (deps.requiresTables ? readSecret(database, schema) : migrate(database, settings, deps));
       const secret = await database.retryWhileUnavailable(find, deps.signal);
       if (secret === undefined) throw noTablesError(schema);
       return new StoreNode(database, secret, settings, deps);

@@ -181,9 +181,9 @@ export class AppInstances {
 
   #updateAwaited(): void {
     const states = this.#drivers.map(({ state }) => state);
-    const isUp = states.some((state) => state === "ready" || state === "reloading");
-    const willBeUp = states.some((state) => state === "starting" || state === "backoff" || state === "stopping");
-    const isAwaited = !isUp && willBeUp && !this.#isStopping;
+    const isReady = states.some((state) => state === "ready" || state === "reloading");
+    const willBeReady = states.some((state) => state === "starting" || state === "backoff" || state === "stopping");
+    const isAwaited = !isReady && willBeReady && !this.#isStopping;
     if (isAwaited === this.#isAwaited) return;
     this.#isAwaited = isAwaited;
     this.#options.awaited(isAwaited);
@@ -243,9 +243,9 @@ export class ReloadWatcher {
 
   async #watchFiles(paths: readonly string[]): Promise<void> {
     const { app, runtime, dataDir, print, reload } = this.#options;
-    const { PathWatcher: PathWatch } = await import("./path-watch.ts");
+    const { PathWatcher } = await import("./path-watch.ts");
     if (this.#isStopped) return;
-    const changed = (path: string): void => {
+    const onChange = (path: string): void => {
       // A build has deleted the script, and will write it again.
       if (isAbsolute(app.script) && !existsSync(app.script)) {
         print(`${app.script} is missing; the app will reload when it's back`);
@@ -256,7 +256,7 @@ export class ReloadWatcher {
     };
     const warn = (line: string): void => print(line, "warn");
     await new Promise<void>((ready) => {
-      this.#paths = new PathWatch({
+      this.#paths = new PathWatcher({
         paths,
         ignore: app.watchIgnore,
         includesFile: app.isWatchingCodeOnly ? (path) => path === app.script || codeFilePattern.test(path) : undefined,
@@ -264,7 +264,7 @@ export class ReloadWatcher {
         clock: runtime.clock,
         warn,
         ready,
-        changed,
+        changed: onChange,
       });
     });
   }

@@ -56,7 +56,7 @@ export class AppOutput {
   consume(instance: number, stream: "stdout" | "stderr", readable: Readable): void {
     const { [stream]: target, writeToLog, useColor } = this.#options;
     const prefix = this.#prefix(instance, stream);
-    const show = (bytes: Buffer): void => {
+    const print = (bytes: Buffer): void => {
       if (bytes.length === 0) return;
       // Latin-1 round-trips every other byte unchanged.
       if (useColor) writeToLog(Buffer.from(bytes.toString("latin1").replace(colorCodes, ""), "latin1"));
@@ -66,15 +66,15 @@ export class AppOutput {
     readable.on("data", (chunk: Buffer) => {
       if (!useColor) writeToLog(chunk);
       const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
-      const lines = bytes.lastIndexOf(lineFeed) + 1;
-      const end = bytes.length - lines > maxLineBytes ? bytes.length : lines;
+      const linesEnd = bytes.lastIndexOf(lineFeed) + 1;
+      const end = bytes.length - linesEnd > maxLineBytes ? bytes.length : linesEnd;
       // Copy, because the chunk is part of a pooled buffer.
       rest = Buffer.from(bytes.subarray(end));
-      show(bytes.subarray(0, end));
+      print(bytes.subarray(0, end));
     });
     const closed = new Promise<void>((resolve) => {
       readable.on("close", () => {
-        show(rest);
+        print(rest);
         this.#open.delete(readable);
         resolve();
       });

@@ -90,7 +90,7 @@ class Connection {
   /** Opens a connection for one shared socket. */
   static forSocket(): Connection {
     const ipcMode = 2;
-    const NodePipe = state().#pipe.constructor as new (mode: number) => Pipe;
+    const NodePipe = getStateConnection().#pipe.constructor as new (mode: number) => Pipe;
     return new Connection(new NodePipe(ipcMode));
   }
 
@@ -156,7 +156,7 @@ if (mayBeMain) {
 if (isMainThread) makeOutputBlocking();
 
 /** Returns this thread's state connection. */
-function state(): Connection {
+function getStateConnection(): Connection {
   stateConnection ??= new Connection();
   return stateConnection;
 }
@@ -182,24 +182,24 @@ function identityOf(file: number): string {
 
 /** pm2 stops apps with SIGINT. If the app listens for SIGINT but not SIGTERM, deliver SIGTERM as SIGINT. */
 function forwardSigtermAsSigint(): void {
-  const pass = (): void => void process.emit("SIGINT", "SIGINT");
+  const forward = (): void => void process.emit("SIGINT", "SIGINT");
   const update = (): void => {
     // Discount the signal-exit package, which listens for both but only to detect the process exiting.
-    const waiting = [
+    const signalExitCount = [
       Reflect.get(globalThis, Symbol.for("signal-exit emitter")),
       Reflect.get(process, "__signal_exit_emitter__"),
     ]
       .map((emitter?: { readonly count?: number }) => emitter?.count ?? 0)
-      .reduce((one, other) => one + other);
-    const own = (signal: NodeJS.Signals): number =>
-      process.listeners(signal).filter((one) => one !== pass).length - waiting;
-    if (own("SIGINT") <= 0 || own("SIGTERM") > 0) process.off("SIGTERM", pass);
-    else if (!process.listeners("SIGTERM").includes(pass)) process.on("SIGTERM", pass);
+      .reduce((sum, count) => sum + count);
+    const appListenerCount = (signal: NodeJS.Signals): number =>
+      process.listeners(signal).filter((listener) => listener !== forward).length - signalExitCount;
+    if (appListenerCount("SIGINT") <= 0 || appListenerCount("SIGTERM") > 0) process.off("SIGTERM", forward);
+    else if (!process.listeners("SIGTERM").includes(forward)) process.on("SIGTERM", forward);
   };
-  const changed = (name: string | symbol): void => {
+  const onListenerChange = (name: string | symbol): void => {
     if (name === "SIGINT" || name === "SIGTERM") queueMicrotask(update);
   };
-  process.on("newListener", changed).on("removeListener", changed);
+  process.on("newListener", onListenerChange).on("removeListener", onListenerChange);
 }
 
 /** Kron deletes this variable when it's loaded. */
@@ -216,13 +216,13 @@ function reportWhenIdle(): void {
   // Bun doesn't implement this.
   const activeMs = (): number => performance.eventLoopUtilization?.().active ?? 0;
   let beforeMs = activeMs();
-  state().send({ kron: "loading" });
+  getStateConnection().send({ kron: "loading" });
   const check = setInterval(() => {
     const busyMs = activeMs() - beforeMs;
     beforeMs += busyMs;
     if (busyMs > maxBusyMs) return;
     clearInterval(check);
-    if (settings.withKron || !usesKron()) state().send({ kron: "up" });
+    if (settings.withKron || !usesKron()) getStateConnection().send({ kron: "up" });
   }, idleCheckIntervalMs).unref();
 }
 
@@ -240,17 +240,17 @@ interface DelayedSigterm {
  */
 function delaySigterm(): DelayedSigterm {
   let phase: "before" | "holding" | "signalled" | "after" = "before";
-  const keep = (): void => undefined;
-  const pass = (): void => {
+  const noop = (): void => undefined;
+  const deliver = (): void => {
     phase = "after";
-    process.off("SIGTERM", keep);
+    process.off("SIGTERM", noop);
     setImmediate(() => {
       // On Windows, a real signal would kill the process without calling its listeners.
       if (process.platform !== "win32") process.kill(process.pid, "SIGTERM");
       else if (!process.emit("SIGTERM", "SIGTERM")) process.exit(0);
     });
     // A pending signal doesn't keep the process alive until its listeners are called.
-    setTimeout(keep, 20);
+    setTimeout(noop, 20);
   };
   // Node binds `emit` when a signal gets its first listener, so we have to replace it before the app runs.
   const { emit } = process;
@@ -259,25 +259,25 @@ function delaySigterm(): DelayedSigterm {
     const isDelayed = args[0] === "SIGTERM" && args.length === 3 && (phase === "holding" || phase === "signalled");
     if (!isDelayed) return Reflect.apply(emit, this, args);
     phase = "signalled";
-    state().send({ kron: "signalled" });
-    if (state().socket.destroyed) pass();
-    else state().socket.ref();
+    getStateConnection().send({ kron: "signalled" });
+    if (getStateConnection().socket.destroyed) deliver();
+    else getStateConnection().socket.ref();
     return true;
   } as typeof emit;
-  const begin = (): void => {
+  const hold = (): void => {
     if (phase !== "before") return;
     phase = "holding";
-    if (!settings.isPlain) process.on("SIGTERM", keep);
+    if (!settings.isPlain) process.on("SIGTERM", noop);
     // Make sure that none of our children claims to be the main process.
     process.env[channelVariable] = JSON.stringify({ ...settings, parentPid: -1 });
-    state().send({ kron: "main", pid: process.pid });
-    state().onMessage = (message) => {
-      state().socket.unref();
-      if (phase === "signalled" || (phase === "holding" && message?.kron === "end")) pass();
+    getStateConnection().send({ kron: "main", pid: process.pid });
+    getStateConnection().onMessage = (message) => {
+      getStateConnection().socket.unref();
+      if (phase === "signalled" || (phase === "holding" && message?.kron === "end")) deliver();
     };
   };
-  (process as NodeJS.EventEmitter).once(loadedEvent, begin);
-  return { hold: begin, expect: () => phase === "holding" && state().socket.ref() };
+  (process as NodeJS.EventEmitter).once(loadedEvent, hold);
+  return { hold, expect: () => phase === "holding" && getStateConnection().socket.ref() };
 }
 
 /** For platforms that can't share sockets. Only reports that a server is listening. */
@@ -286,7 +286,7 @@ function watchServers(): void {
   net.Server.prototype.emit = function (this: NetServer, ...args: unknown[]): boolean {
     if (args[0] === "listening") {
       sigterm?.hold();
-      reportListening(state());
+      reportListening(getStateConnection());
     }
     return Reflect.apply(emit, this, args);
   };
@@ -296,18 +296,18 @@ function shareServers(): void {
   const prototype = net.Server.prototype as unknown as Server;
   const listen = prototype._listen2;
   prototype._listen2 = function (address, port, addressType, backlog, fd, flags) {
-    const begin = (): void => listen.call(this, address, port, addressType, backlog, fd, flags);
+    const startListening = (): void => listen.call(this, address, port, addressType, backlog, fd, flags);
     // Port 0 asks for an ephemeral port, which isn't shared.
     const connection = this._handle || typeof fd === "number" || port === 0 ? undefined : Connection.forSocket();
     const name = port === -1 && address?.startsWith("\0") === false ? resolve(address) : address;
     const bound = connection?.bind([name, port, addressType, flags ?? 0]);
     if (connection === undefined || bound === undefined) {
-      begin();
-      if (this._handle) reportListening(state());
+      startListening();
+      if (this._handle) reportListening(getStateConnection());
       return;
     }
     sigterm?.hold();
-    listenOnShared(this, connection, bound, begin);
+    listenOnShared(this, connection, bound, startListening);
   };
 }
 
@@ -323,14 +323,19 @@ function sessionsOf(server: NetServer): ReadonlySet<Http2Session> {
 }
 
 /** The socket arrives asynchronously. Until then the server gets a placeholder handle, so that it behaves as if it were listening. */
-function listenOnShared(server: Server, connection: Connection, bound: Partial<AddressInfo>, begin: () => void): void {
+function listenOnShared(
+  server: Server,
+  connection: Connection,
+  bound: Partial<AddressInfo>,
+  startListening: () => void,
+): void {
   let mode = 0;
   let isDraining = false;
   let shared: Handle | undefined;
   const placeholder = {
     getsockname: bound.port === undefined ? undefined : (out: object) => Object.assign(out, bound) && 0,
-    fchmod: (wanted: number): number => {
-      mode = wanted;
+    fchmod: (newMode: number): number => {
+      mode = newMode;
       return 0;
     },
     close: () => connection.release(),
@@ -339,9 +344,9 @@ function listenOnShared(server: Server, connection: Connection, bound: Partial<A
   };
   server._handle = placeholder;
   const sessions = sessionsOf(server);
-  const arrived = holdConnects();
+  const releaseConnects = holdConnects();
   connection.onMessage = (message, handle) => {
-    queueMicrotask(arrived);
+    queueMicrotask(releaseConnects);
     if (message?.kron === "leave") {
       isDraining = true;
       sigterm?.expect();
@@ -355,7 +360,7 @@ function listenOnShared(server: Server, connection: Connection, bound: Partial<A
       shared = handle;
       server._handle = handle ?? null;
       afterClose(handle, () => isDraining || connection.release());
-      begin();
+      startListening();
       if (mode !== 0) server._handle?.fchmod?.(mode);
       if (server._handle) reportListening(connection);
     }
@@ -371,18 +376,18 @@ interface ConnectRequest {
  */
 function holdConnects(): () => void {
   const { prototype } = net.Socket;
-  const { connect: before } = prototype;
+  const { connect: originalConnect } = prototype;
   let postponed: (() => void)[] | undefined = [];
-  const holding = function (this: Socket, ...args: unknown[]): Socket {
-    Reflect.apply(before, this, args);
+  const heldConnect = function (this: Socket, ...args: unknown[]): Socket {
+    Reflect.apply(originalConnect, this, args);
     // Node calls these TCP handle methods on a later tick.
     const handle = postponed && Reflect.get(this, "_handle");
     for (const name of handle?.connect6 === undefined ? [] : ["connect", "connect6"]) {
-      const begin = handle[name].bind(handle);
+      const connectNow = handle[name].bind(handle);
       handle[name] = (request: ConnectRequest, ...address: unknown[]): number => {
-        if (postponed === undefined) return begin(request, ...address);
+        if (postponed === undefined) return connectNow(request, ...address);
         postponed.push(() => {
-          const status = this.destroyed ? 0 : begin(request, ...address);
+          const status = this.destroyed ? 0 : connectNow(request, ...address);
           if (status !== 0) request.oncomplete(status, handle, request);
         });
         return 0;
@@ -390,21 +395,21 @@ function holdConnects(): () => void {
     }
     return this;
   };
-  prototype.connect = holding;
+  prototype.connect = heldConnect;
   return () => {
-    if (prototype.connect === holding) prototype.connect = before;
-    const waiting = postponed ?? [];
+    if (prototype.connect === heldConnect) prototype.connect = originalConnect;
+    const pending = postponed ?? [];
     postponed = undefined;
-    for (const begin of waiting) begin();
+    for (const connect of pending) connect();
   };
 }
 
-function afterClose(handle: Handle | undefined, closed: () => void): void {
+function afterClose(handle: Handle | undefined, onClosed: () => void): void {
   if (handle === undefined) return;
   const { close } = handle;
   handle.close = (done) => {
     close.call(handle, done);
-    closed();
+    onClosed();
   };
 }
 
@@ -423,8 +428,8 @@ function drainServer(server: NetServer, sessions: ReadonlySet<Http2Session>): Pr
     if (request?.httpVersionMajor === 1) response?.setHeader("connection", "close");
   });
   // Mark the responses in progress too. Otherwise clients would send another request on a connection that's about to close.
-  for (const { server: own, _httpMessage: response } of activeHandles()) {
-    if (own === server && response?.headersSent === false) response.setHeader("connection", "close");
+  for (const { server: handleServer, _httpMessage: response } of activeHandles()) {
+    if (handleServer === server && response?.headersSent === false) response.setHeader("connection", "close");
   }
   const closeIdle = (): void => {
     (server as Partial<HttpServer>).closeIdleConnections?.();

@@ -115,7 +115,7 @@ export class AppProcesses implements ChildProcesses {
   }
 }
 
-/** What a process needs from its instance. */
+/** The settings and callbacks that an instance provides to each of its processes. */
 interface Instance {
   readonly rule: Pick<ChannelSettings, "whenListening" | "whenIdle" | "withKron">;
   /** Records how the process became ready: by signaling or listening (true), or just by going idle (false). */
@@ -175,11 +175,11 @@ export class AppProcess implements ChildProcessHandle {
     this.#options = options;
     this.#listener = listener;
     this.#instance = instance;
-    const expected = options.expect();
-    [, this.#mark] = expected.variable;
-    const child = this.#start(expected);
+    const pending = options.expect();
+    [, this.#mark] = pending.variable;
+    const child = this.#start(pending);
     this.#child = child;
-    this.#release = child.pid === undefined ? expected.drop : expected.watch(child.pid);
+    this.#release = child.pid === undefined ? pending.drop : pending.watch(child.pid);
     child.on("message", (message) => {
       if (message === "ready") this.ready();
     });
@@ -206,9 +206,9 @@ export class AppProcess implements ChildProcessHandle {
 
   /** How many shared sockets it's listening on if it's the instance's active process, and 0 otherwise. */
   get servedCount(): number {
-    const serves =
+    const isServing =
       this.#readiness === "ready" && this.#drained === undefined && !this.#isStopRequested && !this.#hasExited;
-    return serves ? this.#sharedCount() : 0;
+    return isServing ? this.#sharedCount() : 0;
   }
 
   /** Records that the process signaled readiness or, if `isExplicit` is false, went idle. */
@@ -312,11 +312,11 @@ export class AppProcess implements ChildProcessHandle {
 
   #onSigterm({ connection }: Peer): void {
     const { clock, isStopping } = this.#options;
-    const pass = (): void => {
+    const deliver = (): void => {
       if (this.#isStopRequested || !isStopping()) connection.send({ kron: "end" });
     };
-    if (this.#isStopRequested) pass();
-    else clock.wakeAfter(signalGraceMs, pass, false);
+    if (this.#isStopRequested) deliver();
+    else clock.wakeAfter(signalGraceMs, deliver, false);
   }
 
   #bind(peer: Peer, binding: Binding): void {

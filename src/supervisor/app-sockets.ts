@@ -62,8 +62,8 @@ export class AppSockets {
     if (shared === undefined) {
       const [address, port, type, flags] = binding;
       // After a restart, an app may bind the same port with different options.
-      for (const [other, { port: taken, refCount }] of this.#sockets)
-        if (taken === port && port > 0 && refCount === 0) this.#close(other);
+      for (const [otherKey, { port: otherPort, refCount }] of this.#sockets)
+        if (otherPort === port && port > 0 && refCount === 0) this.#close(otherKey);
       shared = port === -1 ? bindPath(address ?? "") : bindPort(address, port, type, flags);
       if (shared === undefined) return undefined;
       this.#sockets.set(key, shared);
@@ -171,6 +171,6 @@ function restoreFile({ path }: SharedSocket): void {
 }
 
 function isSameFile(path: string, other: string): boolean {
-  const [one, two] = [path, other].map((name) => statSync(name, { throwIfNoEntry: false }));
-  return one !== undefined && one.ino === two?.ino && one.dev === two.dev;
+  const [a, b] = [path, other].map((name) => statSync(name, { throwIfNoEntry: false }));
+  return a !== undefined && a.ino === b?.ino && a.dev === b.dev;
 }

@@ -68,7 +68,7 @@ export class PathWatcher {
     const watcher = watch([...paths], {
       ignored: (path, stats) =>
         this.#isIgnored(path) ||
-        this.#isOwn(path, stats) ||
+        this.#isWrittenByKron(path, stats) ||
         (stats?.isFile() === true && includesFile?.(path) === false),
       alwaysStat: true,
       ignorePermissionErrors: true,
@@ -108,7 +108,7 @@ export class PathWatcher {
   }
 
   /** Whether Kron itself writes to this path. A symlink may give the data directory a second path. */
-  #isOwn(path: string, stats: Stats | undefined): boolean {
+  #isWrittenByKron(path: string, stats: Stats | undefined): boolean {
     const { dataDir } = this.#options;
     if (relativeInside(dataDir, path) !== undefined) return true;
     if (stats === undefined) return false;
@@ -166,9 +166,9 @@ export function createIgnoreMatcher(paths: readonly string[], patterns: readonly
     .filter((pattern) => pattern.includes("/"))
     .map((pathPattern) => new RegExp(`^${globSource(toForwardSlashes(resolve(pathPattern)))}(/|$)`));
   // The working directory's path has its symlinks resolved, but the watched paths may not.
-  const roots = paths.map((root) => ({ given: root, real: existsSync(root) ? realpathSync(root) : root }));
+  const roots = paths.map((root) => ({ root, real: existsSync(root) ? realpathSync(root) : root }));
   return (path) => {
-    const verdicts = roots.flatMap(({ given: root, real }) => {
+    const verdicts = roots.flatMap(({ root, real }) => {
       const part = relativeInside(root, path);
       if (part === undefined) return [];
       const forms = [path, join(real, part)].map(toForwardSlashes);

@@ -57,7 +57,7 @@ export interface SuperviseSettings {
 export const nodeCommands = ["npm", "npx", "pnpm", "yarn", "node"];
 const maxInstances = 64;
 const maxTimeoutMs = 86_400_000;
-const restartsMax = 1_000_000;
+const maxRestartsLimit = 1_000_000;
 const minMemoryBytes = 16 * 1024 * 1024;
 
 /** Parses the options. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`, naming the offending option. */
@@ -96,7 +96,12 @@ function parsePolicy(options: SuperviseOptions): ChildPolicy {
   return {
     ...defaults,
     restart: parseChoice(restart ?? defaults.restart, "--restart", restartPolicies),
-    maxRestarts: parseInteger(toNumberIfNumeric(maxRestarts) ?? defaults.maxRestarts, "--max-restarts", 0, restartsMax),
+    maxRestarts: parseInteger(
+      toNumberIfNumeric(maxRestarts) ?? defaults.maxRestarts,
+      "--max-restarts",
+      0,
+      maxRestartsLimit,
+    ),
     backoffBaseMs: duration(restartDelay, "--restart-delay", defaults.backoffBaseMs),
     readyTimeoutMs: duration(readyTimeout, "--ready-timeout", defaults.readyTimeoutMs),
     waitReady: options.waitReady === true,

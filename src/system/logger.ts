@@ -54,11 +54,11 @@ export function parseLogger(option: unknown): Logger {
  * would detect.
  */
 export function createDefaultLogger(environment: Readonly<Record<string, string | undefined>> = process.env): Logger {
-  const wanted = environment.KRON_LOG_LEVEL || "warn";
-  const level = logLevels.find((candidate) => candidate === wanted.toLowerCase());
+  const requested = environment.KRON_LOG_LEVEL || "warn";
+  const level = logLevels.find((candidate) => candidate === requested.toLowerCase());
   const logger = createStderrLogger(level ?? "warn", lineFormat(environment));
   if (level === undefined)
-    logger.warn({ expected: logLevels }, `Unknown KRON_LOG_LEVEL ${quote(wanted)}; using "warn"`);
+    logger.warn({ expected: logLevels }, `Unknown KRON_LOG_LEVEL ${quote(requested)}; using "warn"`);
   const { KRON_LOG_FORMAT: format } = environment;
   if (format && parseLogFormat(format) === undefined)
     logger.warn({ expected: logFormats }, `Unknown KRON_LOG_FORMAT ${quote(format)}; ignoring it`);
@@ -138,9 +138,9 @@ function lineFormat(environment: Readonly<Record<string, string | undefined>>): 
     const prefix = isJournal ? journalPriorities[line.level] : "";
     const code =
       depth === "none" ? "" : toneCode(line.level === "error" ? "bad" : "warn", depth, backgroundOf(environment));
-    const shown =
+    const headline =
       code === "" || line.level === "info" || line.level === "debug" ? first : `\u001b[${code}m${first}\u001b[0m`;
-    return [shown, ...others].map((text) => `${prefix}${text}`).join("\n");
+    return [headline, ...others].map((text) => `${prefix}${text}`).join("\n");
   };
 }
 
@@ -159,9 +159,9 @@ function isJournalStream(stream: string | undefined): boolean {
 function jsonLine({ level, fields, message, atMs }: LogLine, kron: string): string {
   const line = { level: logRanks[level], time: atMs, name: "kron", pid: process.pid };
   const { error } = fields as Readonly<Record<string, unknown>>;
-  const own = typeof error === "string" && { error: appFrames(error.split("\n"), kron, true).join("\n") };
+  const errorField = typeof error === "string" && { error: appFrames(error.split("\n"), kron, true).join("\n") };
   try {
-    return JSON.stringify({ ...line, ...fields, ...own, msg: message }, jsonValue);
+    return JSON.stringify({ ...line, ...fields, ...errorField, msg: message }, jsonValue);
   } catch {
     // The fields contain a cycle.
     return JSON.stringify({ ...line, fields: inspect(fields), msg: message });
@@ -194,28 +194,28 @@ const frameLocation = /([^/\\():\s]+:\d+):\d+\)?$/;
  */
 export function formatLogLine({ fields, message }: LogLine, directories: LogDirectories): string[] {
   const { error, err = error, hint, timerId } = fields as Readonly<Record<string, unknown>>;
-  const { code, hint: advice = hint } = Object(err) as Readonly<Record<string, unknown>>;
+  const { code, hint: errorHint = hint } = Object(err) as Readonly<Record<string, unknown>>;
   const [reason = "", ...stack] = formatError(err).split("\n");
   const frames = appFrames(stack, directories.kron, code === undefined || bugCodePattern.test(String(code))).map(
     (frame) => frame.replace("file://", "").replace(`${directories.directory}/`, ""),
   );
   const location = frameLocation.exec(frames.find((frame) => framePattern.test(frame)) ?? "")?.[1];
-  const more = formatFields(fields);
+  const extraFields = formatFields(fields);
   const namesTimer = message.startsWith(`${timerId}: `) || message.includes(`"${timerId}"`);
   const first = [
     namesTimer ? message : `${timerId ?? "kron"}: ${message}`,
     reason === "" ? "" : `: ${reason}`,
     location === undefined ? "" : ` (${location})`,
-    more === "" ? "" : ` ${more}`,
+    extraFields === "" ? "" : ` ${extraFields}`,
   ].join("");
-  const hints = typeof advice === "string" ? [`  hint: ${advice}`] : [];
+  const hints = typeof errorHint === "string" ? [`  hint: ${errorHint}`] : [];
   return [first, ...frames, ...hints].map((text) => text.replace(unsafeOnTerminal, "·"));
 }
 
 /** Formats a line's fields as `name=value`, omitting those that the message or error already covers. */
 export function formatFields(fields: object): string {
-  const shown = Object.entries(fields).filter(([name, value]) => !omittedFields.has(name) && value !== undefined);
-  return shown.map(([name, value]) => `${name}=${formatValue(value)}`).join(" ");
+  const visible = Object.entries(fields).filter(([name, value]) => !omittedFields.has(name) && value !== undefined);
+  return visible.map(([name, value]) => `${name}=${formatValue(value)}`).join(" ");
 }
 
 function formatError(error: unknown): string {
@@ -228,10 +228,10 @@ function formatError(error: unknown): string {
  * most errors with a code, such as a full disk.
  */
 function appFrames(stack: readonly string[], kron: string, mayBeBug: boolean): readonly string[] {
-  const isOwn = (frame: string): boolean =>
+  const isInternal = (frame: string): boolean =>
     framePattern.test(frame) && (frame.includes(kron) || frame.includes("node:"));
-  const kept = stack.filter((frame) => !isOwn(frame));
-  return !mayBeBug || kept.some((frame) => framePattern.test(frame)) ? kept : stack;
+  const appOnly = stack.filter((frame) => !isInternal(frame));
+  return !mayBeBug || appOnly.some((frame) => framePattern.test(frame)) ? appOnly : stack;
 }
 
 function formatValue(value: unknown): string {

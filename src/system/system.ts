@@ -29,7 +29,7 @@ const originMs = readOriginMs();
  * waking.
  */
 export function systemClock(): Clock {
-  return { nowMs: () => Date.now(), monotonicMs: () => sinceStartMs() + originMs, wakeAfter: wakeAfter };
+  return { nowMs: () => Date.now(), monotonicMs: () => sinceStartMs() + originMs, wakeAfter };
 }
 
 /** Returns a cryptographically secure source of randomness. */

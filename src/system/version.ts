@@ -6,18 +6,18 @@ import { fileURLToPath } from "node:url";
 import * as zlib from "node:zlib";
 import { KronError } from "../primitives/errors.ts";
 
-let found: { readonly version: string; readonly directory: string | undefined } | undefined;
+let cached: { readonly version: string; readonly directory: string | undefined } | undefined;
 
 /** Returns the version from `package.json`, or `unknown` if a bundler left that file out. */
 export function packageVersion(): string {
-  found ??= findPackage();
-  return found.version;
+  cached ??= findPackage();
+  return cached.version;
 }
 
 /** Returns the `npm install` argument for this package: its directory, whether that's a clone or inside `node_modules`. */
 export function installSpecifier(): string {
-  found ??= findPackage();
-  return found.directory ?? "kron-scheduler";
+  cached ??= findPackage();
+  return cached.directory ?? "kron-scheduler";
 }
 
 /**
@@ -30,7 +30,7 @@ export function checkNodeVersion(crc32: unknown = zlib.crc32, nodeVersion: strin
 }
 
 /** Finds `package.json` relative to dist/lib/ or dist/src/system/. */
-function findPackage(): NonNullable<typeof found> {
+function findPackage(): NonNullable<typeof cached> {
   for (const path of ["../../package.json", "../../../package.json"]) {
     try {
       const url = new URL(path, import.meta.url);

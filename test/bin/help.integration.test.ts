@@ -19,8 +19,8 @@ test("every command and option has a description", () => {
 test("every command has at least one example that invokes it", () => {
   for (const [path, { examples, commands: subcommands }] of commands) {
     assert.ok(examples.length > 0, path);
-    for (const { line, does } of examples) {
-      assert.ok(does.length > 5, path);
+    for (const { line, caption } of examples) {
+      assert.ok(caption.length > 5, path);
       const reached = shellWords(line)
         .filter(([program]) => program === "kron")
         .map(([, ...words]) => resolveCommand(words));

@@ -100,7 +100,7 @@ test("doctor detects that the runtime was killed", async () => {
   assert.is((report.runtime as { state: string }).state, "ended");
   assert.ok((report.notes as { code: string }[]).some(({ code }) => code === "runtime-ended"));
   const runs = (report.pending as { runs: { timerId: string; why: string }[] }).runs;
-  assert.match(runs.find(({ timerId }) => timerId === "endless")?.why ?? "", /was running when the process ended/);
+  assert.match(runs.find(({ timerId }) => timerId === "endless")?.why ?? "", /was running when the process exited/);
   assert.equal(report.problems, []);
 });
 

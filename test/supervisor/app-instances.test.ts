@@ -153,7 +153,7 @@ test("formats each kind of report", () => {
     formatReport(1, { what: "reload-failed", reason: { kind: "not-ready", timeoutMs: 5_000 } }, 5),
     formatReport(1, { what: "reload-failed", reason: { kind: "not-running" } }, undefined),
     formatReport(0, { what: "failed", reason: "too-often" }, undefined),
-    formatReport(0, { what: "failed", reason: "not-to-be-restarted" }, undefined),
+    formatReport(0, { what: "failed", reason: "restarts-disabled" }, undefined),
     formatReport(
       0,
       { what: "exited", exit: { code: undefined, signal: undefined, error: new Error("none"), isFailure: true } },

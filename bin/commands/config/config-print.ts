@@ -25,7 +25,7 @@ const defaults: Readonly<Record<string, unknown>> = {
   durability: "always",
   profile: "standard",
   concurrency: 64,
-  maxWaiting: "as memory allows",
+  maxWaiting: "limited by memory",
   snapshot: "auto",
   timezone: "UTC",
   logLevel: "info",
@@ -65,11 +65,11 @@ function redactedOptions({ options, definition }: ConfiguredTimer): unknown {
 /** Builds a table with one row per setting. */
 export function optionsTable(resolved: Readonly<Record<string, ResolvedOption>>): Table {
   const rows = Object.entries(resolved).map(([name, { value, origin, place }]): Cell[] => {
-    const from = origin === "flag" || origin === "environment" ? place : origin;
+    const source = origin === "flag" || origin === "environment" ? place : origin;
     return [
       name,
       typeof value === "string" ? value : formatJson(value),
-      [from, origin === "default" ? "dim" : "plain"],
+      [source, origin === "default" ? "dim" : "plain"],
     ];
   });
   return { columns, rows };

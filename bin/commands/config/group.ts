@@ -10,14 +10,14 @@ export function addConfigCommands(program: KronCommand): void {
     .description("Show each setting's value and where it comes from")
     .example("kron config print --config /etc/kron/kron.config.mjs", "Inspect a specific config file")
     .withoutServiceDetection()
-    .does(() => import("./config-print.ts"), "configPrint");
+    .handler(() => import("./config-print.ts"), "configPrint");
   addSyncOptions(addConfigOptions(program.command("sync")))
     .description("Apply the timers in kron.config.{ts,js,mjs,json}")
     .option("--allow-empty", "Allow --prune even if the config file declares no timers")
     .example("kron sync --dry-run", "Preview the changes")
     .example("kron sync --prune", "Apply the changes and cancel timers that were removed from the file")
     .withoutServiceDetection()
-    .does(() => import("./sync.ts"), "sync");
+    .handler(() => import("./sync.ts"), "sync");
   program
     .command("notify")
     .description("Send a test alert to each notification channel")
@@ -29,7 +29,7 @@ export function addConfigCommands(program: KronCommand): void {
     )
     .example("kron notify test", "Check that every channel works")
     .withoutServiceDetection()
-    .does(() => import("./notify-test.ts"), "notifyTest");
+    .handler(() => import("./notify-test.ts"), "notifyTest");
   addServiceCommand(program);
 }
 
@@ -76,5 +76,5 @@ function addServiceCommand(program: KronCommand): void {
   for (const option of superviseOptions) install.addOption(option);
   const runtimeFlags = addConfigOptions(new KronCommand()).options.map(({ long }) => long);
   const forwarded = superviseOptions.map((option) => ({ option, needsApp: !runtimeFlags.includes(option.long) }));
-  install.does(() => import("./install-service.ts"), "installService", forwarded);
+  install.handler(() => import("./install-service.ts"), "installService", forwarded);
 }

@@ -99,18 +99,19 @@ async function convert(
 ): Promise<ConvertedCrontab[]> {
   const marks = await withStorage(context, async (storage) => (await storage.openMarks()).read());
   const taken = new Set([...marks.values()].flatMap((ids) => [...ids.keys()]));
-  const validate: ValidateTimer = (id, own) => parseRegistration(id, own, recurrences, 0);
+  const validate: ValidateTimer = (id, options) => parseRegistration(id, options, recurrences, 0);
   const conversions: ConvertedCrontab[] = [];
   for (const source of readCrontabSources(files, settings.user, isSystem, [...marks.keys()])) {
-    const own = new Set(marks.get(source.name)?.keys());
-    const existing = own.size === 0 ? undefined : await withTimerStore(context, true, (store) => store.recorded(own));
+    const ownIds = new Set(marks.get(source.name)?.keys());
+    const existing =
+      ownIds.size === 0 ? undefined : await withTimerStore(context, true, (store) => store.recorded(ownIds));
     const crontab = parseCrontab(source.text, source.isSystem);
     const converted = convertCrontab(
       crontab.entries,
       settings,
       validate,
       existing,
-      new Set([...taken].filter((id) => !own.has(id))),
+      new Set([...taken].filter((id) => !ownIds.has(id))),
     );
     for (const { id } of converted.timers) taken.add(id);
     const problems = [...crontab.problems, ...converted.problems].sort((a, b) => a.line - b.line);
@@ -172,11 +173,11 @@ function readLocalHomes(): ReadonlyMap<string, string | undefined> {
 
 /** Returns a home directory lookup that tries /etc/passwd, then `getent`, which also covers directory services such as LDAP. */
 function createHomeLookup(local: ReadonlyMap<string, string | undefined>): (user: string) => string | undefined {
-  const others = new Map<string, string | undefined>();
+  const cache = new Map<string, string | undefined>();
   return (user) => {
     if (local.has(user)) return local.get(user);
-    if (!others.has(user)) others.set(user, homeByGetent(user));
-    return others.get(user);
+    if (!cache.has(user)) cache.set(user, homeByGetent(user));
+    return cache.get(user);
   };
 }
 
@@ -397,28 +398,32 @@ export function crontabDifferences(
     { code: "never-due", lines: neverDue.map(({ line }) => line), message: messages.neverDue },
     { code: "other-reading", lines: linesOf(entries, differsFromDebianCron), message: messages.otherReading },
     { code: "background", lines: linesOf(entries, runsInBackground), message: messages.background },
-    { code: "writes", lines: linesOf(entries, ({ command }) => redirection.test(command)), message: messages.writes },
-    { code: "user", lines: otherUsers(entries, settings), message: otherUsersMessage(settings) },
+    {
+      code: "writes",
+      lines: linesOf(entries, ({ command }) => redirectionPattern.test(command)),
+      message: messages.writes,
+    },
+    { code: "user", lines: linesOfOtherUsers(entries, settings), message: otherUsersMessage(settings) },
     { code: "carriage-return", lines: carriageReturnLines, message: messages.carriageReturn },
   ];
   return [...generalDifferences(settings), ...specific.filter(({ lines }) => lines.length > 0)];
 }
 
 function generalDifferences({ zone, home }: CrontabSettings): CrontabDifference[] {
-  const all = (code: string, message: string): CrontabDifference => ({ code, lines: [], message });
+  const general = (code: string, message: string): CrontabDifference => ({ code, lines: [], message });
   return [
-    all(
+    general(
       "time-zone",
       `Times are in ${zone} unless the crontab sets CRON_TZ. Unlike cron, Kron keeps using that zone if the machine's zone changes`,
     ),
-    all("clock-changes", messages.clockChanges),
-    all("overlap", messages.overlap),
-    all("missed", messages.missed),
-    all("failure", messages.failure),
-    all("output", messages.output),
-    all("environment", messages.environment),
-    all("directory", `Commands start in ${home} unless the crontab sets HOME, as they do under cron`),
-    all("granularity", messages.granularity),
+    general("clock-changes", messages.clockChanges),
+    general("overlap", messages.overlap),
+    general("missed", messages.missed),
+    general("failure", messages.failure),
+    general("output", messages.output),
+    general("environment", messages.environment),
+    general("directory", `Commands start in ${home} unless the crontab sets HOME, as they do under cron`),
+    general("granularity", messages.granularity),
   ];
 }
 
@@ -459,7 +464,7 @@ function otherUsersMessage({ user, users }: CrontabSettings): string {
     : `Other users' commands run as ${user}`;
 }
 
-function otherUsers(entries: readonly CrontabEntry[], settings: CrontabSettings): number[] {
+function linesOfOtherUsers(entries: readonly CrontabEntry[], settings: CrontabSettings): number[] {
   return linesOf(entries, ({ user }) => user !== undefined && user !== settings.user);
 }
 
@@ -476,15 +481,15 @@ function hasUnevenStep({ expression }: CrontabEntry): boolean {
 }
 
 /** Matches output redirection to a file. */
-const redirection = />\s*(?![\s&>]|\/dev\/null)/;
+const redirectionPattern = />\s*(?![\s&>]|\/dev\/null)/;
 /** Day and month names in order, for detecting a range that wraps around. */
-const names = "sunmontuewedthufrisatjanfebmaraprmayjunjulaugsepoctnovdec";
+const dayAndMonthNames = "sunmontuewedthufrisatjanfebmaraprmayjunjulaugsepoctnovdec";
 
 function differsFromDebianCron({ expression }: CrontabEntry): boolean {
   if (expression.startsWith("@")) return false;
-  const location = (end = ""): number => (/^\d/.test(end) ? Number(end) : names.indexOf(end.toLowerCase()));
+  const position = (end = ""): number => (/^\d/.test(end) ? Number(end) : dayAndMonthNames.indexOf(end.toLowerCase()));
   const ranges = [...expression.matchAll(/(\w+)-(\w+)/g)];
-  return /[#?]|(?<![^\s,])\w+\//.test(expression) || ranges.some(([, from, to]) => location(from) > location(to));
+  return /[#?]|(?<![^\s,])\w+\//.test(expression) || ranges.some(([, from, to]) => position(from) > position(to));
 }
 
 function runsInBackground({ command }: CrontabEntry): boolean {

@@ -52,8 +52,10 @@ export async function installService(
     output.line(`written: ${printable(path)}`);
     output.line(`data directory: ${printable(dataDirOf(unit))}`);
     if (unit.dataDir === undefined && existsSync(join(context.dataDir, syncMarkerName))) {
-      const here = printable(shellQuote(context.dataDir));
-      output.message(`note: the service won't run the timers in ${here}; to use them, add --data-dir ${here} --force`);
+      const localDir = printable(shellQuote(context.dataDir));
+      output.message(
+        `note: the service won't run the timers in ${localDir}; to use them, add --data-dir ${localDir} --force`,
+      );
     }
     output.line("next:");
     for (const step of next) output.line(`  ${printable(step)}`);
@@ -123,7 +125,7 @@ async function appWorkload(
 ): Promise<Workload> {
   const { resolveSuperviseSettings } = await import("../process/supervise.ts");
   const { app, config } = await resolveSuperviseSettings(context, script, args, options);
-  const directory = app.isCommand ? app.workingDirectory : appDirectory(app.script, app.workingDirectory);
+  const directory = app.isCommand ? app.workingDirectory : findProjectRoot(app.script, app.workingDirectory);
   return {
     command: [
       "supervise",
@@ -142,14 +144,14 @@ async function appWorkload(
 
 /** systemd's default `PATH` lacks the nvm and pnpm directories. Returns one that includes `command` and the current Node.js. */
 function searchPathFor(command: string): string {
-  const found = process.env.PATH?.split(delimiter).find(
+  const commandDirectory = process.env.PATH?.split(delimiter).find(
     (candidate) => isAbsolute(candidate) && existsSync(join(candidate, command)),
   );
   const defaultPath = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
   return [
     ...new Set([
       dirname(process.execPath),
-      absoluteKeepingSymlinks(found ?? dirname(process.execPath)),
+      absoluteKeepingSymlinks(commandDirectory ?? dirname(process.execPath)),
       ...defaultPath,
     ]),
   ].join(":");
@@ -159,9 +161,9 @@ function searchPathFor(command: string): string {
  * Finds the project root for `script`: the working directory if it's a package that contains the script, else the nearest package above the
  * script, else the script's own directory.
  */
-function appDirectory(script: string, here: string): string {
+function findProjectRoot(script: string, cwd: string): string {
   const isProject = (directory: string): boolean => existsSync(join(directory, "package.json"));
-  if (isProject(here) && script.startsWith(here + sep)) return here;
+  if (isProject(cwd) && script.startsWith(cwd + sep)) return cwd;
   for (let directory = dirname(script); directory !== dirname(directory); directory = dirname(directory)) {
     if (isProject(directory)) return directory;
   }
@@ -186,10 +188,10 @@ function ownerOf(directory: string): string {
 /** Converts the options back to command-line arguments. Paths become absolute, since the service may have a different working directory. */
 function forwardedArgs(forwarded: readonly ForwardedOption[], options: InstallServiceOptions): string[] {
   // The unit doesn't inherit our environment, and its stop timeout is derived from this value, so pass it as a flag.
-  const given: Readonly<Record<string, unknown>> = { drain: process.env.KRON_DRAIN || undefined, ...options };
+  const optionValues: Readonly<Record<string, unknown>> = { drain: process.env.KRON_DRAIN || undefined, ...options };
   return forwarded.flatMap(({ option, needsApp }) => {
     const { long = "", flags, negate } = option;
-    const value = given[option.attributeName()];
+    const value = optionValues[option.attributeName()];
     if (value === undefined || value === negate) return [];
     if (needsApp && options.app === undefined) throw new CommandError(ExitCode.USAGE, `${long} requires --app`);
     if (typeof value === "boolean") return [long];
@@ -294,7 +296,7 @@ const watchdogSeconds = 30;
  * - `WorkingDirectory=` takes the rest of the line verbatim, and a trailing backslash would continue it onto the next line.
  */
 export function renderSystemdUnit(options: UnitOptions): string {
-  const sections = [head(options), serviceSection(options), hardeningSettings(options), installSection(options)];
+  const sections = [unitSection(options), serviceSection(options), hardeningSettings(options), installSection(options)];
   return `${sections.map((lines) => lines.join("\n")).join("\n\n")}\n`;
 }
 
@@ -326,7 +328,7 @@ export function escapeWorkingDirectory(path: string): string {
   return path.replace(/%/g, "%%");
 }
 
-function head({ name, isUser }: UnitOptions): string[] {
+function unitSection({ name, isUser }: UnitOptions): string[] {
   return [
     `${unitHeader} To change it, use systemctl edit, or rerun that command with --force.`,
     "",
@@ -377,14 +379,14 @@ function serviceSection(options: UnitOptions): string[] {
   ];
 }
 
-function hardeningSettings({ isUser, dataDir, appDirectory: appFolder, hasCrontab }: UnitOptions): string[] {
+function hardeningSettings({ isUser, dataDir, appDirectory, hasCrontab }: UnitOptions): string[] {
   if (hasCrontab) {
     return [
       "# No sandboxing, so crontab jobs can still write files, use sudo, and send mail.",
       "# To restrict them: ProtectSystem=strict with ReadWritePaths=, ProtectHome=read-only, PrivateTmp=yes, NoNewPrivileges=yes",
     ];
   }
-  const writable = [appFolder, dataDir].flatMap((path) =>
+  const writable = [appDirectory, dataDir].flatMap((path) =>
     path === undefined ? [] : `ReadWritePaths=${quoteListedPath(path)}`,
   );
   if (isUser) {

@@ -69,7 +69,7 @@ export async function sync(
   return await syncConfig(context, config, options);
 }
 
-/** Syncs the timers with a configuration and prints the steps. `extraFields` holds extra fields for the JSON output. */
+/** Syncs the timers with a configuration and prints the steps. `extraFields` are added to the JSON output. */
 export async function syncConfig(
   context: CommandContext,
   { source, timers }: Pick<SyncRequest, "source" | "timers">,

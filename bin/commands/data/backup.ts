@@ -26,7 +26,7 @@ export async function backup(
   const zone = displayZone(context);
   if (store === undefined) checkDirectory(dataDir);
   const path = resolveDestination(store === undefined ? dataDir : undefined, file, force);
-  const { snapshotCause, isInPart, skipped, ...written } = await withStorage(context, (storage) =>
+  const { snapshotCause, isHistoryDamaged, skipped, ...written } = await withStorage(context, (storage) =>
     storage.backUp(path, uncommitted),
   );
   progress.begin("hashing the backup", "bytes", written.bytes);
@@ -38,11 +38,11 @@ export async function backup(
       `note: the latest snapshot is unusable (${printable(reason)}), but the backup is complete; run \`kron doctor\``,
     );
   }
-  if (isInPart)
+  if (isHistoryDamaged)
     output.message("warning: some history is damaged or missing and isn't in the backup; run `kron doctor`");
   const { asOfEntry, asOfMs, timers, unfinishedRuns, bytes } = written;
-  const history = isInPart ? "all readable history" : "all history";
-  printResult(context, { file: path, ...written, sha256, isHistoryDamaged: isInPart }, () =>
+  const history = isHistoryDamaged ? "all readable history" : "all history";
+  printResult(context, { file: path, ...written, sha256, isHistoryDamaged }, () =>
     printLabeled(output, [
       ["written:", printable(path)],
       ["as of:", `entry ${asOfEntry}, ${formatFullTime(asOfMs, zone, nowMs())}`],

@@ -1,7 +1,7 @@
 /** `kron doctor`: verifies from the stored data that no acknowledged change or occurrence has been lost. Read-only. */
 
 import { basename } from "node:path";
-import type { Examined, Report, ReportLine } from "../../../src/admin/doctor/doctor.ts";
+import type { DoctorResult, Report, ReportLine } from "../../../src/admin/doctor/doctor.ts";
 import {
   formatVerdict,
   readingJson,
@@ -38,7 +38,7 @@ import {
 } from "../../format/times.ts";
 import { taskDelayReason } from "../timers/task-list.ts";
 
-type Diagnosis = Examined & { readonly zone: DisplayZone };
+type Diagnosis = DoctorResult & { readonly zone: DisplayZone };
 
 /** Longer messages are truncated. */
 const maxMessageLength = 400;
@@ -47,10 +47,10 @@ const indent = "  ";
 /** Checks the data directory or store and prints a report. Exits with 6 if it finds problems. */
 export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
   const { output } = context;
-  const own = await probeRuntime(context);
+  const probe = await probeRuntime(context);
   const diagnosis = { ...(await withStorage(context, (storage) => storage.examine())), zone: displayZone(context) };
-  reportUnresponsive(own, diagnosis.runtime, diagnosis.report);
-  printResult(context, reportJson(context, diagnosis, own), () => printReport(context, diagnosis, own));
+  reportUnresponsive(probe, diagnosis.runtime, diagnosis.report);
+  printResult(context, reportJson(context, diagnosis, probe), () => printReport(context, diagnosis, probe));
   if (diagnosis.report.problemCount > 0) return ExitCode.PROBLEMS;
   if (!output.options.isJson) {
     output.line();
@@ -59,21 +59,21 @@ export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
   return ExitCode.OK;
 }
 
-function printReport(context: CommandContext, diagnosis: Diagnosis, own: RuntimeProbe | undefined): void {
+function printReport(context: CommandContext, diagnosis: Diagnosis, probe: RuntimeProbe | undefined): void {
   const { dataDir, store, output, nowMs } = context;
-  const { audit, disk, report, pending, reading, state, runtime, snapshots, start } = diagnosis;
-  const { tally: runs } = audit.runs;
-  const { tally } = audit.timers;
+  const { verifier, disk, report, pending, reading, state, runtime, snapshots, start } = diagnosis;
+  const { tally: runs } = verifier.runs;
+  const { tally } = verifier.timers;
   const pid = runtime.pid === undefined ? "" : ` (process ${runtime.pid})`;
   const line = (label: string, text: string): void => printHanging(output, label.padEnd(13), text);
   if (store === undefined) line("data_dir", printable(dataDir));
   else line("store", printable(String(redactValue(store))));
   line(
     "runtime",
-    `${runtime.state}${pid}, started ${formatTimes(audit.startCount)}, ${formatTimes(audit.crashCount)} after a crash`,
+    `${runtime.state}${pid}, started ${formatTimes(verifier.startCount)}, ${formatTimes(verifier.crashCount)} after a crash`,
   );
-  const answer = formatProbe(own);
-  if (answer !== undefined) line("status", answer);
+  const probeStatus = formatProbe(probe);
+  if (probeStatus !== undefined) line("status", probeStatus);
   const time = (ms: number): string => formatTimeInline(ms, diagnosis.zone, nowMs());
   for (const pause of state.pauses.all) line("paused", printable(formatPause(pause, time)));
   const segments = store === undefined ? `${pluralize(reading.segments, "segment")}, ` : "";
@@ -103,7 +103,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, own: Runtime
     `${runs.scheduled + runs.manual} (${runs.manual} manual): ${runs.succeeded} succeeded, ${runs.dead} dead, ${runs.cancelled} cancelled, ${state.runs.size} unfinished`,
   );
   line("attempts", `${runs.attempts}: ${runs.failed} failed, ${runs.timedOut} timed out, ${runs.lost} lost`);
-  printPending(output, pending, { ...diagnosis, tasks: tasksOf(own) }, nowMs());
+  printPending(output, pending, { ...diagnosis, tasks: tasksOf(probe) }, nowMs());
   printSection(
     output,
     output.colored("strong", `notes (${report.noteCount})`),
@@ -114,7 +114,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, own: Runtime
 }
 
 function printPending(output: Output, pending: Pending, pendingContext: PendingContext, nowMs: number): void {
-  const { table, left: omittedCount } = pendingTable(pending, pendingContext, nowMs);
+  const { table, omittedCount } = pendingTable(pending, pendingContext, nowMs);
   if (table.rows.length === 0) return;
   const counts = `${pluralize(pending.runCount, "run")}, ${pluralize(pending.dueTimerCount, "timer")} due`;
   printSection(output, output.colored("strong", `unfinished (${counts})`), undefined);
@@ -166,23 +166,23 @@ function formatHistory(diagnosis: Diagnosis, nowMs: number): string {
 }
 
 function formatPruned({ series, reason, rows, untilMs }: Dropped, zone: DisplayZone, nowMs: number): string {
-  const why = reason === "age" ? "older than history.age" : "history.size was exceeded";
-  return `${pluralize(rows, "row")} for ${seriesLabels[series]}, up to ${formatTimeInline(untilMs, zone, nowMs)}: ${why}`;
+  const explanation = reason === "age" ? "older than history.age" : "history.size was exceeded";
+  return `${pluralize(rows, "row")} for ${seriesLabels[series]}, up to ${formatTimeInline(untilMs, zone, nowMs)}: ${explanation}`;
 }
 
 function formatNextStart(start: StartupPrediction): string {
   if (!start.isPossible) return `WILL FAIL: ${printable(start.why)}`;
   if (start.from === "journal") return "OK, from the journal";
-  const which = start.from === "snapshot" ? "the latest snapshot" : "the previous snapshot";
-  return `OK, from ${which} and the journal after entry ${start.baseIndex}`;
+  const snapshot = start.from === "snapshot" ? "the latest snapshot" : "the previous snapshot";
+  return `OK, from ${snapshot} and the journal after entry ${start.baseIndex}`;
 }
 
-function formatReplay({ audit, state, baseIndex, snapshotMatches }: Diagnosis): string {
-  const records = sum(audit.records);
+function formatReplay({ verifier, state, baseIndex, snapshotMatches }: Diagnosis): string {
+  const records = sum(verifier.records);
   const from = baseIndex === 0 ? "" : ` after the snapshot at entry ${baseIndex}`;
   const snapshotNote =
     snapshotMatches === true && baseIndex !== state.appliedIndex ? "; the result matches the latest snapshot" : "";
-  return `${pluralize(records, "record")}${from} into ${pluralize(state.timers.size, "timer")}; ${sum(audit.refused)} had no effect${snapshotNote}`;
+  return `${pluralize(records, "record")}${from} into ${pluralize(state.timers.size, "timer")}; ${sum(verifier.refused)} had no effect${snapshotNote}`;
 }
 
 function findingLines(findings: readonly ReportLine[], count: number): string[] {
@@ -204,9 +204,9 @@ function sum(counts: ReadonlyMap<string, number>): number {
   return total;
 }
 
-function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, own: RuntimeProbe | undefined): object {
+function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe: RuntimeProbe | undefined): object {
   const {
-    audit,
+    verifier,
     disk = null,
     report,
     files,
@@ -219,12 +219,12 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, own: R
     start,
   } = diagnosis;
   const { problems, problemCount, notes, noteCount } = report;
-  const { startCount, crashCount } = audit;
+  const { startCount, crashCount } = verifier;
   const nowMs = now();
   return {
     nowMs,
     verdict: problemCount > 0 ? "problems" : "ok",
-    runtime: { ...describeSource(diagnosis), startCount, crashCount, own: probeJson(own) },
+    runtime: { ...describeSource(diagnosis), startCount, crashCount, own: probeJson(probe) },
     journal: readingJson(reading),
     snapshots: snapshotsJson(snapshots),
     history: {
@@ -243,12 +243,12 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, own: R
       records: state.recordCount,
       behindEntry: baseIndex,
       snapshotAgrees: snapshotMatches ?? null,
-      recordsByKind: Object.fromEntries(audit.records),
-      refusedByKind: Object.fromEntries(audit.refused),
+      recordsByKind: Object.fromEntries(verifier.records),
+      refusedByKind: Object.fromEntries(verifier.refused),
     },
-    occurrences: audit.timers.tally,
-    runs: { ...audit.runs.tally, unfinished: state.runs.size },
-    pending: pendingJson(pending, { ...diagnosis, tasks: tasksOf(own) }, nowMs),
+    occurrences: verifier.timers.tally,
+    runs: { ...verifier.runs.tally, unfinished: state.runs.size },
+    pending: pendingJson(pending, { ...diagnosis, tasks: tasksOf(probe) }, nowMs),
     problemCount,
     problems,
     noteCount,
@@ -300,29 +300,29 @@ async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | und
 }
 
 /** An unresponsive runtime may be hung, which the files alone wouldn't reveal. */
-function reportUnresponsive(own: RuntimeProbe | undefined, runtime: RuntimePresence, report: Report): void {
-  if (own === undefined || own.isReachable || runtime.state !== "running") return;
+function reportUnresponsive(probe: RuntimeProbe | undefined, runtime: RuntimePresence, report: Report): void {
+  if (probe === undefined || probe.isReachable || runtime.state !== "running") return;
   report.note(
     "runtime-silent",
-    `Kron${runtime.pid === undefined ? "" : ` (process ${runtime.pid})`} isn't responding: ${own.why}`,
+    `Kron${runtime.pid === undefined ? "" : ` (process ${runtime.pid})`} isn't responding: ${probe.why}`,
   );
 }
 
-function formatProbe(own: RuntimeProbe | undefined): string | undefined {
-  if (own === undefined) return undefined;
-  if (!own.isReachable) return `not responding: ${printable(own.why)}`;
-  const { state, running, concurrency, waiting, due } = own.status;
+function formatProbe(probe: RuntimeProbe | undefined): string | undefined {
+  if (probe === undefined) return undefined;
+  if (!probe.isReachable) return `not responding: ${printable(probe.why)}`;
+  const { state, running, concurrency, waiting, due } = probe.status;
   const runs = `${running} running (limit: ${concurrency}), ${waiting} waiting, ${pluralize(due, "timer")} due`;
-  return `${state} (responded in ${formatElapsed(own.answeredInMs)}): ${runs}`;
+  return `${state} (responded in ${formatElapsed(probe.answeredInMs)}): ${runs}`;
 }
 
-function probeJson(own: RuntimeProbe | undefined): object | null {
-  if (own === undefined) return null;
-  if (!own.isReachable) return { reachable: false, why: own.why };
-  const { state, mode, version, timers, running, concurrency, waiting, due, isWritable, lastIndex } = own.status;
+function probeJson(probe: RuntimeProbe | undefined): object | null {
+  if (probe === undefined) return null;
+  if (!probe.isReachable) return { reachable: false, why: probe.why };
+  const { state, mode, version, timers, running, concurrency, waiting, due, isWritable, lastIndex } = probe.status;
   return {
     reachable: true,
-    answeredInMs: own.answeredInMs,
+    answeredInMs: probe.answeredInMs,
     state,
     mode,
     version,
@@ -341,8 +341,8 @@ type PendingContext = Pick<Diagnosis, "state" | "zone" | "runtime"> & {
   readonly tasks?: readonly TaskView[] | undefined;
 };
 
-function tasksOf(own: RuntimeProbe | undefined): readonly TaskView[] | undefined {
-  return own?.isReachable === true ? own.tasks : undefined;
+function tasksOf(probe: RuntimeProbe | undefined): readonly TaskView[] | undefined {
+  return probe?.isReachable === true ? probe.tasks : undefined;
 }
 
 /** The text output truncates the table of unfinished work to this many rows. */
@@ -357,12 +357,12 @@ const columns: readonly Column[] = [
   { heading: "REASON", minWidth: 20, priority: 1 },
 ];
 
-/** Builds a table of the first unfinished runs and due timers. `left` is the number that didn't fit. */
+/** Builds a table of the first unfinished runs and due timers. `omittedCount` is the number that didn't fit. */
 export function pendingTable(
   pending: Pending,
   pendingContext: PendingContext,
   nowMs: number,
-): { readonly table: Table; readonly left: number } {
+): { readonly table: Table; readonly omittedCount: number } {
   const { state, zone } = pendingContext;
   const when = (ms: number): string[] => [formatLocalTime(ms, zone), formatRelativeTime(ms, nowMs, { past: "" })];
   const rows = [
@@ -382,7 +382,10 @@ export function pendingTable(
     ]),
   ];
   const visibleRows = rows.slice(0, maxPendingRows);
-  return { table: { columns, rows: visibleRows }, left: pending.runCount + pending.dueTimerCount - visibleRows.length };
+  return {
+    table: { columns, rows: visibleRows },
+    omittedCount: pending.runCount + pending.dueTimerCount - visibleRows.length,
+  };
 }
 
 function pendingJson(pending: Pending, pendingContext: PendingContext, nowMs: number): object {
@@ -428,16 +431,16 @@ function explainRun(run: Run, pendingContext: PendingContext, nowMs: number): st
   const pause = run.state === "running" ? undefined : explainPause(pendingContext, run.timerIndex);
   if (pause !== undefined) return pause;
   if (run.state === "retrying") {
-    const how = run.failures?.at(-1)?.outcome === "LOST" ? "was interrupted" : "failed";
-    const next = `attempt ${run.attempt} ${how}, the next is due ${formatTimeInline(run.retryAtMs, zone, nowMs)}`;
+    const result = run.failures?.at(-1)?.outcome === "LOST" ? "was interrupted" : "failed";
+    const next = `attempt ${run.attempt} ${result}; the next is due ${formatTimeInline(run.retryAtMs, zone, nowMs)}`;
     return runtime.state === "running" && run.retryAtMs < nowMs
       ? `${next}; ${explainDelay(pendingContext, run.timerIndex)}`
       : next;
   }
   if (run.state === "waiting")
-    return taskDelay(pendingContext, run.timerIndex) ?? "waits for a slot, or for an earlier run";
+    return taskDelay(pendingContext, run.timerIndex) ?? "waiting for a slot or an earlier run";
   if (runtime.state === "running") return `attempt ${run.attempt} is running`;
-  return `attempt ${run.attempt} was running when the process ended; the next start records it as interrupted`;
+  return `attempt ${run.attempt} was running when the process exited; the next start will record it as interrupted`;
 }
 
 function explainDue(due: DueOccurrences, pendingContext: PendingContext): string {
@@ -448,10 +451,12 @@ function explainDue(due: DueOccurrences, pendingContext: PendingContext): string
   const { target } = state.definitionOf(due.timerIndex);
   if (runtime.state !== "running") {
     const next =
-      target.kind === "task" ? `runs it if a process has the task "${target.task}"` : "applies the misfire policy";
-    return `no runtime is running; the next start ${next}`;
+      target.kind === "task"
+        ? `will run it if a process handles task "${target.task}"`
+        : "will apply the misfire policy";
+    return `Kron isn't running; the next start ${next}`;
   }
-  return due.hasLiveRun ? "a run of the timer has not ended" : explainDelay(pendingContext, due.timerIndex);
+  return due.hasLiveRun ? "the previous run hasn't finished" : explainDelay(pendingContext, due.timerIndex);
 }
 
 function explainPause({ state, zone }: PendingContext, timerIndex: number): string | undefined {
@@ -461,10 +466,10 @@ function explainPause({ state, zone }: PendingContext, timerIndex: number): stri
 
 function explainDelay(pendingContext: PendingContext, timerIndex: number): string {
   const { target } = pendingContext.state.definitionOf(timerIndex);
-  if (target.kind === "callback") return "no process has its callback, or all slots are busy";
+  if (target.kind === "callback") return "no process has registered its callback, or all slots are busy";
   if (target.kind !== "task") return "all slots are busy";
   if (pendingContext.tasks !== undefined) return taskDelay(pendingContext, timerIndex) ?? "all slots are busy";
-  return `no process handles task ${quote(target.task)}, all slots are busy, or a limit delays it`;
+  return `no process handles task ${quote(target.task)}, all slots are busy, or a limit has been reached`;
 }
 
 /** The reason that the timer's task is delayed, according to the runtime. See `taskDelayReason`. */

@@ -23,7 +23,7 @@ async function printExport(
   context: CommandContext,
   source: Offline,
   hasHistory: boolean,
-  secrets: boolean,
+  withSecrets: boolean,
 ): Promise<ExitCodeValue> {
   const { output, nowMs } = context;
   const { state, history } = source;
@@ -34,7 +34,7 @@ async function printExport(
     const timers = exportableTimers(state).sort((a, b) => (a.id < b.id ? -1 : 1));
     context.progress.begin("writing timers", "timers", timers.length);
     for (const { timerIndex } of timers) {
-      const line = timerLine(state, timerIndex, secrets);
+      const line = timerLine(state, timerIndex, withSecrets);
       output.jsonLine(line);
       context.progress.add(1, "timers");
       if (line.redacted !== undefined) redacted += 1;
@@ -71,11 +71,12 @@ async function printExport(
 
 function exportableTimers(state: State): { readonly id: string; readonly timerIndex: number }[] {
   const { timers } = state;
-  const found = [];
+  const exportable = [];
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
     const id = timers.idOf(timerIndex);
     // Skip notification timers, which belong to this runtime's rules.
-    if (id !== undefined && state.definitionOf(timerIndex).notification === undefined) found.push({ id, timerIndex });
+    if (id !== undefined && state.definitionOf(timerIndex).notification === undefined)
+      exportable.push({ id, timerIndex });
   }
-  return found;
+  return exportable;
 }

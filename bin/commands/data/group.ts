@@ -14,7 +14,7 @@ export function addDataCommands(program: KronCommand): void {
     .description("Check for corruption and unaccounted-for runs")
     .example("kron doctor --data-dir /var/lib/app/.kron", "Check a data directory (safe while Kron is running)")
     .example("kron doctor --json", "Run from a monitoring script; exit code 6 means problems were found")
-    .does(() => import("./doctor.ts"), "doctor");
+    .handler(() => import("./doctor.ts"), "doctor");
   addJournalCommands(program);
   program
     .command("backup <file>")
@@ -25,7 +25,7 @@ export function addDataCommands(program: KronCommand): void {
       "Include changes that a majority never confirmed (for recovering a node whose cluster is gone)",
     )
     .example("kron backup /mnt/backups/kron-2026-11-24.bak", "Back up without stopping Kron")
-    .does(() => import("./backup.ts"), "backup");
+    .handler(() => import("./backup.ts"), "backup");
   program
     .command("restore <file>")
     .withoutStore()
@@ -35,7 +35,7 @@ export function addDataCommands(program: KronCommand): void {
       "Restore without touching the current data directory",
     )
     .withoutServiceDetection()
-    .does(() => import("./restore.ts"), "restore");
+    .handler(() => import("./restore.ts"), "restore");
   program
     .command("export")
     .description("Export timers as JSON Lines")
@@ -43,7 +43,7 @@ export function addDataCommands(program: KronCommand): void {
     .option("--secrets", "Include the secrets in commands and HTTP requests")
     .example("kron export > timers.jsonl", "Export all timers to a file you can edit")
     .example("kron export --history --secrets | gzip > all.jsonl.gz", "Include history and secrets")
-    .does(() => import("./export.ts"), "exportLines");
+    .handler(() => import("./export.ts"), "exportLines");
   addImportCommands(program);
   addStoreCommands(program);
 }
@@ -55,7 +55,7 @@ function addJournalCommands(program: KronCommand): void {
     .command("verify")
     .description("Verify every checksum in the journal and snapshots")
     .example("kron journal verify --data-dir /mnt/copy/.kron", "Verify a copy of a data directory")
-    .does(loadJournal, "journalVerify");
+    .handler(loadJournal, "journalVerify");
   group
     .command("dump")
     .description("Print journal entries as JSON Lines")
@@ -63,14 +63,14 @@ function addJournalCommands(program: KronCommand): void {
     .option("--to <index>", "Last entry to print")
     .option("-n, --limit <count>", "Maximum number of entries")
     .example("kron journal dump --from 1000 --limit 10", "Print ten entries, starting at entry 1000")
-    .does(loadJournal, "journalDump");
+    .handler(loadJournal, "journalDump");
   group
     .command("compact")
     .withoutStore()
     .description("Write a checkpoint and delete obsolete journal segments")
     .example("kron journal compact", "Reclaim disk space")
     .example("kron log compact", "The same command, under its Kron for Python name")
-    .does(() => import("./journal.ts"), "journalCompact");
+    .handler(() => import("./journal.ts"), "journalCompact");
   group
     .command("repair")
     .withoutStore()
@@ -78,7 +78,7 @@ function addJournalCommands(program: KronCommand): void {
     .option("--accept-loss", "Discard acknowledged entries that can't be read")
     .example("kron journal repair", "See what's damaged without changing anything")
     .example("kron journal repair --accept-loss", "Truncate the journal, if you have no backup to restore")
-    .does(loadJournal, "journalRepair");
+    .handler(loadJournal, "journalRepair");
 }
 
 function addImportCommands(program: KronCommand): void {
@@ -94,7 +94,7 @@ function addImportCommands(program: KronCommand): void {
       "kron export --data-dir old --secrets | kron import --data-dir new",
       "Copy timers from one data directory to another",
     )
-    .does(() => import("./import.ts"), "importLines");
+    .handler(() => import("./import.ts"), "importLines");
   // This subcommand takes precedence over `kron import [file]`. To import a file named `crontab`, pass `./crontab`.
   addSyncOptions(imports.command("crontab [files...]"))
     .optionAlias("--zone", "--tz")
@@ -117,7 +117,7 @@ function addImportCommands(program: KronCommand): void {
       "Import the system crontabs, running each entry as its own user",
     )
     .example("kron import crontab ./crontab --as-config > kron.config.json", "Convert a crontab to a config file")
-    .does(() => import("../config/import-crontab.ts"), "importCrontab");
+    .handler(() => import("../config/import-crontab.ts"), "importCrontab");
 }
 
 function addStoreCommands(program: KronCommand): void {
@@ -127,13 +127,13 @@ function addStoreCommands(program: KronCommand): void {
     .description("Show the current leader and the size of the store")
     .example(`kron store status ${storeUrl}`, "See which process is the leader")
     .withoutServiceDetection()
-    .does(loadStore, "storeStatus");
+    .handler(loadStore, "storeStatus");
   store
     .command("check")
     .description("Check the database's durability settings (exits with 6 if they're unsafe)")
     .example(`kron store check ${storeUrl}`, "Check a database before you first start Kron")
     .withoutServiceDetection()
-    .does(loadStore, "storeCheck");
+    .handler(loadStore, "storeCheck");
   store
     .command("migrate")
     .description("Create Kron's tables")
@@ -142,5 +142,5 @@ function addStoreCommands(program: KronCommand): void {
       "Connect as a database user who can create tables",
     )
     .withoutServiceDetection()
-    .does(loadStore, "storeMigrate");
+    .handler(loadStore, "storeMigrate");
 }

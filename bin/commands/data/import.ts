@@ -28,20 +28,20 @@ export async function importLines(
   file: string | undefined,
   { onConflict = "fail", dryRun = false }: Options<never, "dryRun"> & { readonly onConflict?: OnConflict },
 ): Promise<ExitCodeValue> {
-  const reader = new ImportParser(createRecurrences());
-  for await (const line of readLines(file ?? "-", context.progress)) reader.addLine(line);
-  reader.finish();
-  if (reader.problemCount > 0) return reportProblems(context, reader);
+  const parser = new ImportParser(createRecurrences());
+  for await (const line of readLines(file ?? "-", context.progress)) parser.addLine(line);
+  parser.finish();
+  if (parser.problemCount > 0) return reportProblems(context, parser);
   const counts: ImportCounts = { created: 0, replaced: 0, skipped: 0 };
   try {
-    await importInto(context, reader.timers, { onConflict, isDryRun: dryRun }, counts);
+    await importInto(context, parser.timers, { onConflict, isDryRun: dryRun }, counts);
   } catch (error) {
-    const done = dryRun ? 0 : counts.created + counts.replaced;
-    const note = `note: up to ${pluralize(done, "timer")} may already be imported; rerun with --on-conflict skip to continue`;
-    if (done > 0) context.output.message(note);
+    const importedCount = dryRun ? 0 : counts.created + counts.replaced;
+    const note = `note: up to ${pluralize(importedCount, "timer")} may already be imported; rerun with --on-conflict skip to continue`;
+    if (importedCount > 0) context.output.message(note);
     throw error;
   }
-  printSummary(context, reader, counts, dryRun);
+  printSummary(context, parser, counts, dryRun);
   return ExitCode.OK;
 }
 
@@ -102,9 +102,9 @@ function conflictError(ids: readonly string[]): CommandError {
   );
 }
 
-function reportProblems(context: CommandContext, reader: ImportParser): ExitCodeValue {
+function reportProblems(context: CommandContext, parser: ImportParser): ExitCodeValue {
   const { output } = context;
-  const { problems, problemCount } = reader;
+  const { problems, problemCount } = parser;
   printResult(context, { outcome: "refused", problemCount, problems }, () => {
     for (const { line, message } of problems) output.message(`line ${line}: ${printable(message)}`);
     if (problemCount > problems.length) output.message(`… and ${problemCount - problems.length} more`);
@@ -113,9 +113,9 @@ function reportProblems(context: CommandContext, reader: ImportParser): ExitCode
   return ExitCode.USAGE;
 }
 
-function printSummary(context: CommandContext, reader: ImportParser, counts: ImportCounts, isDryRun: boolean): void {
+function printSummary(context: CommandContext, parser: ImportParser, counts: ImportCounts, isDryRun: boolean): void {
   const { output } = context;
-  const { historyLines, finishedTimers, moved } = reader;
+  const { historyLines, finishedTimers, moved } = parser;
   const outcome = isDryRun ? "would be imported" : "imported";
   const notes = [
     [finishedTimers, "timer", " that had already finished (completed, dead, missed, or cancelled)"],
@@ -123,8 +123,8 @@ function printSummary(context: CommandContext, reader: ImportParser, counts: Imp
   ] as const;
   printResult(context, { outcome, ...counts, moved, finishedTimers, historyLines }, () => {
     output.line(`${outcome}: ${counts.created} created, ${counts.replaced} replaced, ${counts.skipped} skipped`);
-    for (const [count, what, reason] of notes) {
-      if (count > 0) output.message(`note: ignored ${pluralize(count, what)}${reason}`);
+    for (const [count, noun, reason] of notes) {
+      if (count > 0) output.message(`note: ignored ${pluralize(count, noun)}${reason}`);
     }
     if (moved > 0)
       output.message(
@@ -147,12 +147,12 @@ export async function* readLines(path: string, progress: Progress): AsyncGenerat
   let number = 1;
   let parts: Buffer[] = [];
   let bytes = 0;
-  const take = (part: Buffer): void => {
+  const append = (part: Buffer): void => {
     bytes += part.length;
     if (bytes > maxLineBytes) throw invalidLineError(number, `is too long (limit: ${pluralize(maxLineBytes, "byte")})`);
     parts.push(part);
   };
-  const text = (): string => {
+  const takeLine = (): string => {
     const line = decode(decoder, Buffer.concat(parts), number);
     parts = [];
     bytes = 0;
@@ -162,15 +162,15 @@ export async function* readLines(path: string, progress: Progress): AsyncGenerat
     progress.add(chunk.length, "bytes");
     let from = 0;
     for (let end = chunk.indexOf(newline); end >= 0; end = chunk.indexOf(newline, from)) {
-      take(chunk.subarray(from, end));
-      const line = text();
+      append(chunk.subarray(from, end));
+      const line = takeLine();
       if (line.trim() !== "") yield { number, text: line };
       number += 1;
       from = end + 1;
     }
-    take(chunk.subarray(from));
+    append(chunk.subarray(from));
   }
-  const last = text();
+  const last = takeLine();
   if (last.trim() !== "") yield { number, text: last };
 }
 

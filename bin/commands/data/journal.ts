@@ -73,7 +73,7 @@ export async function journalDump(
   const limit = parseCountOption(options.limit, "--limit", unlimited, 0, unlimited);
   let next = parseCountOption(options.from, "--from", 1, 1, unlimited);
   let count = 0;
-  const visit: EntryVisitor = (index, term, entry, where) => {
+  const visit: EntryVisitor = (index, term, entry, location) => {
     if (index > to || count >= limit) return false;
     // A gap means that entries were compacted away, possibly during this dump. Only mention it if the user asked for them.
     if (index > next && (options.from !== undefined || next > 1)) {
@@ -82,7 +82,7 @@ export async function journalDump(
     }
     next = index + 1;
     count += 1;
-    output.jsonLine(entryJson(index, term, entry, where));
+    output.jsonLine(entryJson(index, term, entry, location));
     return true;
   };
   const reading = await withStorage(context, (storage) => storage.scan(next, visit));
@@ -93,10 +93,15 @@ export async function journalDump(
   return ExitCode.PROBLEMS;
 }
 
-function entryJson(index: number, term: number, [atMs, ...records]: Entry, where: EntryLocation | undefined): object {
+function entryJson(
+  index: number,
+  term: number,
+  [atMs, ...records]: Entry,
+  location: EntryLocation | undefined,
+): object {
   // The log can hold any integer, including ones outside the range of `Date`.
   const at = atMs <= 8.64e15 ? formatInstant(atMs) : null;
-  return { version: jsonVersion, index, term, atMs, at, ...where, records: records.map(recordJson) };
+  return { version: jsonVersion, index, term, atMs, at, ...location, records: records.map(recordJson) };
 }
 
 /** A range of entries that survives in neither the journal nor the snapshot. */
@@ -137,12 +142,12 @@ function printRepair({ output }: CommandContext, report: RepairReport, lost: Los
     return;
   }
   const { firstIndex, lastIndex: lastDamaged, segment, offset, fault } = damage;
-  const text = lost === undefined ? "nothing was" : `entries ${lost.firstIndex} to ${lost.lastIndex} were`;
+  const lossSummary = lost === undefined ? "nothing was" : `entries ${lost.firstIndex} to ${lost.lastIndex} were`;
   output.line(`damage:    entries ${firstIndex} to ${lastDamaged}, starting at ${segment}:${offset} (${fault})`);
   output.line(`kept:      ${lastIndex === 0 ? "nothing" : `everything up to entry ${lastIndex}`}`);
   if (lost === undefined) output.line("           the snapshot covers the damaged entries");
   for (const path of setAside) output.line(`saved as:  ${printable(path)}`);
-  output.line(outcome === "repaired" ? `repaired; ${text} lost` : "nothing was changed");
+  output.line(outcome === "repaired" ? `repaired; ${lossSummary} lost` : "nothing was changed");
 }
 
 /** A checkpoint of a million timers takes seconds, or minutes on a slow disk. */

@@ -42,18 +42,18 @@ export function storeCheck(context: CommandContext): Promise<ExitCodeValue> {
 
 /** Creates any missing tables. */
 export function storeMigrate(context: CommandContext): Promise<void> {
-  return withDatabase(context, async (database, place) => {
-    const { schema } = place;
+  return withDatabase(context, async (database, settings) => {
+    const { schema } = settings;
     const isNew = (await readSecret(database, schema)) === undefined;
     const deps = { clock: systemClock(), random: systemRandom() };
-    await migrate(database, place, deps);
-    await createOutbox(database, place, deps.clock);
+    await migrate(database, settings, deps);
+    await createOutbox(database, settings, deps.clock);
     const text = `${schema}: ${isNew ? "tables created" : "tables already exist"}`;
     printStoreResult(context, { schema, tables: schemaVersion, isNew }, () => context.output.line(text));
   });
 }
 
-/** Like `answer`, but the JSON has no `dataDir` field. */
+/** Like `printResult`, but the JSON has no `dataDir` field. */
 function printStoreResult({ name, output }: CommandContext, fields: object, printText: () => void): void {
   if (output.options.isJson) output.json({ version: jsonVersion, command: name, ...fields });
   else printText();

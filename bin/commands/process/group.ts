@@ -22,7 +22,7 @@ async function loadMcp(): Promise<typeof import("./mcp.ts")> {
 
 /** Every event type, plus the `kron.on()` event names that cover several types. */
 const eventTypeChoices = [...eventTypeNames, ...new Set(Object.values(eventTypes))].filter(
-  (word, at, all) => all.findIndex((one) => one.toUpperCase() === word.toUpperCase()) === at,
+  (word, at, all) => all.findIndex((candidate) => candidate.toUpperCase() === word.toUpperCase()) === at,
 );
 
 /** Adds the process and monitoring commands to `program`. */
@@ -42,18 +42,18 @@ export function addRuntimeCommands(program: KronCommand): void {
       "Use a specific config file, with debug logging",
     )
     .withoutServiceDetection()
-    .does(() => import("./runtime-start.ts"), "runtimeStart");
+    .handler(() => import("./runtime-start.ts"), "runtimeStart");
   runtime
     .command("status")
     .description("Show the scheduler's status")
     .example("kron runtime status --json", "Get the scheduler's state, load, and memory use as JSON")
-    .does(loadProcesses, "runtimeStatus");
+    .handler(loadProcesses, "runtimeStatus");
   runtime
     .command("trust-clock")
     .description("Trust a clock that's behind the journal, and move timers back to match it")
     .note("Check the clock first. If it's really behind, jobs will run early once it's corrected.")
     .example("kron runtime trust-clock", "Run this after correcting a clock that was ahead")
-    .does(loadProcesses, "trustClock");
+    .handler(loadProcesses, "trustClock");
   configureShutdown(runtime.command("shutdown"))
     .description("Shut down the scheduler gracefully")
     .example("kron runtime shutdown --drain 30s", "Give active runs 30 seconds to finish");
@@ -63,7 +63,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .description("Open the terminal dashboard (press ? for keys)")
     .example("kron tui", "Watch timers and jobs live")
     .example("kron tui --data-dir /var/lib/app/.kron --tz Europe/Riga", "Watch another data directory")
-    .does(() => import("./tui.ts"), "tui", undefined);
+    .handler(() => import("./tui.ts"), "tui", undefined);
   program
     .command("ui")
     .description("Open the web dashboard")
@@ -76,7 +76,7 @@ export function addRuntimeCommands(program: KronCommand): void {
       "kron ui --allow-changes --port 7380 --no-open",
       "Use the dashboard through a tunnel, such as ssh -L 7380:127.0.0.1:7380",
     )
-    .does(() => import("./ui.ts"), "ui");
+    .handler(() => import("./ui.ts"), "ui");
   program
     .command("events")
     .description("Show recent events (-f to follow)")
@@ -90,7 +90,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .example("kron events -f --type RUN_FAILED,RUN_DEAD", "Watch for failures")
     .example("kron events -f --since 10m", "Show the last ten minutes, then follow")
     .example("kron events -n 100 --timer backup --jsonl", "Get a timer's last 100 events as JSON Lines")
-    .does(() => import("./events.ts"), "events");
+    .handler(() => import("./events.ts"), "events");
   program
     .command("mcp")
     .description("Start an MCP server on stdio for AI agents")
@@ -103,7 +103,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .note("You don't normally run this yourself. Add it to the list of MCP servers in your agent's settings.")
     .example("kron mcp --data-dir /var/lib/app/.kron", "Allow only reads and dry runs")
     .example("kron mcp --allow-changes --allow command", "Let the agent schedule commands")
-    .does(loadMcp, "mcp");
+    .handler(loadMcp, "mcp");
   addSuperviseCommands(program);
   addWorkerCommand(program);
 }
@@ -113,7 +113,7 @@ export function configureShutdown(command: KronCommand): KronCommand {
   return command
     .option("--drain <duration>", "How long to wait for active runs (default: the drain timeout Kron was started with)")
     .note("If the shutdown interrupts any runs, this command lists them and exits with 7.")
-    .does(loadProcesses, "runtimeShutdown");
+    .handler(loadProcesses, "runtimeShutdown");
 }
 
 function addSuperviseCommands(program: KronCommand): void {
@@ -169,24 +169,24 @@ function addSuperviseCommands(program: KronCommand): void {
     )
     .example("kron supervise app.js --watch", "Reload on file changes during development")
     .withoutServiceDetection()
-    .does(() => import("./supervise.ts"), "supervise");
+    .handler(() => import("./supervise.ts"), "supervise");
   program
     .command("reload")
     .withoutStore()
     .description("Reload a supervised app with zero downtime")
     .example("kron reload", "After a deploy, start the new version and stop the old one once it's ready")
-    .does(loadProcesses, "reloadOrRestart", "reload");
+    .handler(loadProcesses, "reloadOrRestart", "reload");
   program
     .command("restart")
     .withoutStore()
     .description("Stop a supervised app, then start it again")
     .example("kron restart", "Use this instead of reload if the old and new processes can't overlap")
-    .does(loadProcesses, "reloadOrRestart", "restart");
+    .handler(loadProcesses, "reloadOrRestart", "restart");
   program
     .command("ps")
     .description("List Kron's process and its app processes")
     .example("kron ps", "Show each process's state and memory use")
-    .does(loadProcesses, "ps");
+    .handler(loadProcesses, "ps");
   program
     .command("logs")
     .withoutStore()
@@ -195,7 +195,7 @@ function addSuperviseCommands(program: KronCommand): void {
     .option("-n, --limit <count>", "Number of recent lines to show (default: 20)")
     .note("To see a run's output, use `kron run logs`.")
     .example("kron logs -f", "Show recent output, then follow")
-    .does(() => import("./app-logs.ts"), "appLogs");
+    .handler(() => import("./app-logs.ts"), "appLogs");
 }
 
 function addWorkerCommand(program: KronCommand): void {
@@ -233,7 +233,7 @@ function addWorkerCommand(program: KronCommand): void {
       "Connect to a remote server and run 50 jobs at a time",
     )
     .withoutServiceDetection()
-    .does(() => import("./worker-start.ts"), "workerStart");
+    .handler(() => import("./worker-start.ts"), "workerStart");
 }
 
 /** The fixed values of `--durability`, which also accepts `group:<duration>`. */

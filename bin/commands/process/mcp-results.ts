@@ -1,4 +1,4 @@
-/** Keeps tool results small enough for an agent's context. A list is split into pages; anything else is truncated, and says so. */
+/** Keeps tool results small enough for an agent's context. A list is split into pages; anything else is truncated and marked. */
 
 import { isPlainObject } from "../../../src/core/options/option-parser.ts";
 import { truncateText } from "../../../src/primitives/describe.ts";

@@ -137,7 +137,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
       ]),
   );
   if (isPaged(name)) {
-    const description = `Default ${defaultPageSize}. A page has fewer items if they're large`;
+    const description = `Default: ${defaultPageSize}. A page may have fewer items if they're large`;
     properties.limit = { type: "integer", description, minimum: 1, maximum: maxPageSize };
   }
   if (name === "run.output") {

@@ -102,7 +102,7 @@ const columns: readonly Column[] = [
 /** Lists the runtime's process, then its app and host processes. Exits with 4 if it isn't running. */
 export function ps(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ status }) => {
-    // The processes of a store may be on other machines, so their PIDs can't be looked up here.
+    // With a store, the processes may be on other machines, so their PIDs can't be looked up here.
     const isLocal = context.store === undefined;
     const runtimeProcess = [status.mode === "supervised" ? "supervisor" : "runtime", status] as const;
     const processes = await Promise.all(

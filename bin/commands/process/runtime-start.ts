@@ -69,7 +69,7 @@ interface ServiceDeps {
 }
 
 type StopReason =
-  | { readonly kind: "asked"; readonly by: string; readonly drainMs?: number }
+  | { readonly kind: "requested"; readonly by: string; readonly drainMs?: number }
   | { readonly kind: "failed"; readonly error: KronError };
 
 /** How often we send a status line to systemd. This timer also keeps the process alive. */
@@ -83,7 +83,7 @@ class RuntimeService {
   #findTimer = async (_id: string): Promise<TimerRow | null> => null;
   readonly #stopRequested: Promise<StopReason>;
   #config: Config;
-  #requestStop: (ending: StopReason) => void = () => undefined;
+  #requestStop: (reason: StopReason) => void = () => undefined;
   /** Serializes reloads. */
   #reloads: Promise<void> = Promise.resolve();
   #isStarted = false;
@@ -102,9 +102,9 @@ class RuntimeService {
     // Run modules in a separate process, so that they can't crash the runtime.
     this.#kron = new Kron({ ...options, ...location, isolate: "process", baseDir, logger: deps.logger });
     this.#stopRequested = new Promise((resolve) => {
-      this.#requestStop = (ending) => {
+      this.#requestStop = (reason) => {
         this.#isStopping = true;
-        resolve(ending);
+        resolve(reason);
       };
     });
   }
@@ -114,11 +114,11 @@ class RuntimeService {
     const { clock, logger, notifier } = this.#deps;
     logEvents(this.#kron, logger);
     this.#kron.on("run", ({ type, ending }) => {
-      const isStopped = type === "RUN_LOST" || (ending !== undefined && type !== "RUN_TIMED_OUT");
-      if (this.#isStopping && isStopped) this.#interruptedCount += 1;
+      const isInterrupted = type === "RUN_LOST" || (ending !== undefined && type !== "RUN_TIMED_OUT");
+      if (this.#isStopping && isInterrupted) this.#interruptedCount += 1;
     });
     this.#kron.on("error", (error) => this.#requestStop({ kind: "failed", error }));
-    this.#kron.on("shutdown", ({ drainMs }) => this.#requestStop({ kind: "asked", by: "a command", drainMs }));
+    this.#kron.on("shutdown", ({ drainMs }) => this.#requestStop({ kind: "requested", by: "a command", drainMs }));
     let cancelStatus = (): void => undefined;
     try {
       const started = this.#start();
@@ -140,9 +140,9 @@ class RuntimeService {
         cancelStatus = clock.wakeAfter(statusIntervalMs, tick);
       };
       tick();
-      const ending = await this.#stopRequested;
+      const reason = await this.#stopRequested;
       await this.#reloads;
-      return await this.#close(ending);
+      return await this.#close(reason);
     } catch (error) {
       // The runtime may have started, so shut it down before rethrowing.
       await this.#kron.shutdown({ drain: 0 }).catch(() => undefined);
@@ -161,7 +161,7 @@ class RuntimeService {
 
   /** Starts a graceful shutdown. `by` says what requested it. */
   stop(by: string): void {
-    this.#requestStop({ kind: "asked", by });
+    this.#requestStop({ kind: "requested", by });
   }
 
   /** Rereads the configuration and syncs the timers. Logs any changed options that need a restart. */
@@ -215,19 +215,19 @@ class RuntimeService {
     return result;
   }
 
-  async #close(ending: StopReason): Promise<ExitCodeValue> {
+  async #close(reason: StopReason): Promise<ExitCodeValue> {
     const { logger, notifier } = this.#deps;
-    if (ending.kind === "failed") {
-      const { code, message, hint } = ending.error;
+    if (reason.kind === "failed") {
+      const { code, message, hint } = reason.error;
       logger.error(omitUndefined({ code, hint }), message);
       await this.#kron.shutdown({ drain: 0 }).catch(() => undefined);
       return ExitCode.FAILURE;
     }
-    const { drainMs = this.#config.drainMs } = ending;
+    const { drainMs = this.#config.drainMs } = reason;
     const cancelEarlyExit = this.#isStarted ? undefined : exitSoon();
     const reportStopping = ({ running }: { readonly running: number }): void => {
       if (running > 0) cancelEarlyExit?.();
-      logger.info({ by: ending.by, running, drainMs }, "Shutting down; waiting for active runs to finish");
+      logger.info({ by: reason.by, running, drainMs }, "Shutting down; waiting for active runs to finish");
       notifier.stopping(`Stopping: ${pluralize(running, "attempt")} running`);
     };
     // Don't hold up the shutdown for this, because a store's leader may be unreachable.

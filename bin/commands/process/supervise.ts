@@ -220,13 +220,13 @@ function resolveEntry(script: string): string | undefined {
 
 /** Throws `KRON_OPTION_INVALID` unless `path` is a file. */
 export function checkIsFile(path: string): void {
-  const found = tryStat(path);
-  if (found?.isFile() === true) return;
-  const { scripts } = readManifest(found === undefined ? "." : path) ?? {};
-  const other = isPlainObject(scripts) && "start" in scripts ? ", or kron supervise npm start" : "";
-  const message = found ? `Cannot find an entry point in the directory ${path}` : `App not found: ${path}`;
+  const stats = tryStat(path);
+  if (stats?.isFile() === true) return;
+  const { scripts } = readManifest(stats === undefined ? "." : path) ?? {};
+  const alternative = isPlainObject(scripts) && "start" in scripts ? ", or kron supervise npm start" : "";
+  const message = stats ? `Cannot find an entry point in the directory ${path}` : `App not found: ${path}`;
   throw new KronError("KRON_OPTION_INVALID", message, {
-    hint: `Pass the app's entry point: kron supervise server.js${other}`,
+    hint: `Pass the app's entry point: kron supervise server.js${alternative}`,
   });
 }
 
@@ -243,11 +243,11 @@ export function compatibilityWarnings(
     notes.push(
       'socket.io: sticky sessions aren\'t supported; connect with transports: ["websocket"], or run a single instance',
     );
-  const timers = timerPackages.find((name) => dependencies.includes(name));
-  if (timers !== undefined) {
+  const timerPackage = timerPackages.find((name) => dependencies.includes(name));
+  if (timerPackage !== undefined) {
     const each = app.instances > 1 ? "in every instance, and " : "";
     notes.push(
-      `${timers}: its timers fire ${each}in both the old and new processes during a reload; use kron.schedule() to run them only once`,
+      `${timerPackage}: its timers fire ${each}in both the old and new processes during a reload; use kron.schedule() to run them only once`,
     );
   }
   const watched = words.includes("--watch") ? words[words.indexOf("--watch") + 1] : undefined;
@@ -267,11 +267,11 @@ async function ecosystemHint(path: string): Promise<string> {
   if (apps.length === 0) return `Pass the app's entry point: kron supervise server.js; for pm2's options, ${docsHint}`;
   const nodeApps = apps.filter((app) => isNodeApp(app, dirname(path)));
   const commands = nodeApps.map((app) => `\`${toSuperviseCommand(app, dirname(path), apps.length > 1)}\``);
-  const others = [...new Set(nodeApps.flatMap(Object.keys))].filter((name) => !translatedFields.includes(name));
+  const untranslated = [...new Set(nodeApps.flatMap(Object.keys))].filter((name) => !translatedFields.includes(name));
   const unsupported = apps.filter((app) => !nodeApps.includes(app)).map(({ name, script }) => name ?? script);
   return [
     commands.length > 0 && `Use ${commands.join(" and ")}`,
-    others.length > 0 && `for ${others.join(", ")}, ${docsHint}`,
+    untranslated.length > 0 && `for ${untranslated.join(", ")}, ${docsHint}`,
     unsupported.length > 0 &&
       `Kron only supervises Node.js apps, so use another process manager for ${unsupported.join(", ")}`,
   ]
@@ -297,13 +297,13 @@ function splitWords(value: unknown): string[] {
   return words.map((word) => word.replace(/"([^"]*)"|'([^']*)'/g, "$1$2"));
 }
 
-const each = (option: string, value: unknown): string[] => splitWords(value).flatMap((one) => [option, one]);
+const repeatFlag = (option: string, value: unknown): string[] => splitWords(value).flatMap((word) => [option, word]);
 
 /** Translates each field of a pm2 app to Kron's flags. */
 const pm2Translations: Readonly<Record<string, (value: unknown, app: Fields) => readonly string[]>> = {
   instances: (value) => ["-i", String(value)],
-  watch: (value) => (value === false ? [] : each("--watch-path", value === true ? "." : value)),
-  ignore_watch: (value, { watch }) => (watch ? each("--watch-ignore", value) : []),
+  watch: (value) => (value === false ? [] : repeatFlag("--watch-path", value === true ? "." : value)),
+  ignore_watch: (value, { watch }) => (watch ? repeatFlag("--watch-ignore", value) : []),
   max_memory_restart: (value) => ["--max-memory", String(value)],
   autorestart: (value) => ["--restart", value === false ? "never" : "always"],
   max_restarts: (value) => ["--max-restarts", String(value)],
@@ -311,7 +311,7 @@ const pm2Translations: Readonly<Record<string, (value: unknown, app: Fields) => 
   wait_ready: (value) => (value ? ["--wait-ready"] : []),
   listen_timeout: (value) => ["--ready-timeout", `${value}ms`],
   kill_timeout: (value) => ["--drain", `${value}ms`],
-  node_args: (value) => splitWords(value).map((one) => `--node-arg=${one}`),
+  node_args: (value) => splitWords(value).map((word) => `--node-arg=${word}`),
 };
 const translatedFields = [...Object.keys(pm2Translations), "name", "script", "args", "cwd", "env", "exec_mode"];
 

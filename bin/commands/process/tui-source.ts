@@ -79,7 +79,7 @@ export class LiveSource implements Source {
   async *events({ timerId, types }: EventsQuery, signal: AbortSignal): AsyncGenerator<EventInfo> {
     const params = { timerId, types: types as readonly EventType[] | undefined, keep: eventWindow };
     const stream = this.#client.stream("events", params, { window: eventWindow, signal });
-    for await (const item of stream as AsyncIterable<EventOrGap>) yield toEventRow(item);
+    for await (const item of stream as AsyncIterable<EventOrGap>) yield toEventInfo(item);
   }
 
   query<Name extends QueryName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<QueryResult<Name>> {
@@ -130,7 +130,7 @@ export class LiveSource implements Source {
   }
 }
 
-/** A fetch function for each kind of data. */
+/** A fetch function for each query. */
 type Fetchers = {
   readonly [Name in QueryName]: (query: Query<Name>, signal: AbortSignal) => Promise<QueryResult<Name>>;
 };
@@ -140,7 +140,7 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
     async timers({ match, state, ...rest }, signal) {
       const query = { ...rest, match: match || undefined, state: state && [state] };
       const { rows, offset, total, scanMs } = await client.call("timer.table", query, { signal });
-      return { rows: rows.map((row) => ({ ...toTimerRow(row, zone), cursor: row.cursor })), offset, total, scanMs };
+      return { rows: rows.map((row) => ({ ...toTimerInfo(row, zone), cursor: row.cursor })), offset, total, scanMs };
     },
     async outcomes(ids, signal) {
       const { rows } = await client.call("timer.table", { ids, limit: ids.length, lastRuns: true }, { signal });
@@ -152,7 +152,7 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
         { sort: "failed", descending: true, limit },
         { signal },
       );
-      return { failures: rows.map((row) => toFailureRow(row, zone)), scanMs };
+      return { failures: rows.map((row) => toFailureInfo(row, zone)), scanMs };
     },
     async timeline({ horizonMs, buckets }, signal) {
       const query = { since: "0s", span: horizonMs, steps: buckets };
@@ -175,14 +175,14 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
       ]);
       const { delayedBy } = row.timer;
       return {
-        timer: toTimerRow(
+        timer: toTimerInfo(
           { ...row.timer, id: row.id, schedule: row.definition.schedule, anchorMs: row.anchorMs },
           zone,
         ),
         nextRunsMs,
         isFixedDelay: isFixedDelay(row.definition),
         lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],
-        history: history.map(toHistoryRow),
+        history: history.map(toHistoryInfo),
         runs: runs.map(withTenant),
         output: dataDir === undefined ? undefined : lastOutput(dataDir, id),
         errorLines: errorLines(row.timer.lastError),
@@ -192,7 +192,7 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
       try {
         const input = { words, timezone: zone.name, limit: maxSearchResults };
         const page = await fillPage((part) => callOperation(client, "search", part, { signal }), input);
-        const items = page.items.map((item) => toSearchRow(item, zone));
+        const items = page.items.map((item) => toSearchResult(item, zone));
         const gap = page.isDamaged ? "damaged" : page.prunedUntilMs !== undefined && "pruned";
         return { items, isPart: page.next !== undefined, ...(gap && { gap }) };
       } catch (error) {
@@ -223,7 +223,7 @@ const maxRuns = 500;
 
 const maxSearchResults = 200;
 
-function toSearchRow(item: SearchItem, zone: DisplayZone): SearchResult {
+function toSearchResult(item: SearchItem, zone: DisplayZone): SearchResult {
   return {
     timerId: scopedIdOf(item),
     state: item.outcome ?? item.state,
@@ -291,7 +291,7 @@ const maxNoteLength = 200;
 async function enrichStats(stats: RuntimeStats, store: string | undefined): Promise<RuntimeStats> {
   const { status } = stats;
   const printableFields = { dataDir: printable(store ?? status.dataDir), version: printable(status.version) };
-  // The processes of a store may be on other machines, so their PIDs can't be looked up here.
+  // With a store, the processes may be on other machines, so their PIDs can't be looked up here.
   if (store !== undefined) return { ...stats, status: { ...status, ...printableFields } };
   const [apps, hosts] = await Promise.all([status.apps, status.hosts].map((all) => Promise.all(all.map(withMemory))));
   return { ...stats, status: { ...status, ...printableFields, apps: apps ?? [], hosts: hosts ?? [] } };
@@ -302,14 +302,14 @@ async function withMemory(view: ProcessView): Promise<ProcessView> {
   return rssBytes === undefined ? view : { ...view, rssBytes };
 }
 
-function toTimerRow(timer: Pick<TableTimer, keyof TimerInfo | "anchorMs">, zone: DisplayZone): TimerInfo {
+function toTimerInfo(timer: Pick<TableTimer, keyof TimerInfo | "anchorMs">, zone: DisplayZone): TimerInfo {
   return { ...timer, schedule: formatSchedule(timer, timer.anchorMs, zone) };
 }
 
-function toFailureRow(row: TableTimer, zone: DisplayZone): FailureInfo {
+function toFailureInfo(row: TableTimer, zone: DisplayZone): FailureInfo {
   const { lastError, failedAtMs = 0 } = row;
   const error = lastError === undefined ? "" : errorSummary(lastError, maxNoteLength);
-  return { timer: toTimerRow(row, zone), atMs: failedAtMs, error, lines: errorLines(lastError) };
+  return { timer: toTimerInfo(row, zone), atMs: failedAtMs, error, lines: errorLines(lastError) };
 }
 
 /** Formats an error's stack (or its name and message, if it has none), then its code and details. */
@@ -352,7 +352,7 @@ function definitionLines(
   ];
 }
 
-function toHistoryRow(entry: HistoryEntry): HistoryInfo {
+function toHistoryInfo(entry: HistoryEntry): HistoryInfo {
   const { outcome, isManual, finishedAtMs, durationMs, attempts, count, failures } = entry;
   return {
     outcome,
@@ -379,7 +379,7 @@ function historyNote({ outcome, reason, failures, result, resultNote }: HistoryE
   return resultNote === undefined ? "" : printable(resultNote);
 }
 
-function toEventRow(item: EventOrGap): EventInfo {
+function toEventInfo(item: EventOrGap): EventInfo {
   if (item.kind === "dropped") {
     const text = `${pluralize(item.count, "event")} arrived too fast to display`;
     return { type: "DROPPED", atMs: undefined, timerId: undefined, runId: undefined, text };

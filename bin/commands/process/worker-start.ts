@@ -120,18 +120,18 @@ function findServer(
   dataDir: string,
   clock: Clock,
 ): WorkerServer {
-  const { KRON_SERVER: servers = "", KRON_TOKEN: variable = "" } = environment;
+  const { KRON_SERVER: servers = "", KRON_TOKEN: envToken = "" } = environment;
   const addresses = options.server ?? servers.split(/[\s,]+/).filter((address) => address !== "");
-  const found = addresses.length > 0 ? undefined : readTrimmed(join(dataDir, httpFileName));
-  if (addresses.length === 0 && found === undefined) {
+  const localUrl = addresses.length > 0 ? undefined : readTrimmed(join(dataDir, httpFileName));
+  if (addresses.length === 0 && localUrl === undefined) {
     const hint = "Pass --server https://kron.example.org:7379, or start one here with `kron server start`";
     throw new CommandError(ExitCode.UNREACHABLE, `No server is running in ${dataDir}`, hint);
   }
   const file = options.tokenFile;
-  const clusterToken = found === undefined ? undefined : readTrimmed(join(dataDir, clusterTokenName));
+  const clusterToken = localUrl === undefined ? undefined : readTrimmed(join(dataDir, clusterTokenName));
   return {
-    server: found === undefined ? addresses : [found],
-    token: file !== undefined ? createTokenReader(file, clock) : variable !== "" ? variable : clusterToken,
+    server: localUrl === undefined ? addresses : [localUrl],
+    token: file !== undefined ? createTokenReader(file, clock) : envToken !== "" ? envToken : clusterToken,
   };
 }
 
@@ -141,9 +141,9 @@ function createTokenReader(path: string, clock: Clock): () => string {
   let readAtMs = Number.NEGATIVE_INFINITY;
   return () => {
     if (clock.monotonicMs() - readAtMs < tokenCacheMs) return token;
-    const found = readTrimmed(path);
-    if (found === undefined) throw new KronError("KRON_TOKEN_INVALID", `Token file ${path} is empty or missing`);
-    token = found;
+    const contents = readTrimmed(path);
+    if (contents === undefined) throw new KronError("KRON_TOKEN_INVALID", `Token file ${path} is empty or missing`);
+    token = contents;
     readAtMs = clock.monotonicMs();
     return token;
   };

@@ -18,23 +18,23 @@ export function addServerCommands(program: KronCommand): void {
     .command("status")
     .description("Show the server's status")
     .example("kron server status --json", "Get the server's state and load as JSON")
-    .does(loadCluster, "serverStatus");
+    .handler(loadCluster, "serverStatus");
   server
     .command("nodes")
     .description("List cluster nodes and their health")
     .example("kron server nodes", "See each node's role and replication lag")
-    .does(loadCluster, "serverNodes");
+    .handler(loadCluster, "serverNodes");
   server
     .command("transfer [node]")
     .hiddenAlias("step-down")
     .description("Transfer leadership to another node (default: the most up-to-date one)")
     .example("kron server transfer 2", "Make node 2 the leader before doing maintenance on the current one")
-    .does(loadCluster, "serverTransfer");
+    .handler(loadCluster, "serverTransfer");
   server
     .command("leave [node]")
     .description("Permanently remove a node from the cluster (default: this node)")
     .example("kron server leave 3", "Remove a node that isn't coming back")
-    .does(loadCluster, "serverLeave");
+    .handler(loadCluster, "serverLeave");
   configureShutdown(server.command("shutdown"))
     .description("Shut down the server gracefully (runs on workers continue)")
     .example("kron server shutdown --drain 30s", "Give active runs 30 seconds to finish");
@@ -43,7 +43,7 @@ export function addServerCommands(program: KronCommand): void {
     .withoutStore()
     .description("Watch cluster nodes live")
     .example("kron cluster", "Open the cluster tab of kron tui")
-    .does(() => import("../process/tui.ts"), "tui", "cluster");
+    .handler(() => import("../process/tui.ts"), "tui", "cluster");
   addTokenCommands(program);
   addAuditCommands(program);
 }
@@ -71,7 +71,7 @@ function addStartCommands(server: KronCommand): void {
       "Start the first node of a cluster",
     )
     .withoutServiceDetection()
-    .does(loadServerStart, "serverStart");
+    .handler(loadServerStart, "serverStart");
   addServerOptions(server.command("join <address...>"))
     .description("Start a node and join a cluster, given an existing node's --raft address")
     .note(
@@ -87,7 +87,7 @@ function addStartCommands(server: KronCommand): void {
       "Try out a cluster on a single machine",
     )
     .withoutServiceDetection()
-    .does(loadServerStart, "serverJoin");
+    .handler(loadServerStart, "serverJoin");
 }
 
 /** Adds the options shared by `server start` and `server join`. */
@@ -157,17 +157,17 @@ function addTokenCommands(program: KronCommand): void {
       "kron token create ci --role operator --keep-old 24h",
       "Rotate a token, keeping the old one valid for a day",
     )
-    .does(loadTokens, "tokenCreate");
+    .handler(loadTokens, "tokenCreate");
   token
     .command("list")
     .description("List tokens (without their secrets)")
     .example("kron token list --json", "Get names, roles, and expiry times as JSON")
-    .does(loadTokens, "tokenList");
+    .handler(loadTokens, "tokenList");
   token
     .command("revoke <name>")
     .description("Revoke a token, effective immediately")
     .example("kron token revoke ci", "Revoke the token named ci")
-    .does(loadTokens, "tokenRevoke");
+    .handler(loadTokens, "tokenRevoke");
 }
 
 function addAuditCommands(program: KronCommand): void {
@@ -178,7 +178,7 @@ function addAuditCommands(program: KronCommand): void {
     .option("--known <seq:hash>", "Require this record from an earlier `verify --json` to still be in the log")
     .example("kron audit verify", "Exit with 6 if a record was modified, inserted, or removed")
     .example("kron audit verify --json", "Get the last record's sequence number and hash, to pass to --known later")
-    .does(loadAudit, "auditVerify");
+    .handler(loadAudit, "auditVerify");
   audit
     .command("tail")
     .optionAlias("-l", "--limit")
@@ -187,7 +187,7 @@ function addAuditCommands(program: KronCommand): void {
     .option("--no-follow", "Exit instead of following new records")
     .example("kron audit tail", "Show the last 20 records, then follow")
     .example("kron audit tail --limit 100 --no-follow", "Show the last 100 records and exit")
-    .does(loadAudit, "auditTail");
+    .handler(loadAudit, "auditTail");
   audit
     .command("query")
     .optionAlias("--from", "--since")
@@ -199,5 +199,5 @@ function addAuditCommands(program: KronCommand): void {
     .addOption(new Option("--to <when>", "Like --before, but inclusive, as in Kron for Python").hideHelp())
     .example("kron audit query --actor ci --since 24h", "See what a token did in the last 24 hours")
     .example("kron audit query --action timer.create --since 2026-11-01", "See who has created timers since November 1")
-    .does(loadAudit, "auditQuery");
+    .handler(loadAudit, "auditQuery");
 }

@@ -51,11 +51,11 @@ export async function tokenCreate(context: CommandContext, name: string, options
   const keepOldMs = options.keepOld === undefined ? undefined : parseDuration(options.keepOld, "--keep-old");
   const path = join(dataDir, tokenFileName);
   const secret = createSecret(systemRandom());
-  keepOutputPrivate();
+  makeOutputPrivate();
   const isFirst = await withTokensLocked(dataDir, () => {
-    const found = readEditable(nodeDisk, path);
-    writeTokens(nodeDisk, path, withToken(found ?? emptyTokenFile, token, secret, nowMs(), keepOldMs));
-    return found === undefined;
+    const existing = readEditable(nodeDisk, path);
+    writeTokens(nodeDisk, path, withToken(existing ?? emptyTokenFile, token, secret, nowMs(), keepOldMs));
+    return existing === undefined;
   });
   printResult(context, { name, role: token.role, tenant: token.tenant, token: secret }, () => {
     output.line(secret);
@@ -69,11 +69,11 @@ export async function tokenCreate(context: CommandContext, name: string, options
 }
 
 /** A file that the shell creates for `>` is usually world-readable. */
-function keepOutputPrivate(): void {
+function makeOutputPrivate(): void {
   const stdout = 1;
   try {
-    const found = fstatSync(stdout);
-    if (found.isFile() && found.size === 0) fchmodSync(stdout, 0o600);
+    const stats = fstatSync(stdout);
+    if (stats.isFile() && stats.size === 0) fchmodSync(stdout, 0o600);
   } catch {
     // The file belongs to another user, or standard output is closed.
   }
@@ -103,12 +103,12 @@ export async function tokenRevoke(context: CommandContext, name: string): Promis
   const { dataDir, output } = context;
   checkDirectory(dataDir);
   const path = join(dataDir, tokenFileName);
-  const { removed, left: remaining } = await withTokensLocked(dataDir, () => {
-    const found = readEditable(nodeDisk, path) ?? emptyTokenFile;
-    const result = withoutToken(found, name);
-    if (result.removed === 0) throw unknownTokenError(name, found.entries);
+  const { removed, remaining } = await withTokensLocked(dataDir, () => {
+    const existing = readEditable(nodeDisk, path) ?? emptyTokenFile;
+    const result = withoutToken(existing, name);
+    if (result.removed === 0) throw unknownTokenError(name, existing.entries);
     writeTokens(nodeDisk, path, result.tokens);
-    return { removed: result.removed, left: result.tokens.entries.length };
+    return { removed: result.removed, remaining: result.tokens.entries.length };
   });
   printResult(context, { name, removed }, () => output.line(`revoked ${pluralize(removed, "token")}`));
   const note = `note: no tokens remain, so all requests will be rejected. Delete ${tokenFileName} to accept the cluster token again`;

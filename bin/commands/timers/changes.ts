@@ -66,8 +66,8 @@ export function timerRetry(context: CommandContext, id: string): Promise<void> {
 export function runCancel(context: CommandContext, runId: string): Promise<void> {
   return withConnection(context, "runtime", async (connection) => {
     const result = await connection.client.call("run.cancel", { runId });
-    const what = result.state === "cancelled" ? "cancelled" : "signaled to stop";
-    print(context, connection, result, `${result.runId} (${printable(result.timerId)}): ${what}`);
+    const status = result.state === "cancelled" ? "cancelled" : "signaled to stop";
+    print(context, connection, result, `${result.runId} (${printable(result.timerId)}): ${status}`);
   });
 }
 
@@ -96,7 +96,7 @@ export async function timerTrigger(
     // The run was created even if the runtime has stopped since, so ignore errors here.
     const delayedBy =
       triggered.state === "waiting" ? await reportDelay(context, connection, id).catch(() => undefined) : undefined;
-    const line = (what: string): string => `${printable(id)}: ${triggered.runId} ${what}`;
+    const line = (status: string): string => `${printable(id)}: ${triggered.runId} ${status}`;
     if (timeoutMs !== undefined && !context.output.options.isJson)
       context.output.message(line(formatStartState(triggered)));
     const run = { timerId: id, runId: triggered.runId };

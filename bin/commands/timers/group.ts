@@ -34,7 +34,7 @@ export function addTimerCommands(program: KronCommand): void {
     .example('kron explain "0 2 * * *" --tz Europe/Riga', "Check an expression, including daylight saving time changes")
     .example('kron explain "H/15 * * * *" --timer ping --limit 3', "See what H resolves to for a specific timer")
     .withoutServiceDetection()
-    .does(() => import("./explain.ts"), "explain");
+    .handler(() => import("./explain.ts"), "explain");
 }
 
 function configureHistory(command: KronCommand): KronCommand {
@@ -46,7 +46,7 @@ function configureHistory(command: KronCommand): KronCommand {
       "Show runs that finished since a timestamp, a date, or a duration ago, such as 2026-11-24 or 24h",
     )
     .option("--before <when>", "Show runs that finished before a timestamp, a date, or a duration ago")
-    .does(loadTimers, "timerHistory");
+    .handler(loadTimers, "timerHistory");
 }
 
 function addSearch(program: KronCommand): void {
@@ -66,7 +66,7 @@ function addSearch(program: KronCommand): void {
     .example("kron search 4711", "Find everything that mentions 4711")
     .example('kron search "dead mail since:yesterday"', "Find dead runs since yesterday that mention mail")
     .example("kron search tag:customer:4711 --long", "Show full details for the jobs with a tag")
-    .does(() => import("./search.ts"), "search");
+    .handler(() => import("./search.ts"), "search");
   configureHistory(program.command("history [timer]"))
     .example("kron history --since 12h", "See what ran overnight")
     .example("kron history nightly-report", "Show one timer's runs (same as kron timer history)");
@@ -92,12 +92,12 @@ function addQueryCommands(timer: KronCommand): void {
       "kron timer list --data-dir /var/lib/app/.kron --tz Europe/Riga",
       "List the timers in another data directory",
     )
-    .does(loadTimers, "timerList");
+    .handler(loadTimers, "timerList");
   timer
     .command("status <timer>")
     .description("Show a timer's details and unfinished runs")
     .example("kron timer status nightly-report", "Show a timer's schedule, policies, and run counts")
-    .does(loadTimers, "timerStatus");
+    .handler(loadTimers, "timerStatus");
   configureHistory(timer.command("history [timer]"))
     .example("kron timer history nightly-report --limit 5", "Show the last five runs")
     .example("kron timer history nightly-report --since 24h --json", "Get the past day's runs as JSON");
@@ -106,15 +106,15 @@ function addQueryCommands(timer: KronCommand): void {
     .description("Show a timer's upcoming run times")
     .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
     .example("kron timer next nightly-report -n 3 --tz Europe/Riga", "Show the next three runs in Riga time")
-    .does(loadTimers, "timerNext");
+    .handler(loadTimers, "timerNext");
 }
 
 function addChangeCommands(timer: KronCommand): void {
   for (const { name, verb, summary, options, example } of timerChanges) {
-    const action = selectionActions.find((one) => one === verb);
+    const action = selectionActions.find((candidate) => candidate === verb);
     const command = action
       ? addBulkCommand(timer, action)
-      : timer.command(`${verb} <timer>`).does(loadChanges, "timerChange", name);
+      : timer.command(`${verb} <timer>`).handler(loadChanges, "timerChange", name);
     command.description(summary).example(["kron timer", verb, "nightly-report", ...example].join(" "), summary);
     for (const [flags, description] of options) command.option(flags, capitalize(description));
     if (verb === "cancel")
@@ -159,7 +159,7 @@ function addBulkCommand(timer: KronCommand, action: (typeof selectionActions)[nu
     .option("--cursor <cursor>", "Continue a previous command that reached its --limit")
     .option("--dry-run", "Show what would change without changing it")
     .optionsGroup("Options:")
-    .does(() => import("./selection.ts"), "changeTimers", action);
+    .handler(() => import("./selection.ts"), "changeTimers", action);
 }
 
 function addWaitOptions(command: KronCommand, noun: string): KronCommand {
@@ -176,7 +176,7 @@ function configureLogs(command: KronCommand): void {
     .example("kron run logs backup", "Show the output of a timer's latest run")
     .example("kron run logs backup -f", "Follow the output live")
     .example("kron run logs run_00000000a1", "Show the output of a specific run")
-    .does(() => import("./run-logs.ts"), "runLogs");
+    .handler(() => import("./run-logs.ts"), "runLogs");
 }
 
 function addRunCommands(program: KronCommand): void {
@@ -188,20 +188,20 @@ function addRunCommands(program: KronCommand): void {
     .option("--timer <id>", "Filter by timer")
     .example("kron run list --state running,retrying", "List runs that are active or waiting to retry")
     .example("kron run list --timer backup --json", "Get a timer's unfinished runs as JSON")
-    .does(loadTimers, "runList");
+    .handler(loadTimers, "runList");
   configureLogs(run.command("logs <timer>"));
   run
     .command("cancel <run>")
     .description("Cancel a pending run, or signal an active one to stop")
     .example("kron run cancel run_00000000a1", "Cancel a run")
-    .does(loadChanges, "runCancel");
+    .handler(loadChanges, "runCancel");
   program
     .command("task")
     .description("List tasks and their job counts")
     .command("list")
     .description("List tasks, the processes that handle them, and their job counts")
     .example("kron task list", "List every task, including any that no process handles")
-    .does(() => import("./task-list.ts"), "taskList");
+    .handler(() => import("./task-list.ts"), "taskList");
   addEnqueue(program);
 }
 
@@ -216,7 +216,7 @@ function addEnqueue(program: KronCommand): void {
       "Deduplicate with an ID, so the command is safe to repeat",
     )
     .example("kron enqueue report --wait --wait-timeout 10m", "Wait up to ten minutes for the result")
-    .does(() => import("./enqueue.ts"), "enqueue");
+    .handler(() => import("./enqueue.ts"), "enqueue");
   const names = jobPolicies.map(({ name }) => name).filter((name) => name !== "payload");
   addOptionFlags(enqueue.optionsGroup("Job options:"), names);
 }
@@ -240,12 +240,12 @@ function addPauseCommands(program: KronCommand): void {
     )
     .example('kron pause --all --for 2h --reason "move"', "Pause for two hours")
     .example("kron pause --all --for 2h --dry-run", "Preview how many runs would be delayed or missed")
-    .does(loadPauseAll, "pauseAll");
+    .handler(loadPauseAll, "pauseAll");
   add("resume")
     .description("Undo `kron pause --all`")
     .note("Timers paused individually with `kron timer pause` stay paused.")
     .example("kron resume --all", "Resume, and see which runs came due during the pause")
-    .does(loadPauseAll, "resumeAll");
+    .handler(loadPauseAll, "resumeAll");
 }
 
 /** Adds `kron timer add` and `kron timer update`. */
@@ -270,7 +270,7 @@ function addScheduleCommands(timer: KronCommand): void {
       "kron timer add deploy --after 10m --max-attempts 5 --retry-backoff exponential -- ./deploy.sh",
       "Run a command once, with retries",
     )
-    .does(loadTimerAdd, "timerAdd");
+    .handler(loadTimerAdd, "timerAdd");
   addTimerOptions(timer.command("update <timer> [command...]"))
     .description("Change some of a timer's options and keep the rest")
     .optionsGroup("Options:")
@@ -283,7 +283,7 @@ function addScheduleCommands(timer: KronCommand): void {
       'kron timer update backup --cron "0 3 * * *" --unset jitter',
       "Change the schedule, keep the time zone, and remove the jitter",
     )
-    .does(loadTimerAdd, "timerUpdate");
+    .handler(loadTimerAdd, "timerUpdate");
 }
 
 /** Adds a flag for each option of `schedule()`. */

@@ -37,9 +37,9 @@ export function optionsFromFlags(values: FlagValues): RawOptions {
   const options: Record<string, unknown> = {};
   for (const flag of allFlags) {
     const { long, option, property } = flag;
-    const given = values[new Option(long).attributeName()];
-    if (given === undefined) continue;
-    const value = parseFlag(flag, given);
+    const raw = values[new Option(long).attributeName()];
+    if (raw === undefined) continue;
+    const value = parseFlag(flag, raw);
     options[option] = property === undefined ? value : { ...(options[option] as RawOptions), [property]: value };
   }
   return options;

@@ -107,7 +107,7 @@ async function printRunLog(
   const { output } = context;
   const clock = systemClock();
   let nextPollAtMs = clock.monotonicMs();
-  const isOver = async (): Promise<boolean> => {
+  const isComplete = async (): Promise<boolean> => {
     const startMs = clock.monotonicMs();
     if (startMs < nextPollAtMs) return false;
     const unfinished = await unfinishedRunIds(context, timerId, true);
@@ -123,8 +123,8 @@ async function printRunLog(
   let lineCount = 0;
   let attempt = 0;
   const printLines = async (): Promise<void> => {
-    const [found] = await findRuns(context, { id: timerId, runId });
-    const { log = [], droppedLineCount = 0 } = found?.entry ?? found?.run ?? {};
+    const [item] = await findRuns(context, { id: timerId, runId });
+    const { log = [], droppedLineCount = 0 } = item?.entry ?? item?.run ?? {};
     for (const [at, line] of log.entries()) {
       const number = at < retainedFirstLines ? at : at + droppedLineCount;
       if (number < lineCount) continue;
@@ -140,7 +140,7 @@ async function printRunLog(
     }
     output.flush();
   };
-  for await (const bytes of readOutput(context, { timerId, runId }, isFollowing ? isOver : undefined)) {
+  for await (const bytes of readOutput(context, { timerId, runId }, isFollowing ? isComplete : undefined)) {
     for (const piece of splitter.push(bytes)) renderer.render(piece);
     output.flush();
     printedCount += bytes.length;
@@ -154,14 +154,14 @@ async function printRunLog(
 
 /** Returns the latest run with output. With `-f`, it also considers unfinished runs, and waits for a run if there is none. */
 async function findLatestRun(context: CommandContext, id: string, isFollowing: boolean): Promise<string | undefined> {
-  const logged = (await findRuns(context, { id })).flatMap(({ runId = [], entry, run }) =>
+  const loggedRunIds = (await findRuns(context, { id })).flatMap(({ runId = [], entry, run }) =>
     (entry ?? run)?.log ? runId : [],
   );
-  const printed = [...(await runsWithOutput(context, id)), ...logged].sort().at(-1);
-  if (!isFollowing) return printed;
+  const latestRunId = [...(await runsWithOutput(context, id)), ...loggedRunIds].sort().at(-1);
+  if (!isFollowing) return latestRunId;
   for (let hasNotified = false; ; hasNotified = true) {
-    const unfinished = await unfinishedRunIds(context, id, printed !== undefined);
-    const newest = [...(await runsWithOutput(context, id)), ...logged, ...unfinished].sort().at(-1);
+    const unfinished = await unfinishedRunIds(context, id, latestRunId !== undefined);
+    const newest = [...(await runsWithOutput(context, id)), ...loggedRunIds, ...unfinished].sort().at(-1);
     if (newest !== undefined) return newest;
     if (!hasNotified) context.output.message("kron: waiting for a run");
     await sleep(systemClock(), waitMs);
@@ -184,7 +184,7 @@ async function unfinishedRunIds(context: CommandContext, id: string, mayBeGone: 
   }
 }
 
-/** Yields what a run has printed. With `isOver`, it keeps following until that resolves with true. */
+/** Yields a run's output. With `isComplete`, it keeps following until that resolves to true. */
 async function* readOutput(
   context: CommandContext,
   run: { readonly timerId: string; readonly runId: string },
@@ -204,7 +204,7 @@ async function* readOutput(
     for (;;) {
       const next = chunks.next();
       const settled = Promise.allSettled([next]);
-      // The leader ends the stream with the run. `isOver` is still polled, because it also prints new `context.log` lines.
+      // The leader ends the stream when the run finishes. `isComplete` is still polled, because it also prints new `context.log` lines.
       while (isComplete !== undefined && !(await resolvesWithin(clock, settled, waitMs))) await isComplete();
       const { done, value } = await next;
       if (done === true) return;

@@ -106,13 +106,13 @@ const columns: readonly Column[] = [
 function itemsTable(items: readonly SearchItem[], zone: DisplayZone): Table {
   const rows = items.map((item) => {
     const state = item.outcome ?? item.state;
-    const tookMs = item.entry?.durationMs;
+    const durationMs = item.entry?.durationMs;
     return [
       formatLocalTime(item.atMs, zone),
       scopedIdOf(item),
       [state, toneOf(state)] as const,
       item.task ?? "-",
-      tookMs === undefined ? "-" : formatElapsed(tookMs),
+      durationMs === undefined ? "-" : formatElapsed(durationMs),
       item.runId ?? "-",
       payloadPreview(item.payload) ?? "-",
       itemDetail(item) || "-",

@@ -30,7 +30,7 @@ export async function changeTimers(
   options: SelectionFlags,
 ): Promise<ExitCodeValue> {
   const { all, prefix, tag, task, state, error, cursor, dryRun, abort, catchUp } = options;
-  const filter = { all, prefix, tags: tag?.flatMap((one) => one.split(",")), task, state, error };
+  const filter = { all, prefix, tags: tag?.flatMap((list) => list.split(",")), task, state, error };
   const hasFilter = Object.values(filter).some((value) => value !== undefined);
   const [id] = ids;
   if (id === undefined && !hasFilter) {
@@ -38,7 +38,7 @@ export async function changeTimers(
     throw new CommandError(ExitCode.USAGE, "No timers selected", hint);
   }
   if (id !== undefined && ids.length === 1 && !hasFilter && dryRun !== true && cursor === undefined)
-    return changeOne(context, action, id, options);
+    return changeSingleTimer(context, action, id, options);
   if ((options.payload ?? options.wait ?? options.waitTimeout) !== undefined) {
     throw new CommandError(ExitCode.USAGE, "--payload and --wait only work with a single timer");
   }
@@ -59,7 +59,12 @@ export async function changeTimers(
   return id !== undefined && result.timers.some(({ code }) => code !== undefined) ? ExitCode.FAILURE : ExitCode.OK;
 }
 
-async function changeOne(context: CommandContext, action: SelectionAction, id: string, options: SelectionFlags) {
+async function changeSingleTimer(
+  context: CommandContext,
+  action: SelectionAction,
+  id: string,
+  options: SelectionFlags,
+) {
   if (action === "trigger") return timerTrigger(context, id, options);
   await (action === "retry" ? timerRetry(context, id) : timerChange(context, `timer.${action}`, id, options));
   return ExitCode.OK;

@@ -57,7 +57,7 @@ export async function reportDelay(
  * `TimerView.delayedBy`.
  */
 export function taskDelayReason(task: string, tasks: readonly TaskView[]): string | undefined {
-  const view = tasks.find((one) => one.task === task);
+  const view = tasks.find((candidate) => candidate.task === task);
   if (view === undefined || !hasProcess(view)) return `no process handles task ${quote(task)}`;
   return view.delayedBy ?? undefined;
 }

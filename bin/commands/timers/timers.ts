@@ -70,7 +70,7 @@ export async function timerList(
   const rows = all.slice(0, limit);
   const timers = rows.map(({ timer }) => timer);
   let emptyMessage = state === undefined ? "(no timers registered)" : "(no timers in that state)";
-  if ([task, prefix, tags, since].some((given) => given !== undefined))
+  if ([task, prefix, tags, since].some((value) => value !== undefined))
     emptyMessage = "(no matching timers; use `kron search` to find older jobs)";
   printList(context, { runtime: provenance.runtime }, ["timers", timers], emptyMessage, () =>
     timersTable(rows, displayZone(context), context.nowMs()),
@@ -141,14 +141,14 @@ function timerCells({ id, definition, anchorMs, timer }: TimerRow, zone: Display
 
 /** Prints everything about a timer except its history. */
 export async function timerStatus(context: CommandContext, id: string): Promise<ExitCodeValue> {
-  const found = await query(context, async (client) => {
+  const status = await query(context, async (client) => {
     const row = await fetchTimer(client, id);
     return { row, runs: await callOperation(client, "run.list", { timerId: id, limit: maxStatusRuns }) };
   });
-  const { provenance, row, runs } = found;
+  const { provenance, row, runs } = status;
   const scheduleDescription = context.output.options.isJson ? undefined : await describeSchedule(row);
   printResult(context, { runtime: provenance.runtime, timer: row.timer, runs }, () => {
-    const lines = statusLines(found, scheduleDescription, displayZone(context), context.nowMs());
+    const lines = statusLines(status, scheduleDescription, displayZone(context), context.nowMs());
     if (context.isPythonCompatible)
       printLabeled(
         context.output,
@@ -232,12 +232,12 @@ export async function timerHistory(
     ...(before !== undefined && { before: parseTimeOption(before, "--before", context) }),
   };
   if (id === undefined) {
-    const { before: until, ...others } = range;
-    return (await import("./search.ts")).historyOfAll(context, { ...others, until });
+    const { before: until, ...rest } = range;
+    return (await import("./search.ts")).historyOfAll(context, { ...rest, until });
   }
   const { provenance, entries, gaps } = await query(context, async (client) => {
     const gaps: HistoryGaps = {};
-    const onGaps = (found: HistoryGaps) => Object.assign(gaps, found);
+    const onGaps = (newGaps: HistoryGaps) => Object.assign(gaps, newGaps);
     return { entries: await callOperation(client, "timer.history", { ...range, id }, { onGaps }), gaps };
   });
   const fields = { runtime: provenance.runtime, timerId: id, ...historyGapsJson(gaps) };
@@ -353,7 +353,7 @@ export function runsTable(runs: readonly RunView[], zone: DisplayZone, nowMs: nu
   return { columns: runColumns, rows };
 }
 
-/** Warns that the due times shown won't fire because no runtime is running. `more` completes the sentence. */
+/** Warns that the due times shown won't fire because no runtime is running. `detail` completes the sentence. */
 function warnIfNotRunning(
   context: CommandContext,
   { runtime }: Provenance,

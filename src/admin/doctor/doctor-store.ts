@@ -17,11 +17,11 @@ import { inspectSnapshots } from "../../snapshot/inspect-snapshots.ts";
 import { systemClock } from "../../system/system.ts";
 import { systemZones } from "../../system/zone-source.ts";
 import { presenceOf } from "../presence.ts";
-import { type Examined, maxPendingListed, Report, reportHistory, reportJournal, reportState } from "./doctor.ts";
+import { type DoctorResult, maxPendingListed, Report, reportHistory, reportJournal, reportState } from "./doctor.ts";
 import type { StartupPrediction } from "./next-start.ts";
 
 /** Examines the store. Occurrences due by `nowMs` count as pending. Rejects with the same errors as `readStoreState`. */
-export async function examineStore(node: StoreNode, nowMs: number): Promise<Examined> {
+export async function examineStore(node: StoreNode, nowMs: number): Promise<DoctorResult> {
   const recurrences = new Recurrences(systemZones());
   const recurrenceOf: Recurrences["create"] = (...args) => recurrences.create(...args);
   const report = new Report();
@@ -73,7 +73,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Exam
     state,
     runtime,
     reading,
-    audit: verifier,
+    verifier,
     baseIndex,
     snapshots,
     start,

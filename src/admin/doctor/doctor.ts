@@ -56,11 +56,11 @@ import { formatSkipped, formatVerdict, isStale, predictStartup, type StartupPred
 export const maxPendingListed = 100;
 
 /** Everything that `kron doctor` found. */
-export interface Examined {
+export interface DoctorResult {
   readonly state: State;
   readonly runtime: RuntimePresence;
   readonly reading: JournalReadResult;
-  readonly audit: LogVerifier;
+  readonly verifier: LogVerifier;
   /** The index of the snapshot that the replay started from, or 0 if it started from an empty state. */
   readonly baseIndex: number;
   readonly snapshots: readonly InspectedSnapshot[];
@@ -77,28 +77,28 @@ export interface Examined {
 }
 
 /** Examines a data directory. Rejects with `KRON_PATH_NOT_FOUND` if it doesn't exist or has no data. */
-export async function examine(context: DirectoryOptions): Promise<Examined> {
-  checkDirectory(context.dataDir);
-  return await retryOnConcurrentWrite(() => examineOnce(context), isStale);
+export async function examine(options: DirectoryOptions): Promise<DoctorResult> {
+  checkDirectory(options.dataDir);
+  return await retryOnConcurrentWrite(() => examineOnce(options), isStale);
 }
 
-async function examineOnce(context: DirectoryOptions): Promise<Examined> {
-  const { dataDir: directory, nowMs, progress } = context;
+async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
+  const { dataDir: directory, nowMs, progress } = options;
   const disk = withReadProgress(nodeDisk, progress);
   const recurrences = new Recurrences(systemZones());
   const recurrenceOf: Recurrences["create"] = (...args) => recurrences.create(...args);
-  const found = readJournalInfo(directory, disk);
+  const journalInfo = readJournalInfo(directory, disk);
   progress.begin("verifying snapshots", "bytes");
-  const readingContext = { directory, disk, clock: systemClock() };
-  const snapshots = await inspectSnapshots(readingContext, found);
+  const readOptions = { directory, disk, clock: systemClock() };
+  const snapshots = await inspectSnapshots(readOptions, journalInfo);
   const newest = newestOf(snapshots);
   const verifyFrom = async (source: InspectedSnapshot | undefined) => {
-    const begin = await loadReplayStart(readingContext, found, source);
-    const parts = { begin, audit: new LogVerifier(begin.state, recurrenceOf), report: new Report() };
-    beginJournalProgress(progress, directory, disk, begin.base);
-    return { ...parts, ...replay(readingContext, parts.audit, { base: begin.base, newest }, parts.report) };
+    const origin = await loadReplayStart(readOptions, journalInfo, source);
+    const setup = { origin, verifier: new LogVerifier(origin.state, recurrenceOf), report: new Report() };
+    beginJournalProgress(progress, directory, disk, origin.base);
+    return { ...setup, ...replay(readOptions, setup.verifier, { base: origin.base, newest }, setup.report) };
   };
-  const [oldest, ...later] = replaySources(found, snapshots);
+  const [oldest, ...later] = replaySources(journalInfo, snapshots);
   let verified = await verifyFrom(oldest);
   let skipped: SkippedDamage | undefined;
   let isRedundancyLost = false;
@@ -110,17 +110,17 @@ async function examineOnce(context: DirectoryOptions): Promise<Examined> {
     isRedundancyLost = source === newest;
     verified = await verifyFrom(source);
   }
-  const { begin, audit, report, reading, failedAt, snapshotMatches } = verified;
+  const { origin, verifier, report, reading, failedAt, snapshotMatches } = verified;
   if (snapshots.length === 0) checkHasJournal(directory, reading);
-  const { state } = audit;
+  const { state } = verifier;
   const runtime = findRuntime(directory, state);
-  const baseIndex = begin.meta?.appliedIndex ?? 0;
+  const baseIndex = origin.meta?.appliedIndex ?? 0;
   reportJournal(reading, runtime, baseIndex, report);
-  const start = await predictStartup(readingContext, found, { reading, baseIndex, failedAt });
+  const start = await predictStartup(readOptions, journalInfo, { reading, baseIndex, failedAt });
   if (start.isPossible) reportSkipped(skipped ?? reading.skipped, isRedundancyLost, report);
-  await reportSnapshots({ found, snapshots, reading, start }, report);
+  await reportSnapshots({ journalInfo, snapshots, reading, start }, report);
   progress.begin("verifying history", "bytes");
-  const count = (newest?.digest === undefined ? begin : newest).meta?.historyCount ?? 0;
+  const count = (newest?.digest === undefined ? origin : newest).meta?.historyCount ?? 0;
   let history = await inspectHistory(new SegmentFiles({ directory, disk, count }), count);
   // Rows pruned since the snapshot could mask missing ones, and only a replay gives the exact count.
   if (start.isPossible && history.ranges.some(({ lastN }) => lastN > count)) {
@@ -130,13 +130,13 @@ async function examineOnce(context: DirectoryOptions): Promise<Examined> {
   const files = checkFiles(directory, reading, runtime, report);
   const space = checkSpace(directory, files, report);
   checkAuditLog(directory, disk, report);
-  reportState(audit, distrustedUntilMs(state, nowMs()), report);
+  reportState(verifier, distrustedUntilMs(state, nowMs()), report);
   const pending = findPending(state, nowMs(), recurrenceOf, maxPendingListed);
   return {
     state,
     runtime,
     reading,
-    audit,
+    verifier,
     baseIndex,
     snapshots,
     snapshotMatches,
@@ -167,18 +167,23 @@ interface ReplayStart {
  * Returns the possible starting points for a replay, oldest first: entry 1 (as undefined) if the journal still has it, the older snapshot
  * if the journal connects to it, and the newest snapshot.
  */
-function replaySources(found: JournalInfo, snapshots: readonly InspectedSnapshot[]): (InspectedSnapshot | undefined)[] {
-  const usable = [olderOf(snapshots, found), newestOf(snapshots)].filter((one) => one?.digest !== undefined);
-  return found.firstIndex > 1 || !found.hasSegments ? usable : [undefined, ...usable];
+function replaySources(
+  journalInfo: JournalInfo,
+  snapshots: readonly InspectedSnapshot[],
+): (InspectedSnapshot | undefined)[] {
+  const usable = [olderOf(snapshots, journalInfo), newestOf(snapshots)].filter(
+    (snapshot) => snapshot?.digest !== undefined,
+  );
+  return journalInfo.firstIndex > 1 || !journalInfo.hasSegments ? usable : [undefined, ...usable];
 }
 
 async function loadReplayStart(
-  context: ReadSnapshotOptions,
-  found: JournalInfo,
-  begin: InspectedSnapshot | undefined,
+  options: ReadSnapshotOptions,
+  journalInfo: JournalInfo,
+  snapshot: InspectedSnapshot | undefined,
 ): Promise<ReplayStart> {
-  if (begin === undefined) return { state: new State(), meta: undefined, base: emptyBase(found) };
-  const { state, meta } = await loadInspected(begin, context, found);
+  if (snapshot === undefined) return { state: new State(), meta: undefined, base: emptyBase(journalInfo) };
+  const { state, meta } = await loadInspected(snapshot, options, journalInfo);
   const base = meta === undefined ? undefined : { index: meta.appliedIndex, term: meta.appliedTerm, uuid: meta.uuid };
   return { state, meta, base };
 }
@@ -189,7 +194,7 @@ async function loadReplayStart(
  */
 function replay(
   { directory, disk }: Pick<ReadSnapshotOptions, "directory" | "disk">,
-  audit: LogVerifier,
+  verifier: LogVerifier,
   { base, newest }: { readonly base: Base | undefined; readonly newest: InspectedSnapshot | undefined },
   report: Report,
 ) {
@@ -197,7 +202,7 @@ function replay(
   let snapshotMatches: boolean | undefined;
   const compare = (index: number): void => {
     if (newest?.digest === undefined || newest.meta?.appliedIndex !== index) return;
-    const replayed = digest(audit.state);
+    const replayed = digest(verifier.state);
     snapshotMatches = replayed === newest.digest;
     if (snapshotMatches) return;
     const message = `The newest snapshot (entry ${index}) doesn't match the replayed journal: its digest is ${newest.digest}, expected ${replayed}. Keep a copy of the directory, then restore a backup or move the snapshot away`;
@@ -208,7 +213,7 @@ function replay(
     rejectNewerVersion(index, term, entry);
     if (failedAt > 0) return;
     try {
-      audit.verify(index, term, entry);
+      verifier.verify(index, term, entry);
     } catch (error) {
       failedAt = index;
       report.problem("replay-failed", `Cannot replay entry ${index}: ${messageOf(error)}`);
@@ -218,8 +223,8 @@ function replay(
   };
   const reading = readJournal(directory, disk, onEntry, base === undefined ? {} : { base });
   if (failedAt === 0) {
-    audit.finish();
-    for (const problem of checkState(audit.state)) report.problem("state-invariant", problem);
+    verifier.finish();
+    for (const problem of checkState(verifier.state)) report.problem("state-invariant", problem);
   }
   return { reading, failedAt, snapshotMatches };
 }
@@ -283,10 +288,10 @@ export function reportHistory({ damaged, missingRows }: HistoryInspection, repor
       `${where}; ${pluralize(missingRows, "row")} missing. No timers are lost. Check the disk, then ${remedy}`,
     );
   } else if (missingRows > 0) {
-    const what = `${pluralize(missingRows, "row")} of history ${missingRows === 1 ? "is" : "are"} missing`;
+    const summary = `${pluralize(missingRows, "row")} of history ${missingRows === 1 ? "is" : "are"} missing`;
     report.problem(
       "history-missing",
-      `${what}: files were truncated or deleted. No timers are lost. To fix this, ${remedy} and writes off the rest`,
+      `${summary}: files were truncated or deleted. No timers are lost. To fix this, ${remedy} and writes off the rest`,
     );
   }
 }
@@ -332,19 +337,19 @@ function checkFiles(
   runtime: RuntimePresence,
   report: Report,
 ): FileInfo[] {
-  const keeps = checkPrivate(lstatSync(directory), currentUid()) === undefined || supportsModes(directory);
-  if (!keeps)
+  const hasModes = checkPrivate(lstatSync(directory), currentUid()) === undefined || supportsModes(directory);
+  if (!hasModes)
     report.note(
       "modes-not-kept",
       "This file system doesn't support permissions, so its mount options determine who can read the directory",
     );
-  checkMode(directory, "", keeps, report);
+  checkMode(directory, "", hasModes, report);
   const files: FileInfo[] = [];
   for (const name of nodeDisk.list(directory).sort()) {
     if (!name.startsWith("kron.")) continue;
-    const found = checkMode(directory, name, keeps, report);
-    if (found === undefined) continue;
-    files.push({ name, bytes: found.bytes, mode: octal(found.mode) });
+    const stats = checkMode(directory, name, hasModes, report);
+    if (stats === undefined) continue;
+    files.push({ name, bytes: stats.bytes, mode: octal(stats.mode) });
     if (tornWritePattern.test(name)) {
       report.note("set-aside", `${name} contains data that was removed during recovery or repair; Kron never reads it`);
     }
@@ -356,9 +361,9 @@ function checkFiles(
       report.note("leftover", `${name} is an incomplete snapshot; Kron will delete it`);
     }
   }
-  for (const name of listHistory(directory, nodeDisk).map((one) => `history/${one}`)) {
-    const found = checkMode(directory, name, keeps, report);
-    if (found !== undefined) files.push({ name, bytes: found.bytes, mode: octal(found.mode) });
+  for (const name of listHistory(directory, nodeDisk).map((file) => `history/${file}`)) {
+    const stats = checkMode(directory, name, hasModes, report);
+    if (stats !== undefined) files.push({ name, bytes: stats.bytes, mode: octal(stats.mode) });
   }
   const names = new Set(files.map(({ name }) => name));
   if (names.has(syncMarkerName)) checkSyncMarker(directory, report);
@@ -371,25 +376,25 @@ function checkFiles(
   return files.filter(({ name }) => name !== nextName);
 }
 
-function checkMode(directory: string, name: string, keeps: boolean, report: Report) {
-  const found = nodeDisk.stat(name === "" ? directory : join(directory, name));
+function checkMode(directory: string, name: string, hasModes: boolean, report: Report) {
+  const stats = nodeDisk.stat(name === "" ? directory : join(directory, name));
   const label = name === "" ? "The directory" : name;
-  if (found === undefined) return undefined;
-  if (name !== "" && found.kind !== "file" && name !== "kron.sock") {
+  if (stats === undefined) return undefined;
+  if (name !== "" && stats.kind !== "file" && name !== "kron.sock") {
     report.problem("not-a-file", `${label} is not a regular file`);
   }
   const uid = currentUid();
-  if (uid === undefined || !keeps) return found;
-  if ((found.mode & 0o077) !== 0) {
-    const wanted = name === "" ? "0700" : "0600";
+  if (uid === undefined || !hasModes) return stats;
+  if ((stats.mode & 0o077) !== 0) {
+    const expected = name === "" ? "0700" : "0600";
     report.problem(
       "mode-too-open",
-      `${label} has mode ${octal(found.mode)}, expected ${wanted}: other users can access it`,
+      `${label} has mode ${octal(stats.mode)}, expected ${expected}: other users can access it`,
     );
   }
-  if (found.uid !== uid)
-    report.note("other-owner", `${label} is owned by UID ${found.uid}, but you're running as UID ${uid}`);
-  return found;
+  if (stats.uid !== uid)
+    report.note("other-owner", `${label} is owned by UID ${stats.uid}, but you're running as UID ${uid}`);
+  return stats;
 }
 
 function checkSyncMarker(directory: string, report: Report): void {
@@ -446,7 +451,7 @@ function checkSpace(
 }
 
 interface SnapshotFindings {
-  readonly found: JournalInfo;
+  readonly journalInfo: JournalInfo;
   readonly snapshots: readonly InspectedSnapshot[];
   readonly reading: JournalReadResult;
   readonly start: StartupPrediction;
@@ -454,14 +459,14 @@ interface SnapshotFindings {
 
 /** Reports unusable, missing, and leftover snapshots. */
 async function reportSnapshots(findings: SnapshotFindings, report: Report): Promise<void> {
-  const { found, snapshots, start } = findings;
+  const { journalInfo, snapshots, start } = findings;
   for (const snapshot of snapshots) {
     const name = basename(snapshot.path);
     if (snapshot.error !== undefined) reportUnusable(snapshot, start, report);
     const isDisconnected =
-      snapshot.generation === "older" && snapshot.meta !== undefined && !isContinuedBy(snapshot.meta, found);
+      snapshot.generation === "older" && snapshot.meta !== undefined && !isContinuedBy(snapshot.meta, journalInfo);
     if (isDisconnected && snapshot.error === undefined) {
-      const message = `${name} ends at entry ${snapshot.meta?.appliedIndex}, but the journal starts at ${found.firstIndex}; run \`kron journal compact\` to recreate it`;
+      const message = `${name} ends at entry ${snapshot.meta?.appliedIndex}, but the journal starts at ${journalInfo.firstIndex}; run \`kron journal compact\` to recreate it`;
       report.note("older-snapshot-apart", message);
     }
   }
@@ -485,10 +490,10 @@ function reportUnusable(
   report: Report,
 ): void {
   const fault = isKronError(error, "KRON_SNAPSHOT_FOREIGN") ? "foreign" : "damaged";
-  const what = `Cannot use ${basename(path)}: ${messageOf(error)}`;
+  const summary = `Cannot use ${basename(path)}: ${messageOf(error)}`;
   const isOlder = generation === "older";
   const remedy = isOlder ? "run `kron journal compact` to recreate it" : describeNextStart(start);
-  report.problem(`${isOlder ? "older-snapshot" : "snapshot"}-${fault}`, `${what}; ${remedy}`);
+  report.problem(`${isOlder ? "older-snapshot" : "snapshot"}-${fault}`, `${summary}; ${remedy}`);
 }
 
 /** Describes what the next startup will do without the newest snapshot. */
@@ -498,9 +503,9 @@ function describeNextStart(start: StartupPrediction): string {
   return `nothing is lost: the next start will use ${source} and rename the damaged file`;
 }
 
-function reportMissing({ found, snapshots, start }: SnapshotFindings, report: Report): void {
+function reportMissing({ journalInfo, snapshots, start }: SnapshotFindings, report: Report): void {
   if (snapshots.length === 0) return;
-  if (found.firstIndex > 1)
+  if (journalInfo.firstIndex > 1)
     report.problem("snapshot-missing", `The newest snapshot is missing; ${describeNextStart(start)}`);
   else report.note("snapshot-missing", "The newest snapshot is missing, but the journal has all the data");
 }

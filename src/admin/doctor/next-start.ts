@@ -39,13 +39,13 @@ export interface ReplayedJournal {
 
 /** Applies the same rules as a real startup. Rejects with `KRON_DATA_VERSION` or an I/O error. */
 export async function predictStartup(
-  context: ReadSnapshotOptions,
-  found: JournalInfo,
+  options: ReadSnapshotOptions,
+  journalInfo: JournalInfo,
   replayed: ReplayedJournal,
 ): Promise<StartupPrediction> {
-  const { directory, disk } = context;
+  const { directory, disk } = options;
   try {
-    const snapshot = await readSnapshot(context, found);
+    const snapshot = await readSnapshot(options, journalInfo);
     await snapshot.file?.store.close();
     const base = baseOf(snapshot);
     const baseIndex = base?.index ?? 0;

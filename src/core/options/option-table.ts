@@ -25,7 +25,10 @@ import { parseWebhookUrl, type TargetOptions, targetOptions, taskName } from "./
 /** When a timer is due. These options are parsed together, in `options.ts`. */
 export const scheduleOptions = {
   cron: { type: string("expression", 1_000), help: "run on a cron schedule" },
-  every: { type: duration, help: "run this long after each run finishes (or is due, unless overlap is delay)" },
+  every: {
+    type: duration,
+    help: "run at this interval, measured from the end of each run (or from its due time, unless overlap is delay)",
+  },
   after: { type: duration, help: "run once, after this delay" },
   at: { type: string("instant", 100), help: "run once, at this time (RFC 3339, with an offset)" },
   // The command line uses its global --tz.
@@ -33,7 +36,7 @@ export const scheduleOptions = {
   dst: { type: oneOf("policy", dstPolicies), help: "how to handle clock changes (default: vixie)", requires: "cron" },
   dayMatch: {
     type: oneOf("rule", dayMatches),
-    help: "whether one (or) or both (and) day fields must match (default: or)",
+    help: "whether either day field (or) or both day fields (and) must match (default: or)",
     requires: "cron",
   },
 } satisfies Record<string, OptionSpec>;

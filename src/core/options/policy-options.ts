@@ -144,7 +144,7 @@ const misfireProperties: OptionSpecs = {
     flag: "--misfire",
   },
   within: { type: duration, help: "skip missed occurrences older than this" },
-  max: { type: integer(1), help: "the most missed occurrences to run, if the mode is all" },
+  max: { type: integer(1), help: "the maximum number of missed occurrences to run, if the mode is all" },
 };
 const misfireNames = new Set(Object.keys(misfireProperties));
 

@@ -37,7 +37,7 @@ export interface ChildProcessListener {
 /** Spawns and drains processes. */
 export interface ChildProcesses {
   spawn(listener: ChildProcessListener): ChildProcessHandle;
-  /** Stops sending the process work, and resolves once it has finished what it has. Never rejects. */
+  /** Stops sending the process work, and resolves once its current work has finished. Never rejects. */
   drain(process: ChildProcessHandle): Promise<void>;
 }
 
@@ -94,18 +94,18 @@ export class ChildDriver {
 
   /** Starts a process, unless one is already running. */
   start(): void {
-    this.#step({ kind: "startAsked" });
+    this.#step({ kind: "startRequested" });
   }
 
   /** Asks the process to exit, and resolves once no processes are left. */
   stop(): Promise<void> {
-    this.#step({ kind: "stopAsked" });
+    this.#step({ kind: "stopRequested" });
     return this.whenFinished();
   }
 
   /** Kills the process and its children. */
   force(): void {
-    this.#step({ kind: "forceAsked" });
+    this.#step({ kind: "forceRequested" });
   }
 
   /** Resolves once no processes are left and none will be restarted. */
@@ -119,12 +119,12 @@ export class ChildDriver {
    * with `KRON_APP_FAILED`.
    */
   reload(): Promise<void> {
-    return this.#replace({ kind: "reloadAsked" });
+    return this.#replace({ kind: "reloadRequested" });
   }
 
   /** Stops the process, then starts another. Settles like `reload`, but there's no old process to fall back on. */
   restart(): Promise<void> {
-    return this.#replace({ kind: "restartAsked" });
+    return this.#replace({ kind: "restartRequested" });
   }
 
   /** Reports that the process is over its memory limit, which triggers a reload if it's ready. Resolves to the reload's error, if any. */
@@ -275,13 +275,13 @@ export class ChildDriver {
     if (this.#reloads.length === 0) return;
     const reason = report.what === "reload-failed" ? report.reason : undefined;
     const isBlocked = reason?.kind === "exited" && reason.exit.isBlocked === true;
-    const advice = isBlocked
+    const suggestion = isBlocked
       ? ". If two copies of the app can't run at the same time, use `kron restart`"
       : reason?.kind === "not-ready"
         ? ". If it now listens on fewer ports than before, use `kron restart`"
         : "";
     const error = new KronError("KRON_APP_FAILED", `The app didn't become ready: ${formatNotReady(report)}`, {
-      hint: `See its output in logs/app.log${advice}`,
+      hint: `See its output in logs/app.log${suggestion}`,
       details: { isBlocked },
     });
     for (const { reject } of this.#reloads.splice(0)) reject(error);
@@ -314,10 +314,10 @@ function formatNotReady(report: ChildReport): string {
 
 /** Formats a report as a log line. */
 export function formatReport(instance: number, report: ChildReport, pid: number | undefined): string {
-  const who = pid === undefined ? `app-${instance}` : `app-${instance} (pid ${pid})`;
+  const label = pid === undefined ? `app-${instance}` : `app-${instance} (pid ${pid})`;
   switch (report.what) {
     case "ready":
-      return `${who} is ready`;
+      return `${label} is ready`;
     case "exited":
       return `app-${instance} ${formatExit(report.exit)}`;
     case "restarting":
@@ -325,17 +325,17 @@ export function formatReport(instance: number, report: ChildReport, pid: number 
         ? `restarting app-${instance}`
         : `restarting app-${instance} in ${formatDuration(report.delayMs)} after ${report.failures} failures`;
     case "not-ready":
-      return `${who} wasn't ready within ${formatDuration(report.timeoutMs)}; stopping it`;
+      return `${label} wasn't ready within ${formatDuration(report.timeoutMs)}; stopping it`;
     case "memory-high":
-      return `${who} is using ${Math.round(report.bytes / 1024 ** 2)} MiB of memory; reloading it`;
+      return `${label} is using ${Math.round(report.bytes / 1024 ** 2)} MiB of memory; reloading it`;
     case "reloaded":
-      return `${who} is ready and has replaced the previous process`;
+      return `${label} is ready and has replaced the previous process`;
     case "reload-failed":
       return `app-${instance} wasn't reloaded: ${formatReloadFailure(report.reason)}`;
     case "restart-instead":
-      return `restarting ${who} instead`;
+      return `restarting ${label} instead`;
     case "killed":
-      return `${who} didn't exit in time; killing it`;
+      return `${label} didn't exit in time; killing it`;
     case "failed":
       return report.reason === "too-often"
         ? `app-${instance} failed too many times and won't be restarted`

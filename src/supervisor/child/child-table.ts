@@ -5,7 +5,7 @@
  * once it's ready. `stepChild` returns the actions for an event, and `child-driver.ts` executes them and feeds the results back as events.
  * The table no longer tracks a process once it has been replaced.
  *
- *              startAsked            ready             reloadAsked, memoryHigh
+ *            startRequested          ready           reloadRequested, memoryHigh
  *     idle ───────────────▶ starting ─────▶ ready ────────────────────────────▶ reloading
  *                            ▲  │             │ ◀─────────────────────────────────┘
  *                 restartDue │  │ exited      │ exited         nextReady, nextExited, readyTimeout
@@ -54,11 +54,11 @@ const disarm: ChildAction = { do: "disarm" };
 const notRunningReport = report({ what: "reload-failed", reason: { kind: "not-running" } });
 
 /** A no-op: we're already in the target state, or the event is about a process that no longer exists. */
-const stay = ({ child }: StepContext): ChildStep => ({ child, actions: [] });
+const ignore = ({ child }: StepContext): ChildStep => ({ child, actions: [] });
 const rejectReload = ({ child }: StepContext): ChildStep => ({ child, actions: [notRunningReport] });
-const begin = (context: StepContext): ChildStep => started(resetFailures(context), [disarm]);
-const end = ({ child }: StepContext): ChildStep => stopped(child, [disarm]);
-const endAll = ({ child }: StepContext): ChildStep => stopped(child, [disarm, killRetired]);
+const startFresh = (context: StepContext): ChildStep => started(resetFailures(context), [disarm]);
+const stopNow = ({ child }: StepContext): ChildStep => stopped(child, [disarm]);
+const forceStopNow = ({ child }: StepContext): ChildStep => stopped(child, [disarm, killRetired]);
 const requestStop = (context: StepContext): ChildStep => stopping(context, "stop", [term]);
 const force = (context: StepContext): ChildStep => stopping(context, "stop", [kill, killRetired]);
 const becomeReady = ({ child, nowMs }: StepContext): ChildStep => ({
@@ -71,73 +71,73 @@ const onExited = (context: StepContext, { exit }: Exited): ChildStep => applyRes
 
 /** None of these events can happen when there's no process or timer. */
 const noProcess = {
-  memoryHigh: stay,
-  ready: stay,
-  exited: stay,
-  nextReady: stay,
-  nextExited: stay,
-  readyTimeout: stay,
-  stopTimeout: stay,
-  restartDue: stay,
+  memoryHigh: ignore,
+  ready: ignore,
+  exited: ignore,
+  nextReady: ignore,
+  nextExited: ignore,
+  readyTimeout: ignore,
+  stopTimeout: ignore,
+  restartDue: ignore,
 };
 
 const idle: Row = {
-  startAsked: (context) => started(context, []),
-  stopAsked: end,
-  forceAsked: endAll,
-  reloadAsked: rejectReload,
-  restartAsked: rejectReload,
+  startRequested: (context) => started(context, []),
+  stopRequested: stopNow,
+  forceRequested: forceStopNow,
+  reloadRequested: rejectReload,
+  restartRequested: rejectReload,
   ...noProcess,
 };
 
 const starting: Row = {
-  startAsked: stay,
-  stopAsked: requestStop,
-  forceAsked: force,
+  startRequested: ignore,
+  stopRequested: requestStop,
+  forceRequested: force,
   // The process is starting with old code, and a reload should pick up the latest.
-  reloadAsked: stopThenStart,
-  restartAsked: stopThenStart,
-  memoryHigh: stay,
+  reloadRequested: stopThenStart,
+  restartRequested: stopThenStart,
+  memoryHigh: ignore,
   ready: becomeReady,
   exited: onExited,
-  nextReady: stay,
-  nextExited: stay,
+  nextReady: ignore,
+  nextExited: ignore,
   readyTimeout: (context) => {
     const { readyTimeoutMs, waitReady } = context.policy;
     // A running process counts as ready unless it's required to say so.
     if (!waitReady) return becomeReady(context);
-    return stopping(context, "judge", [report({ what: "not-ready", timeoutMs: readyTimeoutMs }), term]);
+    return stopping(context, "fail", [report({ what: "not-ready", timeoutMs: readyTimeoutMs }), term]);
   },
-  stopTimeout: stay,
-  restartDue: stay,
+  stopTimeout: ignore,
+  restartDue: ignore,
 };
 
 const ready: Row = {
-  startAsked: stay,
-  stopAsked: requestStop,
-  forceAsked: force,
-  reloadAsked: (context) => reloading(context, []),
-  restartAsked: finishAndReplace,
+  startRequested: ignore,
+  stopRequested: requestStop,
+  forceRequested: force,
+  reloadRequested: (context) => reloading(context, []),
+  restartRequested: finishAndReplace,
   memoryHigh: (context, { bytes }: Extract<ChildEvent, { kind: "memoryHigh" }>) =>
     reloading(context, [report({ what: "memory-high", bytes })]),
-  ready: stay,
+  ready: ignore,
   exited: onExited,
-  nextReady: stay,
-  nextExited: stay,
-  readyTimeout: stay,
-  stopTimeout: stay,
-  restartDue: stay,
+  nextReady: ignore,
+  nextExited: ignore,
+  readyTimeout: ignore,
+  stopTimeout: ignore,
+  restartDue: ignore,
 };
 
 const reloadingRow: Row = {
-  startAsked: stay,
-  stopAsked: (context) => stopping(context, "stop", [discard, term]),
-  forceAsked: (context) => stopping(context, "stop", [discard, kill, killRetired]),
+  startRequested: ignore,
+  stopRequested: (context) => stopping(context, "stop", [discard, term]),
+  forceRequested: (context) => stopping(context, "stop", [discard, kill, killRetired]),
   // The next process is already running outdated code.
-  reloadAsked: (context) => reloading(context, [discard]),
-  restartAsked: (context) => stopping(context, "start", [discard, finish]),
-  memoryHigh: stay,
-  ready: stay,
+  reloadRequested: (context) => reloading(context, [discard]),
+  restartRequested: (context) => stopping(context, "start", [discard, finish]),
+  memoryHigh: ignore,
+  ready: ignore,
   // The next process is promoted while it's still starting, and its ready timeout keeps running.
   exited: ({ child }, { exit }: Exited) => ({
     child: { ...child, state: { kind: "starting" }, readyAtMs: undefined },
@@ -150,57 +150,57 @@ const reloadingRow: Row = {
   nextExited: (context, { exit }: Exited) => reloadFailed(context, { kind: "exited", exit }, []),
   readyTimeout: (context) =>
     reloadFailed(context, { kind: "not-ready", timeoutMs: context.policy.readyTimeoutMs }, [discard]),
-  stopTimeout: stay,
-  restartDue: stay,
+  stopTimeout: ignore,
+  restartDue: ignore,
 };
 
 const stoppingRow: Row = {
-  startAsked: (context) => withGoal(context, "start"),
-  stopAsked: (context) => withGoal(context, "stop"),
-  forceAsked: force,
-  reloadAsked: (context) => (isShuttingDown(context.child) ? rejectReload(context) : withGoal(context, "start")),
-  restartAsked: (context) => (isShuttingDown(context.child) ? rejectReload(context) : withGoal(context, "start")),
-  memoryHigh: stay,
+  startRequested: (context) => withGoal(context, "start"),
+  stopRequested: (context) => withGoal(context, "stop"),
+  forceRequested: force,
+  reloadRequested: (context) => (isShuttingDown(context.child) ? rejectReload(context) : withGoal(context, "start")),
+  restartRequested: (context) => (isShuttingDown(context.child) ? rejectReload(context) : withGoal(context, "start")),
+  memoryHigh: ignore,
   // It was asked to exit before it became ready.
-  ready: stay,
+  ready: ignore,
   exited: onStopped,
-  nextReady: stay,
-  nextExited: stay,
-  readyTimeout: stay,
+  nextReady: ignore,
+  nextExited: ignore,
+  readyTimeout: ignore,
   // Re-arm, so that we try again if even SIGKILL doesn't work, as with a process stuck on a failed disk.
   stopTimeout: ({ child, policy }) => ({
     child,
     actions: [report({ what: "killed" }), kill, { do: "arm", timer: "stopTimeout", delayMs: policy.stopTimeoutMs }],
   }),
-  restartDue: stay,
+  restartDue: ignore,
 };
 
 const backoff: Row = {
-  startAsked: begin,
-  stopAsked: end,
-  forceAsked: endAll,
-  reloadAsked: begin,
-  restartAsked: begin,
+  startRequested: startFresh,
+  stopRequested: stopNow,
+  forceRequested: forceStopNow,
+  reloadRequested: startFresh,
+  restartRequested: startFresh,
   ...noProcess,
   restartDue: (context) => started(context, []),
 };
 
 const failed: Row = {
-  startAsked: begin,
-  stopAsked: end,
-  forceAsked: endAll,
+  startRequested: startFresh,
+  stopRequested: stopNow,
+  forceRequested: forceStopNow,
   // The cause may have been fixed, which is often why a reload is requested.
-  reloadAsked: begin,
-  restartAsked: begin,
+  reloadRequested: startFresh,
+  restartRequested: startFresh,
   ...noProcess,
 };
 
 const stoppedRow: Row = {
-  startAsked: begin,
-  stopAsked: stay,
-  forceAsked: ({ child }) => ({ child, actions: [killRetired] }),
-  reloadAsked: rejectReload,
-  restartAsked: rejectReload,
+  startRequested: startFresh,
+  stopRequested: ignore,
+  forceRequested: ({ child }) => ({ child, actions: [killRetired] }),
+  reloadRequested: rejectReload,
+  restartRequested: rejectReload,
   ...noProcess,
 };
 
@@ -224,17 +224,17 @@ function resetFailures(context: StepContext): StepContext {
   return { ...context, child: { ...context.child, restartsAtMs: [], failures: 0 } };
 }
 
-function started({ child, policy }: StepContext, before: readonly ChildAction[]): ChildStep {
+function started({ child, policy }: StepContext, initialActions: readonly ChildAction[]): ChildStep {
   return {
     child: { ...child, state: { kind: "starting" }, readyAtMs: undefined },
-    actions: [...before, { do: "spawn", role: "current" }, armReady(policy)],
+    actions: [...initialActions, { do: "spawn", role: "current" }, armReady(policy)],
   };
 }
 
-function reloading({ child, policy }: StepContext, before: readonly ChildAction[]): ChildStep {
+function reloading({ child, policy }: StepContext, initialActions: readonly ChildAction[]): ChildStep {
   return {
     child: { ...child, state: { kind: "reloading" } },
-    actions: [...before, { do: "spawn", role: "next" }, armReady(policy)],
+    actions: [...initialActions, { do: "spawn", role: "next" }, armReady(policy)],
   };
 }
 
@@ -242,23 +242,27 @@ function armReady(policy: ChildPolicy): ChildAction {
   return { do: "arm", timer: "readyTimeout", delayMs: policy.readyTimeoutMs };
 }
 
-function reloadFailed({ child }: StepContext, reason: ReloadFailure, before: readonly ChildAction[]): ChildStep {
+function reloadFailed(
+  { child }: StepContext,
+  reason: ReloadFailure,
+  initialActions: readonly ChildAction[],
+): ChildStep {
   return {
     child: { ...child, state: { kind: "ready" } },
-    actions: [disarm, ...before, report({ what: "reload-failed", reason })],
+    actions: [disarm, ...initialActions, report({ what: "reload-failed", reason })],
   };
 }
 
 function stopping(
   { child, policy }: StepContext,
-  goal: "stop" | "start" | "judge",
-  how: readonly ChildAction[],
+  goal: "stop" | "start" | "fail",
+  actions: readonly ChildAction[],
 ): ChildStep {
   // Draining and exiting each get a full stop timeout.
-  const delayMs = how.includes(finish) ? 2 * policy.stopTimeoutMs : policy.stopTimeoutMs;
+  const delayMs = actions.includes(finish) ? 2 * policy.stopTimeoutMs : policy.stopTimeoutMs;
   return {
     child: { ...child, state: { kind: "stopping", goal }, readyAtMs: undefined },
-    actions: [...how, { do: "arm", timer: "stopTimeout", delayMs }],
+    actions: [...actions, { do: "arm", timer: "stopTimeout", delayMs }],
   };
 }
 
@@ -270,40 +274,40 @@ function isShuttingDown({ state }: Child): boolean {
   return state.kind === "stopping" && state.goal === "stop";
 }
 
-function stopped(child: Child, before: readonly ChildAction[]): ChildStep {
+function stopped(child: Child, initialActions: readonly ChildAction[]): ChildStep {
   return {
     child: { ...child, state: { kind: "stopped" }, readyAtMs: undefined },
-    actions: [...before, report({ what: "stopped" })],
+    actions: [...initialActions, report({ what: "stopped" })],
   };
 }
 
 function onStopped(context: StepContext, { exit }: Exited): ChildStep {
   const { state } = context.child;
-  const reports = report({ what: "exited", exit });
-  if (state.kind !== "stopping" || state.goal === "stop") return stopped(context.child, [disarm, reports]);
-  if (state.goal === "start") return started(context, [disarm, reports]);
+  const exitReport = report({ what: "exited", exit });
+  if (state.kind !== "stopping" || state.goal === "stop") return stopped(context.child, [disarm, exitReport]);
+  if (state.goal === "start") return started(context, [disarm, exitReport]);
   // We stopped it because of a failure, so even exit code 0 counts as one.
   return applyRestartPolicy(context, { ...exit, isFailure: true });
 }
 
 /** Handles an unrequested exit. The policy decides whether to restart now, restart later or give up. */
 function applyRestartPolicy({ child, policy, nowMs }: StepContext, exit: ExitInfo): ChildStep {
-  const reports = [disarm, report({ what: "exited", exit })];
+  const actions = [disarm, report({ what: "exited", exit })];
   const verdict = restartVerdict(child, exit, policy, nowMs);
   switch (verdict.kind) {
     case "stop":
-      return stopped(child, reports);
+      return stopped(child, actions);
     case "fail":
       return {
         child: { ...child, state: { kind: "failed" }, readyAtMs: undefined },
-        actions: [...reports, report({ what: "failed", reason: verdict.reason })],
+        actions: [...actions, report({ what: "failed", reason: verdict.reason })],
       };
     default: {
       const { delayMs, failures } = verdict;
       return {
         child: { ...recordRestart(child, policy, nowMs), failures, state: { kind: "backoff" }, readyAtMs: undefined },
         actions: [
-          ...reports,
+          ...actions,
           report({ what: "restarting", delayMs, failures }),
           { do: "arm", timer: "restartDue", delayMs },
         ],

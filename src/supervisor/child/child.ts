@@ -28,7 +28,8 @@ export type ChildState =
   | { readonly kind: "ready" }
   /** The current process is ready. The next one has been spawned but isn't ready yet. */
   | { readonly kind: "reloading" }
-  | { readonly kind: "stopping"; readonly goal: "stop" | "start" | "judge" }
+  /** The current process has been asked to exit. With the goal `fail`, its exit counts as a failure under the restart policy. */
+  | { readonly kind: "stopping"; readonly goal: "stop" | "start" | "fail" }
   /** No process. One will start after the delay. */
   | { readonly kind: "backoff" }
   /** No process, and no restart, because it failed too often or the policy forbids it. */
@@ -36,17 +37,17 @@ export type ChildState =
   /** No process, because it was stopped or exited successfully. */
   | { readonly kind: "stopped" };
 
-/** What can happen to a child. */
+/** The events that drive a child's state machine. */
 export type ChildEvent =
-  | { readonly kind: "startAsked" }
+  | { readonly kind: "startRequested" }
   /** Stop it gracefully, allowing the stop timeout before it's killed. */
-  | { readonly kind: "stopAsked" }
+  | { readonly kind: "stopRequested" }
   /** Kill it. */
-  | { readonly kind: "forceAsked" }
+  | { readonly kind: "forceRequested" }
   /** Replace the process without downtime. */
-  | { readonly kind: "reloadAsked" }
+  | { readonly kind: "reloadRequested" }
   /** Stop the process, then start another. */
-  | { readonly kind: "restartAsked" }
+  | { readonly kind: "restartRequested" }
   | { readonly kind: "memoryHigh"; readonly bytes: number }
   /** Events from the current process. */
   | { readonly kind: "ready" }
@@ -62,7 +63,7 @@ export type ChildEvent =
 /** A child's timers. */
 export type ChildTimer = "readyTimeout" | "stopTimeout" | "restartDue";
 
-/** Things to log. */
+/** The events that a child reports for logging. */
 export type ChildReport =
   | { readonly what: "ready" }
   | { readonly what: "exited"; readonly exit: ExitInfo }
@@ -75,7 +76,7 @@ export type ChildReport =
   | { readonly what: "restart-instead" }
   /** The process didn't exit within the stop timeout and is being killed. */
   | { readonly what: "killed" }
-  | { readonly what: "failed"; readonly reason: "too-often" | "not-to-be-restarted" }
+  | { readonly what: "failed"; readonly reason: "too-often" | "restarts-disabled" }
   | { readonly what: "stopped" };
 
 /** Why the next process didn't replace the current one. */
@@ -163,13 +164,13 @@ export const defaultChildPolicy: ChildPolicy = {
 /** What to do after a process exits. */
 export type RestartVerdict =
   | { readonly kind: "stop" }
-  | { readonly kind: "fail"; readonly reason: "too-often" | "not-to-be-restarted" }
+  | { readonly kind: "fail"; readonly reason: "too-often" | "restarts-disabled" }
   | { readonly kind: "restart"; readonly delayMs: number; readonly failures: number };
 
 /** Decides what to do about an unrequested exit at `nowMs`. */
 export function restartVerdict(child: Child, exit: ExitInfo, policy: ChildPolicy, nowMs: number): RestartVerdict {
   if (policy.restart !== "always" && !exit.isFailure) return { kind: "stop" };
-  if (policy.restart === "never") return { kind: "fail", reason: "not-to-be-restarted" };
+  if (policy.restart === "never") return { kind: "fail", reason: "restarts-disabled" };
   if (recentRestarts(child, policy, nowMs).length >= policy.maxRestarts) return { kind: "fail", reason: "too-often" };
   const wasStable = child.readyAtMs !== undefined && nowMs - child.readyAtMs >= policy.stableMs;
   const failures = wasStable ? 1 : child.failures + 1;

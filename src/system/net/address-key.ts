@@ -9,13 +9,13 @@ export function addressKey(remoteAddress: string): string {
   const mapped = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1];
   if (mapped !== undefined) return mapped;
   if (!isIPv6(address)) return remoteAddress;
-  const [front = "", back] = address.toLowerCase().split("::");
-  const groups = front === "" ? [] : front.split(":");
+  const [head = "", tail] = address.toLowerCase().split("::");
+  const headGroups = head === "" ? [] : head.split(":");
   // `::` expands to make eight groups. A trailing dotted quad counts as two.
-  const behind = back === undefined || back === "" ? [] : back.split(":");
-  const behindCount = behind.length + (behind.at(-1)?.includes(".") === true ? 1 : 0);
-  const missing = back === undefined ? 0 : 8 - groups.length - behindCount;
-  const all = [...groups, ...Array.from({ length: missing }, () => "0"), ...behind];
+  const tailGroups = tail === undefined || tail === "" ? [] : tail.split(":");
+  const tailCount = tailGroups.length + (tailGroups.at(-1)?.includes(".") === true ? 1 : 0);
+  const missing = tail === undefined ? 0 : 8 - headGroups.length - tailCount;
+  const all = [...headGroups, ...Array.from({ length: missing }, () => "0"), ...tailGroups];
   return `${all
     .slice(0, 4)
     .map((group) => Number.parseInt(group, 16).toString(16))

@@ -60,10 +60,10 @@ export class HttpConnections {
    * with the reason of `signal`. Aborting `connecting` only has an effect until a connection is established.
    */
   send(message: HttpMessage, signal: AbortSignal, connecting?: AbortSignal): Promise<IncomingMessage> {
-    const { isSecure, body, timeout = 0, ...more } = message;
-    const options = { ...more, timeout };
+    const { isSecure, body, timeout = 0, ...rest } = message;
+    const options = { ...rest, timeout };
     return new Promise((resolve, reject) => {
-      const sent = isSecure
+      const outgoing = isSecure
         ? secureRequest({ agent: this.#secureAgent, ...options })
         : request({ agent: this.#agent, ...options });
       let response: IncomingMessage | undefined;
@@ -71,48 +71,48 @@ export class HttpConnections {
       const fail = (reason: Error): void => {
         reject(reason);
         response?.destroy(reason);
-        sent.destroy();
+        outgoing.destroy();
       };
       const cancel = (): void => fail(signal.reason as Error);
       const cancelUnsent = (): void => {
         if (!wasSent) fail(connecting?.reason as Error);
       };
-      sent.once("socket", (socket) => {
+      outgoing.once("socket", (socket) => {
         const markSent = (): void => {
           this.#connected.add(socket);
           wasSent = true;
         };
         // A queued request can get a reused connection without Node setting `reusedSocket`.
-        if (sent.reusedSocket || this.#connected.has(socket)) markSent();
+        if (outgoing.reusedSocket || this.#connected.has(socket)) markSent();
         else socket.once(isSecure ? "secureConnect" : "connect", markSent);
       });
       if (timeout > 0) {
-        sent.once("timeout", () => {
+        outgoing.once("timeout", () => {
           const error = new Error(`No data received for ${timeout} ms`);
           fail(new ExchangeError(Object.assign(error, { code: "ETIMEDOUT" }), wasSent));
         });
       }
-      sent.on("error", (error: NodeJS.ErrnoException) => {
+      outgoing.on("error", (error: NodeJS.ErrnoException) => {
         const isReset = error.code === "ECONNRESET" || error.code === "EPIPE";
-        fail(new ExchangeError(error, wasSent, isReset && sent.reusedSocket && response === undefined));
+        fail(new ExchangeError(error, wasSent, isReset && outgoing.reusedSocket && response === undefined));
       });
-      sent.once("close", () => {
+      outgoing.once("close", () => {
         signal.removeEventListener("abort", cancel);
         connecting?.removeEventListener("abort", cancelUnsent);
       });
-      sent.once("response", (incoming) => {
+      outgoing.once("response", (incoming) => {
         response = incoming;
         resolve(incoming);
       });
       // Without this listener, Node drops the connection after a 101 and emits neither `response` nor `error`.
-      sent.once("upgrade", (_response, socket) => {
+      outgoing.once("upgrade", (_response, socket) => {
         socket.destroy();
         fail(new ExchangeError(new Error("The server switched to another protocol"), true));
       });
       signal.addEventListener("abort", cancel);
       connecting?.addEventListener("abort", cancelUnsent);
       if (signal.aborted) cancel();
-      else sent.end(body);
+      else outgoing.end(body);
     });
   }
 

@@ -11,7 +11,7 @@ import { pickEviction } from "../../core/policy/fair-share.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { addressKey } from "./address-key.ts";
 
-/** The limits of one listener. */
+/** A listener's limits on unauthenticated connections. */
 export interface UnauthenticatedLimits {
   readonly maxConnections: number;
   /** How long a connection has to authenticate. */
@@ -24,7 +24,7 @@ const sweepsPerTimeout = 10;
 
 interface Entry {
   readonly socket: Socket;
-  /** The remote address. */
+  /** The remote address's `addressKey`. `pickEviction` groups connections by it. */
   readonly owner: string;
   readonly onClose: () => void;
   sweeps: number;

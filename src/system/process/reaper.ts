@@ -209,7 +209,7 @@ function markPrefix(ownerPid: number, kind: ChildKind): string {
  * Input lines:
  *
  * - `? <mark>`: a process with this mark is about to be spawned.
- * - `! <mark>`: it failed to start.
+ * - `! <mark>`: it failed to start, or it was an app and has exited.
  * - `+ <pgid> [<mark>]`: it started, as the leader of this group.
  * - `- <pgid>`: the group has exited.
  *
@@ -282,13 +282,13 @@ send KILL
 // Finds a child's descendants: those in its process group and, on Linux, those that have left it. The latter still have its mark in their
 // environment, unless they were given a fresh one.
 
-const checkMs = 50;
+const minPollMs = 50;
 
 /** Returns group `pgid` if it still has any processes, plus the groups of all processes with this mark. */
 export function liveGroups(pgid: number, mark: string): number[] {
   if (process.platform !== "linux") return signalGroup(pgid, 0) ? [pgid] : [];
-  const found = liveProcesses().filter(({ pid, group }) => group === pgid || hasMark(pid, mark));
-  return [...new Set(found.map(({ group }) => group))];
+  const members = liveProcesses().filter(({ pid, group }) => group === pgid || hasMark(pid, mark));
+  return [...new Set(members.map(({ group }) => group))];
 }
 
 /**
@@ -330,7 +330,7 @@ export async function poll(clock: Clock, timeoutMs: number, isDone: () => boolea
     const waitedMs = clock.monotonicMs() - startMs;
     if (waitedMs >= timeoutMs) return false;
     // Each check reads a file for every process on the machine, so back off.
-    const delayMs = Math.min(Math.max(checkMs, waitedMs / 10), timeoutMs - waitedMs);
+    const delayMs = Math.min(Math.max(minPollMs, waitedMs / 10), timeoutMs - waitedMs);
     await new Promise<void>((resolve) => clock.wakeAfter(delayMs, resolve));
   }
   return true;

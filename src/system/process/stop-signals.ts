@@ -88,12 +88,15 @@ function restoreNextListeners(): void {
 
 /** Counts the application's listeners for `signal`. Excludes those from the signal-exit package, which only observe the exit. */
 function countAppListeners(signal: StopSignal): number {
-  const versions: unknown[] = [
+  const emitters: unknown[] = [
     Reflect.get(globalThis, Symbol.for("signal-exit emitter")),
     Reflect.get(process, "__signal_exit_emitter__"),
   ];
-  const waiting = versions.map((emitter) => (emitter as { readonly count?: number } | undefined)?.count ?? 0);
-  return waiting.reduce((count, more) => count - more, process.listenerCount(signal) - listeningRuntimeCount);
+  const observerCounts = emitters.map((emitter) => (emitter as { readonly count?: number } | undefined)?.count ?? 0);
+  return observerCounts.reduce(
+    (count, observers) => count - observers,
+    process.listenerCount(signal) - listeningRuntimeCount,
+  );
 }
 
 /**
@@ -110,12 +113,12 @@ export function shutDownOnSignals(
   onSignal: (appControlsExit: () => boolean) => void,
 ): () => Promise<void> {
   let isStarting = true;
-  let isLeftToOthers = false;
+  let appControlsExit = false;
   /** The application's listeners that are still registered after the first signal. */
   let remaining: { readonly signal: StopSignal; readonly count: number } | undefined;
   let stopWatchingRemovals = (): void => undefined;
   const stop = async (signal: StopSignal): Promise<void> => {
-    isLeftToOthers = countAppListeners(signal) > 0;
+    appControlsExit = countAppListeners(signal) > 0;
     queueMicrotask(() => {
       remaining = { signal, count: countAppListeners(signal) };
     });
@@ -127,7 +130,7 @@ export function shutDownOnSignals(
     process.on("removeListener", onListenerRemoved);
     stopWatchingRemovals = () => void process.off("removeListener", onListenerRemoved);
     // Don't force an exit if the application or another runtime is listening too, since they may need more time.
-    const cancelExit = isStarting && !isLeftToOthers && listeningRuntimeCount === 1 ? exitSoon() : undefined;
+    const cancelExit = isStarting && !appControlsExit && listeningRuntimeCount === 1 ? exitSoon() : undefined;
     const warn = ({ running }: { readonly running: number }): void => {
       if (running === 0) return;
       cancelExit?.();
@@ -139,7 +142,7 @@ export function shutDownOnSignals(
       runtime.runtime().then(warn, () => undefined);
       const closed = runtime.shutdown();
       // Next.js doesn't close its server until we're done, so there is no point in waiting for that.
-      onSignal(() => isLeftToOthers && !heldListeners.has(signal));
+      onSignal(() => appControlsExit && !heldListeners.has(signal));
       await closed;
     } catch (error) {
       logger.error({ err: error }, "Failed to shut down cleanly");
@@ -152,7 +155,7 @@ export function shutDownOnSignals(
     if (listeningRuntimeCount > 0) return;
     if (exitNext !== undefined) exitNext(signal);
     // Re-sending the signal wouldn't terminate PID 1 in a container.
-    else if (!isLeftToOthers) process.exit();
+    else if (!appControlsExit) process.exit();
   };
   /**
    * Returns whether any listeners were removed since the last check. NestJS and terminus remove theirs when they finish, then re-send the
@@ -162,7 +165,7 @@ export function shutDownOnSignals(
     const count = countAppListeners(signal);
     if (remaining?.signal !== signal || count >= remaining.count) return false;
     remaining = { signal, count };
-    isLeftToOthers = count > 0;
+    appControlsExit = count > 0;
     return true;
   };
   let stopping = Promise.resolve();

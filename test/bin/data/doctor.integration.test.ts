@@ -133,7 +133,7 @@ test("names the task that a job is waiting for while Kron is stopped", async () 
   ]);
   assert.match(
     kron(doctorArgs(directory, minuteMs)).stdout,
-    /\n {2}job .* the next start runs it if a process has the task "mail"\n/,
+    /\n {2}job .* the next start will run it if a process handles task "mail"\n/,
   );
 });
 
@@ -154,12 +154,15 @@ test("explains why each unfinished occurrence has no outcome yet", async () => {
   assert.match(stdout, /unfinished \(4 runs, 1 timer due\)/);
   assert.match(
     stdout,
-    /\n {2}running .* attempt 1 was running when the process ended; the next start records it as interrupted\n/,
+    /\n {2}running .* attempt 1 was running when the process exited; the next start will record it as interrupted\n/,
   );
-  assert.match(stdout, /\n {2}retrying .* attempt 1 failed, the next is due 1970-01-01 00:01:00 UTC \(1m ago\)\n/);
-  assert.match(stdout, /\n {2}interrupted .* attempt 1 was interrupted, the next is due 1970-01-01 00:01:00 UTC /);
-  assert.match(stdout, /\n {2}waiting .* waits for a slot, or for an earlier run\n/);
-  assert.match(stdout, /\n {2}due +1970-01-01 00:01:00 UTC +1m +2 +- .* the next start applies the misfire policy\n/);
+  assert.match(stdout, /\n {2}retrying .* attempt 1 failed; the next is due 1970-01-01 00:01:00 UTC \(1m ago\)\n/);
+  assert.match(stdout, /\n {2}interrupted .* attempt 1 was interrupted; the next is due 1970-01-01 00:01:00 UTC /);
+  assert.match(stdout, /\n {2}waiting .* waiting for a slot or an earlier run\n/);
+  assert.match(
+    stdout,
+    /\n {2}due +1970-01-01 00:01:00 UTC +1m +2 +- .* the next start will apply the misfire policy\n/,
+  );
   assert.match(stdout, /notes \(1\)\n {2}runtime-ended: /);
   const { pending } = kronJson(doctorArgs(directory, 2 * minuteMs));
   const { runs, due } = pending as { runs: { timerId: string; state: string }[]; due: { lateMs: number }[] };

@@ -25,18 +25,18 @@ const states: Readonly<Record<string, ChildState>> = {
   reloading: { kind: "reloading" },
   "stopping/stop": { kind: "stopping", goal: "stop" },
   "stopping/start": { kind: "stopping", goal: "start" },
-  "stopping/judge": { kind: "stopping", goal: "judge" },
+  "stopping/fail": { kind: "stopping", goal: "fail" },
   backoff: { kind: "backoff" },
   failed: { kind: "failed" },
   stopped: { kind: "stopped" },
 };
 
 const events: readonly ChildEvent[] = [
-  { kind: "startAsked" },
-  { kind: "stopAsked" },
-  { kind: "forceAsked" },
-  { kind: "reloadAsked" },
-  { kind: "restartAsked" },
+  { kind: "startRequested" },
+  { kind: "stopRequested" },
+  { kind: "forceRequested" },
+  { kind: "reloadRequested" },
+  { kind: "restartRequested" },
   { kind: "memoryHigh", bytes: 9 },
   { kind: "ready" },
   { kind: "exited", exit: crash },
@@ -50,82 +50,82 @@ const events: readonly ChildEvent[] = [
 /** Events that aren't listed leave the state unchanged and produce no actions. */
 const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind"], string>>>>> = {
   idle: {
-    startAsked: "starting: spawn current, arm readyTimeout",
-    stopAsked: "stopped: disarm, tell stopped",
-    forceAsked: "stopped: disarm, killRetired, tell stopped",
-    reloadAsked: "idle: tell reload-failed",
-    restartAsked: "idle: tell reload-failed",
+    startRequested: "starting: spawn current, arm readyTimeout",
+    stopRequested: "stopped: disarm, tell stopped",
+    forceRequested: "stopped: disarm, killRetired, tell stopped",
+    reloadRequested: "idle: tell reload-failed",
+    restartRequested: "idle: tell reload-failed",
   },
   starting: {
-    stopAsked: "stopping/stop: term, arm stopTimeout",
-    forceAsked: "stopping/stop: kill, killRetired, arm stopTimeout",
-    reloadAsked: "stopping/start: term, arm stopTimeout",
-    restartAsked: "stopping/start: term, arm stopTimeout",
+    stopRequested: "stopping/stop: term, arm stopTimeout",
+    forceRequested: "stopping/stop: kill, killRetired, arm stopTimeout",
+    reloadRequested: "stopping/start: term, arm stopTimeout",
+    restartRequested: "stopping/start: term, arm stopTimeout",
     ready: "ready: disarm, tell ready",
     exited: "backoff: disarm, tell exited, tell restarting, arm restartDue",
-    readyTimeout: "stopping/judge: tell not-ready, term, arm stopTimeout",
+    readyTimeout: "stopping/fail: tell not-ready, term, arm stopTimeout",
   },
   ready: {
-    stopAsked: "stopping/stop: term, arm stopTimeout",
-    forceAsked: "stopping/stop: kill, killRetired, arm stopTimeout",
-    reloadAsked: "reloading: spawn next, arm readyTimeout",
-    restartAsked: "stopping/start: finish, arm stopTimeout",
+    stopRequested: "stopping/stop: term, arm stopTimeout",
+    forceRequested: "stopping/stop: kill, killRetired, arm stopTimeout",
+    reloadRequested: "reloading: spawn next, arm readyTimeout",
+    restartRequested: "stopping/start: finish, arm stopTimeout",
     memoryHigh: "reloading: tell memory-high, spawn next, arm readyTimeout",
     exited: "backoff: disarm, tell exited, tell restarting, arm restartDue",
   },
   reloading: {
-    stopAsked: "stopping/stop: discard, term, arm stopTimeout",
-    forceAsked: "stopping/stop: discard, kill, killRetired, arm stopTimeout",
-    reloadAsked: "reloading: discard, spawn next, arm readyTimeout",
-    restartAsked: "stopping/start: discard, finish, arm stopTimeout",
+    stopRequested: "stopping/stop: discard, term, arm stopTimeout",
+    forceRequested: "stopping/stop: discard, kill, killRetired, arm stopTimeout",
+    reloadRequested: "reloading: discard, spawn next, arm readyTimeout",
+    restartRequested: "stopping/start: discard, finish, arm stopTimeout",
     exited: "starting: tell exited, promote",
     nextReady: "ready: disarm, promote, tell reloaded",
     nextExited: "ready: disarm, tell reload-failed",
     readyTimeout: "ready: disarm, discard, tell reload-failed",
   },
   "stopping/stop": {
-    startAsked: "stopping/start",
-    forceAsked: "stopping/stop: kill, killRetired, arm stopTimeout",
-    reloadAsked: "stopping/stop: tell reload-failed",
-    restartAsked: "stopping/stop: tell reload-failed",
+    startRequested: "stopping/start",
+    forceRequested: "stopping/stop: kill, killRetired, arm stopTimeout",
+    reloadRequested: "stopping/stop: tell reload-failed",
+    restartRequested: "stopping/stop: tell reload-failed",
     exited: "stopped: disarm, tell exited, tell stopped",
     stopTimeout: "stopping/stop: tell killed, kill, arm stopTimeout",
   },
   "stopping/start": {
-    stopAsked: "stopping/stop",
-    forceAsked: "stopping/stop: kill, killRetired, arm stopTimeout",
+    stopRequested: "stopping/stop",
+    forceRequested: "stopping/stop: kill, killRetired, arm stopTimeout",
     exited: "starting: disarm, tell exited, spawn current, arm readyTimeout",
     stopTimeout: "stopping/start: tell killed, kill, arm stopTimeout",
   },
-  "stopping/judge": {
-    startAsked: "stopping/start",
-    stopAsked: "stopping/stop",
-    forceAsked: "stopping/stop: kill, killRetired, arm stopTimeout",
-    reloadAsked: "stopping/start",
-    restartAsked: "stopping/start",
+  "stopping/fail": {
+    startRequested: "stopping/start",
+    stopRequested: "stopping/stop",
+    forceRequested: "stopping/stop: kill, killRetired, arm stopTimeout",
+    reloadRequested: "stopping/start",
+    restartRequested: "stopping/start",
     exited: "backoff: disarm, tell exited, tell restarting, arm restartDue",
-    stopTimeout: "stopping/judge: tell killed, kill, arm stopTimeout",
+    stopTimeout: "stopping/fail: tell killed, kill, arm stopTimeout",
   },
   backoff: {
-    startAsked: "starting: disarm, spawn current, arm readyTimeout",
-    stopAsked: "stopped: disarm, tell stopped",
-    forceAsked: "stopped: disarm, killRetired, tell stopped",
-    reloadAsked: "starting: disarm, spawn current, arm readyTimeout",
-    restartAsked: "starting: disarm, spawn current, arm readyTimeout",
+    startRequested: "starting: disarm, spawn current, arm readyTimeout",
+    stopRequested: "stopped: disarm, tell stopped",
+    forceRequested: "stopped: disarm, killRetired, tell stopped",
+    reloadRequested: "starting: disarm, spawn current, arm readyTimeout",
+    restartRequested: "starting: disarm, spawn current, arm readyTimeout",
     restartDue: "starting: spawn current, arm readyTimeout",
   },
   failed: {
-    startAsked: "starting: disarm, spawn current, arm readyTimeout",
-    stopAsked: "stopped: disarm, tell stopped",
-    forceAsked: "stopped: disarm, killRetired, tell stopped",
-    reloadAsked: "starting: disarm, spawn current, arm readyTimeout",
-    restartAsked: "starting: disarm, spawn current, arm readyTimeout",
+    startRequested: "starting: disarm, spawn current, arm readyTimeout",
+    stopRequested: "stopped: disarm, tell stopped",
+    forceRequested: "stopped: disarm, killRetired, tell stopped",
+    reloadRequested: "starting: disarm, spawn current, arm readyTimeout",
+    restartRequested: "starting: disarm, spawn current, arm readyTimeout",
   },
   stopped: {
-    startAsked: "starting: disarm, spawn current, arm readyTimeout",
-    forceAsked: "stopped: killRetired",
-    reloadAsked: "stopped: tell reload-failed",
-    restartAsked: "stopped: tell reload-failed",
+    startRequested: "starting: disarm, spawn current, arm readyTimeout",
+    forceRequested: "stopped: killRetired",
+    reloadRequested: "stopped: tell reload-failed",
+    restartRequested: "stopped: tell reload-failed",
   },
 };
 
@@ -159,7 +159,7 @@ test("without waitReady, a process that's still running at the ready timeout cou
 });
 
 test("a process that never became ready counts as failed, whatever its exit code", () => {
-  const child: Child = { ...initialChild, state: { kind: "stopping", goal: "judge" } };
+  const child: Child = { ...initialChild, state: { kind: "stopping", goal: "fail" } };
   const step = stepChild(child, { kind: "exited", exit: clean }, policy, 1);
   assert.is(step.child.state.kind, "backoff");
   const never = stepChild(child, { kind: "exited", exit: clean }, { ...policy, restart: "never" }, 1);
@@ -203,7 +203,7 @@ test("gives up when a child exceeds the restart limit within the window", () => 
 
 test("starting a failed child resets its failure count", () => {
   const child: Child = { state: { kind: "failed" }, restartsAtMs: [1, 2, 3], failures: 3, readyAtMs: undefined };
-  const { child: after } = stepChild(child, { kind: "startAsked" }, policy, 5);
+  const { child: after } = stepChild(child, { kind: "startRequested" }, policy, 5);
   assert.equal([after.restartsAtMs, after.failures], [[], 0]);
 });
 
