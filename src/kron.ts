@@ -114,11 +114,12 @@ const loadMetrics = lazily(() => import("./api/telemetry/metrics.ts"));
  */
 export let startPaused: (kron: Kron, drainMs: () => number) => Promise<Pick<Runtime, "ready" | "execute">>;
 
-/** What the dashboard needs from a `Kron`: a way to call operations, and a description of where its data is stored. */
+/** The dashboard's view of a `Kron`. `source` describes where its data is stored. */
 type DashboardContext = Pick<Runtime, "execute"> & { readonly source: string | undefined; readonly logger: Logger };
 
 /**
- * The key of the method that returns `DashboardContext`. It's a global symbol so that it works across copies of this package, which Next.js creates.
+ * The key of the method that returns `DashboardContext`. It's a global symbol so that it works across copies of this package, which Next.js
+ * creates.
  */
 const dashboardContextKey = Symbol.for("kron.watch");
 
@@ -175,7 +176,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   readonly #tasks: Tasks;
   readonly #outbox: Outbox | undefined;
   readonly #failures: FailureLog;
-  readonly #notes: ScheduleWarnings;
+  readonly #warnings: ScheduleWarnings;
 
   constructor(options: KronOptions = {}) {
     super();
@@ -189,9 +190,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     this.#tasks = new Tasks(settings, this.#recurrences);
     this.#outbox = this.#createOutbox(settings);
     this.#failures = new FailureLog(settings.logger);
-    this.#notes = new ScheduleWarnings(settings);
+    this.#warnings = new ScheduleWarnings(settings);
     this.#lifecycle = new Lifecycle(settings, {
-      owner: this,
+      kron: this,
       recurrences: this.#recurrences,
       events: this.#events,
       tasks: this.#tasks,
@@ -241,14 +242,14 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   #scheduleFor(tenant: Tenant, id: string, options: object, callback?: Callback): Promise<ScheduleResult> {
     try {
-      const given = extractCallback(options, callback, this.#settings.middleware);
-      const completed = withDefaultZone(given.options, this.#settings.timezone);
-      this.#notes.checkZone(id, completed);
+      const extracted = extractCallback(options, callback, this.#settings.middleware);
+      const withZone = withDefaultZone(extracted.options, this.#settings.timezone);
+      this.#warnings.checkZone(id, withZone);
       const isDeclared = this.#lifecycle.isDeclaring;
       const { clock } = this.#settings;
-      const read = parseRegistration(id, completed, this.#recurrences, clock.nowMs(), isDeclared, clock.monotonicMs());
-      const registration = withActiveTrace(scopeToTenant(tenant, read));
-      const checked = checkCallback(registration, given.callback);
+      const parsed = parseRegistration(id, withZone, this.#recurrences, clock.nowMs(), isDeclared, clock.monotonicMs());
+      const registration = withActiveTrace(scopeToTenant(tenant, parsed));
+      const checked = checkCallback(registration, extracted.callback);
       const checking = this.#tasks.check(registration);
       return checking === undefined
         ? this.#schedule(registration, checked)
@@ -261,8 +262,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { state } = this.#lifecycle;
     if (state === "stopped") throw stoppedError();
-    if (callback === undefined) this.#notes.checkTarget(registration);
-    else if (state === "open") this.#notes.checkCallback(registration);
+    if (callback === undefined) this.#warnings.checkTarget(registration);
+    else if (state === "open") this.#warnings.checkCallback(registration);
     return this.#lifecycle.schedule(registration, callback);
   }
 
@@ -296,8 +297,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     name: string,
     callback: Callback<Payload, Result>,
   ): Task<Payload, Awaited<Result>>;
-  task(name: string, ...given: readonly unknown[]): Task {
-    const task = this.#tasks.add(name, given, this.#lifecycle.runtime);
+  task(name: string, ...args: readonly unknown[]): Task {
+    const task = this.#tasks.add(name, args, this.#lifecycle.runtime);
     return withCallerStacks<Task>({
       name: task,
       enqueue: (payload, options) => this.enqueue(task, payload, options),
@@ -332,17 +333,17 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     options?: JobOptions,
   ): Promise<EnqueuedJob<Result>>;
   enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
-  enqueue(first: string | readonly Job[], ...more: unknown[]): Promise<Enqueued> {
-    return this.#enqueueFor(null, first, more);
+  enqueue(first: string | readonly Job[], ...rest: unknown[]): Promise<Enqueued> {
+    return this.#enqueueFor(null, first, rest);
   }
 
   /**
    * Inlines `Lifecycle.call` to avoid being async. Thousands of calls may be pending, and every garbage collection would copy their frames.
    */
-  #enqueueFor(tenant: Tenant, first: string | readonly Job[], more: readonly unknown[]): Promise<Enqueued> {
+  #enqueueFor(tenant: Tenant, first: string | readonly Job[], rest: readonly unknown[]): Promise<Enqueued> {
     try {
-      const jobs = this.#tasks.parseJobs(first, more).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
-      const areIdsNew = hasNoIds(first, more[1]);
+      const jobs = this.#tasks.parseJobs(first, rest).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
+      const areIdsNew = hasNoIds(first, rest[1]);
       const submit = (): Promise<Enqueued> => {
         const submitted = this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
         this.#lifecycle.calls.begin();
@@ -384,14 +385,14 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const idOf = (id: unknown): string => lookupId(tenant, parseId(id)) ?? "";
     const timerEntries = timerMethods.map((method) => [
       method,
-      async (id: unknown, ...more: unknown[]) =>
-        withUnscopedIds(await Reflect.apply(this[method], this, [idOf(id), ...more])),
+      async (id: unknown, ...rest: unknown[]) =>
+        withUnscopedIds(await Reflect.apply(this[method], this, [idOf(id), ...rest])),
     ]);
     const others: Record<OtherMethod, unknown> = {
       schedule: async (id: string, options: object, callback?: Callback) =>
         withoutTenant(await this.#scheduleFor(tenant, id, options, callback)),
-      enqueue: async (first: string, ...more: unknown[]) =>
-        withUnscopedIds(await this.#enqueueFor(tenant, first, more)),
+      enqueue: async (first: string, ...rest: unknown[]) =>
+        withUnscopedIds(await this.#enqueueFor(tenant, first, rest)),
       within: (transaction: Transaction) => this.#withinFor(tenant, transaction),
       list: (filter: TimersFilter = {}) => this.#listFor(tenant, filter),
       search: (query: string | SearchQuery = {}) => this.#searchFor(tenant, query),
@@ -659,8 +660,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /** Returns the current state of a timer or job, or undefined if the ID doesn't exist. */
   async status(id: string): Promise<TimerView | undefined> {
     const read = () => this.#lifecycle.read("timer.get", { id: parseId(id), orNull: true });
-    const found = await read();
-    if (found !== null || this.#outbox === undefined) return found?.timer;
+    const stored = await read();
+    if (stored !== null || this.#outbox === undefined) return stored?.timer;
     // The timer may still be in the outbox. See `Lifecycle.call`.
     const failure = await this.#outbox.flush();
     const row = await read();
@@ -697,7 +698,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #searchFor(tenant: Tenant, query: string | SearchQuery): Promise<SearchPage> {
     const input = { ...parseSearchQuery(query, this.#settings.timezone), tenant: tenant ?? "" };
-    return fillPage((part) => this.#lifecycle.read("search", part), input);
+    return fillPage((pageInput) => this.#lifecycle.read("search", pageInput), input);
   }
 
   /**
@@ -790,8 +791,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Shuts down gracefully. Kron stops starting runs, then waits for running attempts and for in-flight requests to this process's HTTP
-   * servers. All methods keep working in the meantime. After the `drain` timeout, it aborts the remaining attempts' signals, and after
-   * their grace period it abandons them. The data directory is always closed.
+   * servers. All methods keep working in the meantime. After the `drain` timeout, it aborts the remaining attempts' signals, and gives
+   * them up to 2 more seconds before terminating or abandoning them. The data directory is always closed.
    *
    * Don't await this from a handler or an HTTP request, because the shutdown is waiting for them.
    *

@@ -344,10 +344,10 @@ export interface AttemptHandle {
 export interface Runner {
   /**
    * Whether this runner can execute the timer's target. When that changes, notify the engine in the same event loop iteration
-   * (`noteCallback`, `onRunnersChanged`).
+   * (`onCallbackRegistered`, `onRunnersChanged`).
    */
   canRun(timerIndex: number): boolean;
-  /** The tasks it can currently execute, if any. Notify the engine (`wakeSoon`) when one is added. */
+  /** The tasks it can currently execute, if any. Notify the engine (`onTasksChanged`) when one is added. */
   readonly tasks?: readonly string[];
   /** Returns its tasks' limits. Notify the engine (`onTasksChanged`) when they change. */
   taskLimits?(): readonly TaskLimit[];
@@ -357,14 +357,14 @@ export interface Runner {
    * Executes an attempt whose start is already committed. Must call `done` exactly once, synchronously or later. That includes an attempt
    * that can't start because its process or thread is gone, whose result is `lost`.
    */
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle;
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle;
   /** Releases a finished timer's callback. */
   free?(timerIndex: number, reference: number): void;
 }
 
 /** A runner for targets that the definition fully describes: modules, commands, and HTTP requests. */
 export interface TargetRunner {
-  start(spec: AttemptSpec, done: (end: AttemptResult) => void): AttemptHandle;
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle;
   /** Stops all of its attempts, forcibly if necessary, and shuts down its threads and processes. */
   close(): Promise<void>;
 }

@@ -125,14 +125,14 @@ function toViewer(access: DashboardAccess): Viewer {
       hint: "Log in to the application first",
     });
   try {
-    const given = isPlainObject(access) ? access : { role: access === true ? "reader" : access };
-    const user = validateOptions(given, "the result", "", new Set(["role", "name", "tenant"]));
+    const rawUser = isPlainObject(access) ? access : { role: access === true ? "reader" : access };
+    const user = validateOptions(rawUser, "the result", "", new Set(["role", "name", "tenant"]));
     // For an anonymous user, `{ role: user?.role }` and `{ name: user?.name }` hold undefined, and must not grant access.
-    const isReader = !("role" in given) && (user.name !== undefined || "tenant" in given);
+    const isReader = !("role" in rawUser) && (user.name !== undefined || "tenant" in rawUser);
     return {
       canChange: parseChoice(isReader ? "reader" : user.role, "role", ["reader", "operator"]) === "operator",
       name: user.name === undefined ? null : parseNonEmptyString(user.name, "name"),
-      tenant: "tenant" in given ? parseTimerId(given.tenant) : null,
+      tenant: "tenant" in rawUser ? parseTimerId(rawUser.tenant) : null,
     };
   } catch (cause) {
     // Not a `KronError`, so it's logged rather than shown to the user.

@@ -53,7 +53,7 @@ export type EngineEvent =
 /** The side effects of a state transition. */
 export type EngineAction =
   /** Writes the first record, rebuilds the queues from the state, and records the previous leader's attempts as lost. */
-  | "takeOver"
+  | "becomeLeader"
   | "openScheduler"
   /** Also releases prefetched jobs. */
   | "closeScheduler"
@@ -62,12 +62,12 @@ export type EngineAction =
   /** Disconnects attached apps. Their attempts continue under the next leader. */
   | "closeApps"
   /** Treats every timer as if this process couldn't execute it. */
-  | "dropOwnWork"
-  /** Redirects workers to the next leader, and hands in-process attempts to `EngineOptions.heir`. */
-  | "leaveToNext"
+  | "stopLocalWork"
+  /** Redirects workers to the next leader, and hands in-process attempts to `EngineOptions.adoptAttempts`. */
+  | "handOff"
   | "abortAttempts"
   | "recordStop"
-  | "closeLedger"
+  | "closeLogWriter"
   | "cancelWakeUp";
 
 /** The next state, and the actions to perform on entering it. */
@@ -76,19 +76,12 @@ export type EngineStep = readonly [state: EngineState, ...actions: EngineAction[
 type Row = Readonly<Record<EngineEvent, EngineStep>>;
 
 /** The dispatcher closes first, so that it doesn't propose releases for prefetched jobs. */
-const follow: EngineStep = [
-  "following",
-  "closeDispatcher",
-  "closeScheduler",
-  "closeApps",
-  "leaveToNext",
-  "abortAttempts",
-];
-const retire: EngineStep = ["retiring", "dropOwnWork"];
+const follow: EngineStep = ["following", "closeDispatcher", "closeScheduler", "closeApps", "handOff", "abortAttempts"];
+const retire: EngineStep = ["retiring", "stopLocalWork"];
 const drain: EngineStep = ["draining", "closeScheduler"];
-const stop: EngineStep = ["stopped", "recordStop", "closeDispatcher", "closeApps", "closeLedger", "cancelWakeUp"];
+const stop: EngineStep = ["stopped", "recordStop", "closeDispatcher", "closeApps", "closeLogWriter", "cancelWakeUp"];
 /** Only a leader may write a record. */
-const stopSilently: EngineStep = ["stopped", "closeDispatcher", "closeApps", "closeLedger", "cancelWakeUp"];
+const stopWithoutRecord: EngineStep = ["stopped", "closeDispatcher", "closeApps", "closeLogWriter", "cancelWakeUp"];
 const fail: EngineStep = ["failed", "closeScheduler", "cancelWakeUp", "abortAttempts"];
 
 /** The transition for every state and event. */
@@ -101,18 +94,18 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     resume: ["new"],
     retire: ["new"],
     drain: ["new"],
-    stop: stopSilently,
+    stop: stopWithoutRecord,
     fail,
   },
   following: {
     open: ["following"],
-    lead: ["running", "takeOver", "openScheduler"],
-    leadPaused: ["paused", "takeOver"],
+    lead: ["running", "becomeLeader", "openScheduler"],
+    leadPaused: ["paused", "becomeLeader"],
     yield: ["following"],
     resume: ["following"],
     retire: ["following"],
     drain: ["following"],
-    stop: stopSilently,
+    stop: stopWithoutRecord,
     fail,
   },
   paused: {
@@ -154,7 +147,7 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     leadPaused: ["draining"],
     yield: follow,
     resume: ["draining"],
-    retire: ["draining", "dropOwnWork"],
+    retire: ["draining", "stopLocalWork"],
     drain: ["draining"],
     stop,
     fail,
@@ -180,7 +173,7 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     resume: ["failed"],
     retire: ["failed"],
     drain: ["failed"],
-    stop: ["failed", "closeDispatcher", "closeApps", "closeLedger"],
+    stop: ["failed", "closeDispatcher", "closeApps", "closeLogWriter"],
     fail: ["failed"],
   },
 };

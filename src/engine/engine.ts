@@ -60,7 +60,7 @@ export interface EngineOptions
   readonly state: State;
   readonly clock: Clock;
   readonly recurrences: Recurrences;
-  /** IDs of the one-time tasks that this process declared, possibly to an earlier leader. They don't expire by age. */
+  /** IDs of the jobs that this process declared, possibly to an earlier leader. They don't expire by age. */
   readonly declaredIds?: ReadonlySet<string> | undefined;
   readonly runner: Runner;
   readonly events: EventSink;
@@ -113,9 +113,9 @@ export class Engine implements LogWriterListener {
   #scheduler: Scheduler;
   #workerRegistry: WorkerRegistry;
   #alerts: AlertScheduler | undefined;
-  #log: Omit<EngineLog, "log"> = { boot: "" };
-  readonly #stops = new RunStops();
-  readonly #stalls: StallWarnings;
+  #logInfo: Omit<EngineLog, "log"> = { boot: "" };
+  readonly #stopRequests = new StopRequests();
+  readonly #stallWarnings: StallWarnings;
   #state: EngineState = "new";
   readonly #maxWakeMs: number;
   readonly #removeJumpListener: (() => void) | undefined;
@@ -175,7 +175,7 @@ export class Engine implements LogWriterListener {
     });
     this.#workerRegistry = new WorkerRegistry(this.logWriter, options.clock, this.results, this.signals);
     this.#scheduler = this.#createScheduler();
-    this.#stalls = new StallWarnings({
+    this.#stallWarnings = new StallWarnings({
       ...options,
       apps: this.apps,
       canRun: (timerIndex) => this.canRun(timerIndex),
@@ -260,7 +260,7 @@ export class Engine implements LogWriterListener {
   /** Attaches the log. The engine follows it until it becomes leader. */
   open(engineLog: EngineLog): void {
     this.logWriter.open(engineLog.log, this);
-    this.#log = engineLog;
+    this.#logInfo = engineLog;
     this.step("open");
   }
 
@@ -279,7 +279,7 @@ export class Engine implements LogWriterListener {
 
   #perform(action: EngineAction): void {
     switch (action) {
-      case "takeOver":
+      case "becomeLeader":
         this.#becomeLeader();
         break;
       case "openScheduler":
@@ -293,7 +293,7 @@ export class Engine implements LogWriterListener {
       case "closeDispatcher":
         this.dispatcher.close();
         break;
-      case "dropOwnWork":
+      case "stopLocalWork":
         this.suspendOrphaning(true);
         this.onRunnersChanged(Array(this.data.timers.indexCount).keys());
         this.onTasksChanged();
@@ -301,7 +301,7 @@ export class Engine implements LogWriterListener {
       case "closeApps":
         this.apps.close();
         break;
-      case "leaveToNext":
+      case "handOff":
         this.#options.adoptAttempts?.(this.dispatcher.takeAll());
         this.signals.onStepDown();
         break;
@@ -311,7 +311,7 @@ export class Engine implements LogWriterListener {
       case "recordStop":
         this.logWriter.propose([Kind.RUNTIME_STOPPED]);
         break;
-      case "closeLedger":
+      case "closeLogWriter":
         this.logWriter.close();
         break;
       case "cancelWakeUp":
@@ -325,7 +325,7 @@ export class Engine implements LogWriterListener {
   }
 
   #becomeLeader(): void {
-    const { boot, skipped = 0 } = this.#log;
+    const { boot, skipped = 0 } = this.#logInfo;
     this.#scheduler = this.#createScheduler();
     this.#workerRegistry = new WorkerRegistry(this.logWriter, this.clock, this.results, this.signals);
     this.dispatcher.open();
@@ -336,7 +336,7 @@ export class Engine implements LogWriterListener {
     this.#alerts = new AlertScheduler(this.logWriter, this.#options);
     const { data } = this;
     this.clockMonitor.begin(this.scheduler);
-    this.#stalls.countFrom(this.clock.nowMs());
+    this.#stallWarnings.countFrom(this.clock.nowMs());
     this.workerRegistry.start();
     this.apps.lead();
     for (const run of data.runs.values()) {
@@ -377,7 +377,9 @@ export class Engine implements LogWriterListener {
     return [...this.#interruptedRuns.values()];
   }
 
-  /** After `interruptAll`, terminates the remaining attempts, or abandons those that can't be terminated. Returns the abandoned runs' names. */
+  /**
+   * After `interruptAll`, terminates the remaining attempts, or abandons those that can't be terminated. Returns the abandoned runs' names.
+   */
   terminateAll(): string[] {
     return [...this.dispatcher.terminateAll(), ...this.apps.abandonOwn()];
   }
@@ -389,7 +391,7 @@ export class Engine implements LogWriterListener {
   }
 
   #stop(run: Run, reason: StopReason): void {
-    this.#stops.note(run, reason);
+    this.#stopRequests.record(run, reason);
     if (this.apps.has(run)) this.apps.abort(run, reason);
     else if (run.worker === 0) this.dispatcher.abort(run, reason);
     else this.workerRegistry.stop(run, reason);
@@ -402,13 +404,13 @@ export class Engine implements LogWriterListener {
 
   /** Returns the error that a change would be rejected with right now, if any. A draining engine still accepts changes. */
   checkWritable(): KronError | undefined {
-    return this.#state === "following" ? this.#log.notLeaderError?.() : this.logWriter.checkWritable();
+    return this.#state === "following" ? this.#logInfo.notLeaderError?.() : this.logWriter.checkWritable();
   }
 
   /** Throws the error from `checkWritable`, if any. Call it before proposing or reserving anything. */
   requireOpen(): void {
-    const blocker = this.checkWritable();
-    if (blocker !== undefined) throw blocker;
+    const error = this.checkWritable();
+    if (error !== undefined) throw error;
   }
 
   /** Call when a timer's callback has been registered. */
@@ -453,7 +455,7 @@ export class Engine implements LogWriterListener {
         this.workerRegistry.applied(record);
         this.scheduler.tasks.limits.applied(record);
       }
-      if (!isFollowing) this.#stalls.applied(entry[0], record, outcome, this.scheduler.tasks);
+      if (!isFollowing) this.#stallWarnings.applied(entry[0], record, outcome, this.scheduler.tasks);
       if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.#logLost(record, outcome);
       emitRecord(events, this.data, entry[0], record, outcome);
     }
@@ -461,7 +463,7 @@ export class Engine implements LogWriterListener {
     this.finishedTimers.applied(applied, this.isInService);
     // 4. Start and stop attempts.
     for (const run of applied.runs) {
-      const reason = this.#stops.take(run);
+      const reason = this.#stopRequests.take(run);
       if (!isFollowing) {
         if (reason === undefined) this.scheduler.onRunChanged(run);
         else this.logWriter.propose(this.results.cancellation(run, reason));
@@ -508,8 +510,8 @@ export class Engine implements LogWriterListener {
   }
 
   /** Sets a listener that's called after each batch of entries. */
-  onSettled(note: () => void): void {
-    this.#onSettled = note;
+  onSettled(listener: () => void): void {
+    this.#onSettled = listener;
   }
 
   settled(): void {
@@ -571,14 +573,19 @@ export class Engine implements LogWriterListener {
     this.#cancelWake = undefined;
     this.#wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
     const monotonicMs = this.clock.monotonicMs();
-    if (this.#stalls.scanForMissingHandlers(this.scheduler.tasks, this.scheduler.expireOrphanDeadlines(monotonicMs)))
+    if (
+      this.#stallWarnings.scanForMissingHandlers(
+        this.scheduler.tasks,
+        this.scheduler.expireOrphanDeadlines(monotonicMs),
+      )
+    )
       this.wakeSoon();
     if (this.data.format < maxFormat && this.isInService) this.#upgradeFormat(monotonicMs);
     if (this.isInService) this.finishedTimers.followHistory();
     this.dispatcher.expire(monotonicMs);
     if (this.#state !== "following") this.workerRegistry.expire(monotonicMs);
     this.#pump();
-    if (this.isInService) this.#stalls.check(this.scheduler, this.clock.nowMs());
+    if (this.isInService) this.#stallWarnings.check(this.scheduler, this.clock.nowMs());
   }
 
   /** Upgrades the log to the newest format that all of its readers support. */
@@ -595,7 +602,7 @@ export class Engine implements LogWriterListener {
 
   #pump(): void {
     if (this.#state !== "following" && this.clockMonitor.check(this.scheduler))
-      this.#stalls.countFrom(this.clock.nowMs());
+      this.#stallWarnings.countFrom(this.clock.nowMs());
     const nowMs = this.clock.nowMs();
     this.#activeAlerts?.pump(nowMs);
     this.scheduler.pump(nowMs);
@@ -611,8 +618,8 @@ export class Engine implements LogWriterListener {
   rearm(): void {
     if (this.#state === "following") {
       // Attempts from before the failover still have grace periods to enforce.
-      const endInMs = this.dispatcher.nextDeadlineMs() - this.clock.monotonicMs();
-      if (endInMs !== Number.POSITIVE_INFINITY) this.#wakeIn(Math.max(0, Math.min(endInMs, this.#maxWakeMs)));
+      const deadlineInMs = this.dispatcher.nextDeadlineMs() - this.clock.monotonicMs();
+      if (deadlineInMs !== Number.POSITIVE_INFINITY) this.#wakeIn(Math.max(0, Math.min(deadlineInMs, this.#maxWakeMs)));
       return;
     }
     if (!this.isInService && this.#state !== "draining") return;
@@ -625,16 +632,16 @@ export class Engine implements LogWriterListener {
     );
     const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.orphanDeadlines.nextDeadlineMs());
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();
-    this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#reportInMs(), this.#maxWakeMs)));
+    this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#stallWarningInMs(), this.#maxWakeMs)));
   }
 
   /**
    * Returns the delay until the next stall warning. Only needed with a clock that reports steps, since otherwise we wake often enough
    * anyway.
    */
-  #reportInMs(): number {
+  #stallWarningInMs(): number {
     if (this.#removeJumpListener === undefined || !this.isInService) return Number.POSITIVE_INFINITY;
-    return this.#stalls.nextReportMs(this.scheduler) - this.clock.nowMs();
+    return this.#stallWarnings.nextReportMs(this.scheduler) - this.clock.nowMs();
   }
 
   /** Returns the monotonic time at which a rate-limited task can next start a run. */
@@ -671,11 +678,11 @@ export class Engine implements LogWriterListener {
  * Tracks runs that were asked to stop, which makes their current attempt the last. If it then fails or is released, the run is cancelled
  * instead of retried.
  */
-class RunStops {
+class StopRequests {
   readonly #reasons = new Map<number, CancelReason>();
 
   /** Records a stop request. Timeouts are excluded, because a timed-out run may be retried. */
-  note(run: Run, reason: StopReason): void {
+  record(run: Run, reason: StopReason): void {
     if (reason !== "timeout") this.#reasons.set(run.id, reason);
   }
 

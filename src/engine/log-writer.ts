@@ -150,7 +150,7 @@ export class LogWriter implements LogSink {
 
   /**
    * Guarantees that everything `propose` proposes lands in one entry. If `requestId` has been seen before, the records are rejected with
-   * the earlier result (see `Refusal.earlier`). Calls can be nested.
+   * the earlier result (see `Rejection.originalRuns`). Calls can be nested.
    */
   together<Result>(requestId: string | undefined, propose: () => Result): Result {
     const isOutermost = this.#group === "none";
@@ -161,12 +161,12 @@ export class LogWriter implements LogSink {
     const request: [kind: typeof Kind.REQUEST_NOTED, id: string, count: number] | undefined =
       requestId === undefined ? undefined : [Kind.REQUEST_NOTED, requestId, 0];
     if (request !== undefined) this.propose(request);
-    const before = this.#batch.length;
+    const startLength = this.#batch.length;
     try {
       return propose();
     } finally {
       if (isOutermost) this.#group = "none";
-      if (request !== undefined) request[countIndex] = this.#batch.length - before;
+      if (request !== undefined) request[countIndex] = this.#batch.length - startLength;
     }
   }
 
@@ -230,19 +230,19 @@ export class LogWriter implements LogSink {
    * Sends an entry to the log, or rejects it if the log is unavailable. If the entry itself is invalid, does neither and returns the error.
    */
   #write(entry: Entry, settles: (Settle | undefined)[]): KronError | undefined {
-    let blocker: KronError | undefined;
+    let unavailableError: KronError | undefined;
     try {
       // Never write an entry that replay would reject, including replay by an older cluster member.
       checkEntry(entry, "an entry proposed by this process", this.state.format);
-      blocker = this.#failure ?? this.#offer(entry);
+      unavailableError = this.#failure ?? this.#tryPropose(entry);
     } catch (cause) {
       if (isKronError(cause, "KRON_DATA_VERSION")) return cause;
       return new KronError("KRON_PAYLOAD_INVALID", `Cannot write this change to the log: ${messageOf(cause)}`, {
         cause,
       });
     }
-    if (blocker !== undefined) {
-      const error = blocker;
+    if (unavailableError !== undefined) {
+      const error = unavailableError;
       // Defer, because the callback may propose again and reenter this method.
       queueMicrotask(() => this.#reject(entry, settles, error));
       return undefined;
@@ -256,7 +256,7 @@ export class LogWriter implements LogSink {
   }
 
   /** Returns an error if the log is unavailable. Throws if the log can't encode the entry. */
-  #offer(entry: Entry): KronError | undefined {
+  #tryPropose(entry: Entry): KronError | undefined {
     try {
       if (this.#log === undefined) return new KronError("KRON_NOT_STARTED", "Kron is not running");
       this.#log.propose(entry);

@@ -44,7 +44,7 @@ export function createTimerViewer(state: State): (timerIndex: number, blockedRea
     const anchorMs = timers.anchorMs.get(timerIndex);
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     const payload = fromLoggedPayload(timers.payload(timerIndex));
-    const live = liveOf(state, timerIndex);
+    const unfinished = unfinishedRunInfoOf(state, timerIndex);
     const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
     const timer: TimerView = {
       id: name,
@@ -55,12 +55,12 @@ export function createTimerViewer(state: State): (timerIndex: number, blockedRea
       tags: [...state.tagsOf(timerIndex)],
       createdAtMs: timers.createdAtMs.get(timerIndex),
       nextRunAtMs: nextAtMs === 0 ? undefined : nextAtMs + jitterOf(state, timerIndex, nextAtMs),
-      nextRetryAtMs: live.retryAtMs,
+      nextRetryAtMs: unfinished.retryAtMs,
       lastScheduledAtMs: timers.lastScheduledAtMs.get(timerIndex) || undefined,
       lastFinishedAtMs: finishedAtMs || undefined,
       lastDurationMs: finishedAtMs === 0 ? undefined : timers.lastTookUs.get(timerIndex) / 1_000,
       lastOutcome: outcomeOf(timers.lastOutcome.get(timerIndex)),
-      lastError: live.error ?? lastErrorOf(state, timerIndex),
+      lastError: unfinished.error ?? lastErrorOf(state, timerIndex),
       runningCount: timers.runningRuns.get(timerIndex),
       waitingCount: timers.waitingRuns.get(timerIndex),
       succeededCount: timers.succeededCount.get(timerIndex),
@@ -161,12 +161,12 @@ function isExhausted(state: State, timerIndex: number): boolean {
   );
 }
 
-interface Live {
+interface UnfinishedRunInfo {
   readonly retryAtMs: number | undefined;
   readonly error: ErrorInfo | undefined;
 }
 
-function liveOf(state: State, timerIndex: number): Live {
+function unfinishedRunInfoOf(state: State, timerIndex: number): UnfinishedRunInfo {
   let retryAtMs = Number.POSITIVE_INFINITY;
   let error: ErrorInfo | undefined;
   for (const run of state.runs.ofTimer(timerIndex)) {

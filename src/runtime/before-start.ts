@@ -78,14 +78,14 @@ export class BeforeStart {
    * sticks to the timers that it changed the first time, since it would otherwise move on to the next page.
    */
   changeSelection(input: InputOf<"selection.change">): Promise<OutputOf<"selection.change">> {
-    let named: readonly string[] | undefined;
+    let pinnedIds: readonly string[] | undefined;
     return this.change(
       async (timers) => {
-        const ids = named && (await filterExisting(timers, input.tenant, named));
+        const ids = pinnedIds && (await filterExisting(timers, input.tenant, pinnedIds));
         const request = ids === undefined ? input : { ...input, ids, cursor: undefined };
         const result = await timers.execute("selection.change", request);
-        const changed = result.timers.filter((line) => line.changed).map(({ timerId }) => timerId);
-        named ??= (input.limit ?? input.cursor) === undefined ? input.ids : changed;
+        const changed = result.timers.filter((timer) => timer.changed).map(({ timerId }) => timerId);
+        pinnedIds ??= (input.limit ?? input.cursor) === undefined ? input.ids : changed;
         return result;
       },
       { kind: "many" },
@@ -158,25 +158,25 @@ export class BeforeStart {
 }
 
 /**
- * Applies the changes in batches as large as `timers` accepts, preserving each timer's order. A change is added to `applied` once it and all
- * of its timer's earlier changes have been acknowledged.
+ * Applies the changes in batches as large as `timers` accepts, preserving each timer's order. A change is added to `applied` once it and
+ * all of its timer's earlier changes have been acknowledged.
  */
 async function applyChanges(timers: TimerCalls, queue: readonly Queued[], applied?: Set<Queued>): Promise<void> {
-  let waiting: Promise<unknown>[] = [];
+  let inFlight: Promise<unknown>[] = [];
   let bytes = 0;
   // For each timer: its latest change, and the change that must be acknowledged before any more are sent.
   const latest = new Map<string, { readonly kind: Queued["kind"]; readonly acknowledged: Promise<unknown> }>();
-  const awaited = new Map<string, Promise<unknown>>();
+  const barriers = new Map<string, Promise<unknown>>();
   const send = (id: string, queued: Queued, apply: () => Promise<unknown>): void => {
-    const before = latest.get(id);
+    const previous = latest.get(id);
     // An unacknowledged `cancel` gets resent, which must not happen after a later `schedule`.
-    if (queued.kind === "schedule" && before?.kind === "one") awaited.set(id, before.acknowledged);
-    const sent = awaited.get(id)?.then(apply) ?? apply();
-    const acknowledged = (before === undefined ? sent : Promise.all([before.acknowledged, sent])).then(() =>
+    if (queued.kind === "schedule" && previous?.kind === "one") barriers.set(id, previous.acknowledged);
+    const sent = barriers.get(id)?.then(apply) ?? apply();
+    const acknowledged = (previous === undefined ? sent : Promise.all([previous.acknowledged, sent])).then(() =>
       applied?.add(queued),
     );
     latest.set(id, { kind: queued.kind, acknowledged });
-    waiting.push(acknowledged);
+    inFlight.push(acknowledged);
   };
   for (const queued of queue) {
     if (queued.kind === "schedule") {
@@ -184,18 +184,18 @@ async function applyChanges(timers: TimerCalls, queue: readonly Queued[], applie
       send(registration.id, queued, () => timers.schedule(registration, callback));
       bytes += registration.payloadBytes + registration.key.length;
     } else if (!queued.isRejected) {
-      if (queued.kind === "many") await Promise.all(waiting);
+      if (queued.kind === "many") await Promise.all(inFlight);
       send(queued.kind === "one" ? queued.id : "", queued, () => ignoreIfGone(queued.apply(timers)));
     }
     bytes += changeOverheadBytes;
-    if (queued.kind !== "many" && bytes < maxBatchBytes && waiting.length < maxBatchCalls) continue;
-    await Promise.all(waiting);
-    waiting = [];
+    if (queued.kind !== "many" && bytes < maxBatchBytes && inFlight.length < maxBatchCalls) continue;
+    await Promise.all(inFlight);
+    inFlight = [];
     latest.clear();
-    awaited.clear();
+    barriers.clear();
     bytes = 0;
   }
-  await Promise.all(waiting);
+  await Promise.all(inFlight);
 }
 
 async function filterExisting(
@@ -206,7 +206,7 @@ async function filterExisting(
   const get = (name: string) =>
     timers.execute("timer.get", { id: lookupId(tenant || null, name) ?? name, orNull: true });
   const rows = await Promise.all(names.map(get));
-  return names.filter((_, at) => rows[at] !== null);
+  return names.filter((_, index) => rows[index] !== null);
 }
 
 /** Ignores errors from a timer that has finished since the call, or was never stored. */

@@ -75,14 +75,17 @@ export function parseStartOptions(
 ): StartSettings {
   const raw = validateOptions(options, "the start options", "", startNames);
   const { dataDir, attach = false, signals: rawSignals = false } = raw;
-  const given = dataDir === undefined ? defaultDir : parseNonEmptyString(dataDir, "dataDir");
+  const requestedDir = dataDir === undefined ? defaultDir : parseNonEmptyString(dataDir, "dataDir");
   const signals = parseBoolean(rawSignals, "signals");
   const shouldAttach = parseBoolean(attach, "attach");
   // Attach to the supervisor even if its directory was named explicitly.
-  if (supervision !== undefined && (given === undefined || dataDirectory(given) === supervision.dataDir)) {
+  if (
+    supervision !== undefined &&
+    (requestedDir === undefined || dataDirectory(requestedDir) === supervision.dataDir)
+  ) {
     return { dataDir: supervision.dataDir, shouldAttach: true, signals };
   }
-  return { dataDir: dataDirectory(given), shouldAttach, signals };
+  return { dataDir: dataDirectory(requestedDir), shouldAttach, signals };
 }
 
 /** Returns `shutdown`'s drain timeout in milliseconds. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */

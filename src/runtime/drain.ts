@@ -35,10 +35,11 @@ export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, 
   await resolvesWithin(clock, runtime.drain(), timeoutMs);
   await waitWhile(() => awaitsServers() && servers.length > 0 && servers.every(({ listening }) => listening));
   // A server that's still listening may never be idle, so we ignore requests that reach it from now on.
-  const known = new Set(openRequests().map(({ response }) => response));
-  const awaited = () => openRequests().filter(({ response, server }) => known.has(response) || !server.listening);
-  await waitWhile(() => awaited().length > 0);
-  const requests = awaited().length;
+  const initialResponses = new Set(openRequests().map(({ response }) => response));
+  const pendingRequests = () =>
+    openRequests().filter(({ response, server }) => initialResponses.has(response) || !server.listening);
+  await waitWhile(() => pendingRequests().length > 0);
+  const requests = pendingRequests().length;
   if (requests > 0) {
     logger.warn(
       { requests },

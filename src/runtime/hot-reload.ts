@@ -18,8 +18,8 @@ interface Closable {
   shutdown(options: { readonly drain: number }): Promise<void>;
 }
 
-interface Holder {
-  readonly place: CallSite;
+interface StartedInstance {
+  readonly callSite: CallSite;
   /** Weak, so that a stopped instance can be garbage collected. */
   readonly runtime: WeakRef<Closable>;
 }
@@ -28,57 +28,57 @@ interface Holder {
 const reloadDrainMs = 1_000;
 
 /** Keyed by data directory. Stored on `globalThis`, because this module may be re-evaluated too. */
-const holders = globalHolders(globalThis as { [name: symbol]: unknown });
+const instances = globalInstances(globalThis as { [name: symbol]: unknown });
 
 /** Returns the location of the current call to `callee`, or undefined if the stack doesn't show it. */
 export function findCallSite(callee: (...args: never[]) => unknown): CallSite | undefined {
   // Node's --frozen-intrinsics flag.
   if (Object.isFrozen(Error)) return;
   const { prepareStackTrace } = Error;
-  let place: CallSite | undefined;
+  let callSite: CallSite | undefined;
   Error.prepareStackTrace = (_, [site]) => {
     // Some reloaders evaluate a string, and name the file in its source URL.
     const name = site?.getScriptNameOrSourceURL();
     if (site === undefined || !name) return;
     const file = pathOf(name.replace(/\?.*$/, ""));
     const position = `${site.getLineNumber()}:${site.getColumnNumber()}`;
-    place = { file, position, scriptHash: site.getScriptHash?.() };
+    callSite = { file, position, scriptHash: site.getScriptHash?.() };
   };
-  const holder: { stack?: unknown } = {};
-  Error.captureStackTrace(holder, callee);
+  const trace: { stack?: unknown } = {};
+  Error.captureStackTrace(trace, callee);
   // V8 formats the stack lazily, on first access.
-  void holder.stack;
+  void trace.stack;
   Error.prepareStackTrace = prepareStackTrace;
-  return place;
+  return callSite;
 }
 
 /**
- * Opens `dataDir` for `runtime`, which was started at `place`. First shuts down any instance started by an earlier evaluation of the same
- * code.
+ * Opens `dataDir` for `runtime`, which was started at `callSite`. First shuts down any instance started by an earlier evaluation of the
+ * same code.
  */
 export async function openWithHotReload<Opened>(
   dataDir: string,
-  { place, runtime }: { readonly place: CallSite | undefined; readonly runtime: Closable },
+  { callSite, runtime }: { readonly callSite: CallSite | undefined; readonly runtime: Closable },
   open: () => Promise<Opened>,
 ): Promise<Opened> {
-  const earlier = holders.get(dataDir);
-  if (isReload(earlier?.place, place)) {
-    const old = earlier?.runtime.deref();
+  const previous = instances.get(dataDir);
+  if (isReload(previous?.callSite, callSite)) {
+    const old = previous?.runtime.deref();
     // Interrupted runs restart with the new code.
     if (old !== runtime) await old?.shutdown({ drain: reloadDrainMs }).catch(() => undefined);
   }
   const opened = await open();
-  if (place !== undefined) holders.set(dataDir, { place, runtime: new WeakRef(runtime) });
+  if (callSite !== undefined) instances.set(dataDir, { callSite, runtime: new WeakRef(runtime) });
   return opened;
 }
 
-function isReload(earlier: CallSite | undefined, now: CallSite | undefined): boolean {
-  if (earlier === undefined || now === undefined || earlier.file !== now.file) return false;
-  return earlier.scriptHash !== now.scriptHash || earlier.position === now.position;
+function isReload(previous: CallSite | undefined, current: CallSite | undefined): boolean {
+  if (previous === undefined || current === undefined || previous.file !== current.file) return false;
+  return previous.scriptHash !== current.scriptHash || previous.position === current.position;
 }
 
-function globalHolders(global: { [name: symbol]: unknown }): Map<string, Holder> {
+function globalInstances(global: { [name: symbol]: unknown }): Map<string, StartedInstance> {
   const key = Symbol.for("kron-scheduler.holders");
-  global[key] ??= new Map<string, Holder>();
-  return global[key] as Map<string, Holder>;
+  global[key] ??= new Map<string, StartedInstance>();
+  return global[key] as Map<string, StartedInstance>;
 }

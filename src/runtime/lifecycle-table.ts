@@ -6,7 +6,7 @@
  *         start              opened          shutdown             drained            closed
  *   new ─────────▶ starting ────────▶ open ──────────▶ draining ─────────▶ closing ────────▶ stopped
  *       ◀─────────          ◀────────
- *         giveUp           startFailed
+ *       startFailed         openFailed
  * ```
  */
 
@@ -24,16 +24,16 @@ export type LifecycleState =
   | "closing"
   | "stopped";
 
-/** What can happen to a `Kron` instance. */
+/** The events that drive the lifecycle. */
 export type LifecycleEvent =
   | "start"
   | "opened"
   /** One attempt to start has failed. Another may follow. */
+  | "openFailed"
+  /** The start has failed, and won't be retried. */
   | "startFailed"
-  /** No further attempt follows. */
-  | "giveUp"
   /** The process we were attached to has exited, and this one has become the leader. */
-  | "takeOver"
+  | "promoted"
   | "shutdown"
   | "drained"
   | "closed";
@@ -49,8 +49,8 @@ export type LifecycleAction =
   | "abortStart"
   /** Switches to the new runtime. */
   | "adopt"
-  /** Closes the new runtime again. It was only needed to record this process's last results. */
-  | "leave"
+  /** Closes the new runtime. It was only needed to record this process's last results. */
+  | "stepDown"
   /** Drains the runtime, then closes it. */
   | "close";
 
@@ -61,9 +61,9 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
   new: {
     start: ["starting", "open"],
     opened: ["new"],
+    openFailed: ["new"],
     startFailed: ["new"],
-    giveUp: ["new"],
-    takeOver: ["new", "leave"],
+    promoted: ["new", "stepDown"],
     shutdown: ["new"],
     drained: ["new"],
     closed: ["new"],
@@ -71,9 +71,9 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
   starting: {
     start: ["starting"],
     opened: ["open"],
-    startFailed: ["starting", "cleanUp"],
-    giveUp: ["new"],
-    takeOver: ["starting", "leave"],
+    openFailed: ["starting", "cleanUp"],
+    startFailed: ["new"],
+    promoted: ["starting", "stepDown"],
     shutdown: ["starting", "abortStart"],
     drained: ["starting"],
     closed: ["starting"],
@@ -81,9 +81,9 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
   open: {
     start: ["open"],
     opened: ["open"],
-    startFailed: ["starting", "cleanUp"],
-    giveUp: ["open"],
-    takeOver: ["open", "adopt"],
+    openFailed: ["starting", "cleanUp"],
+    startFailed: ["open"],
+    promoted: ["open", "adopt"],
     shutdown: ["draining", "close"],
     drained: ["open"],
     closed: ["open"],
@@ -92,9 +92,9 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
     start: ["draining", "reject"],
     opened: ["draining"],
     // The shutdown closes the runtime, so there is nothing to clean up.
+    openFailed: ["draining"],
     startFailed: ["draining"],
-    giveUp: ["draining"],
-    takeOver: ["draining", "adopt"],
+    promoted: ["draining", "adopt"],
     shutdown: ["draining"],
     drained: ["closing"],
     closed: ["stopped"],
@@ -102,9 +102,9 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
   closing: {
     start: ["closing", "reject"],
     opened: ["closing"],
+    openFailed: ["closing"],
     startFailed: ["closing"],
-    giveUp: ["closing"],
-    takeOver: ["closing", "leave"],
+    promoted: ["closing", "stepDown"],
     shutdown: ["closing"],
     drained: ["closing"],
     closed: ["stopped"],
@@ -112,9 +112,9 @@ export const lifecycleTable: Readonly<Record<LifecycleState, Row>> = {
   stopped: {
     start: ["stopped", "reject"],
     opened: ["stopped"],
+    openFailed: ["stopped"],
     startFailed: ["stopped"],
-    giveUp: ["stopped"],
-    takeOver: ["stopped", "leave"],
+    promoted: ["stopped", "stepDown"],
     shutdown: ["stopped"],
     drained: ["stopped"],
     closed: ["stopped"],

@@ -56,9 +56,9 @@ interface KronInstance extends EventEmitter<KronEvents> {
   metrics(options?: { readonly maxTimers?: number | undefined }): Promise<string>;
 }
 
-/** What `Lifecycle` shares with its `Kron` instance. */
+/** The dependencies that `Lifecycle` gets from its `Kron` instance. */
 export interface LifecycleDeps {
-  readonly owner: KronInstance;
+  readonly kron: KronInstance;
   readonly recurrences: Recurrences;
   readonly events: EventHub;
   readonly tasks: Tasks;
@@ -89,7 +89,7 @@ export class Lifecycle {
   #stopMetrics: (() => void) | undefined;
   #stopTrackingHttp: (() => void) | undefined;
   /** After a signal, whether the application has yet to close its web servers. Cleared when it calls `shutdown` itself. */
-  #isLeftToApplication: (() => boolean) | undefined;
+  #isAppClosingServers: (() => boolean) | undefined;
   /** Where `start()` was called, which is how a hot reload is recognized. */
   #startCallSite: CallSite | undefined;
   #startAbort = new AbortController();
@@ -217,7 +217,7 @@ export class Lifecycle {
 
   /** Implements `kron.shutdown()`. */
   async shutdown(drainMs: number): Promise<void> {
-    this.#isLeftToApplication = undefined;
+    this.#isAppClosingServers = undefined;
     let action = this.#step("shutdown");
     if (action === "abortStart") {
       this.#startAbort.abort();
@@ -245,22 +245,22 @@ export class Lifecycle {
   }
 
   async #start(options: StartOptions): Promise<void> {
-    const { owner } = this.#deps;
+    const { kron } = this.#deps;
     let startSettings: StartSettings;
     try {
       startSettings = parseStartOptions(options, this.#settings.dataDir, supervision);
     } catch (error) {
-      this.#step("giveUp");
+      this.#step("startFailed");
       throw error;
     }
-    this.#startCallSite = findCallSite(owner.start);
+    this.#startCallSite = findCallSite(kron.start);
     this.#startAbort = new AbortController();
     this.#starting = this.#openWithRetries(startSettings);
-    const onSignal = (isLeftToOthers: () => boolean): void => {
-      this.#isLeftToApplication = isLeftToOthers;
+    const onSignal = (isAppClosingServers: () => boolean): void => {
+      this.#isAppClosingServers = isAppClosingServers;
     };
     const signalHandled =
-      startSettings.signals && shutDownOnSignals(owner, this.#starting, this.#settings.logger, onSignal);
+      startSettings.signals && shutDownOnSignals(kron, this.#starting, this.#settings.logger, onSignal);
     try {
       await this.#starting;
     } finally {
@@ -269,7 +269,7 @@ export class Lifecycle {
       // If a signal is terminating the process, the application should neither continue nor see an error.
       if (signalHandled) await signalHandled();
       // Rejecting before the shutdown completes could make the process exit too early.
-      if (this.#isStopping) await owner.shutdown().catch(() => undefined);
+      if (this.#isStopping) await kron.shutdown().catch(() => undefined);
     }
     if (this.#isStopping) throw stoppedEarlyError();
   }
@@ -281,21 +281,21 @@ export class Lifecycle {
         try {
           return await this.#open(startSettings);
         } catch (error) {
-          const hasJoined = this.#runtime !== undefined && startSettings.shouldAttach && this.#canLead;
+          const wasAttached = this.#runtime !== undefined && startSettings.shouldAttach && this.#canLead;
           // The next attempt resends the changes whose outcome is unknown.
           const shouldResend = isKronError(error, "KRON_OUTCOME_UNKNOWN") && retriesLeft-- > 0;
-          const joining = hasJoined || shouldResend ? await import("./attached/attach-or-lead.ts") : undefined;
-          if (this.#step("startFailed") === "cleanUp") await this.#cleanUp();
+          const attachModule = wasAttached || shouldResend ? await import("./attached/attach-or-lead.ts") : undefined;
+          if (this.#step("openFailed") === "cleanUp") await this.#cleanUp();
           // Any other error might prompt the application to start again.
           if (this.#isStopping) throw stoppedEarlyError(error);
           if (isKronError(error, "KRON_DIR_LOCKED")) this.#canLead = true;
-          if (joining === undefined || !(shouldResend || joining.isLeaderGone(error))) throw error;
-          // The other process has exited, as happens during a deployment. Join its successor, or take its place.
-          await joining.pauseBeforeAttaching(this.#startAbort.signal);
+          if (attachModule === undefined || !(shouldResend || attachModule.isLeaderGone(error))) throw error;
+          // The other process has exited, as happens during a deployment. Join its successor, or become the leader.
+          await attachModule.pauseBeforeAttaching(this.#startAbort.signal);
         }
       }
     } catch (error) {
-      this.#step("giveUp");
+      this.#step("startFailed");
       throw error;
     }
   }
@@ -317,7 +317,7 @@ export class Lifecycle {
 
   async #openLocal(dataDir: string, successor?: Successor, onReplay?: OnReplay): Promise<LocalRuntime> {
     if (!this.#isService) checkNotReserved(dataDir);
-    return openWithHotReload(dataDir, { place: this.#startCallSite, runtime: this.#deps.owner }, () =>
+    return openWithHotReload(dataDir, { callSite: this.#startCallSite, runtime: this.#deps.kron }, () =>
       LocalRuntime.open(dataDir, { ...this.#runtimeDeps(), successor, onReplay }),
     );
   }
@@ -341,7 +341,7 @@ export class Lifecycle {
   async #joinDirectory(dataDir: string): Promise<Runtime> {
     if (!this.#canLead) return this.#attach(dataDir);
     const { attachOrLead } = await import("./attached/attach-or-lead.ts");
-    const strategies = { join: () => this.#attach(dataDir), hold: () => this.#openLocal(dataDir) };
+    const strategies = { attach: () => this.#attach(dataDir), lead: () => this.#openLocal(dataDir) };
     return attachOrLead(strategies, this.#startAbort.signal);
   }
 
@@ -367,7 +367,7 @@ export class Lifecycle {
   }
 
   async #onPromoted(runtime: LocalRuntime, successor: Successor): Promise<Runtime> {
-    if (this.#step("takeOver") === "leave") {
+    if (this.#step("promoted") === "stepDown") {
       await runtime.stepDown();
       return runtime;
     }
@@ -398,14 +398,13 @@ export class Lifecycle {
     if (this.#isForwardingListeners) return;
     this.#isForwardingListeners = true;
     const notify = (): void => queueMicrotask(() => this.#runtime?.onListenersChanged());
-    for (const name of ["newListener", "removeListener"])
-      EventEmitter.prototype.on.call(this.#deps.owner, name, notify);
+    for (const name of ["newListener", "removeListener"]) EventEmitter.prototype.on.call(this.#deps.kron, name, notify);
   }
 
   async #serveMetrics(address: NetworkAddress): Promise<void> {
     const { serveMetrics } = await import("./local/metrics-server.ts");
-    const { owner } = this.#deps;
-    this.#stopMetrics = await serveMetrics(address, (options) => owner.metrics(options), this.#settings.logger);
+    const { kron } = this.#deps;
+    this.#stopMetrics = await serveMetrics(address, (options) => kron.metrics(options), this.#settings.logger);
     // Counters start with the first query, which must come before the first run.
     await this.requireRuntime().execute("runtime.metrics", { maxTimers: 0 });
   }
@@ -415,7 +414,7 @@ export class Lifecycle {
     if (this.#state !== "open") return;
     const { clock, logger } = this.#settings;
     this.#deps.events.emit("shutdown", { atMs: clock.nowMs(), drainMs });
-    this.#deps.owner.shutdown({ drain: drainMs }).catch((error: unknown) => {
+    this.#deps.kron.shutdown({ drain: drainMs }).catch((error: unknown) => {
       logger.warn({ err: error }, "The requested shutdown failed");
     });
   }
@@ -437,7 +436,7 @@ export class Lifecycle {
       const remainingMs = await drain(this.requireRuntime(), drainMs, {
         ...this.#settings,
         calls: this.calls,
-        awaitsServers: () => this.#isLeftToApplication?.() === true,
+        awaitsServers: () => this.#isAppClosingServers?.() === true,
       });
       await this.#deps.outbox?.close();
       this.#step("drained");

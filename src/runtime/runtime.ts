@@ -27,7 +27,7 @@ export type TimerCalls = Pick<Runtime, "schedule" | "execute">;
 
 /** A started runtime. See `Kron` for the methods that share a name. */
 export interface Runtime {
-  /** Whether a disk sync has failed, after which nothing more is acknowledged. */
+  /** Whether the log has failed permanently, after which nothing more is acknowledged. */
   readonly isFailed: boolean;
   /** Whether the engine is in this process. */
   readonly hasEngine: boolean;

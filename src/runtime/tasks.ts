@@ -112,9 +112,9 @@ export class Tasks {
 
   /** Calls `check` for each job in turn, starting at index `from`. */
   checkAll(jobs: readonly Registration[], from = 0): Promise<unknown> | undefined {
-    for (let at = from; at < jobs.length; at++) {
-      const checking = this.check(jobs[at] as Registration);
-      if (checking !== undefined) return checking.then(() => this.checkAll(jobs, at + 1));
+    for (let index = from; index < jobs.length; index++) {
+      const checking = this.check(jobs[index] as Registration);
+      if (checking !== undefined) return checking.then(() => this.checkAll(jobs, index + 1));
     }
     return undefined;
   }

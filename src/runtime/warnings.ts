@@ -55,11 +55,11 @@ export class FailureLog {
 /** Formats a line such as `charge: attempt 1 of 3 failed, retrying in 30s`. */
 function formatFailure({ type, timerId, attempt, maxAttempts = 0, atMs, retryAtMs }: RunEvent): string {
   // Interrupted attempts don't count toward `maxAttempts`.
-  const which = attempt <= maxAttempts ? `attempt ${attempt} of ${maxAttempts}` : `attempt ${attempt}`;
-  const what = type === "RUN_TIMED_OUT" ? "timed out" : "failed";
-  if (retryAtMs === undefined) return `${timerId}: ${which} ${what}, giving up`;
+  const attemptLabel = attempt <= maxAttempts ? `attempt ${attempt} of ${maxAttempts}` : `attempt ${attempt}`;
+  const verb = type === "RUN_TIMED_OUT" ? "timed out" : "failed";
+  if (retryAtMs === undefined) return `${timerId}: ${attemptLabel} ${verb}, giving up`;
   const delayMs = Math.max(0, retryAtMs - atMs);
-  return `${timerId}: ${which} ${what}, retrying in ${formatDuration(delayMs < 1_000 ? delayMs : Math.round(delayMs / 1_000) * 1_000)}`;
+  return `${timerId}: ${attemptLabel} ${verb}, retrying in ${formatDuration(delayMs < 1_000 ? delayMs : Math.round(delayMs / 1_000) * 1_000)}`;
 }
 
 const importPreflight = lazily(() => import("../runners/preflight.ts"));
@@ -125,8 +125,8 @@ export class ScheduleWarnings {
     const { baseDir, logger } = this.#settings;
     const { findMissingDependency } = await importPreflight();
     const isRelative = target.kind === "module" && !target.path.startsWith("file:");
-    const found = isRelative ? { ...target, path: resolve(baseDir, target.path) } : target;
-    const missing = findMissingDependency(found, { baseDir, searchPath: process.env.PATH });
+    const resolved = isRelative ? { ...target, path: resolve(baseDir, target.path) } : target;
+    const missing = findMissingDependency(resolved, { baseDir, searchPath: process.env.PATH });
     if (missing !== undefined) logger.warn({ timerId }, `Timer "${timerId}" can't run yet: ${missing}`);
   }
 }

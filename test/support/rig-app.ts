@@ -112,7 +112,7 @@ export class RigApp {
   }
 
   /** Stops the app from reading or sending messages. */
-  halt(condition: "stopped" | "computing" | "sleeping"): void {
+  halt(condition: "stopped" | "cpu-bound" | "sleeping"): void {
     this.#condition = condition;
     this.#pending ??= [];
   }
@@ -133,7 +133,7 @@ export class RigApp {
 
   /** Closes the app's sockets immediately. Its process exits `afterMs` later. */
   kill(afterMs = 0): void {
-    this.halt("computing");
+    this.halt("cpu-bound");
     this.cut();
     if (afterMs === 0) this.#condition = "gone";
     else this.#rig.clock.wakeAfter(afterMs, () => (this.#condition = "gone"));

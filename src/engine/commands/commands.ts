@@ -59,7 +59,7 @@ export interface ChangeResult {
 }
 
 /** A `ChangePlan` that looks up its own timer. */
-export type TimerPlan = (planning: PlanContext) => readonly LogRecord[];
+export type TimerPlan = (context: PlanContext) => readonly LogRecord[];
 
 /** The arguments of `schedule`. */
 interface ScheduleCall {
@@ -89,7 +89,7 @@ export class Commands {
   readonly #engine: Engine;
   readonly #maxWaiting: number;
   readonly #isHeapFull: () => boolean;
-  #isFull = false;
+  #wasHeapFull = false;
   #triggerCount = 0;
   readonly #locks = new KeyedMutex();
   /** Each timer's waiting `schedule` call, as long as it's the last call in line for that timer. */
@@ -117,45 +117,48 @@ export class Commands {
   ): Promise<ScheduleResult> {
     const { id } = registration;
     const call: ScheduleCall = { registration, attach, caller };
-    const next = this.#pendingSchedules.get(id);
-    if (next !== undefined && mayReplace(registration, next.call.registration)) {
-      next.call = call;
-      return resultOf(next, registration);
+    const pending = this.#pendingSchedules.get(id);
+    if (pending !== undefined && mayReplace(registration, pending.call.registration)) {
+      pending.call = call;
+      return resultOf(pending, registration);
     }
-    if (this.#locks.whenUnlocked(id) !== undefined) return this.#scheduleNext(call);
-    let isChange = false;
+    if (this.#locks.whenUnlocked(id) !== undefined) return this.#enqueueSchedule(call);
+    let isInFlight = false;
     const result = new Promise<ScheduleResult>((resolve, reject) => {
-      isChange = this.#schedule(call, resolve, reject);
+      isInFlight = this.#schedule(call, resolve, reject);
     });
     // At startup, most timers are unchanged, so their calls have already settled and need no lock.
-    if (isChange) this.#locks.hold(id, result);
+    if (isInFlight) this.#locks.hold(id, result);
     return result;
   }
 
   /**
-   * Like `schedule`, for a registration that depends on the timer's current state. `read` is called with the timer's index once earlier
-   * changes have completed, and may throw. This call is never coalesced.
+   * Like `schedule`, for a registration that depends on the timer's current state. `buildRegistration` is called with the timer's index
+   * once earlier changes have completed, and may throw. This call is never coalesced.
    */
-  async scheduleWithLock(id: string, read: (timerIndex: number | undefined) => Registration): Promise<ScheduleResult> {
+  async scheduleWithLock(
+    id: string,
+    buildRegistration: (timerIndex: number | undefined) => Registration,
+  ): Promise<ScheduleResult> {
     const change = (): Promise<ScheduleResult> =>
       new Promise((resolve, reject) => {
-        const registration = read(this.#timers.indexOf(id));
+        const registration = buildRegistration(this.#timers.indexOf(id));
         this.#schedule({ registration, attach: undefined, caller: undefined }, resolve, reject);
       });
     return this.#withLock(id, change);
   }
 
-  async #scheduleNext(call: ScheduleCall): Promise<ScheduleResult> {
+  async #enqueueSchedule(call: ScheduleCall): Promise<ScheduleResult> {
     const { id } = call.registration;
     const result = this.#withLock(id, () => {
-      if (this.#pendingSchedules.get(id) === next) this.#pendingSchedules.delete(id);
+      if (this.#pendingSchedules.get(id) === pending) this.#pendingSchedules.delete(id);
       return new Promise<ScheduleResult>((resolve, reject) => {
-        this.#schedule(next.call, resolve, reject);
+        this.#schedule(pending.call, resolve, reject);
       });
     });
-    const next: PendingSchedule = { call, result };
-    this.#pendingSchedules.set(id, next);
-    return resultOf(next, call.registration);
+    const pending: PendingSchedule = { call, result };
+    this.#pendingSchedules.set(id, pending);
+    return resultOf(pending, call.registration);
   }
 
   /** Returns whether the call is still in flight, as opposed to already settled. `tries` counts the conflicts so far. */
@@ -183,20 +186,20 @@ export class Commands {
     const { caller } = call;
     const registration = withCurrentClock(call.registration, this.#engine.clock);
     const { id } = registration;
-    const attach = (at: number): void => {
-      call.attach?.(at);
-      caller?.add(at, this.#timers.reference(at));
-      if (registration.isDeclared === true) this.#engine.finishedTimers.markDeclared(at);
+    const attach = (index: number): void => {
+      call.attach?.(index);
+      caller?.add(index, this.#timers.reference(index));
+      if (registration.isDeclared === true) this.#engine.finishedTimers.markDeclared(index);
     };
     const { data, taskDefaults } = this.#engine;
     const timerIndex = this.#timers.indexOf(id);
     const isNew = timerIndex === undefined || this.#timers.status.get(timerIndex) === Status.CANCELLED;
-    const declaresLate = registration.isDeclared !== true && this.#isRegisteringCallback(call, timerIndex);
-    const effective = declaresLate ? { ...registration, isDeclared: true } : registration;
+    const isLateDeclaration = registration.isDeclared !== true && this.#isRegisteringCallback(call, timerIndex);
+    const effective = isLateDeclaration ? { ...registration, isDeclared: true } : registration;
     const requestId = dedupeKeyOf(effective);
-    const isRepeated = requestId !== undefined && data.requests.get(requestId) !== undefined;
+    const isDuplicate = requestId !== undefined && data.requests.get(requestId) !== undefined;
     const takenError =
-      isNew || isRepeated ? undefined : checkIdConflict(data.definitionOf(timerIndex), effective, "schedule");
+      isNew || isDuplicate ? undefined : checkIdConflict(data.definitionOf(timerIndex), effective, "schedule");
     if (takenError !== undefined) {
       reject(takenError);
       return false;
@@ -205,7 +208,7 @@ export class Commands {
     const number = data.definitions.numberOf(filled.key);
     // Refer to a shared definition by number, which is shorter.
     const definition = number === 0 ? encodeDefinition(filled.definition) : number;
-    const plan = isRepeated ? undefined : planSchedule(this.#planning(), effective, definition);
+    const plan = isDuplicate ? undefined : planSchedule(this.#planContext(), effective, definition);
     if (plan === undefined) {
       // For a duplicate request, the timer may have been cancelled in the meantime.
       if (!isNew) {
@@ -215,15 +218,15 @@ export class Commands {
       resolve({ timerId: id, action: "unchanged" });
       return false;
     }
-    const isChecked = !isNew && registration.isOutboxRow === true;
+    const isOutboxUpdate = !isNew && registration.isOutboxRow === true;
     const carriesPayload =
       timerIndex !== undefined && wouldCarryPayload(data, timerIndex, registration.definition, plan.change);
-    const blocker =
-      (isChecked ? checkOutboxRowChange(id, data.definitionOf(timerIndex), registration.definition) : undefined) ??
+    const rejection =
+      (isOutboxUpdate ? checkOutboxRowChange(id, data.definitionOf(timerIndex), registration.definition) : undefined) ??
       (carriesPayload ? payloadInUseError(registration) : undefined) ??
       (tries < maxConflictRetries ? this.#engine.checkWritable() : tooManyConflictsError(id));
-    if (blocker !== undefined) {
-      reject(blocker);
+    if (rejection !== undefined) {
+      reject(rejection);
       return false;
     }
     const { missed, change, late } = plan;
@@ -329,7 +332,7 @@ export class Commands {
     for (let tries = 0; ; tries++) {
       if (requestId !== undefined && data.requests.get(requestId) !== undefined) return { timerId: id, changed: true };
       const timerIndex = findTimer(data, id);
-      const records = plan(this.#planning(), timerIndex);
+      const records = plan(this.#planContext(), timerIndex);
       if (records.length === 0) return { timerId: id, changed: false };
       this.#engine.requireOpen();
       const settled = this.#propose(records, requestId);
@@ -364,29 +367,29 @@ export class Commands {
     traceparent?: string,
     allowed?: AllowedTargets,
   ): Promise<TriggerResult> {
-    const earlier = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
-    if (earlier !== undefined) return this.#duplicateTriggerResult(id, earlier);
+    const originalRun = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
+    if (originalRun !== undefined) return this.#duplicateTriggerResult(id, originalRun);
     // Yielding when there's nothing to wait for would let later calls overtake this one.
     const unlocked = this.#locks.whenUnlocked(id);
     if (unlocked !== undefined) await unlocked;
-    const restored = this.#engine.finishedTimers.restore(id);
-    if (restored !== undefined) await restored;
+    const restoring = this.#engine.finishedTimers.restore(id);
+    if (restoring !== undefined) await restoring;
     return this.#trigger(id, payload, payloadBytes, requestId, by, traceparent, allowed);
   }
 
   /**
-   * Like `trigger`, but resolves to undefined unless `isWanted` still holds once earlier changes have completed. Later changes wait for
+   * Like `trigger`, but resolves to undefined unless `condition` still holds once earlier changes have completed. Later changes wait for
    * this one, so they see its run.
    */
   async triggerIf(
     id: string,
-    isWanted: () => boolean,
+    condition: () => boolean,
     payload: unknown,
     requestId?: string,
     by?: string,
   ): Promise<TriggerResult | undefined> {
     return this.#withLock(id, async () =>
-      isWanted() ? this.#trigger(id, payload, loggedBytes(payload), requestId, by) : undefined,
+      condition() ? this.#trigger(id, payload, loggedBytes(payload), requestId, by) : undefined,
     );
   }
 
@@ -419,8 +422,8 @@ export class Commands {
         return { timerId: id, runId: formatRunId(outcome.id), state: startsNow ? "running" : "waiting" };
       }
       // Another run started in the meantime, but this one can still be queued.
-      const mayWait = outcome.kind === "refused" && outcome.code === "KRON_CONFLICT" && tries < maxConflictRetries;
-      if (!mayWait) throw rejectionError(id, outcome);
+      const canRetry = outcome.kind === "refused" && outcome.code === "KRON_CONFLICT" && tries < maxConflictRetries;
+      if (!canRetry) throw rejectionError(id, outcome);
     }
   }
 
@@ -455,19 +458,19 @@ export class Commands {
   /** While memory is plentiful, this only checks the heap every `triggersPerCheck` calls. */
   #isLowOnMemory(): boolean {
     this.#triggerCount += 1;
-    if (this.#isFull || this.#triggerCount % triggersPerCheck === 0) this.#isFull = this.#isHeapFull();
-    return this.#isFull;
+    if (this.#wasHeapFull || this.#triggerCount % triggersPerCheck === 0) this.#wasHeapFull = this.#isHeapFull();
+    return this.#wasHeapFull;
   }
 
   async #changeStatus(id: string, plan: ChangePlan): Promise<ChangeResult> {
     const timerIndex = findTimer(this.#engine.data, id);
-    const records = plan(this.#planning(), timerIndex);
+    const records = plan(this.#planContext(), timerIndex);
     if (records.length === 0) return { timerId: id, changed: false };
     this.#engine.requireOpen();
     const outcome = await this.#propose(records);
     if (outcome.kind === "timer") return { timerId: id, changed: true };
     // A concurrent call made the same change, which isn't an error.
-    if (this.#timers.has(timerIndex) && plan(this.#planning(), timerIndex).length === 0)
+    if (this.#timers.has(timerIndex) && plan(this.#planContext(), timerIndex).length === 0)
       return { timerId: id, changed: false };
     throw rejectionError(id, outcome);
   }
@@ -475,11 +478,11 @@ export class Commands {
   /** Proposes a `ChangePlan`'s records, and resolves to the outcome of its main change. */
   #propose(records: readonly LogRecord[], requestId?: string): Promise<Outcome> {
     const { logWriter } = this.#engine;
-    const at = records.findLastIndex(([kind]) => kind !== Kind.RUN_DUE);
+    const mainIndex = records.findLastIndex(([kind]) => kind !== Kind.RUN_DUE);
     return logWriter.together(undefined, () => {
-      for (const record of records.slice(0, at)) logWriter.propose(record, ignoreOutcome);
-      const settled = logWriter.submit(records[at] as LogRecord, undefined, requestId);
-      for (const record of records.slice(at + 1)) logWriter.propose(record, ignoreOutcome);
+      for (const record of records.slice(0, mainIndex)) logWriter.propose(record, ignoreOutcome);
+      const settled = logWriter.submit(records[mainIndex] as LogRecord, undefined, requestId);
+      for (const record of records.slice(mainIndex + 1)) logWriter.propose(record, ignoreOutcome);
       return settled;
     });
   }
@@ -534,7 +537,7 @@ export class Commands {
   /** A dry run: returns the records that `plan` would write now, or the reason it would be rejected. */
   tryPlan(plan: TimerPlan, nowMs = this.#engine.clock.nowMs()): readonly LogRecord[] | Rejection {
     try {
-      return plan({ ...this.#planning(), nowMs });
+      return plan({ ...this.#planContext(), nowMs });
     } catch (error) {
       if (!isKronError(error)) throw error;
       return rejected(error.code, error.message);
@@ -576,7 +579,7 @@ export class Commands {
     });
   }
 
-  #planning(): PlanContext {
+  #planContext(): PlanContext {
     const { data, clock, recurrences } = this.#engine;
     return { state: data, recurrences, nowMs: clock.nowMs() };
   }
@@ -616,9 +619,9 @@ function mayReplace(later: Registration, earlier: Registration): boolean {
 }
 
 /** Returns the result for the call that passed `registration`. */
-async function resultOf(next: PendingSchedule, registration: Registration): Promise<ScheduleResult> {
-  const result = await next.result;
-  return next.call.registration === registration ? result : { timerId: registration.id, action: "replaced" };
+async function resultOf(pending: PendingSchedule, registration: Registration): Promise<ScheduleResult> {
+  const result = await pending.result;
+  return pending.call.registration === registration ? result : { timerId: registration.id, action: "replaced" };
 }
 
 function payloadInUseError({ id, definition: { target } }: Registration): KronError {

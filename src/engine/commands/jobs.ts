@@ -35,13 +35,13 @@ export function parseJobRegistration(
 ): Registration {
   const { task, payload, tags } = options as RawOptions;
   const otherOptionsKey = optionsKey(options);
-  const text = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
-  const cached = text === undefined ? undefined : definitionCache.get(text);
+  const cacheKey = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
+  const cached = cacheKey === undefined ? undefined : definitionCache.get(cacheKey);
   if (cached === undefined) {
     const registration = parseRegistration(id, { ...options, after: 0 }, recurrences, nowMs);
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
     const { definition, key } = registration;
-    if (text !== undefined) definitionCache.set(text, { definition, key });
+    if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });
     return registration;
   }
   const { definition, key } = cached;
@@ -62,23 +62,23 @@ export function parseJobRegistration(
 }
 
 const maxCachedDefinitions = 1_000;
-const simpleTypes: ReadonlySet<string> = new Set(["number", "string", "boolean", "undefined"]);
+const primitiveTypes: ReadonlySet<string> = new Set(["number", "string", "boolean", "undefined"]);
 /** Caches parsed definitions by their options. Parsing is slow, and most jobs differ only in ID and payload. */
 const definitionCache = new Map<string, Pick<Registration, "definition" | "key">>();
 
 /** Builds a cache key from every option except task, payload, and tags. Returns undefined unless they're all primitives or flat objects. */
 function optionsKey(options: object, isNested = false): string | undefined {
-  let text = "";
+  let key = "";
   for (const name of Object.keys(options)) {
     if (!isNested && (name === "task" || name === "payload" || name === "tags")) continue;
     const value = (options as RawOptions)[name];
     const nested = isNested || !isPlainObject(value) ? undefined : optionsKey(value, true);
-    if (nested === undefined && !simpleTypes.has(typeof value)) return undefined;
+    if (nested === undefined && !primitiveTypes.has(typeof value)) return undefined;
     // Unlike JSON, this distinguishes NaN from Infinity.
-    const simple = typeof value === "string" ? JSON.stringify(value) : String(value);
-    text += `\n${JSON.stringify(name)}: ${nested === undefined ? simple : `{${nested}}`}`;
+    const primitive = typeof value === "string" ? JSON.stringify(value) : String(value);
+    key += `\n${JSON.stringify(name)}: ${nested === undefined ? primitive : `{${nested}}`}`;
   }
-  return text;
+  return key;
 }
 
 interface PlannedJob {
@@ -151,9 +151,9 @@ export class Jobs {
   #plan(job: Registration): PlannedJob {
     const { data, recurrences, clock, taskDefaults } = this.#engine;
     const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
-    const field = data.definitions.numberOf(key) || encodeDefinition(definition);
+    const definitionField = data.definitions.numberOf(key) || encodeDefinition(definition);
     const nowMs = clock.nowMs();
-    const record = planSchedule({ state: data, recurrences, nowMs }, job, field)?.change;
+    const record = planSchedule({ state: data, recurrences, nowMs }, job, definitionField)?.change;
     assert(record?.[0] === Kind.TIMER_CREATED, "a job with a free ID is created");
     return { record, definition, nowMs, weight: weightOf(job) };
   }
@@ -162,8 +162,8 @@ export class Jobs {
   #propose(jobs: readonly PlannedJob[], settle: Settle): void {
     const { logWriter, scheduler } = this.#engine;
     logWriter.together(jobs.length > 1 ? atomicBatch : undefined, () => {
-      for (const [at, { record, definition, nowMs, weight }] of jobs.entries()) {
-        logWriter.propose(record, at === 0 ? settle : undefined, weight);
+      for (const [index, { record, definition, nowMs, weight }] of jobs.entries()) {
+        logWriter.propose(record, index === 0 ? settle : undefined, weight);
         scheduler.onJobCreated(definition, record, nowMs);
       }
     });

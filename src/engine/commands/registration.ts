@@ -171,11 +171,15 @@ export function checkTombstoneConflict(tombstone: Tombstone, { id, definition }:
   return idTakenError(id, "a finished one-time timer for another task", task);
 }
 
-function idTakenError(id: string, owner: string, task: string | undefined): KronError {
+function idTakenError(id: string, existingTimer: string, task: string | undefined): KronError {
   const { name } = splitScopedId(id);
-  return new KronError("KRON_ID_TAKEN", `The ID "${name}" belongs to ${owner}, so task "${task}" can't use it`, {
-    hint: `Use a different ID, such as "${task}:${name}", or cancel the existing timer first`,
-  });
+  return new KronError(
+    "KRON_ID_TAKEN",
+    `The ID "${name}" belongs to ${existingTimer}, so task "${task}" can't use it`,
+    {
+      hint: `Use a different ID, such as "${task}:${name}", or cancel the existing timer first`,
+    },
+  );
 }
 
 /**

@@ -65,13 +65,13 @@ export class RunCommands {
     if (run !== undefined) return run;
     throw new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, {
       hint:
-        didYouMeanRun(runId, this.#liveIds()) ??
+        didYouMeanRun(runId, this.#unfinishedRunIds()) ??
         "Use `kron run list` for unfinished runs, or `kron timer history` for finished ones",
     });
   }
 
   /** Yields the candidates for a "did you mean" suggestion. */
-  *#liveIds(): Generator<string> {
+  *#unfinishedRunIds(): Generator<string> {
     let count = 0;
     for (const { id } of this.#engine.data.runs.values()) {
       if (count >= maxRunsForSuggestions) return;
@@ -110,10 +110,10 @@ export class RunCommands {
   async #retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
     const { data } = this.#engine;
     const timerIndex = findTimer(data, timerId);
-    const earlier = this.#duplicateRetryResult(timerId, requestId);
-    if (earlier !== undefined) return earlier;
+    const duplicate = this.#duplicateRetryResult(timerId, requestId);
+    if (duplicate !== undefined) return duplicate;
     const run = data.runs.ofTimer(timerIndex).find(({ state }) => state === "retrying");
-    if (run !== undefined) return this.#advanceRetry(timerId, run, requestId);
+    if (run !== undefined) return this.#skipBackoff(timerId, run, requestId);
     this.#requireDead(timerId, timerIndex);
     const lastRow = data.timers.lastRow.get(timerIndex);
     const dead = await this.#readDeadPayload(timerId);
@@ -134,16 +134,18 @@ export class RunCommands {
   async planRetry(timerId: string, timerIndex: number, by?: string): Promise<ChangePlan> {
     const { runs } = this.#engine.data;
     if (runs.ofTimer(timerIndex).some(({ state }) => state === "retrying")) {
-      return (_, at) =>
-        runs.ofTimer(at).flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
+      return (_, index) =>
+        runs
+          .ofTimer(index)
+          .flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
     }
     this.#requireDead(timerId, timerIndex);
     const dead = (await this.#mayHaveOwnPayload(timerIndex)) ? await this.#readDeadPayload(timerId) : undefined;
     const trigger = this.#commands.planTrigger(dead?.payload, by);
-    return (planning, at) => {
-      this.#requireDead(timerId, at);
-      this.#checkTarget(timerId, at, dead);
-      return trigger(planning, at);
+    return (context, index) => {
+      this.#requireDead(timerId, index);
+      this.#checkTarget(timerId, index, dead);
+      return trigger(context, index);
     };
   }
 
@@ -156,16 +158,16 @@ export class RunCommands {
     const { count } = this.#history;
     const seq = timers.lastRow.get(timerIndex);
     this.#deadRuns ??= { first: count + 1, last: count, withOwnPayload: new Set() };
-    const read = this.#deadRuns;
-    if (seq > read.last || outcomeOf(timers.lastOutcome.get(timerIndex)) !== "DEAD" || this.#isDueAgain(timerIndex))
+    const scanned = this.#deadRuns;
+    if (seq > scanned.last || outcomeOf(timers.lastOutcome.get(timerIndex)) !== "DEAD" || this.#isDueAgain(timerIndex))
       return true;
-    if (seq < read.first) {
-      for await (const { rows } of this.#history.read({ outcomes: ["DEAD"], below: read.first, above: seq - 1 })) {
-        for (const row of rows) if (row.hasOwnPayload) read.withOwnPayload.add(row.n);
+    if (seq < scanned.first) {
+      for await (const { rows } of this.#history.read({ outcomes: ["DEAD"], below: scanned.first, above: seq - 1 })) {
+        for (const row of rows) if (row.hasOwnPayload) scanned.withOwnPayload.add(row.n);
       }
-      read.first = seq;
+      scanned.first = seq;
     }
-    return read.withOwnPayload.has(seq) || (await this.#history.gaps()).isDamaged === true;
+    return scanned.withOwnPayload.has(seq) || (await this.#history.gaps()).isDamaged === true;
   }
 
   /** Whether a one-time timer has been rescheduled. If so, its payload belongs to the upcoming run, and a retry must not use it. */
@@ -216,20 +218,20 @@ export class RunCommands {
 
   /** Starts a run's next attempt now. Throws `KRON_TIMER_STATE` unless the run is retrying. */
   async retryRun(runId: string, requestId?: string): Promise<RetryResult> {
-    const earlier = this.#duplicateRetryResult("", requestId);
-    if (earlier !== undefined) return earlier;
+    const duplicate = this.#duplicateRetryResult("", requestId);
+    if (duplicate !== undefined) return duplicate;
     const run = this.find(runId);
     if (run.state === "retrying")
-      return this.#advanceRetry(this.#engine.data.timers.idOf(run.timerIndex) ?? "", run, requestId);
+      return this.#skipBackoff(this.#engine.data.timers.idOf(run.timerIndex) ?? "", run, requestId);
     throw new KronError("KRON_TIMER_STATE", `Run "${runId}" isn't waiting for a retry`);
   }
 
   /** Returns the result for a duplicate request, or undefined if the request is new. */
   #duplicateRetryResult(timerId: string, requestId: string | undefined): RetryResult | undefined {
     const { runs, timers, requests } = this.#engine.data;
-    const earlier = requestId === undefined ? undefined : requests.get(requestId);
-    if (earlier === undefined) return undefined;
-    const [id = 0, token = 0] = earlier.runs;
+    const original = requestId === undefined ? undefined : requests.get(requestId);
+    if (original === undefined) return undefined;
+    const [id = 0, token = 0] = original.runs;
     const run = runs.get(id);
     const runState = run?.state;
     const state = runState === "waiting" || runState === "retrying" ? "waiting" : "running";
@@ -239,7 +241,7 @@ export class RunCommands {
   }
 
   /** Skips a run's backoff. For a task, or during a shutdown or pause, the run becomes due and waits until a process can start it. */
-  async #advanceRetry(timerId: string, run: Run, requestId?: string): Promise<RetryResult> {
+  async #skipBackoff(timerId: string, run: Run, requestId?: string): Promise<RetryResult> {
     const { scheduler, isWindingDown } = this.#engine;
     if (!isWindingDown && !scheduler.isInPause(run.timerIndex) && scheduler.tasks.taskOf(run.timerIndex) === undefined)
       return await this.#startNow(timerId, run, requestId);

@@ -36,7 +36,7 @@ export class TaskDefaults {
   /** Definitions with workers' tags applied, keyed by tenant and the original definition's key. */
   readonly #tagged = new Map<string, KeyedDefinition>();
   /** Memoizes the last `of` call by definition number, while there are no workers. Consecutive jobs usually share a definition. */
-  #latest: { readonly number: number; readonly filled: KeyedDefinition } | undefined;
+  #lastLookup: { readonly number: number; readonly filled: KeyedDefinition } | undefined;
 
   constructor(state: State, recurrences: Recurrences) {
     this.#state = state;
@@ -46,7 +46,7 @@ export class TaskDefaults {
   /** Sets a task's validated options. If several processes define the task, the last one wins. */
   set(task: string, options: RawOptions): void {
     this.#byTask.set(task, { options, cache: new Map() });
-    this.#latest = undefined;
+    this.#lastLookup = undefined;
   }
 
   /** Call when a worker registers or is lost. */
@@ -58,10 +58,10 @@ export class TaskDefaults {
   of(timerIndex: number): KeyedDefinition {
     const { timers, definitions, workers } = this.#state;
     const number = timers.definition.get(timerIndex);
-    if (workers.size === 0 && this.#latest?.number === number) return this.#latest.filled;
+    if (workers.size === 0 && this.#lastLookup?.number === number) return this.#lastLookup.filled;
     const original = { definition: definitions.get(number), key: definitions.keyOf(number) };
     const filled = this.fill(original, timers.tenantOf(timerIndex));
-    if (workers.size === 0) this.#latest = { number, filled: filled.key === original.key ? original : filled };
+    if (workers.size === 0) this.#lastLookup = { number, filled: filled.key === original.key ? original : filled };
     return filled;
   }
 

@@ -1,4 +1,4 @@
-/** Fans events out to the runtime's owner and to other subscribers, such as clients. Events with no listener are never built. */
+/** Fans events out to the runtime's own listeners and to other subscribers, such as clients. Events with no listener are never built. */
 
 import type { EventType, eventTypes } from "./event-types.ts";
 import type { EventSink, KronEvents, RecordTap } from "./events.ts";
@@ -14,21 +14,21 @@ interface Subscription {
   readonly listener: EventListener;
 }
 
-/** An `EventSink` that forwards to its owner and to any subscribers. */
+/** An `EventSink` that forwards to a primary sink and to any subscribers. */
 export class EventHub implements EventSink {
   /** Emit here to bypass the subscribers. */
-  readonly owner: EventSink;
+  readonly primary: EventSink;
   readonly #subscriptions = new Set<Subscription>();
   readonly #taps = new Set<RecordTap>();
   /** The combined record listener, or undefined if there are none, so that the common case costs nothing. */
   tap: RecordTap | undefined;
 
-  constructor(owner: EventSink) {
-    this.owner = owner;
+  constructor(primary: EventSink) {
+    this.primary = primary;
   }
 
   has(name: EventName, isRoutine?: boolean): boolean {
-    if (this.owner.has(name, isRoutine)) return true;
+    if (this.primary.has(name, isRoutine)) return true;
     if (this.#subscriptions.size === 0) return false;
     for (const { names } of this.#subscriptions) if (names.has(name)) return true;
     return false;
@@ -38,7 +38,7 @@ export class EventHub implements EventSink {
     if (this.#subscriptions.size > 0) {
       for (const { names, listener } of this.#subscriptions) if (names.has(name)) listener(name, event);
     }
-    this.owner.emit(name, event);
+    this.primary.emit(name, event);
   }
 
   /** Subscribes `listener` to future events with these names. Returns a function that unsubscribes. */

@@ -1,4 +1,4 @@
-/** Positions in the log's events, which let a subscriber switch between live events and a replay without gaps or duplicates. */
+/** Positions in the event stream, which let a subscriber switch between live events and a replay without gaps or duplicates. */
 
 /**
  * The position after the first `count` events of the entry `index`, or after the whole entry if `count` is Infinity. Only the events that

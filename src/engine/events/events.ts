@@ -202,7 +202,7 @@ export interface EventSink {
   emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void;
 }
 
-/** The records of a run that has no problems. */
+/** The records that a successful run produces. */
 const routineKinds: ReadonlySet<number> = new Set([
   Kind.RUN_DUE,
   Kind.RUN_TRIGGERED,
@@ -213,8 +213,8 @@ const routineKinds: ReadonlySet<number> = new Set([
 
 /** Emits the events for every record in an applied entry. */
 export function emitEntry(sink: EventSink, state: State, entry: Entry, { outcomes }: Applied): void {
-  for (const [at, outcome] of outcomes.entries())
-    emitRecord(sink, state, entry[0], entry[at + 1] as LogRecord, outcome);
+  for (const [index, outcome] of outcomes.entries())
+    emitRecord(sink, state, entry[0], entry[index + 1] as LogRecord, outcome);
 }
 
 /** Emits the events for one applied record. */

@@ -5,7 +5,7 @@
  * ```
  * engine → app   [START, run, token, timerId, task, …]     execute an attempt whose start is committed (see `startMessage`)
  *                [STOP, token, reason]                     abort the attempt
- *                [OVER, token, token, …]                   these attempts have a committed result: drop them and their reports
+ *                [ACK, token, token, …]                    these attempts have a committed result: drop them and their reports
  *                [FREE, timerId, timerId, …]               these timers have finished: release their callbacks
  *                [PING]                                    reply with PONG once all earlier attempts have started
  *                [CONFIRMED]                               the response to CONFIRM
@@ -39,7 +39,7 @@ import type { AbortReason, ResultReport } from "./result-recorder.ts";
 import { parseTraceparent } from "./tracing.ts";
 
 /** The kinds of messages that the engine sends. */
-export const ToApp = { START: 1, STOP: 2, OVER: 3, FREE: 4, PING: 5, CONFIRMED: 6 } as const;
+export const ToApp = { START: 1, STOP: 2, ACK: 3, FREE: 4, PING: 5, CONFIRMED: 6 } as const;
 
 /** The kinds of messages that an app sends. */
 export const FromApp = {
@@ -65,7 +65,7 @@ const abortReasons: readonly AbortReason[] = [
   "shutdown",
   "lost",
 ];
-const callback: TargetSpec = { kind: "callback" };
+const callbackTarget: TargetSpec = { kind: "callback" };
 
 /** Encodes the message that starts an attempt. */
 export function startMessage(spec: StoppableSpec): Message {
@@ -118,7 +118,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.runNumber = parseIntegerField(message[1]);
     this.fencingToken = parseIntegerField(message[2]);
     this.timerId = parseStringField(message[3]);
-    this.target = message[4] === null ? callback : { kind: "task", task: parseStringField(message[4]) };
+    this.target = message[4] === null ? callbackTarget : { kind: "task", task: parseStringField(message[4]) };
     this.attempt = parseIntegerField(message[5]);
     this.maxAttempts = parseIntegerField(message[6]);
     this.isManual = message[7] === true;
@@ -157,16 +157,16 @@ export function resultMessage({ runNumber, fencingToken }: StoppableSpec, report
 
 /** The inverse of `resultMessage`. Throws `KRON_IPC_PROTOCOL`. */
 export function parseResultMessage(message: Message): ResultReport {
-  const { 0: kind, 3: took } = message;
-  const tookUs = parseIntegerField(took);
+  const { 0: kind, 3: rawTookUs } = message;
+  const tookUs = parseIntegerField(rawTookUs);
   if (kind === FromApp.SUCCEEDED) {
     const { 4: result, 5: note } = message;
     return { kind: "succeeded", tookUs, result, note: parseOptionalStringField(note) };
   }
-  const { 4: thrown, 5: abortedFor, 6: isLost, 7: endedBy = null } = message;
-  const error = parseErrorField(thrown);
-  const abortReason = abortedFor === null ? undefined : parseAbortReason(abortedFor);
-  const ending = parseOptionalStringField(endedBy);
+  const { 4: rawError, 5: rawAbortReason, 6: isLost, 7: rawEnding = null } = message;
+  const error = parseErrorField(rawError);
+  const abortReason = rawAbortReason === null ? undefined : parseAbortReason(rawAbortReason);
+  const ending = parseOptionalStringField(rawEnding);
   if (ending !== undefined && !isEnding(ending)) throw malformedMessageError("a termination method");
   return { kind: isLost === true ? "lost" : "failed", tookUs, error, abortReason, ending };
 }
@@ -202,10 +202,10 @@ export function parseAbortReason(value: unknown): AbortReason {
 
 function parseErrorField(value: unknown): LoggedError {
   if (!Array.isArray(value)) throw malformedMessageError("an error");
-  const [name, text, stack, code, details] = value as Message;
+  const [name, message, stack, code, details] = value as Message;
   const error = [
     parseStringField(name),
-    parseStringField(text),
+    parseStringField(message),
     parseOptionalStringField(stack) ?? null,
     parseOptionalStringField(code) ?? null,
   ] as const;

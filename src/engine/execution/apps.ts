@@ -56,7 +56,7 @@ const exitProbeDelaysMs = [0, 5, 20, 100, 300];
 const freeBatchSize = 100;
 
 /** What the OS reports about an app's process. `unknown` means that it's on another machine or in another container. */
-export type ProcessCondition = "gone" | "stopped" | "computing" | "sleeping" | "unknown";
+export type ProcessCondition = "gone" | "stopped" | "cpu-bound" | "sleeping" | "unknown";
 
 /** How an engine finds out about disconnected apps. */
 export interface ProcessProbe {
@@ -169,20 +169,20 @@ export class Apps {
   #ownBusyCount = 0;
   #isLeading = false;
   #cancelCheck: CancelWait | undefined;
-  #whenIdle: { readonly isAwaited: (app: App) => boolean; readonly resolve: () => void }[] = [];
+  #idleWaiters: { readonly isAwaited: (app: App) => boolean; readonly resolve: () => void }[] = [];
 
   constructor(deps: AppsDeps) {
     this.#deps = deps;
     this.#state = deps.logWriter.state;
-    this.#groups = new CallbackGroups(this.#state.timers, () => this.#update());
+    this.#groups = new CallbackGroups(this.#state.timers, () => this.#rebuildQueues());
     this.#leases = new LeaseTable({
       logWriter: deps.logWriter,
       results: deps.results,
       clock: deps.realClock,
       lostKind: Kind.RUN_LOST,
-      onEnding: ({ holder, spec, phase }) => {
-        if (phase === "executing") this.#countBusy(holder, -1);
-        countTask(holder, taskOf(spec), -1);
+      onFinishing: ({ holder, spec, phase }) => {
+        if (phase === "executing") this.#adjustBusyCount(holder, -1);
+        adjustTaskCount(holder, taskOf(spec), -1);
       },
       onRemoved: ({ holder, spec }) => {
         holder.runCount -= 1;
@@ -208,7 +208,7 @@ export class Apps {
 
   /** The attempts that haven't finished, oldest first. */
   get executing(): { readonly spec: RunAttemptSpec }[] {
-    return this.#leases.size === 0 ? [] : [...this.#leases.values()].filter(({ phase }) => phase !== "ending");
+    return this.#leases.size === 0 ? [] : [...this.#leases.values()].filter(({ phase }) => phase !== "finishing");
   }
 
   /** The number of attempts whose result is proposed but not yet committed. */
@@ -300,7 +300,7 @@ export class Apps {
       if (run.state !== "running") continue;
       const id = outlivesRuntime(this.#state, run) ? this.#state.boot : workers.get(run.worker)?.id;
       if (id === undefined || !isAppId(id)) continue;
-      this.#grant(this.#appOf(id), run, attemptAgeMs(this.#state, run, this.#deps.clock.nowMs()));
+      this.#grant(this.#getOrCreateApp(id), run, attemptAgeMs(this.#state, run, this.#deps.clock.nowMs()));
     }
     for (const { id, number, isLost } of workers.values()) {
       if (!isLost && isAppId(id) && !this.#byId.has(id)) this.#deps.logWriter.propose([Kind.WORKER_LOST, number]);
@@ -323,7 +323,7 @@ export class Apps {
 
   /** Registers a connection. `tokens` identifies the attempts that the app is executing or holding results for. */
   connect(id: string, tokens: readonly number[], connection: AppLink): App {
-    const app = this.#appOf(id);
+    const app = this.#getOrCreateApp(id);
     // Its previous connection is dead, even if this side hasn't noticed yet.
     this.#disconnect(app)?.close(undefined, false);
     const { link } = connection;
@@ -359,7 +359,7 @@ export class Apps {
       if (!tokens.delete(fencingToken)) this.#leases.release(lease);
       else if (lease.stopReason !== undefined) session.sender.send([ToApp.STOP, fencingToken, lease.stopReason]);
     }
-    if (tokens.size > 0) session.sender.send([ToApp.OVER, ...tokens]);
+    if (tokens.size > 0) session.sender.send([ToApp.ACK, ...tokens]);
     this.#watch(app);
   }
 
@@ -387,7 +387,7 @@ export class Apps {
         limits.find(([name]) => name === task),
       );
     }
-    this.#update();
+    this.#rebuildQueues();
     this.#deps.onTasks();
   }
 
@@ -396,13 +396,13 @@ export class Apps {
     if (app.state !== "starting") return;
     app.concurrency = app.isOwn ? 0 : concurrency;
     await this.#register(app);
-    if (app.state === "starting") this.#enter(app, "ready");
+    if (app.state === "starting") this.#setState(app, "ready");
     this.#watch(app);
   }
 
   /** Stops sending runs to the app, and resolves once its current runs have finished. */
   drain(app: App): Promise<void> {
-    if (app.state !== "absent") this.#enter(app, "draining");
+    if (app.state !== "absent") this.#setState(app, "draining");
     return this.whenIdle((other) => other === app);
   }
 
@@ -419,7 +419,7 @@ export class Apps {
   /** Resolves once `isBusy` is false. */
   whenIdle(isAwaited: (app: App) => boolean): Promise<void> {
     if (!this.isBusy(isAwaited)) return Promise.resolve();
-    return new Promise((resolve) => this.#whenIdle.push({ isAwaited, resolve }));
+    return new Promise((resolve) => this.#idleWaiters.push({ isAwaited, resolve }));
   }
 
   /** Whether the OS can't report on the app's process. Such an app needs a thread to heartbeat for it while it's CPU-bound. */
@@ -435,13 +435,13 @@ export class Apps {
     app.missedChecks = Math.min(app.missedChecks, unresponsiveAfterChecks);
   }
 
-  /** Call when a start for this worker is proposed (`by` is 1) or settled (-1). */
-  adjustStarting(worker: number, by: 1 | -1): void {
+  /** Call when a start for this worker is proposed (`delta` is 1) or settled (-1). */
+  adjustStarting(worker: number, delta: 1 | -1): void {
     const app = this.#byWorker.get(worker);
     // The proposal may predate losing the app.
-    if (app === undefined || app.startingCount + by < 0) return;
-    app.startingCount += by;
-    this.#countBusy(app, by);
+    if (app === undefined || app.startingCount + delta < 0) return;
+    app.startingCount += delta;
+    this.#adjustBusyCount(app, delta);
   }
 
   /** Call for every run that changes. Sends a newly started attempt to its app. */
@@ -461,7 +461,7 @@ export class Apps {
     if (this.#byId.size === 0) return;
     for (const { session } of this.#byId.values()) {
       if (session?.finishedTokens[0] !== undefined)
-        session.sender.send([ToApp.OVER, ...session.finishedTokens.splice(0)]);
+        session.sender.send([ToApp.ACK, ...session.finishedTokens.splice(0)]);
     }
     this.#checkIdle();
   }
@@ -476,7 +476,7 @@ export class Apps {
   /** Aborts a run's attempt. */
   abort(run: Run, reason: AbortReason): void {
     const lease = this.#leases.get(run.id);
-    if (lease === undefined || lease.phase === "ending") return;
+    if (lease === undefined || lease.phase === "finishing") return;
     this.#leases.stop(lease, reason, lease.spec.graceMs);
     lease.holder.session?.sender.send([ToApp.STOP, run.token, reason]);
   }
@@ -494,15 +494,15 @@ export class Apps {
   }
 
   #ownLeases(): Lease<App>[] {
-    return [...this.#leases.values()].filter(({ holder, phase }) => holder.isOwn && phase !== "ending");
+    return [...this.#leases.values()].filter(({ holder, phase }) => holder.isOwn && phase !== "finishing");
   }
 
-  /** Records an app's attempts as lost, and closes its connection. `why` completes the sentence "The app …". */
-  markLost(app: App, why: string, isBlocked = false): void {
+  /** Records an app's attempts as lost, and closes its connection. `cause` completes the sentence "The app …". */
+  markLost(app: App, cause: string, isBlocked = false): void {
     if (this.#byId.get(app.id) !== app) return;
     const pid = app.session?.connection.pid;
     const subject = pid === undefined ? "The app" : `The app (pid ${pid})`;
-    const error = new KronError("KRON_RUNNER_LOST", `${subject} ${why}`);
+    const error = new KronError("KRON_RUNNER_LOST", `${subject} ${cause}`);
     this.#disconnect(app)?.close(error, isBlocked);
     this.#drainSpool(app);
     for (const lease of this.#leases.heldBy(app)) {
@@ -513,7 +513,7 @@ export class Apps {
         this.#leases.revoke(lease, abortError(lease.spec, reason), "process-killed");
       }
     }
-    this.#countBusy(app, -app.busyCount);
+    this.#adjustBusyCount(app, -app.busyCount);
     this.#byId.delete(app.id);
     this.#byWorker.delete(app.worker);
     const worker = this.#state.workers.withId(app.id);
@@ -527,27 +527,27 @@ export class Apps {
         this.#receiveResult(app, message);
         break;
       case FromApp.OVERDUE: {
-        const lease = this.#find(app, message);
+        const lease = this.#findLease(app, message);
         if (lease?.phase !== "executing") break;
         lease.phase = "overdue";
-        this.#countBusy(app, -1);
+        this.#adjustBusyCount(app, -1);
         this.#deps.onCapacity();
         break;
       }
       case FromApp.ABANDONED: {
-        const [, named, isExecuting] = message;
-        const task = parseOptionalStringField(named);
+        const [, rawTask, isExecuting] = message;
+        const task = parseOptionalStringField(rawTask);
         const at = session.abandoned.indexOf(task);
         if (isExecuting === true) session.abandoned.push(task);
         else if (at === -1) break;
         else session.abandoned.splice(at, 1);
-        countTask(app, task, isExecuting === true ? 1 : -1);
+        adjustTaskCount(app, task, isExecuting === true ? 1 : -1);
         this.#deps.onCapacity();
         break;
       }
       case FromApp.LINE:
       case FromApp.PROGRESS: {
-        const lease = this.#find(app, message);
+        const lease = this.#findLease(app, message);
         if (lease !== undefined) session.connection.output(lease.spec, message);
         break;
       }
@@ -560,7 +560,7 @@ export class Apps {
       case FromApp.LEAVE:
         // The app closes the connection itself, once its outstanding calls have returned.
         this.#disconnect(app);
-        this.#leave(app);
+        this.#onLeave(app);
         break;
       default:
         throw malformedMessageError("a known message kind");
@@ -568,18 +568,18 @@ export class Apps {
   }
 
   #receiveResult(app: App, message: Message): void {
-    const lease = this.#find(app, message);
+    const lease = this.#findLease(app, message);
     if (lease !== undefined) this.#leases.complete(lease, parseResultMessage(message));
   }
 
-  /** Returns the lease that a message refers to, if the application still holds it. */
-  #find(app: App, { 1: run, 2: token }: Message): Lease<App> | undefined {
-    const verdict = this.#leases.verify(app, parseIntegerField(run), parseIntegerField(token));
-    return typeof verdict === "string" ? undefined : verdict;
+  /** Returns the lease that a message refers to, if the app still holds it. */
+  #findLease(app: App, { 1: run, 2: token }: Message): Lease<App> | undefined {
+    const lease = this.#leases.verify(app, parseIntegerField(run), parseIntegerField(token));
+    return typeof lease === "string" ? undefined : lease;
   }
 
   /** The app has reported every attempt that it started, so release the rest. */
-  #leave(app: App): void {
+  #onLeave(app: App): void {
     for (const lease of this.#leases.heldBy(app)) this.#leases.release(lease);
     this.markLost(app, "left");
   }
@@ -602,7 +602,7 @@ export class Apps {
   }
 
   #markLostIfExited(app: App, condition: ProcessCondition): boolean {
-    if (this.#drainSpool(app)) this.#leave(app);
+    if (this.#drainSpool(app)) this.#onLeave(app);
     else if (condition === "gone" || app.runCount === 0) this.markLost(app, "exited before the attempt finished");
     return this.#byId.get(app.id) !== app;
   }
@@ -677,35 +677,35 @@ export class Apps {
     this.#deps.onCapacity();
   }
 
-  #appOf(id: string): App {
+  #getOrCreateApp(id: string): App {
     const app = this.#byId.get(id) ?? new App(id);
     this.#byId.set(id, app);
     return app;
   }
 
-  /** Forgets the app's handlers, but not its attempts. Returns the connection that it had. */
+  /** Unregisters the app's handlers, but keeps its leases. Returns its previous connection. */
   #disconnect(app: App): AppLink | undefined {
     const { session } = app;
     if (session === undefined) return undefined;
     app.session = undefined;
     app.tasks.clear();
-    for (const task of session.abandoned) countTask(app, task, -1);
-    this.#enter(app, "absent");
+    for (const task of session.abandoned) adjustTaskCount(app, task, -1);
+    this.#setState(app, "absent");
     this.#groups.drop(app);
     for (const listener of session.pings) listener();
     this.#checkIdle();
     return session.connection;
   }
 
-  #enter(app: App, state: App["state"]): void {
+  #setState(app: App, state: App["state"]): void {
     app.state = state;
-    const changed = this.#update();
+    const changed = this.#rebuildQueues();
     this.#deps.onTasks();
     if (changed.size > 0) this.#deps.onCallbacks(this.#groups.timerIndexesOf(changed));
   }
 
   /** Recomputes which apps serve which queues. Returns the numbers of the groups whose `isServed` changed. */
-  #update(): Set<number> {
+  #rebuildQueues(): Set<number> {
     const groups = [...this.#groups.values()];
     const changed = new Set<number>();
     for (const group of groups) {
@@ -716,8 +716,8 @@ export class Apps {
     this.#ready = [...this.#byId.values()].filter(({ state }) => state === "ready");
     this.#sharedQueues = groups.filter(({ isServed }) => isServed).map(({ sharedQueue }) => sharedQueue);
     for (const app of this.#ready) {
-      const own = groups.filter(({ apps }) => apps.includes(app));
-      app.queues = [...app.tasks.keys(), ...own.flatMap(({ queue, sharedQueue }) => [queue, sharedQueue])];
+      const appGroups = groups.filter(({ apps }) => apps.includes(app));
+      app.queues = [...app.tasks.keys(), ...appGroups.flatMap(({ queue, sharedQueue }) => [queue, sharedQueue])];
     }
     this.#isActive = this.#ready.some(({ queues }) => queues.length > 0);
     return changed;
@@ -726,29 +726,29 @@ export class Apps {
   #grant(app: App, run: Run, ageMs: number): Lease<App> {
     const lease = this.#leases.grant(run, app, ageMs);
     const { timeoutMs, graceMs } = lease.spec;
-    // The application enforces the timeout itself. This deadline only tells us when it has failed to.
+    // The app enforces the timeout itself. This deadline only tells us when it has failed to.
     if (timeoutMs > 0) lease.stopByMs = lease.startedMs + Math.max(timeoutMs, ageMs) + graceMs;
     app.runCount += 1;
-    this.#countBusy(app, 1);
-    countTask(app, taskOf(lease.spec), 1);
+    this.#adjustBusyCount(app, 1);
+    adjustTaskCount(app, taskOf(lease.spec), 1);
     return lease;
   }
 
-  #countBusy(app: App, by: number): void {
-    app.busyCount += by;
-    if (app.isOwn) this.#ownBusyCount += by;
+  #adjustBusyCount(app: App, delta: number): void {
+    app.busyCount += delta;
+    if (app.isOwn) this.#ownBusyCount += delta;
   }
 
   #checkIdle(): void {
-    if (this.#whenIdle.length === 0) return;
-    const waiting = this.#whenIdle;
-    this.#whenIdle = waiting.filter(({ isAwaited }) => this.isBusy(isAwaited));
-    for (const waiter of waiting) if (!this.#whenIdle.includes(waiter)) waiter.resolve();
+    if (this.#idleWaiters.length === 0) return;
+    const waiting = this.#idleWaiters;
+    this.#idleWaiters = waiting.filter(({ isAwaited }) => this.isBusy(isAwaited));
+    for (const waiter of waiting) if (!this.#idleWaiters.includes(waiter)) waiter.resolve();
   }
 }
 
 function isLeaseExpired({ missedChecks, session }: App, condition: ProcessCondition): boolean {
-  if (missedChecks <= leaseChecks || condition === "computing") return false;
+  if (missedChecks <= leaseChecks || condition === "cpu-bound") return false;
   // A handler that's synchronously waiting on a child process or a lock also blocks its process.
   return condition !== "sleeping" || (session === undefined && missedChecks > maxAbsentChecks);
 }
@@ -762,6 +762,6 @@ function taskOf({ target }: RunAttemptSpec): string | undefined {
   return target.kind === "task" ? target.task : undefined;
 }
 
-function countTask({ executing }: App, task: string | undefined, by: 1 | -1): void {
-  if (task !== undefined) executing.set(task, (executing.get(task) ?? 0) + by);
+function adjustTaskCount({ executing }: App, task: string | undefined, delta: 1 | -1): void {
+  if (task !== undefined) executing.set(task, (executing.get(task) ?? 0) + delta);
 }

@@ -59,8 +59,8 @@ export type AttemptPhase =
    */
   | "overdue"
   /** Its result has been reported. Anything the target returns later is ignored. */
-  | "ended"
-  /** Like `ended`, but the target didn't stop and may still be executing. */
+  | "finished"
+  /** Like `finished`, but the target didn't stop and may still be executing. */
   | "abandoned";
 
 /** An attempt in progress. It's tracked until its result is durable or something else finishes its run. */
@@ -83,7 +83,7 @@ export interface Attempt<Spec extends StoppableSpec = StoppableSpec> {
 
 /** Whether an attempt's result has been reported. */
 export function hasFinished({ phase }: Attempt): boolean {
-  return phase === "ended" || phase === "abandoned";
+  return phase === "finished" || phase === "abandoned";
 }
 
 /** Returns `timer/run`, for use in messages. */
@@ -92,28 +92,28 @@ export function nameOf({ spec }: Pick<Attempt, "spec">): string {
 }
 
 /** The dependencies of `AttemptTimeouts`. */
-export interface AttemptTimeoutsDeps<Given extends StoppableSpec> {
+export interface AttemptTimeoutsDeps<Spec extends StoppableSpec> {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Called exactly once for each attempt, unless it's dropped. */
-  readonly onResult: (attempt: Attempt<Given>, report: ResultReport) => void;
+  readonly onResult: (attempt: Attempt<Spec>, report: ResultReport) => void;
   /** Called when an attempt becomes overdue, which frees its slot. */
-  readonly onOverdue?: (attempt: Attempt<Given>) => void;
+  readonly onOverdue?: (attempt: Attempt<Spec>) => void;
   /** Called when the target of an abandoned or dropped attempt finally finishes. */
-  readonly onLateResult: (attempt: Attempt<Given>) => void;
+  readonly onLateResult: (attempt: Attempt<Spec>) => void;
 }
 
 /** Enforces attempts' deadlines and reports their results. The owner stores the attempts, and must call `expire` at `nextDeadlineMs`. */
-export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
-  readonly #deps: AttemptTimeoutsDeps<Given>;
+export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
+  readonly #deps: AttemptTimeoutsDeps<Spec>;
   readonly #clock: Clock;
   /** Timeouts, grace periods, and kill deadlines, in monotonic time. */
-  readonly #deadlines = new TimedSet<Attempt<Given>>();
+  readonly #deadlines = new TimedSet<Attempt<Spec>>();
   readonly #stallAllowance = new StallAllowance();
   #abandonedCount = 0;
   #overdueCount = 0;
 
-  constructor(deps: AttemptTimeoutsDeps<Given>) {
+  constructor(deps: AttemptTimeoutsDeps<Spec>) {
     this.#deps = deps;
     this.#clock = deps.clock;
   }
@@ -133,8 +133,8 @@ export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
   }
 
   /** Creates an attempt and starts its timeout. Store it before calling `execute`, because it may finish synchronously. */
-  create(spec: Given, startedMonotonicMs = this.#clock.monotonicMs()): Attempt<Given> {
-    const attempt: Attempt<Given> = {
+  create(spec: Spec, startedMonotonicMs = this.#clock.monotonicMs()): Attempt<Spec> {
+    const attempt: Attempt<Spec> = {
       spec,
       startedMonotonicMs,
       owner: this,
@@ -151,31 +151,31 @@ export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
   }
 
   /** Starts the attempt on `runner`. */
-  execute(attempt: Attempt<Given>, runner: Pick<Runner, "start">): void {
+  execute(attempt: Attempt<Spec>, runner: Pick<Runner, "start">): void {
     attempt.spec.span = startAttemptSpan(attempt.spec);
-    attempt.handle = runner.start(attempt.spec, (end) => attempt.owner.onFinished(attempt, end));
+    attempt.handle = runner.start(attempt.spec, (result) => attempt.owner.onFinished(attempt, result));
     // The target may have triggered its own abort during the call.
     if (attempt.abortError !== undefined) attempt.handle.abort(attempt.abortError);
   }
 
   /** Stops tracking a handler's attempt, so that another instance can `adopt` it. */
-  detach(attempt: Attempt<Given>): void {
+  detach(attempt: Attempt<Spec>): void {
     this.#dropDeadline(attempt);
-    this.#count(attempt, -1);
+    this.#adjustCounts(attempt, -1);
   }
 
-  /** Starts tracking an attempt that another instance gave up. If it was already aborted, its grace period starts over. */
-  adopt(attempt: Attempt<Given>): void {
+  /** Starts tracking an attempt that another instance has detached. If it was already aborted, its grace period starts over. */
+  adopt(attempt: Attempt<Spec>): void {
     const { spec, phase, abortReason, startedMonotonicMs } = attempt;
     attempt.owner = this;
-    this.#count(attempt, 1);
+    this.#adjustCounts(attempt, 1);
     if (phase !== "executing") return;
     if (abortReason !== undefined) this.#setDeadline(attempt, this.#clock.monotonicMs() + spec.graceMs);
     else if (spec.timeoutMs > 0) this.#setDeadline(attempt, startedMonotonicMs + spec.timeoutMs);
   }
 
   /** Aborts an attempt. Its result is reported once it stops or its grace period expires. */
-  abort(attempt: Attempt<Given>, reason: AbortReason): void {
+  abort(attempt: Attempt<Spec>, reason: AbortReason): void {
     // An overdue attempt has already had its signal and grace period, so a further request from the user abandons it.
     const shouldAbandon = attempt.phase === "overdue" && reason !== "shutdown" && reason !== "lost";
     if (hasFinished(attempt) || (attempt.abortReason !== undefined && !shouldAbandon)) return;
@@ -190,7 +190,7 @@ export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
   }
 
   /** Forcibly terminates the target. Returns false if that's impossible or has already been tried. */
-  terminate(attempt: Attempt<Given>): boolean {
+  terminate(attempt: Attempt<Spec>): boolean {
     if (attempt.phase !== "executing" || attempt.handle?.terminate === undefined) return false;
     attempt.phase = "terminating";
     // Set this first, because the attempt may finish during the call.
@@ -200,7 +200,7 @@ export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
   }
 
   /** Reports an attempt as lost even though its target may still be executing. Returns the run's name. */
-  abandon(attempt: Attempt<Given>): string {
+  abandon(attempt: Attempt<Spec>): string {
     const { spec, abortReason: reason } = attempt;
     const { timerId, runId } = spec;
     this.#deps.logger.warn(
@@ -214,10 +214,10 @@ export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
   }
 
   /** Call when something else has finished the run. Aborts the target and ignores its result. */
-  drop(attempt: Attempt<Given>, reason: AbortReason): void {
+  drop(attempt: Attempt<Spec>, reason: AbortReason): void {
     const { phase, handle, spec } = attempt;
     if (!hasFinished(attempt)) spec.span?.end(reason === "lost" ? "LOST" : "CANCELLED");
-    this.#enter(attempt, "ended");
+    this.#setPhase(attempt, "finished");
     if (handle?.terminate !== undefined && phase === "executing") {
       this.#setDeadline(attempt, this.#clock.monotonicMs() + spec.graceMs);
     }
@@ -237,17 +237,17 @@ export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
   }
 
   /** Called when an attempt's target finishes. */
-  onFinished(attempt: Attempt<Given>, end: AttemptResult): void {
+  onFinished(attempt: Attempt<Spec>, result: AttemptResult): void {
     if (!hasFinished(attempt)) {
-      this.#report(attempt, this.#toReport(attempt, end), "ended");
+      this.#report(attempt, this.#toReport(attempt, result), "finished");
       return;
     }
-    this.#enter(attempt, "ended");
+    this.#setPhase(attempt, "finished");
     this.#deps.onLateResult(attempt);
   }
 
   /** Handles a timeout, which counts from when the attempt started executing. If it was or still is queued, the deadline is extended. */
-  #timeOut(attempt: Attempt<Given>): void {
+  #timeOut(attempt: Attempt<Spec>): void {
     const { handle, startedMonotonicMs } = attempt;
     const { timeoutMs } = attempt.spec;
     const executingMs = handle?.executingMs === undefined ? Number.POSITIVE_INFINITY : handle.executingMs();
@@ -263,13 +263,13 @@ export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
   }
 
   /** Abandons an attempt that can't be terminated, unless that would let its timer's next run overlap it. */
-  #abandonUnlessOverlap(attempt: Attempt<Given>): void {
+  #abandonUnlessOverlap(attempt: Attempt<Spec>): void {
     const { timerId, runId, timeoutMs, wouldOverlap } = attempt.spec;
     if (attempt.abortReason !== "timeout" || !wouldOverlap) {
       this.abandon(attempt);
       return;
     }
-    this.#enter(attempt, "overdue");
+    this.#setPhase(attempt, "overdue");
     this.#deps.logger.warn(
       { timerId, runId, timeoutMs },
       "A handler is still running after its timeout, and is blocking its timer. Pass context.signal to whatever it awaits, or cancel the run",
@@ -277,15 +277,15 @@ export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
     this.#deps.onOverdue?.(attempt);
   }
 
-  #toReport(attempt: Attempt<Given>, end: AttemptResult): ResultReport {
-    if (end.kind === "succeeded") {
+  #toReport(attempt: Attempt<Spec>, result: AttemptResult): ResultReport {
+    if (result.kind === "succeeded") {
       if (attempt.abortReason === "timeout") return this.#failure(attempt, "failed", attempt.abortError);
-      return { kind: "succeeded", tookUs: this.#tookUs(attempt), result: end.result, note: end.note };
+      return { kind: "succeeded", tookUs: this.#tookUs(attempt), result: result.result, note: result.note };
     }
-    return this.#failure(attempt, end.kind, end.error, end.ending);
+    return this.#failure(attempt, result.kind, result.error, result.ending);
   }
 
-  #failure(attempt: Attempt<Given>, kind: "failed" | "lost", thrown: unknown, ending?: Ending): ResultReport {
+  #failure(attempt: Attempt<Spec>, kind: "failed" | "lost", thrown: unknown, ending?: Ending): ResultReport {
     const { abortReason, abortError: abortCause } = attempt;
     // Combine the abort reason with the details from the runner that terminated the attempt.
     const isForced = ending !== undefined && abortCause !== undefined;
@@ -297,26 +297,26 @@ export class AttemptTimeouts<Given extends StoppableSpec = StoppableSpec> {
     return Math.max(0, Math.round((this.#clock.monotonicMs() - startedMonotonicMs) * 1_000));
   }
 
-  #report(attempt: Attempt<Given>, report: ResultReport, phase: "ended" | "abandoned"): void {
-    this.#enter(attempt, phase);
+  #report(attempt: Attempt<Spec>, report: ResultReport, phase: "finished" | "abandoned"): void {
+    this.#setPhase(attempt, phase);
     attempt.report = report;
     attempt.spec.span?.end(outcomeOf(report), report.kind === "succeeded" ? undefined : report.error);
     this.#deps.onResult(attempt, report);
   }
 
-  #enter(attempt: Attempt<Given>, phase: AttemptPhase): void {
+  #setPhase(attempt: Attempt<Spec>, phase: AttemptPhase): void {
     this.#dropDeadline(attempt);
-    this.#count(attempt, -1);
+    this.#adjustCounts(attempt, -1);
     attempt.phase = phase;
-    this.#count(attempt, 1);
+    this.#adjustCounts(attempt, 1);
   }
 
-  #count({ phase }: Attempt, by: 1 | -1): void {
-    if (phase === "overdue") this.#overdueCount += by;
-    else if (phase === "abandoned") this.#abandonedCount += by;
+  #adjustCounts({ phase }: Attempt, delta: 1 | -1): void {
+    if (phase === "overdue") this.#overdueCount += delta;
+    else if (phase === "abandoned") this.#abandonedCount += delta;
   }
 
-  #setDeadline(attempt: Attempt<Given>, atMs: number): void {
+  #setDeadline(attempt: Attempt<Spec>, atMs: number): void {
     this.#dropDeadline(attempt);
     attempt.deadline = this.#deadlines.add(attempt, atMs);
   }

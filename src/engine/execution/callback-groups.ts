@@ -53,10 +53,10 @@ export class CallbackGroups<App> {
 
   /** Records that `app` has a timer's callback. */
   add(timerIndex: number, app: App): void {
-    const before = this.of(timerIndex)?.apps ?? [];
-    if (before.includes(app)) return;
-    const existing = this.#find(before, app);
-    const group = existing ?? this.#create([...before, app]);
+    const currentApps = this.of(timerIndex)?.apps ?? [];
+    if (currentApps.includes(app)) return;
+    const existing = this.#find(currentApps, app);
+    const group = existing ?? this.#create([...currentApps, app]);
     group.timerCount += 1;
     this.#remove(timerIndex);
     this.#numbers.set(timerIndex, group.number);

@@ -39,7 +39,7 @@ export class Dispatcher {
   /** How many of `#attempts` have finished and are waiting for their result to commit. */
   #finishingCount = 0;
   /** The runs executing here for timers with their own `concurrency`, keyed by timer index. */
-  readonly #limited = new ChurnMap<number, Set<Run>>();
+  readonly #runsByLimitedTimer = new ChurnMap<number, Set<Run>>();
   /** The runs executing here without a slot. See `bypassesConcurrencyLimit`. */
   readonly #slotless = new Set<Run>();
   /** Closed until the engine is leader, because a follower applies the same start records. */
@@ -171,7 +171,7 @@ export class Dispatcher {
 
   /** Whether the timer's own `concurrency` allows another attempt. The log's count won't do, because it includes prefetched jobs. */
   #hasTimerSlot({ timerIndex }: Run): boolean {
-    const count = this.#limited.get(timerIndex)?.size ?? 0;
+    const count = this.#runsByLimitedTimer.get(timerIndex)?.size ?? 0;
     return (
       count === 0 ||
       count < (this.#deps.logWriter.state.definitionOf(timerIndex).concurrency || Number.POSITIVE_INFINITY)
@@ -180,8 +180,8 @@ export class Dispatcher {
 
   #markNotExecuting(run: Run): void {
     if (this.#slotless.size > 0) this.#slotless.delete(run);
-    const runs = this.#limited.get(run.timerIndex);
-    if (runs?.delete(run) === true && runs.size === 0) this.#limited.delete(run.timerIndex);
+    const runs = this.#runsByLimitedTimer.get(run.timerIndex);
+    if (runs?.delete(run) === true && runs.size === 0) this.#runsByLimitedTimer.delete(run.timerIndex);
   }
 
   #start(run: Run, monotonicMs?: number): void {
@@ -189,7 +189,10 @@ export class Dispatcher {
     this.prefetch.onAttemptStarted(run);
     const spec = new RunAttemptSpec(logWriter.state, run, clock.nowMs());
     if (spec.definition.concurrency > 0) {
-      this.#limited.set(run.timerIndex, (this.#limited.get(run.timerIndex) ?? new Set<Run>()).add(run));
+      this.#runsByLimitedTimer.set(
+        run.timerIndex,
+        (this.#runsByLimitedTimer.get(run.timerIndex) ?? new Set<Run>()).add(run),
+      );
     }
     const attempt = this.#timeouts.create(spec, monotonicMs);
     this.#attempts.set(run.id, attempt);

@@ -1,5 +1,5 @@
 /**
- * Tracks the attempts that other processes are executing: HTTP workers (`worker-registry.ts`) and attached applications (`apps.ts`).
+ * Tracks the attempts that other processes are executing: HTTP workers (`worker-registry.ts`) and attached apps (`apps.ts`).
  *
  * The log decides who holds a run. A lease is granted once the attempt's start has committed, and removed once the log shows that the
  * attempt is over. In between, the table guarantees that:
@@ -8,7 +8,7 @@
  * - it proposes at most one result per lease, so a late result can't race with an expiry.
  *
  * Deciding when a holder is dead is up to the caller, because the two transports have different evidence. A worker offers nothing but
- * heartbeats, so each of its leases expires on its own deadline. An application has a connection and often a process we can inspect, so it
+ * heartbeats, so each of its leases expires on its own deadline. An app has a connection and often a process we can inspect, so it
  * keeps or loses all of its leases together.
  */
 
@@ -31,8 +31,8 @@ export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
   readonly spec: RunAttemptSpec;
   readonly startedMs: number;
   renewedMs: number;
-  /** `overdue`: it outlived its grace period and no longer uses a slot. `ending`: its result is proposed but not yet committed. */
-  phase: "executing" | "overdue" | "ending";
+  /** `overdue`: it outlived its grace period and no longer uses a slot. `finishing`: its result is proposed but not yet committed. */
+  phase: "executing" | "overdue" | "finishing";
   /** Why the attempt was first asked to stop. */
   stopReason: Reason | undefined;
   /** When the attempt must have stopped, or Infinity. */
@@ -44,15 +44,15 @@ export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
 /** Why `verify` rejected a message about an attempt. */
 export type LeaseRejection = "not-active" | "not-owner" | "stale-token";
 
-/** What a `LeaseTable` needs from its transport. */
+/** The dependencies of `LeaseTable`. */
 export interface LeaseTableDeps<Holder> {
   readonly logWriter: Pick<LogWriter, "state" | "propose">;
   readonly results: ResultRecorder;
   readonly clock: Pick<Clock, "monotonicMs">;
   /** The record for an attempt that is revoked without having been asked to stop. */
   readonly lostKind: LostKind;
-  /** Called exactly once per lease, just before its phase becomes `ending`. */
-  readonly onEnding?: (lease: Lease<Holder>) => void;
+  /** Called exactly once per lease, just before its phase becomes `finishing`. */
+  readonly onFinishing?: (lease: Lease<Holder>) => void;
   /** Called when `reconcile` has removed a lease. */
   readonly onRemoved?: (lease: Lease<Holder>) => void;
 }
@@ -71,7 +71,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     this.#deps = deps;
   }
 
-  /** Includes leases that are ending, as do `get`, `values` and `heldBy`. */
+  /** Includes leases that are finishing, as do `get`, `values` and `heldBy`. */
   get size(): number {
     return this.#byRun.size;
   }
@@ -97,7 +97,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
   /** Returns the lease if `holder` may still report on the attempt with this fencing token. */
   verify(holder: Holder, runNumber: number, token: number): Lease<Holder, Reason> | LeaseRejection {
     const lease = this.#byRun.get(runNumber);
-    if (lease === undefined || lease.phase === "ending") return "not-active";
+    if (lease === undefined || lease.phase === "finishing") return "not-active";
     if (lease.holder !== holder) return "not-owner";
     return lease.spec.fencingToken === token ? lease : "stale-token";
   }
@@ -145,15 +145,18 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     lease.stopByMs = Math.min(lease.stopByMs, this.#deps.clock.monotonicMs() + withinMs);
   }
 
-  /** Proposes the attempt's result. Does nothing if the lease is already ending, and neither do `revoke` and `release`. */
+  /** Proposes the attempt's result. Does nothing if the lease is already finishing, and neither do `revoke` and `release`. */
   complete(lease: Lease<Holder, Reason>, report: ResultReport): void {
-    if (!this.#markEnding(lease)) return;
+    if (!this.#markFinishing(lease)) return;
     const { results, logWriter, lostKind } = this.#deps;
     const { record, weight } = results.recordFor(lease.spec.run, lease.spec.fencingToken, report, lostKind);
     logWriter.propose(record, undefined, weight);
   }
 
-  /** Ends an attempt without its holder: as cancelled or timed out if it was asked to stop for that reason, otherwise as interrupted. */
+  /**
+   * Records a result without waiting for the holder: as cancelled or timed out if it was asked to stop for that reason, otherwise as
+   * interrupted.
+   */
   revoke(lease: Lease<Holder, Reason>, error: Error, ending?: Ending): void {
     const tookUs = this.elapsedUs(lease);
     this.complete(lease, { kind: "lost", tookUs, error: toLoggedError(error), abortReason: lease.stopReason, ending });
@@ -162,17 +165,17 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
   /** Requeues a run that its holder never started. This doesn't use up an attempt, so it works even with `retry: false`. */
   release(lease: Lease<Holder, Reason>): void {
     const { runNumber, fencingToken } = lease.spec;
-    if (this.#markEnding(lease)) this.#deps.logWriter.propose([Kind.RUN_RELEASED, runNumber, fencingToken]);
+    if (this.#markFinishing(lease)) this.#deps.logWriter.propose([Kind.RUN_RELEASED, runNumber, fencingToken]);
   }
 
   elapsedUs({ startedMs }: Lease<Holder, Reason>): number {
     return Math.max(0, Math.round((this.#deps.clock.monotonicMs() - startedMs) * 1_000));
   }
 
-  /** Sets when `takeDue` returns the lease, replacing any earlier deadline. A lease that is ending never comes due. */
+  /** Sets when `takeDue` returns the lease, replacing any earlier deadline. A lease that's finishing never comes due. */
   setDeadline(lease: Lease<Holder, Reason>, monotonicMs: number): void {
     this.#clearDeadline(lease);
-    if (lease.phase !== "ending") lease.deadline = this.#deadlines.add(lease, monotonicMs);
+    if (lease.phase !== "finishing") lease.deadline = this.#deadlines.add(lease, monotonicMs);
   }
 
   /** Infinity if no lease has a deadline. */
@@ -195,17 +198,17 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     this.#finishingCount = 0;
   }
 
-  #markEnding(lease: Lease<Holder, Reason>): boolean {
-    if (lease.phase === "ending") return false;
-    this.#deps.onEnding?.(lease);
+  #markFinishing(lease: Lease<Holder, Reason>): boolean {
+    if (lease.phase === "finishing") return false;
+    this.#deps.onFinishing?.(lease);
     this.#clearDeadline(lease);
-    lease.phase = "ending";
+    lease.phase = "finishing";
     this.#finishingCount += 1;
     return true;
   }
 
   #remove(lease: Lease<Holder, Reason>): void {
-    this.#markEnding(lease);
+    this.#markFinishing(lease);
     this.#finishingCount -= 1;
     this.#byRun.delete(lease.spec.runNumber);
     const held = this.#byHolder.get(lease.holder);

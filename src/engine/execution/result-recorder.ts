@@ -110,7 +110,7 @@ export class ResultRecorder {
     const hasValue = stored !== undefined && "value" in stored;
     const value = hasValue ? (stored.value ?? toLoggedPayload(null)) : null;
     return {
-      record: [Kind.RUN_SUCCEEDED, run.id, token, tookUs, this.#fixedDelayMs(run), value, note],
+      record: [Kind.RUN_SUCCEEDED, run.id, token, tookUs, this.#nextFixedDelayAtMs(run), value, note],
       weight: 64 + (hasValue ? stored.bytes : (note?.length ?? 0)),
     };
   }
@@ -120,24 +120,24 @@ export class ResultRecorder {
     const { kind, token, tookUs, error, ending, isFinal } = failure;
     this.#output.write(run);
     const isInterrupted = kind === Kind.RUN_LOST || kind === Kind.RUN_LEASE_EXPIRED;
-    const waitMs = isInterrupted ? this.#interruptionMs(run, failure) : this.#retryMs(run, error);
+    const waitMs = isInterrupted ? this.#interruptionBackoffMs(run, failure) : this.#backoffMs(run, error);
     const isLast = isFinal === true || waitMs === undefined;
     const retryAtMs = isLast ? 0 : this.#clock.nowMs() + waitMs;
-    const nextAtMs = isLast ? this.#fixedDelayMs(run) : 0;
+    const nextAtMs = isLast ? this.#nextFixedDelayAtMs(run) : 0;
     if (isInterrupted) return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, ending ?? null, 1];
     if (ending === undefined) return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error];
     return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, ending];
   }
 
   /** Returns the backoff after a failure, or undefined if there are no attempts left. */
-  #retryMs(run: Run, error: LoggedError): number | undefined {
+  #backoffMs(run: Run, error: LoggedError): number | undefined {
     const { retry } = this.#state.definitionOf(run.timerIndex);
     if (run.attempt >= lastAttemptOf(run, retry) || isNonRetriable(error)) return undefined;
     return retryDelayMs(error, delayMs(retry, run.attempt - run.interruptions + 1, run.id));
   }
 
-  /** Like `#retryMs`, after an interruption. */
-  #interruptionMs(run: Run, { wasStopped }: Failure): number | undefined {
+  /** Like `#backoffMs`, after an interruption. */
+  #interruptionBackoffMs(run: Run, { wasStopped }: Failure): number | undefined {
     const { retry } = this.#state.definitionOf(run.timerIndex);
     const count = run.interruptions + 1;
     if (count > maxInterruptionsOf(retry)) return undefined;
@@ -146,13 +146,13 @@ export class ResultRecorder {
 
   cancellation(run: Run, reason: CancelReason, ending?: Ending): RunCancelled {
     this.#output.write(run);
-    const nextAtMs = this.#fixedDelayMs(run);
+    const nextAtMs = this.#nextFixedDelayAtMs(run);
     if (ending === undefined) return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs];
     return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs, ending];
   }
 
   /** Returns the next due time for a fixed-delay schedule, or 0 for any other. */
-  #fixedDelayMs(run: Run): number {
+  #nextFixedDelayAtMs(run: Run): number {
     const definition = this.#state.definitionOf(run.timerIndex);
     const { schedule } = definition;
     if (schedule.kind !== "every" || !isFixedDelay(definition)) return 0;
@@ -160,8 +160,8 @@ export class ResultRecorder {
     const { distrust, timers } = this.#state;
     // Only a provisional due time follows the clock when it's corrected, so any other counts from the last trusted time.
     const earliestMs = distrust === undefined || distrust.timers.has(run.timerIndex) ? 0 : distrust.untilMs;
-    const endedAtMs = Math.max(earliestMs, this.#clock.nowMs());
-    return Math.max(endedAtMs + schedule.everyMs, timers.lastScheduledAtMs.get(run.timerIndex) + 1);
+    const finishedAtMs = Math.max(earliestMs, this.#clock.nowMs());
+    return Math.max(finishedAtMs + schedule.everyMs, timers.lastScheduledAtMs.get(run.timerIndex) + 1);
   }
 }
 

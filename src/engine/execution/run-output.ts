@@ -20,13 +20,13 @@ const progressWeight = 4_200;
 const ignoreOutcome = (): void => undefined;
 
 /** A run's output that hasn't been proposed yet. */
-type Unwritten = Pick<RunMetadata, "log" | "progress">;
+type BufferedOutput = Pick<RunMetadata, "log" | "progress">;
 
 /** Buffers the output of running attempts. */
 export class RunOutput {
   readonly #logWriter: LogWriter;
   readonly #clock: Clock;
-  readonly #unwritten = new ChurnMap<Run, Unwritten>();
+  readonly #buffered = new ChurnMap<Run, BufferedOutput>();
   #cancelWait: CancelWait | undefined;
 
   constructor(logWriter: LogWriter, clock: Clock) {
@@ -36,28 +36,28 @@ export class RunOutput {
 
   /** Buffers log lines from a run's current attempt. */
   addLines(run: Run, log: StoredLog): void {
-    const before = this.#unwritten.get(run);
-    this.#unwritten.set(run, { ...before, log: appendLog(before?.log, log) });
+    const previous = this.#buffered.get(run);
+    this.#buffered.set(run, { ...previous, log: appendLog(previous?.log, log) });
     this.#cancelWait ??= this.#clock.wakeAfter(flushIntervalMs, () => this.#flushLines(), false);
   }
 
   /** Buffers the current attempt's progress, which must be plain data of at most 4 KiB. */
   setProgress(run: Run, progress: unknown): void {
-    this.#unwritten.set(run, { ...this.#unwritten.get(run), progress });
+    this.#buffered.set(run, { ...this.#buffered.get(run), progress });
   }
 
-  /** Returns a run's notes, including buffered output. */
+  /** Returns a run's metadata, including buffered output. */
   notesOf(run: Run): RunMetadata | undefined {
-    const unwritten = this.#unwritten.get(run);
-    if (unwritten === undefined) return run.notes;
-    return { ...run.notes, ...unwritten, ...(unwritten.log && { log: appendLog(run.notes?.log, unwritten.log) }) };
+    const buffered = this.#buffered.get(run);
+    if (buffered === undefined) return run.notes;
+    return { ...run.notes, ...buffered, ...(buffered.log && { log: appendLog(run.notes?.log, buffered.log) }) };
   }
 
   /** Proposes a run's buffered output. Call it before proposing the attempt's result. */
   write(run: Run): void {
-    const unwritten = this.#unwritten.size === 0 ? undefined : this.#unwritten.get(run);
-    if (unwritten === undefined) return;
-    const { log: { lines, droppedCount } = { lines: [], droppedCount: 0 }, progress } = unwritten;
+    const buffered = this.#buffered.size === 0 ? undefined : this.#buffered.get(run);
+    if (buffered === undefined) return;
+    const { log: { lines, droppedCount } = { lines: [], droppedCount: 0 }, progress } = buffered;
     const logged = [Kind.RUN_LOGGED, run.id, lines, droppedCount] as const;
     const record: RunLogged = progress === undefined ? logged : [...logged, progress];
     const weight = 64 + 32 * lines.length + 3 * charsOf(lines) + (progress === undefined ? 0 : progressWeight);
@@ -67,15 +67,15 @@ export class RunOutput {
 
   /** Discards anything still buffered for a run whose attempt has finished. */
   discard(run: Run): void {
-    if (this.#unwritten.size === 0) return;
-    this.#unwritten.delete(run);
-    if (this.#unwritten.size > 0) return;
+    if (this.#buffered.size === 0) return;
+    this.#buffered.delete(run);
+    if (this.#buffered.size > 0) return;
     this.#cancelWait?.();
     this.#cancelWait = undefined;
   }
 
   #flushLines(): void {
     this.#cancelWait = undefined;
-    for (const [run, { log }] of [...this.#unwritten]) if (log !== undefined) this.write(run);
+    for (const [run, { log }] of [...this.#buffered]) if (log !== undefined) this.write(run);
   }
 }

@@ -14,7 +14,7 @@ import { redactErrorText } from "../../core/views/redact-text.ts";
 import type { AttemptSpan, AttemptSpec } from "../../ports.ts";
 
 /** The OpenTelemetry globals that the app has registered. */
-interface Registered {
+interface OtelGlobals {
   readonly trace?: TracerProvider;
   readonly context?: ContextManager;
 }
@@ -25,8 +25,8 @@ const spanKey = Symbol.for("OpenTelemetry Context Key SPAN");
 const [consumerKind, errorCode] = [4, 2];
 const traceparentPattern = /^00-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/;
 
-function registered(): Registered | undefined {
-  return (globalThis as { [apiKey]?: Registered })[apiKey];
+function otelGlobals(): OtelGlobals | undefined {
+  return (globalThis as { [apiKey]?: OtelGlobals })[apiKey];
 }
 
 /** Returns `value` if it's a valid `traceparent`, or undefined. The spec says to ignore invalid ones. */
@@ -36,7 +36,7 @@ export function parseTraceparent(value: unknown): string | undefined {
 
 /** Adds the active span's `traceparent` to `request`. Returns `request` itself if there's no active span. */
 export function withActiveTrace<Request extends object>(request: Request): Request {
-  const span = registered()?.context?.active().getValue(spanKey) as Span | undefined;
+  const span = otelGlobals()?.context?.active().getValue(spanKey) as Span | undefined;
   const traceparent = span && traceparentOf(span.spanContext());
   return traceparent === undefined ? request : { ...request, traceparent };
 }
@@ -54,7 +54,7 @@ type TracedSpec = Pick<
  * Starts an attempt's span, or returns undefined if the app has no tracer. It's the root of a new trace, since the work may be days old.
  */
 export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
-  const api = registered();
+  const api = otelGlobals();
   if (api?.trace === undefined) return undefined;
   const { trace, context: manager } = api;
   const { target, attempt, traceparent: from } = spec;

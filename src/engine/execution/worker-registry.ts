@@ -2,8 +2,8 @@
  * Liveness for HTTP workers. Heartbeats renew a worker's leases, and each lease expires separately, because a worker can be alive and still
  * never have received a claim. Only this process's monotonic clock counts, so every lease starts afresh after a restart or failover.
  *
- * Unlike applications, workers aren't trusted to enforce timeouts. A worker learns from its next heartbeat that it must stop an attempt, and
- * once the grace period has passed, the attempt ends without it.
+ * Unlike attached apps, workers aren't trusted to enforce timeouts. A worker learns from its next heartbeat that it must stop an attempt,
+ * and once the grace period has passed, we record the result without it.
  */
 
 import { splitScopedId } from "../../core/model/ids.ts";
@@ -88,7 +88,7 @@ export class WorkerRegistry {
   deliverStops(worker: number): WorkerLease[] {
     const stopping: WorkerLease[] = [];
     for (const lease of this.leases.heldBy(worker)) {
-      if (lease.stopReason === undefined || lease.phase === "ending") continue;
+      if (lease.stopReason === undefined || lease.phase === "finishing") continue;
       this.leases.stop(lease, lease.stopReason, lease.spec.graceMs);
       this.#arm(lease);
       stopping.push(lease);
@@ -100,7 +100,7 @@ export class WorkerRegistry {
     return this.#stallAllowance.nextMs(this.#dueMs());
   }
 
-  /** Revokes expired leases, then marks their workers as lost. */
+  /** Revokes expired leases, handles timeouts, and marks unresponsive workers as lost. */
   expire(monotonicMs: number): void {
     const untilMs = this.#stallAllowance.dueUntilMs(this.#dueMs(), monotonicMs);
     for (let lease = this.leases.takeDue(untilMs); lease !== undefined; lease = this.leases.takeDue(untilMs)) {
@@ -132,7 +132,7 @@ export class WorkerRegistry {
     this.leases.setDeadline(lease, this.#deadlineMs(lease));
   }
 
-  /** When the lease expires, the attempt times out, or its time to stop runs out, whichever comes first. */
+  /** When the lease expires, the attempt times out, or its stop deadline passes, whichever comes first. */
   #deadlineMs(lease: WorkerLease): number {
     const expiresMs = lease.renewedMs + this.#leaseMs(lease);
     if (lease.stopReason !== undefined) return Math.min(expiresMs, lease.stopByMs);
@@ -175,9 +175,9 @@ class WorkerMonitor {
   /** Starts monitoring a worker, or restarts if it has registered again. */
   track(worker: Worker): void {
     const nowMs = this.#clock.monotonicMs();
-    const known = this.#byNumber.get(worker.number);
-    if (known !== undefined) this.#deadlines.remove(known.deadline);
-    const monitored = known ?? {
+    const existing = this.#byNumber.get(worker.number);
+    if (existing !== undefined) this.#deadlines.remove(existing.deadline);
+    const monitored = existing ?? {
       number: worker.number,
       lastSeenMs: nowMs,
       openPolls: 0,
@@ -201,10 +201,10 @@ class WorkerMonitor {
     this.#logWriter.propose([Kind.WORKER_HEARTBEAT, number]);
   }
 
-  /** Call when a worker starts (`by` is 1) or stops (-1) polling for work. */
-  adjustPolls(number: number, by: 1 | -1): void {
+  /** Call when a worker starts (`delta` is 1) or stops (-1) polling for work. */
+  adjustPolls(number: number, delta: 1 | -1): void {
     const monitored = this.#byNumber.get(number);
-    if (monitored !== undefined) monitored.openPolls += by;
+    if (monitored !== undefined) monitored.openPolls += delta;
     this.heartbeat(number);
   }
 

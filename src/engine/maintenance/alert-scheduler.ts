@@ -80,13 +80,13 @@ export class AlertScheduler {
 
   /** The leader sends the notifications, so it needs their variables no matter which process declared the rules. */
   #checkVariables(): void {
-    for (const [at, [, [definition]]] of this.#state.alerts.rules.entries()) {
+    for (const [index, [, [definition]]] of this.#state.alerts.rules.entries()) {
       const { target } = decodeDefinition(definition);
       if (target.kind !== "http") continue;
       for (const variable of this.#deps.missingVariables?.([target.url, ...target.headers.flat()].join(" ")) ?? []) {
         if (this.#warnedVariables.has(variable)) continue;
         this.#warnedVariables.add(variable);
-        const rule = at + 1;
+        const rule = index + 1;
         this.#deps.logger.warn(
           { rule, variable },
           `Notifications for rule ${rule} can't be sent because ${variable} isn't set`,
@@ -111,8 +111,8 @@ export class AlertScheduler {
     if (!hasAlerts(state)) return;
     const { origin } = this.#deps;
     if (origin?.isCopy() === false) origin.claim();
-    for (const [at, outcome] of applied.outcomes.entries()) {
-      const record = entry[at + 1] as LogRecord;
+    for (const [index, outcome] of applied.outcomes.entries()) {
+      const record = entry[index + 1] as LogRecord;
       if (outcome.kind === "run") this.#sendHeartbeat(record, outcome);
       else if (record[0] === Kind.RULES_DECLARED || record[0] === Kind.ALL_RESUMED) this.#armAll();
       if (record[0] === Kind.RULES_DECLARED) this.#checkVariables();

@@ -15,8 +15,8 @@ interface ResumePoint {
 }
 
 /**
- * Returns the records that correct whatever was scheduled during `erroneousSpan`, the latest span in which the clock was ahead. Recurring timers
- * continue with their first occurrence that hasn't run, and delays keep their remaining time. Safe to call again.
+ * Returns the records that correct whatever was scheduled during `erroneousSpan`, the latest span in which the clock was ahead. Recurring
+ * timers continue with their first occurrence that hasn't run, and delays keep their remaining time. Safe to call again.
  */
 export function* rewindRecords(
   state: State,
@@ -71,21 +71,21 @@ function resumePointOf(
   }
   // For timers that predate the correction, every occurrence up to this point has an outcome, or the timer resumes from here.
   const { spans } = state.clockHistory;
-  const doneMs = Math.max(...[spans.at(-1)?.fromMs ?? 0, anchorMs, lastMs].filter((ms) => ms <= nowMs));
+  const handledUntilMs = Math.max(...[spans.at(-1)?.fromMs ?? 0, anchorMs, lastMs].filter((ms) => ms <= nowMs));
   const periodMs = schedule.kind === "every" ? schedule.everyMs : 1;
   const periodsAhead = Math.max(0, Math.ceil((anchorMs - nowMs) / periodMs));
   const rule = { ...recurrence, anchorMs: Math.max(0, anchorMs - periodsAhead * periodMs) };
-  const first = firstSkippedOccurrence(rule, spans, doneMs);
+  const first = firstSkippedOccurrence(rule, spans, handledUntilMs);
   return first !== undefined && first.nextAtMs < nextMs ? { anchorMs: rule.anchorMs, ...first } : undefined;
 }
 
-/** Returns the first occurrence after `doneMs` that the clock skipped over, and the first later one that it didn't. */
+/** Returns the first occurrence after `handledUntilMs` that the clock skipped over, and the first later one that it didn't. */
 function firstSkippedOccurrence(
   recurrence: Recurrence,
   spans: readonly Span[],
-  doneMs: number,
+  handledUntilMs: number,
 ): Pick<ResumePoint, "nextAtMs" | "aheadFromMs"> | undefined {
-  let atMs = nextOccurrence(recurrence, doneMs) ?? Number.POSITIVE_INFINITY;
+  let atMs = nextOccurrence(recurrence, handledUntilMs) ?? Number.POSITIVE_INFINITY;
   for (;;) {
     const ahead = spans
       .filter(({ toMs }) => toMs >= atMs)

@@ -51,7 +51,7 @@ export class ClockMonitor {
   #shiftMs = 0;
   #isWriteQueued = false;
   /** Whether this process has seen its clock step, or agree with another leader's. */
-  #isWitness = false;
+  #hasClockEvidence = false;
   /** The latest span of wall time. */
   #span: Span | undefined;
   #needsRewind = false;
@@ -121,7 +121,7 @@ export class ClockMonitor {
   /** Call after each entry that another leader wrote. */
   onFollowed(): void {
     const { distrust, atMs } = this.#logWriter.state;
-    this.#isWitness ||= distrust === undefined && Math.abs(this.#clock.nowMs() - atMs) <= clockToleranceMs;
+    this.#hasClockEvidence ||= distrust === undefined && Math.abs(this.#clock.nowMs() - atMs) <= clockToleranceMs;
   }
 
   /** Call after each entry while leading. */
@@ -131,7 +131,7 @@ export class ClockMonitor {
     if (span !== this.#span) {
       this.#span = span;
       this.#needsRewind = true;
-      if (this.#untilMs !== undefined && this.#isWitness && clockHistory.hasReturned) this.#setUntil(undefined);
+      if (this.#untilMs !== undefined && this.#hasClockEvidence && clockHistory.hasReturned) this.#setUntil(undefined);
     }
     if (!this.#needsRewind || this.#untilMs !== undefined || !this.isInSync) return;
     this.#needsRewind = false;
@@ -139,7 +139,7 @@ export class ClockMonitor {
     if (this.#rewind()) this.#rewindAtMonotonicMs = this.#clock.monotonicMs() + stepConfirmMs;
   }
 
-  /** Accepts the clock on an operator's word. Resolves once timers have been moved back, or with false if it was already trusted. */
+  /** Accepts the clock at an operator's request. Resolves once timers have been moved back, or with false if it was already trusted. */
   async trust(): Promise<boolean> {
     this.#observe();
     if (this.#untilMs === undefined && this.isInSync) return false;
@@ -177,7 +177,7 @@ export class ClockMonitor {
     else this.#logger.warn({ untilMs, hint: distrustHint }, formatDistrustWarning(untilMs));
   }
 
-  /** Returns whether the log has entries from the future. */
+  /** Moves back timers that were scheduled while the clock was ahead. Returns whether the log has entries from the future. */
   #rewind(): boolean {
     const { state } = this.#logWriter;
     const nowMs = this.#clock.nowMs();
@@ -195,7 +195,7 @@ export class ClockMonitor {
     const offsetMs = this.#clock.nowMs() - this.#clock.monotonicMs();
     const stepMs = Math.round(offsetMs - this.#offsetMs);
     this.#offsetMs = offsetMs;
-    this.#isWitness ||= Math.abs(stepMs) > clockToleranceMs;
+    this.#hasClockEvidence ||= Math.abs(stepMs) > clockToleranceMs;
     return Math.abs(stepMs) < minStepMs ? 0 : stepMs;
   }
 }

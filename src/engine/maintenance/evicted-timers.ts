@@ -35,8 +35,8 @@ export async function readEvictedTimer(
   if (tombstone === undefined) return undefined;
   const { lastRow, rowCount } = tombstone;
   const rows: FinishedRun[] = [];
-  for await (const part of history.read({ timerId: id, below: lastRow + 1, above: rowCount > 1 ? 0 : lastRow - 1 })) {
-    rows.push(...part.rows.slice(0, rowCount - rows.length));
+  for await (const batch of history.read({ timerId: id, below: lastRow + 1, above: rowCount > 1 ? 0 : lastRow - 1 })) {
+    rows.push(...batch.rows.slice(0, rowCount - rows.length));
     if (rows.length === rowCount) break;
   }
   if (rows[0]?.n === lastRow) return evictedTimerOf(tombstone, rows);

@@ -52,9 +52,9 @@ interface FinishedTimersDeps {
 export class FinishedTimers {
   readonly #logWriter: LogWriter;
   readonly #state: State;
-  readonly #options: FinishedTimersDeps;
+  readonly #deps: FinishedTimersDeps;
   /** A ring buffer of the most recently finished timers, whose callbacks we retain. */
-  readonly #latest: FinishedTimer[] = [];
+  readonly #recentlyFinished: FinishedTimer[] = [];
   #next = 0;
   /** Check for a surplus again once this many timers have finished. */
   #checkAt: number;
@@ -65,14 +65,14 @@ export class FinishedTimers {
   /** The eviction in flight: the timers' references, and a promise that resolves when the log settles it. */
   #evicting: { readonly timers: readonly number[]; readonly settled: Promise<unknown> } | undefined;
   /** The unused remainder of the last `#findSurplus` scan, and the record count at the time. */
-  #lastScan = { slots: [] as number[], untilRecord: 0 };
+  #lastScan = { timerIndexes: [] as number[], untilRecord: 0 };
   /** Resolves once the log has settled the `IDS_DROPPED` in flight. */
   #dropping: Promise<void> | undefined;
   /** The history's `prunedAtMs` as of which every expired job has been evicted. */
   #expiredAtMs = 0;
   /** Caches payload sizes by timer index, along with the timer revision that each was measured at. */
   readonly #bytes = floatColumn();
-  readonly #measured = floatColumn();
+  readonly #measuredRevision = floatColumn();
   /** By timer index, the reference plus 1 of each timer that was declared to this engine. */
   readonly #declared = floatColumn();
   /** The IDs pinned by active `withPinned` calls. */
@@ -80,10 +80,10 @@ export class FinishedTimers {
   /** Serializes history reads, because an app may schedule thousands of evicted timers at startup. */
   #lastRead: Promise<unknown> = Promise.resolve();
 
-  constructor(logWriter: LogWriter, options: FinishedTimersDeps) {
+  constructor(logWriter: LogWriter, deps: FinishedTimersDeps) {
     this.#logWriter = logWriter;
     this.#state = logWriter.state;
-    this.#options = options;
+    this.#deps = deps;
     this.#checkAt = Math.min(checkInterval, logWriter.state.limits.maxRetired + 1);
   }
 
@@ -104,7 +104,7 @@ export class FinishedTimers {
   #canDefer(applied: Applied): boolean {
     const { timers, retired, limits } = this.#state;
     const hasRoom = timers.size <= this.#remainingCount && retired.size < deferralFactor * limits.maxRetired;
-    return hasRoom && this.#options.hasDueWork(applied);
+    return hasRoom && this.#deps.hasDueWork(applied);
   }
 
   /**
@@ -113,8 +113,8 @@ export class FinishedTimers {
    */
   followHistory(): void {
     if (!this.#logWriter.isWritable) return;
-    const { prunedAtMs, retention, droppedThrough } = this.#options.history();
-    if (prunedAtMs !== this.#expiredAtMs && this.#evicting === undefined && !this.#options.isStarting()) {
+    const { prunedAtMs, retention, droppedThrough } = this.#deps.history();
+    if (prunedAtMs !== this.#expiredAtMs && this.#evicting === undefined && !this.#deps.isStarting()) {
       const expired = this.#findExpired(prunedAtMs, retention.ageMs);
       if (expired.length < maxExpiredPerEntry) this.#expiredAtMs = prunedAtMs;
       this.#proposeEviction(expired);
@@ -146,7 +146,7 @@ export class FinishedTimers {
   #isDeclared(timerIndex: number): boolean {
     const { timers } = this.#state;
     if (this.#declared.get(timerIndex) === timers.reference(timerIndex) + 1) return true;
-    return this.#options.declaredIds?.has(timers.idOf(timerIndex) as string) === true;
+    return this.#deps.declaredIds?.has(timers.idOf(timerIndex) as string) === true;
   }
 
   /** Only enqueued jobs expire. Other one-time timers may be declared at every startup, and would run again once their ID was free. */
@@ -156,8 +156,8 @@ export class FinishedTimers {
     for (let timerIndex = retired.newest; timerIndex !== undefined; timerIndex = retired.before(timerIndex)) {
       const definition = this.#state.definitionOf(timerIndex);
       // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history has its row.
-      const endedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
-      if (endedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
+      const finishedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
+      if (finishedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
       if (!isLikeEnqueuedJob(definition) || this.#isDeclared(timerIndex) || this.#isPinned(timerIndex)) continue;
       if (expired.push(timerIndex) === maxExpiredPerEntry) break;
     }
@@ -172,7 +172,8 @@ export class FinishedTimers {
 
   /**
    * Restores an evicted timer to the state. Call it before any change by ID. Returns undefined in the common case that there's nothing to
-   * do, and resolves to false if the history no longer has the timer. Rejects like `readEvictedTimer`, or if the log isn't accepting changes.
+   * do, and resolves to false if the history no longer has the timer. Rejects like `readEvictedTimer`, or if the log isn't accepting
+   * changes.
    *
    * If you've just read the timer, pass it as `viewed` to avoid a second read.
    */
@@ -196,7 +197,7 @@ export class FinishedTimers {
   }
 
   #read(id: string): Promise<EvictedTimer | undefined> {
-    const read = this.#lastRead.then(() => readEvictedTimer(this.#state, this.#options.history(), id));
+    const read = this.#lastRead.then(() => readEvictedTimer(this.#state, this.#deps.history(), id));
     // The caller handles the error.
     this.#lastRead = read.catch(() => undefined);
     return read;
@@ -205,7 +206,7 @@ export class FinishedTimers {
   async #restore(id: string, viewed: TimerRow | undefined): Promise<boolean> {
     const record = ((viewed && sourceOfView(viewed)) ?? (await this.#read(id)))?.record;
     if (record === undefined) return this.#state.timers.indexOf(id) !== undefined;
-    this.#options.requireOpen();
+    this.#deps.requireOpen();
     const { 4: payload } = record;
     const outcome = await this.#logWriter.submit(record, restoreRecordBytes + loggedBytes(payload));
     if (outcome.kind !== "refused") return true;
@@ -238,14 +239,14 @@ export class FinishedTimers {
   /** Returns the oldest `count` surplus timers. A burst leaves many more than that, so one scan serves several calls. */
   #takeSurplus(count: number): number[] {
     const { retired, recordCount } = this.#state;
-    const { slots: timerIndexes, untilRecord } = this.#lastScan;
+    const { timerIndexes, untilRecord } = this.#lastScan;
     // A timer that has finished again since the scan has a later record number.
     const taken = timerIndexes
       .splice(-count)
       .filter((timerIndex) => (retired.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord);
     if (taken.length === count && this.#pinned.size === 0) return taken.reverse();
-    this.#lastScan = { slots: this.#findSurplus(), untilRecord: recordCount };
-    return this.#lastScan.slots.splice(-count).reverse();
+    this.#lastScan = { timerIndexes: this.#findSurplus(), untilRecord: recordCount };
+    return this.#lastScan.timerIndexes.splice(-count).reverse();
   }
 
   /**
@@ -273,9 +274,9 @@ export class FinishedTimers {
   #bytesOf(timerIndex: number): number {
     const { payloads, revision } = this.#state.timers;
     if (!payloads.hasLarge(timerIndex)) return 0;
-    if (this.#measured.get(timerIndex) !== revision.get(timerIndex))
+    if (this.#measuredRevision.get(timerIndex) !== revision.get(timerIndex))
       this.#bytes.set(timerIndex, payloads.bytesOf(timerIndex));
-    this.#measured.set(timerIndex, revision.get(timerIndex));
+    this.#measuredRevision.set(timerIndex, revision.get(timerIndex));
     return this.#bytes.get(timerIndex);
   }
 
@@ -286,11 +287,11 @@ export class FinishedTimers {
     if (record === undefined) return;
     const reference = timers.reference(timerIndex);
     if (this.#state.definitionOf(timerIndex).target.kind !== "callback") {
-      this.#options.free(timerIndex, reference);
+      this.#deps.free(timerIndex, reference);
       return;
     }
-    const oldest = this.#latest[this.#next];
-    this.#latest[this.#next] = { timerIndex, reference, record };
+    const oldest = this.#recentlyFinished[this.#next];
+    this.#recentlyFinished[this.#next] = { timerIndex, reference, record };
     this.#next = (this.#next + 1) % maxRetainedCallbacks;
     if (oldest !== undefined) this.#free(oldest);
   }
@@ -298,6 +299,6 @@ export class FinishedTimers {
   #free({ timerIndex, reference, record }: FinishedTimer): void {
     const { timers, retired } = this.#state;
     const isKnown = timers.resolve(reference) !== undefined;
-    if (!isKnown || retired.get(timerIndex) === record) this.#options.free(timerIndex, reference);
+    if (!isKnown || retired.get(timerIndex) === record) this.#deps.free(timerIndex, reference);
   }
 }

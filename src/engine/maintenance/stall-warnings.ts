@@ -49,10 +49,10 @@ export class StallWarnings {
   #scan: Generator<void> | undefined;
   #isScanWanted = false;
   /** Tasks already reported as having no process. The value is the affected tenant, or undefined if no process has the task at all. */
-  readonly #missing = new Map<string, Tenant | undefined>();
+  readonly #missingTasks = new Map<string, Tenant | undefined>();
 
   /** The timers whose misfires have been logged, in the most recent minute that had any. */
-  #missed = { minute: 0, oneShots: new Set<string>(), others: new Set<string>() };
+  #loggedMisfires = { minute: 0, oneShots: new Set<string>(), recurring: new Set<string>() };
 
   constructor(deps: StallWarningsDeps) {
     this.#deps = deps;
@@ -64,8 +64,8 @@ export class StallWarnings {
   }
 
   /**
-   * Checks the next batch of timers for missing callbacks and tasks. `hasOrphanDeadlinePassed` means that an orphan deadline has passed, which
-   * triggers a new scan. Returns whether there's more to do.
+   * Checks the next batch of timers for missing callbacks and tasks. `hasOrphanDeadlinePassed` means that an orphan deadline has passed,
+   * which triggers a new scan. Returns whether there's more to do.
    */
   scanForMissingHandlers(router: TaskRouter, hasOrphanDeadlinePassed: boolean): boolean {
     this.#isScanWanted ||= hasOrphanDeadlinePassed;
@@ -85,16 +85,16 @@ export class StallWarnings {
     let count = 0;
     let hasOneShot = false;
     /** The last task in this batch that's known to have a handler. Its timers aren't counted. */
-    let known: string | undefined;
+    let handledTask: string | undefined;
     for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
       if (timerIndex > 0 && timerIndex % timersPerTurn === 0) {
         yield;
-        known = undefined;
+        handledTask = undefined;
       }
       if (timers.status.get(timerIndex) !== Status.ACTIVE) continue;
       const task = router.taskOf(timerIndex);
-      if (task !== undefined && task !== known && router.hasHandler(task)) known = task;
-      if (task !== undefined && task !== known) tasks.set(task, (tasks.get(task) ?? 0) + 1);
+      if (task !== undefined && task !== handledTask && router.hasHandler(task)) handledTask = task;
+      if (task !== undefined && task !== handledTask) tasks.set(task, (tasks.get(task) ?? 0) + 1);
       if (task !== undefined || canRun(timerIndex)) continue;
       count += 1;
       hasOneShot ||= isOneShot(state.definitionOf(timerIndex));
@@ -120,7 +120,7 @@ export class StallWarnings {
     if (record[0] !== Kind.TIMER_CREATED) return;
     const task = router.taskOf(outcome.timerIndex);
     // Only look for similar names if the task is missing, because that's slow and most new timers are jobs.
-    if (task === undefined || this.#missing.has(task) || router.hasProcessFor(task)) return;
+    if (task === undefined || this.#missingTasks.has(task) || router.hasProcessFor(task)) return;
     if (didYouMean(task, router.knownTasks()) !== undefined) this.#warnAboutTask(task, 1, router);
   }
 
@@ -128,8 +128,11 @@ export class StallWarnings {
   #logMissed(atMs: number, [, , firstAtMs, , count, , reason]: RunMissed, timerIndex: number): void {
     const { state, logger } = this.#deps;
     const minute = Math.floor(atMs / 60_000);
-    if (minute !== this.#missed.minute) this.#missed = { minute, oneShots: new Set(), others: new Set() };
-    const logged = isOneShot(state.definitionOf(timerIndex)) ? this.#missed.oneShots : this.#missed.others;
+    if (minute !== this.#loggedMisfires.minute)
+      this.#loggedMisfires = { minute, oneShots: new Set(), recurring: new Set() };
+    const logged = isOneShot(state.definitionOf(timerIndex))
+      ? this.#loggedMisfires.oneShots
+      : this.#loggedMisfires.recurring;
     const timerId = state.timers.idOf(timerIndex) ?? "";
     if (logged.size > maxLoggedMisfireTimers || logged.has(timerId)) return;
     if (logged.add(timerId).size > maxLoggedMisfireTimers) {
@@ -138,14 +141,14 @@ export class StallWarnings {
     }
     const first = formatInstant(firstAtMs);
     const what = count === 1 ? `missed the run due at ${first}` : `missed ${count} runs starting at ${first}`;
-    const why = reason === "late" ? "too late to run (see the misfire option)" : "no callback is registered";
-    logger.warn({ timerId, count, reason }, `${timerId}: ${what}; ${why}`);
+    const cause = reason === "late" ? "too late to run (see the misfire option)" : "no callback is registered";
+    logger.warn({ timerId, count, reason }, `${timerId}: ${what}; ${cause}`);
   }
 
   /** Reports a task with no process, once until it gets one. `tenant` is set if only other tenants' workers have the task. */
   #warnAboutTask(task: string, count: number, router: TaskRouter, tenant?: Tenant): void {
-    if (router.hasProcessFor(task, tenant) || this.#missing.has(task)) return;
-    this.#missing.set(task, tenant);
+    if (router.hasProcessFor(task, tenant) || this.#missingTasks.has(task)) return;
+    this.#missingTasks.set(task, tenant);
     const tenantPhrase =
       tenant === undefined ? "" : ` that serves ${tenant === null ? "timers without a tenant" : `tenant "${tenant}"`}`;
     const what = count === 1 ? "1 timer" : `${count} timers`;
@@ -156,10 +159,11 @@ export class StallWarnings {
   }
 
   #checkTasks({ tasks }: Scheduler, nowMs: number): void {
-    if (tasks.waiting.size === 0 && this.#missing.size === 0) return;
-    for (const [task, tenant] of this.#missing) if (tasks.hasProcessFor(task, tenant)) this.#missing.delete(task);
+    if (tasks.waiting.size === 0 && this.#missingTasks.size === 0) return;
+    for (const [task, tenant] of this.#missingTasks)
+      if (tasks.hasProcessFor(task, tenant)) this.#missingTasks.delete(task);
     for (const [task, count, dueMs, tenant] of this.#unreported(tasks)) {
-      if (this.#endOfWaitMs(dueMs, maxTaskWaitMs) <= nowMs) this.#warnAboutTask(task, count, tasks, tenant);
+      if (this.#warnAtMs(dueMs, maxTaskWaitMs) <= nowMs) this.#warnAboutTask(task, count, tasks, tenant);
     }
   }
 
@@ -172,7 +176,7 @@ export class StallWarnings {
   ): Generator<readonly [task: string, count: number, sinceMs: number, tenant?: Tenant]> {
     for (const [task, count, sinceMs] of router.waiting.byTask()) {
       // A process that serves timers with no tenant serves all tenants.
-      if (isGroupQueue(task) || this.#missing.has(task) || router.hasProcessFor(task, null)) continue;
+      if (isGroupQueue(task) || this.#missingTasks.has(task) || router.hasProcessFor(task, null)) continue;
       if (!router.hasProcessFor(task)) {
         yield [task, count, sinceMs];
         continue;
@@ -184,7 +188,7 @@ export class StallWarnings {
   }
 
   /** Returns the time at which work due at `dueMs` will have waited `waitMs`. */
-  #endOfWaitMs(dueMs: number, waitMs: number): number {
+  #warnAtMs(dueMs: number, waitMs: number): number {
     return Math.max(dueMs, this.#countedFromMs) + waitMs;
   }
 
@@ -192,9 +196,9 @@ export class StallWarnings {
   nextReportMs(scheduler: Scheduler): number {
     let atMs = this.#hasWarnedAboutSlots
       ? Number.POSITIVE_INFINITY
-      : this.#endOfWaitMs(scheduler.slotWantedFromMs(), maxSlotWaitMs);
+      : this.#warnAtMs(scheduler.slotWantedFromMs(), maxSlotWaitMs);
     for (const [, , dueMs] of this.#unreported(scheduler.tasks)) {
-      atMs = Math.min(atMs, this.#endOfWaitMs(dueMs, maxTaskWaitMs));
+      atMs = Math.min(atMs, this.#warnAtMs(dueMs, maxTaskWaitMs));
     }
     return atMs;
   }
@@ -202,7 +206,7 @@ export class StallWarnings {
   /** Call at least once a minute, or at `nextReportMs`. */
   check(scheduler: Scheduler, nowMs: number): void {
     this.#checkTasks(scheduler, nowMs);
-    const isStuck = this.#endOfWaitMs(scheduler.slotWantedFromMs(), maxSlotWaitMs) <= nowMs;
+    const isStuck = this.#warnAtMs(scheduler.slotWantedFromMs(), maxSlotWaitMs) <= nowMs;
     if (isStuck && !this.#hasWarnedAboutSlots) this.#warnAboutSlots(scheduler, nowMs);
     this.#hasWarnedAboutSlots = isStuck;
   }
@@ -210,8 +214,8 @@ export class StallWarnings {
   #warnAboutSlots(scheduler: Scheduler, nowMs: number): void {
     const { state, apps, holdsSlot } = this.#deps;
     const queue = scheduler.queueOfFullApps();
-    const full = apps.ready.filter(({ queues }) => queue !== undefined && queues.includes(queue));
-    const pids = full.flatMap(({ session }) => session?.connection.pid ?? []);
+    const fullApps = apps.ready.filter(({ queues }) => queue !== undefined && queues.includes(queue));
+    const pids = fullApps.flatMap(({ session }) => session?.connection.pid ?? []);
     const waiting =
       [...scheduler.tasks.waiting.byTask()].find(([name]) => name === queue)?.[1] ?? scheduler.dueCount(nowMs);
     const names: string[] = [];
@@ -219,21 +223,21 @@ export class StallWarnings {
     // Runs are in creation order, so the first ones have usually been running longest.
     for (const run of state.runs.values()) {
       const app = apps.executorOf(run);
-      const isHere = app?.isOwn ?? (run.state === "running" && run.worker === 0 && holdsSlot(run));
-      if (queue === undefined ? !isHere : app === undefined || !full.includes(app)) continue;
+      const isLocal = app?.isOwn ?? (run.state === "running" && run.worker === 0 && holdsSlot(run));
+      if (queue === undefined ? !isLocal : app === undefined || !fullApps.includes(app)) continue;
       count += 1;
       if (names.length < maxNamed) names.push(`${state.timers.idOf(run.timerIndex)}/${formatRunId(run.id)}`);
     }
     if (count === 0 && queue === undefined) {
-      const message = `No runs can start until earlier starts have been written to the log; ${timersWaiting(waiting)}`;
+      const message = `No runs can start until earlier starts have been written to the log; ${formatWaitingTimers(waiting)}`;
       const hint = "Writes are very slow. Check the disk or database";
       this.#warn(new KronError("KRON_SLOTS_TAKEN", message, { hint, details: { count, runs: names, waiting } }));
       return;
     }
     const what =
       queue === undefined
-        ? `holding all slots, and ${timersWaiting(waiting)}`
-        : `holding all slots in process ${pids.join(", ")}, and ${timersWaiting(waiting)}`;
+        ? `holding all slots, and ${formatWaitingTimers(waiting)}`
+        : `holding all slots in process ${pids.join(", ")}, and ${formatWaitingTimers(waiting)}`;
     this.#warn(
       new KronError(
         "KRON_SLOTS_TAKEN",
@@ -257,6 +261,6 @@ function formatList(names: readonly string[], count: number): string {
   return count > names.length ? `${names.join(", ")}, …` : names.join(", ");
 }
 
-function timersWaiting(count: number): string {
+function formatWaitingTimers(count: number): string {
   return count === 1 ? "1 timer is waiting" : `${count} timers are waiting`;
 }

@@ -67,7 +67,7 @@ export class Occurrences {
     const nowMs = Math.max(atMs, firstMs + delayMs);
     const isRunnable = this.#deps.canRun(timerIndex);
     const untilMs = isRunnable
-      ? coveredUntilMs(this.#state, timerIndex, recurrence.definition, firstMs + delayMs, nowMs) - delayMs
+      ? overlapsUntilMs(this.#state, timerIndex, recurrence.definition, firstMs + delayMs, nowMs) - delayMs
       : nowMs - delayMs - orphanSweepMs;
     if (untilMs >= firstMs) {
       const reason = isRunnable ? "overlap" : "orphaned";
@@ -123,7 +123,7 @@ export class Occurrences {
       logWriter.propose([Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, runAtMs ?? nextAtMs, reason]);
     }
     if (runAtMs === undefined) return "proposed";
-    const start = this.#startOf(timerIndex, definition, executor);
+    const start = this.#chooseStart(timerIndex, definition, executor);
     const worker = start === 0 ? 0 : (executor?.worker ?? 0);
     const missedCount = missed?.count ?? 0;
     const waitedFor = start === 0 && executor === undefined ? 0 : this.#slots.waitReasons.take(timerIndex, runAtMs);
@@ -142,7 +142,7 @@ export class Occurrences {
   }
 
   /** Decides whether attempt 1 starts in the same record (see `RunDue`). A start that may count toward a task limit gets its own record. */
-  #startOf(timerIndex: number, definition: TimerDefinition, executor: Executor | undefined): RunStart {
+  #chooseStart(timerIndex: number, definition: TimerDefinition, executor: Executor | undefined): RunStart {
     const { tasks } = this.#slots;
     if (definition.overlap === "allow" || this.#state.timers.liveRuns.get(timerIndex) === 0) {
       if (definition.target.kind !== "task") return 1;
@@ -168,7 +168,7 @@ export function isDelayedByRun(state: State, timerIndex: number, definition: Tim
 }
 
 /** Returns the time up to which occurrences from `dueMs` on overlap another run and are skipped, or -1 if none does. */
-function coveredUntilMs(
+function overlapsUntilMs(
   state: State,
   timerIndex: number,
   definition: TimerDefinition,

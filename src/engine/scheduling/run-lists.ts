@@ -8,7 +8,7 @@ import { TimedSet } from "../../core/plan/due-queue.ts";
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 
 /** Offers a ready run to workers. Returns true if it was taken. */
-export type TakeReady = (run: Run) => boolean;
+export type OfferRun = (run: Run) => boolean;
 
 /** Whether the timer lets a run start while `startingCount` of its other runs are about to. */
 export type MayStart = (run: Run, startingCount: number) => boolean;
@@ -26,11 +26,11 @@ interface TimerQueue {
 /** A queue of runs per timer, plus a FIFO of the runs that are ready. */
 export class RunLists {
   readonly #mayStart: MayStart;
-  readonly #offerToWorkers: TakeReady;
+  readonly #offerToWorkers: OfferRun;
   readonly #queues = new ChurnMap<number, TimerQueue>();
   readonly #ready = new ChurnSet<Run>();
 
-  constructor(mayStart: MayStart, offerToWorkers: TakeReady) {
+  constructor(mayStart: MayStart, offerToWorkers: OfferRun) {
     this.#mayStart = mayStart;
     this.#offerToWorkers = offerToWorkers;
   }
@@ -80,10 +80,10 @@ export class RunLists {
     return starting === undefined ? 0 : starting.size - Number(starting.has(run));
   }
 
-  /** Takes the first ready run that can still start. Returns undefined if there's none, or if `isWanted` rejects it. */
-  takeReady(isWanted?: (run: Run) => boolean): Run | undefined {
+  /** Takes the first ready run that can still start. Returns undefined if there's none, or if `predicate` rejects it. */
+  takeReady(predicate?: (run: Run) => boolean): Run | undefined {
     for (let run = this.#ready.first(); run !== undefined; run = this.#ready.first()) {
-      if (isWanted?.(run) === false) return undefined;
+      if (predicate?.(run) === false) return undefined;
       if (this.#mayStart(run, this.othersStarting(run))) {
         this.#ready.delete(run);
         return run;

@@ -261,12 +261,12 @@ export class Scheduler implements StartSlots {
   }
 
   /** Returns when the next timed pause ends, or Infinity if there's none. */
-  #resumeMs(): number {
+  #nextResumeAtMs(): number {
     return (this.#isResuming ? undefined : this.#state.pauses.firstToEnd?.untilMs) ?? Number.POSITIVE_INFINITY;
   }
 
   #resume(): void {
-    const record = [Kind.ALL_RESUMED, this.#state.pauses.firstToEnd?.tenant ?? "", this.#resumeMs()] as const;
+    const record = [Kind.ALL_RESUMED, this.#state.pauses.firstToEnd?.tenant ?? "", this.#nextResumeAtMs()] as const;
     this.#isResuming = true;
     this.#deps.logWriter.propose(record, () => {
       this.#isResuming = false;
@@ -287,7 +287,7 @@ export class Scheduler implements StartSlots {
 
   /** Whether any timer, retry, or job is due at `nowMs` and waiting for this process. */
   hasDueWork(nowMs: number): boolean {
-    return Math.min(this.#due.peekDueMs(), this.#ownDueMs(nowMs)) <= nowMs;
+    return Math.min(this.#due.peekDueMs(), this.#localDueMs(nowMs)) <= nowMs;
   }
 
   /** Whether this runtime has a free slot. */
@@ -317,14 +317,14 @@ export class Scheduler implements StartSlots {
     return this.#prefersLocal(queue, app) ? thisRuntime : app;
   }
 
-  /** Returns the app with the most free slots, among those that have capacity and match `isWanted`. */
-  #leastBusyApp(isWanted: (app: App) => boolean): App | undefined {
+  /** Returns the app with the most free slots, among those that have capacity and match `predicate`. */
+  #leastBusyApp(predicate: (app: App) => boolean): App | undefined {
     const { apps } = this.#deps;
     const { hasFreeSlot } = this;
     let best: App | undefined;
     for (const app of apps.ready) {
-      const isFreer = best === undefined || app.freeCount > best.freeCount;
-      if (isFreer && apps.hasCapacity(app, hasFreeSlot) && isWanted(app)) best = app;
+      const isLessBusy = best === undefined || app.freeCount > best.freeCount;
+      if (isLessBusy && apps.hasCapacity(app, hasFreeSlot) && predicate(app)) best = app;
     }
     return best;
   }
@@ -340,7 +340,7 @@ export class Scheduler implements StartSlots {
   /** Returns the due time of the oldest work that's waiting for a slot, or Infinity if there's none or a slot is available to it. */
   slotWantedFromMs(): number {
     const appsMs = Math.min(...this.#deps.apps.ready.map((app) => this.#dueMsOf(app)));
-    return this.hasFreeSlot ? appsMs : Math.min(appsMs, this.#ownDueMs(Number.POSITIVE_INFINITY));
+    return this.hasFreeSlot ? appsMs : Math.min(appsMs, this.#localDueMs(Number.POSITIVE_INFINITY));
   }
 
   /** Returns the queue that has waited longest for full apps, provided that this runtime has a free slot. */
@@ -358,7 +358,7 @@ export class Scheduler implements StartSlots {
   }
 
   /** Like `#dueMsOf`, for this process. */
-  #ownDueMs(nowMs: number): number {
+  #localDueMs(nowMs: number): number {
     return Math.min(this.#awaitingSlot.peekDueMs(), this.#retries.peekDueMs(), this.tasks.ownDueMs(nowMs));
   }
 
@@ -371,10 +371,10 @@ export class Scheduler implements StartSlots {
   nextWakeMs(): number {
     if (!this.#canStart()) return Number.POSITIVE_INFINITY;
     // `pump` runs after every write. Until then, a due timer could only be deferred, or propose a record that queues behind this write.
-    const isAlone = !this.#deps.apps.isActive && this.#state.workers.aliveCount === 0;
-    const awaitsWrite = isAlone && this.#usedCount() === this.#deps.concurrency && this.#startsProposed > 0;
+    const isOnlyExecutor = !this.#deps.apps.isActive && this.#state.workers.aliveCount === 0;
+    const awaitsWrite = isOnlyExecutor && this.#usedCount() === this.#deps.concurrency && this.#startsProposed > 0;
     const checkMs = awaitsWrite ? Number.POSITIVE_INFINITY : this.#nextCheckMs();
-    const dueMs = Math.min(checkMs, this.tasks.nextRetryMs(), this.#resumeMs(), this.#slotless.peekDueMs());
+    const dueMs = Math.min(checkMs, this.tasks.nextRetryMs(), this.#nextResumeAtMs(), this.#slotless.peekDueMs());
     if (!this.hasFreeSlot) return dueMs;
     return this.#lists.hasReady ? 0 : Math.min(dueMs, this.#awaitingSlot.peekDueMs(), this.#retries.peekDueMs());
   }
@@ -386,7 +386,9 @@ export class Scheduler implements StartSlots {
   #nextCheckMs(): number {
     const dueMs = this.#due.peekDueMs();
     const isPrefetching = this.#usedCount() > this.#deps.concurrency && this.#state.workers.aliveCount === 0;
-    return isPrefetching && this.#due.size > 0 && this.#isOwnJob(this.#due.peek()) ? dueMs + maxPrefetchWaitMs : dueMs;
+    return isPrefetching && this.#due.size > 0 && this.#isLocalJob(this.#due.peek())
+      ? dueMs + maxPrefetchWaitMs
+      : dueMs;
   }
 
   /** Updates a timer's position in the queue. Call it after every change to the timer. */
@@ -534,9 +536,9 @@ export class Scheduler implements StartSlots {
     this.#countStart(worker, 1);
   }
 
-  #countStart(worker: number, by: 1 | -1): void {
-    if (worker === 0) this.#startsProposed += by;
-    else this.#deps.apps.adjustStarting(worker, by);
+  #countStart(worker: number, delta: 1 | -1): void {
+    if (worker === 0) this.#startsProposed += delta;
+    else this.#deps.apps.adjustStarting(worker, delta);
   }
 
   /**
@@ -545,7 +547,7 @@ export class Scheduler implements StartSlots {
    */
   pump(nowMs: number): void {
     if (this.#canStart()) this.waitReasons.setTime(nowMs);
-    if (this.#resumeMs() <= nowMs && this.#canStart()) this.#resume();
+    if (this.#nextResumeAtMs() <= nowMs && this.#canStart()) this.#resume();
     for (let run = this.tasks.takeRetry(nowMs); run !== undefined; run = this.tasks.takeRetry(nowMs)) {
       this.#lists.addParked(run);
       this.#lists.promote(run.timerIndex);
@@ -558,7 +560,7 @@ export class Scheduler implements StartSlots {
       if (this.#nextCheckMs() > nowMs) return;
       const dueMs = this.#due.peekDueMs();
       const timerIndex = this.#due.pop();
-      if (this.hasFreeSlot && this.#isOwnJob(timerIndex))
+      if (this.hasFreeSlot && this.#isLocalJob(timerIndex))
         this.#startIn({ timerIndex, run: undefined }, thisRuntime, nowMs);
       else if (this.tasks.queueOf(timerIndex) !== undefined && this.#needsSlot(timerIndex))
         this.#offer(timerIndex, dueMs, nowMs);
@@ -606,8 +608,8 @@ export class Scheduler implements StartSlots {
     const job = app && tasks.waiting.peek(tasks.filterOf(app));
     if (app === undefined || job === undefined) return false;
     // An app that shares this runtime's slots competes for them with all other work, in order.
-    const isOlderHere = app.isOwn && (this.#lists.hasReady || this.#ownDueMs(nowMs) < this.#dueMsOf(app));
-    if ((isOlderHere || this.#prefersLocal(job.task, app)) && this.#startOne(nowMs)) return true;
+    const hasOlderLocalWork = app.isOwn && (this.#lists.hasReady || this.#localDueMs(nowMs) < this.#dueMsOf(app));
+    if ((hasOlderLocalWork || this.#prefersLocal(job.task, app)) && this.#startOne(nowMs)) return true;
     tasks.waiting.drop(job);
     this.#startIn(job, app, nowMs);
     return true;
@@ -621,7 +623,7 @@ export class Scheduler implements StartSlots {
     const taskMs = this.tasks.ownDueMs(nowMs);
     const firstMs = Math.min(retryMs, awaitingSlotMs, taskMs);
     if (firstMs > Math.min(nowMs, this.#due.peekDueMs())) return false;
-    if (taskMs < Math.min(retryMs, awaitingSlotMs)) this.#claimOwn(nowMs);
+    if (taskMs < Math.min(retryMs, awaitingSlotMs)) this.#claimLocally(nowMs);
     else if (retryMs <= awaitingSlotMs) this.#startRetry(nowMs);
     else this.#fire(this.#awaitingSlot.pop(), nowMs);
     return true;
@@ -661,11 +663,11 @@ export class Scheduler implements StartSlots {
     if (deferredMs < dueMs || (deferredMs === dueMs && timers === this.#due))
       return tasks.waiting.peek({ tasks: tasks.ownQueues, scope: undefined });
     const timerIndex = timers.peek();
-    return dueMs <= nowMs && this.#isOwnJob(timerIndex) ? { timerIndex, run: undefined } : undefined;
+    return dueMs <= nowMs && this.#isLocalJob(timerIndex) ? { timerIndex, run: undefined } : undefined;
   }
 
   /** Whether the occurrence is a task or a one-time callback that would start immediately if this runtime had a slot. */
-  #isOwnJob(timerIndex: number): boolean {
+  #isLocalJob(timerIndex: number): boolean {
     const definition = this.#state.definitionOf(timerIndex);
     const isCallback = definition.target.kind === "callback" && isOneShot(definition);
     const isOwn = isCallback ? this.tasks.isUnrestricted : this.tasks.isOwn(timerIndex);
@@ -678,9 +680,9 @@ export class Scheduler implements StartSlots {
     const { 1: id, 4: dueMs } = created;
     const hasSlot = this.#canStart() && this.hasFreeSlot && this.#lastWaitingJob === undefined && !this.#lists.hasReady;
     const isFirst = hasSlot && !this.hasDueWork(nowMs);
-    const isInTime = dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
+    const isOnTime = dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
     // A cancelled ID may still have a run.
-    const isDue = isFirst && isInTime && jitterMs === 0 && this.#state.timers.indexOf(id) === undefined;
+    const isDue = isFirst && isOnTime && jitterMs === 0 && this.#state.timers.indexOf(id) === undefined;
     const isFree = isDue && this.#state.pauses.of(tenantOf(id)) === undefined;
     if (isFree && target.kind === "task" && this.tasks.isOwnTask(target.task)) {
       this.reserveSlot(0);
@@ -703,7 +705,7 @@ export class Scheduler implements StartSlots {
     return (run?.interruptions ?? 0) < maxInterruptionsOf(retry);
   }
 
-  #claimOwn(nowMs: number): void {
+  #claimLocally(nowMs: number): void {
     const { waiting, limits, ownQueues } = this.tasks;
     const job = waiting.take({ tasks: limits.open(ownQueues, 0), scope: undefined });
     if (job !== undefined) this.#startIn(job, thisRuntime, nowMs);
@@ -749,19 +751,20 @@ export class Scheduler implements StartSlots {
         this.#canPrefetchRun(run));
     this.reserveSlot(0);
     const settle = isPrefetching ? this.#prefetchExecutor.settle : undefined;
-    const waitedFor = this.#waitOf(run);
+    const waitedFor = this.#takeWaitCode(run);
     if (waitedFor !== 0)
       logWriter.propose(recordOf(Kind.RUN_STARTED, run.id, 1, isPrefetching ? 1 : 0, waitedFor), settle);
     else if (isPrefetching) logWriter.propose(recordOf(Kind.RUN_STARTED, run.id, run.attempt + 1, 1), settle);
     else logWriter.propose(recordOf(Kind.RUN_STARTED, run.id, run.attempt + 1));
   }
 
-  #waitOf({ attempt, timerIndex, scheduledAtMs, isManual }: Run): number {
+  #takeWaitCode({ attempt, timerIndex, scheduledAtMs, isManual }: Run): number {
     return attempt === 0 ? this.waitReasons.take(timerIndex, scheduledAtMs, isManual) : 0;
   }
 
   /**
-   * Starts and returns the oldest work for a worker's tasks, or returns undefined if nothing can start. Call it inside `LogWriter.together`.
+   * Starts and returns the oldest work for a worker's tasks, or returns undefined if nothing can start. Call it inside
+   * `LogWriter.together`.
    */
   claim(request: TaskRequest, nowMs: number): WaitingTask | undefined {
     if (!this.#canStart()) return undefined;
@@ -792,11 +795,11 @@ export class Scheduler implements StartSlots {
     const { timers, definitions } = this.#state;
     const filled = this.#deps.defaults.of(timerIndex);
     if (filled.key === definitions.keyOf(timers.definition.get(timerIndex))) return;
-    const field = definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
+    const definitionField = definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
     const payload = timers.payload(timerIndex) ?? null;
     // If the log rejects this, the attempt uses the old options, and the next one tries again.
     this.#deps.logWriter.propose(
-      [Kind.TIMER_UPDATED, timers.reference(timerIndex), field, 0, -1, payload],
+      [Kind.TIMER_UPDATED, timers.reference(timerIndex), definitionField, 0, -1, payload],
       () => undefined,
       updateBytes + loggedBytes(payload),
     );
@@ -809,7 +812,14 @@ export class Scheduler implements StartSlots {
       return false;
     }
     this.reserveSlot(executor.worker);
-    this.tasks.propose(this.#deps.logWriter, run.timerIndex, run.id, run.attempt + 1, executor, this.#waitOf(run));
+    this.tasks.propose(
+      this.#deps.logWriter,
+      run.timerIndex,
+      run.id,
+      run.attempt + 1,
+      executor,
+      this.#takeWaitCode(run),
+    );
     return true;
   }
 

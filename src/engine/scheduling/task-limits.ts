@@ -89,10 +89,10 @@ export class TaskLimits {
 
   /** Returns the limit, if any, that keeps a worker (or this runtime, for 0) from starting the task right now. */
   blockerOf(task: string, worker: number): LimitName | undefined {
-    const name = this.#nameOf(task, worker);
+    const name = this.#rateKeyOf(task, worker);
     const rates = this.#limited.get(name);
     if (rates === undefined) return undefined;
-    const isTooSoon = this.#freeAtMs(name, rates) > this.#deps.clock.monotonicMs();
+    const isTooSoon = this.#nextStartAtMs(name, rates) > this.#deps.clock.monotonicMs();
     if (!isTooSoon && this.#capacityOf(task, worker) > 0) return undefined;
     this.#reachedAtMs.set(task, this.#deps.clock.nowMs());
     return isTooSoon ? "rate" : "concurrency";
@@ -107,32 +107,32 @@ export class TaskLimits {
   delayedBy(task: string, tenant: Tenant): string | undefined {
     if (!this.hasLimits) return undefined;
     const { state, runner, apps } = this.#deps;
-    const holders = runner.tasks?.includes(task) === true ? [0] : [];
-    for (const { tasks, worker } of apps.ready) if (tasks.has(task)) holders.push(worker);
-    for (const { number } of state.workers.withTask(task, tenant)) holders.push(number);
-    const blockers = holders.map((worker) => this.blockerOf(task, worker));
+    const executors = runner.tasks?.includes(task) === true ? [0] : [];
+    for (const { tasks, worker } of apps.ready) if (tasks.has(task)) executors.push(worker);
+    for (const { number } of state.workers.withTask(task, tenant)) executors.push(number);
+    const blockers = executors.map((worker) => this.blockerOf(task, worker));
     if (blockers.includes(undefined) || blockers[0] === undefined) return undefined;
     if (blockers[0] !== "rate") return blockers[0];
-    const rates = this.#limited.get(this.#nameOf(task, holders[0] ?? 0)) ?? [];
+    const rates = this.#limited.get(this.#rateKeyOf(task, executors[0] ?? 0)) ?? [];
     return `rate ${rates.map(({ count, withinMs }) => formatRate(count, withinMs)).join(" and ")}`;
   }
 
   /** Yields each limited task with the monotonic time at which its rate next allows a start. */
   *tasks(): Generator<readonly [task: string, freeAtMs: number]> {
-    for (const [name, rates] of this.#limited) yield [splitScopedId(name).name, this.#freeAtMs(name, rates)];
+    for (const [name, rates] of this.#limited) yield [splitScopedId(name).name, this.#nextStartAtMs(name, rates)];
   }
 
   /** Counts a start before it's proposed. Returns undefined if the task has no limits. */
   begin(task: string, worker: number): Start | undefined {
-    const name = this.#nameOf(task, worker);
+    const name = this.#rateKeyOf(task, worker);
     const rates = this.#limited.get(name);
     if (rates === undefined) return undefined;
-    const free = this.#reserve(`${worker} ${task}`);
+    const release = this.#reserve(`${worker} ${task}`);
     const startsMs = this.#startsOf(name);
     const nowMs = this.#deps.clock.monotonicMs();
     const windowMs = Math.max(0, ...rates.map(({ withinMs }) => withinMs));
     while (startsMs.length > 0 && (startsMs[0] as number) <= nowMs - windowMs) startsMs.shift();
-    if (windowMs === 0) return { windowMs, settled: free };
+    if (windowMs === 0) return { windowMs, settled: release };
     const latestMs = nowMs + unconfirmedMs;
     startsMs.push(latestMs);
     const remove = (): void => {
@@ -146,7 +146,7 @@ export class TaskLimits {
     return {
       windowMs,
       settled: (run) => {
-        free();
+        release();
         if (run === undefined) remove();
         else this.#unconfirmed.set(run.id, confirm);
       },
@@ -161,12 +161,12 @@ export class TaskLimits {
     return confirm;
   }
 
-  #reserve(starter: string): () => void {
-    this.#starting.set(starter, (this.#starting.get(starter) ?? 0) + 1);
+  #reserve(key: string): () => void {
+    this.#starting.set(key, (this.#starting.get(key) ?? 0) + 1);
     return () => {
-      const remaining = (this.#starting.get(starter) ?? 1) - 1;
-      if (remaining > 0) this.#starting.set(starter, remaining);
-      else this.#starting.delete(starter);
+      const remaining = (this.#starting.get(key) ?? 1) - 1;
+      if (remaining > 0) this.#starting.set(key, remaining);
+      else this.#starting.delete(key);
     };
   }
 
@@ -175,10 +175,10 @@ export class TaskLimits {
     const { state, runner, apps } = this.#deps;
     const rates = new Map<string, Rate[]>();
     const add = (name: string, [, , count, withinMs]: TaskLimit): void => {
-      const known = rates.get(name) ?? [];
-      rates.set(name, known);
-      const isKnown = known.some((rate) => rate.count === count && rate.withinMs === withinMs);
-      if (count > 0 && !isKnown) known.push({ count, withinMs });
+      const existing = rates.get(name) ?? [];
+      rates.set(name, existing);
+      const isDuplicate = existing.some((rate) => rate.count === count && rate.withinMs === withinMs);
+      if (count > 0 && !isDuplicate) existing.push({ count, withinMs });
     };
     for (const limit of runner.taskLimits?.() ?? []) add(limit[0], limit);
     for (const { tasks } of apps.ready)
@@ -190,11 +190,11 @@ export class TaskLimits {
     return rates;
   }
 
-  #nameOf(task: string, worker: number): string {
+  #rateKeyOf(task: string, worker: number): string {
     return rateLimitKey(task, this.#deps.state.workers.get(worker));
   }
 
-  #freeAtMs(name: string, rates: readonly Rate[]): number {
+  #nextStartAtMs(name: string, rates: readonly Rate[]): number {
     const startsMs = this.#startsOf(name);
     let freeAtMs = Number.NEGATIVE_INFINITY;
     for (const { count, withinMs } of rates) {
@@ -206,8 +206,8 @@ export class TaskLimits {
 
   /** Seeds the list from the log, which has earlier processes' starts. */
   #startsOf(name: string): number[] {
-    const known = this.#startsMs.get(name);
-    if (known !== undefined) return known;
+    const existing = this.#startsMs.get(name);
+    if (existing !== undefined) return existing;
     const { state, clock } = this.#deps;
     const startsMs = state.taskStarts.of(name).map((atMs) => clock.monotonicMs() - Math.max(0, clock.nowMs() - atMs));
     this.#startsMs.set(name, startsMs);

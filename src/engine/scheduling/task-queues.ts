@@ -102,14 +102,14 @@ export class TaskQueues {
     this.#queueByTimer.set(timerIndex, queue.number);
     this.#handleByTimer.set(timerIndex, this.#add(queue, timerIndex, dueMs, rank));
     this.#timerCount += 1;
-    this.#onQueued(asWaiting(queue, timerIndex));
+    this.#onQueued(toWaitingTask(queue, timerIndex));
   }
 
   addRun(run: Run, task: string, tenant: Tenant, dueMs: number, rank: number): void {
     if (this.#runs.has(run)) return;
     const queue = this.#queueOf(task, tenant);
     this.#runs.set(run, { queue, handle: this.#add(queue, run, dueMs, rank) });
-    this.#onQueued(asWaiting(queue, run));
+    this.#onQueued(toWaitingTask(queue, run));
   }
 
   dropTimer(timerIndex: number): void {
@@ -165,7 +165,7 @@ export class TaskQueues {
   reannounce(task: string): void {
     for (const queue of this.#tasks.get(task)?.byTenant.values() ?? []) {
       const item = queue.items.peek();
-      if (item !== undefined) this.#onQueued(asWaiting(queue, item));
+      if (item !== undefined) this.#onQueued(toWaitingTask(queue, item));
     }
   }
 
@@ -173,7 +173,7 @@ export class TaskQueues {
   peek(filter: TaskFilter): WaitingTask | undefined {
     const queue = this.#first(filter);
     const item = queue?.items.peek();
-    return queue === undefined || item === undefined ? undefined : asWaiting(queue, item);
+    return queue === undefined || item === undefined ? undefined : toWaitingTask(queue, item);
   }
 
   /** Removes and returns the oldest work that matches the filter. */
@@ -249,7 +249,7 @@ export class TaskQueues {
   }
 }
 
-function asWaiting({ task, tenant }: Queue, item: number | Run): WaitingTask {
+function toWaitingTask({ task, tenant }: Queue, item: number | Run): WaitingTask {
   return typeof item === "number"
     ? { timerIndex: item, run: undefined, task, tenant }
     : { timerIndex: item.timerIndex, run: item, task, tenant };

@@ -139,10 +139,10 @@ export class TaskRouter {
     waitedFor = 0,
   ): void {
     const start = this.limits.hasLimits ? this.limits.begin(this.taskOf(timerIndex) ?? "", worker) : undefined;
-    const countsMs = start?.windowMs ?? 0;
+    const rateWindowMs = start?.windowMs ?? 0;
     let record: RunClaimed = [Kind.RUN_CLAIMED, run, attempt, worker];
-    if (waitedFor !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, countsMs, waitedFor];
-    else if (countsMs !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, countsMs];
+    if (waitedFor !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, rateWindowMs, waitedFor];
+    else if (rateWindowMs !== 0) record = [Kind.RUN_CLAIMED, run, attempt, worker, rateWindowMs];
     if (start === undefined) {
       logWriter.propose(record, settle);
       return;

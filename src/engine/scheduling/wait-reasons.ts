@@ -65,8 +65,8 @@ export class WaitReasons {
     const halfMs = (this.#nowMs - dueMs) / 2;
     if ((this.#downUntilMs ?? 0) - Math.max(dueMs, this.#downFromMs) >= halfMs) return "runtime";
     const { overlap, concurrency, target } = this.#state.definitionOf(timerIndex);
-    const waitsForOwn = overlap !== "allow" || concurrency > 0;
-    if (waitsForOwn && this.#state.timers.lastFinishedAtMs.get(timerIndex) - dueMs >= halfMs) return "run";
+    const waitsForEarlierRuns = overlap !== "allow" || concurrency > 0;
+    if (waitsForEarlierRuns && this.#state.timers.lastFinishedAtMs.get(timerIndex) - dueMs >= halfMs) return "run";
     const isLimited = target.kind === "task" && this.#tasks.limits.reachedAtMs(target.task) >= dueMs;
     return isLimited && recorded !== processCode ? "limit" : undefined;
   }

@@ -46,10 +46,10 @@ const recordTimeoutMs = 10_000;
 /** The longest delay that a timeout supports. */
 const maxTimeoutMs = 2 ** 31 - 1;
 
-/** What attempts need from a connection. */
+/** Looks up handlers for the attempts that arrive over a connection. */
 export interface AttemptSource {
   /** Returns the handler for an attempt, or undefined if this process doesn't have it. */
-  callbackOf(order: StoppableSpec): Callback | undefined;
+  callbackOf(spec: StoppableSpec): Callback | undefined;
   /** Called when timers have finished, so that their callbacks can be dropped. */
   free(timerIds: readonly string[]): void;
 }
@@ -125,21 +125,21 @@ export class AppAttempts {
 
   /** Runs the attempts that arrive over `link`, and reports their results on it. The engine must already have received `tokens`. */
   connect(link: Link, source: AttemptSource): void {
-    const start: Runner["start"] = (order, done) => {
-      const context = new CallbackContext(order, this.#clock, this.#output);
-      executeCallback(source.callbackOf(order as StoppableSpec), context, done, order.span);
+    const start: Runner["start"] = (spec, done) => {
+      const context = new CallbackContext(spec, this.#clock, this.#output);
+      executeCallback(source.callbackOf(spec as StoppableSpec), context, done, spec.span);
       return context;
     };
     const sender = new MessageSender(link, this.#realClock);
     const lastReadMs = this.#realClock.monotonicMs();
-    const line: EngineLink = { sender, source, runner: { start }, lastReadMs, unconfirmed: undefined };
-    this.#engineLink = line;
+    const engineLink: EngineLink = { sender, source, runner: { start }, lastReadMs, unconfirmed: undefined };
+    this.#engineLink = engineLink;
     for (const attempt of this.#abandoned) this.#reportAbandoned(attempt, true);
-    for (const end of this.#results.values()) sender.send(end);
+    for (const result of this.#results.values()) sender.send(result);
     for (const attempt of this.#executing.values()) if (attempt.phase === "overdue") this.#reportOverdue(attempt);
-    link.onMessages((messages) => this.#read(line, messages));
+    link.onMessages((messages) => this.#onMessages(engineLink, messages));
     link.onClose(() => {
-      if (this.#engineLink !== line) return;
+      if (this.#engineLink !== engineLink) return;
       this.#engineLink = undefined;
       this.onUnsentResults(this.results);
       this.#checkWaiters();
@@ -154,7 +154,7 @@ export class AppAttempts {
       pid: process.pid,
       process: formatProcess(processName()),
       isOwn: true,
-      output: (order, message) => forwardOutput(output, order, message),
+      output: (spec, message) => forwardOutput(output, spec, message),
       close: () => far.close(),
     });
     this.connect(near, { callbackOf: () => undefined, free: () => undefined });
@@ -233,33 +233,33 @@ export class AppAttempts {
    * messages, we therefore confirm our lease with the engine first. The gap is measured from the last read, because a resumed process runs
    * its timers before it reads.
    */
-  #read(line: EngineLink, messages: readonly Message[]): void {
+  #onMessages(engineLink: EngineLink, messages: readonly Message[]): void {
     const nowMs = this.#realClock.monotonicMs();
-    if (nowMs - line.lastReadMs > appLeaseMs / 2 && line.unconfirmed === undefined) {
-      line.unconfirmed = [];
-      line.sender.send([FromApp.CONFIRM]);
+    if (nowMs - engineLink.lastReadMs > appLeaseMs / 2 && engineLink.unconfirmed === undefined) {
+      engineLink.unconfirmed = [];
+      engineLink.sender.send([FromApp.CONFIRM]);
     }
-    line.lastReadMs = nowMs;
+    engineLink.lastReadMs = nowMs;
     for (const message of messages) {
-      const { unconfirmed } = line;
-      if (unconfirmed === undefined) this.#receive(line, message);
+      const { unconfirmed } = engineLink;
+      if (unconfirmed === undefined) this.#receive(engineLink, message);
       else if (message[0] !== ToApp.CONFIRMED) unconfirmed.push(message);
       else {
-        line.unconfirmed = undefined;
-        for (const earlier of unconfirmed) this.#receive(line, earlier);
+        engineLink.unconfirmed = undefined;
+        for (const deferred of unconfirmed) this.#receive(engineLink, deferred);
       }
     }
     this.#arm();
     this.#checkWaiters();
   }
 
-  #receive(line: EngineLink, message: Message): void {
-    if (this.#engineLink !== line) return;
+  #receive(engineLink: EngineLink, message: Message): void {
+    if (this.#engineLink !== engineLink) return;
     switch (message[0]) {
       case ToApp.START: {
         const attempt = this.#timeouts.create(new ReceivedAttemptSpec(message));
         this.#executing.set(attempt.spec.fencingToken, attempt);
-        this.#timeouts.execute(attempt, line.runner);
+        this.#timeouts.execute(attempt, engineLink.runner);
         break;
       }
       case ToApp.STOP: {
@@ -268,14 +268,14 @@ export class AppAttempts {
         if (attempt !== undefined) this.#timeouts.abort(attempt, parseAbortReason(reason));
         break;
       }
-      case ToApp.OVER:
-        for (let at = 1; at < message.length; at++) this.#drop(parseIntegerField(message[at]));
+      case ToApp.ACK:
+        for (let index = 1; index < message.length; index++) this.#drop(parseIntegerField(message[index]));
         break;
       case ToApp.FREE:
-        line.source.free(message.slice(1).map(parseStringField));
+        engineLink.source.free(message.slice(1).map(parseStringField));
         break;
       case ToApp.PING:
-        line.sender.send([FromApp.PONG]);
+        engineLink.sender.send([FromApp.PONG]);
         break;
       default:
         throw malformedMessageError("a known kind");
@@ -295,11 +295,11 @@ export class AppAttempts {
       this.#abandoned.add(attempt);
       this.#reportAbandoned(attempt, true);
     }
-    const end = resultMessage(spec, report);
+    const result = resultMessage(spec, report);
     this.#executing.delete(spec.fencingToken);
-    this.#results.set(spec.fencingToken, end);
-    if (this.#engineLink === undefined) this.onUnsentResults([end]);
-    else this.#engineLink.sender.send(end);
+    this.#results.set(spec.fencingToken, result);
+    if (this.#engineLink === undefined) this.onUnsentResults([result]);
+    else this.#engineLink.sender.send(result);
     this.#checkWaiters();
   }
 
@@ -338,31 +338,31 @@ export class AppAttempts {
   /** Sends log lines and progress to the engine. They're dropped while disconnected. */
   readonly #output: OutputSink = {
     toDate,
-    line: (order, level, text, fields, atMs) => {
+    line: (spec, level, text, fields, atMs) => {
       const dropped = this.#droppedLineCount;
       const notice = [
         "warn",
         `Dropped ${dropped} ${dropped === 1 ? "line" : "lines"} of output that arrived too fast`,
         null,
       ];
-      if (dropped > 0 && this.#sendOutput(FromApp.LINE, order, atMs, notice)) this.#droppedLineCount = 0;
+      if (dropped > 0 && this.#sendOutput(FromApp.LINE, spec, atMs, notice)) this.#droppedLineCount = 0;
       const extraFields = fields === undefined ? null : plainFields(fields);
       if (
-        !this.#sendOutput(FromApp.LINE, order, atMs, [level, plainText(String(text)), extraFields]) &&
+        !this.#sendOutput(FromApp.LINE, spec, atMs, [level, plainText(String(text)), extraFields]) &&
         this.#engineLink
       ) {
         this.#droppedLineCount += 1;
       }
     },
-    progress: (order, fraction, note, atMs) => {
-      this.#sendOutput(FromApp.PROGRESS, order, atMs, [fraction, note === undefined ? null : plainText(String(note))]);
+    progress: (spec, fraction, note, atMs) => {
+      this.#sendOutput(FromApp.PROGRESS, spec, atMs, [fraction, note === undefined ? null : plainText(String(note))]);
     },
   };
 
-  #sendOutput(kind: number, order: ContextSpec, atMs: number, fields: Message): boolean {
+  #sendOutput(kind: number, spec: ContextSpec, atMs: number, fields: Message): boolean {
     const sender = this.#engineLink?.sender;
-    if (sender === undefined || sender.isCongested || !(order instanceof ReceivedAttemptSpec)) return false;
-    sender.send([kind, order.runNumber, order.fencingToken, atMs, ...fields]);
+    if (sender === undefined || sender.isCongested || !(spec instanceof ReceivedAttemptSpec)) return false;
+    sender.send([kind, spec.runNumber, spec.fencingToken, atMs, ...fields]);
     return true;
   }
 }
@@ -371,7 +371,7 @@ export class AppAttempts {
 function linkPair(): [Link, Link] {
   const readers: ((messages: readonly Message[]) => void)[] = [];
   const closeListeners: ((error: undefined) => void)[] = [];
-  const end = (side: 0 | 1): Link => ({
+  const createEnd = (side: 0 | 1): Link => ({
     queuedBytes: 0,
     send: (message) => queueMicrotask(() => readers[1 - side]?.([message])),
     onMessages: (listener) => {
@@ -384,5 +384,5 @@ function linkPair(): [Link, Link] {
         for (const listener of closeListeners.splice(0)) listener(undefined);
       }),
   });
-  return [end(0), end(1)];
+  return [createEnd(0), createEnd(1)];
 }

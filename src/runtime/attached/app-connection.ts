@@ -38,7 +38,7 @@ export interface AppConnectionOptions {
   readonly supervision: Supervision | undefined;
   readonly settings: KronSettings;
   /** These two outlive the connection. */
-  readonly functions: AppHandlers;
+  readonly handlers: AppHandlers;
   readonly attempts: AppAttempts;
 }
 
@@ -74,7 +74,7 @@ export class AppConnection implements AppCalls {
 
   /** Connects, and tells the leader which attempts this process holds. Rejects like `IpcClient.connect`. */
   static async open(options: AppConnectionOptions): Promise<AppConnection> {
-    const { dataDir, dial, supervision, settings, functions, attempts } = options;
+    const { dataDir, dial, supervision, settings, handlers, attempts } = options;
     const { logger, keepAlive } = settings;
     const session: IpcClientOptions = {
       clock: systemClock(),
@@ -105,9 +105,9 @@ export class AppConnection implements AppCalls {
       attempts.connect(link, {
         callbackOf: (spec) => {
           ensureHeartbeat();
-          return functions.handlerFor(spec);
+          return handlers.handlerFor(spec);
         },
-        free: (timerIds) => functions.free(timerIds),
+        free: (timerIds) => handlers.free(timerIds),
       });
       return new AppConnection(client, options);
     } catch (error) {
@@ -117,7 +117,7 @@ export class AppConnection implements AppCalls {
   }
 
   async schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
-    const { callbacks } = this.#options.functions;
+    const { callbacks } = this.#options.handlers;
     const { id } = registration;
     const previous = callbacks.get(id);
     // Store the callback first, because the first run can arrive before the response.
@@ -160,17 +160,17 @@ export class AppConnection implements AppCalls {
 
   /** Registers this process's callbacks for existing timers. Drops the callbacks of timers that don't exist, and returns their IDs. */
   async register(ids: readonly string[]): Promise<readonly string[]> {
-    const unknown: string[] = [];
+    const unknownIds: string[] = [];
     for (let from = 0; from < ids.length; from += maxIdsPerRequest) {
       const reply = await this.client.call("app.register", { ids: ids.slice(from, from + maxIdsPerRequest) });
-      unknown.push(...parseUnknownIds(reply));
+      unknownIds.push(...parseUnknownIds(reply));
     }
-    for (const id of unknown) this.#options.functions.callbacks.delete(id);
-    return unknown;
+    for (const id of unknownIds) this.#options.handlers.callbacks.delete(id);
+    return unknownIds;
   }
 
   /** Registers this process as an executor for `tasks`, which defaults to all of its tasks. */
-  async registerTasks(tasks = [...this.#options.functions.tasks]): Promise<void> {
+  async registerTasks(tasks = [...this.#options.handlers.tasks]): Promise<void> {
     if (tasks.length === 0) return;
     const limits = tasks.flatMap(([, { limit }]) => (limit === undefined ? [] : [limit]));
     const options = tasks.map(([, { attempts }]) => attempts);

@@ -59,7 +59,7 @@ function conditionOf(id: string, hasNetwork: boolean): ProcessCondition {
   // See proc_pid_stat(5). The program name may contain spaces, and ends at the last parenthesis.
   const { 1: state = "", 20: ticks } = stat.slice(stat.lastIndexOf(")")).split(" ");
   if (ticks !== startTicks || "ZX".includes(state)) return "gone";
-  return "Tt".includes(state) ? "stopped" : state === "R" ? "computing" : "sleeping";
+  return "Tt".includes(state) ? "stopped" : state === "R" ? "cpu-bound" : "sleeping";
 }
 
 /** Appends an app's messages to the spool file. If that fails, their runs count as interrupted. */

@@ -15,11 +15,11 @@ const retryDelayMs = 100;
 const defaultTimeoutMs = 30_000;
 
 /**
- * Alternates between `join` and `hold` for up to `timeoutMs`, trying each at least once. Rejects with the last error from `join`, or the
- * error for a directory that's reserved for a service. Rejects with `KRON_STOPPED` if `signal` is aborted.
+ * Alternates between `attach` and `lead` for up to `timeoutMs`, trying each at least once. Rejects with the last error from `attach`, or
+ * the error for a directory that's reserved for a service. Rejects with `KRON_STOPPED` if `signal` is aborted.
  */
 export async function attachOrLead<Follower extends Runtime, Leader extends Runtime>(
-  strategies: { readonly join: () => Promise<Follower>; readonly hold: () => Promise<Leader> },
+  strategies: { readonly attach: () => Promise<Follower>; readonly lead: () => Promise<Leader> },
   signal: AbortSignal,
   timeoutMs = defaultTimeoutMs,
   clock: Clock = systemClock(),
@@ -29,13 +29,13 @@ export async function attachOrLead<Follower extends Runtime, Leader extends Runt
     if (signal.aborted) throw stoppedEarlyError();
     let lastError: unknown;
     try {
-      return await strategies.join();
+      return await strategies.attach();
     } catch (error) {
       if (!isLeaderGone(error)) throw error;
       lastError = error;
     }
     try {
-      return await strategies.hold();
+      return await strategies.lead();
     } catch (error) {
       if (!isKronError(error, "KRON_DIR_LOCKED") && !isKronError(error, "KRON_STORE_HELD")) throw error;
       // Prefer this error, which names the service that isn't running.

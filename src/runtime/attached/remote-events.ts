@@ -58,7 +58,7 @@ export class RemoteEvents {
 
   /** Without `replay`, missed events are lost. */
   constructor(hub: EventHub, logger: Logger, replay: Replay | undefined) {
-    this.#localSink = hub.owner;
+    this.#localSink = hub.primary;
     this.#logger = logger;
     this.#replay = replay;
   }
@@ -98,7 +98,7 @@ export class RemoteEvents {
 
   /** For an engine that's becoming the leader: emits the events for the entries it replays, except those already emitted. */
   readonly onReplay: OnReplay = (snapshot) => {
-    this.#countTypes(this.#wantedTypes());
+    this.#setPositionTypes(this.#wantedTypes());
     const lastPosition = this.#position;
     if (lastPosition === undefined) return () => undefined;
     const { appliedIndex } = snapshot;
@@ -179,7 +179,7 @@ export class RemoteEvents {
   async #onFeedStart(subscription: Subscription, index: number): Promise<void> {
     const { signal } = subscription.abort;
     if (signal.aborted) return;
-    this.#countTypes(subscription.types);
+    this.#setPositionTypes(subscription.types);
     const lastPosition = this.#position;
     if (this.#isBehind && lastPosition !== undefined && isAfter(endOfEntry(index), lastPosition)) {
       await this.#catchUp(subscription, lastPosition, index);
@@ -191,8 +191,8 @@ export class RemoteEvents {
     this.#onLive();
   }
 
-  /** A count made under other types would repeat events, so a change of types moves the position to the end of its entry. */
-  #countTypes(types: readonly EventType[]): void {
+  /** Positions only count the subscribed types. When those change, skip to the end of the entry so that no event is repeated. */
+  #setPositionTypes(types: readonly EventType[]): void {
     if (this.#position !== undefined && types.join() !== this.#positionTypes)
       this.#position = endOfEntry(this.#position.index);
     this.#positionTypes = types.join();
@@ -212,12 +212,12 @@ export class RemoteEvents {
     let lostEntries = 0;
     let events = 0;
     let emittedIndex = lastPosition.index;
-    const forward = (past: JournalEvent): void => {
+    const forward = (replayed: JournalEvent): void => {
       if (signal.aborted) return;
-      if (past.kind === "dropped") lostEntries += past.lastIndex - past.firstIndex + 1;
-      else if (emitIfNew(past.index, eventTypes[past.event.type], past.event)) {
+      if (replayed.kind === "dropped") lostEntries += replayed.lastIndex - replayed.firstIndex + 1;
+      else if (emitIfNew(replayed.index, eventTypes[replayed.event.type], replayed.event)) {
         events += 1;
-        emittedIndex = past.index;
+        emittedIndex = replayed.index;
       }
     };
     try {
@@ -253,23 +253,27 @@ export class RemoteEvents {
   }
 }
 
-function emit(hub: EventSink, name: EventName, event: unknown): void {
+function emit(sink: EventSink, name: EventName, event: unknown): void {
   const value = isPlainObject(event) ? event : {};
   switch (name) {
     case "writable":
-      hub.emit("writable", value.isWritable === true);
+      sink.emit("writable", value.isWritable === true);
       break;
     case "error":
     case "warning":
-      hub.emit(name, parseError(value));
+      sink.emit(name, parseError(value));
       break;
     default:
       // Safe to cast, because it came from a process running the same version.
-      (hub.emit as (name: EventName, event: unknown) => void).call(hub, name, value as unknown as KronEvents["run"][0]);
+      (sink.emit as (name: EventName, event: unknown) => void).call(
+        sink,
+        name,
+        value as unknown as KronEvents["run"][0],
+      );
   }
 }
 
 function parseError({ code, message, hint }: RawOptions): KronError {
-  const known = typeof code === "string" && isKronErrorCode(code) ? code : "KRON_INTERNAL";
-  return new KronError(known, String(message), typeof hint === "string" ? { hint } : {});
+  const errorCode = typeof code === "string" && isKronErrorCode(code) ? code : "KRON_INTERNAL";
+  return new KronError(errorCode, String(message), typeof hint === "string" ? { hint } : {});
 }

@@ -3,8 +3,8 @@
  * over a connection, and handlers run here.
  *
  * If the connection is lost, a supervised process exits. Any other process reconnects and registers its handlers again. Calls wait for
- * that, since a deploy may be replacing the other process, and reject with `KRON_UNREACHABLE` after `reconnectTimeoutMs`. With `promote`, this
- * process becomes the leader once the log is free. Attempts keep running throughout (see `app-attempts.ts`).
+ * that, since a deploy may be replacing the other process, and reject with `KRON_UNREACHABLE` after `reconnectTimeoutMs`. With `promote`,
+ * this process becomes the leader once the log is free. Attempts keep running throughout (see `app-attempts.ts`).
  */
 
 import type { FinishedOptions, RunResult } from "../../api/contract/finished.ts";
@@ -29,7 +29,7 @@ import { type AppCalls, AppConnection, AppHandlers, type DialedSocket } from "./
 import { spoolResults } from "./app-processes.ts";
 import type { RemoteEvents } from "./remote-events.ts";
 
-/** What a follower brings along when it becomes the leader. */
+/** The state that a follower carries over when it becomes the leader. */
 export interface Successor {
   readonly callbacks: ReadonlyMap<string, Callback>;
   /** The attempts that this process is running. */
@@ -84,7 +84,7 @@ type Phase =
 
 /** The state while there's no connection. */
 interface Disconnected {
-  readonly kind: "away";
+  readonly kind: "disconnected";
   /** When the last connection was lost, on the monotonic clock. */
   readonly sinceMs: number;
   /** Stops reconnecting. */
@@ -100,7 +100,7 @@ interface Disconnected {
 type CallTarget =
   | { readonly kind: "connected"; readonly calls: AppConnection }
   /** This process has become the leader. Only calls made before that still come through here. */
-  | { readonly kind: "here"; readonly calls: AppCalls }
+  | { readonly kind: "promoted"; readonly calls: AppCalls }
   | Disconnected;
 
 /** A connection to the leader, and to each of its successors. */
@@ -113,7 +113,7 @@ export class RemoteRuntime implements Runtime {
   readonly #handlers = new AppHandlers();
   readonly #attempts: AppAttempts;
   #phase: Phase = "starting";
-  #target: CallTarget = { kind: "away", sinceMs: 0, stop: () => undefined };
+  #target: CallTarget = { kind: "disconnected", sinceMs: 0, stop: () => undefined };
   /** Called once calls can proceed again or have to give up. */
   readonly #reconnectWaiters: (() => void)[] = [];
   /** The last leader's identity. Its mode says whether it's an app like this one, or a service that we should expect to come back. */
@@ -225,7 +225,7 @@ export class RemoteRuntime implements Runtime {
     this.#phase = "closing";
     await stopped;
     const mayBeRecorded = (): boolean =>
-      this.#target.kind !== "away" || (this.#deps.supervision ?? this.#target.fatalError) === undefined;
+      this.#target.kind !== "disconnected" || (this.#deps.supervision ?? this.#target.fatalError) === undefined;
     const abandoned = await this.#attempts.finish(timeoutMs, mayBeRecorded);
     await this.#close(true);
     if (abandoned.length > 0) throw shutdownTimeoutError(abandoned);
@@ -235,18 +235,18 @@ export class RemoteRuntime implements Runtime {
     return this.#close(this.#deps.attempts === undefined);
   }
 
-  /** `isLast` is whether this process's attempts end along with this runtime. */
-  async #close(isLast: boolean): Promise<void> {
+  /** `isFinal` is whether this process's attempts end along with this runtime. */
+  async #close(isFinal: boolean): Promise<void> {
     this.#phase = "closed";
     this.#wakeWaiters();
-    if (this.#target.kind === "away") {
+    if (this.#target.kind === "disconnected") {
       this.#target.stop();
       await this.#target.promotion?.catch(() => undefined);
     }
     const [target, attempts] = [this.#target, this.#attempts];
-    if (isLast) attempts.leave();
+    if (isFinal) attempts.leave();
     const isUnrecorded =
-      target.kind === "away"
+      target.kind === "disconnected"
         ? target.fatalError === undefined
         : target.kind === "connected" && attempts.results.length > 0;
     // With a store, there's no shared directory to spool results to.
@@ -279,33 +279,37 @@ export class RemoteRuntime implements Runtime {
    * once carry an ID for that purpose. A change that never gets a response rejects with `KRON_OUTCOME_UNKNOWN`.
    */
   async #call<Result>(call: (calls: AppCalls) => Promise<Result>, isChange: boolean): Promise<Result> {
-    let lost: KronError | undefined;
+    let lostResponseError: KronError | undefined;
     for (let sends = 1; ; sends += 1) {
       // Don't await while connected, so that calls stay in order.
       const calls = this.#connection ?? (await this.#waitForTarget());
-      if (calls === undefined) throw this.#fatalError ?? lost ?? this.#unreachable();
+      if (calls === undefined) throw this.#fatalError ?? lostResponseError ?? this.#unreachable();
       try {
         return await call(calls);
       } catch (error) {
-        if (!isMissingResponse(error)) throw lost !== undefined && isKronError(error, "KRON_STOPPED") ? lost : error;
-        lost = isChange ? outcomeUnknown(error) : error;
-        if (this.#phase === "starting" || sends === maxSends || error.code !== "KRON_DISCONNECTED") throw lost;
+        if (!isMissingResponse(error))
+          throw lostResponseError !== undefined && isKronError(error, "KRON_STOPPED") ? lostResponseError : error;
+        lostResponseError = isChange ? outcomeUnknown(error) : error;
+        if (this.#phase === "starting" || sends === maxSends || error.code !== "KRON_DISCONNECTED")
+          throw lostResponseError;
       }
     }
   }
 
-  /** Waits for somewhere to send calls. Resolves to undefined if there's still no leader `reconnectTimeoutMs` after the connection was lost. */
+  /**
+   * Waits for somewhere to send calls. Resolves to undefined if there's still no leader `reconnectTimeoutMs` after the connection was lost.
+   */
   async #waitForTarget(): Promise<AppCalls | undefined> {
     const remainingMs =
-      this.#target.kind === "away" ? this.#target.sinceMs + reconnectTimeoutMs - this.#clock.monotonicMs() : 0;
+      this.#target.kind === "disconnected" ? this.#target.sinceMs + reconnectTimeoutMs - this.#clock.monotonicMs() : 0;
     if (remainingMs > 0 && this.#phase !== "starting")
       await resolvesWithin(this.#clock, this.#whenReconnected(undefined), remainingMs);
-    return this.#target.kind === "away" ? undefined : this.#target.calls;
+    return this.#target.kind === "disconnected" ? undefined : this.#target.calls;
   }
 
   /** Resolves once calls can proceed again or have to give up. Rejects if `signal` is aborted first. */
   #whenReconnected(signal: AbortSignal | undefined): Promise<void> {
-    if (this.#target.kind !== "away" || this.#target.fatalError !== undefined || this.#phase === "closed")
+    if (this.#target.kind !== "disconnected" || this.#target.fatalError !== undefined || this.#phase === "closed")
       return Promise.resolve();
     return new Promise((resolve, reject) => {
       this.#reconnectWaiters.push(resolve);
@@ -318,7 +322,7 @@ export class RemoteRuntime implements Runtime {
   }
 
   get #fatalError(): KronError | undefined {
-    return this.#target.kind === "away" ? this.#target.fatalError : undefined;
+    return this.#target.kind === "disconnected" ? this.#target.fatalError : undefined;
   }
 
   #unreachable(cause?: KronError): KronError {
@@ -330,8 +334,8 @@ export class RemoteRuntime implements Runtime {
   }
 
   async #connect(): Promise<AppConnection> {
-    const own = { dataDir: this.#dataDir, functions: this.#handlers, attempts: this.#attempts };
-    const connection = await AppConnection.open({ ...this.#deps, ...own });
+    const appOptions = { dataDir: this.#dataDir, handlers: this.#handlers, attempts: this.#attempts };
+    const connection = await AppConnection.open({ ...this.#deps, ...appOptions });
     const { server } = connection.client;
     if (this.#lastLeader !== undefined && this.#lastLeader.uuid !== server.uuid) {
       // Carry on with the new journal's timers, since they're already running.
@@ -352,14 +356,18 @@ export class RemoteRuntime implements Runtime {
   }
 
   #setTarget(target: CallTarget): void {
-    if (this.#target.kind === "away") this.#target.stop();
+    if (this.#target.kind === "disconnected") this.#target.stop();
     this.#target = target;
     this.#wakeWaiters();
   }
 
   #onDisconnected(cause: KronError | undefined): void {
     const { events, remoteEvents, settings, supervision, dial } = this.#deps;
-    const disconnected: Disconnected = { kind: "away", sinceMs: this.#clock.monotonicMs(), stop: () => undefined };
+    const disconnected: Disconnected = {
+      kind: "disconnected",
+      sinceMs: this.#clock.monotonicMs(),
+      stop: () => undefined,
+    };
     this.#target = disconnected;
     remoteEvents.disconnect();
     if (this.#phase === "closed") return;
@@ -396,9 +404,9 @@ export class RemoteRuntime implements Runtime {
     }
     try {
       await connection.registerTasks();
-      const unknown = await connection.register([...this.#handlers.callbacks.keys()]);
+      const unknownIds = await connection.register([...this.#handlers.callbacks.keys()]);
       const message = "Some timers were removed while this process was disconnected";
-      if (unknown.length > 0) this.#deps.settings.logger.warn({ timers: unknown.slice(0, 20) }, message);
+      if (unknownIds.length > 0) this.#deps.settings.logger.warn({ timers: unknownIds.slice(0, 20) }, message);
       if (this.#phase === "ready") await connection.ready();
     } catch (error) {
       await connection.close();
@@ -409,7 +417,7 @@ export class RemoteRuntime implements Runtime {
   }
 
   /**
-   * Called after connecting failed with `error`. Becomes the leader if possible, and throws otherwise. Reports each distinct obstacle once.
+   * Called after connecting failed with `error`. Becomes the leader if possible, and throws otherwise. Reports each distinct failure once.
    */
   async #tryPromote(disconnected: Disconnected, error: unknown): Promise<void> {
     const [{ promote }, lastLeader, attempts] = [this.#deps, this.#lastLeader, this.#attempts];
@@ -419,7 +427,7 @@ export class RemoteRuntime implements Runtime {
     if (this.#phase === "closed" || (this.#phase === "closing" && attempts.isExecuting)) throw error;
     const callbacks = new Map(Array.from(this.#handlers.callbacks, ([id, { callback }]) => [id, callback]));
     const promoted = promote({ callbacks, attempts, journal: lastLeader.uuid });
-    disconnected.promotion = promoted.then((calls) => this.#setTarget({ kind: "here", calls }));
+    disconnected.promotion = promoted.then((calls) => this.#setTarget({ kind: "promoted", calls }));
     try {
       await disconnected.promotion;
     } catch (failure) {

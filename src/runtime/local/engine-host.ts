@@ -148,8 +148,8 @@ export class EngineHost {
     this.#log = (fields, message) =>
       logLifecycle({ ...(journal.logFields ?? { dataDir: directory }), ...fields }, message);
     this.#clock = withRealTime(clock);
-    const isWorking = createBusyCheck(engine, opened.callbacks);
-    this.#stopWatching = clock.onIdle?.(() => !isWorking() && journal.pendingCount === 0 && !snapshots.isBusy);
+    const isBusy = createBusyCheck(engine, opened.callbacks);
+    this.#stopWatching = clock.onIdle?.(() => !isBusy() && journal.pendingCount === 0 && !snapshots.isBusy);
   }
 
   /** Locks and recovers `directory`, and starts its engine. Rejects with any journal or snapshot error. */
@@ -160,26 +160,26 @@ export class EngineHost {
     const startMs = realClock.monotonicMs();
     const listeners: DirectoryListeners = {};
     const directorySettings = createDirectorySettings(directory, deps, listeners);
-    const opening = new DirectoryOpener<RuntimeJournal>(directory, directorySettings);
+    const opener = new DirectoryOpener<RuntimeJournal>(directory, directorySettings);
     let opened: Opened;
     const isReplica = (): boolean => (opened.journal.cluster?.()?.view().nodes.length ?? 1) > 1;
     const hasOwnFiles = deps.isTemporary !== true && settings.disk === undefined;
     const origin = hasOwnFiles ? directoryOrigin(directory, isReplica) : undefined;
     try {
       // 1. Lock the log, which is either in the directory or in a database.
-      const log = await opening.lock(deps.lockJournal ?? lockLocalJournal);
+      const log = await opener.lock(deps.lockJournal ?? lockLocalJournal);
       // 2. Load the state from the snapshot.
-      const snapshot = await opening.loadSnapshot(log);
+      const snapshot = await opener.loadSnapshot(log);
       // 3. Create the engine and its runners.
       const components = createEngine(directory, snapshot.state, () => opened.history, origin, deps);
       // 4. Apply the entries after the snapshot.
       const replay = replayInto(components.engine, deps.onReplay?.(snapshot.state));
-      opened = { ...(await opening.recover(log, snapshot, replay, ({ archive }) => archive)), ...components };
+      opened = { ...(await opener.recover(log, snapshot, replay, ({ archive }) => archive)), ...components };
     } catch (error) {
-      return await opening.abandon(error);
+      return await opener.abandon(error);
     }
     const { engine, journal, snapshot } = opened;
-    const found = startupLogFields(opened);
+    const startupFields = startupLogFields(opened);
     // 5. Start checkpointing.
     const snapshots = createCheckpointer(directory, opened, directorySettings, journal.members?.bind(journal));
     engine.onSettled(() => snapshots.onApplied());
@@ -207,7 +207,7 @@ export class EngineHost {
     snapshots.pruneHistory();
     const host = new EngineHost(directory, opened, snapshots, deps);
     listeners.recreated = () => host.#onRecreated();
-    host.#log({ ...found, tookMs: Math.round(realClock.monotonicMs() - startMs) }, "The engine has started");
+    host.#log({ ...startupFields, tookMs: Math.round(realClock.monotonicMs() - startMs) }, "The engine has started");
     return host;
   }
 
@@ -313,7 +313,7 @@ export class EngineHost {
     this.#leadershipTransfer ??= this.#opened.journal.retire?.();
     if (this.#leadershipTransfer !== undefined) await this.#leadershipTransfer;
     if (this.#canRetire) await this.#retire();
-    else await Promise.all([this.#step("drain"), this.engine.apps.whenIdle((app) => this.#waitsFor(app))]);
+    else await Promise.all([this.#step("drain"), this.engine.apps.whenIdle((app) => this.#shouldWaitFor(app))]);
   }
 
   /**
@@ -340,7 +340,7 @@ export class EngineHost {
       );
       await resolvesWithin(
         this.#clock,
-        apps.whenIdle((app) => this.#waitsFor(app)),
+        apps.whenIdle((app) => this.#shouldWaitFor(app)),
         remainingMs(),
       );
     }
@@ -363,7 +363,7 @@ export class EngineHost {
     return !this.#waitsForApps && this.engine.apps.isActive;
   }
 
-  #waitsFor({ state }: App): boolean {
+  #shouldWaitFor({ state }: App): boolean {
     return this.#waitsForApps || state === "draining";
   }
 
@@ -388,7 +388,7 @@ export class EngineHost {
     const { engine, snapshots } = this;
     const { journal, snapshot, closeRunners } = this.#opened;
     const failures: unknown[] = [];
-    const attempt = async (step: () => Promise<unknown>): Promise<void> => {
+    const tryStep = async (step: () => Promise<unknown>): Promise<void> => {
       try {
         await step();
       } catch (error) {
@@ -400,15 +400,15 @@ export class EngineHost {
     this.#onDrained = undefined;
     for (const resolve of waiting) resolve();
     if (waiting.length > 0) await nextTurn();
-    await attempt(this.#beforeClosing);
+    await tryStep(this.#beforeClosing);
     engine.abortAll();
     engine.step("stop");
-    await attempt(closeRunners);
-    await attempt(() => journal.drain());
+    await tryStep(closeRunners);
+    await tryStep(() => journal.drain());
     const shouldCheckpoint = engine.state !== "failed" && journal.isRemote !== true;
-    await attempt(() => (shouldCheckpoint ? snapshots.close() : snapshots.abandon()));
-    await attempt(() => snapshot.store.close());
-    await attempt(() => journal.close());
+    await tryStep(() => (shouldCheckpoint ? snapshots.close() : snapshots.abandon()));
+    await tryStep(() => snapshot.store.close());
+    await tryStep(() => journal.close());
     this.#stopWatching?.();
     if (isFirst) {
       const { appliedIndex } = engine.data;
@@ -442,7 +442,7 @@ function createDirectorySettings(
     // No timer depends on temporary files, and a failed snapshot is reported separately.
     if (deps.isTemporary !== true) logDirectoryEvent(logger, directory, event);
     // Defer this, because we may be inside a journal call.
-    if (event.kind === "written-anew") queueMicrotask(() => listeners.recreated?.());
+    if (event.kind === "recreated") queueMicrotask(() => listeners.recreated?.());
   };
   return {
     ...deps.settings,
@@ -451,8 +451,8 @@ function createDirectorySettings(
       if (lowSpaceNotices.has(notice.kind)) listeners.lowSpace?.();
     },
     reportSnapshot: (notice) => logger.warn({ ...notice }, noticeMessages[notice.kind]),
-    // A cluster node's directory isn't recreated. Its peers have the log, and it rejoins as a new member.
     isTemporary: deps.isTemporary,
+    // A cluster node's directory isn't recreated. Its peers have the log, and it rejoins as a new member.
     reportDirectory: deps.lockJournal === undefined || deps.isTemporary === true ? reportDirectory : undefined,
   };
 }
@@ -467,14 +467,14 @@ function replayInto({ logWriter, data }: Engine, onApplied: OnApplied | undefine
 /** What startup found, for the startup log line. */
 function startupLogFields({ engine, journal, snapshot }: Opened): object {
   const { appliedIndex, isRunning, timers } = engine.data;
-  const read = { snapshotIndex: snapshot.index, entries: appliedIndex - snapshot.index, timers: timers.size };
+  const fields = { snapshotIndex: snapshot.index, entries: appliedIndex - snapshot.index, timers: timers.size };
   // In a cluster, the runs belong to the leader, which may still be alive.
-  if (journal.cluster !== undefined) return read;
-  return { ...read, afterCrash: isRunning, interruptedRuns: engine.ownRunCount };
+  if (journal.cluster !== undefined) return fields;
+  return { ...fields, afterCrash: isRunning, interruptedRuns: engine.ownRunCount };
 }
 
 function logDirectoryEvent(logger: Logger, dataDir: string, event: DirectoryEvent): void {
-  if (event.kind === "written-anew") {
+  if (event.kind === "recreated") {
     const hint = "Use dataDir, --data-dir or KRON_HOME to keep it outside the directories that your deploys replace";
     logger.warn({ dataDir, hint }, "The data directory was deleted and has been recreated. No timers were lost");
   } else

@@ -190,16 +190,16 @@ export class LocalRuntime implements Runtime {
 /** Throws if the journal with ID `expected` is missing, since becoming the leader would create an empty one. Doesn't modify any files. */
 async function requireJournal(expected: string, dataDir: string, { store, settings }: LocalRuntimeDeps): Promise<void> {
   const { disk = nodeDisk } = settings;
-  const inDirectory = () => (disk.exists(dataDir) ? readJournalInfo(dataDir, disk).uuid : undefined);
-  const found = Buffer.from((store === undefined ? inDirectory() : (await store.table.head()).uuid) ?? []).toString(
+  const readLocalUuid = () => (disk.exists(dataDir) ? readJournalInfo(dataDir, disk).uuid : undefined);
+  const actual = Buffer.from((store === undefined ? readLocalUuid() : (await store.table.head()).uuid) ?? []).toString(
     "hex",
   );
-  if (found === expected) return;
+  if (actual === expected) return;
   const [code, location] =
     store === undefined ? (["KRON_DIR_LOST", dataDir] as const) : (["KRON_STORE_UNUSABLE", "the store"] as const);
   throw new KronError(
     code,
-    `Timers have stopped because ${found === "" ? "the journal is missing from" : "there's a different journal in"} ${location}`,
+    `Timers have stopped because ${actual === "" ? "the journal is missing from" : "there's a different journal in"} ${location}`,
     {
       hint: "Put the original journal back and this process will resume automatically. To start over without those timers, restart the process",
     },

@@ -12,7 +12,7 @@ const importService = lazily(() => import("../../api/handlers/service.ts"));
 const importAppService = lazily(() => import("../../api/workers/app-service.ts"));
 
 /**
- * Listens for clients in the runtime's directory, which it must have locked. `extraMethods` adds extra methods. Rejects like `IpcServer.listen`.
+ * Listens for clients in the runtime's directory, which it must have locked. Rejects like `IpcServer.listen`.
  */
 export async function serveRuntime(
   runtime: Required<ServedRuntime>,
@@ -94,7 +94,7 @@ export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): M
   });
   const stream = (name: string): IpcMethod => ({
     kind: "stream",
-    open: (params, to) => withMethods((all) => find<"stream">(all, name).open(params, to)),
+    open: (params, sink) => withMethods((all) => find<"stream">(all, name).open(params, sink)),
   });
   const attach: IpcMethod = {
     kind: "link",

@@ -223,20 +223,20 @@ function readTokenFile(path: string): string {
 }
 
 /**
- * Returns `given`, the stored token or a new one, in that order. Without `given`, there's no token once role-based tokens exist. The caller
- * must hold the directory's lock. Throws `KRON_TOKEN_INVALID`.
+ * Returns `explicitToken`, the stored token or a new one, in that order. Without `explicitToken`, there's no token once role-based tokens
+ * exist. The caller must hold the directory's lock. Throws `KRON_TOKEN_INVALID`.
  */
-export function clusterToken(directory: string, given: string | undefined, random: Random): ClusterToken {
-  if (given !== undefined) return { token: given, path: undefined };
+export function clusterToken(directory: string, explicitToken: string | undefined, random: Random): ClusterToken {
+  if (explicitToken !== undefined) return { token: explicitToken, path: undefined };
   if (existsSync(join(directory, tokenFileName))) return { token: undefined, path: undefined };
   const path = join(directory, clusterTokenName);
   const fileError = (reason: string): KronError =>
     new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${reason}`, {
       hint: "Delete the file, and the next start will generate a new one",
     });
-  const found = readPrivateFile(path, maxTokenFileBytes, fileError)?.toString("latin1").trim();
-  if (found !== undefined) {
-    if (/^[\x21-\x7e]{16,}$/.test(found)) return { token: found, path };
+  const stored = readPrivateFile(path, maxTokenFileBytes, fileError)?.toString("latin1").trim();
+  if (stored !== undefined) {
+    if (/^[\x21-\x7e]{16,}$/.test(stored)) return { token: stored, path };
     throw fileError("it doesn't contain a valid token");
   }
   const token = randomId(random, 32);

@@ -136,8 +136,11 @@ export class Outbox {
   within(transaction: Transaction, tenant: Tenant): WithinTransaction {
     const execute = createExecutor(transaction);
     const { settings, outbox, tasks } = this.#deps;
-    const write = async (given: readonly RawOptions[], timers: readonly Registration[]): Promise<ScheduleResult[]> => {
-      const jobs = given.map((job) => withActiveTrace(tenant === null ? job : { ...job, tenant }));
+    const write = async (
+      rawJobs: readonly RawOptions[],
+      timers: readonly Registration[],
+    ): Promise<ScheduleResult[]> => {
+      const jobs = rawJobs.map((job) => withActiveTrace(tenant === null ? job : { ...job, tenant }));
       for (const timer of timers) await tasks.check(timer);
       const statement = insertIntoOutbox(outbox.schema, jobs.map(toJson));
       await this.#ensureTable();
@@ -146,13 +149,13 @@ export class Outbox {
       return timers.map(({ id }) => ({ timerId: splitScopedId(id).name, action: "queued" }));
     };
     const enqueue = async (...job: readonly unknown[]) => {
-      const given = parseEnqueueArguments(job, settings.random).map(({ id, options }) => ({ id, ...options }));
-      const timers = given.map((item) => this.#parse(item, tenant));
+      const rawJobs = parseEnqueueArguments(job, settings.random).map(({ id, options }) => ({ id, ...options }));
+      const timers = rawJobs.map((item) => this.#parse(item, tenant));
       const jobOptions = (Array.isArray(job[0]) ? job[0] : [job[2]]) as readonly (JobOptions | undefined)[];
-      const named = timers.filter((_, at) => jobOptions[at]?.id !== undefined);
-      const existing = await this.#lookUp(named);
-      rejectTakenIds(named, (id) => existing.get(id)?.definition);
-      const written = toEnqueuedJobs(await write(given, timers), (name, options) =>
+      const withIds = timers.filter((_, index) => jobOptions[index]?.id !== undefined);
+      const existing = await this.#lookUp(withIds);
+      rejectTakenIds(withIds, (id) => existing.get(id)?.definition);
+      const written = toEnqueuedJobs(await write(rawJobs, timers), (name, options) =>
         this.#deps.finished(lookupId(tenant, name) ?? "", options),
       );
       return Array.isArray(job[0]) ? written : written[0];
@@ -160,11 +163,11 @@ export class Outbox {
     return {
       enqueue: enqueue as WithinTransaction["enqueue"],
       schedule: async (id, options) => {
-        const given = { ...options, id };
-        const timer = this.#parse(given, tenant);
+        const rawJob = { ...options, id };
+        const timer = this.#parse(rawJob, tenant);
         const existing = (await this.#lookUp([timer])).get(timer.id);
         if (existing !== undefined) checkChange(existing.definition, timer);
-        const [written] = await write([given], [timer]);
+        const [written] = await write([rawJob], [timer]);
         return written as ScheduleResult;
       },
     };
@@ -323,7 +326,9 @@ export class Outbox {
     const isReplaced = (row: Row): boolean => oneShotKey(row) !== undefined && last.get(oneShotKey(row)) !== row;
     // Propose them all in one event loop iteration, so that they share a write.
     return this.#deps.call((runtime) =>
-      Promise.all(rows.map((row, at) => (isReplaced(row) ? "taken" : this.#consumeRow(runtime, row, jobs[at]?.text)))),
+      Promise.all(
+        rows.map((row, index) => (isReplaced(row) ? "taken" : this.#consumeRow(runtime, row, jobs[index]?.text))),
+      ),
     );
   }
 
@@ -336,9 +341,9 @@ export class Outbox {
       const {
         tenant = null,
         traceparent,
-        ...given
+        ...rawJob
       }: RawOptions = isJob ? { id: `${jobIdPrefix(String(job.task))}:${key}`, ...job } : job;
-      const timer = { ...this.#parse(given, tenant as Tenant), traceparent: parseTraceparent(traceparent) };
+      const timer = { ...this.#parse(rawJob, tenant as Tenant), traceparent: parseTraceparent(traceparent) };
       if (isJob) return { timer, isJob };
       // A virtual clock hasn't moved since the transaction.
       const waitedMs = this.#deps.settings.clock.onQuiet === undefined ? ageMs : 0;
@@ -369,19 +374,19 @@ export class Outbox {
   }
 
   /** Validates the arguments to `enqueue` or `schedule`, and throws the same errors. */
-  #parse({ id, ...given }: RawOptions, tenant: Tenant): Registration {
+  #parse({ id, ...rawJob }: RawOptions, tenant: Tenant): Registration {
     const { settings, recurrences } = this.#deps;
     const nowMs = settings.clock.nowMs();
-    if (typeof given.task !== "string" || builtInTargets.some((name) => given[name] !== undefined)) {
-      const got = builtInTargets.find((name) => given[name] !== undefined) ?? describe(given.task);
+    if (typeof rawJob.task !== "string" || builtInTargets.some((name) => rawJob[name] !== undefined)) {
+      const got = builtInTargets.find((name) => rawJob[name] !== undefined) ?? describe(rawJob.task);
       throw optionError("task", `Expected a task for a job in a transaction, got ${got}`, taskHint);
     }
     // Other programs can write rows too, and must not be able to make the app send HTTP requests.
-    if (given.heartbeat !== undefined)
+    if (rawJob.heartbeat !== undefined)
       throw optionError("heartbeat", "The heartbeat option can't be used in a transaction");
-    if (given.payload !== undefined) checkJsonPayload(given.payload);
-    const options = withDefaultZone(given, settings.timezone) as RawOptions;
-    const parse = isScheduled(given) ? parseRegistration : parseJobRegistration;
+    if (rawJob.payload !== undefined) checkJsonPayload(rawJob.payload);
+    const options = withDefaultZone(rawJob, settings.timezone) as RawOptions;
+    const parse = isScheduled(rawJob) ? parseRegistration : parseJobRegistration;
     return scopeToTenant(tenant, parse(id, options, recurrences, nowMs));
   }
 }
@@ -408,11 +413,11 @@ async function openTable(outbox: OutboxSettings, clock: Clock): Promise<Database
 /** Throws if the engine would reject a `schedule` row because the timer already has the definition `existing`. */
 function checkChange(existing: TimerDefinition, timer: Registration): void {
   const { id, definition } = timer;
-  const isRepeated = !isOneShot(definition) && isSameRecurrence(existing, definition);
-  const refusal =
+  const isUnchanged = !isOneShot(definition) && isSameRecurrence(existing, definition);
+  const rejection =
     checkIdConflict(existing, timer, "schedule") ??
-    (isRepeated ? undefined : checkOutboxRowChange(id, existing, definition));
-  if (refusal !== undefined) throw refusal;
+    (isUnchanged ? undefined : checkOutboxRowChange(id, existing, definition));
+  if (rejection !== undefined) throw rejection;
 }
 
 /** Returns a key made of the ID and task if the row schedules a one-time timer, and undefined otherwise. */
@@ -506,8 +511,8 @@ function toKyselyQuery(sql: string): object {
 /** Libraries wrap the driver's error, and Prisma only includes the code in its message. */
 function isMissingTable(error: unknown): boolean {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
-    const [own, text] = [codeOf(cause), cause.message];
-    if (["42P01", "3F000"].some((code) => own === code || text.includes(`\`${code}\``))) return true;
+    const [errorCode, text] = [codeOf(cause), cause.message];
+    if (["42P01", "3F000"].some((code) => errorCode === code || text.includes(`\`${code}\``))) return true;
   }
   return false;
 }

@@ -401,6 +401,6 @@ function nodeStatus(
   const { runningHere, runningWithWorkers, waiting } = api.metrics();
   const running = runningHere + runningWithWorkers;
   const { cluster, ...location } = node;
-  const own = { state, reason, ...location, role, pid: process.pid, startedAtMs };
-  return { ...own, timers, running, waiting, workers, cluster };
+  const nodeFields = { state, reason, ...location, role, pid: process.pid, startedAtMs };
+  return { ...nodeFields, timers, running, waiting, workers, cluster };
 }

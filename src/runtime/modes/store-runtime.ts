@@ -37,10 +37,10 @@ const rejoinDelayMs = 1_000;
 /** How long after startup we assume that the application is still declaring its timers. */
 const startupMs = 60_000;
 
-/** A `wait` is a read that can take arbitrarily long. A `single change` isn't idempotent, so it's never resent once it may have arrived. */
-type CallKind = "read" | "wait" | "change" | "single change";
+/** A `wait` is a read that can take arbitrarily long. A `non-idempotent change` is never resent once it may have arrived. */
+type CallKind = "read" | "wait" | "change" | "non-idempotent change";
 
-/** Makes a call on a runtime. `isRetry` is true for a retry. */
+/** Makes a call on the current runtime. */
 type Call<Result> = (runtime: Runtime, isRetry: boolean) => Promise<Result>;
 
 /** A `Runtime` that follows a store's leadership as it moves between processes. */
@@ -67,10 +67,10 @@ export class StoreRuntime implements Runtime {
   /** IDs that this process has scheduled during startup. Set only while the leader might be a different application. */
   #startupTimerIds: Set<string> | undefined;
   // These calls are idempotent, so they're safe to retry.
-  readonly register = this.#relay("register");
-  readonly finished = this.#relay("finished", "wait");
-  readonly checkpoint = this.#relay("checkpoint");
-  readonly stats = this.#relay("stats");
+  readonly register = this.#forward("register");
+  readonly finished = this.#forward("finished", "wait");
+  readonly checkpoint = this.#forward("checkpoint");
+  readonly stats = this.#forward("stats");
 
   private constructor(node: StoreNode, deps: LocalRuntimeDeps, signal: AbortSignal) {
     this.#closeSignal = AbortSignal.any([signal, this.#closing.signal]);
@@ -120,7 +120,7 @@ export class StoreRuntime implements Runtime {
    */
   static async leadOrJoin(node: StoreNode, deps: LocalRuntimeDeps, signal: AbortSignal): Promise<StoreRuntime> {
     const runtime = new StoreRuntime(node, deps, signal);
-    runtime.#continueWith(await runtime.#attachOrLead());
+    runtime.#use(await runtime.#attachOrLead());
     return runtime;
   }
 
@@ -176,10 +176,10 @@ export class StoreRuntime implements Runtime {
   }
 
   execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
-    const isOnce = takesRequestId(name);
+    const isIdempotent = takesRequestId(name);
     // The request ID is stored in the log, so the next leader can tell whether the call already took effect.
-    const request = isOnce ? { requestId: randomId(this.#deps.settings.random), ...input } : input;
-    const change = isOnce ? "change" : "single change";
+    const request = isIdempotent ? { requestId: randomId(this.#deps.settings.random), ...input } : input;
+    const change = isIdempotent ? "change" : "non-idempotent change";
     return this.#call(
       (runtime) => runtime.execute(name, request),
       operations[name].kind === "change" ? change : "read",
@@ -238,7 +238,7 @@ export class StoreRuntime implements Runtime {
   }
 
   /** Forwards the method `name` to the current runtime. Only for calls that are safe to retry. */
-  #relay<Name extends keyof Runtime>(name: Name, kind: CallKind = "read"): Runtime[Name] {
+  #forward<Name extends keyof Runtime>(name: Name, kind: CallKind = "read"): Runtime[Name] {
     type Calls = Record<Name, (...args: readonly unknown[]) => Promise<unknown>>;
     const call = (...args: readonly unknown[]) => this.#call((runtime) => (runtime as Calls)[name](...args), kind);
     return call as Runtime[Name];
@@ -248,15 +248,15 @@ export class StoreRuntime implements Runtime {
    * Makes a call as soon as there's a leader, and retries it on the next leader if necessary. If we give up on a change that may have
    * arrived, rejects with `KRON_OUTCOME_UNKNOWN` instead of the last retry's error.
    */
-  #call<Answer>(invoke: Call<Answer>, kind: CallKind): Promise<Answer> {
+  #call<Result>(invoke: Call<Result>, kind: CallKind): Promise<Result> {
     const calledMs = this.#clock.monotonicMs();
     if (this.#backoff === undefined) return this.#try(invoke, kind, calledMs);
     return this.#backoff.then(() => this.#try(invoke, kind, calledMs));
   }
 
   /** The first try. Not async, because thousands of calls may be pending, and every garbage collection would copy their frames. */
-  #try<Answer>(invoke: Call<Answer>, kind: CallKind, calledMs: number): Promise<Answer> {
-    const retry = (error: unknown): Promise<Answer> => this.#retry(invoke, kind, calledMs, error);
+  #try<Result>(invoke: Call<Result>, kind: CallKind, calledMs: number): Promise<Result> {
+    const retry = (error: unknown): Promise<Result> => this.#retry(invoke, kind, calledMs, error);
     try {
       return invoke(this.#requireCurrent(), false).then(undefined, retry);
     } catch (error) {
@@ -265,20 +265,21 @@ export class StoreRuntime implements Runtime {
   }
 
   /** Retries until there's a response or time runs out. Uses a loop, because a promise chain would grow with every retry. */
-  async #retry<Answer>(invoke: Call<Answer>, kind: CallKind, calledMs: number, firstError: unknown): Promise<Answer> {
+  async #retry<Result>(invoke: Call<Result>, kind: CallKind, calledMs: number, firstError: unknown): Promise<Result> {
     const timeoutMs = this.#node.table.leaseMs + stateLoadTimeoutMs;
     let [error, sinceMs, sentMs] = [firstError, calledMs, calledMs];
-    let unknown: KronError | undefined;
+    let unknownOutcomeError: KronError | undefined;
     while (isMissingResponse(error) || isNotReceived(error)) {
-      if (isMissingResponse(error) && kind.endsWith("change")) unknown ??= outcomeUnknown(error);
+      if (isMissingResponse(error) && kind.endsWith("change")) unknownOutcomeError ??= outcomeUnknown(error);
       const nowMs = this.#clock.monotonicMs();
       if (kind === "wait" && nowMs - sentMs > timeoutMs / 2) sinceMs = nowMs;
-      const isLast =
+      const shouldGiveUp =
         this.#isClosing ||
         (this.#isDraining && this.hasEngine && isKronError(error, "KRON_STOPPED")) ||
-        (kind === "single change" && unknown !== undefined) ||
+        (kind === "non-idempotent change" && unknownOutcomeError !== undefined) ||
         nowMs - sinceMs > timeoutMs;
-      if (isLast) throw unknown ?? (isKronError(error, "KRON_UNREACHABLE") ? this.#node.unreachable : error);
+      if (shouldGiveUp)
+        throw unknownOutcomeError ?? (isKronError(error, "KRON_UNREACHABLE") ? this.#node.unreachable : error);
       await (this.#backoff ?? this.#startBackoff());
       sentMs = this.#clock.monotonicMs();
       try {
@@ -305,7 +306,7 @@ export class StoreRuntime implements Runtime {
   }
 
   #attachOrLead(): Promise<LocalRuntime | RemoteRuntime> {
-    const strategies = { join: () => this.#attach(), hold: () => this.#lead() };
+    const strategies = { attach: () => this.#attach(), lead: () => this.#lead() };
     const { database, leaseMs } = this.#node.table;
     return database.retryWhileUnavailable(
       () => attachOrLead(strategies, this.#closeSignal, leaseMs + stateLoadTimeoutMs),
@@ -389,14 +390,14 @@ export class StoreRuntime implements Runtime {
     if (runtime instanceof LocalRuntime) logger.warn({}, "This process is now the store's leader");
     await runtime.register(callbacks);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
-    this.#continueWith(runtime);
+    this.#use(runtime);
     // The caller of `drain` is already waiting for the runs, which predate this runtime.
     if (this.#isDraining) void runtime.drain();
     else if (this.#isReady) await runtime.ready();
   }
 
   /** Routes calls to `runtime` until this process is deposed, which may already have happened while it was loading the state. */
-  #continueWith(runtime: LocalRuntime | RemoteRuntime): void {
+  #use(runtime: LocalRuntime | RemoteRuntime): void {
     this.#current = runtime;
     void this.#reportLoss();
     if (!(runtime instanceof LocalRuntime)) return;

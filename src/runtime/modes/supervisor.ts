@@ -61,7 +61,7 @@ export type SupervisorExit = "clean" | "failed" | "cut-short";
 type Phase = "running" | "draining" | "stopped";
 
 const maxLogBytes = 10 * 1024 * 1024;
-const maxOlderLogs = 5;
+const maxRotatedLogs = 5;
 
 /** A running supervisor. */
 export class Supervisor {
@@ -71,7 +71,7 @@ export class Supervisor {
   readonly #output: AppOutput;
   readonly #instances: AppInstances;
   readonly #processes: readonly AppProcesses[];
-  readonly #watching: ReloadWatcher;
+  readonly #watcher: ReloadWatcher;
   readonly #sockets: AppSockets;
   readonly #channel: AppChannel;
   readonly #preload = new Preload();
@@ -97,7 +97,7 @@ export class Supervisor {
     this.#log = new RotatingLog({
       path: join(dataDir, "logs", "app.log"),
       maxBytes: maxLogBytes,
-      maxRotatedFiles: maxOlderLogs,
+      maxRotatedFiles: maxRotatedLogs,
       clock: runtime.clock,
       onError: (error) => print(`cannot save the app's output: ${error.message}`, "warn"),
     });
@@ -141,7 +141,7 @@ export class Supervisor {
       report: (instance, report, pid) => this.#report(instance, report, pid),
       awaited: (isAwaited) => host.engine.suspendOrphaning(isAwaited),
     });
-    this.#watching = new ReloadWatcher(this.#instances, { ...deps, reload: () => this.#autoReload() });
+    this.#watcher = new ReloadWatcher(this.#instances, { ...deps, reload: () => this.#autoReload() });
   }
 
   /** Opens the directory, serves it, and starts the app. Rejects if the directory can't be opened or served. */
@@ -154,7 +154,7 @@ export class Supervisor {
     const recurrences = new Recurrences(systemZones());
     const failures = new FailureLog(logger);
     const events = new EventHub({
-      has: (name, isUsual) => name === "error" || name === "writable" || (name === "run" && isUsual === false),
+      has: (name, isRoutine) => name === "error" || name === "writable" || (name === "run" && isRoutine === false),
       emit: (name, event) => {
         if (name === "run") failures.onRunEvent(event as RunEvent);
         else supervisor?.onEvent(name, event);
@@ -273,7 +273,7 @@ export class Supervisor {
       await poll(this.#deps.runtime.clock, maxOrphanLifetimeMs, isDoneWaiting);
     }
     // Start watching first, so that we don't miss a change to a file that the app has already read.
-    if (this.#phase === "running") await this.#watching.start();
+    if (this.#phase === "running") await this.#watcher.start();
     if (this.#phase === "running") this.#instances.start();
   }
 
@@ -281,7 +281,7 @@ export class Supervisor {
     const { print } = this.#deps;
     this.#phase = "draining";
     this.#deps.onPhase?.("stopping");
-    this.#watching.stop();
+    this.#watcher.stop();
     this.#instances.prepareStop();
     const { engine } = this.#host;
     const hasFailed = engine.state === "failed";

@@ -96,11 +96,11 @@ export class InMemoryCopy implements TimerCalls {
 
   async #read(directory: string): Promise<QueryContext> {
     const { disk = nodeDisk, retention, clock } = this.#settings;
-    const read = disk.exists(directory)
+    const stored = disk.exists(directory)
       ? await readDirectory(directory, disk, systemClock(), { withHistory: true })
       : undefined;
-    const state = read?.state ?? new State();
-    await read?.snapshot.file?.store.close();
+    const state = stored?.state ?? new State();
+    await stored?.snapshot.file?.store.close();
     return this.#createEngine(state, historyOfFiles(directory, disk, { state, retention, clock }));
   }
 

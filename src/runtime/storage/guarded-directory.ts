@@ -29,10 +29,10 @@ import { isAt, RetainedFiles } from "./open-files.ts";
 
 /** Something that happened to a directory. `lost` is permanent. */
 export type DirectoryEvent =
-  | { readonly kind: "written-anew" }
-  | { readonly kind: "away" | "lost"; readonly error: KronError };
+  | { readonly kind: "recreated" }
+  | { readonly kind: "missing" | "lost"; readonly error: KronError };
 
-/** What's needed to recreate a directory. */
+/** Options for recreating a deleted directory. */
 export interface RecreateOptions {
   /** Must measure real durations. */
   readonly clock: Clock;
@@ -71,9 +71,9 @@ interface Locked {
 /** A period during which files are missing. */
 interface Absence {
   readonly sinceMs: number;
-  /** What was left at the last check, and since when. */
-  remains: string;
-  remainsSinceMs: number;
+  /** The directory's fingerprint at the last check, and when that last changed. */
+  fingerprint: string;
+  unchangedSinceMs: number;
   /** Set once writes are being rejected. */
   writeError: KronError | undefined;
 }
@@ -87,7 +87,7 @@ export class GuardedDirectory {
   readonly #recreation: (RecreateOptions & { readonly files: RetainedFiles }) | undefined;
   #locked: Locked | undefined;
   #absence: Absence | undefined;
-  #lost: KronError | undefined;
+  #lostError: KronError | undefined;
   #cancelPoll: CancelWait | undefined;
   /** Whether the next check is scheduled at the idle interval. */
   #isIdle = false;
@@ -114,7 +114,7 @@ export class GuardedDirectory {
       },
       remove: (path) => {
         // Remove a retained file even while the directory is missing, so that it isn't restored later.
-        if (this.#check() !== undefined) throw this.#lost;
+        if (this.#check() !== undefined) throw this.#lostError;
         disk.remove(path);
       },
       syncDirectory: (path) => {
@@ -141,7 +141,7 @@ export class GuardedDirectory {
     return {
       release: () => {
         const isMissing = this.#check() === undefined && !this.#isIntact() && this.#recreate() !== undefined;
-        if (isMissing && this.#lost === undefined) this.#lose();
+        if (isMissing && this.#lostError === undefined) this.#markLost();
         this.#cancelPoll?.();
         this.#recreation?.files.close();
         this.#unlock();
@@ -179,11 +179,12 @@ export class GuardedDirectory {
 
   /** Returns the error if the directory is permanently lost. It runs before every sync, so it normally costs just one system call. */
   #check(): KronError | undefined {
-    if (this.#locked === undefined || this.#lost !== undefined || this.#hasLock(this.#locked)) return this.#lost;
-    if (this.#recreation === undefined) this.#lost = lostError(this.#directory);
-    else if (nodeDisk.exists(this.#lockPath) && !this.#hasLock(this.#locked)) this.#lose();
+    if (this.#locked === undefined || this.#lostError !== undefined || this.#hasLock(this.#locked))
+      return this.#lostError;
+    if (this.#recreation === undefined) this.#lostError = lostError(this.#directory);
+    else if (nodeDisk.exists(this.#lockPath) && !this.#hasLock(this.#locked)) this.#markLost();
     else this.#markAbsent();
-    return this.#lost;
+    return this.#lostError;
   }
 
   #hasLock({ file }: Locked): boolean {
@@ -197,7 +198,7 @@ export class GuardedDirectory {
 
   /** Recreates any missing files immediately, for a caller that can't wait. Throws `KRON_DIR_LOST`. */
   #ensureIntact(): void {
-    if (this.#check() !== undefined) throw this.#lost;
+    if (this.#check() !== undefined) throw this.#lostError;
     if (this.#isIntact()) return;
     const error = this.#recreate();
     if (error !== undefined) throw error;
@@ -216,7 +217,7 @@ export class GuardedDirectory {
   #markAbsent(): Absence {
     if (this.#absence !== undefined) return this.#absence;
     const sinceMs = this.#recreation?.clock.monotonicMs() ?? 0;
-    this.#absence = { sinceMs, remains: this.#remains(), remainsSinceMs: sinceMs, writeError: undefined };
+    this.#absence = { sinceMs, fingerprint: this.#fingerprint(), unchangedSinceMs: sinceMs, writeError: undefined };
     this.#schedulePoll(goneMs);
     return this.#absence;
   }
@@ -239,20 +240,20 @@ export class GuardedDirectory {
     }
     const absence = this.#markAbsent();
     const nowMs = clock.monotonicMs();
-    const remains = this.#remains();
-    if (remains !== absence.remains) [absence.remains, absence.remainsSinceMs] = [remains, nowMs];
-    const isSettled = nowMs - absence.remainsSinceMs >= (remains === "" ? goneMs : unchangedMs);
+    const fingerprint = this.#fingerprint();
+    if (fingerprint !== absence.fingerprint) [absence.fingerprint, absence.unchangedSinceMs] = [fingerprint, nowMs];
+    const isSettled = nowMs - absence.unchangedSinceMs >= (fingerprint === "" ? goneMs : unchangedMs);
     this.#schedulePoll(absence.writeError === undefined ? goneMs : checkIntervalMs / 2);
     if (files.isBusy || (!isSettled && nowMs - absence.sinceMs < maxUnchangedMs)) return;
     const error = this.#recreate();
-    if (error !== undefined && error !== this.#lost && nowMs - absence.sinceMs >= rejectAfterMs) {
-      if (absence.writeError === undefined) this.#recreation.report({ kind: "away", error });
+    if (error !== undefined && error !== this.#lostError && nowMs - absence.sinceMs >= rejectAfterMs) {
+      if (absence.writeError === undefined) this.#recreation.report({ kind: "missing", error });
       absence.writeError = error;
     }
   }
 
   /** Returns a fingerprint that changes as files are deleted, or "" if the directory is gone. */
-  #remains(): string {
+  #fingerprint(): string {
     const changedMs = (path: string): number | undefined => {
       try {
         return lstatSync(path).mtimeMs;
@@ -272,8 +273,8 @@ export class GuardedDirectory {
     if (locked === undefined || recreation === undefined) return undefined;
     this.#markAbsent();
     try {
-      if (recreation.files.hasForeignFiles()) return this.#lose();
-      if (this.#isElsewhere(locked))
+      if (recreation.files.hasForeignFiles()) return this.#markLost();
+      if (this.#wasMoved(locked))
         return missingDirectoryError(directory, "it was moved, or its disk isn't mounted", "Put it back");
       if (!nodeDisk.exists(dirname(directory))) {
         return missingDirectoryError(directory, "its parent directory is gone", `Create ${dirname(directory)}`);
@@ -283,35 +284,34 @@ export class GuardedDirectory {
       prepareDirectory(directory, nodeDisk);
       if (!this.#hasLock(locked)) this.#lock();
       // Another process may have created a journal before we acquired the lock.
-      if (recreation.files.hasForeignFiles()) return this.#lose();
+      if (recreation.files.hasForeignFiles()) return this.#markLost();
       recreation.files.restore();
     } catch (error) {
-      if (isKronError(error, "KRON_DIR_LOCKED")) return this.#lose();
+      if (isKronError(error, "KRON_DIR_LOCKED")) return this.#markLost();
       return missingDirectoryError(directory, messageOf(error), "Check the disk and its permissions");
     }
     this.#absence = undefined;
-    recreation.report({ kind: "written-anew" });
+    recreation.report({ kind: "recreated" });
     return undefined;
   }
 
   /** Whether the directory still exists under a different path. */
-  #isElsewhere({ descriptor, dir }: Locked): boolean {
+  #wasMoved({ descriptor, dir }: Locked): boolean {
     // A backup may hold a hard link to the lock file, but can't hold one to a directory.
     const isLinked = fstatSync(descriptor).nlink > 0;
     if (dir === undefined || !isLinked) return isLinked;
-    const found = fstatSync(dir);
-    return found.nlink > 0 && !isAt(this.#directory, found);
+    const stats = fstatSync(dir);
+    return stats.nlink > 0 && !isAt(this.#directory, stats);
   }
 
   /** Gives up on the path, and saves the files if they've been deleted. */
-  #lose(): KronError {
+  #markLost(): KronError {
     const [locked, recreation] = [this.#locked, this.#recreation];
     let savedIn: string | undefined;
     for (const dir of [dirname(this.#directory), tmpdir()]) {
       // Failures are fine here, because the error says whether the files were saved.
       ignoreErrors(() => {
-        if (locked === undefined || recreation === undefined || savedIn !== undefined || this.#isElsewhere(locked))
-          return;
+        if (locked === undefined || recreation === undefined || savedIn !== undefined || this.#wasMoved(locked)) return;
         if (recreation.files.isComplete()) return;
         const copy = mkdtempSync(join(dir, `${basename(this.#directory)}-saved-`));
         prepareDirectory(copy, nodeDisk);
@@ -319,11 +319,11 @@ export class GuardedDirectory {
         savedIn = copy;
       });
     }
-    this.#lost = lostError(this.#directory, savedIn);
+    this.#lostError = lostError(this.#directory, savedIn);
     this.#absence = undefined;
     this.#cancelPoll?.();
-    recreation?.report({ kind: "lost", error: this.#lost });
-    return this.#lost;
+    recreation?.report({ kind: "lost", error: this.#lostError });
+    return this.#lostError;
   }
 }
 

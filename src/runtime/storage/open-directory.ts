@@ -30,7 +30,7 @@ export interface DirectorySettings
   readonly reportJournal: (notice: JournalNotice) => void;
   readonly reportSnapshot: (notice: SnapshotNotice) => void;
   /** If set, a deleted directory is recreated, and this is notified. */
-  readonly reportDirectory?: ((news: DirectoryEvent) => void) | undefined;
+  readonly reportDirectory?: ((event: DirectoryEvent) => void) | undefined;
   /** See `RecreateOptions`. */
   readonly isTemporary?: boolean | undefined;
   /** Receives debug logs about segments and checkpoints. */

@@ -35,7 +35,7 @@ export class RetainedFiles {
   /** Wraps the real disk to track which files the directory contains. */
   readonly disk: Disk;
   readonly #directory: string;
-  readonly #named = new Map<string, RetainedFile>();
+  readonly #byPath = new Map<string, RetainedFile>();
   readonly #handles = new Map<FileHandle, RetainedFile>();
   /** LMDB's lock files. While one exists, a thread may be writing to a snapshot by its path. */
   readonly #lmdbLocks = new Set<string>();
@@ -45,7 +45,7 @@ export class RetainedFiles {
     this.#directory = directory;
     const real = (file: FileHandle): FileHandle => this.#handles.get(file)?.descriptor ?? file;
     this.disk = overrideDisk(nodeDisk, {
-      openRead: (path) => this.#handleOf(this.#named.get(path)) ?? nodeDisk.openRead(path),
+      openRead: (path) => this.#handleOf(this.#byPath.get(path)) ?? nodeDisk.openRead(path),
       openWrite: (path, options) => this.#openWrite(path, options),
       close: (file) => this.#close(file),
       read: (file, into, position) => nodeDisk.read(real(file), into, position),
@@ -54,7 +54,7 @@ export class RetainedFiles {
       truncate: (file, bytes) => nodeDisk.truncate(real(file), bytes),
       syncDataNow: (file) => nodeDisk.syncDataNow(real(file)),
       syncData: (file, done) => this.#syncData(file, done),
-      exists: (path) => this.#named.has(path) || this.#lmdbLocks.has(path) || nodeDisk.exists(path),
+      exists: (path) => this.#byPath.has(path) || this.#lmdbLocks.has(path) || nodeDisk.exists(path),
       rename: (from, to) => this.#rename(from, to),
       remove: (path) => this.#remove(path),
     });
@@ -76,7 +76,7 @@ export class RetainedFiles {
   /** Tracks the optional files as they're created, replaced and deleted. */
   retainOptional(): void {
     for (const path of optionalNames.map((name) => join(this.#directory, name))) {
-      if (this.#isInPlace(path)) continue;
+      if (this.#isAtPath(path)) continue;
       this.#untrack(path);
       if (nodeDisk.exists(path)) ignoreErrors(() => this.#retain(path));
     }
@@ -84,7 +84,7 @@ export class RetainedFiles {
 
   /** Whether every required file is still at its path. */
   isComplete(): boolean {
-    return [...this.#named.keys()].every((path) => optionalNames.includes(basename(path)) || this.#isInPlace(path));
+    return [...this.#byPath.keys()].every((path) => optionalNames.includes(basename(path)) || this.#isAtPath(path));
   }
 
   /** Whether the directory contains a file from a different journal or snapshot. */
@@ -94,13 +94,13 @@ export class RetainedFiles {
     const names = nodeDisk.list(this.#directory).filter(isFinal);
     return names
       .map((name) => join(this.#directory, name))
-      .some((path) => !this.#isInPlace(path) && nodeDisk.exists(path));
+      .some((path) => !this.#isAtPath(path) && nodeDisk.exists(path));
   }
 
   /** Copies each missing file back to its path. Throws disk errors, after which the next call picks up where this one stopped. */
   restore(): void {
     for (const [path, file] of this.#inRestoreOrder()) {
-      const exists = optionalNames.includes(basename(path)) ? nodeDisk.exists(path) : this.#isInPlace(path);
+      const exists = optionalNames.includes(basename(path)) ? nodeDisk.exists(path) : this.#isAtPath(path);
       if (exists) continue;
       const copy = copyFile(file.descriptor, path);
       ignoreErrors(() => nodeDisk.close(file.descriptor));
@@ -118,17 +118,17 @@ export class RetainedFiles {
 
   /** Closes the files that have no open handles. */
   close(): void {
-    for (const path of [...this.#named.keys()]) this.#untrack(path);
+    for (const path of [...this.#byPath.keys()]) this.#untrack(path);
   }
 
   /** The sync marker goes first. After a crash it shows that entries are missing, so the directory can't be mistaken for a new one. */
   #inRestoreOrder(): [path: string, file: RetainedFile][] {
     const rank = (path: string): number => (basename(path) === syncMarkerName ? 0 : 1);
-    return [...this.#named].sort(([a], [b]) => rank(a) - rank(b));
+    return [...this.#byPath].sort(([a], [b]) => rank(a) - rank(b));
   }
 
-  #isInPlace(path: string): boolean {
-    const file = this.#named.get(path);
+  #isAtPath(path: string): boolean {
+    const file = this.#byPath.get(path);
     return file !== undefined && isAt(path, fstatSync(file.descriptor));
   }
 
@@ -140,12 +140,12 @@ export class RetainedFiles {
 
   #retain(path: string): void {
     if (this.#shouldRetain(path))
-      this.#named.set(path, { descriptor: nodeDisk.openRead(path), isWritable: false, refCount: 1 });
+      this.#byPath.set(path, { descriptor: nodeDisk.openRead(path), isWritable: false, refCount: 1 });
   }
 
   #untrack(path: string): void {
-    this.#unref(this.#named.get(path));
-    this.#named.delete(path);
+    this.#unref(this.#byPath.get(path));
+    this.#byPath.delete(path);
   }
 
   #unref(file: RetainedFile | undefined): void {
@@ -166,17 +166,17 @@ export class RetainedFiles {
     const descriptor = nodeDisk.openWrite(path, options);
     if (path.endsWith("-lock")) this.#lmdbLocks.add(path);
     if (!this.#shouldRetain(path)) return descriptor;
-    const file = this.#isInPlace(path) ? this.#named.get(path) : undefined;
+    const file = this.#isAtPath(path) ? this.#byPath.get(path) : undefined;
     if (file === undefined) {
       this.#untrack(path);
-      this.#named.set(path, { descriptor, isWritable: true, refCount: 1 });
+      this.#byPath.set(path, { descriptor, isWritable: true, refCount: 1 });
     } else if (file.isWritable) nodeDisk.close(descriptor);
     else {
       nodeDisk.close(file.descriptor);
       file.descriptor = descriptor;
       file.isWritable = true;
     }
-    return this.#handleOf(this.#named.get(path)) ?? descriptor;
+    return this.#handleOf(this.#byPath.get(path)) ?? descriptor;
   }
 
   #close(handle: FileHandle): void {
@@ -195,25 +195,25 @@ export class RetainedFiles {
 
   #rename(from: string, to: string): void {
     nodeDisk.rename(from, to);
-    const file = this.#named.get(from);
-    this.#named.delete(from);
+    const file = this.#byPath.get(from);
+    this.#byPath.delete(from);
     this.#untrack(to);
     if (file === undefined) this.#retain(to);
-    else if (this.#shouldRetain(to)) this.#named.set(to, file);
+    else if (this.#shouldRetain(to)) this.#byPath.set(to, file);
     else this.#unref(file);
   }
 
   #remove(path: string): void {
     if (this.#lmdbLocks.delete(path)) removeIfExists(nodeDisk, path);
-    else if (!this.#named.has(path) || this.#isInPlace(path)) nodeDisk.remove(path);
+    else if (!this.#byPath.has(path) || this.#isAtPath(path)) nodeDisk.remove(path);
     this.#untrack(path);
   }
 }
 
 /** Whether `path` refers to `file`. Throws if the path can't be resolved. */
 export function isAt(path: string, file: Pick<Stats, "dev" | "ino">): boolean {
-  const found = lstatSync(path, { throwIfNoEntry: false });
-  return found?.ino === file.ino && found.dev === file.dev;
+  const stats = lstatSync(path, { throwIfNoEntry: false });
+  return stats?.ino === file.ino && stats.dev === file.dev;
 }
 
 /** Durably and atomically copies an open file to `path`, and opens the copy. */

@@ -6,7 +6,7 @@ import type { JournalStartContext, LockRuntimeJournal } from "../../history/runt
 import { type JournalOptions, lockJournal } from "../../journal/journal.ts";
 
 /** Whether entries for runs that had already started may have been lost, either in a crash under `everysec` or in a repair. */
-function mayLackEntries({ directory, disk, durability }: JournalOptions, { atMs, isRunning }: State): boolean {
+function mayHaveLostEntries({ directory, disk, durability }: JournalOptions, { atMs, isRunning }: State): boolean {
   if (isRunning && durability.kind === "everysec") return true;
   return disk.list(directory).some((name) => Number(/^kron\.aof\.torn-(\d+)/.exec(name)?.[1]) > atMs);
 }
@@ -19,7 +19,7 @@ export const lockLocalJournal: LockRuntimeJournal = (options) => {
     recover: (base, replay) => {
       const journal = locked.recover(base, replay);
       const begin = async ({ engine, boot, lead }: JournalStartContext): Promise<void> => {
-        const skipped = mayLackEntries(options, engine.data) ? maxLostRecordNumbers : 0;
+        const skipped = mayHaveLostEntries(options, engine.data) ? maxLostRecordNumbers : 0;
         journal.start(engine.logWriter);
         engine.open({ log: journal, boot, skipped });
         lead();

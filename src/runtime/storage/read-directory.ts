@@ -66,24 +66,24 @@ export async function readDirectory(
   const disk = withReadProgress(baseDisk, progress);
   const context = { directory, disk, clock };
   for (let tries = maxTries; ; tries -= 1) {
-    const found = readJournalInfo(directory, disk);
+    const journalInfo = readJournalInfo(directory, disk);
     progress?.begin("reading the snapshot", "bytes");
-    const snapshot = await readSnapshot(context, found);
+    const snapshot = await readSnapshot(context, journalInfo);
     const base = baseOf(snapshot);
-    const read = await replayAfter(context, snapshot, base, options);
-    const { verdict } = read.reading;
-    if (verdict.kind !== "dropped") return read;
+    const result = await replayAfter(context, snapshot, base, options);
+    const { verdict } = result.reading;
+    if (verdict.kind !== "dropped") return result;
     // The journal already started there before we chose the snapshot, so this is a real gap and not a race.
-    if (tries === 1 || verdict.firstIndex === found.firstIndex)
-      return { ...read, reading: withGap(read.reading, verdict.firstIndex, base) };
+    if (tries === 1 || verdict.firstIndex === journalInfo.firstIndex)
+      return { ...result, reading: withGap(result.reading, verdict.firstIndex, base) };
     await snapshot.file?.store.close();
   }
 }
 
 /**
  * Reads `directory` from its previous snapshot, for when a writer keeps changing the latest one. LMDB updates the latest snapshot in place,
- * whereas the previous one is only ever replaced atomically, and the journal retains everything after it. With `preferFullReplay`, or if there's
- * no previous snapshot, starts from entry 1 if the journal still has it.
+ * whereas the previous one is only ever replaced atomically, and the journal retains everything after it. With `preferFullReplay`, or if
+ * there's no previous snapshot, starts from entry 1 if the journal still has it.
  *
  * Resolves to undefined if the data we need has been dropped or is damaged. Rejects like `readDirectory`.
  */
@@ -97,17 +97,17 @@ export async function readFromOlderSnapshot(
   const disk = withReadProgress(baseDisk, options.progress);
   const context = { directory, disk, clock };
   options.progress?.begin("reading the snapshot", "bytes");
-  const found = readJournalInfo(directory, disk);
+  const journalInfo = readJournalInfo(directory, disk);
   let snapshot: LoadedSnapshot | undefined;
-  if (found.firstIndex > 1 || !preferFullReplay) {
-    for (const kind of backendKinds) snapshot ??= await readOlder(context, kind, found).catch(ignoreUnusable);
+  if (journalInfo.firstIndex > 1 || !preferFullReplay) {
+    for (const kind of backendKinds) snapshot ??= await readOlder(context, kind, journalInfo).catch(ignoreUnusable);
   }
-  if (snapshot === undefined && found.firstIndex > 1) return undefined;
+  if (snapshot === undefined && journalInfo.firstIndex > 1) return undefined;
   snapshot ??= { state: new State(), file: undefined, cause: undefined };
-  const read = await replayAfter(context, snapshot, baseOf(snapshot) ?? emptyBase(found), options);
-  const { kind } = read.reading.verdict;
+  const result = await replayAfter(context, snapshot, baseOf(snapshot) ?? emptyBase(journalInfo), options);
+  const { kind } = result.reading.verdict;
   // The latest snapshot may already cover the damaged entries.
-  if (kind !== "dropped" && kind !== "corrupt") return read;
+  if (kind !== "dropped" && kind !== "corrupt") return result;
   await snapshot.file?.store.close();
   return undefined;
 }
@@ -139,18 +139,18 @@ async function replayAfter(
 ): Promise<DirectoryReading> {
   const { state } = snapshot;
   if (withHistory) RecentBlocks.of(state);
-  let droppedTo: number | undefined;
+  let firstIndexAfterGap: number | undefined;
   try {
     beginJournalProgress(progress, directory, disk, base);
     const onApplied = begin();
     const replay = (index: number, term: number, entry: Entry): void => {
       // Without a snapshot, this is the only sign that the start of the journal was deleted in the meantime.
-      if (index !== state.appliedIndex + 1) droppedTo ??= index;
+      if (index !== state.appliedIndex + 1) firstIndexAfterGap ??= index;
       else onApplied(state, entry, apply(state, index, term, checkEntry(entry, `index ${index}`)));
     };
     const reading = readJournal(directory, disk, replay, { base, withUncommitted });
-    if (droppedTo === undefined) return { state, snapshot, reading };
-    return { state, snapshot, reading: { ...reading, verdict: { kind: "dropped", firstIndex: droppedTo } } };
+    if (firstIndexAfterGap === undefined) return { state, snapshot, reading };
+    return { state, snapshot, reading: { ...reading, verdict: { kind: "dropped", firstIndex: firstIndexAfterGap } } };
   } catch (error) {
     await snapshot.file?.store.close();
     throw error;

@@ -1,7 +1,7 @@
 /**
  * Recreates past events from the journal: the same events, in the same order, that the runtime emitted.
  *
- * A replay needs its own copy of the state, which takes memory and time. `kron events` does it in process. Servers and applications run that
+ * A replay needs its own copy of the state, which takes memory and time. `kron events` does it in process. Servers and apps run that
  * command in a child process instead, so their jobs aren't delayed.
  */
 
@@ -48,7 +48,7 @@ export interface ReplayResult<Reading> {
 
 /** Reports each matching event once, oldest first. `read` replays a directory or store with the options it's given. */
 export async function replayEvents<Reading extends DirectoryReading>(
-  read: (watch: ReadDirectoryOptions) => Promise<Reading>,
+  read: (options: ReadDirectoryOptions) => Promise<Reading>,
   { types, timerId, after, untilIndex, sinceMs, limit }: ReplayQuery,
   onEvent: (event: ReplayedEvent) => void,
 ): Promise<ReplayResult<Reading>> {

@@ -138,7 +138,7 @@ test("a task's rate limit counts from when the app actually starts the attempt",
   const app = await RigApp.start(rig);
   const work = new Work(rig, 0);
   app.task("mail", work.run, { rate: "1/10s" });
-  app.halt("computing");
+  app.halt("cpu-bound");
   for (const id of ["a", "b"]) await rig.add(id, { task: "mail", after: 0 });
   await rig.clock.advance("4s");
   await app.wake();
@@ -258,7 +258,7 @@ test("a new engine doesn't wait for an app that already shut down, even if its p
 });
 
 for (const [what, options, condition, seconds] of [
-  ["on another machine", { isRemote: true }, "computing", 11],
+  ["on another machine", { isRemote: true }, "cpu-bound", 11],
   ["that's suspended", {}, "stopped", 11],
   ["that's alive but unresponsive", {}, "sleeping", 31],
 ] as const) {
@@ -308,7 +308,7 @@ for (const isRemote of [false, true]) {
 
   test(`a process on ${where} machine that stays CPU-bound past a timeout loses its runs`, async () => {
     const { rig, app } = await startBusyApp(600_000, { isRemote }, { timeout: "5s", grace: "1s" });
-    app.halt("computing");
+    app.halt("cpu-bound");
     for (let second = 0; second < 10; second += 2) {
       if (isRemote) rig.engine.apps.onThreadHeartbeat(app.attempts.id);
       await rig.clock.advance("2s");
@@ -319,7 +319,7 @@ for (const isRemote of [false, true]) {
   test(`a CPU-bound process on ${where} machine keeps its runs but gets no new ones`, async () => {
     const { rig, app } = await startBusyApp(1_000, { isRemote });
     await app.add("later", { after: "30s" }, () => undefined);
-    app.halt("computing");
+    app.halt("cpu-bound");
     for (let second = 0; second < 60; second += 2) {
       if (isRemote) rig.engine.apps.onThreadHeartbeat(app.attempts.id);
       await rig.clock.advance("2s");
@@ -364,7 +364,7 @@ for (const [seconds, began] of [
 test("a process blocked past a handler's timeout and grace period is reported and loses its runs", async () => {
   const { rig, app } = await startBusyApp(600_000, {}, { timeout: "20s", grace: "5s" });
   await app.add("other", { after: 0 }, hang);
-  app.halt("computing");
+  app.halt("cpu-bound");
   await rig.clock.advance("26s");
   equal(app.closeReasons, []);
   await rig.clock.advance("1s");
@@ -455,7 +455,7 @@ test("queues messages in order while the connection is congested", async () => {
   await rig.clock.advance(10);
   equal(
     app.received.map(([kind]) => kind),
-    [ToApp.START, ToApp.STOP, ToApp.OVER],
+    [ToApp.START, ToApp.STOP, ToApp.ACK],
   );
 });
 

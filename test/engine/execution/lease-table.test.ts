@@ -27,7 +27,7 @@ function setUp(lostKind: LostKind = Kind.RUN_LOST) {
     results: new ResultRecorder(lab.state, clock, output as RunOutput),
     clock,
     lostKind,
-    onEnding: ({ spec, phase }) => callbacks.push(`${spec.timerId} was ${phase}`),
+    onFinishing: ({ spec, phase }) => callbacks.push(`${spec.timerId} was ${phase}`),
     onRemoved: ({ spec }) => callbacks.push(`${spec.timerId} removed`),
   });
   const start = (id: string): Run => lab.due(lab.create(id, onceOf(), lab.atMs), lab.atMs, 0);

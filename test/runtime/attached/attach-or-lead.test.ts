@@ -18,37 +18,39 @@ function failing(code: "KRON_UNREACHABLE" | "KRON_STOPPED" | "KRON_DIR_LOCKED" |
 
 test("opens a free directory even if the deadline has passed", async () => {
   is(
-    await attachOrLead({ join: failing("KRON_UNREACHABLE"), hold: async () => runtime }, signal, expiredTimeoutMs),
+    await attachOrLead({ attach: failing("KRON_UNREACHABLE"), lead: async () => runtime }, signal, expiredTimeoutMs),
     runtime,
   );
 });
 
 test("outwaits a leader that uses the default drain timeout", async () => {
   const clock = new VirtualClock();
-  const hold = () => (clock.monotonicMs() < 15_000 ? failing("KRON_DIR_LOCKED")() : Promise.resolve(runtime));
-  const opened = attachOrLead({ join: failing("KRON_STOPPED"), hold }, signal, undefined, clock);
+  const lead = () => (clock.monotonicMs() < 15_000 ? failing("KRON_DIR_LOCKED")() : Promise.resolve(runtime));
+  const opened = attachOrLead({ attach: failing("KRON_STOPPED"), lead }, signal, undefined, clock);
   await Promise.all([opened, clock.advance("15s")]);
   is(await opened, runtime);
 });
 
 test("rejects after the deadline if it can neither attach nor lead", async () => {
-  const strategies = { join: failing("KRON_UNREACHABLE"), hold: failing("KRON_DIR_LOCKED") };
+  const strategies = { attach: failing("KRON_UNREACHABLE"), lead: failing("KRON_DIR_LOCKED") };
   is(await codeOf(() => attachOrLead(strategies, signal, expiredTimeoutMs)), "KRON_UNREACHABLE");
 });
 
 test("names the service that reserved the directory if it doesn't start in time", async () => {
   const reserved = new KronError("KRON_DIR_LOCKED", "Reserved", { details: { service: "kron server start" } });
-  const strategies = { join: failing("KRON_UNREACHABLE"), hold: () => Promise.reject(reserved) };
+  const strategies = { attach: failing("KRON_UNREACHABLE"), lead: () => Promise.reject(reserved) };
   is(await attachOrLead(strategies, signal, expiredTimeoutMs).catch((error) => error), reserved);
 });
 
 test("rejects immediately on a permanent error", async () => {
   is(
-    await codeOf(() => attachOrLead({ join: failing("KRON_STORE_FAILED"), hold: async () => runtime }, signal)),
+    await codeOf(() => attachOrLead({ attach: failing("KRON_STORE_FAILED"), lead: async () => runtime }, signal)),
     "KRON_STORE_FAILED",
   );
   is(
-    await codeOf(() => attachOrLead({ join: failing("KRON_UNREACHABLE"), hold: failing("KRON_STORE_FAILED") }, signal)),
+    await codeOf(() =>
+      attachOrLead({ attach: failing("KRON_UNREACHABLE"), lead: failing("KRON_STORE_FAILED") }, signal),
+    ),
     "KRON_STORE_FAILED",
   );
 });

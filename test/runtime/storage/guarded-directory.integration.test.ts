@@ -84,7 +84,7 @@ test("recreates and relocks a directory that's deleted while idle, with every en
     is(await lastIndexAfterCrash(directory), journal.lastIndex);
     await write(4);
   }
-  equal(kinds(), ["written-anew", "written-anew"]);
+  equal(kinds(), ["recreated", "recreated"]);
   is(await open(directory).catch(({ code }) => code), "KRON_DIR_LOCKED");
   await journal.close();
   is(await lastIndexIn(directory), 16);
@@ -119,7 +119,7 @@ test("waits while files are being deleted one by one, and keeps the entries writ
   equal([readdirSync(directory), kinds()], [[], []]);
   // The directory itself remains, as a mounted volume would.
   clock.advance(1_000);
-  equal([await lastIndexAfterCrash(directory), kinds()], [journal.lastIndex, ["written-anew"]]);
+  equal([await lastIndexAfterCrash(directory), kinds()], [journal.lastIndex, ["recreated"]]);
   await journal.close();
 });
 
@@ -160,7 +160,7 @@ for (const [how, { take: remove, give: restore }] of Object.entries(scenarios)) 
     remove(directory);
     await write(1, 10);
     clock.advance(10_000);
-    equal([existsSync(directory), kinds()], [false, ["away"]]);
+    equal([existsSync(directory), kinds()], [false, ["missing"]]);
     await write(1, 10);
     equal([journal.lastIndex, sink.rejections.map(({ code }) => code)], [2, ["KRON_DIR_LOST"]]);
     restore(directory);
