@@ -87,7 +87,7 @@ async function open(context: SnapshotContext, journal: JournalSummary): Promise<
   const store = await openSnapshotBackend(directory, {
     disk,
     clock,
-    wish: preference,
+    preference,
     age: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,
     onPlainFile: (reason) => report({ kind: "snapshot-in-plain-file", reason }),
   });

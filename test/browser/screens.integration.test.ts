@@ -266,7 +266,7 @@ test("pauses, resumes and triggers a timer, then cancels its run", async () => {
   await page.getByText("Paused.", { exact: true }).waitFor();
   await confirm("Resume…", "Resume");
   await button("Run now").click();
-  await link("View run").click();
+  await page.getByRole("status").getByRole("link", { name: "View run" }).click();
   await heading("vacuum is running");
   await sees("manual, by ada");
   await confirm("Cancel…", "Cancel run");
@@ -317,7 +317,7 @@ test("reruns with a different payload, and rejects invalid JSON in the dialog", 
   await sees("Triggered by you");
   await shop.clock.advance("1s");
   await sees("Succeeded at");
-  await link("View run").click();
+  await page.getByRole("status").getByRole("link", { name: "View run" }).click();
   await confirm("Run again…", "Run again");
   await sees("Triggered by you");
   assert.is((await shop.kron.search("ada@mail.example succeeded")).items.length, 1);

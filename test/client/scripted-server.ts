@@ -12,7 +12,7 @@ import type { WorkerRegistrationInfo, WorkerTransport, WorkRequest } from "../..
 import { KronError } from "../../src/primitives/errors.ts";
 
 interface PendingPoll {
-  readonly wish: WorkRequest;
+  readonly request: WorkRequest;
   readonly answer: (claims: readonly Claim[]) => void;
 }
 
@@ -80,7 +80,7 @@ export class ScriptedServer implements WorkerTransport {
           reject(new KronError("KRON_CANCELLED", "Taken back"));
         };
         const waiting = {
-          wish: request,
+          request,
           answer: (claims: readonly Claim[]): void => {
             this.#responses.set(request.requestId, claims);
             signal.removeEventListener("abort", cancel);
@@ -115,7 +115,7 @@ export class ScriptedServer implements WorkerTransport {
     while (this.#due.length > 0) {
       const waiting = this.#waiting.shift();
       if (waiting === undefined) return;
-      waiting.answer(this.#due.splice(0, waiting.wish.max));
+      waiting.answer(this.#due.splice(0, waiting.request.max));
     }
   }
 

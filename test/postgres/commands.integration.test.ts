@@ -142,7 +142,7 @@ test("lists, updates and inspects tenants' timers, with and without a running ap
     ok(Number(kronJson(["store", "status", "--store", store]).entries) > 0);
   };
   check();
-  match(kron(["runtime", "status", "--store", store]).stdout, /\nstore: +postgres:[\s\S]*\ntimers: +2,/);
+  match(kron(["runtime", "status", "--store", store]).stdout, /\nstore: +postgres:[\s\S]*\ntimers: +2 \(/);
   for (const command of [["journal", "dump"], ["export"]]) {
     const { stdout } = kron([...command, "--store", store]);
     ok(stdout.includes("acme") && stdout.includes("globex"), command.join(" "));

@@ -32,7 +32,7 @@ export interface MachineOptions {
   readonly clock: Clock;
   /** Advances a fake clock. Called repeatedly while waiting. */
   readonly tick?: () => void;
-  readonly wish?: BackendPreference;
+  readonly preference?: BackendPreference;
   readonly limits?: typeof tinySegments;
   /** Seeds the generated IDs. */
   readonly seed?: number;
@@ -94,7 +94,7 @@ export class Machine implements LogSink {
   }
 
   static async open(options: MachineOptions): Promise<Machine> {
-    const { directory, disk, clock, wish: preference = "file", isSimulated = false, seed = 1 } = options;
+    const { directory, disk, clock, preference = "file", isSimulated = false, seed = 1 } = options;
     const notices: (JournalNotice | SnapshotNotice)[] = [];
     const replayed = new Map<number, Entry>();
     const report = (notice: JournalNotice | SnapshotNotice): void => {

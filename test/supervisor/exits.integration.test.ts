@@ -87,7 +87,7 @@ test("a shutdown that interrupts a run names it and exits with code 7", async ()
   const { exitCode, stdout, stderr } = kron(["runtime", "shutdown", "--progress", "--data-dir", supervised.dataDir]);
   assert.equal(
     [exitCode, stdout.split("\n")[1], stderr.trim()],
-    [7, `  ${runId} of job`, "waiting up to 300ms for 1 running attempt"],
+    [7, `  ${runId} (job)`, "waiting up to 300ms for 1 running attempt"],
   );
   assert.equal(await supervised.exited, { code: 7, signal: null });
   await supervised.line(new RegExp(`${runId} of job was interrupted`));

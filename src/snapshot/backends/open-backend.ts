@@ -31,7 +31,7 @@ export type BackendPreference = "auto" | "lmdb" | "file";
 
 /** Options for `openSnapshotBackend`. */
 export interface OpenBackendOptions extends FileBackendOptions {
-  readonly wish: BackendPreference;
+  readonly preference: BackendPreference;
   /** Returns a number that's higher for newer content, such as the applied index. Breaks the tie if both kinds of file exist. */
   readonly age: (backend: SnapshotBackend) => number;
   /** Called once if LMDB doesn't work and we fall back to the plain file. */
@@ -49,7 +49,7 @@ export interface OpenBackendOptions extends FileBackendOptions {
  * being requested but unavailable.
  */
 export async function openSnapshotBackend(directory: string, options: OpenBackendOptions): Promise<SnapshotBackend> {
-  const { disk, wish: preference } = options;
+  const { disk, preference } = options;
   removeLeftovers(disk, directory);
   const found = await openNewest(directory, { ...options, open: (path, kind) => openBackend(path, kind, options) });
 
@@ -112,7 +112,7 @@ class SwitchingBackend implements SnapshotBackend {
     this.#options = options;
     this.#guard = new WriteGuard(directory);
     this.#backend = found;
-    this.#largeSnapshotKind = options.wish === "file" ? "file" : undefined;
+    this.#largeSnapshotKind = options.preference === "file" ? "file" : undefined;
   }
 
   get kind(): "lmdb" | "file" {
@@ -136,7 +136,7 @@ class SwitchingBackend implements SnapshotBackend {
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void> {
     return this.#guard.run(async () => {
       const old = this.#backend;
-      const { wish: preference, maxPlainBytes: threshold = maxPlainBytes } = this.#options;
+      const { preference, maxPlainBytes: threshold = maxPlainBytes } = this.#options;
       const isSmall = preference === "auto" && old?.kind !== "lmdb" && this.bytes < threshold;
       const kind = isSmall ? "file" : await this.chooseBackend();
       this.#guard.throwIfClosed();
@@ -168,7 +168,7 @@ class SwitchingBackend implements SnapshotBackend {
   /** Probes LMDB on the first call, and resolves to the backend for large snapshots. */
   async chooseBackend(): Promise<SnapshotBackend["kind"]> {
     if (this.#largeSnapshotKind !== undefined) return this.#largeSnapshotKind;
-    const { wish: preference, disk, probe = (await loadLmdbProbe()).probeLmdb } = this.#options;
+    const { preference, disk, probe = (await loadLmdbProbe()).probeLmdb } = this.#options;
     const unavailableReason = await probe(this.#directory, disk);
     if (unavailableReason !== undefined && preference === "lmdb") {
       throw new KronError("KRON_SNAPSHOT_FAILED", `LMDB was requested but doesn't work here: ${unavailableReason}`, {

@@ -258,7 +258,7 @@ test("an invalid, unknown or oversized selection changes nothing", async () => {
   is((await rejectionOf(service, { action: "cancel", ids: ["report:a", "reprot:b"] })).code, "KRON_TIMER_NOT_FOUND");
   is(
     (await rejectionOf(service, { action: "cancel", prefix: "many:" })).message,
-    "too large for one change: 10001 timers (limit: 10000)",
+    "The selection is too large for one change: 10001 timers (limit: 10000)",
   );
   is(rig.engine.data.appliedIndex, before);
 });

@@ -117,7 +117,7 @@ test("detects an unaccounted-for occurrence", async () => {
   assert.is(exitCode, 6);
   assert.match(
     stdout,
-    /\nproblems \(2\)\n {2}occurrence-left-out \[evil\\n\\u001b\[2J, entry 2\]: Expected 1970-01-01T00:02:00\.000Z to follow .*\n {2}wrong-count \[.*, entry 3\]: .*\n$/,
+    /\nproblems \(2\)\n {2}occurrence-left-out \[evil\\n\\u001b\[2J, entry 2\]: The schedule's next due time is 1970-01-01T00:02:00\.000Z, .*\n {2}wrong-count \[.*, entry 3\]: .*\n$/,
   );
   const { problems, problemCount, verdict } = kronJson(doctorArgs(directory, 4.5 * minuteMs), 6);
   assert.equal([verdict, problemCount], ["problems", 2]);

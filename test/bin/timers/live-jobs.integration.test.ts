@@ -333,7 +333,7 @@ test("add names the invalid option", () => {
     ],
     [["x", "--every", "1h", "--method", "POST", "--", "true"], /require --http/],
     [["x", "--every", "1h", "--cwd", "/", "--http", "http://a/"], /--cwd requires a command/],
-    [[" ", "--every", "1h", "--", "true"], /timer id/],
+    [[" ", "--every", "1h", "--", "true"], /timer ID/],
   ] as const) {
     const { exitCode, stderr } = kron(["timer", "add", ...at, ...args]);
     assert.is(exitCode, 2, `${args.join(" ")}: ${stderr}`);

@@ -32,7 +32,14 @@ function age(store: SnapshotBackend): number {
 }
 
 function open(directory: string, options: Partial<OpenBackendOptions> = {}): Promise<SnapshotBackend> {
-  return openSnapshotBackend(directory, { disk: nodeDisk, clock, wish: "auto", age, maxPlainBytes: 0, ...options });
+  return openSnapshotBackend(directory, {
+    disk: nodeDisk,
+    clock,
+    preference: "auto",
+    age,
+    maxPlainBytes: 0,
+    ...options,
+  });
 }
 
 async function inDirectory(body: (directory: string) => Promise<void>): Promise<void> {
@@ -89,12 +96,12 @@ test("auto falls back to a plain file without LMDB and reports why", () =>
 
 test("never falls back from an explicitly requested backend", () =>
   inDirectory(async (directory) => {
-    await rejects(open(directory, { wish: "lmdb", probe: failingProbe }), hasCode("KRON_SNAPSHOT_FAILED"));
-    const file = await open(directory, { wish: "file", probe: failingProbe });
+    await rejects(open(directory, { preference: "lmdb", probe: failingProbe }), hasCode("KRON_SNAPSHOT_FAILED"));
+    const file = await open(directory, { preference: "file", probe: failingProbe });
     equal(file.kind, "file");
     await put(file, { a: "1" });
     await file.close();
-    const lmdb = await open(directory, { wish: "lmdb" });
+    const lmdb = await open(directory, { preference: "lmdb" });
     equal(lmdb.kind, "file");
     await lmdb.close();
   }));
@@ -105,10 +112,10 @@ for (const [from, to] of [
 ] as const) {
   test(`reads an existing ${from} snapshot and migrates it to ${to} on the first write`, () =>
     inDirectory(async (directory) => {
-      const first = await open(directory, { wish: from });
+      const first = await open(directory, { preference: from });
       await put(first, Object.fromEntries(Array.from({ length: 900 }, (_, index) => [`k${index}`, "v".repeat(3000)])));
       await first.close();
-      const second = await open(directory, { wish: to });
+      const second = await open(directory, { preference: to });
       equal(second.kind, from);
       equal(pairsOf(second).length, 900);
       await rejects(
@@ -121,14 +128,14 @@ for (const [from, to] of [
       equal(pairsOf(second).length, 899);
       deepEqual(readdirSync(directory), [to === "lmdb" ? "kron.snapshot" : "kron.snapshot.pages"]);
       await second.close();
-      const third = await open(directory, { wish: to });
+      const third = await open(directory, { preference: to });
       equal(Buffer.from(third.get(bytesOf("k1")) ?? []).toString(), "changed");
       await third.close();
     }));
 }
 
 test("uses the newer snapshot when both backends have one, and leaves a single file after the next write", async () => {
-  for (const [lmdbAge, fileAge, wish] of [
+  for (const [lmdbAge, fileAge, preference] of [
     ["1", "2", "lmdb"],
     ["2", "1", "file"],
     ["2", "2", "lmdb"],
@@ -141,14 +148,14 @@ test("uses the newer snapshot when both backends have one, and leaves a single f
       const file = await openFileBackend(join(directory, "kron.snapshot.pages"), { disk: nodeDisk, clock });
       await put(file, { age: fileAge, file: "1" });
       await file.close();
-      const store = await open(directory, { wish, probe: workingProbe });
+      const store = await open(directory, { preference, probe: workingProbe });
       const newest = fileAge > lmdbAge ? "file" : "lmdb";
       equal(age(store), 2);
       equal(store.kind, newest);
       await put(store, { more: "1" });
       const keys = pairsOf(store).map(([key]) => key);
       deepEqual(keys, newest === "file" ? ["age", "file", "more"] : ["age", "lmdb", "more", "stale"]);
-      deepEqual(readdirSync(directory), [wish === "lmdb" ? "kron.snapshot" : "kron.snapshot.pages"]);
+      deepEqual(readdirSync(directory), [preference === "lmdb" ? "kron.snapshot" : "kron.snapshot.pages"]);
       await store.close();
     });
   }
@@ -224,11 +231,11 @@ test("without the lmdb package, a new directory gets a plain file, and an LMDB f
     writeFileSync(join(elsewhere, "package.json"), '{"type":"module"}');
     const script = `
       import { nodeDisk } from "./src/journal/fs/node-disk.js";
-      import { openStore } from "./src/snapshot/backends/open-backend.js";
+      import { openSnapshotBackend } from "./src/snapshot/backends/open-backend.js";
       ${clockOnly}
-      const options = { disk: nodeDisk, clock: systemClock(), wish: "auto", age: () => 1, plainBytesMax: 0 };
+      const options = { disk: nodeDisk, clock: systemClock(), preference: "auto", age: () => 1, maxPlainBytes: 0 };
       try {
-        const store = await openStore(process.argv[2], options);
+        const store = await openSnapshotBackend(process.argv[2], options);
         await store.write(async (batch) => batch.put(Buffer.from("b"), Buffer.from("2")));
         process.stdout.write(store.kind);
         await store.close();
@@ -249,10 +256,10 @@ test("without the lmdb package, a new directory gets a plain file, and an LMDB f
 
 test("close() aborts a migration in progress", () =>
   inDirectory(async (directory) => {
-    const first = await open(directory, { wish: "file" });
+    const first = await open(directory, { preference: "file" });
     await put(first, { a: "1" });
     await first.close();
-    const second = await open(directory, { wish: "lmdb" });
+    const second = await open(directory, { preference: "lmdb" });
     const writing = second.write(async (batch) => {
       void second.close();
       await turn();
@@ -269,7 +276,7 @@ testBackendContract(contract, () => {
   const disk = new SimDisk();
   disk.createDirectory("/data");
   const path = "/data/kron.snapshot.pages";
-  const options = { disk, clock, wish: "file", age } as const;
+  const options = { disk, clock, preference: "file", age } as const;
   return {
     open: () => openSnapshotBackend("/data", options),
     openAt: (at) => openFileBackend(at, options),

@@ -287,15 +287,15 @@ test("a signal during a blocked startup exits cleanly", async () => {
   const token = join(scratchDirectory(), "token");
   writeFileSync(token, "0123456789abcdef", { mode: 0o600 });
   const node = ["--data-dir", scratchDirectory(), "--http", "127.0.0.1:0", "--raft", "127.0.0.1:0"];
-  for (const command of [
-    ["runtime", "start", "--store", url],
-    ["server", "join", address, ...node, "--cluster-token-file", token],
-  ]) {
+  for (const [command, stopLine] of [
+    [["runtime", "start", "--store", url], /Shutting down; waiting for active runs/],
+    [["server", "join", address, ...node, "--cluster-token-file", token], /Server stopped while waiting/],
+  ] as const) {
     const run = spawnKron(command);
     await once(server, "connection");
     run.child.kill("SIGTERM");
     equal(await run.exited(), 0);
-    match(run.stderr, /Shutting down; waiting for active runs/);
+    match(run.stderr, stopLine);
     not.match(run.stderr, /KRON_|"level":[45]0/);
   }
   server.close();
