@@ -70,7 +70,7 @@ async function writeSnapshot(
   uuid: Uint8Array,
 ): Promise<SnapshotBackend["kind"]> {
   const clock = systemClock();
-  const store = await openSnapshotBackend(directory, { disk: nodeDisk, clock, preference: "auto", age: () => 0 });
+  const store = await openSnapshotBackend(directory, { disk: nodeDisk, clock, preference: "auto", recency: () => 0 });
   try {
     await store.write(async (batch) => {
       backup.store.visit(allKeys, (key, value) => {

@@ -165,13 +165,13 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   async leaderView(): Promise<ClusterView> {
-    const own = this.view();
-    if (own.leaderId === null || own.leaderId === own.nodeId) return own;
+    const localView = this.view();
+    if (localView.leaderId === null || localView.leaderId === localView.nodeId) return localView;
     try {
       const [, leaderView] = await this.#callLeader("view", [], 0);
-      return { ...(leaderView as ClusterView), nodeId: own.nodeId, appliedIndex: own.appliedIndex };
+      return { ...(leaderView as ClusterView), nodeId: localView.nodeId, appliedIndex: localView.appliedIndex };
     } catch {
-      return own;
+      return localView;
     }
   }
 
@@ -218,8 +218,8 @@ export class ClusterLog implements Log, ClusterControl {
 
   async remove(id: number): Promise<void> {
     // A leader that's removing itself transfers leadership first, so the cluster doesn't have to wait out an election timeout.
-    const isLeaderItself = id === this.#credentials.id && this.membership.status.lead === id;
-    if (isLeaderItself && this.membership.members.confState.voters.length > 1) await this.transferLeadership();
+    const isLeaderLeaving = id === this.#credentials.id && this.membership.status.lead === id;
+    if (isLeaderLeaving && this.membership.members.confState.voters.length > 1) await this.transferLeadership();
     await this.#callLeader("leave", [id]);
   }
 
@@ -249,13 +249,13 @@ export class ClusterLog implements Log, ClusterControl {
     signal?: AbortSignal,
   ): Promise<readonly unknown[]> {
     const { clock, settings } = this.#deps;
-    const endMs = clock.monotonicMs() + elections * settings.timing.electionMs;
+    const deadlineMs = clock.monotonicMs() + elections * settings.timing.electionMs;
     return callLeader({
       clock,
       retryDelayMs,
       addressOf: () => this.#addressOf(this.membership.status.lead),
       send: (address) => this.#call(address, method, params, signal),
-      shouldRetry: (error) => isSafeToRetry(error) && clock.monotonicMs() < endMs,
+      shouldRetry: (error) => isSafeToRetry(error) && clock.monotonicMs() < deadlineMs,
     });
   }
 

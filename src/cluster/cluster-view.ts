@@ -24,11 +24,11 @@ export function clusterView(
     const isResponsive = isSelf || peers.isResponsive(node);
     const tracked = progress.get(node);
     // A new leader starts every `match` at 0, which is meaningless until the node responds.
-    const known = tracked?.match === 0 && !isResponsive ? undefined : tracked;
-    const lag = known === undefined ? null : Math.max(0, commit - known.match);
+    const peerProgress = tracked?.match === 0 && !isResponsive ? undefined : tracked;
+    const lag = peerProgress === undefined ? null : Math.max(0, commit - peerProgress.match);
     // A follower only hears from the leader, so it can't judge other followers.
     const isObservable = isSelf || lead === id || node === lead;
-    const isBehind = known?.state === "snapshot" || (lag ?? 0) > maxHealthyLag;
+    const isBehind = peerProgress?.state === "snapshot" || (lag ?? 0) > maxHealthyLag;
     return {
       id: node,
       address: member?.address ?? "",
@@ -38,7 +38,7 @@ export function clusterView(
       health: !isObservable ? null : !isResponsive ? "silent" : isBehind ? "behind" : "ok",
       // If two nodes are in contact as leader and follower, they're in the same term.
       term: isObservable && isResponsive ? term : null,
-      match: known?.match ?? null,
+      match: peerProgress?.match ?? null,
       lag,
       clockOffsetMs: lead !== id ? null : isSelf ? 0 : (peers.clockOffsetOf(node)?.offsetMs ?? null),
     };

@@ -110,14 +110,14 @@ export class ClusteredJournal implements RuntimeJournal {
       },
     });
     this.#fetcher = fetcher;
-    const known = snapshot.members === undefined ? undefined : decodeMembers(snapshot.members);
+    const snapshotMembers = snapshot.members === undefined ? undefined : decodeMembers(snapshot.members);
     const log = await ClusterLog.open({
       settings: this.#settings,
       journal: this.#replica,
       clock,
       random,
       sink: engine.logWriter,
-      members: loadMembers(this.#replica, snapshot.index, known),
+      members: loadMembers(this.#replica, snapshot.index, snapshotMembers),
       format: () => engine.data.format,
       logTimeMs: () => engine.data.atMs,
       roles: {
@@ -152,8 +152,8 @@ export class ClusteredJournal implements RuntimeJournal {
 
   /** Retains any entries that active nodes or an offered snapshot still need. */
   dropBefore(index: number): Promise<unknown> {
-    const needed = this.#log?.membership.firstNeededIndex() ?? index;
-    return this.#replica.dropBefore(Math.min(index, needed, this.#offers?.firstNeededIndex ?? index));
+    const firstNeededIndex = this.#log?.membership.firstNeededIndex() ?? index;
+    return this.#replica.dropBefore(Math.min(index, firstNeededIndex, this.#offers?.firstNeededIndex ?? index));
   }
 
   async retire(): Promise<void> {

@@ -103,8 +103,8 @@ export class Membership {
   async addLearner(node: Omit<Member, "id">): Promise<Member> {
     this.#requireLeadership();
     const nodes = [...this.members.nodes.values()];
-    const known = nodes.find(({ incarnation }) => incarnation === node.incarnation);
-    if (known !== undefined) return known;
+    const existing = nodes.find(({ incarnation }) => incarnation === node.incarnation);
+    if (existing !== undefined) return existing;
     const previous = nodes.find(({ address }) => address === node.address);
     if (previous !== undefined) {
       await this.#waitUntilDown(previous);
@@ -227,14 +227,14 @@ export class Membership {
   /** Promotes a learner that has caught up, unless that would leave the cluster without a majority of live voters. */
   #promote(): void {
     const { progress, commit, config } = this.status;
-    const ready = config.learners.find((id) => {
+    const caughtUpId = config.learners.find((id) => {
       const learner = progress.get(id);
       return learner?.state === "replicate" && learner.recentActive && learner.match + caughtUpEntries >= commit;
     });
-    if (ready === undefined) return;
-    const voters = [...config.voters, ready];
+    if (caughtUpId === undefined) return;
+    const voters = [...config.voters, caughtUpId];
     if (voters.filter((id) => this.#isUp(id)).length <= voters.length / 2) return;
-    this.#propose("ConfChangeAddNode", ready);
+    this.#propose("ConfChangeAddNode", caughtUpId);
   }
 
   /** Keeps proposing a change until it's applied, because a proposal is ignored while another change is in progress. */

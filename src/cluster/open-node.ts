@@ -70,16 +70,16 @@ async function waitForState(
   context: ReplaceContext,
   identity: NodeIdentity,
 ): Promise<void> {
-  for (let logged = ""; ; ) {
+  for (let lastLoggedReason = ""; ; ) {
     markBehind(directory, context.disk);
     const cause = await tryReplaceState(directory, settings, context, identity);
     if (cause === undefined) return;
     context.signal?.throwIfAborted();
     if (isKronError(cause) && isFatalRejection(cause)) throw cause;
     const reason = String(cause);
-    if (reason !== logged)
+    if (reason !== lastLoggedReason)
       settings.logger.warn({ err: cause }, "Cannot fetch the cluster state from a leader yet. Retrying");
-    logged = reason;
+    lastLoggedReason = reason;
     await sleep(context.clock, retryDelayMs, context.signal);
     context.signal?.throwIfAborted();
   }
@@ -128,10 +128,10 @@ async function requireSameCluster(
   context: ReplaceContext,
   { uuid }: NodeIdentity,
 ): Promise<void> {
-  const known = knownPeerAddresses(directory, context.disk, []);
-  if (settings.join.length === 0 || settings.join.some((address) => known.includes(address))) return;
-  const found = await discoverClusterId(settings, context);
-  if (found === undefined || found === hex(uuid)) return;
+  const knownAddresses = knownPeerAddresses(directory, context.disk, []);
+  if (settings.join.length === 0 || settings.join.some((address) => knownAddresses.includes(address))) return;
+  const clusterId = await discoverClusterId(settings, context);
+  if (clusterId === undefined || clusterId === hex(uuid)) return;
   const message = `Cannot join the cluster at ${settings.join.join(", ")}: ${directory} belongs to a different cluster`;
   throw new KronError("KRON_DIR_UNUSABLE", message, {
     hint: "Use an empty --data-dir to join, or start without `join` to stay in the node's current cluster",
@@ -154,10 +154,10 @@ async function joinCluster(directory: string, settings: ClusterSettings, context
 /** Returns the incarnation to join with. It's persisted, so that retrying an interrupted join doesn't add the node twice. */
 function loadOrCreateIncarnation(directory: string, { disk, random }: ReplaceContext): Uint8Array {
   const path = join(directory, joiningFileName);
-  const known = Buffer.from(readSmallFile(disk, path)?.toString() ?? "", "hex");
-  if (known.length === incarnationBytes) {
+  const saved = Buffer.from(readSmallFile(disk, path)?.toString() ?? "", "hex");
+  if (saved.length === incarnationBytes) {
     removeJournal(directory, disk);
-    return known;
+    return saved;
   }
   requireEmpty(directory, disk);
   const incarnation = random.bytes(incarnationBytes);
@@ -175,8 +175,8 @@ async function tryReplaceState(
   const { disk } = context;
   const lock = acquireLock(directory);
   try {
-    const others = knownPeerAddresses(directory, disk, settings.join);
-    await replaceState(directory, { ...settings, join: others }, context, identity);
+    const peerAddresses = knownPeerAddresses(directory, disk, settings.join);
+    await replaceState(directory, { ...settings, join: peerAddresses }, context, identity);
     settings.logger.info({}, "Restored this node's state from the cluster");
     return undefined;
   } catch (error) {
@@ -188,9 +188,9 @@ async function tryReplaceState(
 }
 
 function requireEmpty(directory: string, disk: Disk): void {
-  const found = disk.list(directory).find((name) => name === syncMarkerName || name.startsWith(activeName));
-  if (found === undefined) return;
-  const message = `Cannot join a cluster: ${directory} already contains data (found ${found})`;
+  const existingFile = disk.list(directory).find((name) => name === syncMarkerName || name.startsWith(activeName));
+  if (existingFile === undefined) return;
+  const message = `Cannot join a cluster: ${directory} already contains data (found ${existingFile})`;
   throw new KronError("KRON_DIR_UNUSABLE", message, {
     hint: "Use an empty --data-dir. The data in this one is from a standalone instance or a different cluster",
   });

@@ -79,12 +79,12 @@ export async function replaceState(
 ): Promise<void> {
   const { disk } = context;
   const behindPath = join(directory, behindName);
-  let kind = backendKinds.find((item) => item === readSmallFile(disk, behindPath)?.toString());
+  let kind = backendKinds.find((candidate) => candidate === readSmallFile(disk, behindPath)?.toString());
   if (kind === undefined) {
     try {
-      const [, end] = await callLeaderAsNonMember(settings, context, "end", []);
-      if (typeof end !== "number") throw invalidResponseError();
-      kind = (await fetchState(directory, settings, context, identity, end))?.kind;
+      const [, leaderLastIndex] = await callLeaderAsNonMember(settings, context, "end", []);
+      if (typeof leaderLastIndex !== "number") throw invalidResponseError();
+      kind = (await fetchState(directory, settings, context, identity, leaderLastIndex))?.kind;
       if (kind === undefined) throw invalidResponseError();
     } catch (error) {
       disk.remove(behindPath);
@@ -126,7 +126,7 @@ export async function fetchState(
   minIndex: number,
 ): Promise<FetchedState | undefined> {
   const response = await callLeaderAsNonMember(settings, context, "snapshot", [minIndex]);
-  const [, from, address, name, bytes, sha256, store, history] = response;
+  const [, from, address, name, bytes, sha256, backendKind, history] = response;
   if (from === undefined) return undefined;
   const isValid = typeof from === "number" && typeof address === "string" && typeof name === "string";
   if (!isValid || typeof bytes !== "number" || !(sha256 instanceof Uint8Array)) throw invalidResponseError();
@@ -135,15 +135,15 @@ export async function fetchState(
   await fetchSnapshot({ id: from, address }, dialContext, { name, bytes, sha256 }, context.disk, path);
   const { disk } = context;
   for (const leftover of fetchedHistory(directory, disk)) disk.remove(leftover);
-  for (const item of Array.isArray(history) ? (history as unknown[]) : []) {
-    if (typeof item !== "string" || !isHistoryName(item)) throw invalidResponseError();
-    const to = historyPath(directory, `${item}${fetchedSuffix}`);
+  for (const fileName of Array.isArray(history) ? (history as unknown[]) : []) {
+    if (typeof fileName !== "string" || !isHistoryName(fileName)) throw invalidResponseError();
+    const to = historyPath(directory, `${fileName}${fetchedSuffix}`);
     disk.createDirectory(historyPath(directory));
     // The leader serves a file that it has since deleted as empty.
-    if ((await fetchFile({ id: from, address }, dialContext, item, disk, to)) === 0) disk.remove(to);
+    if ((await fetchFile({ id: from, address }, dialContext, fileName, disk, to)) === 0) disk.remove(to);
     disk.syncDirectory(historyPath(directory));
   }
-  const kind = store === "lmdb" ? "lmdb" : "file";
+  const kind = backendKind === "lmdb" ? "lmdb" : "file";
   return { kind, meta: await readSnapshotMeta(path, kind, context) };
 }
 
@@ -161,15 +161,17 @@ export async function installState(
   };
   const meta = await readSnapshotMeta(disk.exists(fetched) ? fetched : path, kind, context);
   if (disk.exists(fetched)) {
-    for (const item of backendKinds) {
-      for (const old of [snapshotPath(directory, item), olderSnapshotPath(directory, item)]) removeIfExists(disk, old);
+    for (const oldKind of backendKinds) {
+      for (const oldPath of [snapshotPath(directory, oldKind), olderSnapshotPath(directory, oldKind)])
+        removeIfExists(disk, oldPath);
     }
     for (const name of listHistory(directory, disk).filter(isHistoryName)) disk.remove(historyPath(directory, name));
     syncHistory();
     disk.rename(fetched, path);
     disk.syncDirectory(directory);
   }
-  for (const item of fetchedHistory(directory, disk)) disk.rename(item, item.slice(0, -fetchedSuffix.length));
+  for (const fetchedPath of fetchedHistory(directory, disk))
+    disk.rename(fetchedPath, fetchedPath.slice(0, -fetchedSuffix.length));
   syncHistory();
   return meta;
 }
@@ -184,9 +186,9 @@ async function readSnapshotMeta(
   kind: BackendKind,
   { disk, clock }: ReplaceContext,
 ): Promise<SnapshotMeta> {
-  const store = await openBackend(path, kind, { disk, clock });
-  const meta = readMeta(store);
-  await store.close();
+  const backend = await openBackend(path, kind, { disk, clock });
+  const meta = readMeta(backend);
+  await backend.close();
   if (meta === undefined) throw invalidResponseError();
   return meta;
 }

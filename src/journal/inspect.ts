@@ -50,12 +50,12 @@ export function inspectJournal(directory: string, disk: Disk): JournalLayout {
   const syncMarker = loadSyncMarker(directory, disk);
   const activeFile = openIfExists(disk, join(directory, activeName));
   try {
-    const found = findSealed(disk.list(directory)).map((segment) => {
+    const segments = findSealed(disk.list(directory)).map((segment) => {
       return { ...segment, bytes: disk.stat(join(directory, segment.name))?.bytes ?? 0 };
     });
     const active = activeFile === undefined ? unknownStart : peek(disk, activeFile);
     if (syncMarker === undefined && active.firstIndex === undefined) rejectPythonData(directory, disk);
-    const { sealed, leftovers } = splitLeftovers(found, active.firstIndex, syncMarker?.firstIndex ?? 0);
+    const { sealed, leftovers } = splitLeftovers(segments, active.firstIndex, syncMarker?.firstIndex ?? 0);
     return {
       syncMarker,
       activeFile,
@@ -132,20 +132,20 @@ export function openIfExists(disk: Disk, path: string): FileHandle | undefined {
 
 /** Splits off the segments that end before `firstIndex`. */
 function splitLeftovers(
-  found: readonly SealedFile[],
+  segments: readonly SealedFile[],
   activeFirstIndex: number | undefined,
   firstIndex: number,
 ): { sealed: SealedFile[]; leftovers: SealedFile[] } {
-  const firstRetained = found.findIndex((segment, at) => {
-    const next = found[at + 1]?.firstIndex ?? activeFirstIndex;
+  const firstRetained = segments.findIndex((segment, at) => {
+    const next = segments[at + 1]?.firstIndex ?? activeFirstIndex;
     // Without a following segment, we don't know where this one ends. It may also be the one we opened as active (see above).
     return next === undefined || next <= segment.firstIndex || next > firstIndex;
   });
-  const count = firstRetained < 0 ? found.length : firstRetained;
-  return { sealed: found.slice(count), leftovers: found.slice(0, count) };
+  const count = firstRetained < 0 ? segments.length : firstRetained;
+  return { sealed: segments.slice(count), leftovers: segments.slice(0, count) };
 }
 
-/** What a segment's first frames say. Unreadable fields are undefined. */
+/** The journal ID and first index from a segment's first frames. Unreadable fields are undefined. */
 interface SegmentStart {
   readonly uuid: Uint8Array | undefined;
   readonly firstIndex: number | undefined;
@@ -160,13 +160,13 @@ function uuidOf(directory: string, disk: Disk, segment: SealedFile | undefined):
 function peek(disk: Disk, file: FileHandle): SegmentStart {
   const bytes = Buffer.alloc(segmentHeaderBytes + sectorBytes);
   readFully(disk, file, bytes, 0);
-  const head = unpackSegmentHeader(bytes, 0);
+  const segmentHeader = unpackSegmentHeader(bytes, 0);
   // The full scan will report the fault.
-  if (typeof head === "string") return unknownStart;
+  if (typeof segmentHeader === "string") return unknownStart;
   const header = emptyHeader();
-  const fault = readHeader(bytes, segmentHeaderBytes, header, head.salt);
-  if (fault !== undefined) return { uuid: head.uuid, firstIndex: undefined };
-  return { uuid: head.uuid, firstIndex: firstIndexOf(bytes, header) };
+  const fault = readHeader(bytes, segmentHeaderBytes, header, segmentHeader.salt);
+  if (fault !== undefined) return { uuid: segmentHeader.uuid, firstIndex: undefined };
+  return { uuid: segmentHeader.uuid, firstIndex: firstIndexOf(bytes, header) };
 }
 
 /** Returns a segment's first index, given the valid header of its first frame. */

@@ -42,7 +42,8 @@ export interface ActiveSegmentScan {
   readonly isBatchOpen: boolean;
   /** Whether the scan skipped over damage. */
   readonly hasSkipped: boolean;
-  readonly entries: number;
+  /** The number of valid frames, excluding the segment header. */
+  readonly frameCount: number;
   readonly bytes: number;
   /** Index of the first entry, or of the next entry if the segment is empty. */
   readonly firstIndex: number;
@@ -174,7 +175,7 @@ class JournalScan {
     if (gap !== undefined) return damagedResult(startChain(gap.firstIndex, this.#base), gap);
     const result = this.#readFrom(position, startChain(chainFirstIndex, this.#base));
     const last = sealed.at(-1);
-    const isChainLost = position === sealed.length && result.active?.entries === 0 && last !== undefined;
+    const isChainLost = position === sealed.length && result.active?.frameCount === 0 && last !== undefined;
     // The active segment has no valid entries, so the next frame has to chain to the last frame of the newest sealed segment.
     return isChainLost ? this.#readFrom(sealed.length - 1, startChain(last.firstIndex, this.#base)) : result;
   }
@@ -191,7 +192,7 @@ class JournalScan {
       if (tailDamage?.fault === foreignSegment) return damagedResult(chain, tailDamage);
     }
     const active = activeFile === undefined ? undefined : this.#readActive(activeFile, chain);
-    if (active === undefined || active.entries === 0) return this.#classifyEnd(chain, active, tailDamage);
+    if (active === undefined || active.frameCount === 0) return this.#classifyEnd(chain, active, tailDamage);
     this.#recordSkipped(tailDamage);
     return this.#classifyEnd(chain, active, undefined);
   }
@@ -225,14 +226,14 @@ class JournalScan {
   /** Returns the damage at the end of the segment, if any. */
   #readSealed(segment: SealedFile, sealed: readonly SealedFile[], chain: Chain): Damage | undefined {
     const { name, firstIndex } = segment;
-    const following = sealed.find((other) => other.firstIndex > firstIndex);
+    const following = sealed.find((candidate) => candidate.firstIndex > firstIndex);
     const lastIndex = (following?.firstIndex ?? 0) - 1;
     const file = openIfExists(this.#disk, join(this.#directory, name));
     if (file === undefined) {
       return { segment: name, offset: 0, firstIndex, lastIndex: Math.max(firstIndex, lastIndex), fault: "missing" };
     }
-    const { end, entries } = this.#scanAndClose(name, file, chain);
-    if (end.kind === "end" && entries > 0) return undefined;
+    const { end, frameCount } = this.#scanAndClose(name, file, chain);
+    if (end.kind === "end" && frameCount > 0) return undefined;
     // A segment is fully synced before it's sealed, so all of its entries were acknowledged.
     return {
       segment: name,
@@ -291,8 +292,8 @@ class JournalScan {
     const isAlreadyRead =
       (scan.unexpectedIndex > 0 && scan.unexpectedIndex <= chain.index) ||
       (scan.unexpectedWrite > 0 && scan.unexpectedWrite <= chain.writes);
-    const { salt, isBatchOpen, hasSkipped, entries } = scan;
-    return { end, salt, isBatchOpen, hasSkipped, entries, bytes: window.size, isAlreadyRead };
+    const { salt, isBatchOpen, hasSkipped, frameCount } = scan;
+    return { end, salt, isBatchOpen, hasSkipped, frameCount, bytes: window.size, isAlreadyRead };
   }
 
   /** Returns a callback that tracks positions, truncations, and the commit index. It sees each frame before its entry is emitted. */
@@ -313,32 +314,33 @@ class JournalScan {
   #classifyEnd(chain: Chain, active: ActiveSegmentScan | undefined, tailDamage: Damage | undefined): ScanResult {
     const { syncMarker } = this.#layout;
     const base = this.#base;
-    const reached = Math.max(chain.index, base?.index ?? 0);
-    const known = Math.max(reached, chain.durable, syncMarker?.durable ?? 0);
+    const reachedIndex = Math.max(chain.index, base?.index ?? 0);
+    const knownIndex = Math.max(reachedIndex, chain.durable, syncMarker?.durable ?? 0);
     const lostWrites = checkWrites(chain, active, syncMarker?.writes ?? 0);
-    const isBad = active !== undefined && (active.end.kind === "bad" || active.isBatchOpen);
-    const isShort = base !== undefined && chain.index < base.index;
+    const hasBadTail = active !== undefined && (active.end.kind === "bad" || active.isBatchOpen);
+    const endsBeforeSnapshot = base !== undefined && chain.index < base.index;
     // A replica's sync marker doesn't cover entries that it has acknowledged but that aren't committed yet.
-    const isSame = syncMarker?.durable === reached && !((isShort || tailDamage !== undefined) && this.#isReplica());
+    const matchesMarker =
+      syncMarker?.durable === reachedIndex && !((endsBeforeSnapshot || tailDamage !== undefined) && this.#isReplica());
     const decision = decide(endTable, {
-      synced: known > reached || lostWrites !== undefined ? "more" : isSame ? "same" : "unknown",
-      reach: isShort ? "short" : "snapshot",
-      rest: tailDamage !== undefined ? "sealed" : isBad ? "active" : "zeros",
+      synced: knownIndex > reachedIndex || lostWrites !== undefined ? "more" : matchesMarker ? "same" : "unknown",
+      reach: endsBeforeSnapshot ? "short" : "snapshot",
+      rest: tailDamage !== undefined ? "sealed" : hasBadTail ? "active" : "zeros",
     });
     const firstIndex = chain.index + 1;
-    const fault = known > chain.index || lostWrites === undefined ? endFault(active) : lostWrites;
+    const fault = knownIndex > chain.index || lostWrites === undefined ? endFault(active) : lostWrites;
     const position = tailDamage ?? { segment: activeName, offset: active?.end.offset ?? 0, firstIndex, fault };
     const damage =
       decision === "refuse"
-        ? { ...position, lastIndex: Math.max(firstIndex, known) }
+        ? { ...position, lastIndex: Math.max(firstIndex, knownIndex) }
         : this.#checkJournalId(chain, active, firstIndex);
     if (damage !== undefined) return { chain, active, damage, isTorn: false };
     if (decision !== "skip") return { chain, active, damage, isTorn: decision === "cut" };
     this.#recordSkipped(position);
-    if (!isShort) return { chain, active, damage, isTorn: isBad };
+    if (!endsBeforeSnapshot) return { chain, active, damage, isTorn: hasBadTail };
     // The next entry will follow the snapshot, in a new segment.
-    const after = { ...chain, index: base.index, term: base.term, prev: undefined };
-    return { chain: after, active: active && { ...active, hasSkipped: true }, damage, isTorn: false };
+    const resumedChain = { ...chain, index: base.index, term: base.term, prev: undefined };
+    return { chain: resumedChain, active: active && { ...active, hasSkipped: true }, damage, isTorn: false };
   }
 
   /** Returns the damage if the files belong to different journals, or to one that can't be identified. */
@@ -376,11 +378,13 @@ function endFault(active: ActiveSegmentScan | undefined): string {
 
 /** Describes any synced replica writes that are missing. The node may already have acknowledged them to its peers. */
 function checkWrites(chain: Chain, active: ActiveSegmentScan | undefined, markerWrites: number): string | undefined {
-  const known = Math.max(chain.durableWrites, markerWrites, hasWrites(chain) && chain.writes === 0 ? 1 : 0);
-  if (known === 0) return undefined;
-  const isLastWriteTorn = active !== undefined && active.entries > 0 && active.isBatchOpen;
+  const syncedWrites = Math.max(chain.durableWrites, markerWrites, hasWrites(chain) && chain.writes === 0 ? 1 : 0);
+  if (syncedWrites === 0) return undefined;
+  const isLastWriteTorn = active !== undefined && active.frameCount > 0 && active.isBatchOpen;
   const completeWrites = isLastWriteTorn ? chain.writes - 1 : chain.writes;
-  return known > completeWrites ? `write ${completeWrites + 1} of ${known} is damaged or missing` : undefined;
+  return syncedWrites > completeWrites
+    ? `write ${completeWrites + 1} of ${syncedWrites} is damaged or missing`
+    : undefined;
 }
 
 /** Called with each entry and the name of the segment that contains it. */

@@ -133,7 +133,7 @@ export function openJournalDeps(
   const allocator = new SegmentAllocator({ ...options, limits, uuid, onSyncFailed });
   const segment = ActiveSegment.open(disk, directory, sealed, active, allocator, chain.index + 1);
   const markerWriter = new SyncMarkerWriter({
-    sidecar: syncMarker,
+    syncMarker,
     path: join(directory, syncMarkerName),
     clock,
     report,

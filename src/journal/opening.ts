@@ -105,8 +105,8 @@ export function createJournal(directory: string, disk: Disk, options: CreateJour
   try {
     prepareDirectory(directory, disk);
     lock = (options.acquireLock ?? acquireLock)(directory);
-    const found = disk.list(directory).find((name) => name === syncMarkerName || name.startsWith(activeName));
-    if (found !== undefined) throw journalExistsError(directory, found);
+    const existingFile = disk.list(directory).find((name) => name === syncMarkerName || name.startsWith(activeName));
+    if (existingFile !== undefined) throw journalExistsError(directory, existingFile);
     try {
       createSyncMarker(disk, join(directory, syncMarkerName), { uuid, firstIndex, durable: firstIndex - 1 });
     } catch (error) {

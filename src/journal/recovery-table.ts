@@ -24,10 +24,10 @@ export type FactsOf<Table extends { readonly facts: Facts }> = {
   readonly [Name in keyof Table["facts"]]: Table["facts"][Name][number];
 };
 
-function table<const Of extends Facts, const Decision extends string>(
-  facts: Of,
-  rows: DecisionTable<NoInfer<Of>, Decision>["rows"],
-): DecisionTable<Of, Decision> {
+function table<const TableFacts extends Facts, const Decision extends string>(
+  facts: TableFacts,
+  rows: DecisionTable<NoInfer<TableFacts>, Decision>["rows"],
+): DecisionTable<TableFacts, Decision> {
   return { facts, rows };
 }
 
@@ -101,12 +101,14 @@ export const endTable = table(
  * Looks up the decision for `facts`. Facts that are expensive to determine can be omitted, in which case the result is undefined if it
  * depends on them.
  */
-export function decide<Of extends Facts, Decision extends string>(
-  { rows }: DecisionTable<Of, Decision>,
-  facts: Partial<FactsOf<{ facts: Of }>>,
+export function decide<TableFacts extends Facts, Decision extends string>(
+  { rows }: DecisionTable<TableFacts, Decision>,
+  facts: Partial<FactsOf<{ facts: TableFacts }>>,
 ): Decision | undefined {
-  const known = Object.entries(facts);
-  const matching = rows.filter(([row]) => known.every(([name, value]) => row[name] === "any" || row[name] === value));
-  const [decision, other] = new Set(matching.map(([, rowDecision]) => rowDecision));
-  return other === undefined ? decision : undefined;
+  const knownFacts = Object.entries(facts);
+  const matching = rows.filter(([row]) =>
+    knownFacts.every(([name, value]) => row[name] === "any" || row[name] === value),
+  );
+  const [decision, conflicting] = new Set(matching.map(([, rowDecision]) => rowDecision));
+  return conflicting === undefined ? decision : undefined;
 }

@@ -133,7 +133,7 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
       return { active: { file, salt, offset: end.offset, capacity, firstIndex }, sealed: [] };
     }
     // An empty segment is simply replaced by the next one. Any other is sealed as is.
-    if (active.entries === 0) return nothingReopened;
+    if (active.frameCount === 0) return nothingReopened;
     const name = sealedName(firstIndex, files.sealed.at(-1));
     disk.rename(path, join(directory, name));
     disk.syncDirectory(directory);

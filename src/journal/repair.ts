@@ -55,13 +55,13 @@ export function repairJournal(directory: string, disk: Disk, options: RepairOpti
     const { damage, skipped } = files;
     const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
     const knownIndex = Math.max(lastIndex, damage?.lastIndex ?? 0, files.syncMarker?.durable ?? 0);
-    const found = { damage, skipped, knownIndex, lastIndex };
-    if (damage === undefined) return { outcome: "nothing to do", ...found, setAside: [] };
-    if (!options.acceptLoss) return { outcome: "loss not accepted", ...found, setAside: [] };
+    const summary = { damage, skipped, knownIndex, lastIndex };
+    if (damage === undefined) return { outcome: "nothing to do", ...summary, setAside: [] };
+    if (!options.acceptLoss) return { outcome: "loss not accepted", ...summary, setAside: [] };
     // A node must not vote after losing entries it has acknowledged.
     if (disk.exists(join(directory, voteName))) throw clusteredError(directory);
     const setAside = truncateJournal(directory, disk, options, files, damage);
-    return { outcome: "repaired", ...found, setAside };
+    return { outcome: "repaired", ...summary, setAside };
   } finally {
     lock.release();
   }
@@ -91,7 +91,7 @@ function truncateJournal(
   // The last step. Once the sync marker no longer claims the discarded entries as durable, the directory counts as healthy.
   const finish = (): string[] => {
     const firstIndex = isBehindSnapshot ? lastIndex + 1 : Math.min(files.firstIndex, lastIndex + 1);
-    createSyncMarker(disk, join(directory, syncMarkerName), { uuid: uuid, firstIndex, durable: lastIndex });
+    createSyncMarker(disk, join(directory, syncMarkerName), { uuid, firstIndex, durable: lastIndex });
     return setAside;
   };
   // The segments are fine. Only the sync marker needs replacing.
@@ -99,10 +99,12 @@ function truncateJournal(
   const names = disk.list(directory);
   if (names.includes(nextName)) disk.remove(join(directory, nextName));
   // Go newest first, so an interrupted repair never looks like a shorter, intact journal.
-  const later = findSealed(names).filter(({ firstIndex }) => isBehindSnapshot || firstIndex > files.chain.index);
-  const discardedSegments = later.map(({ name }) => name).reverse();
+  const laterSegments = findSealed(names).filter(
+    ({ firstIndex }) => isBehindSnapshot || firstIndex > files.chain.index,
+  );
+  const discardedSegments = laterSegments.map(({ name }) => name).reverse();
   const isInActive =
-    !isBehindSnapshot && damage.segment === activeName && files.active !== undefined && files.active.entries > 0;
+    !isBehindSnapshot && damage.segment === activeName && files.active !== undefined && files.active.frameCount > 0;
   if (names.includes(activeName) && !isInActive) discardedSegments.unshift(activeName);
   for (const name of discardedSegments) {
     const savedPath = tornBytesPath(directory, disk, clock.nowMs());

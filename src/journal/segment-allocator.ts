@@ -14,7 +14,7 @@ import { createSegmentHeader, packSegmentHeader } from "./format/segment-header.
 import { ignoreErrors, nextName, roundToSectors, writeFully } from "./fs/files.ts";
 
 const sliceBytes = 256 * 1024;
-const pauseMs = 1;
+const sliceDelayMs = 1;
 /** Backoff after a failure, so we don't hit a full disk again on every batch. */
 const failureBackoffMs = 1_000;
 /** Zeros are synced in chunks of this size, because one large sync would delay the journal's own syncs. */
@@ -155,15 +155,15 @@ export class SegmentAllocator {
 
   #create(capacity: number): Allocation {
     const { disk, random, clock, uuid } = this.#context;
-    const head = createSegmentHeader(uuid, random, clock.nowMs());
+    const segmentHeader = createSegmentHeader(uuid, random, clock.nowMs());
     const file = disk.openWrite(this.#path, { create: true });
     try {
       disk.truncate(file, 0);
-      const sector = packSegmentHeader(head);
+      const sector = packSegmentHeader(segmentHeader);
       writeFully(disk, file, sector, 0);
       return {
         file,
-        salt: head.salt,
+        salt: segmentHeader.salt,
         filled: sector.length,
         synced: 0,
         capacity: roundToSectors(capacity),
@@ -198,7 +198,7 @@ export class SegmentAllocator {
   }
 
   #continueLater(): void {
-    this.#cancel = this.#context.clock.wakeAfter(pauseMs, () => this.#continue(), false);
+    this.#cancel = this.#context.clock.wakeAfter(sliceDelayMs, () => this.#continue(), false);
   }
 
   #continue(): void {

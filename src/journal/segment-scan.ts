@@ -118,7 +118,7 @@ export class SegmentScan {
   /** Whether the last valid frame was in the middle of a batch, which means the rest of the batch was lost. */
   isBatchOpen = false;
   /** The number of valid frames, excluding the segment header. */
-  entries = 0;
+  frameCount = 0;
   /**
    * The index of the segment's first entry if it isn't the one we expected, otherwise 0. Every entry before it must have been synced,
    * because a segment is synced before the next one is written.
@@ -220,13 +220,14 @@ export class SegmentScan {
   #readSegmentHeader(): Fault | undefined {
     const at = this.#window.ensure(0, segmentHeaderBytes);
     if (at < 0) return ["head", "truncated segment header"];
-    const head = unpackSegmentHeader(this.#window.bytes, at);
-    if (head === "version") throw versionError(this.#options.path, 0);
-    if (typeof head === "string") return ["head", `invalid segment header: ${head}`];
-    const known = this.#chain.uuid;
-    if (known !== undefined && Buffer.compare(known, head.uuid) !== 0) return ["order", foreignSegment];
-    this.#chain.uuid = head.uuid;
-    this.salt = head.salt;
+    const segmentHeader = unpackSegmentHeader(this.#window.bytes, at);
+    if (segmentHeader === "version") throw versionError(this.#options.path, 0);
+    if (typeof segmentHeader === "string") return ["head", `invalid segment header: ${segmentHeader}`];
+    const expectedUuid = this.#chain.uuid;
+    if (expectedUuid !== undefined && Buffer.compare(expectedUuid, segmentHeader.uuid) !== 0)
+      return ["order", foreignSegment];
+    this.#chain.uuid = segmentHeader.uuid;
+    this.salt = segmentHeader.salt;
     this.offset = segmentHeaderBytes;
     return undefined;
   }
@@ -299,11 +300,11 @@ export class SegmentScan {
     const [vote, commit, lastIndex] = body;
     const isNext = chain.mayHaveSkippedWrites ? seq > chain.writes : seq === chain.writes + 1;
     if (chain.writes !== 0 && !isNext) {
-      if (this.entries === 0) this.unexpectedWrite = seq;
+      if (this.frameCount === 0) this.unexpectedWrite = seq;
       return this.#sequenceFault(`expected write ${chain.writes + 1}, found ${seq}`);
     }
     if (lastIndex !== chain.index) {
-      if (this.entries === 0) this.unexpectedIndex = lastIndex + 1;
+      if (this.frameCount === 0) this.unexpectedIndex = lastIndex + 1;
       return this.#sequenceFault(`expected index ${chain.index + 1}, found ${lastIndex + 1}`);
     }
     // A node's first segments may have had no entries, in which case a later segment also starts at entry 1.
@@ -319,7 +320,7 @@ export class SegmentScan {
 
   /** Classifies a valid frame with an unexpected sequence number. */
   #sequenceFault(description: string): Fault {
-    return [this.entries === 0 ? "gap" : "order", description];
+    return [this.frameCount === 0 ? "gap" : "order", description];
   }
 
   #isChainBroken(): boolean {
@@ -330,7 +331,7 @@ export class SegmentScan {
     const chain = this.#chain;
     const header = this.#header;
     if (header.seq !== chain.index + 1) {
-      if (this.entries === 0) this.unexpectedIndex = header.seq;
+      if (this.frameCount === 0) this.unexpectedIndex = header.seq;
       return this.#sequenceFault(`expected index ${chain.index + 1}, found ${header.seq}`);
     }
     if (this.#isChainBroken()) return brokenChainFault;
@@ -350,7 +351,7 @@ export class SegmentScan {
     this.#options.onFrame(header, this.offset);
     this.#position.offset = this.offset;
     this.#position.bytes = bytes;
-    this.entries += 1;
+    this.frameCount += 1;
     this.isBatchOpen = (header.flags & FRAME_FLAG.lastOfBatch) === 0;
     this.offset += bytes;
     // Batches never share a sector, so a write can't damage data that's already synced.

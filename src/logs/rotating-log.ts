@@ -22,7 +22,7 @@ interface RotatingLogOptions {
   readonly onError?: ((error: Error) => void) | undefined;
 }
 
-const waitMs = 250;
+const reopenDelayMs = 250;
 
 /** Appends to a file, rotating it when it gets too large. */
 export class RotatingLog {
@@ -31,9 +31,9 @@ export class RotatingLog {
   #inode = 0;
   #bytes = 0;
   /** Output buffered since the file went missing, capped at the maximum file size. */
-  #waiting: Uint8Array[] | undefined;
-  #waitingBytes = 0;
-  #cancelWait: CancelWait | undefined;
+  #buffered: Uint8Array[] | undefined;
+  #bufferedBytes = 0;
+  #cancelFlush: CancelWait | undefined;
   #isFailing = false;
   #isClosed = false;
 
@@ -46,20 +46,20 @@ export class RotatingLog {
     if (this.#isClosed || output.length === 0) return;
     const bytes = typeof output === "string" ? Buffer.from(output, "utf8") : output;
     try {
-      if (this.#waiting === undefined && this.#isMissing()) this.#wait();
-      if (this.#waiting === undefined) this.#append(bytes);
-      else this.#buffer(this.#waiting, bytes);
+      if (this.#buffered === undefined && this.#isMissing()) this.#startBuffering();
+      if (this.#buffered === undefined) this.#append(bytes);
+      else this.#buffer(this.#buffered, bytes);
     } catch (error) {
       // The data directory is gone, but may be recreated.
-      if (codeOf(error) === "ENOENT") this.#buffer(this.#wait(), bytes);
+      if (codeOf(error) === "ENOENT") this.#buffer(this.#startBuffering(), bytes);
       else this.#reportError(error);
     }
   }
 
   /** Closes the file. Later output is dropped. Never throws. */
   close(): void {
-    this.#writeWaiting();
-    this.#cancelWait?.();
+    this.#flush();
+    this.#cancelFlush?.();
     this.#closeFile();
     this.#isClosed = true;
   }
@@ -68,25 +68,25 @@ export class RotatingLog {
     return this.#file !== undefined && lstatSync(this.#options.path, { throwIfNoEntry: false })?.ino !== this.#inode;
   }
 
-  #wait(): Uint8Array[] {
+  #startBuffering(): Uint8Array[] {
     this.#closeFile();
-    this.#cancelWait = this.#options.clock.wakeAfter(waitMs, () => this.#writeWaiting(), false);
-    this.#waiting = [];
-    return this.#waiting;
+    this.#cancelFlush = this.#options.clock.wakeAfter(reopenDelayMs, () => this.#flush(), false);
+    this.#buffered = [];
+    return this.#buffered;
   }
 
-  #buffer(waiting: Uint8Array[], bytes: Uint8Array): void {
-    this.#waitingBytes += bytes.length;
-    if (this.#waitingBytes <= this.#options.maxBytes) waiting.push(Uint8Array.from(bytes));
+  #buffer(buffered: Uint8Array[], bytes: Uint8Array): void {
+    this.#bufferedBytes += bytes.length;
+    if (this.#bufferedBytes <= this.#options.maxBytes) buffered.push(Uint8Array.from(bytes));
     else this.#reportError(new Error(`${this.#options.path} is missing`));
   }
 
-  #writeWaiting(): void {
-    const waiting = this.#waiting ?? [];
-    this.#cancelWait?.();
-    this.#waiting = undefined;
-    this.#waitingBytes = 0;
-    for (const bytes of waiting) this.write(bytes);
+  #flush(): void {
+    const buffered = this.#buffered ?? [];
+    this.#cancelFlush?.();
+    this.#buffered = undefined;
+    this.#bufferedBytes = 0;
+    for (const bytes of buffered) this.write(bytes);
   }
 
   #closeFile(): void {
@@ -108,9 +108,9 @@ export class RotatingLog {
       file = this.#open();
     }
     for (let written = 0; written < bytes.length; ) {
-      const more = writeSync(file, bytes, written);
-      written += more;
-      this.#bytes += more;
+      const count = writeSync(file, bytes, written);
+      written += count;
+      this.#bytes += count;
     }
     this.#isFailing = false;
   }

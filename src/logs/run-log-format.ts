@@ -33,7 +33,7 @@ export function encodeMark(mark: RunLogMark): Uint8Array {
 
 /** Decodes the text between 0x1E and the line feed. Returns undefined if it isn't a marker. */
 export function decodeMark(text: string): RunLogMark | undefined {
-  const fields = parse(text);
+  const fields = parseJsonObject(text);
   if (fields === undefined) return undefined;
   const { attempt, at, cut, lost } = fields;
   if (isNonNegativeInteger(attempt) && isNonNegativeInteger(at)) return { kind: "attempt", attempt, atMs: at };
@@ -46,7 +46,7 @@ function fieldsOf(mark: RunLogMark): object {
   return mark.kind === "cut" ? { cut: mark.maxBytes } : { lost: mark.bytes };
 }
 
-function parse(text: string): Readonly<Record<string, unknown>> | undefined {
+function parseJsonObject(text: string): Readonly<Record<string, unknown>> | undefined {
   try {
     const value: unknown = JSON.parse(text);
     return typeof value === "object" && value !== null ? { ...value } : undefined;

@@ -42,15 +42,15 @@ const flags = constants.O_RDONLY | constants.O_NOFOLLOW;
 /** Lists a timer's run logs, newest first. */
 export function listRunLogs(dataDir: string, timerId: string): RunLogInfo[] {
   const directory = join(runLogsPath(dataDir), timerDirectoryName(timerId));
-  return namesIn(directory)
+  return listDirectory(directory)
     .sort()
     .reverse()
     .flatMap((name) => {
       const runId = runIdOfFile(name);
       const path = join(directory, name);
-      const found = statSync(path, { throwIfNoEntry: false });
-      if (runId === undefined || found?.isFile() !== true) return [];
-      return [{ runId, path, bytes: found.size, modifiedMs: found.mtimeMs }];
+      const stats = statSync(path, { throwIfNoEntry: false });
+      if (runId === undefined || stats?.isFile() !== true) return [];
+      return [{ runId, path, bytes: stats.size, modifiedMs: stats.mtimeMs }];
     });
 }
 
@@ -90,13 +90,13 @@ export async function* followLog(path: string, options: FollowOptions): AsyncGen
   const { clock, isComplete, lines, pollMs = defaultPollMs } = options;
   let file = openLog(path);
   try {
-    const cursor = { position: file === undefined || lines === undefined ? 0 : startOfLast(file, lines) };
+    const cursor = { position: file === undefined || lines === undefined ? 0 : findTailOffset(file, lines) };
     for (let isLast = false; ; ) {
       file ??= openLog(path);
       // Check before reading, so that we finish the old file first.
-      const isOld = file !== undefined && isReplaced(file, path);
+      const wasReplaced = file !== undefined && isReplaced(file, path);
       if (file !== undefined) yield* readToEnd(file, cursor);
-      if (file !== undefined && isOld) {
+      if (file !== undefined && wasReplaced) {
         closeSync(file);
         [file, cursor.position] = [undefined, 0];
         continue;
@@ -122,7 +122,7 @@ function* readToEnd(file: number, cursor: { position: number }): Generator<Uint8
 }
 
 /** Returns the offset at which the last `lines` lines start. */
-function startOfLast(file: number, lines: number): number {
+function findTailOffset(file: number, lines: number): number {
   const chunk = Buffer.allocUnsafe(chunkBytes);
   const { size } = fstatSync(file);
   // The trailing newline doesn't start another line.
@@ -141,8 +141,8 @@ function startOfLast(file: number, lines: number): number {
 }
 
 function isReplaced(file: number, path: string): boolean {
-  const now = statSync(path, { throwIfNoEntry: false });
-  return now !== undefined && now.ino !== fstatSync(file).ino;
+  const stats = statSync(path, { throwIfNoEntry: false });
+  return stats !== undefined && stats.ino !== fstatSync(file).ino;
 }
 
 function openLog(path: string): number | undefined {
@@ -154,7 +154,7 @@ function openLog(path: string): number | undefined {
   }
 }
 
-function namesIn(directory: string): string[] {
+function listDirectory(directory: string): string[] {
   try {
     return readdirSync(directory);
   } catch (error) {

@@ -35,12 +35,12 @@ const flags = constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | cons
 /** The real file system implementation. */
 export const appendFiles: AppendFiles = {
   open(path) {
-    for (let tries = 2; ; tries -= 1) {
+    for (let retriesLeft = 2; ; retriesLeft -= 1) {
       try {
         return openSync(path, flags, 0o600);
       } catch (error) {
         // The directory doesn't exist, or was deleted again between the two calls.
-        if ((error as NodeJS.ErrnoException).code !== "ENOENT" || tries === 0) throw error;
+        if ((error as NodeJS.ErrnoException).code !== "ENOENT" || retriesLeft === 0) throw error;
         createDirectory(dirname(path));
       }
     }

@@ -20,9 +20,9 @@ interface RunLogsDeps {
 }
 
 const filesPerStep = 64;
-const stepPauseMs = 100;
-const sweepPauseMs = 5_000;
-const agePauseMs = 60 * 60 * 1_000;
+const stepDelayMs = 100;
+const sweepDelayMs = 5_000;
+const expiryIntervalMs = 60 * 60 * 1_000;
 /** How many directory names to cache, since most of them need a hash. */
 const maxDirectories = 10_000;
 
@@ -34,14 +34,14 @@ export class RunLogs implements OutputFiles {
   readonly #trustedNowMs: () => number;
   readonly #logger: Logger;
   readonly #index: RunLogIndex;
-  readonly #touched = new Set<string>();
-  readonly #names = new Map<string, string>();
+  readonly #sweepQueue = new Set<string>();
+  readonly #directoryNames = new Map<string, string>();
   #isListed = false;
   #hasReportedError = false;
   #isClosed = false;
   #cancelWait: CancelWait | undefined;
   #wakeMs = Number.POSITIVE_INFINITY;
-  #nextAgeMs = 0;
+  #nextExpiryCheckMs = 0;
 
   constructor({ dataDir, limits, clock, trustedNowMs, logger }: RunLogsDeps) {
     this.#path = runLogsPath(dataDir);
@@ -55,9 +55,9 @@ export class RunLogs implements OutputFiles {
   fileFor(timerId: string, runId: string): OutputFile {
     const directory = this.#directoryOf(timerId);
     // If there are too many to track, sweep the directories that exist instead. Most runs print nothing.
-    if (this.#touched.size < maxDirectories) this.#touched.add(directory);
+    if (this.#sweepQueue.size < maxDirectories) this.#sweepQueue.add(directory);
     else this.#isListed = false;
-    this.#wakeWithin(sweepPauseMs);
+    this.#wakeWithin(sweepDelayMs);
     // Faster than `join`. Every attempt needs a path, though few print anything.
     return { path: `${this.#path}${sep}${directory}${sep}${runLogFile(runId)}`, maxBytes: this.#limits.runBytes };
   }
@@ -74,11 +74,11 @@ export class RunLogs implements OutputFiles {
   }
 
   #directoryOf(timerId: string): string {
-    const known = this.#names.get(timerId);
-    if (known !== undefined) return known;
-    if (this.#names.size >= maxDirectories) this.#names.clear();
+    const cached = this.#directoryNames.get(timerId);
+    if (cached !== undefined) return cached;
+    if (this.#directoryNames.size >= maxDirectories) this.#directoryNames.clear();
     const directory = timerDirectoryName(timerId);
-    this.#names.set(timerId, directory);
+    this.#directoryNames.set(timerId, directory);
     return directory;
   }
 
@@ -93,29 +93,29 @@ export class RunLogs implements OutputFiles {
   #step(): void {
     this.#wakeMs = Number.POSITIVE_INFINITY;
     const nowMs = this.#trustedNowMs();
-    if (!this.#isListed && this.#touched.size === 0) {
-      for (const directory of this.#index.list()) this.#touched.add(directory);
+    if (!this.#isListed && this.#sweepQueue.size === 0) {
+      for (const directory of this.#index.list()) this.#sweepQueue.add(directory);
       this.#isListed = true;
     }
-    this.#touchAged(nowMs);
+    this.#queueExpired(nowMs);
     let files = 0;
-    for (const directory of this.#touched) {
+    for (const directory of this.#sweepQueue) {
       if (files >= filesPerStep) break;
-      this.#touched.delete(directory);
+      this.#sweepQueue.delete(directory);
       // An empty or missing directory counts as one file.
       files += 1 + this.#index.sweep(directory, nowMs);
     }
-    if (files < filesPerStep && this.#index.isOverfull) this.#index.trim(filesPerStep - files);
-    const isDone = this.#isListed && this.#touched.size === 0 && !this.#index.isOverfull;
-    this.#wakeWithin(isDone ? agePauseMs : stepPauseMs);
+    if (files < filesPerStep && this.#index.isOverLimit) this.#index.trim(filesPerStep - files);
+    const isDone = this.#isListed && this.#sweepQueue.size === 0 && !this.#index.isOverLimit;
+    this.#wakeWithin(isDone ? expiryIntervalMs : stepDelayMs);
   }
 
   /** Logs expire even if their timer never runs again. */
-  #touchAged(nowMs: number): void {
+  #queueExpired(nowMs: number): void {
     const monotonicMs = this.#clock.monotonicMs();
-    if (monotonicMs < this.#nextAgeMs) return;
-    this.#nextAgeMs = monotonicMs + agePauseMs;
-    for (const directory of this.#index.aged(nowMs)) this.#touched.add(directory);
+    if (monotonicMs < this.#nextExpiryCheckMs) return;
+    this.#nextExpiryCheckMs = monotonicMs + expiryIntervalMs;
+    for (const directory of this.#index.findExpired(nowMs)) this.#sweepQueue.add(directory);
   }
 
   #reportError(err: unknown): void {
@@ -156,36 +156,36 @@ class RunLogIndex {
     return this.#bytes;
   }
 
-  get isOverfull(): boolean {
+  get isOverLimit(): boolean {
     return this.#surplus.length > 0 || this.#bytes > this.#limits.bytes;
   }
 
   /** Lists all timer directories. */
   list(): string[] {
-    return this.#namesIn(this.#path);
+    return this.#listDirectory(this.#path);
   }
 
   /** Returns the directories that have expired logs at `nowMs`. */
-  aged(nowMs: number): string[] {
-    const isAged = ([, logs]: [string, RunLogEntry[]]) => logs.some((log) => this.#isTooOld(log, nowMs));
-    return [...this.#directories].filter(isAged).map(([directory]) => directory);
+  findExpired(nowMs: number): string[] {
+    const hasExpiredLogs = ([, logs]: [string, RunLogEntry[]]) => logs.some((log) => this.#isExpired(log, nowMs));
+    return [...this.#directories].filter(hasExpiredLogs).map(([directory]) => directory);
   }
 
   /** Rescans a directory and deletes logs over the age or count limit. Returns the number of files it checked. */
   sweep(directory: string, nowMs: number): number {
-    const found = this.#namesIn(join(this.#path, directory))
+    const logs = this.#listDirectory(join(this.#path, directory))
       .filter((name) => runIdOfFile(name) !== undefined)
       // Run IDs increase, so the names sort by age.
       .sort()
       .flatMap((name) => this.#entryOf(directory, name));
-    const surplus = found.length - this.#limits.runs;
-    const retained = found.filter((log, index) => {
-      const shouldRemove = index < surplus || this.#isTooOld(log, nowMs);
+    const surplus = logs.length - this.#limits.runs;
+    const retained = logs.filter((log, index) => {
+      const shouldRemove = index < surplus || this.#isExpired(log, nowMs);
       return !shouldRemove || !this.#remove(directory, log.name);
     });
     this.#set(directory, retained);
-    if (found.length > 0 && retained.length === 0) this.#removeDirectory(directory);
-    return found.length;
+    if (logs.length > 0 && retained.length === 0) this.#removeDirectory(directory);
+    return logs.length;
   }
 
   /** Deletes up to `maxFiles` logs, oldest first, to get under the total limit. Returns how many it deleted. */
@@ -224,11 +224,11 @@ class RunLogIndex {
     else this.#directories.delete(directory);
   }
 
-  #isTooOld(log: RunLogEntry, nowMs: number): boolean {
+  #isExpired(log: RunLogEntry, nowMs: number): boolean {
     return nowMs - log.modifiedMs > this.#limits.ageMs;
   }
 
-  #namesIn(path: string): string[] {
+  #listDirectory(path: string): string[] {
     try {
       return readdirSync(path);
     } catch (error) {

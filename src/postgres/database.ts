@@ -35,7 +35,7 @@ export function prepare(text: string): Prepared {
 
 type DriverOptions = Readonly<Record<string, unknown>>;
 
-/** What another thread needs to open its own connection. */
+/** Settings that let another thread open its own connection. */
 export interface ThreadConnection {
   /** The resolved path of the `pg` module. */
   readonly driver: string;
@@ -121,7 +121,7 @@ export class Database {
       max: maxConnections,
       min: 0,
       idleTimeoutMillis: idleConnectionMs,
-      maxLifetimeSeconds: maxLifetimeSeconds,
+      maxLifetimeSeconds,
       connectionTimeoutMillis: connectTimeoutMs,
       query_timeout: queryTimeoutMs,
       allowExitOnIdle: true,
@@ -135,11 +135,11 @@ export class Database {
     }
     const Pool = poolClassOf(target);
     if (Pool === undefined) return new Database(target, undefined);
-    const given = target as DriverPool;
+    const appPool = target as DriverPool;
     // The password is non-enumerable, so the spread skips it.
-    const own = new Pool({ ...given.options, password: given.options.password, ...limits }, given.Client);
-    for (const listener of given.listeners("connect")) own.on("connect", listener);
-    return new Database(own, own);
+    const ownPool = new Pool({ ...appPool.options, password: appPool.options.password, ...limits }, appPool.Client);
+    for (const listener of appPool.listeners("connect")) ownPool.on("connect", listener);
+    return new Database(ownPool, ownPool);
   }
 
   /**
@@ -269,8 +269,10 @@ export class Database {
     if (options === undefined || options.stream !== undefined) return undefined;
     // The password and TLS key are non-enumerable, so the spread skips them.
     const { password, ssl } = options;
-    const given = Object.entries({ ...options, password, ssl: isPlainObject(ssl) ? { ...ssl, key: ssl.key } : ssl });
-    const plain = Object.fromEntries(given.filter(([name, value]) => typeof value !== "function" && name !== "types"));
+    const entries = Object.entries({ ...options, password, ssl: isPlainObject(ssl) ? { ...ssl, key: ssl.key } : ssl });
+    const plain = Object.fromEntries(
+      entries.filter(([name, value]) => typeof value !== "function" && name !== "types"),
+    );
     try {
       const connection = { driver: loadDriver().path, options: structuredClone(plain) };
       if (typeof password === "function") this.#password ??= this.#sharePassword(async () => password(options));
@@ -281,17 +283,17 @@ export class Database {
     }
   }
 
-  #sharePassword(read: () => Promise<string>): Uint8Array {
+  #sharePassword(getPassword: () => Promise<string>): Uint8Array {
     const shared = Buffer.from(new SharedArrayBuffer(maxPasswordBytes));
-    const renew = (): void => {
+    const refresh = (): void => {
       if (this.#isClosed) return;
-      systemClock().wakeAfter(passwordRefreshMs, renew, false);
+      systemClock().wakeAfter(passwordRefreshMs, refresh, false);
       // If the function fails, this thread's own connections will report it.
-      read()
+      getPassword()
         .then((password) => shared.write(`${password}\0`))
         .catch(ignore);
     };
-    renew();
+    refresh();
     return shared;
   }
 
@@ -336,9 +338,9 @@ const ignore = (): void => undefined;
 /** Loads `pg` from next to Kron, or from the working directory if Kron is installed globally. */
 function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
   let failure: unknown;
-  for (const target of [import.meta.url, join(process.cwd(), "from-here.js")]) {
+  for (const base of [import.meta.url, join(process.cwd(), "from-here.js")]) {
     try {
-      const require = createRequire(target);
+      const require = createRequire(base);
       return { Pool: require("pg").Pool, path: require.resolve("pg") };
     } catch (error) {
       failure ??= error;
@@ -352,9 +354,9 @@ function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
 
 /** Returns the class of a `pg.Pool`, or undefined for any other object, including a subclass that overrides `connect`. */
 function poolClassOf(pool: PgPool): PoolClass | undefined {
-  let kind: object = pool;
-  while (!Object.hasOwn(kind, "connect")) kind = Object.getPrototypeOf(kind);
-  return Object.hasOwn(kind, "newClient") ? (kind.constructor as PoolClass) : undefined;
+  let prototype: object = pool;
+  while (!Object.hasOwn(prototype, "connect")) prototype = Object.getPrototypeOf(prototype);
+  return Object.hasOwn(prototype, "newClient") ? (prototype.constructor as PoolClass) : undefined;
 }
 
 /** The server's host and port, or undefined if they come from environment variables. */

@@ -93,6 +93,6 @@ export function isLoopback(host: string): boolean {
 /** Picks an address that other machines can use when we listen on `wildcard`. Prefers `local`, the one we use to reach the database. */
 function externalHost(wildcard: string, local: string | undefined): string {
   if (local !== undefined && !isLoopback(local) && (wildcard === "::" || isIPv4(local))) return local;
-  const all = Object.values(networkInterfaces()).flat();
-  return all.find((info) => info?.family === "IPv4" && !info.internal)?.address ?? "127.0.0.1";
+  const interfaces = Object.values(networkInterfaces()).flat();
+  return interfaces.find((info) => info?.family === "IPv4" && !info.internal)?.address ?? "127.0.0.1";
 }

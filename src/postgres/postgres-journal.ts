@@ -39,17 +39,17 @@ const quietPeriodMs = 500;
 /** Once a snapshot is overdue by this many bytes, we request a standby (see `standby.ts`). */
 const overdueBytes = 2 << 20;
 
-/** What we know about the log after acquiring and replaying it. */
+/** The result of acquiring and replaying the log. */
 interface OpenedLog {
   readonly table: LogTable;
   readonly lease: LeaderLease;
-  readonly holding: LeaderTerm;
+  readonly leaderTerm: LeaderTerm;
   readonly options: JournalOptions;
   /** Size of the entries after the snapshot. */
   readonly bytes: number;
   /** Whether this process was the standby. */
   readonly wasReader: boolean;
-  readonly copy: StoredSnapshot | undefined;
+  readonly storedSnapshot: StoredSnapshot | undefined;
 }
 
 /** The log in PostgreSQL, as the leader's runtime uses it. */
@@ -62,8 +62,8 @@ export class PostgresJournal implements RuntimeJournal {
   /** The last entry covered by the latest snapshot. */
   #snapshotSeq: number;
   #uploadCount = 0;
-  /** Switches to a different backend as the state grows. */
-  #store: SnapshotBackend | undefined;
+  /** Its `kind` can change as the state grows. */
+  #backend: SnapshotBackend | undefined;
   /** `writtenBytes` as of the latest snapshot. Starts negative, to account for entries written by earlier leaders. */
   #bytesAtSnapshot: number;
   /** Whether there has been a quiet period since a snapshot became due. */
@@ -76,10 +76,10 @@ export class PostgresJournal implements RuntimeJournal {
 
   private constructor(opened: OpenedLog) {
     this.#opened = opened;
-    this.uuid = opened.holding.uuid;
+    this.uuid = opened.leaderTerm.uuid;
     this.lease = opened.lease;
     this.archive = new HistoryTable(opened.table, opened.lease.epoch);
-    this.#snapshotSeq = opened.copy?.seq ?? 0;
+    this.#snapshotSeq = opened.storedSnapshot?.seq ?? 0;
     this.#bytesAtSnapshot = -opened.bytes;
   }
 
@@ -118,30 +118,30 @@ export class PostgresJournal implements RuntimeJournal {
       }
       const newest = await findSnapshot(table);
       const standbyState = await usableStandbyState(table, await standby?.finish(), newest, disk);
-      const copy = standbyState === undefined ? newest : standbyState.copy;
-      if (copy !== undefined) {
-        const path = snapshotPath(directory, copy.kind);
-        if (standbyState === undefined) await downloadSnapshot(table, copy, disk, path);
+      const storedSnapshot = standbyState === undefined ? newest : standbyState.storedSnapshot;
+      if (storedSnapshot !== undefined) {
+        const path = snapshotPath(directory, storedSnapshot.kind);
+        if (standbyState === undefined) await downloadSnapshot(table, storedSnapshot, disk, path);
         else disk.rename(standbyState.path, path);
       }
       const { uuid, seq } = leaderTerm;
       return {
         found: {
           uuid,
-          firstIndex: (copy?.seq ?? 0) + 1,
+          firstIndex: (storedSnapshot?.seq ?? 0) + 1,
           durableIndex: seq,
           hasSegments: true,
           state: standbyState?.state,
         },
         recover: async (_base, replay) => {
-          const { cursor, bytes } = await readLog(table, replay, { from: standbyState?.cursor ?? copy });
+          const { cursor, bytes } = await readLog(table, replay, { from: standbyState?.cursor ?? storedSnapshot });
           if (cursor.seq !== seq) throw missingDataError(`entries up to ${seq}`, cursor.seq);
-          const read = {
+          const replayed = {
             bytes: bytes + (standbyState?.bytes ?? 0),
             wasReader: standbyState !== undefined,
-            copy: newest,
+            storedSnapshot: newest,
           };
-          return new PostgresJournal({ table, lease, holding: leaderTerm, options, ...read });
+          return new PostgresJournal({ table, lease, leaderTerm, options, ...replayed });
         },
         abandon,
         lease,
@@ -185,7 +185,7 @@ export class PostgresJournal implements RuntimeJournal {
 
   /** How many bytes overdue a snapshot is. Negative if none is due yet. */
   get #excessBytes(): number {
-    return this.sealedBytes - Math.max(minBytesBetweenSnapshots, snapshotSizeFraction * (this.#store?.bytes ?? 0));
+    return this.sealedBytes - Math.max(minBytesBetweenSnapshots, snapshotSizeFraction * (this.#backend?.bytes ?? 0));
   }
 
   #watchLoad(): void {
@@ -200,8 +200,8 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   async begin({ engine, boot, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
-    const { table, options, holding: leaderTerm } = this.#opened;
-    this.#store = snapshot.store;
+    const { table, options, leaderTerm } = this.#opened;
+    this.#backend = snapshot.store;
     this.#recheckSnapshot = () => snapshots.onApplied();
     this.lease.onLost(() => engine.step("yield"));
     const log = new PostgresLog({
@@ -215,7 +215,7 @@ export class PostgresJournal implements RuntimeJournal {
     this.#log = log;
     const skipped = numbersToSkip(leaderTerm, engine.data.recordCount);
     snapshots.recordSkipped(skipped);
-    engine.open({ log, boot, skipped, notLeaderError: notLeaderError });
+    engine.open({ log, boot, skipped, notLeaderError });
     if (this.lease.lost === undefined) lead();
   }
 
@@ -229,7 +229,7 @@ export class PostgresJournal implements RuntimeJournal {
    * for the upload.
    */
   dropBefore(index: number, writtenBytes: number): Promise<void> {
-    const copy = (): Promise<void> =>
+    const upload = (): Promise<void> =>
       this.#uploadSnapshot(index, writtenBytes).catch((error: unknown) => {
         // File system errors have a `path`.
         throw isKronError(error) || "path" in Object(error) ? error : throwStoreError(error);
@@ -238,29 +238,29 @@ export class PostgresJournal implements RuntimeJournal {
       this.#abortUpload = () =>
         reject(new KronError("KRON_STOPPED", "The log was closed before the snapshot was uploaded"));
       if (this.#isDrained) this.#abortUpload();
-      else this.#opened.table.database.retryWhileUnavailable(copy).then(resolve, reject);
+      else this.#opened.table.database.retryWhileUnavailable(upload).then(resolve, reject);
     });
   }
 
   async #uploadSnapshot(index: number, writtenBytes: number): Promise<void> {
     const { table, options } = this.#opened;
-    const kind = this.#store?.kind;
+    const kind = this.#backend?.kind;
     const seq = index - 1;
     if (kind === undefined || this.lease.lost !== undefined || seq === this.#snapshotSeq) return;
     this.#uploadCount += 1;
-    const wanted = { epoch: this.lease.epoch, number: this.#uploadCount, seq, kind };
-    const isWanted = (): boolean => this.lease.lost === undefined;
-    const copy = await uploadSnapshot(
+    const manifest = { epoch: this.lease.epoch, number: this.#uploadCount, seq, kind };
+    const shouldContinue = (): boolean => this.lease.lost === undefined;
+    const storedSnapshot = await uploadSnapshot(
       table,
-      wanted,
+      manifest,
       options.disk,
       olderSnapshotPath(options.directory, kind),
-      isWanted,
+      shouldContinue,
     );
     this.#snapshotSeq = seq;
     this.#bytesAtSnapshot = writtenBytes;
     this.#isQuiet = false;
-    await deleteBefore(table, copy);
+    await deleteBefore(table, storedSnapshot);
     await requestStandby(table, this.lease.epoch, false);
     this.#hasRequestedStandby = false;
     // The next snapshot may already be due, and there may be no further entry to trigger the check.
@@ -290,7 +290,7 @@ async function usableStandbyState(
   disk: Disk,
 ): Promise<StandbyState | undefined> {
   if (standbyState === undefined || standbyState.cursor.position < (newest?.position ?? 0)) return undefined;
-  return (standbyState.copy === undefined || disk.exists(standbyState.path)) &&
+  return (standbyState.storedSnapshot === undefined || disk.exists(standbyState.path)) &&
     (await hasRow(table, standbyState.cursor))
     ? standbyState
     : undefined;

@@ -35,7 +35,7 @@ export interface PostgresLogDeps {
 type Outcome =
   | { readonly kind: "written" }
   /** The entries weren't written, but later writes may succeed. */
-  | { readonly kind: "refused"; readonly error: KronError }
+  | { readonly kind: "rejected"; readonly error: KronError }
   /** This process is no longer the leader. */
   | { readonly kind: "lost"; readonly isUnknown: boolean };
 
@@ -139,7 +139,7 @@ export class PostgresLog implements Log {
     const frames = batch.bytes.subarray(0, batch.frameBytes);
     // Whether an earlier attempt got no response. The server may have executed it, or still might.
     let isInDoubt = false;
-    for (let pauseMs = minRetryDelayMs; lease.lost === undefined; pauseMs = Math.min(maxRetryDelayMs, pauseMs * 2)) {
+    for (let delayMs = minRetryDelayMs; lease.lost === undefined; delayMs = Math.min(maxRetryDelayMs, delayMs * 2)) {
       try {
         if (await table.append(seq, last, lease.epoch, frames, isSynced)) return { kind: "written" };
         const end = await table.findTermEnd(lease.epoch);
@@ -148,9 +148,9 @@ export class PostgresLog implements Log {
         return { kind: "lost", isUnknown: false };
       } catch (error) {
         if (!isInDoubt && !isTransient(error))
-          return { kind: "refused", error: writeRejectedError(frames.length, error) };
+          return { kind: "rejected", error: writeRejectedError(frames.length, error) };
         isInDoubt = true;
-        await sleep(clock, pauseMs);
+        await sleep(clock, delayMs);
       }
     }
     const end = await table.findTermEnd(lease.epoch).catch(() => undefined);
@@ -185,7 +185,7 @@ export class PostgresLog implements Log {
         sink.settled();
         break;
       }
-      case "refused":
+      case "rejected":
         this.#backlog.restamp(this.#writtenIndex, 0, 0);
         sink.rejected(entries, outcome.error);
         this.#cancelFlush ??= clock.wakeAfter(rejectedRetryDelayMs, () => {
@@ -194,7 +194,7 @@ export class PostgresLog implements Log {
         });
         break;
       case "lost":
-        sink.rejected(entries, outcome.isUnknown ? unknownOutcome() : notLeaderError());
+        sink.rejected(entries, outcome.isUnknown ? outcomeUnknownError() : notLeaderError());
         this.#rejectUnsent();
         break;
     }
@@ -208,14 +208,14 @@ export class PostgresLog implements Log {
 
   /** Rejects proposals that were never sent. The batch in flight is settled separately. */
   #rejectUnsent(): void {
-    const refused: Entry[] = [];
+    const unsent: Entry[] = [];
     for (let batch = this.#backlog.first(); batch !== undefined; batch = this.#backlog.first()) {
       this.#backlog.removeFirst();
       this.#pendingCount -= batch.entries.length;
       this.#pendingBytes -= batch.frameBytes;
-      refused.push(...batch.entries);
+      unsent.push(...batch.entries);
     }
-    if (refused.length > 0) this.#deps.sink.rejected(refused, notLeaderError());
+    if (unsent.length > 0) this.#deps.sink.rejected(unsent, notLeaderError());
     this.#settleIdle();
   }
 }
@@ -237,7 +237,7 @@ function writeRejectedError(bytes: number, cause: unknown): KronError {
   );
 }
 
-function unknownOutcome(): KronError {
+function outcomeUnknownError(): KronError {
   return new KronError("KRON_OUTCOME_UNKNOWN", "Lost the database connection before the change was confirmed", {
     hint: "Check whether the change took effect before retrying",
   });

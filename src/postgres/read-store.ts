@@ -40,18 +40,18 @@ export async function readStoreState(node: StoreNode, createReplay = replayWithH
   const { table } = node;
   const { uuid, hasLeader } = await table.head();
   return inReadTransaction(table, async (query) => {
-    const copy = await findSnapshot(table, query);
-    const firstIndex = (copy?.seq ?? 0) + 1;
+    const storedSnapshot = await findSnapshot(table, query);
+    const firstIndex = (storedSnapshot?.seq ?? 0) + 1;
     const snapshotDir = mkdtempSync(join(node.directory, "snapshot-"));
     let snapshot: LoadedSnapshot = { state: new State(), file: undefined, cause: undefined };
-    if (copy !== undefined) {
-      await downloadSnapshot(table, copy, disk, snapshotPath(snapshotDir, copy.kind), query);
+    if (storedSnapshot !== undefined) {
+      await downloadSnapshot(table, storedSnapshot, disk, snapshotPath(snapshotDir, storedSnapshot.kind), query);
       const context = { directory: snapshotDir, disk, clock: systemClock() };
       snapshot = await readSnapshot(context, { uuid, firstIndex, hasSegments: true });
     }
     try {
       const { state } = snapshot;
-      const { cursor, bytes } = await readLog(table, createReplay(state), { from: copy, query });
+      const { cursor, bytes } = await readLog(table, createReplay(state), { from: storedSnapshot, query });
       const range = { firstIndex, lastIndex: cursor.seq, lastTerm: state.appliedTerm, durableIndex: cursor.seq };
       const size = { entries: cursor.seq - firstIndex + 1, segments: 0, bytes };
       const reading = { verdict: { kind: "clean" }, skipped: undefined, uuid, ...range, ...size } as const;
@@ -71,11 +71,15 @@ function replayWithHistory(state: State): OnEntry {
 /** Passes the entries after the latest snapshot to `visit`, until it returns false. Rejects as `readLog` does. */
 export function scanStoreLog(table: LogTable, visit: (...entry: Parameters<OnEntry>) => boolean): Promise<void> {
   return inReadTransaction(table, async (query) => {
-    let isWanted = true;
+    let shouldContinue = true;
     const onEntry: OnEntry = (index, term, entry) => {
-      isWanted &&= visit(index, term, entry);
+      shouldContinue &&= visit(index, term, entry);
     };
-    await readLog(table, onEntry, { from: await findSnapshot(table, query), query, isWanted: () => isWanted });
+    await readLog(table, onEntry, {
+      from: await findSnapshot(table, query),
+      query,
+      shouldContinue: () => shouldContinue,
+    });
   });
 }
 

@@ -36,7 +36,7 @@ export interface StandbyDeps {
 /** The state that a standby has built up. */
 export interface StandbyState {
   /** The snapshot it started from, which is stored at `path`. */
-  readonly copy: StoredSnapshot | undefined;
+  readonly storedSnapshot: StoredSnapshot | undefined;
   readonly path: string;
   /** As of `cursor`. */
   readonly state: State;
@@ -113,10 +113,10 @@ export class Standby {
     return join(this.#deps.directory, "kron.ahead");
   }
 
-  async #replaceStandby(before: string, after: string): Promise<boolean> {
+  async #replaceStandby(expected: string, replacement: string): Promise<boolean> {
     const { database, schema } = this.#deps.table;
     const text = `update "${schema}".head set reader = $2 where reader = $1`;
-    return (await database.query(text, [before, after])).rowCount === 1;
+    return (await database.query(text, [expected, replacement])).rowCount === 1;
   }
 
   async #isStandby(): Promise<boolean> {
@@ -125,43 +125,46 @@ export class Standby {
     return (await database.query(text, [this.#deps.id])).rowCount === 1;
   }
 
-  async #follow(abort: AbortSignal): Promise<StandbyState | undefined> {
+  async #follow(signal: AbortSignal): Promise<StandbyState | undefined> {
     const { table, id, clock } = this.#deps;
     if (!(await this.#replaceStandby("", id))) {
       this.#hasOtherStandby = true;
       return undefined;
     }
-    const copy = await findSnapshot(table);
-    const state = await this.#load(copy);
+    const storedSnapshot = await findSnapshot(table);
+    const state = await this.#load(storedSnapshot);
     const recent = RecentBlocks.of(state);
     const onEntry: OnEntry = (index, term, entry) => apply(state, index, term, checkEntry(entry, `index ${index}`));
-    const isWanted = (): boolean => !this.#isClosed;
-    let from: LogCursor | undefined = copy;
+    const shouldContinue = (): boolean => !this.#isClosed;
+    let from: LogCursor | undefined = storedSnapshot;
     for (let bytes = 0; ; ) {
-      const { cursor, bytes: more } = await readLog(table, onEntry, { from, maxPageBytes, isWanted });
+      const { cursor, bytes: bytesRead } = await readLog(table, onEntry, { from, maxPageBytes, shouldContinue });
       from = cursor;
-      bytes += more;
-      await sleep(clock, pollMs, abort);
-      if (abort.aborted) return { copy, path: this.#path, state, cursor, bytes };
+      bytes += bytesRead;
+      await sleep(clock, pollMs, signal);
+      if (signal.aborted) return { storedSnapshot, path: this.#path, state, cursor, bytes };
       if (!(await this.#isStandby())) return undefined;
       if (recent.waiting.length === 0) continue;
       // If this process becomes the leader, it should only write history that the current leader hasn't.
-      const counts = await storedCounts(table);
-      recent.remove(({ header }) => header.lastN <= (counts.get(header.series) ?? 0));
+      const lastSeqs = await storedCounts(table);
+      recent.remove(({ header }) => header.lastN <= (lastSeqs.get(header.series) ?? 0));
     }
   }
 
-  async #load(copy: StoredSnapshot | undefined): Promise<State> {
+  async #load(storedSnapshot: StoredSnapshot | undefined): Promise<State> {
     const { table, clock } = this.#deps;
-    if (copy === undefined) return new State();
+    if (storedSnapshot === undefined) return new State();
     removeIfExists(disk, this.#path);
-    await downloadSnapshot(table, copy, disk, this.#path);
-    const store = await openBackend(this.#path, copy.kind, { disk, clock });
+    await downloadSnapshot(table, storedSnapshot, disk, this.#path);
+    const backend = await openBackend(this.#path, storedSnapshot.kind, { disk, clock });
     try {
-      return loadState(store, defaultStateLimits, { uuid: undefined, firstIndex: copy.seq + 1, hasSegments: true })
-        .state;
+      return loadState(backend, defaultStateLimits, {
+        uuid: undefined,
+        firstIndex: storedSnapshot.seq + 1,
+        hasSegments: true,
+      }).state;
     } finally {
-      await store.close();
+      await backend.close();
     }
   }
 }

@@ -81,7 +81,7 @@ interface Greeting {
 
 interface LeaderConnection {
   readonly epoch: number;
-  readonly owner: LeaderAddress;
+  readonly leader: LeaderAddress;
   readonly socket: Socket;
 }
 
@@ -274,12 +274,12 @@ export class StoreNode {
    * loses its lease or is replaced. Rejects with `KRON_UNREACHABLE` or `KRON_STORE_FAILED`.
    */
   async dial(): Promise<LeaderRoute & { readonly socket: Socket }> {
-    const found = await this.#reach();
-    if (found === undefined) throw this.unreachable;
-    this.#joinedEpoch = found.epoch;
-    const { epoch, socket } = found;
+    const reached = await this.#reach();
+    if (reached === undefined) throw this.unreachable;
+    this.#joinedEpoch = reached.epoch;
+    const { epoch, socket } = reached;
     this.#watchLeader(epoch, socket);
-    const { host, port } = found.owner;
+    const { host, port } = reached.leader;
     const { database, schema } = this.table;
     const connection = database.forThread();
     const lookup = connection && { ...connection, text: `select address from "${schema}".head` };
@@ -311,9 +311,9 @@ export class StoreNode {
     const deadlineMs = clock.monotonicMs() + servingWaitMs;
     for (let isFirst = true; ; isFirst = false) {
       try {
-        const found = await this.#reach();
+        const reached = await this.#reach();
         // There is briefly no leader during a failover.
-        if (found !== undefined || isFirst || clock.monotonicMs() >= deadlineMs) return found;
+        if (reached !== undefined || isFirst || clock.monotonicMs() >= deadlineMs) return reached;
       } catch (error) {
         const isChanging = this.#failure?.reason === notServing && this.#failure.error === error;
         if (!isChanging || clock.monotonicMs() >= deadlineMs) throw error;
@@ -339,12 +339,12 @@ export class StoreNode {
     const socket = leader.node === this.#id ? undefined : await this.#connect(epoch, leader);
     this.#failure = undefined;
     if (socket === undefined) this.#exitedEpoch = epoch;
-    return socket && { epoch, owner: leader, socket };
+    return socket && { epoch, leader, socket };
   }
 
   /** Resolves to undefined if the leader has exited or is using a different database. */
   async #connect(epoch: number, leader: LeaderAddress): Promise<Socket | undefined> {
-    const result = await this.#greet(leader, leader.node);
+    const result = await this.#fetchGreeting(leader, leader.node);
     if (result.socket === undefined) {
       if (await this.#hasExited(epoch, leader, result.kind)) return undefined;
       throw this.#recordFailure(epoch, leader, result.reason, networkHint(leader));
@@ -355,9 +355,9 @@ export class StoreNode {
       if (greeting.database === undefined)
         throw this.#recordFailure(epoch, leader, "it can't reach the database", hint);
       if (greeting.database !== (await identifyDatabase(this.table))) {
-        const copy =
+        const message =
           "This database is a copy of one that another process is using, so its timers are now running in both places";
-        this.#warnOnce({ original: formatAddress(leader) }, copy);
+        this.#warnOnce({ original: formatAddress(leader) }, message);
         socket.destroy();
         return undefined;
       }
@@ -370,7 +370,7 @@ export class StoreNode {
     }
   }
 
-  async #greet(address: NetworkAddress, node: string): Promise<DialResult> {
+  async #fetchGreeting(address: NetworkAddress, node: string): Promise<DialResult> {
     try {
       const { socket, greeting: text } = await dialSecure(address, this.#secret, this.#deps.clock, dialTimeoutMs);
       const greeting = JSON.parse(text) as Greeting;
@@ -390,12 +390,12 @@ export class StoreNode {
   async #hasExited(
     epoch: number,
     { machine, listens, node }: LeaderAddress,
-    found: DialResult["kind"],
+    dialResult: DialResult["kind"],
   ): Promise<boolean> {
-    if (machine !== machineId()) return epoch === this.#joinedEpoch && found === "refused";
-    const here = listens === undefined ? undefined : await this.#greet(listens, node);
-    here?.socket?.destroy();
-    return ["refused", "other"].includes(here?.kind ?? found);
+    if (machine !== machineId()) return epoch === this.#joinedEpoch && dialResult === "refused";
+    const localResult = listens === undefined ? undefined : await this.#fetchGreeting(listens, node);
+    localResult?.socket?.destroy();
+    return ["refused", "other"].includes(localResult?.kind ?? dialResult);
   }
 
   #recordFailure(epoch: number, leader: LeaderAddress, reason: string, hint: string): KronError {
@@ -408,9 +408,9 @@ export class StoreNode {
   }
 
   #warnIfSchemaShared({ application: theirs }: Greeting): void {
-    const own = this.#deps.logger && applicationName(this.#settings);
-    if (own === undefined || theirs === undefined || own === theirs) return;
-    const message = `The apps "${own}" and "${theirs}" are both using schema ${this.table.schema}, so they share timers and tasks`;
+    const ours = this.#deps.logger && applicationName(this.#settings);
+    if (ours === undefined || theirs === undefined || ours === theirs) return;
+    const message = `The apps "${ours}" and "${theirs}" are both using schema ${this.table.schema}, so they share timers and tasks`;
     this.#warnOnce({ hint: twoApplicationsHint }, message);
   }
 
@@ -461,12 +461,12 @@ function networkHint({ host, port, machine, listens }: LeaderAddress): string {
   if (listens !== undefined) {
     return `That address is the leader's store.advertise option. Make sure it routes to ${formatAddress(listens)}, where the leader is listening, and isn't blocked by a firewall`;
   }
-  const options =
+  const advice =
     'Set store.listen in each process, for example to "0.0.0.0:7381", and set store.advertise if other processes reach it at a different address';
   if (isLoopback(host) && machine !== machineId()) {
-    return `The leader is on another machine and connects to the database through ${host}, probably via a sidecar proxy. ${options}`;
+    return `The leader is on another machine and connects to the database through ${host}, probably via a sidecar proxy. ${advice}`;
   }
-  return `The leader may be suspended, or a firewall may be blocking port ${port}. ${options}. Then open that port between the processes`;
+  return `The leader may be suspended, or a firewall may be blocking port ${port}. ${advice}. Then open that port between the processes`;
 }
 
 /** The `application` option, or else the name in the program's `package.json`. */

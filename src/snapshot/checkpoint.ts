@@ -24,7 +24,7 @@ const definitionBytes = 256;
 const keyBytes = 32;
 const pageBytes = 4_096;
 
-/** What checkpoints need from the history. Its rows can be rebuilt from the journal only until their entries are dropped. */
+/** The part of the history that checkpoints use. Its rows can be rebuilt from the journal only until their entries are dropped. */
 export interface CheckpointedHistory {
   /** Called at the checkpoint's index, so that recovery can truncate the history to that point. */
   cut(): void;
@@ -63,7 +63,7 @@ interface FrozenState {
   readonly changes: FrozenChanges;
   readonly definitions: DefinitionChanges;
   readonly work: FrozenWork;
-  readonly ids: FrozenTombstones;
+  readonly tombstones: FrozenTombstones;
 }
 
 /**
@@ -82,7 +82,7 @@ export async function writeCheckpoint(context: CheckpointContext, serial: number
       await writeDefinitions(batch, frozen.definitions, slice);
       await writePages(context, frozen.changes, pages, slice);
       await pages.backlogs.write(batch, slice);
-      await writeTombstones(batch, frozen.ids, slice);
+      await writeTombstones(batch, frozen.tombstones, slice);
       await context.history?.flush(frozen.meta.historyCount);
       await context.synced(frozen.meta.appliedIndex);
       pages.throwIfFailed();
@@ -130,14 +130,14 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     requestCount: work.requests.length,
     ...(context.members !== undefined && { members: context.members() }),
   };
-  const ids = { head: state.tombstones.head, ...state.tombstones.takeChanges() };
-  return { meta, changes, definitions: definitions.takeChanges(), work, ids };
+  const tombstones = { head: state.tombstones.head, ...state.tombstones.takeChanges() };
+  return { meta, changes, definitions: definitions.takeChanges(), work, tombstones };
 }
 
-function unfreeze(state: State, { changes, definitions, ids }: FrozenState): void {
+function unfreeze(state: State, { changes, definitions, tombstones }: FrozenState): void {
   state.changes.thaw(changes, false);
   state.definitions.returnChanges(definitions);
-  state.tombstones.returnChanges(ids);
+  state.tombstones.returnChanges(tombstones);
 }
 
 function writeWork(batch: SnapshotBatch, work: FrozenWork): void {

@@ -21,7 +21,7 @@ import type { ReportSnapshot } from "./errors.ts";
 
 const loadCheckpointWriter = lazily(() => import("./checkpoint.ts"));
 
-/** What checkpoints need from the journal. */
+/** The part of the journal that checkpoints use. */
 export interface CheckpointedJournal {
   readonly uuid: Uint8Array;
   /** Bytes written since opening. */
@@ -159,7 +159,7 @@ export class Checkpointer {
       this.#isPrunePending = false;
       await this.#pruneHistory();
     };
-    // It only rejects after a shutdown. `onApplied` does nothing while we're busy, so a checkpoint may be due by then.
+    // `onApplied` does nothing while we're busy, so a checkpoint may be due once pruning finishes. This only rejects after shutdown.
     this.#whenIdle(prune).then(
       () => this.onApplied(),
       () => undefined,

@@ -11,7 +11,7 @@ import { backendKinds } from "./backends/snapshot-files.ts";
 import type { SnapshotMeta } from "./codec/meta.ts";
 import { loadSnapshot, readMeta } from "./load.ts";
 
-/** What we know about the journal in the snapshot's directory. */
+/** A summary of the journal in the snapshot's directory. */
 export interface JournalSummary {
   readonly uuid: Uint8Array | undefined;
   /** The first entry it contains. */
@@ -145,22 +145,22 @@ export function isUnusable(error: unknown): boolean {
 }
 
 /**
- * Loads the state from `store`. Throws `KRON_SNAPSHOT_CORRUPT` if it's damaged, or if it's empty but the journal's first entries have been
+ * Loads the snapshot's state. Throws `KRON_SNAPSHOT_CORRUPT` if it's damaged, or if it's empty but the journal's first entries have been
  * dropped. Also throws `KRON_SNAPSHOT_FOREIGN` if it belongs to another journal, and `KRON_DATA_VERSION`.
  */
 export function loadState(
-  store: SnapshotBackend | undefined,
+  backend: SnapshotBackend | undefined,
   limits: StateLimits | undefined,
   journal: JournalSummary,
 ): LoadedState {
   const state = journal.state ?? new State(limits);
-  const meta = store === undefined ? undefined : readMeta(store);
-  if (store === undefined || meta === undefined) {
+  const meta = backend === undefined ? undefined : readMeta(backend);
+  if (backend === undefined || meta === undefined) {
     if (journal.firstIndex > 1) throw missingSnapshotError(journal.firstIndex - 1);
     return { state, meta: undefined };
   }
   checkJournalId(meta, journal);
-  if (journal.state === undefined) loadSnapshot(store, meta, state);
+  if (journal.state === undefined) loadSnapshot(backend, meta, state);
   return { state, meta };
 }
 

@@ -35,27 +35,33 @@ export async function inspectSnapshots(
   context: ReadSnapshotOptions,
   journal: JournalSummary,
 ): Promise<InspectedSnapshot[]> {
-  const found: InspectedSnapshot[] = [];
+  const snapshots: InspectedSnapshot[] = [];
   for (const generation of ["newest", "older"] as const) {
     for (const kind of backendKinds) {
       const path = (generation === "newest" ? snapshotPath : olderSnapshotPath)(context.directory, kind);
       if (!context.disk.exists(path)) continue;
-      found.push(await inspectFile(context, journal, path, kind, generation));
+      snapshots.push(await inspectFile(context, journal, path, kind, generation));
     }
   }
-  return found;
+  return snapshots;
 }
 
 /** Returns the newest-generation snapshot. If both kinds exist, picks the one with the higher index. */
-export function newestOf(found: readonly InspectedSnapshot[]): InspectedSnapshot | undefined {
-  const newest = found.filter(({ generation }) => generation === "newest");
-  return newest.reduce<InspectedSnapshot | undefined>((one, other) => (isNewer(other, one) ? other : one), undefined);
+export function newestOf(snapshots: readonly InspectedSnapshot[]): InspectedSnapshot | undefined {
+  const newest = snapshots.filter(({ generation }) => generation === "newest");
+  return newest.reduce<InspectedSnapshot | undefined>(
+    (best, candidate) => (isNewer(candidate, best) ? candidate : best),
+    undefined,
+  );
 }
 
 /** Returns the older generation, if it's intact and the journal continues from it. */
-export function olderOf(found: readonly InspectedSnapshot[], journal: JournalSummary): InspectedSnapshot | undefined {
-  return found.find(({ generation, digest: loaded, meta }) => {
-    return generation === "older" && loaded !== undefined && isContinuedBy(meta, journal);
+export function olderOf(
+  snapshots: readonly InspectedSnapshot[],
+  journal: JournalSummary,
+): InspectedSnapshot | undefined {
+  return snapshots.find(({ generation, digest: stateDigest, meta }) => {
+    return generation === "older" && stateDigest !== undefined && isContinuedBy(meta, journal);
   });
 }
 
@@ -73,8 +79,8 @@ export async function loadInspected(
   }
 }
 
-function isNewer(one: InspectedSnapshot, other: InspectedSnapshot | undefined): boolean {
-  return other === undefined || (one.meta?.appliedIndex ?? 0) > (other.meta?.appliedIndex ?? 0);
+function isNewer(candidate: InspectedSnapshot, best: InspectedSnapshot | undefined): boolean {
+  return best === undefined || (candidate.meta?.appliedIndex ?? 0) > (best.meta?.appliedIndex ?? 0);
 }
 
 async function inspectFile(

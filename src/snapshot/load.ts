@@ -25,10 +25,10 @@ export function readMeta(backend: SnapshotBackend): SnapshotMeta | undefined {
  */
 export function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state: State): void {
   const retired: [timerIndex: number, retiredBy: number][] = [];
-  const large: number[] = [];
+  const largePayloadIndexes: number[] = [];
   const runs: Run[] = [];
   const pages = new PageDecoder(state, {
-    largePayload: (timerIndex) => large.push(timerIndex),
+    largePayload: (timerIndex) => largePayloadIndexes.push(timerIndex),
     retired: (timerIndex, retiredBy) => retired.push([timerIndex, retiredBy]),
     run: (run) => runs.push(run),
   });
@@ -46,9 +46,8 @@ export function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state
   });
   if (!state.timers.linkRestored()) throw incompleteSnapshotError("a unique ID for every timer");
   if (state.definitions.size !== meta.definitionCount) throw incompleteSnapshotError("a definition");
-  for (const timerIndex of large) loadPayload(backend, state, timerIndex);
-  for (const [timerIndex, retiredBy] of retired.sort(([, one], [, other]) => one - other))
-    state.retired.add(timerIndex, retiredBy);
+  for (const timerIndex of largePayloadIndexes) loadPayload(backend, state, timerIndex);
+  for (const [timerIndex, retiredBy] of retired.sort(([, a], [, b]) => a - b)) state.retired.add(timerIndex, retiredBy);
   restoreWork(state, meta, backend.get(workKey));
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
   restoreDefinitionRefCounts(state);

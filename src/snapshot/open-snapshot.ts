@@ -88,7 +88,7 @@ async function open(context: SnapshotContext, journal: JournalSummary): Promise<
     disk,
     clock,
     preference,
-    age: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,
+    recency: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,
     onPlainFile: (reason) => report({ kind: "snapshot-in-plain-file", reason }),
   });
   try {

@@ -46,7 +46,7 @@ export async function readSnapshot(context: ReadSnapshotOptions, journal: Journa
   const readNewest = async (): Promise<LoadedSnapshot> => {
     const store = await openNewest(context.directory, {
       disk: context.disk,
-      age: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,
+      recency: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,
       open: (path, kind) => openForReading(path, kind, context),
     });
     return await load(store, "newest", context, journal);

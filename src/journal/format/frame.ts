@@ -33,7 +33,7 @@ export const FRAME_KIND = {
   segment: 1,
   entry: 2,
   truncate: 3,
-  sidecar: 4,
+  syncMarker: 4,
   membership: 5,
   hardState: 6,
   // IPC: docs/internals/ipc-protocol.md.
@@ -55,7 +55,7 @@ export const FRAME_KIND = {
   nodeChallenge: 33,
   nodeProof: 34,
   nodeWelcome: 35,
-  nodeRefusal: 36,
+  nodeRejection: 36,
   raft: 37,
   fetch: 38,
   chunk: 39,
@@ -253,32 +253,32 @@ type Tables = readonly [
 function createTables(): Tables {
   const tables = [0, 1, 2, 3, 4, 5, 6, 7].map(() => new Int32Array(256));
   for (let byte = 0; byte < 256; byte += 1) {
-    let sum = byte;
-    for (let bit = 0; bit < 8; bit += 1) sum = (sum & 1) === 1 ? (sum >>> 1) ^ 0xedb88320 : sum >>> 1;
-    for (const table of tables) table[byte] = sum;
+    let crc = byte;
+    for (let bit = 0; bit < 8; bit += 1) crc = (crc & 1) === 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
+    for (const table of tables) table[byte] = crc;
   }
-  const [first, ...others] = tables as unknown as Tables;
+  const [first, ...rest] = tables as unknown as Tables;
   for (let byte = 0; byte < 256; byte += 1) {
-    let sum = first[byte] as number;
-    for (const table of others) {
-      sum = (sum >>> 8) ^ (first[sum & 0xff] as number);
-      table[byte] = sum;
+    let crc = first[byte] as number;
+    for (const table of rest) {
+      crc = (crc >>> 8) ^ (first[crc & 0xff] as number);
+      table[byte] = crc;
     }
   }
-  return [first, ...others];
+  return [first, ...rest];
 }
 
 /** Returns the unsigned CRC-32 of `bytes[start, end)`, which is 0 for an empty range. */
 export function crc32(bytes: Uint8Array, start: number, end: number): number {
   if (end - start >= minNativeCrcBytes) return nativeCrc32(bytes.subarray(start, end));
-  let sum = -1;
+  let crc = -1;
   let index = start;
   // Avoid creating a view for fewer than 8 bytes.
   const view = end - start < 8 ? emptyView : viewOf(bytes);
   for (; index + 8 <= end; index += 8) {
-    const first = sum ^ view.getInt32(index, true);
+    const first = crc ^ view.getInt32(index, true);
     const second = view.getInt32(index + 4, true);
-    sum =
+    crc =
       (step7[first & 0xff] as number) ^
       (step6[(first >>> 8) & 0xff] as number) ^
       (step5[(first >>> 16) & 0xff] as number) ^
@@ -288,15 +288,15 @@ export function crc32(bytes: Uint8Array, start: number, end: number): number {
       (step1[(second >>> 16) & 0xff] as number) ^
       (step0[second >>> 24] as number);
   }
-  for (; index < end; index += 1) sum = (step0[(sum ^ (bytes[index] as number)) & 0xff] as number) ^ (sum >>> 8);
-  return (sum ^ -1) >>> 0;
+  for (; index < end; index += 1) crc = (step0[(crc ^ (bytes[index] as number)) & 0xff] as number) ^ (crc >>> 8);
+  return (crc ^ -1) >>> 0;
 }
 
 /** Computes the CRC-32 of a short array one byte at a time. That's faster than creating a view if the array is used only once. */
 export function crc32Bytewise(bytes: Uint8Array): number {
-  let sum = -1;
+  let crc = -1;
   for (let index = 0; index < bytes.length; index += 1) {
-    sum = (step0[(sum ^ (bytes[index] as number)) & 0xff] as number) ^ (sum >>> 8);
+    crc = (step0[(crc ^ (bytes[index] as number)) & 0xff] as number) ^ (crc >>> 8);
   }
-  return (sum ^ -1) >>> 0;
+  return (crc ^ -1) >>> 0;
 }

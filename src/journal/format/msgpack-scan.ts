@@ -12,15 +12,15 @@ export const maxDepth = 40;
 /** Why the input was rejected. */
 export type ScanFault =
   | "empty"
-  | "cut short"
+  | "truncated"
   | "trailing bytes"
-  | "nested too deep"
+  | "nested too deeply"
   | "too many arrays and maps"
   | "reserved byte 0xc1"
   | "extension type"
   | "bad timestamp"
   | "key is not a string"
-  | "key comes twice"
+  | "duplicate key"
   | "forbidden key"
   | "invalid UTF-8";
 
@@ -36,11 +36,11 @@ const keyCount = new Int32Array(maxDepth + 1);
 const keyStart = new Int32Array(keyCapacity);
 const keyEnd = new Int32Array(keyCapacity);
 const largeKeys: (Set<string> | undefined)[] = new Array(maxDepth + 1).fill(undefined);
-let hasMark = false;
+let foundByteOrderMark = false;
 
 /** Whether the most recent scan found a string that starts with a byte order mark. */
 export function hasByteOrderMark(): boolean {
-  return hasMark;
+  return foundByteOrderMark;
 }
 
 /**
@@ -104,7 +104,7 @@ export function scanMsgpack(
   allowUndefined = false,
 ): ScanFault | undefined {
   if (start >= end) return "empty";
-  hasMark = false;
+  foundByteOrderMark = false;
   let containers = 0;
   let at = start;
   let depth = 0;
@@ -117,18 +117,18 @@ export function scanMsgpack(
       largeKeys[depth] = undefined;
       depth -= 1;
     }
-    if (at >= end) return "cut short";
-    const left = (itemsLeft[depth] as number) - 1;
-    itemsLeft[depth] = left;
+    if (at >= end) return "truncated";
+    const remaining = (itemsLeft[depth] as number) - 1;
+    itemsLeft[depth] = remaining;
     const first = bytes[at] as number;
     const action = actions[first] as number;
     at += 1;
 
-    const expectsKey = isMap[depth] === 1 && (left & 1) === 1;
+    const expectsKey = isMap[depth] === 1 && (remaining & 1) === 1;
     if (action < fixString) {
       if (expectsKey) return "key is not a string";
       at += action;
-      if (at > end) return "cut short";
+      if (at > end) return "truncated";
       continue;
     }
     if (action >= timestamp4) {
@@ -144,12 +144,12 @@ export function scanMsgpack(
       continue;
     }
     const width = lengthWidths[action] as number;
-    if (at + width > end) return "cut short";
+    if (at + width > end) return "truncated";
     const length = width === 0 ? first & (action === fixString ? 0x1f : 0x0f) : readLength(bytes, at, width);
     at += width;
 
     if (action <= string32 && action !== fixArray && action !== fixMap) {
-      if (length > end - at) return "cut short";
+      if (length > end - at) return "truncated";
       const fault = expectsKey ? scanKey(bytes, at, at + length, depth) : scanUtf8(bytes, at, at + length);
       if (fault !== undefined) return fault;
       at += length;
@@ -157,21 +157,21 @@ export function scanMsgpack(
     }
     if (expectsKey) return "key is not a string";
     if (action >= binary8 && action <= binary32) {
-      if (length > end - at) return "cut short";
+      if (length > end - at) return "truncated";
       at += length;
       continue;
     }
-    const map = action === fixMap || action === map16 || action === map32;
-    const items = map ? length * 2 : length;
-    if (items > end - at) return "cut short";
-    if (depth === maxDepth) return "nested too deep";
+    const isMapHeader = action === fixMap || action === map16 || action === map32;
+    const items = isMapHeader ? length * 2 : length;
+    if (items > end - at) return "truncated";
+    if (depth === maxDepth) return "nested too deeply";
     containers += 1;
     if (containers > maxContainers) return "too many arrays and maps";
     depth += 1;
     itemsLeft[depth] = items;
-    isMap[depth] = map ? 1 : 0;
+    isMap[depth] = isMapHeader ? 1 : 0;
     keyCount[depth] = 0;
-    largeKeys[depth] = map && length > maxPairwiseKeys ? new Set() : undefined;
+    largeKeys[depth] = isMapHeader && length > maxPairwiseKeys ? new Set() : undefined;
   }
 }
 
@@ -191,12 +191,12 @@ function readU32(bytes: Uint8Array, at: number): number {
 function scanTimestamp(bytes: Uint8Array, at: number, end: number, action: number): ScanFault | undefined {
   if (action === extension) return "extension type";
   if (action === timestamp12) {
-    if (at + 14 > end) return "cut short";
+    if (at + 14 > end) return "truncated";
     if (bytes[at] !== 12) return bytes[at + 1] === 0xff ? "bad timestamp" : "extension type";
     if (bytes[at + 1] !== 0xff) return "extension type";
     return readU32(bytes, at + 2) > 999_999_999 ? "bad timestamp" : undefined;
   }
-  if (at + (action === timestamp4 ? 5 : 9) > end) return "cut short";
+  if (at + (action === timestamp4 ? 5 : 9) > end) return "truncated";
   if (bytes[at] !== 0xff) return "extension type";
   // The upper 30 of the 64 bits are nanoseconds.
   if (action === timestamp8 && readU32(bytes, at + 1) >>> 2 > 999_999_999) return "bad timestamp";
@@ -212,14 +212,14 @@ function scanKey(bytes: Uint8Array, start: number, end: number, depth: number): 
   if (seen !== undefined) {
     const before = seen.size;
     seen.add(toLatin1(bytes, start, end));
-    return seen.size === before ? "key comes twice" : undefined;
+    return seen.size === before ? "duplicate key" : undefined;
   }
   const base = depth * maxPairwiseKeys;
   const count = keyCount[depth] as number;
   for (let keyIndex = base; keyIndex < base + count; keyIndex += 1) {
     const otherStart = keyStart[keyIndex] as number;
     if ((keyEnd[keyIndex] as number) - otherStart === length && bytesEqual(bytes, start, bytes, otherStart, length)) {
-      return "key comes twice";
+      return "duplicate key";
     }
   }
   keyStart[base + count] = start;
@@ -228,9 +228,15 @@ function scanKey(bytes: Uint8Array, start: number, end: number, depth: number): 
   return undefined;
 }
 
-function bytesEqual(bytes: Uint8Array, start: number, others: Uint8Array, otherStart: number, length: number): boolean {
+function bytesEqual(
+  bytes: Uint8Array,
+  start: number,
+  otherBytes: Uint8Array,
+  otherStart: number,
+  length: number,
+): boolean {
   for (let index = 0; index < length; index += 1) {
-    if (bytes[start + index] !== others[otherStart + index]) return false;
+    if (bytes[start + index] !== otherBytes[otherStart + index]) return false;
   }
   return true;
 }
@@ -254,7 +260,7 @@ function scanUtf8(bytes: Uint8Array, start: number, end: number): ScanFault | un
     const continuationBytes = first < 0xc2 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : first < 0xf5 ? 3 : 0;
     if (continuationBytes === 0 || at + continuationBytes > end) return "invalid UTF-8";
     const second = bytes[at] as number;
-    if (first === 0xef && second === 0xbb && bytes[at + 1] === 0xbf && at === start + 1) hasMark = true;
+    if (first === 0xef && second === 0xbb && bytes[at + 1] === 0xbf && at === start + 1) foundByteOrderMark = true;
     const low = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80;
     const high = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf;
     if (second < low || second > high) return "invalid UTF-8";

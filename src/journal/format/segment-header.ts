@@ -42,13 +42,13 @@ export function createSegmentHeader(uuid: Uint8Array, random: Random, createdAtM
 }
 
 /** Encodes a segment's first sector. */
-export function packSegmentHeader(head: SegmentHeader): Uint8Array {
+export function packSegmentHeader(segmentHeader: SegmentHeader): Uint8Array {
   const sector = new Uint8Array(segmentHeaderBytes);
   const header = emptyHeader();
   header.kind = FRAME_KIND.segment;
   header.flags = FRAME_FLAG.lastOfBatch;
-  header.prev = head.salt;
-  writeFrame(sector, 0, header, packCopy([head.uuid, head.createdAtMs]));
+  header.prev = segmentHeader.salt;
+  writeFrame(sector, 0, header, packCopy([segmentHeader.uuid, segmentHeader.createdAtMs]));
   return sector;
 }
 
@@ -82,7 +82,7 @@ export function findSalt(window: FileWindow): number | undefined {
     // Skip the body, since payload bytes can look like a frame.
     offset += bytes - 8;
   }
-  return [...counts].sort(([, one], [, other]) => other - one)[0]?.[0];
+  return [...counts].sort(([, countA], [, countB]) => countB - countA)[0]?.[0];
 }
 
 /** Returns the first 8-byte-aligned offset at or after `offset` that has the frame magic, or -1. */

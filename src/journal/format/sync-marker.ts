@@ -36,11 +36,11 @@ export function readSyncMarker(disk: Disk, file: FileHandle, path: string): Sync
   const bytes = Buffer.alloc(fileBytes);
   readFully(disk, file, bytes, 0);
   const slots = [unpackState(bytes, 0, path), unpackState(bytes, slotBytes, path)].filter((slot) => slot !== undefined);
-  return slots.sort((one, other) => other.serial - one.serial)[0];
+  return slots.sort((a, b) => b.serial - a.serial)[0];
 }
 
 function unpackState(bytes: Uint8Array, at: number, path: string): SyncMarkerState | undefined {
-  const slot = readSlot(bytes, at, { kind: FRAME_KIND.sidecar, name: "sync marker", path });
+  const slot = readSlot(bytes, at, { kind: FRAME_KIND.syncMarker, name: "sync marker", path });
   if (slot === undefined) return undefined;
   const { header, bodyAt, bodyEnd } = slot;
   const [uuid, firstIndex] = unpackUuidAndNumber(bytes, bodyAt, bodyEnd);
@@ -74,7 +74,7 @@ export function createSyncMarker(
     writes = 0,
   }: Omit<SyncMarkerState, "syncFailed" | "serial" | "writes"> & { writes?: number },
 ): void {
-  const header = { ...emptyHeader(), kind: FRAME_KIND.sidecar, seq: 1, durable };
+  const header = { ...emptyHeader(), kind: FRAME_KIND.syncMarker, seq: 1, durable };
   const slots = Buffer.alloc(fileBytes);
   writeFrame(slots, slotBytes, header, packBody(uuid, firstIndex, writes));
   replaceFile(disk, path, slots);
@@ -98,7 +98,7 @@ export class SyncMarker {
     this.#uuid = uuid;
     this.#firstIndex = firstIndex;
     this.#serial = serial;
-    this.#header.kind = FRAME_KIND.sidecar;
+    this.#header.kind = FRAME_KIND.syncMarker;
   }
 
   /** The first index the journal must still contain. */
@@ -151,7 +151,7 @@ const idleSyncDelayMs = 100;
 
 /** Dependencies of `SyncMarkerWriter`. */
 export interface SyncMarkerWriterContext {
-  readonly sidecar: SyncMarker;
+  readonly syncMarker: SyncMarker;
   readonly path: string;
   readonly clock: Clock;
   readonly report: ReportNotice;
@@ -177,7 +177,7 @@ export class SyncMarkerWriter {
 
   /** The first index the journal must still contain. */
   get firstIndex(): number {
-    return this.#context.sidecar.firstIndex;
+    return this.#context.syncMarker.firstIndex;
   }
 
   /**
@@ -186,8 +186,8 @@ export class SyncMarkerWriter {
    */
   recordSynced(durable: number, writes = 0): void {
     try {
-      this.#context.sidecar.writes = writes;
-      this.#context.sidecar.write(durable);
+      this.#context.syncMarker.writes = writes;
+      this.#context.syncMarker.write(durable);
       this.#isFailing = false;
       this.#isDirty = true;
     } catch (cause) {
@@ -202,7 +202,7 @@ export class SyncMarkerWriter {
   recordSyncFailure(durable: number): void {
     this.#cancelIdleCheck();
     try {
-      this.#context.sidecar.write(durable, true);
+      this.#context.syncMarker.write(durable, true);
     } catch {
       // The disk is failing, and the caller is already reporting that.
     }
@@ -213,13 +213,13 @@ export class SyncMarkerWriter {
    * and changes nothing.
    */
   advanceFirstIndex(firstIndex: number, durable: number, done: (error: Error | null) => void): void {
-    const { sidecar } = this.#context;
-    const before = sidecar.firstIndex;
-    sidecar.firstIndex = firstIndex;
+    const { syncMarker } = this.#context;
+    const before = syncMarker.firstIndex;
+    syncMarker.firstIndex = firstIndex;
     try {
-      sidecar.write(durable);
+      syncMarker.write(durable);
     } catch (cause) {
-      sidecar.firstIndex = before;
+      syncMarker.firstIndex = before;
       throw cause;
     }
     this.#sync(done);
@@ -231,11 +231,11 @@ export class SyncMarkerWriter {
     // A file must not be closed during a sync.
     await new Promise<void>((done) => this.#whenIdle(done));
     try {
-      if (!hasFailed) this.#context.sidecar.syncNow();
+      if (!hasFailed) this.#context.syncMarker.syncNow();
     } catch (cause) {
       throw new KronError("KRON_JOURNAL_FAILED", "Cannot sync kron.sync while closing the journal", { cause });
     } finally {
-      ignoreErrors(() => this.#context.sidecar.close());
+      ignoreErrors(() => this.#context.syncMarker.close());
     }
   }
 
@@ -274,7 +274,7 @@ export class SyncMarkerWriter {
         return;
       }
       this.#isSyncing = true;
-      this.#context.sidecar.sync((error) => this.#onSynced(error, done));
+      this.#context.syncMarker.sync((error) => this.#onSynced(error, done));
     });
   }
 

@@ -46,18 +46,18 @@ function ensurePrivate(
   uid: number | undefined,
   checkModeSupport: typeof supportsModes,
 ): boolean {
-  const found = disk.stat(directory);
-  if (found === undefined) throw unusableError(directory, "it doesn't exist", "Check the path");
-  if (found.kind !== "directory") {
+  const stats = disk.stat(directory);
+  if (stats === undefined) throw unusableError(directory, "it doesn't exist", "Check the path");
+  if (stats.kind !== "directory") {
     throw unusableError(
       directory,
       "it isn't a directory (symbolic links aren't followed)",
       "Use the directory's real path",
     );
   }
-  let reason = checkPrivate(found, uid);
+  let reason = checkPrivate(stats, uid);
   if (reason === undefined) return true;
-  if (found.uid === uid) {
+  if (stats.uid === uid) {
     const names = disk.list(directory);
     const foreign = names.find((name) => name.startsWith("kron.") && disk.stat(join(directory, name))?.uid !== uid);
     if (foreign !== undefined) reason = `${reason}, and ${foreign} is owned by another user`;
@@ -69,7 +69,7 @@ function ensurePrivate(
   }
   if (!checkModeSupport(directory)) return false;
   const hint =
-    found.uid === uid
+    stats.uid === uid
       ? `If no other user needs access, run: chmod 700 ${directory}`
       : "Run Kron as the directory's owner";
   throw unusableError(directory, reason, hint);

@@ -31,7 +31,7 @@ export interface LockSystem {
 }
 
 // O_EXLOCK | O_NONBLOCK on macOS and the BSDs. See their open(2).
-const bsdLock = { flags: 0x20 | 0x4, taken: "EAGAIN" };
+const bsdLock = { flags: 0x20 | 0x4, lockedCode: "EAGAIN" };
 
 /** By platform: the flags that lock a file on open, and the error code if another process holds the lock. */
 const lockOnOpen: Partial<Record<NodeJS.Platform, typeof bsdLock>> = {
@@ -40,7 +40,7 @@ const lockOnOpen: Partial<Record<NodeJS.Platform, typeof bsdLock>> = {
   netbsd: bsdLock,
   openbsd: bsdLock,
   // UV_FS_O_EXLOCK makes libuv open the file with sharing disabled.
-  win32: { flags: 0x1000_0000, taken: "EBUSY" },
+  win32: { flags: 0x1000_0000, lockedCode: "EBUSY" },
 };
 
 const maxFlockMs = 10_000;
@@ -99,7 +99,7 @@ export function openLocked(path: string, system = nodeLockSystem): number | unde
     const mayBeScanned = system.platform === "win32" && !isAlive(readHolder(path, system.platform));
     file = mayBeScanned ? retryWhileInUse(open, system.platform) : open();
   } catch (error) {
-    if (locking !== undefined && (error as NodeJS.ErrnoException).code === locking.taken) return undefined;
+    if (locking !== undefined && (error as NodeJS.ErrnoException).code === locking.lockedCode) return undefined;
     throw error;
   }
   if (locking !== undefined) return file;

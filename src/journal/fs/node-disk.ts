@@ -108,8 +108,8 @@ export function syncDirectory(path: string, platform: string): void {
 }
 
 function stat(path: string): ReturnType<Disk["stat"]> {
-  const found = lstatSync(path, { throwIfNoEntry: false });
-  if (found === undefined) return undefined;
-  const kind = found.isFile() ? "file" : found.isDirectory() ? "directory" : "other";
-  return { kind, mode: found.mode & 0o7777, uid: found.uid, bytes: found.size };
+  const stats = lstatSync(path, { throwIfNoEntry: false });
+  if (stats === undefined) return undefined;
+  const kind = stats.isFile() ? "file" : stats.isDirectory() ? "directory" : "other";
+  return { kind, mode: stats.mode & 0o7777, uid: stats.uid, bytes: stats.size };
 }

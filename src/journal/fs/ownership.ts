@@ -21,11 +21,11 @@ export interface Access {
 }
 
 /** Describes why users other than `uid` can access a file (its owner or its mode), or returns undefined if they can't. */
-export function checkPrivate(found: Access, uid: number | undefined): string | undefined {
+export function checkPrivate(stats: Access, uid: number | undefined): string | undefined {
   if (uid === undefined) return undefined;
-  if (found.uid !== uid) return `it's owned by user ${found.uid}, but this process is running as user ${uid}`;
-  if ((found.mode & 0o077) === 0) return undefined;
-  return `its mode is ${(found.mode & 0o777).toString(8).padStart(4, "0")}`;
+  if (stats.uid !== uid) return `it's owned by user ${stats.uid}, but this process is running as user ${uid}`;
+  if ((stats.mode & 0o077) === 0) return undefined;
+  return `its mode is ${(stats.mode & 0o777).toString(8).padStart(4, "0")}`;
 }
 
 /**
@@ -35,14 +35,14 @@ export function checkPrivate(found: Access, uid: number | undefined): string | u
 export function dataDirectory(configuredPath: string | undefined, uid = currentUid()): string {
   // Treat an empty KRON_HOME as unset, not as the working directory.
   const path = resolve(configuredPath ?? (process.env.KRON_HOME || ".kron"));
-  const found = lstatSync(path, { throwIfNoEntry: false });
-  if (found?.isDirectory() !== true || checkPrivate(found, uid) === undefined) return path;
+  const stats = lstatSync(path, { throwIfNoEntry: false });
+  if (stats?.isDirectory() !== true || checkPrivate(stats, uid) === undefined) return path;
   // If we can't list the directory, assume it's Kron's. Opening it will report the error.
   let names: readonly string[] = journalNames;
   ignoreErrors(() => {
     names = readdirSync(path);
   });
-  return canRestrictAccess(names, found.uid === uid) ? path : join(path, subdirectoryName);
+  return canRestrictAccess(names, stats.uid === uid) ? path : join(path, subdirectoryName);
 }
 
 /** Whether a directory containing `names` is Kron's alone, so it's safe to restrict its permissions. */
@@ -55,7 +55,7 @@ export function canRestrictAccess(names: readonly string[], isOurs: boolean): bo
 /** Makes a best effort to revoke other users' access to a directory and to Kron's files in it. */
 export function restrictAccess(directory: string, names: readonly string[]): void {
   ignoreErrors(() => chmodSync(directory, 0o700));
-  for (const name of names.filter((each) => each.startsWith("kron."))) {
+  for (const name of names.filter((fileName) => fileName.startsWith("kron."))) {
     ignoreErrors(() => chmodSync(join(directory, name), 0o600));
   }
 }

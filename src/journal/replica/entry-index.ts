@@ -127,10 +127,10 @@ export class EntryIndex {
   /** Returns an entry's term. Also works for `firstIndex - 1`. */
   term(index: number): number {
     const at = this.#findLast(this.#terms, index);
-    const found = this.#terms[at];
+    const termStart = this.#terms[at];
     if (index === 0) return 0;
-    assert(found !== undefined && index <= this.#lastIndex, `the term of entry ${index} is unknown`);
-    return found.term;
+    assert(termStart !== undefined && index <= this.#lastIndex, `the term of entry ${index} is unknown`);
+    return termStart.term;
   }
 
   /** Returns the span that contains the entry. */
@@ -220,8 +220,8 @@ export class EntryReader {
     const file = this.#disk.openRead(path);
     const window = new FileWindow(this.#disk, file);
     const at = window.ensure(0, segmentHeaderBytes);
-    const head = at < 0 ? "length" : unpackSegmentHeader(window.bytes, at);
-    const salt = typeof head === "string" ? (findSalt(window) ?? head) : head.salt;
+    const segmentHeader = at < 0 ? "length" : unpackSegmentHeader(window.bytes, at);
+    const salt = typeof segmentHeader === "string" ? (findSalt(window) ?? segmentHeader) : segmentHeader.salt;
     if (typeof salt === "string") {
       this.#disk.close(file);
       throw unreadableEntryError(path, 0, index, salt);
@@ -245,7 +245,6 @@ export class EntryReader {
       }
       const isEntry = header.kind === FRAME_KIND.entry || header.kind === FRAME_KIND.membership;
       const isWanted = isEntry && header.seq === index;
-      // If the entry exceeds the caller's size limit, the caller will request it again.
       const entry = isWanted ? this.#entryAt(window.bytes, bodyAt) : undefined;
       cursor.offset += bytes;
       if ((header.flags & FRAME_FLAG.lastOfBatch) !== 0) cursor.offset = roundToSectors(cursor.offset);

@@ -45,7 +45,7 @@ export function readVote(directory: string, disk: Disk): VoteState | undefined {
   if (content === undefined) return undefined;
   const bytes = Buffer.concat([content], 2 * slotBytes);
   const copies = [unpackCopy(bytes, 0, path), unpackCopy(bytes, slotBytes, path)].filter((copy) => copy !== undefined);
-  const newest = copies.sort((one, other) => other.serial - one.serial)[0];
+  const newest = copies.sort((a, b) => b.serial - a.serial)[0];
   if (newest !== undefined) return newest;
   throw new KronError("KRON_DIR_UNUSABLE", `${path}, which stores this node's ID, is damaged`, {
     hint: "Remove the node from the cluster, then rejoin with an empty data directory",

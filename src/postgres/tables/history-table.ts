@@ -30,7 +30,7 @@ export class HistoryTable implements Archive {
   readonly #epoch: number;
   readonly #fromSql: string;
   readonly #isLeaderSql: string;
-  readonly #waiting = new Set<() => void>();
+  readonly #pendingCancels = new Set<() => void>();
   #isClosed = false;
 
   constructor(table: LogTable, epoch: number) {
@@ -88,8 +88,8 @@ export class HistoryTable implements Archive {
         ntile(${pruneGroupCount}) over ordered as part ${this.#fromSql} window ordered as (partition by series order by last_n)) blocks
       group by series, part order by series, part`;
     return (await this.#query(text)).rows.map(({ series, ...numbers }) => {
-      const read = Object.entries(numbers).map(([name, value]) => [name, Number(value)]);
-      return { series, ...Object.fromEntries(read) } as Summary;
+      const fields = Object.entries(numbers).map(([name, value]) => [name, Number(value)]);
+      return { series, ...Object.fromEntries(fields) } as Summary;
     });
   }
 
@@ -111,20 +111,20 @@ export class HistoryTable implements Archive {
   /** Rejects pending calls with `KRON_STOPPED`, because shutdown doesn't wait for the database. */
   close(): void {
     this.#isClosed = true;
-    for (const stop of this.#waiting) stop();
+    for (const cancel of this.#pendingCancels) cancel();
   }
 
   #query(text: string, values?: unknown[]): Promise<PgResult> {
     const { database } = this.#table;
     return new Promise((resolve, reject) => {
-      const stop = (): void => reject(new KronError("KRON_STOPPED", "The log was closed"));
-      if (this.#isClosed) return stop();
-      this.#waiting.add(stop);
+      const cancel = (): void => reject(new KronError("KRON_STOPPED", "The log was closed"));
+      if (this.#isClosed) return cancel();
+      this.#pendingCancels.add(cancel);
       const send = (): Promise<PgResult> => database.query(text, values).catch(throwStoreError);
       database
         .retryWhileUnavailable(() => (this.#isClosed ? Promise.reject(new Error("Closed")) : send()))
         .then(resolve, reject)
-        .finally(() => this.#waiting.delete(stop));
+        .finally(() => this.#pendingCancels.delete(cancel));
     });
   }
 }

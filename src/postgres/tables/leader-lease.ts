@@ -15,7 +15,7 @@ export const RenewalTime = {
   threadFailure: 2,
 } as const;
 
-/** What the heartbeat thread needs to renew a lease. */
+/** The lease state that's shared with the heartbeat thread, so it can renew the lease too. */
 export interface SharedLease {
   /** See `LogTable.renewal`. */
   readonly statement: string;
@@ -25,8 +25,8 @@ export interface SharedLease {
   readonly times: Float64Array;
 }
 
-/** `byThread` is the outcome of the heartbeat thread's last renewal during the stall. A suspended process has "none". */
-export type StallListener = (blockedMs: number, byThread: "renewed" | "failed" | "none") => void;
+/** `threadOutcome` is the outcome of the heartbeat thread's last renewal during the stall. A suspended process has "none". */
+export type StallListener = (blockedMs: number, threadOutcome: "renewed" | "failed" | "none") => void;
 
 /** The leader's lease on the log. It renews itself, and gives up shortly before it would expire if the database doesn't respond. */
 export class LeaderLease {
@@ -115,8 +115,8 @@ export class LeaderLease {
     // try a renewal first, since it may still be the leader.
     const wasNearExpiry = this.#isNearExpiry;
     // No listeners means the state is still loading, so no run depends on the lease yet.
-    const isUsed = this.#listeners.length > 0;
-    this.#isNearExpiry = isUsed && ageMs > this.#table.leaseMs * 0.8 && (this.#isRenewing || this.#hasFailed);
+    const hasListeners = this.#listeners.length > 0;
+    this.#isNearExpiry = hasListeners && ageMs > this.#table.leaseMs * 0.8 && (this.#isRenewing || this.#hasFailed);
     if (this.#isNearExpiry && wasNearExpiry) {
       this.lose("The lease is about to expire because the database isn't responding");
       return;

@@ -104,7 +104,7 @@ export class LogTable {
       on conflict (id) do update set xact = excluded.xact`;
   }
 
-  /** Rejects with `KRON_STORE_FAILED` or `KRON_JOURNAL_CORRUPT`. */
+  /** Reads the `head` row. Rejects with `KRON_STORE_FAILED` or `KRON_JOURNAL_CORRUPT`. */
   async head(): Promise<Head> {
     const text = `select uuid, epoch, address, reader, ${this.#hasLeader} as owned from "${this.schema}".head`;
     const [row] = (await this.database.query(text).catch(throwStoreError)).rows;
@@ -145,8 +145,8 @@ export class LogTable {
       update "${schema}".head set epoch = mark.epoch, seq = mark.last, address = $2 from mark, before
       returning uuid, mark.epoch, mark.last, before.epoch as earlier, doubted, ${msOf("made")} as made, ${this.#extend}`;
     // Under `repeatable read`, the loser of a race gets a serialization error.
-    const lose = (error: unknown) => (codeOf(error) === "40001" ? { rows: [] } : throwStoreError(error));
-    const [row] = (await this.database.query(text, [exitedEpoch, address]).catch(lose)).rows;
+    const onError = (error: unknown) => (codeOf(error) === "40001" ? { rows: [] } : throwStoreError(error));
+    const [row] = (await this.database.query(text, [exitedEpoch, address]).catch(onError)).rows;
     if (row === undefined) {
       await this.lastSeq();
       return undefined;
@@ -220,10 +220,10 @@ export class LogTable {
   /** Finds where a leader's term ends. This is always possible, because marker rows are never deleted. Rejects with the driver's error. */
   async findTermEnd(epoch: number): Promise<TermEnd> {
     const { schema } = this;
-    const marks = `from "${schema}".log where frames is null`;
-    const text = `select coalesce(next.last, tail.last) as last, tail.epoch = $1 as owner, exists (select ${marks} and epoch = $1) as known,
+    const markerRows = `from "${schema}".log where frames is null`;
+    const text = `select coalesce(next.last, tail.last) as last, tail.epoch = $1 as owner, exists (select ${markerRows} and epoch = $1) as known,
         (select ${msOf("made")} from "${schema}".log where position = coalesce(next.position - 1, tail.position)) as made
-      from ${this.#tail} left join (select position, last ${marks} and epoch > $1 order by epoch limit 1) next on true`;
+      from ${this.#tail} left join (select position, last ${markerRows} and epoch > $1 order by epoch limit 1) next on true`;
     const { last = 0, made, known, owner } = (await this.database.query(text, [epoch])).rows[0] ?? {};
     return {
       seq: Number(last),
@@ -239,12 +239,12 @@ export class LogTable {
    */
   async findLoss(isLeader: boolean): Promise<KronError | undefined> {
     let loss: KronError | undefined;
-    const earlier = this.#confirmed.slice(0, isLeader ? -1 : undefined);
-    for (const { epoch, seq } of earlier) {
+    const earlierTerms = this.#confirmed.slice(0, isLeader ? -1 : undefined);
+    for (const { epoch, seq } of earlierTerms) {
       const end = await this.findTermEnd(epoch);
       if (end.seq < seq) loss = changesLostError(end, seq);
     }
-    this.#confirmed = this.#confirmed.filter((term) => !earlier.includes(term));
+    this.#confirmed = this.#confirmed.filter((term) => !earlierTerms.includes(term));
     loss ??= this.#possibleLoss;
     this.#possibleLoss = undefined;
     return loss;

@@ -80,13 +80,13 @@ async function drainBatches(database: Database, table: string, consume: OutboxCo
         ageMs: Math.max(0, Math.floor(Number(now) - Number(made))),
       }));
       const results = await consume(jobs);
-      const taken = rows.filter((_, at) => results[at] === "taken").map(({ id }) => id);
-      await query(`delete from ${table} where id = any($1)`, [taken]);
+      const acceptedIds = rows.filter((_, at) => results[at] === "taken").map(({ id }) => id);
+      await query(`delete from ${table} where id = any($1)`, [acceptedIds]);
       for (const [at, result] of results.entries()) {
         if (typeof result === "string") continue;
         await rejectRow(query, table, rows[at]?.id, result.rejection);
       }
-      count += taken.length;
+      count += acceptedIds.length;
       isLast = rows.length < batchSize || results.includes("later");
     });
   }

@@ -36,7 +36,7 @@ export interface ReadLogOptions {
   /** The page size. Defaults to 8 MiB. A single batch may exceed it. */
   readonly maxPageBytes?: number;
   /** Called after each page. Return false to stop early. */
-  readonly isWanted?: () => boolean | Promise<boolean>;
+  readonly shouldContinue?: () => boolean | Promise<boolean>;
 }
 
 /** The result of `readLog`. */
@@ -53,7 +53,11 @@ const maxPageRows = 5_000;
  * or missing, or with an error from `onEntry`.
  */
 export async function readLog(table: LogTable, onEntry: OnEntry, options: ReadLogOptions = {}): Promise<ReadLogResult> {
-  const { query = (text, values) => table.database.query(text, values), maxPageBytes = 8 << 20, isWanted } = options;
+  const {
+    query = (text, values) => table.database.query(text, values),
+    maxPageBytes = 8 << 20,
+    shouldContinue,
+  } = options;
   // Each page starts by re-reading the previous row, in case the database has been replaced by one with different rows.
   const text = `select position, epoch, last, frames from (
       select *, coalesce(sum(length(frames)) over (order by position rows between unbounded preceding and 1 preceding), 0) as before
@@ -65,8 +69,8 @@ export async function readLog(table: LogTable, onEntry: OnEntry, options: ReadLo
   let bytes = 0;
   const gapError = (): KronError => missingDataError(`entries up to ${expected}`, `a gap after entry ${cursor.seq}`);
   do {
-    const [before, ...rows] = (await query(text, [cursor.position]).catch(throwStoreError)).rows;
-    if (!isDeepStrictEqual(before && cursorOf(before), cursorOf({ ...cursor, last: cursor.seq }))) throw gapError();
+    const [previous, ...rows] = (await query(text, [cursor.position]).catch(throwStoreError)).rows;
+    if (!isDeepStrictEqual(previous && cursorOf(previous), cursorOf({ ...cursor, last: cursor.seq }))) throw gapError();
     if (rows.length === 0 && cursor.seq < expected) throw gapError();
     for (const row of rows) {
       const next = cursorOf(row);
@@ -78,7 +82,7 @@ export async function readLog(table: LogTable, onEntry: OnEntry, options: ReadLo
       cursor = next;
       bytes += frames.length;
     }
-  } while ((await isWanted?.()) !== false && cursor.seq < expected);
+  } while ((await shouldContinue?.()) !== false && cursor.seq < expected);
   return { cursor, bytes };
 }
 

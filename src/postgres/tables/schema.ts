@@ -28,11 +28,11 @@ export const schemaVersion = 1;
 /** The schema for Kron's tables. */
 export type SchemaOptions = Pick<OutboxSettings, "schema" | "mayShareSchema">;
 
-const ownTables = "^(store|head|log|snapshot|history|witness|outbox)$";
+const kronTablesPattern = "^(store|head|log|snapshot|history|witness|outbox)$";
 const outboxColumns = ["id", "made", "job", "error"];
 const secretBytes = 32;
 const uuidBytes = 16;
-const maxTries = 10;
+const maxAttempts = 10;
 const retryDelayMs = 100;
 
 /**
@@ -111,12 +111,12 @@ async function createSchema(query: Query, { schema, mayShareSchema }: SchemaOpti
   const { rows } = await query(
     `select (select min(relname::text) from pg_class where relnamespace = s.oid and relkind in ('r', 'p') and relname !~ $2) as other
        from pg_namespace s where nspname = $1`,
-    [schema, ownTables],
+    [schema, kronTablesPattern],
   );
-  const [found] = rows;
+  const [row] = rows;
   // `if not exists` requires the privilege to create schemas even when the schema exists.
-  if (found === undefined) await query(`create schema "${schema}"`);
-  else if (found.other !== null && !mayShareSchema) throw foreignTableError(schema, String(found.other));
+  if (row === undefined) await query(`create schema "${schema}"`);
+  else if (row.other !== null && !mayShareSchema) throw foreignTableError(schema, String(row.other));
 }
 
 /** The error for a schema that contains a table Kron didn't create. */
@@ -133,7 +133,7 @@ async function findOrCreate<Found>(
   find: () => Promise<Found | undefined>,
   create: (query: Query) => Promise<void>,
 ): Promise<Found> {
-  for (let tries = maxTries; ; tries -= 1) {
+  for (let attemptsLeft = maxAttempts; ; attemptsLeft -= 1) {
     const found = await find();
     if (found !== undefined) return found;
     try {
@@ -143,7 +143,7 @@ async function findOrCreate<Found>(
       if (isRowSecurityViolation(error)) throwStoreError(error);
       if (codeOf(error) === "42501") throw permissionError(schema, error);
       // Another node may have created the tables first.
-      if (tries === 1) throwStoreError(error);
+      if (attemptsLeft === 1) throwStoreError(error);
       await sleep(clock, retryDelayMs);
     }
   }

@@ -57,7 +57,7 @@ export async function downloadSnapshot(
   try {
     for (let first = 0; first < snapshot.parts; first += partsPerBatch) {
       const { rows } = await query(text, [snapshot.epoch, snapshot.number, first]).catch(throwStoreError);
-      const read = async (part: number): Promise<Uint8Array> => {
+      const inflatePart = async (part: number): Promise<Uint8Array> => {
         const bytes = rows.find((row) => row.part === part)?.bytes;
         if (!(bytes instanceof Uint8Array)) throw missingPartError(snapshot, part);
         return promisify(inflateRaw)(bytes, zlibOptions).catch((cause) =>
@@ -65,7 +65,7 @@ export async function downloadSnapshot(
         );
       };
       const length = Math.min(partsPerBatch, snapshot.parts - first);
-      const parts = await Promise.all(Array.from({ length }, (_, at) => read(first + at)));
+      const parts = await Promise.all(Array.from({ length }, (_, at) => inflatePart(first + at)));
       for (const [at, bytes] of parts.entries()) writeFully(disk, file, bytes, (first + at) * partBytes);
     }
   } finally {
@@ -75,24 +75,24 @@ export async function downloadSnapshot(
 
 /**
  * Uploads the file at `path`, which holds the state as of `snapshot.seq`. Rejects with driver or disk errors. Rejects with `KRON_NOT_LEADER` if
- * `isWanted` returns false, another process has become the leader, or the database has lost entries or parts.
+ * `shouldContinue` returns false, another process has become the leader, or the database has lost entries or parts.
  */
 export async function uploadSnapshot(
   table: LogTable,
   snapshot: Omit<StoredSnapshot, "parts" | "position">,
   disk: Disk,
   path: string,
-  isWanted: () => boolean,
+  shouldContinue: () => boolean,
 ): Promise<StoredSnapshot> {
   const { database, schema } = table;
   const { epoch, number, seq } = snapshot;
   const log = `from "${schema}".log`;
-  const found = await database.query(`select position ${log} where last <= $1 order by position desc limit 1`, [seq]);
-  const position = Number(found.rows[0]?.position ?? 0);
+  const lastRow = await database.query(`select position ${log} where last <= $1 order by position desc limit 1`, [seq]);
+  const position = Number(lastRow.rows[0]?.position ?? 0);
   const insert = async (part: number, bytes: Uint8Array, condition: string): Promise<void> => {
     const text = `insert into "${schema}".snapshot (epoch, number, part, bytes)
       select epoch, $2::int, $3::int, $4::bytea from "${schema}".head where epoch = $1 ${condition}`;
-    if (!isWanted() || (await database.query(text, [epoch, number, part, bytes])).rowCount !== 1)
+    if (!shouldContinue() || (await database.query(text, [epoch, number, part, bytes])).rowCount !== 1)
       throw notLeaderError();
   };
   const file = disk.openRead(path);
@@ -130,19 +130,19 @@ export async function deleteBefore({ database, schema }: LogTable, snapshot: Sto
   const isAllowed = `exists (select from "${schema}".head where epoch = $1 for share)
     and exists (select from "${schema}".snapshot where epoch = $1 and number = $2 and part = ${manifestPart})`;
   // Snapshots are deleted last, so the oldest one shows where the previous call left off. Searching the log would scan all its dead rows.
-  const oldest = `select bytes from "${schema}".snapshot where part = ${manifestPart}
+  const selectOldest = `select bytes from "${schema}".snapshot where part = ${manifestPart}
     and (epoch, number) < ($1, $2) order by epoch, number limit 1`;
-  const before = JSON.parse(
-    String((await database.query(oldest, [epoch, number])).rows[0]?.bytes ?? "{}"),
+  const oldest = JSON.parse(
+    String((await database.query(selectOldest, [epoch, number])).rows[0]?.bytes ?? "{}"),
   ) as Partial<StoredSnapshot>;
   // Keep the last row, which the next append depends on, and the marker rows, which fence out earlier leaders.
-  const entries = `delete from "${schema}".log
+  const deleteEntries = `delete from "${schema}".log
     where position >= $3 and position < $4 and frames is not null and ${isAllowed}`;
-  for (let first = before.position ?? 0; first < position; first += deleteBatchRows) {
-    await database.query(entries, [epoch, number, first, Math.min(first + deleteBatchRows, position)]);
+  for (let first = oldest.position ?? 0; first < position; first += deleteBatchRows) {
+    await database.query(deleteEntries, [epoch, number, first, Math.min(first + deleteBatchRows, position)]);
   }
-  const snapshots = `delete from "${schema}".snapshot where (epoch, number) < ($1, $2) and ${isAllowed}`;
-  await database.query(snapshots, [epoch, number]);
+  const deleteSnapshots = `delete from "${schema}".snapshot where (epoch, number) < ($1, $2) and ${isAllowed}`;
+  await database.query(deleteSnapshots, [epoch, number]);
 }
 
 function queryOf({ database }: LogTable): Query {

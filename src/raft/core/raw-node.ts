@@ -347,11 +347,11 @@ function statusOf(raft: Raft): Status {
   const { id, term, vote, lead, state, log, applying, group } = raft;
   const progress = new Map<number, ProgressStatus>();
   for (const member of state === "leader" ? group.ids : []) {
-    const known = group.progressOf(member);
-    if (known === undefined) continue;
-    const { match, next, pendingSnapshot, recentActive, inflights } = known;
+    const memberProgress = group.progressOf(member);
+    if (memberProgress === undefined) continue;
+    const { match, next, pendingSnapshot, recentActive, inflights } = memberProgress;
     progress.set(member, {
-      state: known.state,
+      state: memberProgress.state,
       match,
       next,
       pendingSnapshot,

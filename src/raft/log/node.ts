@@ -127,7 +127,7 @@ export class ClusterNode {
       electionTick: Math.max(2, Math.round(timing.electionMs / timing.heartbeatMs)),
       maxUncommittedEntriesSize: maxUncommittedBytes,
       maxSizePerMsg: maxMessageBytes,
-      maxInflightBytes: maxInflightBytes,
+      maxInflightBytes,
     });
     this.#reads = new PendingReads(clock, (context) => this.#raw.readIndex(context));
     this.#commitBatcher = new CommitIndexBatcher(clock, options.send);
@@ -169,7 +169,7 @@ export class ClusterNode {
     const { progress, config, id } = this.status();
     const [best] = config.voters
       .filter((voter) => voter !== id && progress.get(voter)?.recentActive === true && !this.peers.isClockSkewed(voter))
-      .sort((one, other) => (progress.get(other)?.match ?? 0) - (progress.get(one)?.match ?? 0));
+      .sort((a, b) => (progress.get(b)?.match ?? 0) - (progress.get(a)?.match ?? 0));
     return best;
   }
 
@@ -503,10 +503,10 @@ function mergeAppends(appends: readonly Message[], written: ReplicaState): Pendi
   };
 }
 
-/** Decodes a committed entry's data with `read`. Any error becomes `KRON_JOURNAL_CORRUPT`, because a node can't skip a committed entry. */
-export function decodeCommitted<Value>({ index, data }: Entry, read: (data: Uint8Array) => Value): Value {
+/** Decodes a committed entry's data with `decode`. Any error becomes `KRON_JOURNAL_CORRUPT`, because a node can't skip the entry. */
+export function decodeCommitted<Value>({ index, data }: Entry, decode: (data: Uint8Array) => Value): Value {
   try {
-    return read(data);
+    return decode(data);
   } catch (cause) {
     throw new KronError("KRON_JOURNAL_CORRUPT", `Committed entry ${index} can't be decoded`, {
       cause,

@@ -135,9 +135,11 @@ export class Peers {
       errorMs: Math.ceil(halfMs) + 1,
       atMs,
     };
-    const known = this.#offsets.get(from);
-    const hasStepped = known !== undefined && Math.abs(next.offsetMs - known.offsetMs) > next.errorMs + known.errorMs;
-    const isBetter = known === undefined || next.errorMs <= known.errorMs || atMs - known.atMs > measurementTtlMs;
+    const previous = this.#offsets.get(from);
+    const hasStepped =
+      previous !== undefined && Math.abs(next.offsetMs - previous.offsetMs) > next.errorMs + previous.errorMs;
+    const isBetter =
+      previous === undefined || next.errorMs <= previous.errorMs || atMs - previous.atMs > measurementTtlMs;
     if (isBetter || hasStepped) this.#offsets.set(from, next);
   }
 }
@@ -160,14 +162,14 @@ export function findSkewedClocks(
   clocks: ReadonlyMap<number, ClockOffset>,
   logOffsetMs: number,
 ): ReadonlySet<number> | undefined {
-  const [earliest, second, third] = [...clocks].sort(([, one], [, other]) => one.offsetMs - other.offsetMs);
+  const [earliest, second, third] = [...clocks].sort(([, a], [, b]) => a.offsetMs - b.offsetMs);
   if (earliest === undefined || second === undefined) return undefined;
   if (third === undefined) {
     if ([...clocks.values()].every(agreesWithOurs)) return new Set();
     const [earlierId, { offsetMs, errorMs }] = earliest;
     return new Set([offsetMs + errorMs + maxClockSkewMs < logOffsetMs ? earlierId : second[0]]);
   }
-  const sorted = [...clocks.values()].map(({ offsetMs }) => offsetMs).sort((one, other) => one - other);
+  const sorted = [...clocks.values()].map(({ offsetMs }) => offsetMs).sort((a, b) => a - b);
   const low = sorted[Math.floor((sorted.length - 1) / 2)] ?? 0;
   const high = sorted[Math.floor(sorted.length / 2)] ?? 0;
   const skewed = [...clocks].filter(

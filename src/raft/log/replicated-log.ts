@@ -92,9 +92,9 @@ export class ReplicatedLog implements Log, NodeListener {
     const lost: Entry[] = [];
     for (const committed of entries) {
       const { index, term, type, data } = committed;
-      const own = this.#proposals.take(index, term, lost);
+      const proposed = this.#proposals.take(index, term, lost);
       const isBlank = type === "EntryConfChange" || data.length === 0;
-      sink.committed(index, term, own ?? (isBlank ? blank : decodeCommitted(committed, decodeEntry)));
+      sink.committed(index, term, proposed ?? (isBlank ? blank : decodeCommitted(committed, decodeEntry)));
     }
     if (lost.length > 0) sink.rejected(lost, this.notLeaderError());
     sink.settled();
@@ -111,8 +111,8 @@ export class ReplicatedLog implements Log, NodeListener {
   #publishAddress(): void {
     this.#cancelPublishAddress = undefined;
     const { self, clock, timing } = this.#options;
-    const known = this.node.members.nodes.get(self.id);
-    if (!this.node.isLeading || (known?.address === self.address && known.http === self.http)) return;
+    const published = this.node.members.nodes.get(self.id);
+    if (!this.node.isLeading || (published?.address === self.address && published.http === self.http)) return;
     // This change is ignored if another one is pending, so check again later.
     this.#cancelPublishAddress = clock.wakeAfter(timing.electionMs, () => this.#publishAddress(), false);
     const context = packMembers([self]);
@@ -141,8 +141,8 @@ export class ReplicatedLog implements Log, NodeListener {
   async close(): Promise<void> {
     this.#isClosed = true;
     const { clock } = this.#options;
-    const endMs = clock.monotonicMs() + outcomeTimeoutMs;
-    while (this.pendingCount > 0 && this.node.isLeading && clock.monotonicMs() < endMs) {
+    const deadlineMs = clock.monotonicMs() + outcomeTimeoutMs;
+    while (this.pendingCount > 0 && this.node.isLeading && clock.monotonicMs() < deadlineMs) {
       await new Promise<void>((resolve) => clock.wakeAfter(1, resolve));
     }
     this.node.stop();

@@ -74,7 +74,7 @@ interface DialedNode {
   readonly format: number;
 }
 
-/** Runs the dialer's side of the handshake. Rejects with the peer's error if it turns us away. */
+/** Runs the dialer's side of the handshake. Rejects with the peer's error if it rejects the connection. */
 async function clientHandshake(link: FrameSocket, context: HandshakeContext, hello: NodeHello): Promise<DialedNode> {
   const { key } = context.credentials;
   const { purpose, cluster, from, incarnation, to, address } = hello;
@@ -105,7 +105,7 @@ async function clientHandshake(link: FrameSocket, context: HandshakeContext, hel
 
 /**
  * Runs the listener's side of the handshake. Once the dialer is authenticated, `authorize` gets its hello and the newest format it can read,
- * and can return an error to turn it away. Rejects if the dialer isn't accepted.
+ * and can return an error to reject it. Rejects if the dialer isn't accepted.
  */
 export async function serverHandshake(
   link: FrameSocket,
@@ -142,7 +142,7 @@ export async function serverHandshake(
 
 /** Sends the peer an error and closes the connection. */
 export function sendRejection(link: FrameSocket, { code, message }: KronError): void {
-  link.send(FRAME_KIND.nodeRefusal, packCopy([code, message]));
+  link.send(FRAME_KIND.nodeRejection, packCopy([code, message]));
   link.end();
 }
 
@@ -167,10 +167,10 @@ export function isFatalRejection({ code }: KronError): boolean {
 /** Decodes the error in a rejection frame. */
 export function decodeRejection(frame: NodeFrame): KronError {
   const [code, message] = unpackFields(frame);
-  const known: KronErrorCode = typeof code === "string" && isKronErrorCode(code) ? code : "KRON_INTERNAL";
-  const options = known === "KRON_DATA_VERSION" ? { hint: newerVersionHint } : {};
+  const errorCode: KronErrorCode = typeof code === "string" && isKronErrorCode(code) ? code : "KRON_INTERNAL";
+  const options = errorCode === "KRON_DATA_VERSION" ? { hint: newerVersionHint } : {};
   return new KronError(
-    known,
+    errorCode,
     typeof message === "string" ? message : "The other node rejected the connection",
     options,
   );
@@ -188,18 +188,18 @@ export function nextFrame(
 ): Promise<NodeFrame> {
   return new Promise((resolve, reject) => {
     let cancel: CancelWait = () => undefined;
-    const finish = (act: () => void): void => {
+    const finish = (settle: () => void): void => {
       cancel();
       link.onFrame(() => link.destroy(handshakeError("an unexpected frame")));
       link.onClose(() => undefined);
-      act();
+      settle();
     };
     cancel = clock.wakeAfter(timeoutMs, () => {
       finish(() => reject(new KronError("KRON_DEADLINE", `The other node didn't respond within ${timeoutMs} ms`)));
     });
     link.onFrame((frame) => {
       if (frame.kind === kind) finish(() => resolve(frame));
-      else if (frame.kind === FRAME_KIND.nodeRefusal) finish(() => reject(decodeRejection(frame)));
+      else if (frame.kind === FRAME_KIND.nodeRejection) finish(() => reject(decodeRejection(frame)));
       else finish(() => reject(handshakeError(`an unexpected frame of kind ${frame.kind}`)));
     });
     const onClose = (error?: Error): void =>
@@ -212,9 +212,9 @@ export function nextFrame(
 function parseHello(frame: NodeFrame): NodeHello & { readonly format: number } {
   const [version, purpose, cluster, from, incarnation, to, nonce, address, format] = unpackFields(frame);
   if (version !== protocolVersion) throw handshakeError(`unsupported protocol version ${String(version)}`);
-  const isKnown = purpose === "raft" || purpose === "fetch" || purpose === "call";
+  const isValidPurpose = purpose === "raft" || purpose === "fetch" || purpose === "call";
   const strings = [cluster, incarnation, address];
-  if (!isKnown || !strings.every((text) => typeof text === "string")) throw handshakeError("an invalid hello");
+  if (!isValidPurpose || !strings.every((text) => typeof text === "string")) throw handshakeError("an invalid hello");
   if (
     !isNonNegativeInteger(from) ||
     !isNonNegativeInteger(to) ||
@@ -264,8 +264,8 @@ export function validateClusterKey(key: Uint8Array): void {
   throw new KronError("KRON_OPTION_INVALID", message);
 }
 
-function handshakeError(got: string): KronError {
-  return new KronError("KRON_UNAUTHORIZED", `Handshake failed: the other node sent ${got}`);
+function handshakeError(description: string): KronError {
+  return new KronError("KRON_UNAUTHORIZED", `Handshake failed: the other node sent ${description}`);
 }
 
 /** An authenticated outgoing connection. */
@@ -273,15 +273,15 @@ export interface DialedConnection extends DialedNode {
   readonly link: FrameSocket;
 }
 
-/** Connects to `address` and runs the handshake. Rejects with `KRON_UNREACHABLE`, or with the peer's error if it turns us away. */
+/** Connects to `address` and runs the handshake. Rejects with `KRON_UNREACHABLE`, or with the peer's error if it rejects the connection. */
 export async function dial(address: string, context: HandshakeContext, hello: NodeHello): Promise<DialedConnection> {
   const { signal } = context;
   signal?.throwIfAborted();
   const socket = await connectSocket(address, context);
   const link = new FrameSocket(socket);
-  const end = (): void => link.destroy();
-  signal?.addEventListener("abort", end);
-  socket.once("close", () => signal?.removeEventListener("abort", end));
+  const onAbort = (): void => link.destroy();
+  signal?.addEventListener("abort", onAbort);
+  socket.once("close", () => signal?.removeEventListener("abort", onAbort));
   try {
     return { link, ...(await clientHandshake(link, context, hello)) };
   } catch (error) {

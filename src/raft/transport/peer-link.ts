@@ -61,12 +61,12 @@ export class PeerLink {
   #cancelRetry: CancelWait | undefined;
   #failures = 0;
   #isClosed = false;
-  #isReported = false;
+  #isUnreachableReported = false;
   /** When the first and last unacknowledged messages were sent. */
   #unacknowledged: { readonly sinceMs: number; readonly lastMs: number } | undefined;
   #receiptAtMs = Number.NEGATIVE_INFINITY;
   /** The connection errors logged since we were last connected. */
-  readonly #logged = new Set<string>();
+  readonly #loggedErrors = new Set<string>();
   /** Until this time, we don't log that the peer is unreachable. Cleared on the first successful connection. */
   #graceUntilMs: number;
   #format = 0;
@@ -95,7 +95,7 @@ export class PeerLink {
       this.#reportUnreachable();
       return;
     }
-    this.#isReported = false;
+    this.#isUnreachableReported = false;
     let bytes = 0;
     for (const message of messages) bytes += encodedBytes(message);
     const body = Buffer.allocUnsafe(bytes);
@@ -136,8 +136,8 @@ export class PeerLink {
 
   /** Reports once per outage, and asynchronously so that `send` never calls back into its caller. */
   #reportUnreachable(): void {
-    if (this.#isReported) return;
-    this.#isReported = true;
+    if (this.#isUnreachableReported) return;
+    this.#isUnreachableReported = true;
     queueMicrotask(() => this.#context.onUnreachable());
   }
 
@@ -146,9 +146,9 @@ export class PeerLink {
     try {
       const { cluster, id: from, incarnation } = credentials;
       const hello = { purpose: "raft", cluster, from, incarnation, to, address: ownAddress } as const;
-      const { link, incarnation: found, format } = await dial(address, this.#context, hello);
-      const known = this.#context.incarnation();
-      if (known !== undefined && found !== known) {
+      const { link, incarnation: peerIncarnation, format } = await dial(address, this.#context, hello);
+      const expectedIncarnation = this.#context.incarnation();
+      if (expectedIncarnation !== undefined && peerIncarnation !== expectedIncarnation) {
         const error = replacedError(to, "has a different data directory than the one it joined with");
         sendRejection(link, error);
         throw error;
@@ -166,11 +166,11 @@ export class PeerLink {
       this.#unacknowledged = undefined;
       this.#link = link;
       this.#format = format;
-      if (this.#logged.size > 0) this.#context.logger.info({ node: to, address }, "Reconnected to another node");
-      this.#logged.clear();
+      if (this.#loggedErrors.size > 0) this.#context.logger.info({ node: to, address }, "Reconnected to another node");
+      this.#loggedErrors.clear();
       link.onFrame((frame) => {
         if (frame.kind === FRAME_KIND.nodeReceipt) this.#recordReceipt();
-        else link.destroy(frame.kind === FRAME_KIND.nodeRefusal ? decodeRejection(frame) : undefined);
+        else link.destroy(frame.kind === FRAME_KIND.nodeRejection ? decodeRejection(frame) : undefined);
       });
       link.onClose((error) => this.#onLost(error));
       if (link.isClosed) this.#onLost(undefined);
@@ -199,10 +199,10 @@ export class PeerLink {
 
   /** Logs each distinct error once per outage. */
   #log(error: Error | undefined): void {
-    if (error === undefined || this.#logged.has(error.message)) return;
+    if (error === undefined || this.#loggedErrors.has(error.message)) return;
     const { to, address, logger, clock } = this.#context;
     if (isKronError(error, "KRON_UNREACHABLE") && clock.monotonicMs() < this.#graceUntilMs) return;
-    this.#logged.add(error.message);
+    this.#loggedErrors.add(error.message);
     logger.warn({ node: to, address, reason: error.message }, "Cannot reach another node");
   }
 }

@@ -145,8 +145,8 @@ export class Transport {
   }
 
   #getOrCreateLink(to: number): PeerLink | undefined {
-    const known = this.#links.get(to);
-    if (known !== undefined) return known;
+    const existing = this.#links.get(to);
+    if (existing !== undefined) return existing;
     const address = this.addressOf(to);
     if (address === undefined) return undefined;
     const { onUnreachable, onGone, onReplaced, members } = this.#options;
@@ -175,9 +175,9 @@ export class Transport {
       return new KronError("KRON_UNAUTHORIZED", `This is node ${credentials.id}, not ${to}`);
     }
     const { nodes, confState, lastId } = members();
-    const known = nodes.get(from);
+    const member = nodes.get(from);
     const isRemoved = from <= lastId && !memberIds(confState).includes(from);
-    if (!isRemoved && (known === undefined || known.incarnation === incarnation)) return outdated;
+    if (!isRemoved && (member === undefined || member.incarnation === incarnation)) return outdated;
     return replacedError(
       from,
       isRemoved ? "has been removed from the cluster" : "has a different data directory than the one it joined with",
@@ -196,7 +196,7 @@ export class Transport {
       link.onFrame((frame) => {
         const { kind, body } = frame;
         // The dialing node expected to find a different incarnation or a newer version here.
-        if (kind === FRAME_KIND.nodeRefusal) {
+        if (kind === FRAME_KIND.nodeRejection) {
           const error = decodeRejection(frame);
           if (isFatalRejection(error)) onReplaced(error);
           return;
@@ -275,7 +275,7 @@ class Acceptor {
     this.#context = context;
     const { tls } = context.credentials;
     const onSocket = (socket: Socket): void => void this.#accept(socket);
-    this.#server = tls === undefined ? createTcpServer(onSocket) : makeTlsServer(tls, onSocket);
+    this.#server = tls === undefined ? createTcpServer(onSocket) : createNodeTlsServer(tls, onSocket);
     this.#server.maxConnections = maxConnections;
     this.#unauthenticated = new UnauthenticatedConnections(context.clock);
     this.#server.on("connection", (socket) => this.#unauthenticated.add(socket));
@@ -348,7 +348,7 @@ class Acceptor {
 }
 
 /** Completes the TLS handshake even for an invalid certificate, so that we can tell the peer why it's rejected. */
-function makeTlsServer(tls: NodeTls, onSocket: (socket: Socket) => void): Server {
+function createNodeTlsServer(tls: NodeTls, onSocket: (socket: Socket) => void): Server {
   let current = tls();
   const options = { requestCert: true, rejectUnauthorized: false, minVersion: "TLSv1.3" } as const;
   const server = createTlsServer({ ...current, ...options }, onSocket);

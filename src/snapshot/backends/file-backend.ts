@@ -153,9 +153,9 @@ class FileBackend implements SnapshotBackend {
     await file.stream(new TimeSlice(this.#clock), (bytes) => {
       this.#guard.throwIfClosed();
       writeFully(this.#disk, copy, bytes, at);
-      const before = Math.min(bytes.length, Math.max(0, hashAt - at));
-      hash.update(bytes.subarray(0, before));
-      if (before < bytes.length) tail.set(bytes.subarray(before), at + before - hashAt);
+      const hashedBytes = Math.min(bytes.length, Math.max(0, hashAt - at));
+      hash.update(bytes.subarray(0, hashedBytes));
+      if (hashedBytes < bytes.length) tail.set(bytes.subarray(hashedBytes), at + hashedBytes - hashAt);
       at += bytes.length;
     });
     if (!hash.digest().equals(tail)) throw corruptError(this.#path, "SHA-256 mismatch");

@@ -8,7 +8,7 @@
  * A write's changes are collected in memory first, since LMDB would hold them until the commit anyway.
  */
 
-import { constants as copying } from "node:fs";
+import { constants as fsConstants } from "node:fs";
 import { copyFile } from "node:fs/promises";
 import { ignoreErrors, syncFile } from "../../journal/fs/files.ts";
 import type { Disk, SnapshotBackend, SnapshotBatch, SnapshotRange } from "../../ports.ts";
@@ -117,7 +117,7 @@ class LmdbBackend implements SnapshotBackend {
       const next = nextPath(path);
       try {
         if (this.#state === "missing") throw new Error("There is nothing to copy yet");
-        await copyFile(this.#path, next, copying.COPYFILE_FICLONE);
+        await copyFile(this.#path, next, fsConstants.COPYFILE_FICLONE);
         await verifyLmdb(this.#disk, next, this.#path);
         await this.#commitFile(next, path);
       } catch (error) {

@@ -38,13 +38,13 @@ const constantFields = [
 /** LMDB doesn't write free pages at the end of a file, so the last page may lie beyond it, but not by this much. */
 const maxUnwrittenBytes = 2 ** 30;
 
-/** Every commit changes `pages`. They're zero-padded if the file is too short. */
+/** A file's two meta pages, zero-padded if it's too short, and its size. Every commit changes `pages`. */
 export interface Header {
   readonly pages: Buffer;
   readonly fileBytes: number;
 }
 
-/** Throws a `readError`. */
+/** Reads both meta pages and the file's size. Throws a `readError`. */
 export function readHeader(disk: Disk, path: string): Header {
   const file = openToRead(disk, path);
   try {

@@ -31,8 +31,8 @@ function verifyEntries(database: Database): void {
     if (unsealValue(key, value) === undefined) throw new Error("checksum mismatch");
     if (Buffer.compare(previous, key) >= 0) throw new Error("keys are out of order");
     // Unlike a scan, a lookup depends on the keys in branch pages.
-    const found = database.getBinaryFast(key);
-    if (found === undefined || Buffer.compare(found.subarray(0, found.length), value) !== 0)
+    const lookedUp = database.getBinaryFast(key);
+    if (lookedUp === undefined || Buffer.compare(lookedUp.subarray(0, lookedUp.length), value) !== 0)
       throw new Error("a key can't be looked up");
     previous = key;
     count += 1;

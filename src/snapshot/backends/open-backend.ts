@@ -33,7 +33,7 @@ export type BackendPreference = "auto" | "lmdb" | "file";
 export interface OpenBackendOptions extends FileBackendOptions {
   readonly preference: BackendPreference;
   /** Returns a number that's higher for newer content, such as the applied index. Breaks the tie if both kinds of file exist. */
-  readonly age: (backend: SnapshotBackend) => number;
+  readonly recency: (backend: SnapshotBackend) => number;
   /** Called once if LMDB doesn't work and we fall back to the plain file. */
   readonly onPlainFile?: (reason: string) => void;
   /** For tests. Defaults to `maxPlainBytes`. */
@@ -51,9 +51,9 @@ export interface OpenBackendOptions extends FileBackendOptions {
 export async function openSnapshotBackend(directory: string, options: OpenBackendOptions): Promise<SnapshotBackend> {
   const { disk, preference } = options;
   removeLeftovers(disk, directory);
-  const found = await openNewest(directory, { ...options, open: (path, kind) => openBackend(path, kind, options) });
+  const existing = await openNewest(directory, { ...options, open: (path, kind) => openBackend(path, kind, options) });
 
-  const backend = new SwitchingBackend(directory, options, found);
+  const backend = new SwitchingBackend(directory, options, existing);
   if (preference === "lmdb") await backend.chooseBackend();
   return backend;
 }
@@ -69,14 +69,14 @@ export async function openBackend(
   return (await loadFileBackend()).openFileBackend(path, options);
 }
 
-interface NewestOptions extends Pick<OpenBackendOptions, "disk" | "age"> {
+interface NewestOptions extends Pick<OpenBackendOptions, "disk" | "recency"> {
   readonly open: (path: string, kind: SnapshotBackend["kind"]) => Promise<SnapshotBackend>;
 }
 
 /** Opens the snapshot with the newest content. Both kinds exist only if a switch between backends was interrupted. */
 export async function openNewest(
   directory: string,
-  { disk, age: recency, open }: NewestOptions,
+  { disk, recency, open }: NewestOptions,
 ): Promise<SnapshotBackend | undefined> {
   const backends: SnapshotBackend[] = [];
   try {
@@ -107,11 +107,11 @@ class SwitchingBackend implements SnapshotBackend {
   /** The new backend, while a switch is in progress. */
   #target: SnapshotBackend | undefined;
 
-  constructor(directory: string, options: OpenBackendOptions, found: SnapshotBackend | undefined) {
+  constructor(directory: string, options: OpenBackendOptions, existing: SnapshotBackend | undefined) {
     this.#directory = directory;
     this.#options = options;
     this.#guard = new WriteGuard(directory);
-    this.#backend = found;
+    this.#backend = existing;
     this.#largeSnapshotKind = options.preference === "file" ? "file" : undefined;
   }
 
@@ -144,8 +144,8 @@ class SwitchingBackend implements SnapshotBackend {
       else await this.#switchBackend(old, kind, fill);
       if (this.#lastWrittenKind === kind) return;
       // Any file from the other backend is now stale.
-      const other = snapshotPath(this.#directory, kind === "lmdb" ? "file" : "lmdb");
-      ignoreErrors(() => removeIfExists(this.#options.disk, other));
+      const stalePath = snapshotPath(this.#directory, kind === "lmdb" ? "file" : "lmdb");
+      ignoreErrors(() => removeIfExists(this.#options.disk, stalePath));
       this.#lastWrittenKind = kind;
     });
   }
@@ -213,21 +213,21 @@ async function copyAll(
   slice: TimeSlice,
 ): Promise<void> {
   const end = new Uint8Array(maxKeyBytes + 1).fill(0xff);
-  const all = { from: new Uint8Array(0), to: end };
-  target.visit(all, (key) => {
+  const fullRange = { from: new Uint8Array(0), to: end };
+  target.visit(fullRange, (key) => {
     batch.remove(key);
     return true;
   });
-  let next: Uint8Array | undefined = all.from;
+  let next: Uint8Array | undefined = fullRange.from;
   while (next !== undefined) {
-    let last: Uint8Array | undefined;
+    let resumeKey: Uint8Array | undefined;
     from.visit({ from: next, to: end }, (key, value) => {
       batch.put(key, value);
       if (!slice.spend(key.length + value.length)) return true;
-      last = Uint8Array.from([...key, 0]);
+      resumeKey = Uint8Array.from([...key, 0]);
       return false;
     });
-    next = last;
+    next = resumeKey;
     await slice.next();
   }
 }

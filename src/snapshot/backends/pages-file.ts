@@ -89,8 +89,8 @@ export function packFooter(indexAt: number, entries: number): Uint8Array {
 function classifyHeader(bytes: Uint8Array): "ours" | { readonly version: number } | "foreign" {
   const header = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (header.length < headerBytes || !header.subarray(0, 8).equals(magic)) return "foreign";
-  const found = header.readUInt32LE(8);
-  return found === version ? "ours" : { version: found };
+  const fileVersion = header.readUInt32LE(8);
+  return fileVersion === version ? "ours" : { version: fileVersion };
 }
 
 /** Decodes the index position and entry count. Out-of-range values become NaN. */
@@ -104,7 +104,7 @@ export function unpackIndex(bytes: Buffer, indexAt: number, entries: number): Pa
   const keys: string[] = [];
   const locations: ValueLocation[] = [];
   let at = 0;
-  for (let left = entries; left > 0; left -= 1) {
+  for (let remaining = entries; remaining > 0; remaining -= 1) {
     const keyBytes = bytes[at] ?? 0;
     const end = at + entryBytes + keyBytes;
     if (keyBytes === 0 || keyBytes > maxKeyBytes || end > bytes.length) return "invalid entry size";

@@ -24,11 +24,11 @@ const kind = {
   payload: 0x30,
   history: 0x40,
   dropped: 0x41,
-  idsHead: 0x60,
-  idsGroup: 0x61,
+  tombstoneHeader: 0x60,
+  tombstoneGroup: 0x61,
 } as const;
 /** The kinds that have a range of keys rather than just one. */
-export type KeyKind = Exclude<keyof typeof kind, "meta" | "work" | "idsHead" | "dropped">;
+export type KeyKind = Exclude<keyof typeof kind, "meta" | "work" | "tombstoneHeader" | "dropped">;
 
 /** The key for `SnapshotMeta`. */
 export const metaKey: Uint8Array = Uint8Array.of(kind.meta);
@@ -45,11 +45,11 @@ export function isHistoryKey(key: Uint8Array): boolean {
 }
 
 /** The key for the tombstone header. */
-export const tombstoneHeaderKey: Uint8Array = Uint8Array.of(kind.idsHead);
+export const tombstoneHeaderKey: Uint8Array = Uint8Array.of(kind.tombstoneHeader);
 
 /** Returns the key for a group of tombstones. */
 export function tombstoneGroupKeyOf(group: number): Uint8Array {
-  return keyOf(kind.idsGroup, group, 5);
+  return keyOf(kind.tombstoneGroup, group, 5);
 }
 
 /** Returns the key for a definition. */

@@ -65,7 +65,7 @@ export function encodeMeta(meta: SnapshotMeta): Uint8Array {
   return packCopy([...names.map((name) => meta[name]), ...(members === undefined ? [] : [members])]);
 }
 
-/** Throws `KRON_DATA_VERSION` for an unsupported format, or `KRON_SNAPSHOT_CORRUPT` for an invalid value. */
+/** The inverse of `encodeMeta`. Throws `KRON_DATA_VERSION` for an unsupported format, or `KRON_SNAPSHOT_CORRUPT` for an invalid value. */
 export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
   const fields = unpackValue(bytes, 0, bytes.length);
   rejectPrerelease(fields);

@@ -4,7 +4,7 @@
  *     page   version, then one row per timer index, up to the last one in use
  *     row    0, generation, position in the free list                                a free index
  *            1, bits:4, id, a number per bit set, [retiredBy], [tags], [extras]      a timer
- *     extras [payload or null, retries or null, last error?], count of live runs, each run as a block
+ *     extras [payload or null, retries or null, last error or null?, traceparent?], count of live runs, each run as a block
  *
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
@@ -86,10 +86,10 @@ export class PageEncoder {
     const retries = timers.retryNumbers(timerIndex);
     const error = timers.lastErrors.get(timerIndex);
     const traceparent = timers.traceparents.get(timerIndex);
-    const live = runs.ofTimer(timerIndex);
+    const liveRuns = runs.ofTimer(timerIndex);
     const retiredBy = retired.get(timerIndex);
-    const hasMore = retries.length > 0 || (error ?? traceparent) !== undefined;
-    const hasExtras = hasSmall || hasMore || live.length > 0;
+    const hasOtherExtras = retries.length > 0 || (error ?? traceparent) !== undefined;
+    const hasExtras = hasSmall || hasOtherExtras || liveRuns.length > 0;
     let bits = (retiredBy === undefined ? 0 : bit.retired) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
     if (timers.tags.has(timerIndex)) bits |= bit.tags;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
@@ -100,15 +100,15 @@ export class PageEncoder {
     if (retiredBy !== undefined) writer.number(retiredBy);
     if (timers.tags.has(timerIndex)) this.#block(timers.ownTags(timerIndex));
     if (!hasExtras) return;
-    if (hasSmall && !hasMore) this.#encodePayloadOnly(timerIndex);
+    if (hasSmall && !hasOtherExtras) this.#encodePayloadOnly(timerIndex);
     else {
       const extras = [hasSmall ? timers.payload(timerIndex) : null, retries.length === 0 ? null : retries];
       if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
       else this.#block(error === undefined ? extras : [...extras, error]);
     }
-    writer.number(live.length);
-    if (live.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, live, writer.length);
-    else for (const run of live) writer.block(packRun(run));
+    writer.number(liveRuns.length);
+    if (liveRuns.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, liveRuns, writer.length);
+    else for (const run of liveRuns) writer.block(packRun(run));
   }
 
   /**
@@ -159,17 +159,17 @@ export class PageDecoder {
     const { timers } = this.#state;
     const first = page * timersPerPage;
     this.#numbers.fill(0);
-    let seen = 0;
+    let presentBits = 0;
     let row = 0;
     for (; !reader.isAtEnd; row++) {
       if (row === timersPerPage) throw reader.corrupt("has too many rows");
       const rowType = reader.byte();
       if (rowType === 0) timers.restoreEmpty(first + row, reader.number(), reader.number());
-      else if (rowType === 1) seen |= this.#decodeTimer(first + row, row, reader);
+      else if (rowType === 1) presentBits |= this.#decodeTimer(first + row, row, reader);
       else throw reader.corrupt("has an unknown row type");
     }
-    for (let left = seen & this.#numberBits & ~1; left !== 0; left &= left - 1) {
-      const column = lowestBit(left);
+    for (let remaining = presentBits & this.#numberBits & ~1; remaining !== 0; remaining &= remaining - 1) {
+      const column = lowestBit(remaining);
       timers.restoreNumbers(column, first, this.#numbers, column * timersPerPage, column * timersPerPage + row);
     }
   }
@@ -184,8 +184,8 @@ export class PageDecoder {
     if (idBytes === 0 || idBytes > maxSlabEntryBytes) throw reader.corrupt("has a timer ID with an invalid length");
     const generation = (bits & 1) === 0 ? 0 : reader.number();
     timers.restore(timerIndex, generation, reader.view, idAt, idAt + idBytes);
-    for (let left = bits & this.#numberBits & ~1; left !== 0; left &= left - 1) {
-      numbers[lowestBit(left) * timersPerPage + row] = reader.number();
+    for (let remaining = bits & this.#numberBits & ~1; remaining !== 0; remaining &= remaining - 1) {
+      numbers[lowestBit(remaining) * timersPerPage + row] = reader.number();
     }
     if ((bits & bit.retired) !== 0) this.#sink.retired(timerIndex, reader.number());
     if ((bits & bit.tags) !== 0) this.#decodeTags(timerIndex, reader);
@@ -217,7 +217,7 @@ export class PageDecoder {
       if (payload !== null) restorePayload(this.#state, timerIndex, payload, false);
       if (retries !== null) timers.restoreRetries(timerIndex, asArray(retries, undefined, reader) as number[]);
     }
-    for (let left = reader.number(); left > 0; left--) {
+    for (let remaining = reader.number(); remaining > 0; remaining--) {
       const fields = asArray(reader.packed(), minRunFields, reader, maxRunFields);
       this.#sink.run(decodeRun(timerIndex, timers.reference(timerIndex), fields, reader));
     }

@@ -8,6 +8,7 @@
  *     [pause, …]    [tenant, sinceMs, untilMs, reason], as in `ALL_PAUSED`
  *     alerts        the result of `Alerts.lists`, or null
  *     [stoppedAtMs, restart, …]   see `Restarts`
+ *     distrust?     see `DistrustFields`
  *
  * List order matters, because it determines what's evicted next. The value is omitted if there's nothing to store.
  */
@@ -165,9 +166,9 @@ export async function writeTombstones(
   slice: TimeSlice,
 ): Promise<void> {
   if (tombstones.head.some((value) => value !== 0)) batch.put(tombstoneHeaderKey, packCopy(tombstones.head));
-  const gathering = buildGroups(tombstones);
-  let step = gathering.next();
-  for (; step.done !== true; step = gathering.next()) if (slice.spend(step.value)) await slice.next();
+  const builder = buildGroups(tombstones);
+  let step = builder.next();
+  for (; step.done !== true; step = builder.next()) if (slice.spend(step.value)) await slice.next();
   for (const [number, bytes] of step.value) {
     if (bytes.length === 0) batch.remove(tombstoneGroupKeyOf(number));
     else batch.put(tombstoneGroupKeyOf(number), bytes);
@@ -181,7 +182,7 @@ export function loadTombstones(backend: SnapshotBackend, tombstones: Tombstones)
   // The checksum matched, so we can trust the value's shape.
   const head = bytes === undefined ? tombstones.head : (unpackValue(bytes, 0, bytes.length) as TombstonesHead);
   tombstones.restore(head, (onGroup) =>
-    backend.visit(keyRangeOf("idsGroup"), (key, value) => {
+    backend.visit(keyRangeOf("tombstoneGroup"), (key, value) => {
       onGroup(numberOfKey(key), value);
       return true;
     }),

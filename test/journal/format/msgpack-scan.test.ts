@@ -51,24 +51,24 @@ test("scanMsgpack() accepts every supported encoding, and rejects truncated inpu
   for (const form of forms) {
     const bytes = form.flatMap((part) => (typeof part === "string" ? [...Buffer.from(part)] : [part]));
     is(scan(...bytes), "good", bytes.join());
-    for (let cut = 1; cut < bytes.length; cut += 1) is(scan(...bytes.slice(0, cut)), "cut short", bytes.join());
+    for (let cut = 1; cut < bytes.length; cut += 1) is(scan(...bytes.slice(0, cut)), "truncated", bytes.join());
     is(scan(...bytes, 0), "trailing bytes", bytes.join());
   }
   is(scan(), "empty");
 });
 
 test("scanMsgpack() rejects a length that runs past the end of the input", () => {
-  for (const first of [0xdd, 0xdf, 0xdb, 0xc6]) is(scan(first, 0xff, 0xff, 0xff, 0xff, 1, 2, 3), "cut short");
-  is(scan(0xdc, 0xff, 0xff, 1), "cut short");
-  is(scan(0xde, 0x00, 0x02, 0xa1, "a", 1), "cut short");
+  for (const first of [0xdd, 0xdf, 0xdb, 0xc6]) is(scan(first, 0xff, 0xff, 0xff, 0xff, 1, 2, 3), "truncated");
+  is(scan(0xdc, 0xff, 0xff, 1), "truncated");
+  is(scan(0xde, 0x00, 0x02, 0xa1, "a", 1), "truncated");
 });
 
 test("scanMsgpack() enforces the nesting limit", () => {
   is(scan(...new Array(maxDepth).fill(0x91), 1), "good");
-  is(scan(...new Array(maxDepth + 1).fill(0x91), 1), "nested too deep");
-  is(scan(...new Array(100_000).fill(0x91)), "nested too deep");
+  is(scan(...new Array(maxDepth + 1).fill(0x91), 1), "nested too deeply");
+  is(scan(...new Array(100_000).fill(0x91)), "nested too deeply");
   const maps = new Array(maxDepth + 1).fill([0x81, 0xa1, "a"]).flat();
-  is(scan(...maps, 1), "nested too deep");
+  is(scan(...maps, 1), "nested too deeply");
   is(scan(...maps.slice(3), 1), "good");
 });
 
@@ -118,13 +118,13 @@ test("scanMsgpack() requires unique string keys and rejects __proto__", () => {
   is(scan(0x81, ...key("__proto__"), 1), "forbidden key");
   for (const name of ["__proto_", "__proto_a", "prototype", "constructor"]) is(scan(0x81, ...key(name), 1), "good");
   is(scan(0x91, 0xab, "constructor"), "good", "as a value it is only text");
-  is(scan(0x82, ...key("a"), 1, ...key("a"), 2), "key comes twice");
+  is(scan(0x82, ...key("a"), 1, ...key("a"), 2), "duplicate key");
   is(scan(0x82, ...key("a"), 0x81, ...key("a"), 1, ...key("b"), 2), "good", "levels are apart");
-  is(scan(0x82, ...key("a"), 0x81, ...key("b"), 1, ...key("a"), 2), "key comes twice", "also after a nested map");
+  is(scan(0x82, ...key("a"), 0x81, ...key("b"), 1, ...key("a"), 2), "duplicate key", "also after a nested map");
   for (const count of [15, 16, 17, 18, 300]) {
     const keys = Array.from({ length: count }, (_, index) => [0xa3, String(index).padStart(3, "0"), 1]).flat();
     is(scan(0xde, count >> 8, count & 255, ...keys), "good");
-    is(scan(0xde, (count + 1) >> 8, (count + 1) & 255, ...keys, 0xa3, "007", 1), "key comes twice", String(count));
+    is(scan(0xde, (count + 1) >> 8, (count + 1) & 255, ...keys, 0xa3, "007", 1), "duplicate key", String(count));
   }
 });
 

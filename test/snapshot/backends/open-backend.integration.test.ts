@@ -36,7 +36,7 @@ function open(directory: string, options: Partial<OpenBackendOptions> = {}): Pro
     disk: nodeDisk,
     clock,
     preference: "auto",
-    age,
+    recency: age,
     maxPlainBytes: 0,
     ...options,
   });
@@ -233,7 +233,7 @@ test("without the lmdb package, a new directory gets a plain file, and an LMDB f
       import { nodeDisk } from "./src/journal/fs/node-disk.js";
       import { openSnapshotBackend } from "./src/snapshot/backends/open-backend.js";
       ${clockOnly}
-      const options = { disk: nodeDisk, clock: systemClock(), preference: "auto", age: () => 1, maxPlainBytes: 0 };
+      const options = { disk: nodeDisk, clock: systemClock(), preference: "auto", recency: () => 1, maxPlainBytes: 0 };
       try {
         const store = await openSnapshotBackend(process.argv[2], options);
         await store.write(async (batch) => batch.put(Buffer.from("b"), Buffer.from("2")));
@@ -276,7 +276,7 @@ testBackendContract(contract, () => {
   const disk = new SimDisk();
   disk.createDirectory("/data");
   const path = "/data/kron.snapshot.pages";
-  const options = { disk, clock, preference: "file", age } as const;
+  const options = { disk, clock, preference: "file", recency: age } as const;
   return {
     open: () => openSnapshotBackend("/data", options),
     openAt: (at) => openFileBackend(at, options),
