@@ -33,7 +33,8 @@ export function formatNames(subjects: readonly GroupKey[], count = subjects.leng
 }
 
 /** Formats a process's state: `ready`, or `unresponsive for 23 min`. */
-export function formatProcessState({ state, silentSinceMs }: ProcessRow, times: TimeFormatter): string {
-  const label = state === "silent" ? "unresponsive" : state;
-  return silentSinceMs === undefined ? label : `${label} for ${formatRoughDuration(times.nowMs - silentSinceMs)}`;
+export function formatProcessState({ state, unresponsiveSinceMs }: ProcessRow, times: TimeFormatter): string {
+  return unresponsiveSinceMs === undefined
+    ? state
+    : `${state} for ${formatRoughDuration(times.nowMs - unresponsiveSinceMs)}`;
 }

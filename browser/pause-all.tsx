@@ -76,7 +76,7 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
       <p class="box soft" role="status">
         {describePreview(
           preview,
-          ({ asOfMs, passedCount }) => `${pluralize(passedCount, "run")} will come due before ${times.when(asOfMs)}.`,
+          ({ asOfMs, dueCount }) => `${pluralize(dueCount, "run")} will come due before ${times.when(asOfMs)}.`,
           "afterward",
         )}
       </p>
@@ -87,8 +87,8 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
 function ResumeAllDialog({ close, pause }: DialogProps & { readonly pause: Pause }): VNode {
   const { times } = usePageState();
   const preview = useLive("", () => callApi("all.resume", { dryRun: true }));
-  const describeDue = ({ passedCount }: PauseResult): string =>
-    `${pluralize(passedCount, "run has", "runs have")} come due since ${times.when(pause.sinceMs)}.`;
+  const describeDue = ({ dueCount }: PauseResult): string =>
+    `${pluralize(dueCount, "run has", "runs have")} come due since ${times.when(pause.sinceMs)}.`;
   return (
     <ConfirmDialog
       title="Resume everything?"
@@ -107,11 +107,11 @@ function describePreview(
 ): string {
   if (error !== undefined) return formatApiError(error.apiError);
   if (value === undefined) return "Calculating…";
-  const { passedCount, runCount, missedCount, waitingCount, pausedCount } = value;
+  const { dueCount, runCount, missedCount, waitingCount, pausedCount } = value;
   const missed = missedCount === 0 ? "none" : formatCount(missedCount);
   return sentences(
     describeDue(value),
-    passedCount > 0 && `${formatCount(runCount)} will run ${when}, and ${missed} will be missed.`,
+    dueCount > 0 && `${formatCount(runCount)} will run ${when}, and ${missed} will be missed.`,
     waitingCount > 0 && `${pluralize(waitingCount, "waiting run")} will start.`,
     pausedCount > 0 && `${pluralize(pausedCount, "individually paused timer")} will stay paused.`,
   );

@@ -9,84 +9,84 @@ groups:
           group by (job) (last_over_time(kron_ready[7d]) or job:kron_ready:none and on (job) up)
           unless on (job) kron_ready == 1
 
-      - alert: KronIsDown
+      - alert: KronDown
         expr: job:kron_ready:none or absent(kron_ready) unless on () job:kron_ready:none
         for: 5m
         annotations:
           summary: No Kron process is ready
 
       # Replace import|backup with your daily timers' IDs. A timer that has never succeeded is measured from its creation.
-      - alert: KronTimerHasNoSuccess
+      - alert: KronTimerNoRecentSuccess
         expr: |
           time() - max by (job, tenant, timer) (
             last_over_time({__name__=~"kron_timer_(last_success|created)_timestamp_seconds", timer=~"import|backup"}[7d])
           ) > 26 * 3600
-          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerHasNoSuccess"}) and on (job) job:kron_ready:none
+          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerNoRecentSuccess"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Timer {{ $labels.timer }} hasn't succeeded in 26 hours"
 
       # Replace mail with the tasks that should succeed every day.
-      - alert: KronTaskHasNoSuccess
+      - alert: KronTaskNoRecentSuccess
         expr: |
           time() - max by (job, task) (last_over_time(kron_task_last_success_timestamp_seconds{task=~"mail"}[7d])) > 26 * 3600
-          or max by (job, task) (ALERTS{alertname="KronTaskHasNoSuccess"}) and on (job) job:kron_ready:none
+          or max by (job, task) (ALERTS{alertname="KronTaskNoRecentSuccess"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Task {{ $labels.task }} hasn't succeeded in 26 hours"
 
-      - alert: KronTimerIsFailing
+      - alert: KronTimerFailing
         expr: |
           max by (job, tenant, timer) (kron_timer_failing) == 1
-          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerIsFailing"}) and on (job) job:kron_ready:none
+          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerFailing"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Timer {{ $labels.timer }} is failing: its last run is dead"
 
       # A missed occurrence moves the due time forward, so this keeps firing until the timer succeeds.
-      - alert: KronTimerIsOverdue
+      - alert: KronTimerOverdue
         expr: |
           (
             time() - max by (job, tenant, timer) (kron_timer_next_run_timestamp_seconds) > 15 * 60
-            or max by (job, tenant, timer) (ALERTS{alertname="KronTimerIsOverdue"})
+            or max by (job, tenant, timer) (ALERTS{alertname="KronTimerOverdue"})
               and time() - max by (job, tenant, timer) (kron_timer_last_success_timestamp_seconds) > 15 * 60
           ) unless max by (job, tenant, timer) (kron_timer_paused) == 1
-          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerIsOverdue"}) and on (job) job:kron_ready:none
+          or max by (job, tenant, timer) (ALERTS{alertname="KronTimerOverdue"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Timer {{ $labels.timer }} is more than 15 minutes overdue"
 
       # Fires for at least 15 minutes, and until the task succeeds again. increase() would miss a counter that starts at 1.
-      - alert: KronJobsDie
+      - alert: KronJobsDead
         expr: |
-          max by (job, task) (kron_task_ended_total{outcome="dead"}) > max by (job, task) (kron_task_ended_total{outcome="dead"} offset 15m)
+          max by (job, task) (kron_task_finished_total{outcome="dead"}) > max by (job, task) (kron_task_finished_total{outcome="dead"} offset 15m)
           or (max by (job, task) (kron_task_last_dead_timestamp_seconds) > 0) > time() - 15 * 60
           or max by (job, task) (kron_task_last_dead_timestamp_seconds) > max by (job, task) (kron_task_last_success_timestamp_seconds)
-          or max by (job, task) (ALERTS{alertname="KronJobsDie"}) and on (job) job:kron_ready:none
+          or max by (job, task) (ALERTS{alertname="KronJobsDead"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Task {{ $labels.task }} has dead jobs"
 
-      - alert: KronJobsWait
+      - alert: KronJobsWaiting
         expr: |
           max by (job, task) (kron_task_waiting_seconds) > 15 * 60 unless on (job) kron_paused == 1
-          or max by (job, task) (ALERTS{alertname="KronJobsWait"}) and on (job) job:kron_ready:none
+          or max by (job, task) (ALERTS{alertname="KronJobsWaiting"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Task {{ $labels.task }} has a job that's been waiting for more than 15 minutes"
 
-      - alert: KronNotificationsFail
+      - alert: KronNotificationsFailing
         expr: |
           max by (job, rule) (kron_notification_failing_seconds) > 15 * 60
-          or max by (job, rule) (ALERTS{alertname="KronNotificationsFail"}) and on (job) job:kron_ready:none
+          or max by (job, rule) (ALERTS{alertname="KronNotificationsFailing"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Notifications for rule {{ $labels.rule }} have been failing for more than 15 minutes"
 
-      - alert: KronIsPaused
+      - alert: KronPaused
         expr: |
           max by (job) (kron_paused) == 1
-          or max by (job) (ALERTS{alertname="KronIsPaused"}) and on (job) job:kron_ready:none
+          or max by (job) (ALERTS{alertname="KronPaused"}) and on (job) job:kron_ready:none
         for: 6h
         annotations:
           summary: Kron has been paused for 6 hours
 
-      - alert: KronDiskIsFull
+      - alert: KronDiskFull
         expr: |
           max by (job, instance) (kron_journal_writable) == 0
-          or max by (job, instance) (ALERTS{alertname="KronDiskIsFull"}) and on (job) job:kron_ready:none
+          or max by (job, instance) (ALERTS{alertname="KronDiskFull"}) and on (job) job:kron_ready:none
         annotations:
           summary: "Kron can't write to disk on {{ $labels.instance }}"

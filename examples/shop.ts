@@ -60,7 +60,7 @@ function addTasks(kron: Kron): void {
  */
 export async function simulateLastWeek(): Promise<void> {
   const nowMs = Date.now();
-  const clock = new VirtualClock(nowMs - 7 * dayMs, { quietTurns: 2 });
+  const clock = new VirtualClock(nowMs - 7 * dayMs, { idleTurns: 2 });
   const twoAmMs = new Date(nowMs - 150 * minuteMs).setHours(2, 0, 0, 0);
   const shop: Shop = {
     work: (ms, signal) =>

@@ -42,7 +42,7 @@ export type {
   HistoryEntry,
   LogLine,
   ProcessName,
-  RunFacts,
+  RunDiagnostics,
   RunView,
   SearchItem,
   SearchPage,

@@ -67,7 +67,7 @@ export type {
   HistoryEntry,
   LogLine,
   ProcessName,
-  RunFacts,
+  RunDiagnostics,
   RunView,
   SearchItem,
   SearchPage,

@@ -40,7 +40,7 @@ export interface Clock {
    * Virtual clocks only. Calls `fetch` when no work is pending, just before the clock advances. `fetch` resolves to whether it found more
    * work. Returns a function that removes it.
    */
-  onQuiet?(fetch: () => Promise<boolean>): () => void;
+  beforeAdvance?(fetch: () => Promise<boolean>): () => void;
   /** Virtual clocks only. Calls `start`, and returns a function that reports whether anything it started is still waiting on real time. */
   watch?(start: () => void): () => boolean;
   /** Virtual clocks only. How long to wait for an attempt that's doing real work, in real milliseconds. */

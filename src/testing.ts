@@ -7,7 +7,7 @@
  * clock.wakeAfter(600_000, () => console.log(new Date(clock.nowMs())));
  * await clock.advance("1h"); // Runs everything due in the next hour, in order, in a few milliseconds
  * await clock.advanceTo("2026-03-29T09:30:00+02:00"); // The same, up to a wall-clock time
- * clock.jumpWall("-2m"); // NTP steps the wall clock back
+ * clock.stepWallClock("-2m"); // NTP steps the wall clock back
  * clock.suspend("8h"); // The machine sleeps overnight
  * ```
  *
@@ -34,7 +34,7 @@ export type IdleCheck = () => boolean | Promise<void>;
 /** Controls how long a `VirtualClock` waits for the program to settle after each step. */
 export interface VirtualClockOptions {
   /** The program counts as idle after this many event loop iterations with no timeout added or cancelled. Default: 8. */
-  readonly quietTurns?: number | undefined;
+  readonly idleTurns?: number | undefined;
   /** `advance` rejects if the program is still busy after this much real time. Default: 1 minute. */
   readonly timeout?: DurationInput | undefined;
   /** How much real time to wait for an attempt that's doing real work, such as a slow query. Default: 10 seconds. */
@@ -50,7 +50,7 @@ interface Wait {
 const maxWakesPerInstant = 100_000;
 /** After this many busy iterations, assume that the disk is slow and poll once per millisecond instead. */
 const maxBusyTurns = 20;
-const optionNames: ReadonlySet<string> = new Set(["quietTurns", "timeout", "workTimeout"]);
+const optionNames: ReadonlySet<string> = new Set(["idleTurns", "timeout", "workTimeout"]);
 const defaultStart = "2026-01-01T00:00:00Z";
 
 /**
@@ -61,11 +61,11 @@ const defaultStart = "2026-01-01T00:00:00Z";
  */
 export class VirtualClock implements Clock {
   static {
-    withCallerStacks(VirtualClock.prototype, ["advance", "advanceTo", "set", "jumpWall", "suspend", "settle"]);
+    withCallerStacks(VirtualClock.prototype, ["advance", "advanceTo", "set", "stepWallClock", "suspend", "settle"]);
   }
 
   readonly #workMs: number;
-  readonly #quietTurns: number;
+  readonly #idleTurns: number;
   readonly #realWork: RealWorkTracker;
   readonly #fetchers = new Set<() => Promise<boolean>>();
   readonly #timeoutMs: number;
@@ -85,13 +85,8 @@ export class VirtualClock implements Clock {
   constructor(start: string | number | { getTime(): number } = defaultStart, options: VirtualClockOptions = {}) {
     try {
       this.#wallOffsetMs = parseInstant(start, "start");
-      const { quietTurns, timeout, workTimeout } = validateOptions(
-        options,
-        "the VirtualClock options",
-        "",
-        optionNames,
-      );
-      this.#quietTurns = parseInteger(quietTurns ?? 8, "quietTurns", 1, 1_000_000);
+      const { idleTurns, timeout, workTimeout } = validateOptions(options, "the VirtualClock options", "", optionNames);
+      this.#idleTurns = parseInteger(idleTurns ?? 8, "idleTurns", 1, 1_000_000);
       this.#timeoutMs = parseDuration(timeout ?? 60_000, "timeout", { maxMs: maxWaitMs });
       this.#workMs = parseDuration(workTimeout ?? 10_000, "workTimeout", { maxMs: maxWaitMs });
       this.#realWork = new RealWorkTracker(this.#workMs);
@@ -106,7 +101,7 @@ export class VirtualClock implements Clock {
   }
 
   /** The number of timeouts that have neither fired nor been cancelled. */
-  get pendingWaits(): number {
+  get pendingTimeouts(): number {
     return this.#waits.length;
   }
 
@@ -155,7 +150,7 @@ export class VirtualClock implements Clock {
    * Registers a function that the clock calls when the program is idle, just before advancing. It resolves to whether it found more work.
    * Kron uses this to poll its outbox. Returns a function that removes it.
    */
-  onQuiet(fetch: () => Promise<boolean>): () => void {
+  beforeAdvance(fetch: () => Promise<boolean>): () => void {
     this.#fetchers.add(fetch);
     return () => {
       this.#fetchers.delete(fetch);
@@ -209,7 +204,7 @@ export class VirtualClock implements Clock {
         "KRON_OPTION_INVALID",
         `Cannot advance to a time in the past: the clock is at ${formatInstant(this.nowMs())}`,
         {
-          hint: "Use set() or jumpWall() to move the wall clock back",
+          hint: "Use set() or stepWallClock() to move the wall clock back",
         },
       );
     await this.advance(ms);
@@ -225,7 +220,7 @@ export class VirtualClock implements Clock {
    * Steps the wall clock, as NTP might, by milliseconds or a string such as `"2m"` or `"-2m"`. Doesn't affect monotonic time or pending
    * timeouts.
    */
-  jumpWall(by: string | number): void {
+  stepWallClock(by: string | number): void {
     const isBack = typeof by === "string" ? by.startsWith("-") : by < 0;
     const size = typeof by === "string" ? by.replace(/^-/, "") : Math.abs(by);
     const ms = parseDuration(size, "by");
@@ -249,7 +244,7 @@ export class VirtualClock implements Clock {
 
   async #untilQuiet(startedMs: number): Promise<void> {
     let busyTurns = 0;
-    for (let quiet = 0; quiet < this.#quietTurns; ) {
+    for (let quiet = 0; quiet < this.#idleTurns; ) {
       const before = this.#changes;
       if (busyTurns < maxBusyTurns) await nextTurn();
       else await new Promise<void>((resolve) => void this.#real.wakeAfter(1, resolve));

@@ -259,7 +259,10 @@ test("warns within a minute about runs waiting for a slot or a task, like the re
   await clock.advance("1d");
   await kron.enqueue("remind");
   await clock.advance("1d");
-  assert.equal(reports, ["KRON_SLOTS_TAKEN 2026-01-01T02:01:00.000Z", "KRON_TASK_MISSING 2026-01-02T00:00:10.000Z"]);
+  assert.equal(reports, [
+    "KRON_SLOTS_EXHAUSTED 2026-01-01T02:01:00.000Z",
+    "KRON_TASK_MISSING 2026-01-02T00:00:10.000Z",
+  ]);
   release();
   await kron.shutdown();
 });

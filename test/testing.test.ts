@@ -45,7 +45,7 @@ test("advance() moves wall and monotonic time, and fires each callback at its du
     ["fraction", 1_000.2],
   ] as const)
     clock.wakeAfter(delayMs, () => seen.push([name, clock.nowMs() - startMs]));
-  assert.is(clock.pendingWaits, 6);
+  assert.is(clock.pendingTimeouts, 6);
   await clock.advance("3s");
   assert.equal(seen, [
     ["a", 1_000],
@@ -56,7 +56,7 @@ test("advance() moves wall and monotonic time, and fires each callback at its du
   ]);
   assert.is(clock.nowMs(), startMs + 3_000);
   assert.is(clock.monotonicMs(), 3_000);
-  assert.is(clock.pendingWaits, 1);
+  assert.is(clock.pendingTimeouts, 1);
   await clock.advance(1);
   assert.is(seen.length, 6);
 });
@@ -75,7 +75,7 @@ test("a wait can be cancelled before it fires, afterward, or by another wait", a
   await clock.advance(100);
   cancelKiller();
   assert.is(wakes, 0);
-  assert.is(clock.pendingWaits, 0);
+  assert.is(clock.pendingTimeouts, 0);
 });
 
 test("a virtual hour of async code is deterministic", async () => {
@@ -152,7 +152,7 @@ test("advance() times out on work that never finishes", async () => {
 });
 
 test("advance() detects that virtual time is stuck", async () => {
-  const clock = new VirtualClock(undefined, { quietTurns: 1 });
+  const clock = new VirtualClock(undefined, { idleTurns: 1 });
   const again = (): void => {
     clock.wakeAfter(0, again);
   };
@@ -195,23 +195,23 @@ test("advanceTo() moves to a wall clock time, but never backward", async () => {
   assert.match(error.message, /^Cannot advance to a time in the past: the clock is at 2026-01-01T01:00:00.000Z$/);
 });
 
-test("set() and jumpWall() move only the wall clock", async () => {
+test("set() and stepWallClock() move only the wall clock", async () => {
   const clock = new VirtualClock();
   let wokenAtMs = 0;
   clock.wakeAfter(1_000, () => {
     wokenAtMs = clock.nowMs();
   });
-  clock.jumpWall("2m");
+  clock.stepWallClock("2m");
   assert.is(clock.nowMs(), startMs + 2 * minuteMs);
-  clock.jumpWall("-3m");
-  clock.jumpWall(-minuteMs);
-  clock.jumpWall(500);
+  clock.stepWallClock("-3m");
+  clock.stepWallClock(-minuteMs);
+  clock.stepWallClock(500);
   assert.is(clock.nowMs(), startMs - 2 * minuteMs + 500);
   assert.is(clock.monotonicMs(), 0);
   clock.set("2030-01-01T00:00:00Z");
   await clock.advance(1_000);
   assert.is(wokenAtMs, Date.UTC(2030, 0, 1) + 1_000);
-  assert.throws(() => clock.jumpWall("--2m"), /Expected by to be a duration/);
+  assert.throws(() => clock.stepWallClock("--2m"), /Expected by to be a duration/);
 });
 
 test("suspend() moves the wall clock without advancing pending waits", async () => {
@@ -235,8 +235,8 @@ test("asserts on out-of-range delays and rejects out-of-range options", () => {
   const isAssertion = (error: unknown): boolean => error instanceof AssertionError;
   for (const delayMs of [-1, Number.NaN, 2 ** 31])
     assert.throws(() => new VirtualClock().wakeAfter(delayMs, () => undefined), isAssertion);
-  for (const quietTurns of [0, 1.5])
-    assert.throws(() => new VirtualClock(0, { quietTurns }), /quietTurns to be an integer/);
+  for (const idleTurns of [0, 1.5])
+    assert.throws(() => new VirtualClock(0, { idleTurns }), /idleTurns to be an integer/);
   for (const timeout of [-1, 2 ** 31]) assert.throws(() => new VirtualClock(0, { timeout }), /Expected timeout to be/);
 });
 
@@ -244,7 +244,7 @@ test("waits fire in order of due time, then creation", async () => {
   const delays = fc.array(fc.tuple(fc.nat(20), fc.boolean()), { maxLength: 20 });
   await fc.assert(
     fc.asyncProperty(delays, fc.nat(25), async (waits, advanceMs) => {
-      const clock = new VirtualClock(0, { quietTurns: 1 });
+      const clock = new VirtualClock(0, { idleTurns: 1 });
       const woken: number[] = [];
       const cancels = waits.map(([delayMs], index) => clock.wakeAfter(delayMs, () => woken.push(index)));
       for (const [index, cancel] of cancels.entries()) if (waits[index]?.[1]) cancel();

@@ -39,19 +39,19 @@ export function lockOptions({ dataDir, progress, output }: CommandContext): Lock
 function formatNotice(notice: DirectoryNotice): string {
   const reason = "cause" in notice ? printable(messageOf(notice.cause)) : "";
   switch (notice.kind) {
-    case "torn-tail-cut": {
+    case "torn-tail-truncated": {
       const saved = notice.savedAs === undefined ? "" : `, saved as ${printable(notice.savedAs)}`;
       return `removed a torn write (${formatBytes(notice.bytes)}) from the end of the journal${saved}`;
     }
     case "damage-skipped":
       return formatSkipped(notice);
-    case "modes-not-kept":
+    case "permissions-unsupported":
       return `${printable(notice.directory)} is on a file system without permissions, so its mount options decide who can read it`;
-    case "sidecar-rebuilt":
+    case "sync-marker-rebuilt":
       return `${printable(notice.path)} was rebuilt`;
     case "drop-failed":
       return `couldn't remove ${printable(notice.file)}: ${reason}`;
-    case "snapshot-set-aside": {
+    case "snapshot-quarantined": {
       const source = notice.rebuiltFrom === "journal" ? "the journal" : "the previous snapshot and the journal";
       return `the latest snapshot was unusable, so it was moved to ${printable(notice.path)} and rebuilt from ${source} (${reason})`;
     }

@@ -15,7 +15,7 @@ import {
   type LogLine,
   minLateMs,
   type ProcessName,
-  type RunFacts,
+  type RunDiagnostics,
   type SearchItem,
 } from "../../src/core/views/views.ts";
 import type { EventType } from "../../src/engine/events/event-types.ts";
@@ -288,11 +288,11 @@ function formatFields(fields: Readonly<Record<string, unknown>>): string {
     .join(" ");
 }
 
-function formatManualTrigger({ startedBy }: RunFacts): string {
+function formatManualTrigger({ startedBy }: RunDiagnostics): string {
   return startedBy === undefined ? "triggered manually" : `triggered manually (${printable(startedBy)})`;
 }
 
-function formatStartDelay({ lateMs = 0, waitedFor }: RunFacts): string {
+function formatStartDelay({ lateMs = 0, waitedFor }: RunDiagnostics): string {
   if (lateMs < minLateMs) return "on time";
   return `${formatElapsed(lateMs)} late${waitedFor === undefined ? "" : `: waited for ${waitReasons[waitedFor]}`}`;
 }

@@ -179,7 +179,7 @@ export function nextDueTimes(cron: Cron, afterMs: number, count: number): number
 const dstNotes = {
   "run once": "repeated hour (DST), runs once",
   "run twice": "repeated hour (DST), runs twice",
-  "made up": "skipped hour (DST), runs right after the change",
+  shifted: "skipped hour (DST), runs right after the change",
 } as const;
 
 /** Lists due times, flagging those affected by a DST change. */
@@ -200,7 +200,7 @@ export function NextRuns(props: {
         const lengthMs = offsetBeforeMs - offsetAfterMs;
         return kind === "gap" ? dueAtMs === atMs : dueAtMs >= atMs - lengthMs && dueAtMs < atMs + lengthMs;
       }) ?? {};
-    return effect === undefined || effect === "left out" ? undefined : dstNotes[effect];
+    return effect === undefined || effect === "skipped" ? undefined : dstNotes[effect];
   };
   const isLong = dueMs.some((atMs) => times.date(atMs).length > 11);
   return (

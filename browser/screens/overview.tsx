@@ -134,7 +134,7 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
                 {overview.processes.map((process) => (
                   <li key={`${process.kind} ${process.name} ${process.pid}`}>
                     <span class="truncate">{process.name}</span>
-                    <span class={process.state === "silent" ? "end warn" : "end soft"}>
+                    <span class={process.state === "unresponsive" ? "end warn" : "end soft"}>
                       {formatProcessState(process, times)}
                       {process.state === "ready" &&
                         process.tasks.length > 0 &&
@@ -362,21 +362,21 @@ function describeTimerHealth({ isComplete, timerCount, unhealthyCount, issueCoun
 }
 
 function describeWaiting(
-  { silent, isOrphaned, delayedBy, sinceMs }: Extract<Issue, { kind: "waiting" }>,
+  { unresponsive, isOrphaned, delayedBy, sinceMs }: Extract<Issue, { kind: "waiting" }>,
   times: TimeFormatter,
 ): string {
-  const [first] = silent;
+  const [first] = unresponsive;
   const since = `Waiting since ${times.when(sinceMs)}`;
   if (first === undefined)
     return isOrphaned
       ? `${since}. No running process has a handler for it.`
       : `${since}${delayedBy ? ` (${delayedBy})` : ""}.`;
   const subject =
-    silent.length === 1
+    unresponsive.length === 1
       ? `${bidiIsolate(first.name)}, the only process that registers this task,`
-      : `All ${silent.length} processes that register this task`;
-  const lastMs = Math.max(...silent.map(({ silentSinceMs = sinceMs }) => silentSinceMs));
-  return `${subject} stopped responding ${times.at(lastMs)}. The jobs will run once ${silent.length === 1 ? "it's" : "one is"} back.`;
+      : `All ${unresponsive.length} processes that register this task`;
+  const lastMs = Math.max(...unresponsive.map(({ unresponsiveSinceMs = sinceMs }) => unresponsiveSinceMs));
+  return `${subject} stopped responding ${times.at(lastMs)}. The jobs will run once ${unresponsive.length === 1 ? "it's" : "one is"} back.`;
 }
 
 function describeLastHour({ isComplete, lastHour: { count, p50Ms, p99Ms } }: Overview): string {
@@ -398,7 +398,7 @@ interface Upcoming {
 
 const effects = {
   "run once": ["runs once", "run once"],
-  "made up": ["runs right after", "run right after"],
+  shifted: ["runs right after", "run right after"],
 } as const;
 
 function upcomingEvents({ peak, zones }: Overview, times: TimeFormatter): Upcoming[] {
@@ -416,7 +416,7 @@ function upcomingEvents({ peak, zones }: Overview, times: TimeFormatter): Upcomi
       effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs)[0]?.effect,
     }));
     // Timers that run throughout the day aren't worth mentioning.
-    const effectSentences = (["run once", "made up"] as const).map((effect) => {
+    const effectSentences = (["run once", "shifted"] as const).map((effect) => {
       const ids = affected.filter((timer) => timer.effect === effect).map(({ id }) => shortId(id));
       return (
         ids.length > 0 &&

@@ -23,7 +23,7 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
   // App processes serve every tenant, so they're hidden from a tenant's view.
   const isTenant = Boolean(session.tenant ?? currentRoute().query.get("tenant"));
   const emptyText = isTenant ? "This tenant has no workers." : "No processes are running.";
-  const unresponsiveCount = processes.filter(({ state }) => state === "silent").length;
+  const unresponsiveCount = processes.filter(({ state }) => state === "unresponsive").length;
   const unhealthyCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
   const health =
     unresponsiveCount > 0
@@ -60,7 +60,7 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
                   <tr key={keyOf(process)}>
                     <td>
                       <div class="named">
-                        <Icon name={process.state === "silent" ? "waiting" : "none"} />
+                        <Icon name={process.state === "unresponsive" ? "waiting" : "none"} />
                         <b class="truncate" title={process.name}>
                           {process.name}
                         </b>
@@ -72,7 +72,7 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
                         <span class="faint">, PID {process.pid}</span>
                       )}
                     </td>
-                    <td class={process.state === "silent" ? "warn" : "soft"}>{formatProcessState(process, times)}</td>
+                    <td class={process.state === "unresponsive" ? "warn" : "soft"}>{formatProcessState(process, times)}</td>
                     <td class="medium soft truncate" title={process.tasks.join(", ")}>
                       {process.tasks.join(", ")}
                     </td>

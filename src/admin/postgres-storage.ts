@@ -95,7 +95,7 @@ export class PostgresStorage implements Storage {
     const acquiredAtMs = clock.monotonicMs();
     const term = await table.acquire(exitedEpoch);
     if (term === undefined) {
-      throw new KronError("KRON_STORE_HELD", "Another process is leading this store, so nothing was changed", {
+      throw new KronError("KRON_STORE_LOCKED", "Another process is leading this store, so nothing was changed", {
         hint: "Run the command again without --offline",
       });
     }

@@ -14,9 +14,9 @@ import type { JournalReadResult } from "../journal/reader.ts";
 import { KronError } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
 
-/** The status of the last process to write the log. `ended` means it exited without a clean shutdown. */
+/** The status of the last process to write the log. `crashed` means it exited without a clean shutdown. */
 export interface RuntimePresence {
-  readonly state: "running" | "stopped" | "ended" | "never";
+  readonly state: "running" | "stopped" | "crashed" | "never";
   /** The process ID, if it's still running. */
   readonly pid: number | undefined;
 }
@@ -29,7 +29,7 @@ export function findRuntime(directory: string, state: State): RuntimePresence {
 
 /** Determines the `RuntimePresence` from the state and whether the lock or lease is held. */
 export function presenceOf(state: State, isHeld: boolean): RuntimePresence {
-  if (state.isRunning) return { state: isHeld ? "running" : "ended", pid: undefined };
+  if (state.isRunning) return { state: isHeld ? "running" : "crashed", pid: undefined };
   return { state: state.boot === "" ? "never" : "stopped", pid: undefined };
 }
 

@@ -29,7 +29,7 @@ export interface Storage {
   readState(): Promise<State>;
   /** Like `read`, but passes as many past entries as possible to `watch`, and doesn't load their history. */
   replay(watch: ReadDirectoryOptions): Promise<Offline>;
-  /** Locks the stored data for offline changes. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_HELD` if a runtime is running. */
+  /** Locks the stored data for offline changes. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_LOCKED` if a runtime is running. */
   lock(): Promise<WritableState>;
   /** Runs the `kron doctor` checks. */
   examine(): Promise<DoctorResult>;

@@ -35,7 +35,7 @@ export function clusterView(
       http: member?.http ?? "",
       role: roleOf(node, lead, confState),
       isUp: isSelf || peers.isUp(node),
-      health: !isObservable ? null : !isResponsive ? "silent" : isBehind ? "behind" : "ok",
+      health: !isObservable ? null : !isResponsive ? "unresponsive" : isBehind ? "behind" : "ok",
       // If two nodes are in contact as leader and follower, they're in the same term.
       term: isObservable && isResponsive ? term : null,
       match: peerProgress?.match ?? null,

@@ -52,7 +52,7 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
   const otherMarks = sourcesOfOtherTimers(all, source);
   const recorded = await store.recorded(new Set([...timers.map(({ id }) => id), ...marks.keys()]));
   const steps = planSync({ declared: timers, recorded, marks, otherMarks, prune, adopt });
-  const hasRejections = steps.some(({ kind }) => kind === "refuse");
+  const hasRejections = steps.some(({ kind }) => kind === "reject");
   if (request.isDryRun || (hasRejections && request.onRejected === "stop")) return { steps, isDone: false };
   const changes = changesOf(steps, timers);
   if (changes.length > 0) await writeMarksIfChanged(markStore, all, withMarks(all, source, pendingMarks(steps, marks)));
@@ -64,8 +64,8 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
 
 /** If a timer's secrets couldn't be compared up front, the result of the update reveals whether they differed. */
 function resolveUnsureStep(step: SyncStep, updated: ReadonlySet<string>): SyncStep {
-  if (step.kind !== "unchanged" || !step.isUnsure) return step;
-  if (!updated.has(step.id)) return { ...step, isUnsure: false };
+  if (step.kind !== "unchanged" || !step.isUncertain) return step;
+  if (!updated.has(step.id)) return { ...step, isUncertain: false };
   const { id, declared, adopts } = step;
   const changes = [{ option: "secrets", before: redactedPlaceholder, after: redactedPlaceholder }];
   return { kind: "update", id, declared, adopts, changes };
@@ -76,7 +76,7 @@ function changesOf(steps: readonly SyncStep[], timers: readonly ConfiguredTimer[
   return steps.flatMap((step): TimerChange[] => {
     if (step.kind === "prune") return [{ kind: "cancel", id: step.id }];
     const isScheduled =
-      step.kind === "create" || step.kind === "update" || (step.kind === "unchanged" && step.isUnsure);
+      step.kind === "create" || step.kind === "update" || (step.kind === "unchanged" && step.isUncertain);
     const timer = isScheduled ? byId.get(step.id) : undefined;
     return timer === undefined ? [] : [{ kind: "schedule", timer, options: timer.options }];
   });
@@ -105,7 +105,7 @@ function settledMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Ma
   for (const step of steps) {
     const mark = before.get(step.id);
     if ("declared" in step) marks.set(step.id, { settled: fingerprint(step.declared.definition, step.declared.atMs) });
-    else if (step.kind === "keep" && step.why === "not-asked" && mark !== undefined) marks.set(step.id, mark);
+    else if (step.kind === "keep" && step.why === "prune-disabled" && mark !== undefined) marks.set(step.id, mark);
   }
   return marks;
 }

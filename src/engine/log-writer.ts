@@ -48,7 +48,7 @@ const defaultWeight = 64;
 /** An upper bound on the size of a result record, including its error or return value. */
 const retriedRecordWeight = 64 << 10;
 const maxBacklogBytes = 64 << 20;
-/** The index of `count` in a `RequestNoted` record. */
+/** The index of `count` in a `RequestRecorded` record. */
 const countIndex = 2;
 const retryWriteMs = 1_000;
 
@@ -158,8 +158,8 @@ export class LogWriter implements LogSink {
       if (this.#batch.length > maxRecordsPerEntry / 2 || this.#weight > maxEntryWeight / 2) this.#flush();
       this.#group = "open";
     }
-    const request: [kind: typeof Kind.REQUEST_NOTED, id: string, count: number] | undefined =
-      requestId === undefined ? undefined : [Kind.REQUEST_NOTED, requestId, 0];
+    const request: [kind: typeof Kind.REQUEST_RECORDED, id: string, count: number] | undefined =
+      requestId === undefined ? undefined : [Kind.REQUEST_RECORDED, requestId, 0];
     if (request !== undefined) this.propose(request);
     const startLength = this.#batch.length;
     try {

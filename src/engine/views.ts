@@ -18,7 +18,7 @@ import type {
   AttemptView,
   ErrorInfo,
   HistoryEntry,
-  RunFacts,
+  RunDiagnostics,
   RunView,
   TimerRow,
   TimerState,
@@ -104,11 +104,11 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
     leaseEndsAtMs: worker && clock.nowMs() + Math.round(remainingMs),
     progress: copyPayload(notes?.progress),
     failures: (run.failures ?? []).map(viewFailure),
-    ...viewFacts(run, notes),
+    ...viewDiagnostics(run, notes),
   };
 }
 
-function viewFacts(run: Run | HistoryRow, notes: RunMetadata | undefined): RunFacts {
+function viewDiagnostics(run: Run | HistoryRow, notes: RunMetadata | undefined): RunDiagnostics {
   const process = parseProcess(run.process);
   const lateMs = lateMsOf(run, notes);
   const waitedFor = waitReasonOf(run.waitedFor);
@@ -207,7 +207,7 @@ export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
     ...(detail?.worker !== undefined && { workerId: splitScopedId(detail.worker).name }),
     ...(detail?.token !== undefined && { fencingToken: detail.token }),
     ...(detail?.progress !== undefined && { progress: copyPayload(detail.progress) }),
-    ...viewFacts(row, detail),
+    ...viewDiagnostics(row, detail),
   };
 }
 

@@ -323,7 +323,7 @@ export class GroupCommit {
     backlog.restamp(this.#writtenIndex, this.#writtenCrc, segment.salt);
     this.#pausedUntilMs = clock.monotonicMs() + writeFailurePauseMs;
     this.#notify(() => {
-      if (!this.#isWriteFailureReported) report({ kind: "write-refused", entries: entries.length, error });
+      if (!this.#isWriteFailureReported) report({ kind: "write-failed", entries: entries.length, error });
       this.#isWriteFailureReported = true;
       sink.rejected(entries, error);
       this.#continue();

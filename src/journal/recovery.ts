@@ -118,7 +118,7 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
     if (isTorn) {
       const truncated = truncateTail(context, file, end.offset);
       context.report({
-        kind: "torn-tail-cut",
+        kind: "torn-tail-truncated",
         segment: activeName,
         offset: end.offset,
         ...truncated,
@@ -220,7 +220,7 @@ function openSyncMarker(
   const durable = durableIndexOf(chain);
   if (state === undefined) {
     createSyncMarker(disk, path, { uuid, firstIndex, durable, writes: chain.writes });
-    if (files.hasSegments) report({ kind: "sidecar-rebuilt", path });
+    if (files.hasSegments) report({ kind: "sync-marker-rebuilt", path });
   }
   const syncMarker = new SyncMarker(disk, path, uuid, firstIndex, state?.serial ?? 1);
   syncMarker.writes = chain.writes;

@@ -38,7 +38,7 @@ export interface RepairReport {
   /** The last surviving entry, in either the journal or the snapshot. */
   readonly lastIndex: number;
   /** Paths of the files that hold the discarded data. */
-  readonly setAside: readonly string[];
+  readonly quarantined: readonly string[];
 }
 
 /**
@@ -56,12 +56,12 @@ export function repairJournal(directory: string, disk: Disk, options: RepairOpti
     const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
     const knownIndex = Math.max(lastIndex, damage?.lastIndex ?? 0, files.syncMarker?.durable ?? 0);
     const summary = { damage, skipped, knownIndex, lastIndex };
-    if (damage === undefined) return { outcome: "nothing to do", ...summary, setAside: [] };
-    if (!options.acceptLoss) return { outcome: "loss not accepted", ...summary, setAside: [] };
+    if (damage === undefined) return { outcome: "nothing to do", ...summary, quarantined: [] };
+    if (!options.acceptLoss) return { outcome: "loss not accepted", ...summary, quarantined: [] };
     // A node must not vote after losing entries it has acknowledged.
     if (disk.exists(join(directory, voteName))) throw clusteredError(directory);
-    const setAside = truncateJournal(directory, disk, options, files, damage);
-    return { outcome: "repaired", ...summary, setAside };
+    const quarantined = truncateJournal(directory, disk, options, files, damage);
+    return { outcome: "repaired", ...summary, quarantined };
   } finally {
     lock.release();
   }
@@ -84,7 +84,7 @@ function truncateJournal(
       },
     );
   }
-  const setAside: string[] = [];
+  const quarantined: string[] = [];
   const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
   // If the surviving entries end before the snapshot does, start an empty journal right after the snapshot.
   const isBehindSnapshot = files.chain.index < lastIndex;
@@ -92,7 +92,7 @@ function truncateJournal(
   const finish = (): string[] => {
     const firstIndex = isBehindSnapshot ? lastIndex + 1 : Math.min(files.firstIndex, lastIndex + 1);
     createSyncMarker(disk, join(directory, syncMarkerName), { uuid, firstIndex, durable: lastIndex });
-    return setAside;
+    return quarantined;
   };
   // The segments are fine. Only the sync marker needs replacing.
   if (damage.fault === foreignSyncMarker) return finish();
@@ -109,12 +109,12 @@ function truncateJournal(
   for (const name of discardedSegments) {
     const savedPath = tornBytesPath(directory, disk, clock.nowMs());
     disk.rename(join(directory, name), savedPath);
-    setAside.push(savedPath);
+    quarantined.push(savedPath);
   }
   disk.syncDirectory(directory);
   const isSegment = damage.segment !== syncMarkerName && names.includes(damage.segment);
   if (isSegment && !discardedSegments.includes(damage.segment)) {
-    setAside.push(...truncateSegment(directory, disk, clock, damage));
+    quarantined.push(...truncateSegment(directory, disk, clock, damage));
   }
   return finish();
 }

@@ -189,7 +189,7 @@ export class SegmentAllocator {
       // Give back half of the space, so that preallocation doesn't fill up the disk.
       const half = roundToSectors(disk.size(allocation.file) / 2);
       if (half < this.#context.limits.lowSpaceSegmentBytes) throw cause;
-      if (!this.#isLowSpaceReported) this.#context.report({ kind: "space-runs-out", path: this.#path });
+      if (!this.#isLowSpaceReported) this.#context.report({ kind: "low-disk-space", path: this.#path });
       this.#isLowSpaceReported = true;
       allocation.capacity = half;
       allocation.filled = half;

@@ -20,7 +20,7 @@ export const markByte = 0x1e;
 /** A marker line. */
 export type RunLogMark =
   | { readonly kind: "attempt"; readonly attempt: number; readonly atMs: number }
-  | { readonly kind: "cut"; readonly maxBytes: number }
+  | { readonly kind: "truncated"; readonly maxBytes: number }
   | { readonly kind: "lost"; readonly bytes: number };
 
 /** The maximum length of a marker line. */
@@ -37,13 +37,13 @@ export function decodeMark(text: string): RunLogMark | undefined {
   if (fields === undefined) return undefined;
   const { attempt, at, cut, lost } = fields;
   if (isNonNegativeInteger(attempt) && isNonNegativeInteger(at)) return { kind: "attempt", attempt, atMs: at };
-  if (isNonNegativeInteger(cut)) return { kind: "cut", maxBytes: cut };
+  if (isNonNegativeInteger(cut)) return { kind: "truncated", maxBytes: cut };
   return isNonNegativeInteger(lost) ? { kind: "lost", bytes: lost } : undefined;
 }
 
 function fieldsOf(mark: RunLogMark): object {
   if (mark.kind === "attempt") return { attempt: mark.attempt, at: mark.atMs };
-  return mark.kind === "cut" ? { cut: mark.maxBytes } : { lost: mark.bytes };
+  return mark.kind === "truncated" ? { cut: mark.maxBytes } : { lost: mark.bytes };
 }
 
 function parseJsonObject(text: string): Readonly<Record<string, unknown>> | undefined {

@@ -98,7 +98,7 @@ export class RunLogWriter {
       while (written < fitting.length) written += this.#appendOutput(handle, fitting.subarray(written));
       if (fitting.length === bytes.length) return;
       this.#isFull = true;
-      this.#writeMark(handle, { kind: "cut", maxBytes: this.#file.maxBytes });
+      this.#writeMark(handle, { kind: "truncated", maxBytes: this.#file.maxBytes });
     } catch (error) {
       this.#lostBytes += bytes.length - written;
       this.#reportError(error);

@@ -48,7 +48,7 @@ interface OpenedLog {
   /** Size of the entries after the snapshot. */
   readonly bytes: number;
   /** Whether this process was the standby. */
-  readonly wasReader: boolean;
+  readonly wasStandby: boolean;
   readonly storedSnapshot: StoredSnapshot | undefined;
 }
 
@@ -87,7 +87,7 @@ export class PostgresJournal implements RuntimeJournal {
    * Acquires the log and downloads the latest snapshot into the directory. `exitedEpoch` is the epoch of a leader known to have exited, whose
    * lease can be ignored. See `LogTable.acquire` for `address`.
    *
-   * Rejects with `KRON_STORE_HELD` while another node is the leader, with `KRON_STORE_FAILED`, or with an error from loading the state.
+   * Rejects with `KRON_STORE_LOCKED` while another node is the leader, with `KRON_STORE_FAILED`, or with an error from loading the state.
    */
   static async lock(
     table: LogTable,
@@ -138,7 +138,7 @@ export class PostgresJournal implements RuntimeJournal {
           if (cursor.seq !== seq) throw missingDataError(`entries up to ${seq}`, cursor.seq);
           const replayed = {
             bytes: bytes + (standbyState?.bytes ?? 0),
-            wasReader: standbyState !== undefined,
+            wasStandby: standbyState !== undefined,
             storedSnapshot: newest,
           };
           return new PostgresJournal({ table, lease, leaderTerm, options, ...replayed });
@@ -153,8 +153,8 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   get logFields(): object {
-    const { table, lease, wasReader } = this.#opened;
-    return { schema: table.schema, epoch: lease.epoch, wasReader };
+    const { table, lease, wasStandby } = this.#opened;
+    return { schema: table.schema, epoch: lease.epoch, wasStandby };
   }
 
   readonly isRemote = true;
@@ -309,7 +309,7 @@ function numbersToSkip({ epoch, mayLackEntries }: LeaderTerm, recordCount: numbe
 
 /** The error for a process that needs exclusive access to the log while another is the leader. */
 export function storeHeldError(): KronError {
-  return new KronError("KRON_STORE_HELD", "Another process is this store's leader", {
+  return new KronError("KRON_STORE_LOCKED", "Another process is this store's leader", {
     hint: "Stop the apps that are using the store",
   });
 }

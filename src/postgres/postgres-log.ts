@@ -228,7 +228,7 @@ function writeRejectedError(bytes: number, cause: unknown): KronError {
   const isFull = codeOf(cause) === "53100";
   const reason = messageOf(cause);
   return new KronError(
-    isFull ? "KRON_DISK_FULL" : "KRON_WRITE_REFUSED",
+    isFull ? "KRON_DISK_FULL" : "KRON_WRITE_FAILED",
     `The database rejected a ${bytes}-byte write: ${reason}`,
     {
       cause,

@@ -10,19 +10,19 @@ export interface StoreSummary {
   /** Total size of the tables and their indexes. */
   readonly bytes: number;
   /** The leader's address, or null if there is no leader. */
-  readonly owner: string | null;
+  readonly leader: string | null;
   /** Increases with each new leader. */
   readonly epoch: number;
   readonly entries: number;
   /** The last entry covered by the latest snapshot, or 0 if there is no snapshot. */
-  readonly copiedEntries: number;
+  readonly snapshotEntries: number;
 }
 
 /** A problem with the database server's configuration. */
 export interface StoreProblem {
   readonly name: string;
   /** Whether it could lose committed changes. */
-  readonly isGrave: boolean;
+  readonly isCritical: boolean;
   readonly message: string;
   readonly hint: string;
 }
@@ -37,14 +37,14 @@ export async function readStoreSummary(database: Database, schema: string): Prom
   const table = new LogTable(database, schema, 0);
   const { epoch, address, hasLeader } = await table.head();
   const { host, port } = JSON.parse(address ?? "{}") as { host?: string; port?: number };
-  const owner = hasLeader && host !== undefined ? `${host}:${port}` : null;
+  const leader = hasLeader && host !== undefined ? `${host}:${port}` : null;
   return {
     schema,
     bytes: Number(rows[0]?.bytes ?? 0),
-    owner,
+    leader,
     epoch,
     entries: await table.lastSeq(),
-    copiedEntries: (await findSnapshot(table))?.seq ?? 0,
+    snapshotEntries: (await findSnapshot(table))?.seq ?? 0,
   };
 }
 
@@ -62,32 +62,32 @@ export async function findProblems(database: Database): Promise<StoreProblem[]> 
   const problems: (StoreProblem | false)[] = [
     Number(version) < minVersion && {
       name: "version",
-      isGrave: false,
+      isCritical: false,
       message: `PostgreSQL ${version} is older than ${minVersion}`,
       hint: "Upgrade the server",
     },
     commit === "off" && {
       name: "synchronous_commit",
-      isGrave: true,
+      isCritical: true,
       message: "The server acknowledges commits before they reach disk",
       hint: 'Run `alter role … set synchronous_commit = on`, or set Kron\'s durability option to "everysec"',
     },
     fsync === "off" && {
       name: "fsync",
-      isGrave: true,
+      isCritical: true,
       message: "The server doesn't sync to disk, so a crash could corrupt the whole database",
       hint: "Set fsync = on",
     },
     pages === "off" && {
       name: "full_page_writes",
-      isGrave: true,
+      isCritical: true,
       message: "A crash could leave partially written pages",
       hint: "Set full_page_writes = on, unless your file system prevents torn writes",
     },
     Number(standbys) > 0 &&
       names === "" && {
         name: "synchronous_standby_names",
-        isGrave: true,
+        isCritical: true,
         message: "Replication is asynchronous, so a failover could lose the latest changes",
         hint: "Set synchronous_standby_names, for example to 'ANY 1 (*)'",
       },

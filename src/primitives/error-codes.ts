@@ -46,7 +46,7 @@ export const ERROR_CODES = {
   KRON_CANCELLED: "the caller cancelled the request before it got a response",
   /**
    * - **When**: With `store`, logged and emitted as a `warning` event after a database failover, restore, or crash. `details` has
-   *   `isCertain` and `keptAtMs`, the time of the last change that the database still has.
+   *   `isCertain` and `lastChangeAtMs`, the time of the last change that the database still has.
    * - **What to do**: Repeat the calls you made after that time. See [lost changes](docs/operations/postgres.md#lost-changes).
    */
   KRON_CHANGES_LOST: "the database has lost, or may have lost, acknowledged changes",
@@ -296,7 +296,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: `trigger()` finds that `maxWaiting` of the timer's runs are already waiting for a slot, an earlier run, or a retry. You
    *   also get this code if more than 10,000 runs are waiting in total while the process is using 80% of Node's memory limit, or if there
-   *   are [too many concurrent dashboard queries](docs/operations/dashboard.md#many-timers), which you can retry.
+   *   are [too many concurrent dashboard queries](docs/operations/dashboard.md#performance), which you can retry.
    * - **What to do**: Trigger less often, or raise `concurrency`, `maxWaiting`, or `node --max-old-space-size`.
    */
   KRON_QUEUE_FULL: "too many runs are waiting",
@@ -332,7 +332,7 @@ export const ERROR_CODES = {
    * - **What to do**: Use `kron run list` to see the running attempts, and `kron run cancel` to stop one. Set a `timeout`, and pass
    *   `context.signal` along. If the runs are meant to be long, raise `concurrency`.
    */
-  KRON_SLOTS_TAKEN: "long runs are holding slots that other runs are waiting for",
+  KRON_SLOTS_EXHAUSTED: "long runs are holding slots that other runs are waiting for",
   /**
    * - **When**: At startup, or when a command reads the files. `retry` also reports this if it can't read the dead run's payload.
    * - **What to do**: Run `kron doctor` to see which files are usable, then restore the latest backup with `kron restore`. Instead of
@@ -347,8 +347,8 @@ export const ERROR_CODES = {
   KRON_SNAPSHOT_FAILED: "a snapshot couldn't be written",
   /**
    * - **When**: At startup, after files from one directory were copied into another.
-   * - **What to do**: Restore a snapshot and journal from the same directory, or restore a backup into an empty one. See [files that were
-   *   mixed up](docs/operations/backup.md#files-that-were-mixed-up).
+   * - **What to do**: Restore a snapshot and journal from the same directory, or restore a backup into an empty one. See [mismatched
+   *   files](docs/operations/backup.md#mismatched-files).
    */
   KRON_SNAPSHOT_FOREIGN: "a snapshot and a journal belong to different directories",
   /**
@@ -365,7 +365,7 @@ export const ERROR_CODES = {
    * - **When**: A command needs exclusive access to the store, but an app is using it.
    * - **What to do**: Omit `--offline`, or stop the app first.
    */
-  KRON_STORE_HELD: "another process is running the store's timers",
+  KRON_STORE_LOCKED: "another process is running the store's timers",
   /**
    * - **When**: You call `start()` with `store` or `outbox`, or call `within()`.
    * - **What to do**: Follow the error's hint, such as `npm install pg`. See [PostgreSQL](docs/operations/postgres.md).
@@ -417,8 +417,8 @@ export const ERROR_CODES = {
   KRON_UNAUTHORIZED: "the token is missing or wrong",
   /**
    * - **When**: `start({ attach: true })`, a command that needs a running scheduler, or a `Client` call can't connect. Every call from an
-   *   attached app also fails this way while it's disconnected. With `store`, the message includes the leader's address. See [the
-   *   network](docs/operations/postgres.md#the-network).
+   *   attached app also fails this way while it's disconnected. With `store`, the message includes the leader's address. See
+   *   [networking](docs/operations/postgres.md#networking).
    * - **What to do**: Start your app, `kron supervise`, `kron runtime start`, or the server. Check `--data-dir` and `KRON_HOME`. Lost
    *   connections are restored automatically.
    */
@@ -432,7 +432,7 @@ export const ERROR_CODES = {
    * - **When**: Like `KRON_DISK_FULL`, but with a different cause, such as an I/O error or a read-only file system.
    * - **What to do**: Check the system log, the disk, and its mount. Kron resumes once writes succeed again.
    */
-  KRON_WRITE_REFUSED: "a write failed, although the disk isn't full",
+  KRON_WRITE_FAILED: "a write failed, although the disk isn't full",
   /**
    * - **When**: `timezone`, `--tz`, or `KRON_TZ` has an unknown value. The hint suggests the closest name.
    * - **What to do**: Use an IANA name such as `Europe/Riga`. Offsets such as `+02:00` aren't supported, so use `Etc/GMT-2` instead.

@@ -15,7 +15,7 @@ export type SnapshotNotice =
   | { readonly kind: "snapshot-in-plain-file"; readonly reason: string }
   /** The snapshot was unusable and has been renamed to `path`. The state was rebuilt from `rebuiltFrom`. */
   | {
-      readonly kind: "snapshot-set-aside";
+      readonly kind: "snapshot-quarantined";
       readonly path: string;
       readonly cause: unknown;
       readonly rebuiltFrom: "older-snapshot" | "journal";

@@ -111,6 +111,6 @@ function quarantineNewest(context: SnapshotContext, cause: unknown, rebuiltFrom:
   for (const kind of backendKinds) {
     const path = snapshotPath(directory, kind);
     if (!disk.exists(path)) continue;
-    report({ kind: "snapshot-set-aside", path: quarantine(disk, path, clock.nowMs()), cause, rebuiltFrom });
+    report({ kind: "snapshot-quarantined", path: quarantine(disk, path, clock.nowMs()), cause, rebuiltFrom });
   }
 }

@@ -39,7 +39,7 @@ export interface Queries {
   failures(count: number): { readonly failures: readonly FailureInfo[]; readonly scanMs: number };
   timeline(range: { readonly horizonMs: number; readonly buckets: number }): Forecast;
   /** The first page of unfinished runs, and whether there are more. */
-  runs(all: true): { readonly runs: readonly RunInfo[]; readonly isPart: boolean };
+  runs(all: true): { readonly runs: readonly RunInfo[]; readonly isPartial: boolean };
   tasks(all: true): { readonly tasks: readonly TaskInfo[]; readonly scanMs: number };
   detail(timerId: string): TimerDetail;
   /** `serial` distinguishes repeated searches for the same text. */
@@ -159,7 +159,7 @@ export interface TimerDetail {
 export interface SearchResults {
   readonly items: readonly SearchResult[];
   /** Whether there may be more results. */
-  readonly isPart: boolean;
+  readonly isPartial: boolean;
   /** Why finished runs may be missing from the results. */
   readonly gap?: "damaged" | "pruned";
   /** The error message if the search query is invalid. */

@@ -211,7 +211,7 @@ test("changeSelection() affects only the caller's tenant on every transport", as
       isDryRun: false,
       matchedCount: 2,
       changedCount: 1,
-      leftCount: 0,
+      remainingCount: 0,
       timers: [
         { timerId: "s:1", changed: true },
         { timerId: "s:2", changed: false, reason: "Already paused" },

@@ -82,7 +82,7 @@ async function startCode(dataDir: string): Promise<string> {
   return "none";
 }
 
-/** Lists the files that must survive a failed start. Ignores set-aside snapshots and the preallocated next segment. */
+/** Lists the files that must survive a failed start. Ignores quarantined snapshots and the preallocated next segment. */
 function filesOf(dataDir: string): string[] {
   return readdirSync(dataDir)
     .filter((name) => !name.includes(".damaged-") && name !== "kron.aof.next")

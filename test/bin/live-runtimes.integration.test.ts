@@ -42,11 +42,11 @@ test("runtime status and doctor show the runtime's stats", () => {
   assert.ok(Number(status.timers) >= 4 && Number(status.rssBytes) > 0);
   assert.match(kron(["runtime", "status", ...at]).stdout, /^state: +running\nprocess: +\d+, embedded, Kron /);
   const report = json("doctor");
-  const { own } = report.runtime as { own: Record<string, unknown> };
-  assert.equal([report.verdict, own.reachable, own.state], ["ok", true, "running"]);
-  assert.ok(Number(own.answeredInMs) > 0);
+  const { live } = report.runtime as { live: Record<string, unknown> };
+  assert.equal([report.verdict, live.reachable, live.state], ["ok", true, "running"]);
+  assert.ok(Number(live.responseTimeMs) > 0);
   assert.match(kron(["doctor", ...at]).stdout, /\nstatus +running \(responded in .*\): /);
-  assert.is((json("doctor", "--offline").runtime as { own: unknown }).own, null);
+  assert.is((json("doctor", "--offline").runtime as { live: unknown }).live, null);
 });
 
 test("doctor names a task that no process handles", () => {

@@ -118,9 +118,9 @@ test("tells an unresponsive runtime from a stopped one and falls back to the fil
     assert.match(status.stderr, new RegExp(`Process ${runtime.child.pid} is using .* but isn't responding`));
     const { runtime: seen } = kronJson(["timer", "status", "quick", ...at]);
     assert.equal(seen, { ...(seen as object), state: "running", pid: runtime.child.pid, via: "files" });
-    const report = kronJson(["doctor", ...at]) as { runtime: { own: object }; notes: { code: string }[] };
-    assert.is((report.runtime.own as { reachable: boolean }).reachable, false);
-    assert.ok(report.notes.some(({ code }) => code === "runtime-silent"));
+    const report = kronJson(["doctor", ...at]) as { runtime: { live: object }; notes: { code: string }[] };
+    assert.is((report.runtime.live as { reachable: boolean }).reachable, false);
+    assert.ok(report.notes.some(({ code }) => code === "runtime-unresponsive"));
   } finally {
     runtime.child.kill("SIGCONT");
   }
@@ -140,7 +140,7 @@ test("a stream fails with KRON_DISCONNECTED if the runtime is killed mid-respons
   await feed.kill();
   await client.close();
   const { runtime: seen } = kronJson(["timer", "status", "quick", ...at]);
-  assert.equal([(seen as { state: string }).state, (seen as { via: string }).via], ["ended", "files"]);
+  assert.equal([(seen as { state: string }).state, (seen as { via: string }).via], ["crashed", "files"]);
 });
 
 test.run();

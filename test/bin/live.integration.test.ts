@@ -97,8 +97,8 @@ test("doctor detects that the runtime was killed", async () => {
   runtime?.kill("SIGKILL");
   await once(runtime as ChildProcess, "exit");
   const report = kronJson(["doctor", "--data-dir", dataDir]);
-  assert.is((report.runtime as { state: string }).state, "ended");
-  assert.ok((report.notes as { code: string }[]).some(({ code }) => code === "runtime-ended"));
+  assert.is((report.runtime as { state: string }).state, "crashed");
+  assert.ok((report.notes as { code: string }[]).some(({ code }) => code === "unclean-shutdown"));
   const runs = (report.pending as { runs: { timerId: string; why: string }[] }).runs;
   assert.match(runs.find(({ timerId }) => timerId === "endless")?.why ?? "", /was running when the process exited/);
   assert.equal(report.problems, []);

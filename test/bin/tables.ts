@@ -161,7 +161,7 @@ const steps: readonly SyncStep[] = [
     ],
   },
   { kind: "keep", id: "old", why: "changed-since" },
-  { kind: "refuse", id: "app", why: "callback", source: "" },
+  { kind: "reject", id: "app", why: "callback", source: "" },
 ];
 
 const shown: Readonly<Record<string, ResolvedOption>> = {

@@ -116,10 +116,10 @@ test("shows unresponsive workers and cluster nodes", async () => {
       {
         kind: "worker",
         name: "worker-2",
-        state: "silent",
+        state: "unresponsive",
         tasks: ["mail"],
         runningCount: 0,
-        silentSinceMs: shop.clock.nowMs() - 23 * 60_000,
+        unresponsiveSinceMs: shop.clock.nowMs() - 23 * 60_000,
       },
     ],
     processCount: 1,
@@ -277,8 +277,8 @@ test("pauses, resumes and triggers a timer, then cancels its run", async () => {
 test("previews the effect of pausing and resuming everything", async () => {
   await open("now");
   await button("Pause all…").click();
-  const { passedCount, runCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
-  await sees(`${passedCount} runs will come due before 10:41. ${runCount} will run afterward, and 4 will be missed.`);
+  const { dueCount, runCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
+  await sees(`${dueCount} runs will come due before 10:41. ${runCount} will run afterward, and 4 will be missed.`);
   await assertAccessible();
   await page.getByLabel("Reason").fill("Warehouse moves");
   await button("Pause all").click();
@@ -286,7 +286,7 @@ test("previews the effect of pausing and resuming everything", async () => {
   await sees("Warehouse moves.");
   await shop.clock.advance("5m");
   await button("Resume…").click();
-  await sees(`${passedCount - 5} runs have come due since 09:41.`);
+  await sees(`${dueCount - 5} runs have come due since 09:41.`);
   await button("Resume").click();
   await button("Pause all…").waitFor();
   assert.equal(await shop.kron.pauses(), []);

@@ -302,7 +302,7 @@ test("stop() aborts runs at the drain timeout, then abandons them and rejects", 
   assert.is(codeOf(started[0]?.aborted), "KRON_STOPPED");
   await clock.advance("2s");
   assert.is(codeOf(await stopping), "KRON_SHUTDOWN_TIMEOUT");
-  assert.is(clock.pendingWaits, 0);
+  assert.is(clock.pendingTimeouts, 0);
 });
 
 test("stop() doesn't wait forever for an unreachable server", async () => {
@@ -315,7 +315,7 @@ test("stop() doesn't wait forever for an unreachable server", async () => {
   const stopping = worker.stop(1_000).catch((error: unknown) => error);
   await clock.advance("3s");
   assert.is(codeOf(await stopping), "KRON_SHUTDOWN_TIMEOUT");
-  assert.is(clock.pendingWaits, 0);
+  assert.is(clock.pendingTimeouts, 0);
 });
 
 test("omits a result that can't be sent and logs why", async () => {

@@ -39,7 +39,7 @@ test("a new leader reports unknown lag for a node that it hasn't heard from", ()
     [
       ["ok", 100, 0],
       ["ok", 0, 100],
-      ["silent", null, null],
+      ["unresponsive", null, null],
     ],
   );
 });

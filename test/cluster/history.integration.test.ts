@@ -53,7 +53,7 @@ test("a node that catches up from a snapshot has the full history when it become
   const { next: cursor } = await client.search({ task: "mail", limit: 3 });
   const secondPage = await client.search({ task: "mail", limit: 3, cursor });
   const isUnresponsive = async () =>
-    (await nodesOf(await leaderOf([first, second]))).find(({ health }) => health === "silent");
+    (await nodesOf(await leaderOf([first, second]))).find(({ health }) => health === "unresponsive");
   await until(isUnresponsive, "the leader reports the node as unresponsive");
   for (const node of [first, second]) await node.command("journal", "compact");
 

@@ -68,7 +68,7 @@ async function leaveBehind(name: string, lagging: ServerProcess): Promise<void> 
   const others = nodes.filter((node) => node !== lagging);
   for (let number = 0; number < 20; number += 1) await addTimer(others, `${name}-${number}`, payload);
   await until(async () => {
-    return (await nodesSeenBy(await leaderOf(others))).some(({ health }) => health === "silent");
+    return (await nodesSeenBy(await leaderOf(others))).some(({ health }) => health === "unresponsive");
   }, "the leader reports the node as unresponsive");
   for (const node of others) await node.command("journal", "compact");
 }

@@ -110,7 +110,7 @@ test("the timers of an interrupted sync can still be pruned", async () => {
   );
   assert.equal([...timers.keys()], ["a", "b"]);
   assert.equal(marked(), ["a", "b", "c"], "marks are written first");
-  assert.equal(kinds(await run({}, { prune: true })), ["prune a", "prune b", "forget c"]);
+  assert.equal(kinds(await run({}, { prune: true })), ["prune a", "prune b", "untrack c"]);
   assert.is(timers.size, 0);
 });
 
@@ -135,7 +135,7 @@ test("one config can't take another's timers without adopt", async () => {
   await run({ a: every });
   const other = { source: "other" };
   const conflicting = await run({ a: every, b: every }, other);
-  assert.equal(kinds(conflicting), ["refuse a", "create b"]);
+  assert.equal(kinds(conflicting), ["reject a", "create b"]);
   assert.is(conflicting.isDone, false);
   assert.is(timers.size, 1, "one conflict stops the whole sync");
   assert.is((await run({ a: every, b: every }, { ...other, onRejected: "skip" })).isDone, true);

@@ -85,11 +85,11 @@ else {
       values: `${line.split(" ").at(-1)}+0x360`,
     }));
     const firing = [
-      'alertname="KronTimerHasNoSuccess", timer="import"',
-      'alertname="KronTimerIsFailing", timer="import"',
-      'alertname="KronTaskHasNoSuccess", task="mail"',
-      'alertname="KronJobsWait", task="missing"',
-      'alertname="KronTimerIsOverdue", timer="digest"',
+      'alertname="KronTimerNoRecentSuccess", timer="import"',
+      'alertname="KronTimerFailing", timer="import"',
+      'alertname="KronTaskNoRecentSuccess", task="mail"',
+      'alertname="KronJobsWaiting", task="missing"',
+      'alertname="KronTimerOverdue", timer="digest"',
     ].map((labels) => ({ labels: `{${labels}}`, value: 1 }));
     const query = { expr: "count by (alertname, timer, task) (ALERTS)", eval_time: "30h", exp_samples: firing };
     const tests = [{ interval: "5m", input_series: series, promql_expr_test: [query] }];
@@ -110,11 +110,11 @@ else {
       'kron_notification_failing_seconds{job="shop",rule="1"}': "0+60x39 0x20",
     };
     const firing = [
-      'alertname="KronIsDown", job="billing"',
-      'alertname="KronTimerIsFailing", job="billing"',
-      'alertname="KronJobsDie", job="shop"',
-      'alertname="KronTimerIsOverdue", job="shop"',
-      'alertname="KronNotificationsFail", job="shop"',
+      'alertname="KronDown", job="billing"',
+      'alertname="KronTimerFailing", job="billing"',
+      'alertname="KronJobsDead", job="shop"',
+      'alertname="KronTimerOverdue", job="shop"',
+      'alertname="KronNotificationsFailing", job="shop"',
     ].map((labels) => ({ labels: `{${labels}}`, value: 1 }));
     const expr = 'count by (alertname, job) (ALERTS{alertstate="firing"})';
     const tests = [

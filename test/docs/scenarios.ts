@@ -181,7 +181,7 @@ async function clock(): Promise<Scene> {
   await kron.schedule("report", { every: "1m", overlap: "skip" }, () => "sent");
   await kron.start();
   await virtual.advance("5m");
-  virtual.jumpWall("-1h");
+  virtual.stepWallClock("-1h");
   await kron.pause("report");
   await shutDown(kron, virtual);
   return { directory, dataDir, end: noop };

@@ -72,7 +72,7 @@ for (const state of Object.keys(engineTable) as EngineState[]) {
     await first.clock.settle();
     for (const [column, event] of events.entries()) {
       const cell = `${state} × ${event}`;
-      const rig = new EngineRig({ isNew: true, quietTurns: 1 });
+      const rig = new EngineRig({ isNew: true, idleTurns: 1 });
       rig.replicate(first);
       const work = new Work(rig, 0);
       rig.runner.register(0, work.run);
@@ -86,7 +86,7 @@ for (const state of Object.keys(engineTable) as EngineState[]) {
       assert.equal(rig.engine.state, next, cell);
       const isStopRecorded = event === "stop" && leading.has(state);
       assert.equal(countOf(rig, Kind.RUNTIME_STOPPED) - stopCount, isStopRecorded ? 1 : 0, cell);
-      if (next === "stopped" || next === "failed") assert.equal(rig.clock.pendingWaits, 0, cell);
+      if (next === "stopped" || next === "failed") assert.equal(rig.clock.pendingTimeouts, 0, cell);
       await rig.clock.advance("1m");
       assert.equal(work.startedAt.length, next === "running" ? 1 : 0, cell);
       assert.equal(rig.engine.checkWritable() === undefined, leading.has(next), cell);

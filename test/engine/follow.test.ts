@@ -75,7 +75,7 @@ test("a stopped engine ignores an election that its node wins before the log clo
   rig.engine.step("stop");
   rig.engine.step("lead");
   assert.equal(rig.engine.state, "stopped");
-  assert.equal(rig.clock.pendingWaits, 0, "a pending wait would keep the process alive");
+  assert.equal(rig.clock.pendingTimeouts, 0, "a pending wait would keep the process alive");
 });
 
 test("rejects a change whose entry was overwritten by another leader", async () => {
@@ -100,7 +100,7 @@ test("a new leader uses its own clock after a leader whose clock was a year ahea
   await leader.add("once", { after: "30d" });
   follower.replicate(leader);
   await leader.clock.advance("5m10s");
-  leader.clock.jumpWall("365d");
+  leader.clock.stepWallClock("365d");
   await leader.clock.advance("5s");
   leader.crash();
   follower.replicate(leader);

@@ -60,7 +60,7 @@ class Simulation implements WorkersHost {
   constructor(random: Seeded) {
     this.#random = random;
     this.#hasWorkers = random.chance(0.5);
-    this.rig = new EngineRig({ concurrency: random.int(1, 6), orphanAfterMs: 5_000, quietTurns: 2 });
+    this.rig = new EngineRig({ concurrency: random.int(1, 6), orphanAfterMs: 5_000, idleTurns: 2 });
   }
 
   async run(steps: number): Promise<void> {
@@ -138,10 +138,10 @@ class Simulation implements WorkersHost {
         for (let n = random.int(1, 3); n > 0; n--) void rig.commands.trigger(id, undefined, 0).catch(ignore);
         return;
       case 9:
-        rig.clock.jumpWall(random.int(-8_000, 20_000));
+        rig.clock.stepWallClock(random.int(-8_000, 20_000));
         return;
       case 18:
-        rig.clock.jumpWall(random.pick([-3_600_000, 3_600_000]));
+        rig.clock.stepWallClock(random.pick([-3_600_000, 3_600_000]));
         return;
       case 19:
         void this.#runs.retry(id, `${random.int(0, 20)}`).catch(ignore);

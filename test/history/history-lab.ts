@@ -46,7 +46,7 @@ export class HistoryLab {
       tags,
     ]);
     const timer = this.#run(id, 0, { isDead, tags, ...(task !== undefined && { task }) });
-    this.#apply([Kind.TIMERS_FORGOTTEN, [timer]]);
+    this.#apply([Kind.TIMERS_EVICTED, [timer]]);
   }
 
   /** Runs the next occurrence of an interval timer, creating the timer if needed. */

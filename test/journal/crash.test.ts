@@ -103,8 +103,8 @@ test("saves a torn tail to a file, reports it, and continues after the last good
   const before = after.contents(active);
   const reopened = open(after);
   const notice = reopened.notices[0];
-  is(notice?.kind, "torn-tail-cut");
-  if (notice?.kind !== "torn-tail-cut") return;
+  is(notice?.kind, "torn-tail-truncated");
+  if (notice?.kind !== "torn-tail-truncated") return;
   is(notice.firstIndex, 5);
   const saved = after.contents(notice.savedAs ?? "");
   is(saved.length, notice.bytes);

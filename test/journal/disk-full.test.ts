@@ -29,7 +29,7 @@ test("retries preparing the next segment once per second and reports the failure
 test("reports a full disk once, and again only after a write has succeeded", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
-  const rejectionCount = (): number => opened.notices.filter(({ kind }) => kind === "write-refused").length;
+  const rejectionCount = (): number => opened.notices.filter(({ kind }) => kind === "write-failed").length;
   const proposeRejected = async (number: number): Promise<void> => {
     opened.clock.advance(100);
     opened.journal.propose(entryOf(number));
@@ -52,8 +52,8 @@ test("distinguishes a full disk from other write errors and passes a KronError t
   equal(["ENOSPC", "EDQUOT", "EIO", "EROFS"].map(codeFor), [
     "KRON_DISK_FULL",
     "KRON_DISK_FULL",
-    "KRON_WRITE_REFUSED",
-    "KRON_WRITE_REFUSED",
+    "KRON_WRITE_FAILED",
+    "KRON_WRITE_FAILED",
   ]);
   const lost = new KronError("KRON_DIR_LOST", "gone");
   is(writeFailedError("a write", lost), lost);

@@ -85,7 +85,7 @@ test("dropBefore() retains the newest sealed segment while the active segment is
   const end = torn.findLastIndex((byte) => byte !== 0) + 1;
   disk.put(active, Buffer.concat([torn.subarray(0, Math.ceil(end / 512) * 512), Buffer.alloc(512, 3)]));
   const opened = open(disk, { limits: tinyLimits });
-  is(opened.notices[0]?.kind, "torn-tail-cut");
+  is(opened.notices[0]?.kind, "torn-tail-truncated");
   const firstIndexes = sealedFirstIndexes(disk);
   await opened.journal.dropBefore(count + 1);
   equal(sealedFirstIndexes(disk), firstIndexes.slice(-1));

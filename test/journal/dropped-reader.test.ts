@@ -160,7 +160,7 @@ test("repairJournal() truncates a journal with dropped segments so that it reope
       is(report.lastIndex, kept, what);
       if (report.outcome === "repaired") {
         ok(
-          report.setAside.some((aside) => damaged.contents(aside).includes(before.subarray(1024, 1100))),
+          report.quarantined.some((aside) => damaged.contents(aside).includes(before.subarray(1024, 1100))),
           what,
         );
         ok(kept >= (readable.at(-1) ?? first - 1), what);
@@ -197,7 +197,7 @@ test("repairJournal() restarts the journal after the snapshot if it ends too ear
     is(repairJournal(directory, disk, { ...noLock, acceptLoss: false, base }).outcome, "loss not accepted");
     const segments = start.paths().filter((path) => path !== syncMarker && !path.endsWith(".next")).length;
     const report = repairJournal(directory, disk, { ...noLock, acceptLoss: true, base });
-    equal([report.outcome, report.lastIndex, report.setAside.length], ["repaired", index, segments]);
+    equal([report.outcome, report.lastIndex, report.quarantined.length], ["repaired", index, segments]);
     is(repairJournal(directory, disk, { ...noLock, acceptLoss: true, base }).outcome, "nothing to do");
     const opened = open(disk, {}, base);
     equal([opened.journal.firstIndex, opened.journal.replayedIndex], [index + 1, index]);

@@ -256,7 +256,7 @@ test("rejects entries on a full disk, stays readable, and retries after a delay"
   is(sink.rejections[0]?.code, "KRON_DISK_FULL");
   is(journal.pendingCount, 0);
   is(journal.pendingBytes, 0);
-  ok(notices.some(({ kind }) => kind === "write-refused"));
+  ok(notices.some(({ kind }) => kind === "write-failed"));
   const { calls } = disk;
   journal.propose(entryOf(5));
   await turns();

@@ -340,7 +340,7 @@ test("reports an unwritable sync marker once and keeps committing", async () => 
   await commit(opened, entryOf(2));
   equal(
     opened.notices.map(({ kind }) => kind),
-    ["sidecar-stale"],
+    ["sync-marker-stale"],
   );
   disk.failIf = undefined;
   await commit(opened, entryOf(3));

@@ -155,7 +155,7 @@ test("repairJournal() truncates at the damage, saves the removed bytes, and leav
       is(report.outcome, "repaired", `${path}:${offset}`);
       is(report.lastIndex, good.length);
       is(damaged.openCount, 0);
-      const isSaved = report.setAside.some((aside) =>
+      const isSaved = report.quarantined.some((aside) =>
         damaged.contents(aside).includes(before.subarray(offset, offset + 512)),
       );
       ok(isSaved, `${path}:${offset}: the damaged bytes are set aside`);
@@ -228,7 +228,7 @@ test("repairJournal() sets nothing aside when the tail is simply missing", async
   disk.put(active, disk.contents(active).subarray(0, lastAt));
   is(read(disk).reading.verdict.kind, "corrupt");
   const report = repairJournal(directory, disk, { ...noLock, acceptLoss: true });
-  equal([report.outcome, report.lastIndex, report.setAside], ["repaired", 29, []]);
+  equal([report.outcome, report.lastIndex, report.quarantined], ["repaired", 29, []]);
   is(numbersOf(open(disk).replayed).length, 29);
 });
 

@@ -73,7 +73,7 @@ test("prepare() is a no-op while a segment is already being prepared", () => {
 
 test("reports low disk space once, and again only after allocating a full-size segment", () => {
   const { allocator, disk, clock, notices } = createFixture();
-  const shortages = (): number => notices.filter(({ kind }) => kind === "space-runs-out").length;
+  const shortages = (): number => notices.filter(({ kind }) => kind === "low-disk-space").length;
   const allocate = (): void => {
     allocator.prepare(9 * mebi);
     clock.advance(100);

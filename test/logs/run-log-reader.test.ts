@@ -46,7 +46,7 @@ function split(bytes: Buffer, chunkBytes: number): string[] {
 test("round-trips markers within the size limit and rejects malformed ones", () => {
   const marks: RunLogMark[] = [
     { kind: "attempt", attempt: 60_000, atMs: 8.64e15 },
-    { kind: "cut", maxBytes: 2 ** 30 },
+    { kind: "truncated", maxBytes: 2 ** 30 },
     { kind: "lost", bytes: Number.MAX_SAFE_INTEGER },
   ];
   for (const mark of marks) {
@@ -61,11 +61,11 @@ test("round-trips markers within the size limit and rejects malformed ones", () 
 
 test("the splitter finds markers at the start of a line, regardless of chunk size", () => {
   const attempt = Buffer.from(encodeMark({ kind: "attempt", attempt: 1, atMs: 5 })).toString("latin1");
-  const cut = Buffer.from(encodeMark({ kind: "cut", maxBytes: 9 })).toString("latin1");
+  const cut = Buffer.from(encodeMark({ kind: "truncated", maxBytes: 9 })).toString("latin1");
   const text = `${attempt}one\ntwo\n${attempt}\u001enot a mark\n\u001e{}\nx${cut}${cut}\u001e${"y".repeat(500)}\nend\u001e`;
   const expected = [
     ...["<attempt>", "one\ntwo\n", "<attempt>", `\u001enot a mark\n\u001e{}\nx${cut}`],
-    ...["<cut>", `\u001e${"y".repeat(500)}\nend\u001e`],
+    ...["<truncated>", `\u001e${"y".repeat(500)}\nend\u001e`],
   ];
   for (const chunkBytes of [1, 2, 3, 7, 64, 4_096])
     assert.equal(split(Buffer.from(text, "latin1"), chunkBytes), expected);

@@ -78,7 +78,7 @@ test("prunes expired logs and empty directories, including those of inactive tim
 test("doesn't expire logs after a forward clock step", async () => {
   const { path, clock, logs } = createRunLogs({}, 365 * dayMs);
   writeRunLog(path, "t", runId(1), 10, start);
-  clock.jumpWall("365d");
+  clock.stepWallClock("365d");
   logs.fileFor("t", runId(2));
   await clock.advance("10s");
   assert.equal(runsIn(path, "t"), [`${runId(1)}.log`]);

@@ -201,9 +201,9 @@ test("search cursors page across tenants, and retry --dry-run works without a ru
   const retry = ["timer", "retry", "--task", "mail", "--dry-run", "--limit", "2", "--store", store];
   const [counts, retried] = [[] as unknown[], new Set<string>()];
   for (let more: string[] | undefined = []; more !== undefined; ) {
-    const { timers, changedCount, leftCount, next } = kronJson([...retry, ...more]);
+    const { timers, changedCount, remainingCount, next } = kronJson([...retry, ...more]);
     for (const { timerId } of timers as { timerId: string }[]) retried.add(timerId);
-    counts.push(`${changedCount} + ${leftCount}`);
+    counts.push(`${changedCount} + ${remainingCount}`);
     more = typeof next === "string" ? ["--cursor", next] : undefined;
   }
   equal([counts, retried.size], [["2 + 3", "2 + 1", "1 + 0"], 5]);
@@ -256,11 +256,11 @@ test("doctor queries the running app for the reason a job is waiting", async () 
   is(delayedBy, 'no process handles task "greet"');
   const { pending, runtime } = kronJson(["doctor", "--store", store]) as {
     pending: { due: { timerId: string; why: string }[] };
-    runtime: { own: { reachable: boolean } };
+    runtime: { live: { reachable: boolean } };
   };
   // On a busy machine, the application's own timer is due, too.
   const hello = pending.due.filter(({ timerId }) => timerId === "hello");
-  equal([runtime.own.reachable, hello.map(({ why }) => why)], [true, [delayedBy]]);
+  equal([runtime.live.reachable, hello.map(({ why }) => why)], [true, [delayedBy]]);
   await killApplication(application);
 });
 

@@ -215,7 +215,7 @@ test("reports a log as held, not corrupt, if another process acquired it during 
   await next.log.drain();
   next.lease.lose("the test is over");
   is(await codeOf(async () => locked.recover(undefined, () => undefined)), "KRON_JOURNAL_CORRUPT");
-  is(await codeOf(async () => locked.abandon()), "KRON_STORE_HELD");
+  is(await codeOf(async () => locked.abandon()), "KRON_STORE_LOCKED");
   rmSync(directory, { recursive: true });
   await table.database.close();
 });

@@ -232,7 +232,7 @@ test("takes a snapshot within a megabyte of entries, so a successor has little t
 test("while a snapshot is overdue, a standby tails the log and uses that state when it becomes leader", async () => {
   const starts: unknown[] = [];
   const info = (fields: object, message: string): void => {
-    if (message === "The engine has started") starts.push(Object(fields).wasReader);
+    if (message === "The engine has started") starts.push(Object(fields).wasStandby);
   };
   const make = stores.make({ logger: { ...quiet, info } }, "4s");
   const [leader, standby, last] = [make(), make(), make()];

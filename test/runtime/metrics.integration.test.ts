@@ -49,13 +49,13 @@ test("counts each task's outcomes since the first scrape, and reports waiting jo
   await using kron = make({ clock });
   kron.task("mail", { retry: false }, ({ payload }) => payload === "fine" || fail());
   await kron.start();
-  is(seriesValue(await kron.metrics(), 'kron_task_ended_total{task="mail",outcome="dead"}'), 0);
+  is(seriesValue(await kron.metrics(), 'kron_task_finished_total{task="mail",outcome="dead"}'), 0);
   await kron.enqueue([...["fine", "fine", "bad"].map((payload) => ({ task: "mail", payload })), { task: "missing" }]);
   await clock.advance("90s");
   const text = await kron.metrics();
   const series = [
-    'kron_task_ended_total{task="mail",outcome="succeeded"}',
-    'kron_task_ended_total{task="mail",outcome="dead"}',
+    'kron_task_finished_total{task="mail",outcome="succeeded"}',
+    'kron_task_finished_total{task="mail",outcome="dead"}',
     'kron_task_runs{task="missing",state="waiting"}',
     'kron_task_waiting_seconds{task="missing"}',
     'kron_events_total{type="RUN_SUCCEEDED"}',

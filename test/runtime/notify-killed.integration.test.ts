@@ -19,7 +19,7 @@ const fails = { command: [process.execPath, "-e", "process.exit(3)"], after: 0, 
 
 /** Starts a process that batches notifications for an hour, so it never sends one. */
 async function start(args: readonly string[], hook: HookServer, cwd: string): Promise<KronProcess> {
-  writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, gather: "1h" }] }));
+  writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, batchWindow: "1h" }] }));
   const first = new KronProcess(args, { cwd });
   await until(() => /ready|listening/.test(first.stdout + first.stderr), "the process is ready");
   return first;
@@ -73,7 +73,7 @@ if (postgresMissing === undefined) {
     const hook = await HookServer.start();
     const next = stores.make()();
     const cwd = scratchDirectory();
-    writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, gather: 0 }] }));
+    writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, batchWindow: 0 }] }));
     const first = new KronProcess(["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`], { cwd });
     await first.waitForStderr(/ready/);
     await next.start();

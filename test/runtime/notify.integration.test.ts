@@ -25,7 +25,7 @@ async function notificationsOf(kron: Kron) {
 test("two replicas report a dead job once, using the attached replica's rules", async () => {
   const hook = await HookServer.start();
   const dataDir = freshDirectory();
-  const replicas = [make({ dataDir }), make({ dataDir, notify: [{ http: hook.url, gather: 0 }] })] as const;
+  const replicas = [make({ dataDir }), make({ dataDir, notify: [{ http: hook.url, batchWindow: 0 }] })] as const;
   const deadJobs: DeadJob[] = [];
   for (const [at, kron] of replicas.entries()) {
     kron.task("charge", { maxAttempts: 1, onDead: "tell" }, failCharge);
@@ -59,7 +59,7 @@ test("a rule whose variable isn't set causes a warning at every start", async ()
 test("notification rules and failing state survive a snapshot", async () => {
   const hook = await HookServer.start();
   const dataDir = freshDirectory();
-  const first = make({ dataDir, notify: [{ http: hook.url, gather: 0 }] });
+  const first = make({ dataDir, notify: [{ http: hook.url, batchWindow: 0 }] });
   await first.schedule("t", { every: "1h", retry: false }, failCharge);
   await first.start();
   await (await first.trigger("t")).finished();
@@ -87,7 +87,7 @@ test("a failing webhook's URL never appears in a view, log or error", async () =
   const kron = make({
     dataDir,
     notify: [
-      { http: hook.url, gather: 0 },
+      { http: hook.url, batchWindow: 0 },
       { on: ["late"], command: ["sh", "-c", `false ${hook.url}`] },
     ],
     logger: { debug: log, info: log, warn: log, error: log },
@@ -118,7 +118,7 @@ test("a failing webhook's URL never appears in a view, log or error", async () =
 });
 
 test("a dead notification keeps its text when it's retried", async () => {
-  const kron = make({ notify: [{ task: "page", gather: 0 }] });
+  const kron = make({ notify: [{ task: "page", batchWindow: 0 }] });
   const texts: string[] = [];
   kron.task<Notification>("page", ({ payload }) => {
     if (texts.push(payload.text) === 1) throw new NonRetriableError("The pager is away");

@@ -175,7 +175,7 @@ test("a client can request a graceful shutdown, which notifies the app and waits
   is(await shutdownEvent, 60_000);
   is(((await client.call("runtime.status")) as RuntimeStatus).state, "draining");
   finish();
-  equal(await response, { pid: process.pid, running: 1, cutRuns: [] });
+  equal(await response, { pid: process.pid, running: 1, interruptedRuns: [] });
   is((await closed)?.code, "KRON_STOPPED");
   await kron.shutdown();
   equal([kron.state, isFinished], ["stopped", true]);

@@ -197,7 +197,7 @@ for (const [damage, damaged] of [
     if (damage !== "missing") {
       assert.equal(
         machine.notices.map(({ kind }) => kind),
-        ["snapshot-set-aside"],
+        ["snapshot-quarantined"],
       );
       assert.ok(disk.paths().some((path) => path.startsWith(`${newest}.damaged-`)));
     }

@@ -107,7 +107,7 @@ test("restores the clock history, including timers that ran early", async () => 
   lab.entry([Kind.RUN_MISSED, timer, 11_000, 5_000_000, 4_990, 5_001_000, "late"]);
   lab.atMs = 11_000;
   lab.entry([Kind.CLOCK_STEPPED, -4_990_000]);
-  lab.entry([Kind.TIMER_REWOUND, timer, 0, 12_000, 5_000_000]);
+  lab.entry([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 12_000, 5_000_000]);
   lab.entry([Kind.CLOCK_DISTRUSTED, 7, 5_000_000]);
   lab.create("provisional", definitionOf(), 12_000);
   const store = await storeOf(lab.state);

@@ -137,7 +137,7 @@ class Checker {
         account.nextAtMs = 0;
         break;
       }
-      case Kind.TIMER_REWOUND: {
+      case Kind.TIMER_CLOCK_CORRECTED: {
         // The clock was wrong. An earlier occurrence is next, and occurrences that ran early aren't repeated.
         const account = this.#accountOf(timerIndex);
         account.anchorMs = record[2];
@@ -175,7 +175,7 @@ class Checker {
       case Kind.RUN_RELEASED:
         this.#release(run, account);
         break;
-      case Kind.RUN_HASTENED:
+      case Kind.RUN_RETRY_ADVANCED:
         break;
       default:
         this.#finishAttempt(record, run, account);

@@ -52,7 +52,7 @@ export interface RigOptions {
   readonly logger?: Partial<Logger>;
   readonly isHeapFull?: () => boolean;
   readonly start?: string;
-  readonly quietTurns?: number;
+  readonly idleTurns?: number;
   readonly limits?: Partial<StateLimits>;
   /** An additional event sink. */
   readonly events?: EventSink;
@@ -153,7 +153,7 @@ export class EngineRig {
   constructor(options: RigOptions = {}) {
     this.#options = options;
     this.notify = options.notify;
-    this.clock = new VirtualClock(options.start ?? rigStart, { quietTurns: options.quietTurns ?? 3 });
+    this.clock = new VirtualClock(options.start ?? rigStart, { idleTurns: options.idleTurns ?? 3 });
     this.clock.onIdle(() => this.log === undefined || this.log.isIdle);
     this.start();
   }

@@ -33,7 +33,7 @@ type ProgressKind =
   | typeof Kind.RUN_STARTED
   | typeof Kind.RUN_CLAIMED
   | typeof Kind.RUN_RELEASED
-  | typeof Kind.RUN_HASTENED
+  | typeof Kind.RUN_RETRY_ADVANCED
   | typeof Kind.RUN_LOGGED
   | typeof Kind.RUN_LEASE_EXPIRED
   | typeof Kind.RUN_SUCCEEDED
@@ -42,7 +42,7 @@ type ProgressKind =
   | typeof Kind.RUN_LOST
   | typeof Kind.RUN_CANCELLED;
 const runKinds = kinds.filter((kind) => kind >= Kind.RUN_DUE && kind < Kind.WORKER_REGISTERED);
-const rules = parseNotify([{ task: "alert", gather: 5, repeat: 50 }]);
+const rules = parseNotify([{ task: "alert", batchWindow: 5, repeat: 50 }]);
 const task = { kind: "task", task: "mail" } as const;
 
 /** Draws choices from a fixed list of numbers, so fast-check can shrink a log by shrinking the list. */
@@ -150,9 +150,9 @@ export class RandomRecords {
       case Kind.TIMER_RESUMED:
       case Kind.TIMER_CANCELLED:
         return [kind, timer];
-      case Kind.TIMER_REWOUND:
+      case Kind.TIMER_CLOCK_CORRECTED:
         return [kind, timer, this.atMs, this.#dueMs(draw), draw.below(2) * this.atMs];
-      case Kind.TIMERS_FORGOTTEN:
+      case Kind.TIMERS_EVICTED:
         return [kind, [timer, draw.of(this.#references) ?? 0]];
       case Kind.TIMER_RESTORED:
         return this.#restoreRecord(draw);
@@ -174,7 +174,7 @@ export class RandomRecords {
         return [kind, "application", draw.below(3) === 0 ? [] : rules];
       case Kind.DEADLINES_PASSED:
         return [kind, [timer], [draw.of(this.#runs)?.id ?? 0]];
-      case Kind.REQUEST_NOTED:
+      case Kind.REQUEST_RECORDED:
         return [kind, `r${draw.below(3)}`, draw.below(3)];
       default:
         return this.#progress(draw, kind ?? Kind.RUN_STARTED);
@@ -219,7 +219,7 @@ export class RandomRecords {
       }
       case Kind.RUN_RELEASED:
         return [kind, id, token];
-      case Kind.RUN_HASTENED:
+      case Kind.RUN_RETRY_ADVANCED:
         return [kind, id];
       case Kind.RUN_LOGGED:
         return [kind, id, [[this.atMs, 1, "info", "line"]], draw.below(2), this.#payload(draw)];

@@ -55,7 +55,7 @@ export function onceOf(overrides: Partial<TimerDefinition> = {}): TimerDefinitio
 export function evictionRecords({ retired, limits, timers }: State): LogRecord[] {
   if (retired.size <= limits.maxRetired) return [];
   const oldest = [...retired.keys()].slice(0, retired.size - limits.maxRetired);
-  return [[Kind.TIMERS_FORGOTTEN, oldest.map((timerIndex) => timers.reference(timerIndex))]];
+  return [[Kind.TIMERS_EVICTED, oldest.map((timerIndex) => timers.reference(timerIndex))]];
 }
 
 /** A state that tests drive one record at a time. */

@@ -365,13 +365,13 @@ export function clusteredStats(nodeId = 1): RuntimeStats {
     match: 1_482_117,
     lag: 0,
     clockOffsetMs: 0,
-    isUp: overrides.health !== "silent",
+    isUp: overrides.health !== "unresponsive",
     ...overrides,
   });
   const nodes = [
     nodeOf(1, { role: "leader" }),
     nodeOf(2, { clockOffsetMs: -3 }),
-    nodeOf(3, { health: "silent", term: null, match: 1_470_004, lag: 12_113, clockOffsetMs: null }),
+    nodeOf(3, { health: "unresponsive", term: null, match: 1_470_004, lag: 12_113, clockOffsetMs: null }),
     nodeOf(4, { role: "learner", health: "behind", match: 310_592, lag: 1_171_525, clockOffsetMs: 4_210 }),
   ];
   const hidden = { match: null, lag: null, clockOffsetMs: null };

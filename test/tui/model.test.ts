@@ -166,7 +166,7 @@ test("search runs on Enter, ignores stale responses, and opens an item's details
   is(typing.view, "runs");
   const asked = after(typing, ...keys("enter"));
   const item = { timerId: "a", state: "DEAD", atMs: 0, detail: "", payload: "", lines: ["all about a"] };
-  const answer = { items: [item, { ...item, lines: ["all about b"] }], isPart: false };
+  const answer = { items: [item, { ...item, lines: ["all about b"] }], isPartial: false };
   const withResponse = (serial: number) => after(asked, { kind: "search", query: { words: "dead", serial }, answer });
   is(withResponse(0).search.results, undefined);
   is(JSON.stringify(after(withResponse(1), ...keys("j", "j", "enter")).overlay).includes("all about b"), true);
@@ -211,10 +211,10 @@ test("cancel applies to the selected run, even after it moves", () => {
   let model = after(
     listed(),
     ...keys("4"),
-    { kind: "runs", query: true, answer: { runs, isPart: false } },
+    { kind: "runs", query: true, answer: { runs, isPartial: false } },
     ...keys("down"),
   );
-  model = after(model, { kind: "runs", query: true, answer: { runs: runs.slice(1), isPart: false } });
+  model = after(model, { kind: "runs", query: true, answer: { runs: runs.slice(1), isPartial: false } });
   equal(effectsOf(model, "x", "y"), [
     { kind: "act", action: { kind: "run.cancel", timerId: "import-catalogue", runId: "run_00000a1b3f" } },
   ]);

@@ -188,7 +188,7 @@ test("leaves no requests or timers behind when it stops", async () => {
   poller.want({ timers: query, runs: true, events: { timerId: undefined, types: undefined } });
   await clock.advance("1ms");
   await poller.stop();
-  is(clock.pendingWaits <= 1, true, `${clock.pendingWaits}`);
+  is(clock.pendingTimeouts <= 1, true, `${clock.pendingTimeouts}`);
 });
 
 test("shows offline data and the lock holder until it connects, then closes the offline source", async () => {

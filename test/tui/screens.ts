@@ -70,7 +70,7 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
     ];
     const query = { words: "4711", serial: 1 };
     const searching = after(live(columns, rows), ...keys("/", ..."4711", "enter"));
-    return after(searching, { kind: "search", query, answer: { items, isPart: false } });
+    return after(searching, { kind: "search", query, answer: { items, isPartial: false } });
   },
   "timers-confirm": (columns, rows) => after(timersLive(columns, rows), ...keys("t")),
   timeline: (columns, rows) => {
@@ -79,7 +79,12 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
     return after(live(columns, rows), ...keys("3"), { kind: "timeline", query, answer: timelineOf(buckets) });
   },
   runs: (columns, rows) =>
-    after(live(columns, rows), ...keys("4"), { kind: "runs", query: true, answer: { runs, isPart: false } }, progress),
+    after(
+      live(columns, rows),
+      ...keys("4"),
+      { kind: "runs", query: true, answer: { runs, isPartial: false } },
+      progress,
+    ),
   apps: withEvents(...keys("5"), { kind: "tasks", query: true, answer: { tasks, scanMs: 0 } }),
   events: withEvents(...keys("6"), { kind: "events", timerId: undefined, items: events }),
   cluster: withEvents({ kind: "stats", stats: clusteredStats() }, ...keys("7")),

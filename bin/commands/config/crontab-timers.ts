@@ -10,7 +10,7 @@ import { shellQuote } from "../../format/printable.ts";
 import { type CrontabEntry, type CrontabProblem, endsInBackground, splitCommand } from "./crontab-lines.ts";
 
 /** How to handle system crontab entries that belong to another user. */
-export type OtherUsersPolicy = "refuse" | "same" | "runuser";
+export type OtherUsersPolicy = "reject" | "same" | "runuser";
 
 /** Everything the conversion depends on apart from the crontab itself. */
 export interface CrontabSettings {
@@ -214,7 +214,7 @@ function checkUser(
     const hint = "Remove --system if the lines have no user field";
     return { ...position, message: `User ${user} doesn't exist on this machine`, hint };
   }
-  if (settings.users !== "refuse") return undefined;
+  if (settings.users !== "reject") return undefined;
   const message = `This entry runs as ${user}, but Kron runs as ${settings.user}`;
   const hint = "Use --users runuser if Kron runs as root, or --users same to run everything as Kron's user";
   return { ...position, message, hint };

@@ -146,7 +146,7 @@ function resolveSettings(
   }
   const { username, uid } = userInfo();
   const runuser = ["/usr/sbin/runuser", "/sbin/runuser", "/usr/bin/runuser"].find((path) => existsSync(path));
-  const users = options.users ?? (uid === 0 && runuser !== undefined ? "runuser" : "refuse");
+  const users = options.users ?? (uid === 0 && runuser !== undefined ? "runuser" : "reject");
   const localUsers = readLocalHomes();
   return {
     zone,
@@ -213,7 +213,7 @@ function reportProblems(
   let count = 0;
   for (const { source, problems } of invalid) {
     count += problems.length;
-    printResult(context, { source: source.name, outcome: "refused", problems }, () => {
+    printResult(context, { source: source.name, outcome: "rejected", problems }, () => {
       if (invalid.length > 1) print(`${printable(source.name)}:`);
       for (const problem of problems) print(formatProblem(problem));
     });
@@ -396,7 +396,7 @@ export function crontabDifferences(
     { code: "percent", lines: linesOf(entries, ({ command }) => command.includes("%")), message: messages.percent },
     { code: "uneven-step", lines: linesOf(entries, hasUnevenStep), message: messages.unevenStep },
     { code: "never-due", lines: neverDue.map(({ line }) => line), message: messages.neverDue },
-    { code: "other-reading", lines: linesOf(entries, differsFromDebianCron), message: messages.otherReading },
+    { code: "parsed-differently", lines: linesOf(entries, differsFromDebianCron), message: messages.parsedDifferently },
     { code: "background", lines: linesOf(entries, runsInBackground), message: messages.background },
     {
       code: "writes",
@@ -451,7 +451,7 @@ const messages = {
     "% ends the command, and the rest of the line becomes its standard input. Use \\% for a literal percent sign, as under cron",
   unevenStep: "Steps restart every hour or day, as under cron; use `every` for evenly spaced runs",
   neverDue: "These dates never occur, so no timer is created",
-  otherReading:
+  parsedDifferently:
     "Debian's cron interprets these schedules differently: it ignores everything after the 5 in 5#2 and 5/15, and rejects fri-sun. In Kron, 5#2 is the second Friday, fri-sun is Friday through Sunday, and 5/15 is 5",
   background: "Background processes keep running after the command and Kron exit, and their output isn't stored",
   writes: "These commands write files, which services written by `kron install-service` allow for imported crontabs",

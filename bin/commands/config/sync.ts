@@ -32,8 +32,8 @@ const stepLabels: Readonly<Record<string, readonly [planned: string, done: strin
   update: ["to update", "updated"],
   prune: ["to prune", "pruned"],
   keep: ["to keep", "kept"],
-  refuse: ["rejected", "rejected"],
-  forget: ["to untrack", "untracked"],
+  reject: ["rejected", "rejected"],
+  untrack: ["to untrack", "untracked"],
 };
 const maxValueLength = 100;
 
@@ -44,8 +44,8 @@ const stepTones: Readonly<Record<SyncStep["kind"], Tone>> = {
   finished: "dim",
   prune: "warn",
   keep: "warn",
-  refuse: "bad",
-  forget: "dim",
+  reject: "bad",
+  untrack: "dim",
 };
 
 /** Applies the configuration, or previews the changes with `--dry-run`. */
@@ -83,12 +83,12 @@ export async function syncConfig(
   });
   const fields = { source, isDryRun, isDone: result.isDone, counts: stepCounts(result), steps: stepsJson(result) };
   printResult(context, { ...fields, ...extraFields }, () => printSteps(context, result));
-  return result.steps.some(({ kind }) => kind === "refuse") ? ExitCode.FAILURE : ExitCode.OK;
+  return result.steps.some(({ kind }) => kind === "reject") ? ExitCode.FAILURE : ExitCode.OK;
 }
 
 /** Counts the steps of each kind. */
 function stepCounts({ steps }: SyncResult): Record<string, number> {
-  const counts: Record<string, number> = { create: 0, update: 0, unchanged: 0, prune: 0, keep: 0, refuse: 0 };
+  const counts: Record<string, number> = { create: 0, update: 0, unchanged: 0, prune: 0, keep: 0, reject: 0 };
   for (const { kind } of steps) counts[kind] = (counts[kind] ?? 0) + 1;
   return counts;
 }
@@ -107,7 +107,7 @@ function printSteps(context: CommandContext, result: SyncResult): void {
 
 /** Builds a table of the steps that are worth showing. */
 export function stepsTable({ steps }: SyncResult, zone: DisplayZone): Table {
-  const notable = steps.filter((step) => step.kind !== "forget" && (step.kind !== "unchanged" || step.isUnsure));
+  const notable = steps.filter((step) => step.kind !== "untrack" && (step.kind !== "unchanged" || step.isUncertain));
   return {
     columns,
     rows: notable.map((step) => [[step.kind, stepTones[step.kind]], step.id, describeStep(step, zone)]),
@@ -122,7 +122,7 @@ function stepsJson({ steps }: SyncResult): object[] {
         return { kind, id, adopts, changes: step.changes.map(redactedChange) };
       }
       case "unchanged":
-        return { kind: step.kind, id: step.id, adopts: step.adopts, isUnsure: step.isUnsure };
+        return { kind: step.kind, id: step.id, adopts: step.adopts, isUncertain: step.isUncertain };
       case "create":
       case "finished":
         return { kind: step.kind, id: step.id };
@@ -145,10 +145,10 @@ function describeStep(step: SyncStep, zone: DisplayZone): string {
     case "finished":
       return "already ran, so it won't be recreated";
     case "keep":
-      return step.why === "not-asked"
+      return step.why === "prune-disabled"
         ? "no longer declared; use --prune to cancel it"
         : "no longer declared, but has since been modified elsewhere";
-    case "refuse":
+    case "reject":
       return step.why === "callback"
         ? "an app already uses this ID for a callback; choose another ID"
         : printable(`already declared by ${step.source}; use --adopt to move it to this file`);

@@ -224,7 +224,7 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
   return {
     nowMs,
     verdict: problemCount > 0 ? "problems" : "ok",
-    runtime: { ...describeSource(diagnosis), startCount, crashCount, own: probeJson(probe) },
+    runtime: { ...describeSource(diagnosis), startCount, crashCount, live: probeJson(probe) },
     journal: readingJson(reading),
     snapshots: snapshotsJson(snapshots),
     history: {
@@ -241,10 +241,10 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
     replay: {
       timers: state.timers.size,
       records: state.recordCount,
-      behindEntry: baseIndex,
-      snapshotAgrees: snapshotMatches ?? null,
+      afterEntry: baseIndex,
+      snapshotMatches: snapshotMatches ?? null,
       recordsByKind: Object.fromEntries(verifier.records),
-      refusedByKind: Object.fromEntries(verifier.refused),
+      rejectedByKind: Object.fromEntries(verifier.refused),
     },
     occurrences: verifier.timers.tally,
     runs: { ...verifier.runs.tally, unfinished: state.runs.size },
@@ -257,15 +257,15 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
 }
 
 function startJson(start: StartupPrediction): object {
-  if (!start.isPossible) return { possible: false, from: null, behindEntry: null, why: start.why };
-  return { possible: true, from: start.from, behindEntry: start.baseIndex, why: null };
+  if (!start.isPossible) return { possible: false, from: null, afterEntry: null, why: start.why };
+  return { possible: true, from: start.from, afterEntry: start.baseIndex, why: null };
 }
 
-/** The runtime's own status, or the reason it's unreachable. */
+/** The runtime's live status, or the reason it's unreachable. */
 type RuntimeProbe =
   | {
       readonly isReachable: true;
-      readonly answeredInMs: number;
+      readonly responseTimeMs: number;
       readonly status: RuntimeConnection["status"];
       readonly tasks: readonly TaskView[] | undefined;
     }
@@ -285,10 +285,10 @@ async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | und
     try {
       const startMs = clock.monotonicMs();
       await client.call("runtime.status");
-      const answeredInMs = clock.monotonicMs() - startMs;
+      const responseTimeMs = clock.monotonicMs() - startMs;
       // In a cluster, only the leader knows the tasks, and there may not be one right now.
       const tasks = await client.call("task.list").catch(() => undefined);
-      return { isReachable: true, answeredInMs, status, tasks };
+      return { isReachable: true, responseTimeMs, status, tasks };
     } finally {
       await client.close();
     }
@@ -303,7 +303,7 @@ async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | und
 function reportUnresponsive(probe: RuntimeProbe | undefined, runtime: RuntimePresence, report: Report): void {
   if (probe === undefined || probe.isReachable || runtime.state !== "running") return;
   report.note(
-    "runtime-silent",
+    "runtime-unresponsive",
     `Kron${runtime.pid === undefined ? "" : ` (process ${runtime.pid})`} isn't responding: ${probe.why}`,
   );
 }
@@ -313,7 +313,7 @@ function formatProbe(probe: RuntimeProbe | undefined): string | undefined {
   if (!probe.isReachable) return `not responding: ${printable(probe.why)}`;
   const { state, running, concurrency, waiting, due } = probe.status;
   const runs = `${running} running (limit: ${concurrency}), ${waiting} waiting, ${pluralize(due, "timer")} due`;
-  return `${state} (responded in ${formatElapsed(probe.answeredInMs)}): ${runs}`;
+  return `${state} (responded in ${formatElapsed(probe.responseTimeMs)}): ${runs}`;
 }
 
 function probeJson(probe: RuntimeProbe | undefined): object | null {
@@ -322,7 +322,7 @@ function probeJson(probe: RuntimeProbe | undefined): object | null {
   const { state, mode, version, timers, running, concurrency, waiting, due, isWritable, lastIndex } = probe.status;
   return {
     reachable: true,
-    answeredInMs: probe.answeredInMs,
+    responseTimeMs: probe.responseTimeMs,
     state,
     mode,
     version,

@@ -103,8 +103,8 @@ function addImportCommands(program: KronCommand): void {
     .option("--system", "Expect a user field on each line (automatic for /etc/crontab and /etc/cron.d)")
     .choice(
       "--users <choice>",
-      "How to handle other users' entries: refuse (reject them), same (run as Kron's user), or runuser (run as that user; the default for root)",
-      ["refuse", "same", "runuser"],
+      "How to handle other users' entries: reject, same (run as Kron's user), or runuser (run as that user; the default for root)",
+      ["reject", "same", "runuser"],
     )
     .option("--home <directory>", "Working directory for commands (default: your home directory)")
     .option("--prefix <text>", "Prefix for timer IDs (default: cron:)")

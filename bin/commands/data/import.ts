@@ -105,7 +105,7 @@ function conflictError(ids: readonly string[]): CommandError {
 function reportProblems(context: CommandContext, parser: ImportParser): ExitCodeValue {
   const { output } = context;
   const { problems, problemCount } = parser;
-  printResult(context, { outcome: "refused", problemCount, problems }, () => {
+  printResult(context, { outcome: "rejected", problemCount, problems }, () => {
     for (const { line, message } of problems) output.message(`line ${line}: ${printable(message)}`);
     if (problemCount > problems.length) output.message(`… and ${problemCount - problems.length} more`);
     throw new CommandError(ExitCode.USAGE, `${pluralize(problemCount, "problem")} in the import; nothing was changed`);

@@ -120,9 +120,9 @@ export async function journalRepair(
 ): Promise<ExitCodeValue> {
   const { dataDir, output } = context;
   const { snapshotIndex, ...report } = await repairDirectory(dataDir, acceptLoss);
-  const { outcome, damage = null, skipped = null, lastIndex, setAside } = report;
+  const { outcome, damage = null, skipped = null, lastIndex, quarantined } = report;
   const lost = findLostRange(report);
-  const fields = { outcome, damage, skipped, lost: lost ?? null, snapshotIndex, lastIndex, setAside };
+  const fields = { outcome, damage, skipped, lost: lost ?? null, snapshotIndex, lastIndex, quarantined };
   printResult(context, fields, () => printRepair(context, report, lost));
   if (outcome !== "loss not accepted") return ExitCode.OK;
   output.message("hint: restore a backup, or discard the damaged entries with `kron journal repair --accept-loss`");
@@ -135,7 +135,7 @@ function findLostRange({ knownIndex, lastIndex }: RepairReport): LostRange | und
 }
 
 function printRepair({ output }: CommandContext, report: RepairReport, lost: LostRange | undefined): void {
-  const { outcome, damage, skipped, lastIndex, setAside } = report;
+  const { outcome, damage, skipped, lastIndex, quarantined } = report;
   if (skipped !== undefined) output.message(`note: ${formatSkipped(skipped)}`);
   if (damage === undefined) {
     output.line("nothing to repair: no acknowledged changes are missing");
@@ -146,7 +146,7 @@ function printRepair({ output }: CommandContext, report: RepairReport, lost: Los
   output.line(`damage:    entries ${firstIndex} to ${lastDamaged}, starting at ${segment}:${offset} (${fault})`);
   output.line(`kept:      ${lastIndex === 0 ? "nothing" : `everything up to entry ${lastIndex}`}`);
   if (lost === undefined) output.line("           the snapshot covers the damaged entries");
-  for (const path of setAside) output.line(`saved as:  ${printable(path)}`);
+  for (const path of quarantined) output.line(`saved as:  ${printable(path)}`);
   output.line(outcome === "repaired" ? `repaired; ${lossSummary} lost` : "nothing was changed");
 }
 

@@ -20,8 +20,8 @@ export function storeStatus(context: CommandContext): Promise<void> {
       printLabeled(output, [
         ["schema", fields.schema],
         ["size", formatBytes(fields.bytes)],
-        ["leader", fields.owner ?? "none"],
-        ["entries", `${fields.entries} (${fields.copiedEntries} in the latest snapshot)`],
+        ["leader", fields.leader ?? "none"],
+        ["entries", `${fields.entries} (${fields.snapshotEntries} in the latest snapshot)`],
       ]);
     });
   });
@@ -36,7 +36,7 @@ export function storeCheck(context: CommandContext): Promise<ExitCodeValue> {
       if (problems.length === 0) output.line("no problems found");
       for (const { name, message, hint } of problems) output.line(`${name}: ${message}\n  hint: ${hint}`);
     });
-    return problems.some(({ isGrave }) => isGrave) ? ExitCode.PROBLEMS : ExitCode.OK;
+    return problems.some(({ isCritical }) => isCritical) ? ExitCode.PROBLEMS : ExitCode.OK;
   });
 }
 

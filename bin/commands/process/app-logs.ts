@@ -105,7 +105,7 @@ class TextRenderer implements LogRenderer {
         const time = mark.atMs <= maxFormattableMs ? this.#formatTime(mark.atMs) : "?";
         return `--- ${this.#run?.runId}, attempt ${mark.attempt}, ${time}`;
       }
-      case "cut":
+      case "truncated":
         return `--- output truncated at ${mark.maxBytes} bytes`;
       default:
         return `--- ${mark.bytes} bytes of output couldn't be saved`;
@@ -149,7 +149,7 @@ class JsonRenderer implements LogRenderer {
     this.#line = lines.pop() ?? "";
     for (const line of lines) this.#emit({ kind: "line", line });
     while (this.#line.length > maxLineLength) {
-      this.#emit({ kind: "line", line: this.#line.slice(0, maxLineLength), isPart: true });
+      this.#emit({ kind: "line", line: this.#line.slice(0, maxLineLength), isPartial: true });
       this.#line = this.#line.slice(maxLineLength);
     }
   }

@@ -145,19 +145,20 @@ export function runtimeShutdown(context: CommandContext, { drain }: Options<"dra
     }
     // A shutdown that's already in progress keeps its own timeout. A supervisor then waits that long again for its app.
     const deadlineMs = Math.min(maxWaitMs, Math.max(requestedDrainMs, drainMs) + shutdownMarginMs);
-    const { running, cutRuns } = await connection.client.call(
+    const { running, interruptedRuns } = await connection.client.call(
       "runtime.shutdown",
       { drainMs: requestedDrainMs },
       { deadlineMs },
     );
     await waitForRelease(context, connection, drainMs + shutdownMarginMs);
     // `kron server shutdown` shares this handler, and reports the same command name in JSON.
-    printResult({ ...context, name: "runtime shutdown" }, { pid, running, outcome: "stopped", cutRuns }, () => {
-      const interruptedNote = cutRuns.length === 0 ? "" : `, interrupting ${pluralize(cutRuns.length, "run")}:`;
+    printResult({ ...context, name: "runtime shutdown" }, { pid, running, outcome: "stopped", interruptedRuns }, () => {
+      const interruptedNote =
+        interruptedRuns.length === 0 ? "" : `, interrupting ${pluralize(interruptedRuns.length, "run")}:`;
       output.line(`Kron (process ${pid}) has stopped${interruptedNote}`);
-      for (const { timerId, runId } of cutRuns) output.line(`  ${runId} (${printable(timerId)})`);
+      for (const { timerId, runId } of interruptedRuns) output.line(`  ${runId} (${printable(timerId)})`);
     });
-    return cutRuns.length === 0 ? ExitCode.OK : ExitCode.INCOMPLETE;
+    return interruptedRuns.length === 0 ? ExitCode.OK : ExitCode.INCOMPLETE;
   });
 }
 

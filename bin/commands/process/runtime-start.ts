@@ -204,7 +204,7 @@ class RuntimeService {
       return syncTimers({ ...request, markStore, onRejected: "skip" }, asTimerStore(this.#kron, this.#findTimer));
     });
     for (const step of result.steps) {
-      if (step.kind === "refuse")
+      if (step.kind === "reject")
         logger.error(
           { timerId: step.id, why: step.why },
           "Cannot create a declared timer, because its ID is already in use",

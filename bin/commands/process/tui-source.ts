@@ -194,15 +194,15 @@ function createFetchers(client: OperationClient, dataDir: string | undefined, zo
         const page = await fillPage((part) => callOperation(client, "search", part, { signal }), input);
         const items = page.items.map((item) => toSearchResult(item, zone));
         const gap = page.isDamaged ? "damaged" : page.prunedUntilMs !== undefined && "pruned";
-        return { items, isPart: page.next !== undefined, ...(gap && { gap }) };
+        return { items, isPartial: page.next !== undefined, ...(gap && { gap }) };
       } catch (error) {
         if (!isKronError(error, "KRON_OPTION_INVALID") && !isKronError(error, "KRON_DURATION_INVALID")) throw error;
-        return { items: [], isPart: false, trouble: printable(error.message) };
+        return { items: [], isPartial: false, trouble: printable(error.message) };
       }
     },
     async runs(_all, signal) {
       const runs = await callOperation(client, "run.list", { limit: maxRuns }, { signal });
-      return { runs: runs.map(withTenant), isPart: runs.length === maxRuns };
+      return { runs: runs.map(withTenant), isPartial: runs.length === maxRuns };
     },
     async tasks(_all, signal) {
       const clock = systemClock();
@@ -255,11 +255,11 @@ function selectionOutcome(
 /** After a dry run, returns a confirmation prompt with its counts. Otherwise, describes the result. */
 function pauseOutcome(
   { kind, input }: Extract<Action, { readonly kind: "all.pause" | "all.resume" }>,
-  { changed, timerCount, passedCount, runCount, missedCount }: OutputOf<"all.pause">,
+  { changed, timerCount, dueCount, runCount, missedCount }: OutputOf<"all.pause">,
 ): string | Confirmation {
   const isPause = kind === "all.pause";
   if (!isPause && !changed) return "No global pause is in effect";
-  const due = `${pluralize(passedCount, "occurrence")} ${isPause ? "will come" : "came"} due: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
+  const due = `${pluralize(dueCount, "occurrence")} ${isPause ? "will come" : "came"} due: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
   if (input.dryRun !== true) return isPause ? "Paused all timers and jobs" : `Resumed all timers and jobs. ${due}`;
   const question = `${isPause ? "Pause" : "Resume"} ${formatTimerCount(timerCount)}? ${due}.`;
   return { question, action: { kind, input: { ...input, dryRun: false } } };

@@ -62,7 +62,7 @@ export function serverNodes(context: CommandContext): Promise<void> {
   });
 }
 
-const healthTones = { ok: "good", behind: "warn", silent: "bad" } as const satisfies Record<
+const healthTones = { ok: "good", behind: "warn", unresponsive: "bad" } as const satisfies Record<
   NonNullable<NodeView["health"]>,
   string
 >;

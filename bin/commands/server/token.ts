@@ -124,7 +124,7 @@ function rowOf(entry: TokenEntry, zone: DisplayZone, nowMs: number): Cell[] {
 
 function stateOf({ notBeforeMs, expiresAtMs }: TokenEntry, nowMs: number): string {
   if (nowMs >= expiresAtMs) return "expired";
-  return nowMs < notBeforeMs ? "not yet" : "valid";
+  return nowMs < notBeforeMs ? "pending" : "valid";
 }
 
 function instantJson(ms: number): string | null {

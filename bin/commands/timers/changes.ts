@@ -100,10 +100,10 @@ export async function timerTrigger(
     if (timeoutMs !== undefined && !context.output.options.isJson)
       context.output.message(line(formatStartState(triggered)));
     const run = { timerId: id, runId: triggered.runId };
-    const end = timeoutMs === undefined ? undefined : await waitForResult(context, connection, run, timeoutMs);
-    const text = line(end === undefined ? formatStartState(triggered) : formatRunResult(end));
-    print(context, connection, { ...triggered, delayedBy, end }, text);
-    return exitCodeForResult(end);
+    const finishedRun = timeoutMs === undefined ? undefined : await waitForResult(context, connection, run, timeoutMs);
+    const text = line(finishedRun === undefined ? formatStartState(triggered) : formatRunResult(finishedRun));
+    print(context, connection, { ...triggered, delayedBy, finishedRun }, text);
+    return exitCodeForResult(finishedRun);
   });
 }
 
@@ -146,14 +146,14 @@ export async function waitForResult(
       const remainingMs = Math.max(1, deadlineMs - clock.monotonicMs());
       // `run.wait` fails with the same error, and we handle it there.
       failures.follow(client, waiting.signal).catch(() => undefined);
-      const end = await callOperation(
+      const finishedRun = await callOperation(
         client,
         "run.wait",
         { id: run.timerId, runId: run.runId },
         { deadlineMs: remainingMs },
       );
-      failures.report(end.failures.filter(({ attempt }) => attempt < end.attempts));
-      return end;
+      failures.report(finishedRun.failures.filter(({ attempt }) => attempt < finishedRun.attempts));
+      return finishedRun;
     } catch (error) {
       if (isKronError(error, "KRON_DEADLINE")) break;
       if (!isGone(error)) throw error;
@@ -211,8 +211,8 @@ class FailureReporter {
 }
 
 /** Returns 0 if the run succeeded or we didn't wait for it, and 1 otherwise. */
-export function exitCodeForResult(end: HistoryEntry | undefined): ExitCodeValue {
-  return end === undefined || end.outcome === "SUCCEEDED" ? ExitCode.OK : ExitCode.FAILURE;
+export function exitCodeForResult(finishedRun: HistoryEntry | undefined): ExitCodeValue {
+  return finishedRun === undefined || finishedRun.outcome === "SUCCEEDED" ? ExitCode.OK : ExitCode.FAILURE;
 }
 
 /** Formats a run's outcome with its result or error. */

@@ -29,20 +29,21 @@ export async function enqueue(
   const optionLabel = (option: string): string => (option === "payload" ? option : flagForOption(option));
   const { id: timerId } = parseScheduleOptions(job.id, { ...job.options, after: 0 }, () => undefined, optionLabel);
   const access = timeoutMs === undefined ? "write" : "runtime";
-  const { action, via, delayedBy, end } = await withConnection(context, access, async (connection) => {
+  const { action, via, delayedBy, finishedRun } = await withConnection(context, access, async (connection) => {
     const jobs = [{ ...options, task, payload, id: timerId }];
     const [enqueued] = await connection.client.call("job.enqueue", { jobs });
-    const result = { action: enqueued?.action, via: connection.via, delayedBy: undefined, end: undefined };
+    const result = { action: enqueued?.action, via: connection.via, delayedBy: undefined, finishedRun: undefined };
     if (connection.via === "files") return result;
     // The job was created even if the runtime has stopped since, so ignore errors here.
     const delayedBy = await reportDelay(context, connection, timerId).catch(() => undefined);
-    const end = timeoutMs === undefined ? undefined : await waitForResult(context, connection, { timerId }, timeoutMs);
-    return { ...result, delayedBy, end };
+    const finishedRun =
+      timeoutMs === undefined ? undefined : await waitForResult(context, connection, { timerId }, timeoutMs);
+    return { ...result, delayedBy, finishedRun };
   });
   const { output } = context;
-  printResult(context, { timerId, action, via, delayedBy, end }, () => {
-    output.line(`${printable(timerId)}: ${end === undefined ? action : formatRunResult(end)}`);
+  printResult(context, { timerId, action, via, delayedBy, finishedRun }, () => {
+    output.line(`${printable(timerId)}: ${finishedRun === undefined ? action : formatRunResult(finishedRun)}`);
     if (via === "files") warnNotRunning(context, "the job will run once it starts");
   });
-  return exitCodeForResult(end);
+  return exitCodeForResult(finishedRun);
 }

@@ -93,8 +93,8 @@ function timeFormatter(context: CommandContext): (ms: number) => string {
   return (ms) => formatTimeInline(ms, displayZone(context), context.nowMs());
 }
 
-function formatDueCounts({ passedCount, runCount, missedCount }: PauseResult, period: string, when: string): string {
-  return `${passedCount} ${period}: ${runCount} to run ${when}, ${missedCount} missed`;
+function formatDueCounts({ dueCount, runCount, missedCount }: PauseResult, period: string, when: string): string {
+  return `${dueCount} ${period}: ${runCount} to run ${when}, ${missedCount} missed`;
 }
 
 const columns: readonly Column[] = [
@@ -114,5 +114,5 @@ function printEffect({ output }: CommandContext, result: PauseResult, lines: rea
   output.line();
   printTable(output, { columns, rows });
   const listedCount = result.timers.reduce((sum, { runCount, missedCount }) => sum + runCount + missedCount, 0);
-  if (listedCount < result.passedCount) output.line(`… and ${result.passedCount - listedCount} more from other timers`);
+  if (listedCount < result.dueCount) output.line(`… and ${result.dueCount - listedCount} more from other timers`);
 }

@@ -81,7 +81,7 @@ export async function timerList(
     );
   }
   const interruptedCount =
-    provenance.runtime.state === "ended" ? timers.filter((timer) => timer.runningCount > 0).length : 0;
+    provenance.runtime.state === "crashed" ? timers.filter((timer) => timer.runningCount > 0).length : 0;
   const interruptedNote =
     interruptedCount === 0
       ? undefined
@@ -173,7 +173,7 @@ function statusLines(
   const { lastError, payload, delayedBy } = timer;
   const time = (ms: number): string => formatFullTime(ms, zone, nowMs);
   let note = delayedBy === undefined ? "" : ` (delayed: ${delayedBy})`;
-  if (timer.runningCount > 0 && provenance.runtime.state === "ended") {
+  if (timer.runningCount > 0 && provenance.runtime.state === "crashed") {
     note = ` (${timer.state === "running" ? "" : "running "}when the process exited)`;
   }
   if (timer.state === "orphaned") note = ` (no running process has registered its ${definition.target.kind})`;

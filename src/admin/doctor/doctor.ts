@@ -249,10 +249,10 @@ export function reportJournal(
     const message = `The journal starts at entry ${missing + 1}, and no usable snapshot covers entries ${baseIndex + 1} to ${missing}. Restore a backup with \`kron restore\``;
     report.problem("entries-missing", message);
   }
-  if (runtime.state === "ended") {
+  if (runtime.state === "crashed") {
     const message =
       "Kron didn't shut down cleanly, or this directory was copied while it was running; the next start will recover";
-    report.note("runtime-ended", message);
+    report.note("unclean-shutdown", message);
   }
 }
 
@@ -340,7 +340,7 @@ function checkFiles(
   const hasModes = checkPrivate(lstatSync(directory), currentUid()) === undefined || supportsModes(directory);
   if (!hasModes)
     report.note(
-      "modes-not-kept",
+      "permissions-unsupported",
       "This file system doesn't support permissions, so its mount options determine who can read the directory",
     );
   checkMode(directory, "", hasModes, report);
@@ -351,10 +351,13 @@ function checkFiles(
     if (stats === undefined) continue;
     files.push({ name, bytes: stats.bytes, mode: octal(stats.mode) });
     if (tornWritePattern.test(name)) {
-      report.note("set-aside", `${name} contains data that was removed during recovery or repair; Kron never reads it`);
+      report.note(
+        "quarantined",
+        `${name} contains data that was removed during recovery or repair; Kron never reads it`,
+      );
     }
     if (damagedSnapshotPattern.test(name)) {
-      report.note("set-aside", `${name} is a snapshot that failed to load at startup; Kron no longer reads it`);
+      report.note("quarantined", `${name} is a snapshot that failed to load at startup; Kron no longer reads it`);
     }
     // A running scheduler may still be writing these.
     if (leftoverPattern.test(name) && runtime.state !== "running") {
@@ -369,7 +372,7 @@ function checkFiles(
   if (names.has(syncMarkerName)) checkSyncMarker(directory, report);
   else if (reading.segments > 0) {
     report.note(
-      "sidecar-missing",
+      "sync-marker-missing",
       `${syncMarkerName} is missing. The next start will create it; until then, corruption near the end of the journal can be mistaken for a torn write`,
     );
   }
@@ -403,7 +406,7 @@ function checkSyncMarker(directory: string, report: Report): void {
   try {
     const marker = readSyncMarker(nodeDisk, file, path);
     if (marker === undefined) {
-      report.note("sidecar-unreadable", `${syncMarkerName} is damaged; the next start will recreate it`);
+      report.note("sync-marker-unreadable", `${syncMarkerName} is damaged; the next start will recreate it`);
     } else if (marker.syncFailed) {
       report.problem(
         "sync-failed",
@@ -467,7 +470,7 @@ async function reportSnapshots(findings: SnapshotFindings, report: Report): Prom
       snapshot.generation === "older" && snapshot.meta !== undefined && !isContinuedBy(snapshot.meta, journalInfo);
     if (isDisconnected && snapshot.error === undefined) {
       const message = `${name} ends at entry ${snapshot.meta?.appliedIndex}, but the journal starts at ${journalInfo.firstIndex}; run \`kron journal compact\` to recreate it`;
-      report.note("older-snapshot-apart", message);
+      report.note("older-snapshot-gap", message);
     }
   }
   const newest = newestOf(snapshots);

@@ -177,7 +177,7 @@ const pauseResult = object({
   pausedCount: integer("Timers that are paused individually and will stay paused"),
   runningCount: integer("Attempts in progress, which keep running"),
   waitingCount: integer("Runs that will start an attempt when the pause ends"),
-  passedCount: integer("Occurrences that fall within the pause"),
+  dueCount: integer("Occurrences that fall within the pause"),
   ...occurrenceCounts,
   timers: array(
     object({ timerId, tenant: nullable(string()), ...occurrenceCounts }),
@@ -323,7 +323,7 @@ export const operations = {
       isDryRun: boolean(),
       matchedCount: integer("Timers that matched"),
       changedCount: integer("Timers that were changed, or would be in a dry run"),
-      leftCount: integer("Timers left unchanged because of `limit`"),
+      remainingCount: integer("Timers left unchanged because of `limit`"),
       next: optional(string("The `cursor` for the remaining timers, if any")),
       timers: array(
         object({
@@ -715,8 +715,8 @@ export const operations = {
     output: typed<{
       readonly pid: number;
       readonly running: number;
-      readonly cutRuns: readonly InterruptedRun[];
-    }>("`{ pid, running, cutRuns }` once all runs have finished or been stopped; the connection then closes"),
+      readonly interruptedRuns: readonly InterruptedRun[];
+    }>("`{ pid, running, interruptedRuns }` once all runs have finished or been stopped; the connection then closes"),
     http: "POST /v1/runtime/shutdown",
   },
   "notify.test": {

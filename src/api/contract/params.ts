@@ -107,7 +107,7 @@ export interface SelectionResult {
   /** The number of timers that were changed, or would be in a dry run. */
   readonly changedCount: number;
   /** The number of timers left unchanged because of `limit`. */
-  readonly leftCount: number;
+  readonly remainingCount: number;
   /** The `cursor` for the remaining timers, if any. Absent if Kron had to resend a trigger or retry request. */
   readonly next?: string | undefined;
   /** Every timer that was changed or listed in `ids`, plus the first 100 others. Empty if Kron had to resend a trigger or retry request. */

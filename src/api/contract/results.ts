@@ -39,10 +39,10 @@ export interface PauseResult {
   /** Runs that will start an attempt when the pause ends. */
   readonly waitingCount: number;
   /** Occurrences that fall within the pause, including jobs. Misfire policies split them into `runCount` and `missedCount`. */
-  readonly passedCount: number;
-  /** Occurrences in `passedCount` that will run when the pause ends. */
+  readonly dueCount: number;
+  /** Occurrences in `dueCount` that will run when the pause ends. */
   readonly runCount: number;
-  /** Occurrences in `passedCount` that will be missed. */
+  /** Occurrences in `dueCount` that will be missed. */
   readonly missedCount: number;
   /** The 20 affected timers that miss the most occurrences. */
   readonly timers: readonly PausedTimer[];
@@ -148,7 +148,7 @@ export interface ProcessView {
   readonly process?: ProcessName | null;
   readonly tasks?: readonly string[];
   /** Roughly when an unresponsive app was last heard from. It gets no new runs while this is set. */
-  readonly silentSinceMs?: number;
+  readonly unresponsiveSinceMs?: number;
   /** Filled in by the CLI, because looking it up would slow the runtime down. */
   readonly rssBytes?: number;
 }

@@ -18,10 +18,10 @@ export function formatAction({ action, isDryRun }: Pick<SelectionResult, "action
 
 /** Returns a one-line summary, such as `1,200 of 1,203 timers paused`. */
 export function formatSelectionResult(result: SelectionResult): string {
-  const { matchedCount, changedCount, leftCount } = result;
+  const { matchedCount, changedCount, remainingCount } = result;
   if (matchedCount === 0) return "No timers match the selection";
   const part = changedCount === matchedCount ? "" : `${formatCount(changedCount)} of `;
-  const skipped = leftCount === 0 ? "" : `; ${formatCount(leftCount)} more skipped because of the limit`;
+  const skipped = remainingCount === 0 ? "" : `; ${formatCount(remainingCount)} more skipped because of the limit`;
   return `${part}${formatTimerCount(matchedCount)} ${formatAction(result)}${skipped}`;
 }
 

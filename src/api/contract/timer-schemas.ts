@@ -120,7 +120,7 @@ export const logLine = object({
   fields: optional(openObject()),
 });
 
-/** The property schemas of `RunFacts`. */
+/** The property schemas of `RunDiagnostics`. */
 export const runFacts = {
   process: optional(processName),
   lateMs: optional(integer("How long after its due time the first attempt started")),

@@ -241,7 +241,7 @@ function waitingIssue(
   processes: readonly ProcessRow[],
 ): Issue {
   const timerIndex = engine.data.timers.indexOf(id);
-  const issue = { kind: "waiting", subject, count, sinceMs: atMs, isOrphaned: false, silent: [] } as const;
+  const issue = { kind: "waiting", subject, count, sinceMs: atMs, isOrphaned: false, unresponsive: [] } as const;
   // Only the scheduling engine knows the reason. In a cluster, that's the leader.
   if (timerIndex === undefined || !engine.isInService) return issue;
   const task = engine.scheduler.tasks.taskOf(timerIndex);
@@ -250,7 +250,9 @@ function waitingIssue(
     ...issue,
     delayedBy: delayedBy(engine, timerIndex),
     isOrphaned: task === undefined && engine.scheduler.blockedReasonOf(timerIndex) === "orphaned",
-    silent: holders.every(({ state }) => state === "silent") ? holders.slice(0, displayLimits.processes) : [],
+    unresponsive: holders.every(({ state }) => state === "unresponsive")
+      ? holders.slice(0, displayLimits.processes)
+      : [],
   };
 }
 

@@ -40,19 +40,19 @@ export function isLive({ phase }: DashboardContext): boolean {
 export function processesOf(context: DashboardContext, tenant: Tenant): ProcessRow[] {
   if (!isLive(context)) return [];
   const all = [...(tenant === null ? localProcesses(context) : []), ...workersOf(context, tenant)];
-  return all.sort((a, b) => Number(b.state === "silent") - Number(a.state === "silent"));
+  return all.sort((a, b) => Number(b.state === "unresponsive") - Number(a.state === "unresponsive"));
 }
 
 function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }: DashboardContext): ProcessRow[] {
   const rowOf = (kind: ProcessRow["kind"], view: ProcessView): ProcessRow => ({
     kind,
     name: formatProcessName(view.process) ?? fallbackName(kind, view),
-    state: view.silentSinceMs === undefined ? view.state : "silent",
+    state: view.unresponsiveSinceMs === undefined ? view.state : "unresponsive",
     pid: view.pid ?? undefined,
     tasks: view.tasks ?? [],
     runningCount: view.running ?? 0,
     startedAtMs: view.startedAtMs ?? view.attachedAtMs,
-    silentSinceMs: view.silentSinceMs,
+    unresponsiveSinceMs: view.unresponsiveSinceMs,
   });
   const state = phase?.() ?? "running";
   const self = {
@@ -99,9 +99,9 @@ function workersOf({ engine }: DashboardContext, tenant: Tenant): ProcessRow[] {
     const row = { kind: "worker", name, tasks, runningCount, startedAtMs: registeredAtMs } as const;
     if (workerTenant !== tenant) return [];
     if (!isLost) return [{ ...row, state: "ready" }];
-    const silentSinceMs = engine.workerRegistry.monitor.lastSeenAtMs(number) ?? seenAtMs;
-    const isNeeded = silentSinceMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
-    return isNeeded ? [{ ...row, state: "silent", silentSinceMs }] : [];
+    const unresponsiveSinceMs = engine.workerRegistry.monitor.lastSeenAtMs(number) ?? seenAtMs;
+    const isNeeded = unresponsiveSinceMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
+    return isNeeded ? [{ ...row, state: "unresponsive", unresponsiveSinceMs }] : [];
   });
 }
 

@@ -141,7 +141,7 @@ export type Issue =
       readonly delayedBy?: string | undefined;
       readonly isOrphaned: boolean;
       /** The processes that handle the task, if all of them are unresponsive. */
-      readonly silent: readonly ProcessRow[];
+      readonly unresponsive: readonly ProcessRow[];
     }
   | {
       /** Deliveries for the `notify` rule at this 1-based position have been failing for more than a minute. */
@@ -168,13 +168,13 @@ export interface ProcessRow {
   /** The `runtime` hosts the engine, an `application` is attached to it, a `host` executes modules, and a `worker` polls over HTTP. */
   readonly kind: "runtime" | "application" | "host" | "worker";
   readonly name: string;
-  /** Such as `ready`, `silent` (unresponsive), `starting` or `draining`. */
+  /** Such as `ready`, `unresponsive`, `starting` or `draining`. */
   readonly state: string;
   readonly pid?: number | undefined;
   readonly tasks: readonly string[];
   readonly runningCount: number;
   readonly startedAtMs?: number | undefined;
-  readonly silentSinceMs?: number | undefined;
+  readonly unresponsiveSinceMs?: number | undefined;
 }
 
 /** The `process.list` response. A tenant sees only its own workers. */

@@ -137,7 +137,7 @@ async function computeEffect(engine: Engine, asOfMs: number, isWanted: (tenant: 
       mostAffected = [...mostAffected, passed].sort((a, b) => b.missedCount - a.missedCount).slice(0, maxNamedTimers);
     }
   });
-  return { asOfMs, ...totals, passedCount: totals.runCount + totals.missedCount, timers: mostAffected };
+  return { asOfMs, ...totals, dueCount: totals.runCount + totals.missedCount, timers: mostAffected };
 }
 
 /** Applies the misfire policy to a timer's due times up to `asOfMs`. Returns undefined if there are none. */

@@ -70,11 +70,11 @@ async function changeWithPins(
     const earlier = requestId === undefined || isDryRun ? undefined : engine.data.requests.get(requestId);
     // The log only stores a request's runs, as two numbers each.
     const count = (earlier?.runs.length ?? 0) / 2;
-    return earlier && { action, isDryRun, matchedCount: count, changedCount: count, leftCount: 0, timers: [] };
+    return earlier && { action, isDryRun, matchedCount: count, changedCount: count, remainingCount: 0, timers: [] };
   };
   const earlier = findEarlierResponse();
   if (earlier !== undefined) return earlier;
-  const { plans, responseItems, matchedCount, leftCount } = await findChanges(context, input, pinned);
+  const { plans, responseItems, matchedCount, remainingCount } = await findChanges(context, input, pinned);
   const outcomes = isDryRun || plans.size === 0 ? undefined : await commands.changeMany(plans, requestId);
   let at = 0;
   const timers = responseItems.map((item) =>
@@ -84,7 +84,7 @@ async function changeWithPins(
     if (outcome?.kind === "timer") commands.abortRuns(engine.data.timers.reference(outcome.timerIndex));
   }
   const changedCount = timers.filter(({ changed }) => changed).length;
-  const remainder = { leftCount, ...(leftCount > 0 && { next: [...plans.keys()].at(-1) }) };
+  const remainder = { remainingCount, ...(remainingCount > 0 && { next: [...plans.keys()].at(-1) }) };
   // The original request may have committed during our scan.
   return (
     (changedCount === 0 ? findEarlierResponse() : undefined) ?? {
@@ -120,7 +120,7 @@ async function findChanges(context: QueryContext, input: Input, pinned: Set<stri
     plans: new Map<string, TimerPlan>(),
     responseItems: [] as ResponseItem[],
     matchedCount: 0,
-    leftCount: 0,
+    remainingCount: 0,
   };
   const runs = new RunCommands(context.engine, context.commands, context.history);
   let bytes = 0;
@@ -134,7 +134,7 @@ async function findChanges(context: QueryContext, input: Input, pinned: Set<stri
     if ("kind" in records || records.length === 0) {
       const isListed = ids !== undefined || changes.responseItems.length - changes.plans.size < maxUnchanged;
       if (isListed) changes.responseItems.push(toResponseItem(input, item, "kind" in records ? records : undefined));
-    } else if (changes.plans.size === limit) changes.leftCount += 1;
+    } else if (changes.plans.size === limit) changes.remainingCount += 1;
     else {
       bytes += roughBytes(records);
       if (bytes > maxRecordBytes) throw tooMany(`more than ${maxRecordBytes} bytes of payloads`, changes.plans.size);
@@ -142,8 +142,8 @@ async function findChanges(context: QueryContext, input: Input, pinned: Set<stri
       changes.responseItems.push(item);
     }
   }
-  if (changes.leftCount === 0 || input.limit !== undefined) return changes;
-  throw tooMany(`${maxSelectionSize + changes.leftCount} timers (limit: ${maxSelectionSize})`, maxSelectionSize);
+  if (changes.remainingCount === 0 || input.limit !== undefined) return changes;
+  throw tooMany(`${maxSelectionSize + changes.remainingCount} timers (limit: ${maxSelectionSize})`, maxSelectionSize);
 }
 
 function tooMany(size: string, limit: number): KronError {

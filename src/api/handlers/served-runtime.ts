@@ -108,7 +108,7 @@ export async function shutdown(
   const { engine } = runtime;
   const running = engine.runningCount;
   await runtime.shutdown(drainMs);
-  return { pid: process.pid, running, cutRuns: engine.interruptedRuns };
+  return { pid: process.pid, running, interruptedRuns: engine.interruptedRuns };
 }
 
 /** Writes a snapshot and deletes the journal segments that are no longer needed. */

@@ -284,7 +284,7 @@ async function taskMetrics(
       each(({ labels, waiting, running, retrying }) => samplesBy("state", labels, { waiting, running, retrying })),
     ),
     counter(
-      "kron_task_ended_total",
+      "kron_task_finished_total",
       "Succeeded and dead runs, by outcome.",
       each(({ finished }) => finished),
     ),
@@ -350,7 +350,7 @@ async function timerMetrics(
   }
   const each = (key: keyof (typeof rows)[number]): Sample[] => rows.flatMap((row) => row[key]);
   return [
-    counter("kron_timer_ended_total", "Finished occurrences, by outcome.", each("outcomes")),
+    counter("kron_timer_finished_total", "Finished occurrences, by outcome.", each("outcomes")),
     gauge("kron_timer_failing", "Whether the timer's last run is dead.", each("failing")),
     gauge("kron_timer_paused", "Whether the timer is paused, individually or globally.", each("paused")),
     gauge("kron_timer_created_timestamp_seconds", "When the timer was created.", each("created")),

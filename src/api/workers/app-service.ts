@@ -74,7 +74,7 @@ export interface AppView {
   readonly attachedAtMs: number;
   readonly process: ProcessName | null;
   readonly tasks: readonly string[];
-  readonly silentSinceMs?: number;
+  readonly unresponsiveSinceMs?: number;
 }
 
 /** A process and the tasks that it can currently execute. */
@@ -145,7 +145,7 @@ export class AppService {
       attachedAtMs,
       process: parseProcess(request.process ?? "") ?? null,
       tasks: [...app.tasks.keys()],
-      ...(app.unresponsiveMs > 0 && { silentSinceMs: this.#options.engine.clock.nowMs() - app.unresponsiveMs }),
+      ...(app.unresponsiveMs > 0 && { unresponsiveSinceMs: this.#options.engine.clock.nowMs() - app.unresponsiveMs }),
     }));
   }
 

@@ -100,13 +100,13 @@ interface SelectedRule {
 function selectRules({ alerts }: State, { event, timer }: AlertEvent): SelectedRule[] {
   const selected: SelectedRule[] = [];
   for (const entry of alerts.rules) {
-    const [channel, [, on, gatherMs, repeatMs, match]] = entry;
+    const [channel, [, on, batchWindowMs, repeatMs, match]] = entry;
     const sends = on.includes(event);
     const tracks = on.includes("recovered") && (sends || on.length === 1);
     if (!(sends || tracks) || !matches(match, timer)) continue;
     const isRedundant = selected.some((earlier) => {
-      const [earlierChannel, [, , earlierGatherMs, earlierRepeatMs]] = earlier.entry;
-      const isAsSoon = earlierGatherMs <= gatherMs && earlierRepeatMs <= repeatMs;
+      const [earlierChannel, [, , earlierBatchWindowMs, earlierRepeatMs]] = earlier.entry;
+      const isAsSoon = earlierBatchWindowMs <= batchWindowMs && earlierRepeatMs <= repeatMs;
       return earlierChannel === channel && isAsSoon && (earlier.sends || !sends) && (earlier.tracks || !tracks);
     });
     if (!isRedundant) selected.push({ entry, sends, tracks });
@@ -253,7 +253,7 @@ function addToNotification(
 ) {
   const { state, atMs } = context;
   const { groups } = state.alerts;
-  const [definition, , gatherMs, repeatMs] = rule;
+  const [definition, , batchWindowMs, repeatMs] = rule;
   const cause = causeOf(context, ruleKey, alert);
   const { key, isRelapse, isOverflow } = chooseGroup(
     context,
@@ -270,7 +270,7 @@ function addToNotification(
     ...factsOf(context, rule, alert),
     ...(alert.error && cause === "" && { hasOtherErrors: true }),
   };
-  const dueMs = Math.max(atMs + gatherMs, last === undefined ? 0 : last.dueMs + last.repeatMs);
+  const dueMs = Math.max(atMs + batchWindowMs, last === undefined ? 0 : last.dueMs + last.repeatMs);
   const timerIndex = last && liveTimerIndexOf(state, last);
   if (last === undefined || timerIndex === undefined) {
     // A recovery has already waited for the notification of its problem.
@@ -298,7 +298,7 @@ function chooseGroup(
   isAfterRecovery: boolean,
 ) {
   const { state, atMs } = context;
-  const { 2: gatherMs } = rule;
+  const { 2: batchWindowMs } = rule;
   const subject = subjectOf(alert.timer);
   const candidates: [key: string, group: NotificationGroup | undefined][] = [];
   let isRelapse = false;
@@ -314,7 +314,7 @@ function chooseGroup(
   }
   const isAboutToBeSent = (group: NotificationGroup): boolean => {
     const timerIndex = liveTimerIndexOf(state, group);
-    return timerIndex !== undefined && !hasBeenAttempted(state, timerIndex) && group.dueMs <= atMs + gatherMs;
+    return timerIndex !== undefined && !hasBeenAttempted(state, timerIndex) && group.dueMs <= atMs + batchWindowMs;
   };
   const chosen =
     candidates.find(([, group]) => group !== undefined && isAboutToBeSent(group)) ??
@@ -331,11 +331,11 @@ function* groupKeys(prefix: string, count: number): Generator<string> {
 function activeGroup(
   context: ApplyContext,
   key: string,
-  [, , gatherMs, repeatMs]: NotifyRule,
+  [, , batchWindowMs, repeatMs]: NotifyRule,
 ): NotificationGroup | undefined {
   const group = context.state.alerts.groups.get(key);
   // A due time beyond that must have come from a clock that was ahead.
-  const isPlausible = group !== undefined && group.dueMs <= context.atMs + Math.max(gatherMs, repeatMs);
+  const isPlausible = group !== undefined && group.dueMs <= context.atMs + Math.max(batchWindowMs, repeatMs);
   return isPlausible && !isExpired(context, group) ? group : undefined;
 }
 

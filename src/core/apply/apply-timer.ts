@@ -13,9 +13,9 @@ import {
   type RecordsOf,
   type RunMissed,
   type RunSkippedOverlap,
+  type TimerClockCorrected,
   type TimerCreated,
   type TimerRestored,
-  type TimerRewound,
   type TimerUpdated,
   timerOf,
 } from "../model/record.ts";
@@ -50,7 +50,7 @@ export function applyTimer(state: State, atMs: number, record: TimerRecord, appl
       return changeStatus(state, timerIndex, Status.PAUSED, Status.ACTIVE);
     case Kind.TIMER_CANCELLED:
       return cancel(state, atMs, timerIndex, applied);
-    case Kind.TIMER_REWOUND:
+    case Kind.TIMER_CLOCK_CORRECTED:
       return rewind(state, atMs, timerIndex, record);
     case Kind.RUN_MISSED:
     case Kind.RUN_SKIPPED_OVERLAP:
@@ -261,7 +261,7 @@ function cancel(state: State, atMs: number, timerIndex: number, applied: Applied
 }
 
 /** Moves a timer back after the clock was ahead, while keeping track of the occurrences that have already run. */
-function rewind(state: State, atMs: number, timerIndex: number, record: TimerRewound): TimerChange | Rejection {
+function rewind(state: State, atMs: number, timerIndex: number, record: TimerClockCorrected): TimerChange | Rejection {
   const [, , anchorMs, nextAtMs, aheadFromMs] = record;
   const { timers } = state;
   const recordedMs = timers.nextAtMs.get(timerIndex);

@@ -19,11 +19,11 @@ import {
   type LogRecord,
   maxSkippedRecordNumber,
   nextAtMsOf,
-  type RequestNoted,
+  type RequestRecorded,
   type RunClaimed,
-  type RunHastened,
   type RunLogged,
   type RunReleased,
+  type RunRetryAdvanced,
   runOf,
   type WorkerHeartbeat,
   type WorkerLost,
@@ -76,7 +76,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
     const outcome = applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
     after?.(record, outcome);
-    if (record[0] === Kind.REQUEST_NOTED) i = applyRequest(state, entry, i, applied, after);
+    if (record[0] === Kind.REQUEST_RECORDED) i = applyRequest(state, entry, i, applied, after);
   }
   return applied;
 }
@@ -86,7 +86,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
  * nothing isn't recorded, so it can be retried.
  */
 function applyRequest(state: State, entry: Entry, at: number, applied: Applied, after?: AfterRecord): number {
-  const [, id, count] = entry[at] as RequestNoted;
+  const [, id, count] = entry[at] as RequestRecorded;
   const atMs = entry[0];
   const last = Math.min(at + count, entry.length - 1);
   const rejection =
@@ -105,7 +105,7 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
     if (runs.at(-2) === outcome.id) runs.pop();
     else runs.push(outcome.id);
     // Advancing a retry doesn't start an attempt, and the run's last token may equal its ID, so use this record's number instead.
-    runs.push(record[0] === Kind.RUN_HASTENED ? state.recordCount : outcome.token);
+    runs.push(record[0] === Kind.RUN_RETRY_ADVANCED ? state.recordCount : outcome.token);
   }
   if (hasChanged && id !== atomicBatch) state.requests.add(id, { atMs, runs });
   return last;
@@ -168,7 +168,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return trackChange(applied, claim(state, atMs, record));
     case Kind.RUN_RELEASED:
       return trackChange(applied, release(state, atMs, record));
-    case Kind.RUN_HASTENED:
+    case Kind.RUN_RETRY_ADVANCED:
       return trackChange(applied, advanceRetry(state, atMs, record));
     case Kind.RUN_LOGGED:
       return addLines(state, record);
@@ -181,12 +181,12 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.TIMER_PAUSED:
     case Kind.TIMER_RESUMED:
     case Kind.TIMER_CANCELLED:
-    case Kind.TIMER_REWOUND:
+    case Kind.TIMER_CLOCK_CORRECTED:
     case Kind.TIMER_RESTORED:
     case Kind.RUN_MISSED:
     case Kind.RUN_SKIPPED_OVERLAP:
       return trackChange(applied, applyTimer(state, atMs, record, applied));
-    case Kind.TIMERS_FORGOTTEN: {
+    case Kind.TIMERS_EVICTED: {
       const [, timers] = record;
       evictRetired(state, timers);
       return accepted;
@@ -237,7 +237,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       applyDeadlines({ state, atMs, applied }, record);
       return accepted;
     // `applyRequest` applies the records that this one covers. A nested request covers none.
-    case Kind.REQUEST_NOTED:
+    case Kind.REQUEST_RECORDED:
       return accepted;
     default:
       return unreachable(record);
@@ -396,7 +396,7 @@ function addLines(state: State, record: RunLogged): Accepted | Rejection {
 }
 
 /** Advances a run's retry to now, or to the given time when correcting for a clock that was ahead. */
-function advanceRetry(state: State, atMs: number, record: RunHastened): Run | Rejection {
+function advanceRetry(state: State, atMs: number, record: RunRetryAdvanced): Run | Rejection {
   const run = state.runs.get(runOf(record));
   if (run?.state !== "retrying") return rejected("KRON_CONFLICT", "the run isn't waiting to retry");
   state.changes.touch(run.timerIndex, run);

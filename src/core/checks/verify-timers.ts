@@ -64,7 +64,7 @@ export class TimerVerifier {
         this.#onScheduleStarted(index, timerIndex, anchorMs, nextAtMs);
         break;
       }
-      case Kind.TIMER_REWOUND: {
+      case Kind.TIMER_CLOCK_CORRECTED: {
         const [, , , nextAtMs, aheadFromMs] = record;
         this.#lastMs.set(timerIndex, 0);
         this.#expectedMs.set(timerIndex, nextAtMs);
@@ -193,7 +193,7 @@ export class TimerVerifier {
     const expectedMs = this.#expectedMs.get(timerIndex);
     if (firstMs !== expectedMs || firstMs <= this.#lastMs.get(timerIndex)) {
       const message = `The next outcome should be for the occurrence at ${formatTime(expectedMs)}, but is for ${formatTime(firstMs)}`;
-      this.#findings.problem("occurrence-out-of-turn", index, this.#state.timers.idOf(timerIndex), message);
+      this.#findings.problem("occurrence-out-of-order", index, this.#state.timers.idOf(timerIndex), message);
     }
     this.#expect(timerIndex, nextMs);
     this.#lastMs.set(timerIndex, lastMs);
@@ -235,7 +235,7 @@ export class TimerVerifier {
 
   #reportOffSchedule(index: number, timerIndex: number, computedMs: number, recordedMs: number): void {
     const isOmitted = computedMs !== 0 && (recordedMs === 0 || recordedMs > computedMs);
-    const code = isOmitted ? "occurrence-left-out" : "occurrence-off-rule";
+    const code = isOmitted ? "occurrence-missing" : "occurrence-off-schedule";
     const message = `The schedule's next due time is ${formatTime(computedMs)}, but the record has ${formatTime(recordedMs)}`;
     this.#findings.problem(code, index, this.#state.timers.idOf(timerIndex), message);
   }
@@ -281,18 +281,18 @@ function formatTime(ms: number): string {
 
 /** Identifies a kind of finding. */
 export type FindingCode =
-  | "attempt-out-of-turn"
+  | "attempt-out-of-order"
   | "attempts-exceeded"
   | "clock-went-back"
   | "occurrence-dropped"
-  | "occurrence-left-out"
-  | "occurrence-off-rule"
-  | "occurrence-out-of-turn"
+  | "occurrence-missing"
+  | "occurrence-off-schedule"
+  | "occurrence-out-of-order"
   | "rule-unknown"
   | "run-unaccounted"
   | "state-differs"
   | "timer-stuck"
-  | "token-not-growing"
+  | "token-not-increasing"
   | "wrong-count"
   | "zone-rules-differ";
 

@@ -213,7 +213,7 @@ export class RunVerifier {
   }
 
   #onRunCreated(index: number, run: Run, startsNow: boolean): void {
-    if (run.id <= this.#lastRun) this.#problem("token-not-growing", index, run, `follows run ${this.#lastRun}`);
+    if (run.id <= this.#lastRun) this.#problem("token-not-increasing", index, run, `follows run ${this.#lastRun}`);
     this.#lastRun = run.id;
     const live: LiveRun = { attempt: 0, token: 0, isRunning: false, maxAttempts: this.#maxAttempts(run) };
     this.#live.set(run.id, live);
@@ -223,7 +223,7 @@ export class RunVerifier {
   #start(index: number, run: Run, attempt: number): void {
     const live = this.#live.get(run.id);
     if (live === undefined || live.isRunning || attempt !== live.attempt + 1) {
-      this.#problem("attempt-out-of-turn", index, run, `started attempt ${attempt} out of order`);
+      this.#problem("attempt-out-of-order", index, run, `started attempt ${attempt} out of order`);
     }
     if (live !== undefined) this.#startAttempt(index, run, live);
   }
@@ -231,7 +231,7 @@ export class RunVerifier {
   #startAttempt(index: number, run: Run, live: LiveRun): void {
     this.tally.attempts += 1;
     if (run.token <= this.#lastToken) {
-      this.#problem("token-not-growing", index, run, `got token ${run.token} after ${this.#lastToken}`);
+      this.#problem("token-not-increasing", index, run, `got token ${run.token} after ${this.#lastToken}`);
     }
     if (run.attempt > live.maxAttempts) {
       this.#problem("attempts-exceeded", index, run, `started attempt ${run.attempt} (limit: ${live.maxAttempts})`);
@@ -250,7 +250,7 @@ export class RunVerifier {
   #endAttempt(index: number, run: Run, token: number): void {
     const live = this.#live.get(run.id);
     if (live === undefined || !live.isRunning || live.token !== token) {
-      this.#problem("attempt-out-of-turn", index, run, "finished an attempt that wasn't running");
+      this.#problem("attempt-out-of-order", index, run, "finished an attempt that wasn't running");
     }
     if (run.state === "finished") {
       this.#live.delete(run.id);

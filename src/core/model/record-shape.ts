@@ -64,7 +64,7 @@ const fieldTypes = {
   lines: rule("log lines, each [atMs, attempt, level, message] with optional fields", listOf(isStoredLine)),
   limits: rule("task limits, each [task, concurrency, count, withinMs]", listOf(isTaskLimit)),
   tags: rule("task tags, each [task, tag, …]", listOf(listOf(isWellFormedString))),
-  rules: rule("notification rules, each [definition, on, gatherMs, repeatMs, match, name]", listOf(isNotifyRule)),
+  rules: rule("notification rules, each [definition, on, batchWindowMs, repeatMs, match, name]", listOf(isNotifyRule)),
 };
 
 /** The name of a field validator. */
@@ -120,8 +120,8 @@ const format1Shapes = parseShapes({
   TIMER_PAUSED: ["timer: timer"],
   TIMER_RESUMED: ["timer: count"],
   TIMER_CANCELLED: ["timer: count"],
-  TIMER_REWOUND: ["timer: count", "anchorMs: time", "nextAtMs: time", "aheadFromMs: time"],
-  TIMERS_FORGOTTEN: ["timers: counts"],
+  TIMER_CLOCK_CORRECTED: ["timer: count", "anchorMs: time", "nextAtMs: time", "aheadFromMs: time"],
+  TIMERS_EVICTED: ["timers: counts"],
   TIMER_RESTORED: [
     "id: text",
     "definition: definition",
@@ -161,12 +161,12 @@ const format1Shapes = parseShapes({
   RUN_CLAIMED: ["run: count", "attempt: count", "worker: count", "countsMs?: count", "waitedFor?: count"],
   RUN_RELEASED: ["run: count", "token: count"],
   RUN_LEASE_EXPIRED: failure,
-  RUN_HASTENED: ["run: count", "retryAtMs?: time"],
+  RUN_RETRY_ADVANCED: ["run: count", "retryAtMs?: time"],
   RUN_LOGGED: ["run: count", "lines: lines", "droppedCount: count", "progress?: value"],
   WORKER_REGISTERED: ["id: text", "tasks: texts", "leaseMs: count", "limits?: limits", "process?: note", "tags?: tags"],
   WORKER_HEARTBEAT: ["worker: count"],
   WORKER_LOST: ["worker: count"],
-  REQUEST_NOTED: ["id: text", "count: count"],
+  REQUEST_RECORDED: ["id: text", "count: count"],
   RULES_DECLARED: ["source: text", "rules: rules"],
   DEADLINES_PASSED: ["timers: counts", "runs: counts"],
 });

@@ -23,7 +23,7 @@ import type { TaskTags } from "./tags.ts";
 export type NotifyRule = readonly [
   definition: unknown,
   on: readonly string[],
-  gatherMs: number,
+  batchWindowMs: number,
   repeatMs: number,
   match: readonly string[],
   name: string,
@@ -56,8 +56,8 @@ export const Kind = {
   TIMER_PAUSED: 12,
   TIMER_RESUMED: 13,
   TIMER_CANCELLED: 14,
-  TIMER_REWOUND: 15,
-  TIMERS_FORGOTTEN: 16,
+  TIMER_CLOCK_CORRECTED: 15,
+  TIMERS_EVICTED: 16,
   TIMER_RESTORED: 18,
   IDS_DROPPED: 19,
   RUN_DUE: 20,
@@ -73,12 +73,12 @@ export const Kind = {
   RUN_CLAIMED: 30,
   RUN_RELEASED: 31,
   RUN_LEASE_EXPIRED: 32,
-  RUN_HASTENED: 33,
+  RUN_RETRY_ADVANCED: 33,
   RUN_LOGGED: 36,
   WORKER_REGISTERED: 40,
   WORKER_HEARTBEAT: 41,
   WORKER_LOST: 42,
-  REQUEST_NOTED: 50,
+  REQUEST_RECORDED: 50,
   RULES_DECLARED: 70,
   DEADLINES_PASSED: 71,
 } as const;
@@ -187,15 +187,15 @@ export type TimerCancelled = readonly [kind: typeof Kind.TIMER_CANCELLED, timer:
  * the latest one have already run. That field is 0 for schedules without fixed instants. `nextAtMs` may only move later if the timer
  * `hasStaleDueTime`.
  */
-export type TimerRewound = readonly [
-  kind: typeof Kind.TIMER_REWOUND,
+export type TimerClockCorrected = readonly [
+  kind: typeof Kind.TIMER_CLOCK_CORRECTED,
   timer: number,
   anchorMs: number,
   nextAtMs: number,
   aheadFromMs: number,
 ];
 /** Evicts finished timers from the state. A one-time timer with history leaves a tombstone. See `tombstones.ts`. */
-export type TimersForgotten = readonly [kind: typeof Kind.TIMERS_FORGOTTEN, timers: readonly number[]];
+export type TimersEvicted = readonly [kind: typeof Kind.TIMERS_EVICTED, timers: readonly number[]];
 /**
  * Restores an evicted one-time timer in its finished state. The fields come from its history rows, which `apply` can't read. `lastRow` must
  * match its tombstone.
@@ -336,7 +336,7 @@ export type RunClaimed = readonly [
 /** A worker or the runtime returns an attempt that it never executed. The attempt doesn't count, and the run goes back to waiting. */
 export type RunReleased = readonly [kind: typeof Kind.RUN_RELEASED, run: number, token: number];
 /** Advances a retrying run's next attempt to `retryAtMs`, or to now. */
-export type RunHastened = readonly [kind: typeof Kind.RUN_HASTENED, run: number, retryAtMs?: number];
+export type RunRetryAdvanced = readonly [kind: typeof Kind.RUN_RETRY_ADVANCED, run: number, retryAtMs?: number];
 /** A run's new log lines, and optionally its progress. `droppedCount` more lines were written but discarded. */
 export type RunLogged = readonly [
   kind: typeof Kind.RUN_LOGGED,
@@ -366,7 +366,7 @@ export type WorkerLost = readonly [kind: typeof Kind.WORKER_LOST, worker: number
  * The next `count` records belong to request `id`. If it's a duplicate, they're rejected with the original result, which makes it safe to
  * retry a request whose response was lost. See also `atomicBatch`.
  */
-export type RequestNoted = readonly [kind: typeof Kind.REQUEST_NOTED, id: string, count: number];
+export type RequestRecorded = readonly [kind: typeof Kind.REQUEST_RECORDED, id: string, count: number];
 /** Replaces the notification rules declared by `source`. */
 export type RulesDeclared = readonly [kind: typeof Kind.RULES_DECLARED, source: string, rules: readonly NotifyRule[]];
 /** These timers may now be late, these runs may be slow, and recoveries may be due. `apply` rechecks each one. See `apply-alerts.ts`. */
@@ -391,8 +391,8 @@ export type LogRecord =
   | TimerPaused
   | TimerResumed
   | TimerCancelled
-  | TimerRewound
-  | TimersForgotten
+  | TimerClockCorrected
+  | TimersEvicted
   | TimerRestored
   | IdsDropped
   | RunDue
@@ -405,12 +405,12 @@ export type LogRecord =
   | RunSkippedOverlap
   | RunClaimed
   | RunReleased
-  | RunHastened
+  | RunRetryAdvanced
   | RunLogged
   | WorkerRegistered
   | WorkerHeartbeat
   | WorkerLost
-  | RequestNoted
+  | RequestRecorded
   | RulesDeclared
   | DeadlinesPassed;
 

@@ -30,7 +30,7 @@ export interface NotifyOptions {
   /** The prefix for each message, such as your app's name. Defaults to `"Kron"`. */
   readonly name?: string | undefined;
   /** How long to wait for more events with the same cause before sending, up to a day. Defaults to 10 seconds. */
-  readonly gather?: DurationInput | undefined;
+  readonly batchWindow?: DurationInput | undefined;
   /** The minimum interval between notifications about the same timer or task and cause, up to a day. Defaults to 15 minutes. */
   readonly repeat?: DurationInput | undefined;
 }
@@ -43,7 +43,7 @@ const names: ReadonlySet<string> = new Set([
   "headers",
   "match",
   "name",
-  "gather",
+  "batchWindow",
   "repeat",
 ]);
 const maxRules = 20;
@@ -69,7 +69,7 @@ function parseRule(value: unknown, label: string): NotifyRule {
   if (!isPlainObject(value))
     throw optionError(label, `Expected ${label} to be a plain object, got ${describeSafely(value)}`, example);
   const raw = validateOptions(value, label, `${label}.`, names);
-  const { on = notifyEvents, gather = 10_000, repeat = 900_000, match, name, format } = raw;
+  const { on = notifyEvents, batchWindow = 10_000, repeat = 900_000, match, name, format } = raw;
   const target = parseChannel(raw, label);
   const definition = encodeDefinition({
     schedule: { kind: "at" },
@@ -95,7 +95,7 @@ function parseRule(value: unknown, label: string): NotifyRule {
         parseArray(on, `${label}.on`, 1, maxPatterns).map((event) => parseChoice(event, `${label}.on`, notifyEvents)),
       ),
     ],
-    parseDuration(gather, `${label}.gather`, { maxMs: maxRuleIntervalMs }),
+    parseDuration(batchWindow, `${label}.batchWindow`, { maxMs: maxRuleIntervalMs }),
     parseDuration(repeat, `${label}.repeat`, { maxMs: maxRuleIntervalMs }),
     patterns.map((pattern) => parseTaskName(pattern, `${label}.match`)),
     name === undefined ? "" : parseTaskName(name, `${label}.name`),

@@ -69,18 +69,18 @@ export type SyncStep =
       readonly declared: DeclaredTimer;
       readonly adopts: boolean;
       /** Whether the timer has redacted secrets, which may differ. */
-      readonly isUnsure: boolean;
+      readonly isUncertain: boolean;
     }
   /** A one-time timer that has run and been evicted, and so mustn't run again. */
   | { readonly kind: "finished"; readonly id: string; readonly declared: DeclaredTimer }
   | { readonly kind: "prune"; readonly id: string }
   /** No longer declared, but kept because pruning wasn't requested or the timer has since changed. */
-  | { readonly kind: "keep"; readonly id: string; readonly why: "not-asked" | "changed-since" }
+  | { readonly kind: "keep"; readonly id: string; readonly why: "prune-disabled" | "changed-since" }
   /** No longer declared, and already gone. */
-  | { readonly kind: "forget"; readonly id: string }
+  | { readonly kind: "untrack"; readonly id: string }
   /** Rejected, because another config declares it or an app runs it with a callback. */
   | {
-      readonly kind: "refuse";
+      readonly kind: "reject";
       readonly id: string;
       readonly why: "callback" | "other-source";
       readonly source: string;
@@ -124,26 +124,26 @@ export function fingerprint(definition: TimerDefinition, anchorMs: number | unde
 function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }: SyncInput): SyncStep {
   const { id } = declared;
   const source = otherMarks.get(id);
-  if (source !== undefined && !adopt) return { kind: "refuse", id, why: "other-source", source };
+  if (source !== undefined && !adopt) return { kind: "reject", id, why: "other-source", source };
   const stored = recorded.get(id);
   const mark = marks.get(id);
   if (stored === undefined) return { kind: hasFinished(declared, mark) ? "finished" : "create", id, declared };
-  if (stored.definition.target.kind === "callback") return { kind: "refuse", id, why: "callback", source: "" };
+  if (stored.definition.target.kind === "callback") return { kind: "reject", id, why: "callback", source: "" };
   const adopts = !isMarked(mark, stored);
   const isRedacted = stored.hidesSecrets === true;
   const comparable = isRedacted ? { ...declared, definition: redactDefinition(declared.definition) } : declared;
   if (!isUpToDate(comparable, stored))
     return { kind: "update", id, declared, changes: optionChanges(stored, comparable), adopts };
-  const isUnsure =
+  const isUncertain =
     isRedacted && redactedOptions(comparable.definition.target, comparable.definition.heartbeat).length > 0;
-  return { kind: "unchanged", id, declared, adopts, isUnsure };
+  return { kind: "unchanged", id, declared, adopts, isUncertain };
 }
 
 function stepForUndeclared(id: string, { recorded, marks, prune }: SyncInput): SyncStep {
   const stored = recorded.get(id);
-  if (stored === undefined) return { kind: "forget", id };
+  if (stored === undefined) return { kind: "untrack", id };
   if (!isMarked(marks.get(id), stored)) return { kind: "keep", id, why: "changed-since" };
-  return prune ? { kind: "prune", id } : { kind: "keep", id, why: "not-asked" };
+  return prune ? { kind: "prune", id } : { kind: "keep", id, why: "prune-disabled" };
 }
 
 /** Finished timers eventually get evicted, so we rely on the mark to know that this one was created. */

@@ -19,7 +19,7 @@ export interface ClockChange extends ZoneChange {
   /** How many due times fall in the gap or overlap, and the first of them in local milliseconds. */
   readonly count: number;
   readonly firstLocalMs: number;
-  readonly effect: "made up" | "left out" | "run twice" | "run once";
+  readonly effect: "shifted" | "skipped" | "run twice" | "run once";
 }
 
 /** Returns the offset changes of `zone` in (fromMs, untilMs]. */
@@ -50,7 +50,7 @@ export function effectOf(
   const firstLocalMs = local.next(beforeMs);
   if (firstLocalMs === undefined || count === 0) return undefined;
   const rule = resolveDstPolicy(expression, inUtc.dst);
-  if (kind === "gap") return { ...change, count, firstLocalMs, effect: rule === "fixed" ? "made up" : "left out" };
+  if (kind === "gap") return { ...change, count, firstLocalMs, effect: rule === "fixed" ? "shifted" : "skipped" };
   return { ...change, count, firstLocalMs, effect: rule === "wildcard" ? "run twice" : "run once" };
 }
 
@@ -70,8 +70,8 @@ export function describeEffect({ kind, atMs, offsetAfterMs, count, firstLocalMs,
       : [`${count} due times starting at ${clock(firstLocalMs)}`, "", "they", "are"];
   const happens = kind === "gap" ? `${s === "s" ? "does" : "do"} not exist` : `occur${s} twice`;
   const effects = {
-    "made up": `there is one run at ${clock(atMs + offsetAfterMs)} instead`,
-    "left out": `${it} ${is} skipped`,
+    shifted: `there is one run at ${clock(atMs + offsetAfterMs)} instead`,
+    skipped: `${it} ${is} skipped`,
     "run twice": `${it} run${s} both times`,
     "run once": `${it} run${s} the first time only`,
   };

@@ -10,8 +10,8 @@ export interface NodeView {
   readonly role: "leader" | "voter" | "learner";
   /** Whether the responding node is connected to it. Always true for the responding node itself. */
   readonly isUp: boolean;
-  /** `silent` means it's been unresponsive for an election timeout. `behind` means it's still catching up. */
-  readonly health: "ok" | "behind" | "silent" | null;
+  /** `unresponsive` means it hasn't responded for an election timeout. `behind` means it's still catching up. */
+  readonly health: "ok" | "behind" | "unresponsive" | null;
   /** The term of its last response. */
   readonly term: number | null;
   /** The index of the last entry on its disk, and how many committed entries it's missing. */

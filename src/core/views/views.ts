@@ -141,7 +141,7 @@ export interface LogLine {
 }
 
 /** A run's metadata. Unknown fields are absent. */
-export interface RunFacts {
+export interface RunDiagnostics {
   /** The process that runs or ran its latest attempt. */
   readonly process?: ProcessName;
   /** The start delay: how long after its due time, including jitter, the first attempt started. */
@@ -157,7 +157,7 @@ export interface RunFacts {
 }
 
 /** An unfinished run. Times are in epoch milliseconds, or undefined if they don't apply. */
-export interface RunView extends RunFacts {
+export interface RunView extends RunDiagnostics {
   readonly runId: string;
   readonly timerId: string;
   readonly tenant: Tenant;
@@ -215,7 +215,7 @@ export interface AttemptView {
 }
 
 /** One finished run, or `count` occurrences that were missed or skipped together. */
-export interface HistoryEntry extends RunFacts {
+export interface HistoryEntry extends RunDiagnostics {
   readonly timerId: string;
   readonly outcome: RunOutcome;
   /** Undefined for `MISSED` and `SKIPPED_OVERLAP`, which have no run. */

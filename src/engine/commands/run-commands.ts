@@ -137,7 +137,7 @@ export class RunCommands {
       return (_, index) =>
         runs
           .ofTimer(index)
-          .flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
+          .flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_RETRY_ADVANCED, id] as const] : []));
     }
     this.#requireDead(timerId, timerIndex);
     const dead = (await this.#mayHaveOwnPayload(timerIndex)) ? await this.#readDeadPayload(timerId) : undefined;
@@ -246,7 +246,7 @@ export class RunCommands {
     if (!isWindingDown && !scheduler.isInPause(run.timerIndex) && scheduler.tasks.taskOf(run.timerIndex) === undefined)
       return await this.#startNow(timerId, run, requestId);
     const runId = formatRunId(run.id);
-    const outcome = await this.#propose([Kind.RUN_HASTENED, run.id], requestId);
+    const outcome = await this.#propose([Kind.RUN_RETRY_ADVANCED, run.id], requestId);
     if (outcome.kind === "refused" && outcome.originalRuns === undefined) {
       throw new KronError("KRON_TIMER_STATE", `Run "${runId}" was not retried: ${outcome.reason}`);
     }

@@ -290,11 +290,11 @@ type WithoutEvent =
       | "FORMAT_RAISED"
       | "CLOCK_DISTRUSTED"
       | "CLOCK_TRUSTED"
-      | "TIMER_REWOUND"
-      | "TIMERS_FORGOTTEN"
+      | "TIMER_CLOCK_CORRECTED"
+      | "TIMERS_EVICTED"
       | "TIMER_RESTORED"
       | "IDS_DROPPED"
-      | "REQUEST_NOTED"
+      | "REQUEST_RECORDED"
       | "RULES_DECLARED"
       | "DEADLINES_PASSED"
     >;
@@ -349,7 +349,7 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
     sink.emit("run", Object.assign(runEvent(state, atMs, run, type, attempt), extra));
   };
   switch (record[0]) {
-    case Kind.RUN_HASTENED:
+    case Kind.RUN_RETRY_ADVANCED:
       emit("RUN_RETRYING", run.attempt + 1, { retryAtMs: run.retryAtMs });
       break;
     case Kind.RUN_FAILED:

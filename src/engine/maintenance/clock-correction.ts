@@ -7,7 +7,7 @@ import { clockToleranceMs, type Span } from "../../core/state/clock-history.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 
-/** Where a timer resumes. See `TimerRewound` for `aheadFromMs`. */
+/** Where a timer resumes. See `TimerClockCorrected` for `aheadFromMs`. */
 interface ResumePoint {
   readonly anchorMs: number;
   readonly nextAtMs: number;
@@ -30,7 +30,7 @@ export function* rewindRecords(
     const resumePoint = resumePointOf(state, recurrences.of(state, timerIndex), timerIndex, erroneousSpan, nowMs);
     if (resumePoint === undefined) continue;
     yield [
-      Kind.TIMER_REWOUND,
+      Kind.TIMER_CLOCK_CORRECTED,
       timers.reference(timerIndex),
       resumePoint.anchorMs,
       resumePoint.nextAtMs,
@@ -40,7 +40,7 @@ export function* rewindRecords(
   for (const run of runs.values()) {
     const delayedAtMs = Math.max(run.startedAtMs, run.failures?.at(-1)?.endedAtMs ?? 0);
     if (run.state !== "retrying" || delayedAtMs <= nowMs + clockToleranceMs) continue;
-    yield [Kind.RUN_HASTENED, run.id, nowMs + Math.max(0, run.retryAtMs - erroneousSpan.toMs)];
+    yield [Kind.RUN_RETRY_ADVANCED, run.id, nowMs + Math.max(0, run.retryAtMs - erroneousSpan.toMs)];
   }
 }
 

@@ -231,7 +231,7 @@ export class FinishedTimers {
         this.#evicting = undefined;
         resolve();
       };
-      this.#logWriter.propose([Kind.TIMERS_FORGOTTEN, timers], settle, 9 * timers.length);
+      this.#logWriter.propose([Kind.TIMERS_EVICTED, timers], settle, 9 * timers.length);
     });
     this.#evicting = { timers, settled };
   }

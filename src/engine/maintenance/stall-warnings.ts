@@ -231,7 +231,7 @@ export class StallWarnings {
     if (count === 0 && queue === undefined) {
       const message = `No runs can start until earlier starts have been written to the log; ${formatWaitingTimers(waiting)}`;
       const hint = "Writes are very slow. Check the disk or database";
-      this.#warn(new KronError("KRON_SLOTS_TAKEN", message, { hint, details: { count, runs: names, waiting } }));
+      this.#warn(new KronError("KRON_SLOTS_EXHAUSTED", message, { hint, details: { count, runs: names, waiting } }));
       return;
     }
     const what =
@@ -240,7 +240,7 @@ export class StallWarnings {
         : `holding all slots in process ${pids.join(", ")}, and ${formatWaitingTimers(waiting)}`;
     this.#warn(
       new KronError(
-        "KRON_SLOTS_TAKEN",
+        "KRON_SLOTS_EXHAUSTED",
         `${count === 1 ? "1 run is" : `${count} runs are`} ${what}: ${formatList(names, count)}`,
         {
           hint: "Cancel any hung runs, set a timeout and pass context.signal along, or raise concurrency",

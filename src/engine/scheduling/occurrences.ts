@@ -83,13 +83,19 @@ export class Occurrences {
   #replaceDueTime(timerIndex: number, recurrence: Recurrence): TakeResult {
     const { anchorMs } = recurrence;
     const nextAtMs = nextOccurrence(recurrence, anchorMs) ?? 0;
-    const record = [Kind.TIMER_REWOUND, this.#state.timers.reference(timerIndex), anchorMs, nextAtMs, 0] as const;
+    const record = [
+      Kind.TIMER_CLOCK_CORRECTED,
+      this.#state.timers.reference(timerIndex),
+      anchorMs,
+      nextAtMs,
+      0,
+    ] as const;
     this.#rewinds.add(record);
     this.#deps.logWriter.propose(record);
     return "proposed";
   }
 
-  /** Whether this `TIMER_REWOUND` came from `take`, rather than from the clock monitor. */
+  /** Whether this `TIMER_CLOCK_CORRECTED` came from `take`, rather than from the clock monitor. */
   isOwn(record: LogRecord): boolean {
     return this.#rewinds.has(record);
   }

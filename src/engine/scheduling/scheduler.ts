@@ -489,7 +489,7 @@ export class Scheduler implements StartSlots {
       case Kind.RUN_SKIPPED_OVERLAP:
         this.#onOccurrenceSettled(timerOf(record), outcome);
         break;
-      case Kind.TIMER_REWOUND:
+      case Kind.TIMER_CLOCK_CORRECTED:
         if (this.#occurrences.isOwn(record)) this.#onOccurrenceSettled(timerOf(record), outcome);
         break;
       case Kind.TIMER_CREATED:

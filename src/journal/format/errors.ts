@@ -6,10 +6,10 @@ import type { SkippedDamage } from "./base.ts";
 /** A non-fatal problem to be logged. */
 export type JournalNotice =
   /** The file system doesn't support owners or permissions, so other local users may be able to read and modify the directory. */
-  | { readonly kind: "modes-not-kept"; readonly directory: string }
+  | { readonly kind: "permissions-unsupported"; readonly directory: string }
   /** A torn write at the end of the journal was moved to a separate file. None of it had been acknowledged as synced. */
   | {
-      readonly kind: "torn-tail-cut";
+      readonly kind: "torn-tail-truncated";
       readonly segment: string;
       readonly offset: number;
       /** 0 if none of the write reached the disk. */
@@ -22,15 +22,15 @@ export type JournalNotice =
   /** Damaged bytes were skipped, because they held no entries or the snapshot covers them. */
   | ({ readonly kind: "damage-skipped" } & SkippedDamage)
   /** The sync marker was missing or unreadable and has been recreated. Without it, recovery couldn't prove that the journal is complete. */
-  | { readonly kind: "sidecar-rebuilt"; readonly path: string }
+  | { readonly kind: "sync-marker-rebuilt"; readonly path: string }
   /** The sync marker couldn't be written. Not reported again until a write has succeeded. */
-  | { readonly kind: "sidecar-stale"; readonly path: string; readonly cause: unknown }
+  | { readonly kind: "sync-marker-stale"; readonly path: string; readonly cause: unknown }
   /** A sync failed before the last shutdown, so the data was rewritten and synced again. */
   | { readonly kind: "tail-rewritten"; readonly segment: string; readonly offset: number; readonly bytes: number }
   /** A batch couldn't be written. Not reported again until a write has succeeded. */
-  | { readonly kind: "write-refused"; readonly entries: number; readonly error: KronError }
+  | { readonly kind: "write-failed"; readonly entries: number; readonly error: KronError }
   /** The next segment is smaller than planned because the disk is nearly full. Not reported again until a segment reaches its full size. */
-  | { readonly kind: "space-runs-out"; readonly path: string }
+  | { readonly kind: "low-disk-space"; readonly path: string }
   /** The next segment couldn't be preallocated. Not reported again until the journal has rotated. */
   | { readonly kind: "next-segment-failed"; readonly cause: unknown }
   /** An old segment couldn't be deleted, and the next drop will retry. Not reported again until a deletion has succeeded. */
@@ -63,7 +63,7 @@ export function writeFailedError(what: string, cause: unknown): KronError {
   if (isKronError(cause)) return cause;
   const isFull = isDiskFull(cause);
   return new KronError(
-    isFull ? "KRON_DISK_FULL" : "KRON_WRITE_REFUSED",
+    isFull ? "KRON_DISK_FULL" : "KRON_WRITE_FAILED",
     `Cannot write ${what} to disk: ${messageOf(cause)}`,
     {
       cause,

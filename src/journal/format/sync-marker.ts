@@ -191,7 +191,7 @@ export class SyncMarkerWriter {
       this.#isFailing = false;
       this.#isDirty = true;
     } catch (cause) {
-      if (!this.#isFailing) this.#context.report({ kind: "sidecar-stale", path: this.#context.path, cause });
+      if (!this.#isFailing) this.#context.report({ kind: "sync-marker-stale", path: this.#context.path, cause });
       this.#isFailing = true;
     }
     this.#isBusy = true;

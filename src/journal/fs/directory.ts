@@ -15,7 +15,7 @@ import { canRestrictAccess, checkPrivate, currentUid, restrictAccess, supportsMo
  * Ensures that `directory` is owned by the current user and inaccessible to everyone else, creating it with mode 0700 if needed. An
  * existing directory's mode is changed only if it's empty or contains this user's journal.
  *
- * Reports `modes-not-kept` if the file system doesn't support permissions. Throws `KRON_DIR_UNUSABLE`.
+ * Reports `permissions-unsupported` if the file system doesn't support permissions. Throws `KRON_DIR_UNUSABLE`.
  */
 export function prepareDirectory(
   directory: string,
@@ -29,7 +29,8 @@ export function prepareDirectory(
     disk.createDirectory(directory);
     disk.syncDirectory(dirname(directory));
   }
-  if (!ensurePrivate(directory, disk, getUid(), checkModeSupport)) report({ kind: "modes-not-kept", directory });
+  if (!ensurePrivate(directory, disk, getUid(), checkModeSupport))
+    report({ kind: "permissions-unsupported", directory });
   ignoreErrors(() => writeGitignore(directory, disk));
 }
 

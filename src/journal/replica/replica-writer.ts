@@ -226,7 +226,7 @@ export class ReplicaWriter {
       return;
     }
     const error = writeFailedError("journal entries", cause);
-    if (!this.#isWriteFailing) report({ kind: "write-refused", entries: write.entries.length, error });
+    if (!this.#isWriteFailing) report({ kind: "write-failed", entries: write.entries.length, error });
     this.#isWriteFailing = true;
     this.#cancelRetry = clock.wakeAfter(writeRetryDelayMs, () => {
       this.#cancelRetry = undefined;

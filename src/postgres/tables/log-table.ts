@@ -273,7 +273,7 @@ const lossHint =
 function changesLostError({ seq, writtenAtMs }: TermEnd, confirmedSeq: number): KronError {
   const since = writtenAtMs === undefined ? "" : ` (changes made after ${formatInstant(writtenAtMs)})`;
   const message = `The database has lost committed entries ${seq + 1} to ${confirmedSeq}${since}`;
-  const details = { isCertain: true, keptIndex: seq, keptAtMs: writtenAtMs, lostEntries: confirmedSeq - seq };
+  const details = { isCertain: true, lastIndex: seq, lastChangeAtMs: writtenAtMs, lostEntries: confirmedSeq - seq };
   return new KronError("KRON_CHANGES_LOST", message, { hint: lossHint, details });
 }
 
@@ -281,7 +281,7 @@ function possibleLossError(seq: number, writtenAtMs: number): KronError {
   const message = `The database was restored, failed over or crashed, and may have lost changes made after ${formatInstant(writtenAtMs)} (entry ${seq})`;
   return new KronError("KRON_CHANGES_LOST", message, {
     hint: `Nothing is lost in a crash or a failover to a synchronous standby, unless durability is "everysec". Otherwise: ${lossHint}`,
-    details: { isCertain: false, keptIndex: seq, keptAtMs: writtenAtMs },
+    details: { isCertain: false, lastIndex: seq, lastChangeAtMs: writtenAtMs },
   });
 }
 

@@ -37,7 +37,7 @@ export async function attachOrLead<Follower extends Runtime, Leader extends Runt
     try {
       return await strategies.lead();
     } catch (error) {
-      if (!isKronError(error, "KRON_DIR_LOCKED") && !isKronError(error, "KRON_STORE_HELD")) throw error;
+      if (!isKronError(error, "KRON_DIR_LOCKED") && !isKronError(error, "KRON_STORE_LOCKED")) throw error;
       // Prefer this error, which names the service that isn't running.
       if (error.details?.service !== undefined) lastError = error;
     }

@@ -65,7 +65,7 @@ const maxSends = 3;
 /** Failover errors that aren't worth reporting: another process won, the database is unavailable, or this process is shutting down. */
 const expectedFailoverCodes: readonly string[] = [
   "KRON_DIR_LOCKED",
-  "KRON_STORE_HELD",
+  "KRON_STORE_LOCKED",
   "KRON_STORE_FAILED",
   "KRON_STOPPED",
 ];

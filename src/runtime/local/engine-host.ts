@@ -103,9 +103,9 @@ interface Opened extends OpenedDirectory<RuntimeJournal> {
 
 /** Journal notices that mean we should free disk space by dropping old segments. */
 const lowSpaceNotices: ReadonlySet<JournalNotice["kind"]> = new Set([
-  "space-runs-out",
+  "low-disk-space",
   "next-segment-failed",
-  "write-refused",
+  "write-failed",
 ]);
 
 /** An open directory and the engine that runs its timers. */
@@ -538,20 +538,21 @@ function createEngine(
 
 /** The log message for each notice. The notice's fields are logged with it. */
 const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], string>> = {
-  "modes-not-kept":
+  "permissions-unsupported":
     "The file system doesn't support permissions, so other users may be able to read the data directory",
-  "torn-tail-cut": "Set aside a torn write left by a crash. It contained nothing that had been acknowledged as synced",
+  "torn-tail-truncated":
+    "Set aside a torn write left by a crash. It contained nothing that had been acknowledged as synced",
   "damage-skipped":
     "Skipped damaged bytes in the journal. They weren't needed, so nothing was lost, but check the disk",
-  "sidecar-rebuilt": "kron.sync was missing or damaged and has been rebuilt",
-  "sidecar-stale": "Cannot write kron.sync",
+  "sync-marker-rebuilt": "kron.sync was missing or damaged and has been rebuilt",
+  "sync-marker-stale": "Cannot write kron.sync",
   "tail-rewritten": "Rewrote the end of the journal because the disk had failed to sync it",
-  "write-refused": "The disk rejected a write",
-  "space-runs-out": "The disk is nearly full",
+  "write-failed": "The disk rejected a write",
+  "low-disk-space": "The disk is nearly full",
   "next-segment-failed": "Cannot prepare the next journal segment. Kron will retry",
   "drop-failed": "Cannot delete an old journal segment. Kron will retry",
   "snapshot-in-plain-file": "LMDB doesn't work on this system, so snapshots are stored in a plain file",
-  "snapshot-set-aside": "Set aside a damaged snapshot. Nothing was lost",
+  "snapshot-quarantined": "Set aside a damaged snapshot. Nothing was lost",
   "history-damaged":
     "Some history is damaged and won't be shown. No timers were lost. Run `kron doctor` and check the disk",
   "history-lost": "Some history was lost because it couldn't be written for too long. No timers were lost",

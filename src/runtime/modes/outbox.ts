@@ -189,7 +189,7 @@ export class Outbox {
   start(): void {
     this.#isOpen = true;
     this.#schedulePoll();
-    this.#detachClock ??= this.#deps.settings.clock.onQuiet?.(() => this.#fetchForClock());
+    this.#detachClock ??= this.#deps.settings.clock.beforeAdvance?.(() => this.#fetchForClock());
   }
 
   /** A virtual clock only advances once every committed job has been picked up. Resolves to whether there were any since the last call. */
@@ -346,7 +346,7 @@ export class Outbox {
       const timer = { ...this.#parse(rawJob, tenant as Tenant), traceparent: parseTraceparent(traceparent) };
       if (isJob) return { timer, isJob };
       // A virtual clock hasn't moved since the transaction.
-      const waitedMs = this.#deps.settings.clock.onQuiet === undefined ? ageMs : 0;
+      const waitedMs = this.#deps.settings.clock.beforeAdvance === undefined ? ageMs : 0;
       if (waitedMs > timer.requestedAtMs) throw optionError("made", "The row's timestamp is before 1970");
       return { timer: { ...timer, requestedAtMs: timer.requestedAtMs - waitedMs, requestId: `row ${key}` }, isJob };
     } catch (error) {

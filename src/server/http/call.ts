@@ -162,7 +162,7 @@ const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
   ...withStatus(409, "KRON_CONFLICT", "KRON_ID_TAKEN", "KRON_TIMER_STATE", "KRON_TIMERS_FULL", "KRON_WORKERS_FULL"),
   ...withStatus(429, "KRON_QUEUE_FULL"),
   ...withStatus(503, "KRON_BACKLOG_FULL", "KRON_DEADLINE", "KRON_DISK_FULL", "KRON_JOURNAL_FAILED"),
-  ...withStatus(503, "KRON_STOPPED", "KRON_WRITE_REFUSED"),
+  ...withStatus(503, "KRON_STOPPED", "KRON_WRITE_FAILED"),
   ...withStatus(504, "KRON_OUTCOME_UNKNOWN"),
 ]);
 

@@ -159,7 +159,7 @@ function openApiDocument(version: string): JsonSchema {
     },
     components: {
       securitySchemes: { token: { type: "http", scheme: "bearer" } },
-      schemas: { Refusal: jsonSchemaOf(errorResponse.json) },
+      schemas: { ErrorResponse: jsonSchemaOf(errorResponse.json) },
     },
     security: [{ token: [] }],
     paths,
@@ -209,7 +209,7 @@ function parametersOf(route: Route): readonly JsonSchema[] {
 }
 
 function errorResponseObject(description: string): JsonSchema {
-  return { description, content: { [json]: { schema: { $ref: "#/components/schemas/Refusal" } } } };
+  return { description, content: { [json]: { schema: { $ref: "#/components/schemas/ErrorResponse" } } } };
 }
 
 // Server-sent events (WHATWG HTML, section 9.2). The stream pulls from the feed only as fast as the client reads. A slow client misses

@@ -147,13 +147,13 @@ function outcomeSpans(outcomes: readonly RunOutcome[], width: number): Span[] {
 /** Renders the Runs view, which lists unfinished runs. */
 export function runsRows(model: Model, columns: number, height: number): Row[] {
   const { runs, stats } = model;
-  const { items, cursor, isPart, isLoaded } = runs;
+  const { items, cursor, isPartial, isLoaded } = runs;
   const visible = Math.max(1, height - 2);
   const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
   const widths = runWidths(columns);
-  const all = stats === undefined || !isPart ? items.length : Math.max(items.length, stats.liveRuns);
+  const all = stats === undefined || !isPartial ? items.length : Math.max(items.length, stats.liveRuns);
   const title = ` ${formatCount(items.length === 0 ? 0 : cursor + 1)} of ${formatCount(all)} unfinished`;
-  const note = isPart ? ` (showing the first ${formatCount(items.length)})` : "";
+  const note = isPartial ? ` (showing the first ${formatCount(items.length)})` : "";
   const lines = items.slice(top, top + visible).map((run, at) => runRow(model, run, top + at, widths));
   if (!isLoaded) lines.push(row(["  …", "dim"]));
   else if (items.length === 0) lines.push(row(["  No unfinished runs", "dim"]));
@@ -209,7 +209,7 @@ function formatAge({ nowMs }: Model, { state, startedAtMs, dueAtMs, retryAtMs }:
 export function searchRows({ search, zone }: Model, columns: number, height: number): Row[] {
   const { words, results, cursor } = search;
   if (results === undefined) return [row([` ${words}`, "strong"]), row(["  …", "dim"])];
-  const { items, isPart, gap, trouble } = results;
+  const { items, isPartial, gap, trouble } = results;
   if (trouble !== undefined) return [row([` ${words}`, "strong"]), row([`  ${trouble}`, "bad"])];
   const visible = Math.max(1, height - 2);
   const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
@@ -227,7 +227,7 @@ export function searchRows({ search, zone }: Model, columns: number, height: num
         [payload, "dim"],
       ),
     );
-  const count = `${isPart ? "first " : ""}${formatCount(items.length)} ${items.length === 1 ? "result" : "results"}${gap === undefined ? "" : `; some history is ${gap}`}`;
+  const count = `${isPartial ? "first " : ""}${formatCount(items.length)} ${items.length === 1 ? "result" : "results"}${gap === undefined ? "" : `; some history is ${gap}`}`;
   const headings = `  ${cell("WHEN", 14)} ${cell("TIMER", idWidth)} ${cell("STATE", 9)} DETAIL, PAYLOAD`;
   return [row([` ${words || "everything"}`, "strong"], [`: ${count}`, "dim"]), row([headings, "dim"]), ...lines];
 }

@@ -125,7 +125,7 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
 const nodeColumns: readonly (readonly [heading: string, width: number])[] = [
   ["NODE", 8],
   ["ROLE", 7],
-  ["HEALTH", 6],
+  ["HEALTH", 12],
   ["TERM", 5],
   ["MATCH", 11],
   ["LAG", 9],

@@ -68,7 +68,7 @@ export interface ListPane<Item> {
 
 /** The list of unfinished runs. */
 export interface RunsPane extends ListPane<RunInfo> {
-  readonly isPart: boolean;
+  readonly isPartial: boolean;
   readonly isLoaded: boolean;
   /** Each run's reported progress, keyed by `runKey`. */
   readonly progress: ReadonlyMap<string, number>;
@@ -202,7 +202,7 @@ export function initialModel(zone: Zone, nowMs: number, columns: number, rows: n
     },
     horizon: 1,
     timeline: undefined,
-    runs: { items: [], cursor: 0, isPart: false, isLoaded: false, progress: new Map() },
+    runs: { items: [], cursor: 0, isPartial: false, isLoaded: false, progress: new Map() },
     tasks: [],
     events: { items: [], isPaused: false, unseen: 0, scrollback: 0 },
     detail: undefined,

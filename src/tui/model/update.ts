@@ -198,14 +198,14 @@ function withFailures(model: Model, items: readonly FailureInfo[]): Model {
   return { ...model, failures: { items, cursor } };
 }
 
-function withRuns(model: Model, { runs: items, isPart }: QueryResult<"runs">): Model {
+function withRuns(model: Model, { runs: items, isPartial }: QueryResult<"runs">): Model {
   const { runs } = model;
   const selected = runKey(runs.items[runs.cursor]);
   const found = items.findIndex((run) => runKey(run) === selected);
   const cursor = Math.max(0, found >= 0 ? found : Math.min(runs.cursor, items.length - 1));
   const live = new Set(items.map(runKey));
   const progress = new Map([...runs.progress].filter(([key]) => live.has(key)));
-  return { ...model, runs: { items, cursor, isPart, isLoaded: true, progress } };
+  return { ...model, runs: { items, cursor, isPartial, isLoaded: true, progress } };
 }
 
 function withEvents(model: Model, timerId: string | undefined, items: readonly EventInfo[]): Model {

@@ -32,7 +32,7 @@ const startMs = Date.parse(rigStart);
 
 /** A sample app. A timer fails for as long as `errors` holds a message under its ID. */
 class Shop {
-  readonly #service = new ServiceRig({ quietTurns: 1 });
+  readonly #service = new ServiceRig({ idleTurns: 1 });
   readonly rig: EngineRig = this.#service.rig;
   readonly errors = new Map<string, string>();
   #jobCount = 0;
@@ -194,9 +194,10 @@ test("waiting jobs point to the unresponsive worker until another worker handles
   await shop.rig.add("order", { task: "erp", after: "1m" });
   await shop.rig.clock.advance("5m");
   const [need] = (await shop.query("overview")).issues;
-  assert.equal(need?.kind === "waiting" && need.silent.map(({ name, silentSinceMs }) => [name, silentSinceMs]), [
-    ["worker-2", startMs],
-  ]);
+  assert.equal(
+    need?.kind === "waiting" && need.unresponsive.map(({ name, unresponsiveSinceMs }) => [name, unresponsiveSinceMs]),
+    [["worker-2", startMs]],
+  );
   await register("worker-3");
   const { processes, starts } = await shop.query("process.list");
   assert.equal(
@@ -318,7 +319,7 @@ test("reports jobs that have waited over a minute, with the reason", async () =>
   assert.equal((await shop.query("overview")).issues, []);
   await shop.rig.clock.advance(1);
   const { issues, jobCount } = await shop.query("overview");
-  const blocker = { delayedBy: 'no process handles task "erp"', isOrphaned: false, silent: [] };
+  const blocker = { delayedBy: 'no process handles task "erp"', isOrphaned: false, unresponsive: [] };
   assert.equal(
     [jobCount, issues],
     [2, [{ kind: "waiting", subject: { kind: "task", id: "erp" }, count: 2, sinceMs: startMs, ...blocker }]],

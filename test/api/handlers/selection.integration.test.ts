@@ -216,8 +216,8 @@ test("repeating a request ID creates no extra runs", async () => {
 
 test("limit changes the first eligible timers and counts the rest", async () => {
   const { service } = await shop();
-  const { changedCount, leftCount } = await change(service, { action: "pause", all: true, limit: 2 });
-  equal([changedCount, leftCount], [2, 1]);
+  const { changedCount, remainingCount } = await change(service, { action: "pause", all: true, limit: 2 });
+  equal([changedCount, remainingCount], [2, 1]);
   equal(await changedIds(service, { action: "pause", all: true, limit: 2 }), ["report:b"]);
 });
 

@@ -24,7 +24,7 @@ const settings: CrontabSettings = {
   zone: "Europe/Riga",
   home: "/home/ada",
   user: "ada",
-  users: "refuse",
+  users: "reject",
   idPrefix: "cron:",
   runuser: "/usr/sbin/runuser",
   localUsers: new Set(["ada", "www-data", "mail"]),
@@ -158,7 +158,7 @@ test("matches cron where its parsing differs from Kron's, or reports the differe
     crontabDifferences(crontab, made, settings).map((difference) => [difference.code, difference.lines]),
   );
   assert.equal(lines["never-due"], [1]);
-  assert.equal(lines["other-reading"], [2, 3]);
+  assert.equal(lines["parsed-differently"], [2, 3]);
   assert.equal(lines.background, [6]);
   assert.equal(lines.writes, [7]);
 });

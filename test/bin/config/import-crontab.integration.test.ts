@@ -172,7 +172,7 @@ test("rejects conflicting or invalid options", () => {
   for (const [args, expected] of [
     [[], /either crontab files \(- .* or --user/],
     [[fixture.file, "--user"], /either crontab files/],
-    [[fixture.file, "--users", "root"], /--users to be one of refuse, same, runuser/],
+    [[fixture.file, "--users", "root"], /--users to be one of reject, same, runuser/],
     [[fixture.file, "--tz", "Mars"], /time zone/],
     [[`${fixture.file}.absent`], /Cannot read/],
   ] as const) {

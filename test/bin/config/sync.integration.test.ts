@@ -102,7 +102,7 @@ test("creates, updates, and prunes timers", () => {
   assert.not.match(update.stdout, /hunter2|sesame/);
   const json = kronJson(["sync", "--config", at.file, "--data-dir", at.dataDir, "--prune"]);
   assert.equal(json.steps, [
-    { kind: "unchanged", id: "backup", adopts: false, isUnsure: false },
+    { kind: "unchanged", id: "backup", adopts: false, isUncertain: false },
     { kind: "prune", id: "poll" },
   ]);
   assert.equal(states(at), ["backup scheduled", "poll cancelled"]);
@@ -137,7 +137,7 @@ test("never changes an app's timers, or a directory whose runtime is unreachable
   writeFileSync(at.file, JSON.stringify({ timers: { code: backup } }));
   const rejected = sync(at, "--prune");
   assert.is(rejected.exitCode, 1);
-  assert.match(rejected.stdout, /refuse\s+code\s+an app already uses this ID/);
+  assert.match(rejected.stdout, /reject\s+code\s+an app already uses this ID/);
   assert.equal(states(at), ["code paused", "mine scheduled"]);
 });
 

@@ -84,7 +84,7 @@ test("replays a healthy directory from the older snapshot and confirms that the 
       kept.map(({ rows }) => rows),
       [10, 1_510],
     );
-    assert.equal([replay.behindEntry, replay.snapshotAgrees], [older?.appliedIndex, true]);
+    assert.equal([replay.afterEntry, replay.snapshotMatches], [older?.appliedIndex, true]);
     assert.is(startOf(report), "snapshot");
     assert.equal(fingerprint(directory), before);
   }
@@ -151,18 +151,18 @@ test("detects a snapshot that disagrees with the replayed journal", async () => 
     const copy = copyOf(directory);
     await rewrite(copy, (_store, meta) => ({ put: [[metaKey, encodeMeta({ ...meta, boot: "another" })]] }));
     const report = runDoctor(copy, ["snapshot-differs"]);
-    assert.is((report.replay as { snapshotAgrees: boolean }).snapshotAgrees, false);
+    assert.is((report.replay as { snapshotMatches: boolean }).snapshotMatches, false);
   }
 });
 
-test("reports leftover files, set-aside files, and a second backend's snapshot as notes", async () => {
+test("reports leftover files, quarantined files, and a second backend's snapshot as notes", async () => {
   const [lmdb] = directories as [string, string];
   const copy = copyOf(lmdb);
   for (const name of ["kron.snapshot.next", "kron.snapshot-lock", "kron.snapshot.damaged-17"]) {
     writeFileSync(join(copy, name), "x", { mode: 0o600 });
   }
   const byCode = noteCodes(runDoctor(copy, [])).sort();
-  assert.equal(byCode, ["leftover", "leftover", "set-aside"]);
+  assert.equal(byCode, ["leftover", "leftover", "quarantined"]);
   const both = copyOf(lmdb);
   const older = await openLmdbBackend(join(both, "kron.snapshot.1"), { disk: nodeDisk, readOnly: true });
   const plain = await openFileBackend(join(both, "kron.snapshot.pages"), { disk: nodeDisk, clock: systemClock() });
@@ -174,7 +174,7 @@ test("reports leftover files, set-aside files, and a second backend's snapshot a
   });
   const report = runDoctor(both, []);
   assert.equal(noteCodes(report), ["leftover"]);
-  assert.is((report.replay as { snapshotAgrees: boolean }).snapshotAgrees, true);
+  assert.is((report.replay as { snapshotMatches: boolean }).snapshotMatches, true);
 });
 
 test("reports a journal that ends before the snapshot, and needs the sync marker to start", () => {
@@ -198,7 +198,7 @@ test("an older snapshot whose later entries are gone is only a note", () => {
   for (const name of nodeDisk.list(copy)) if (/aof|sync/.test(name)) rmSync(join(copy, name));
   createJournal(copy, nodeDisk, { uuid, firstIndex: last + 1 });
   const report = runDoctor(copy, []);
-  assert.equal(noteCodes(report), ["older-snapshot-apart"]);
+  assert.equal(noteCodes(report), ["older-snapshot-gap"]);
   assert.is(startOf(report), "snapshot");
 });
 

@@ -117,7 +117,7 @@ test("detects an unaccounted-for occurrence", async () => {
   assert.is(exitCode, 6);
   assert.match(
     stdout,
-    /\nproblems \(2\)\n {2}occurrence-left-out \[evil\\n\\u001b\[2J, entry 2\]: The schedule's next due time is 1970-01-01T00:02:00\.000Z, .*\n {2}wrong-count \[.*, entry 3\]: .*\n$/,
+    /\nproblems \(2\)\n {2}occurrence-missing \[evil\\n\\u001b\[2J, entry 2\]: The schedule's next due time is 1970-01-01T00:02:00\.000Z, .*\n {2}wrong-count \[.*, entry 3\]: .*\n$/,
   );
   const { problems, problemCount, verdict } = kronJson(doctorArgs(directory, 4.5 * minuteMs), 6);
   assert.equal([verdict, problemCount], ["problems", 2]);
@@ -163,7 +163,7 @@ test("explains why each unfinished occurrence has no outcome yet", async () => {
     stdout,
     /\n {2}due +1970-01-01 00:01:00 UTC +1m +2 +- .* the next start will apply the misfire policy\n/,
   );
-  assert.match(stdout, /notes \(1\)\n {2}runtime-ended: /);
+  assert.match(stdout, /notes \(1\)\n {2}unclean-shutdown: /);
   const { pending } = kronJson(doctorArgs(directory, 2 * minuteMs));
   const { runs, due } = pending as { runs: { timerId: string; state: string }[]; due: { lateMs: number }[] };
   assert.equal(
@@ -243,12 +243,12 @@ test("checks for loose permissions and for missing, tampered, or unexpected file
   assert.equal(codes(6), ["audit-tampered"]);
   rmSync(audit);
   rmSync(join(directory, "kron.sync"));
-  assert.equal(codes(0), ["sidecar-missing"]);
+  assert.equal(codes(0), ["sync-marker-missing"]);
   writeFileSync(join(directory, "kron.sync"), new Uint8Array(8192), { mode: 0o600 });
-  assert.equal(codes(0), ["sidecar-unreadable"]);
+  assert.equal(codes(0), ["sync-marker-unreadable"]);
   mkdirSync(join(directory, "kron.odd"), { mode: 0o700 });
   symlinkSync("kron.aof", join(directory, "other.link"));
-  assert.equal(codes(6), ["not-a-file", "sidecar-unreadable"]);
+  assert.equal(codes(6), ["not-a-file", "sync-marker-unreadable"]);
 });
 
 test.run();

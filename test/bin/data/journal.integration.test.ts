@@ -147,13 +147,13 @@ test("repair requires --accept-loss, then moves the damaged bytes to a separate 
     new RegExp(`damage: {4}entries ${index} to ${last}, .*\n.*\nnothing was changed\n$`),
   );
   assert.match(unconfirmed.stderr, /hint: .* --accept-loss/);
-  const { outcome, setAside, lastIndex } = kronJson(["journal", "repair", "--accept-loss", "--data-dir", directory]);
+  const { outcome, quarantined, lastIndex } = kronJson(["journal", "repair", "--accept-loss", "--data-dir", directory]);
   assert.equal([outcome, lastIndex], ["repaired", index - 1]);
-  for (const path of setAside as string[]) assert.ok(existsSync(path), path);
-  assert.ok((setAside as string[]).length > 0);
+  for (const path of quarantined as string[]) assert.ok(existsSync(path), path);
+  assert.ok((quarantined as string[]).length > 0);
   const doctor = kron(["doctor", "--data-dir", directory]);
   assert.is(doctor.exitCode, 0, doctor.stdout);
-  assert.match(doctor.stdout, /set-aside: kron\.aof\.torn-\d+ contains data/);
+  assert.match(doctor.stdout, /quarantined: kron\.aof\.torn-\d+ contains data/);
   const again = kron(["journal", "repair", "--data-dir", directory]);
   assert.equal([again.exitCode, again.stdout], [0, "nothing to repair: no acknowledged changes are missing\n"]);
 });
@@ -180,7 +180,7 @@ test("commands and startup skip damaged entries that the snapshot covers, with a
     (problems as { code: string }[]).map(({ code }) => code),
     ["spare-damaged"],
   );
-  assert.equal(start, { possible: true, from: "snapshot", behindEntry: last, why: null });
+  assert.equal(start, { possible: true, from: "snapshot", afterEntry: last, why: null });
   const warnings: unknown[] = [];
   const warn = (_fields: unknown, message: unknown): void => void warnings.push(message);
   const started = new Kron({ dataDir: directory, logger: { ...quiet, warn } });

@@ -55,10 +55,10 @@ test("follows the --dst policy", () => {
         count: number;
       }[]
     ).map(({ effect, count }) => `${count} ${effect}`);
-  assert.equal(changes("*/15 * * * *"), ["4 left out", "4 run twice"]);
-  assert.equal(changes("*/15 * * * *", "--dst", "fixed"), ["4 made up", "4 run once"]);
-  assert.equal(changes("30 3 * * *", "--dst", "skip"), ["1 left out", "1 run once"]);
-  assert.equal(changes("30 3 * * *", "--dst", "wildcard"), ["1 left out", "1 run twice"]);
+  assert.equal(changes("*/15 * * * *"), ["4 skipped", "4 run twice"]);
+  assert.equal(changes("*/15 * * * *", "--dst", "fixed"), ["4 shifted", "4 run once"]);
+  assert.equal(changes("30 3 * * *", "--dst", "skip"), ["1 skipped", "1 run once"]);
+  assert.equal(changes("30 3 * * *", "--dst", "wildcard"), ["1 skipped", "1 run twice"]);
   assert.equal(changes("0 12 * * *"), []);
   const many = kron(["explain", "*/15 * * * *", "--tz", "Europe/Riga", ...now]).stdout;
   assert.match(many, /: 4 due times starting at 03:00:00 do not exist; they are skipped\n/);

@@ -49,9 +49,9 @@ test("pause and resume are durable and idempotent", () => {
 test("trigger starts a run, and --wait prints its result", () => {
   const triggered = json("timer", "trigger", "quick");
   assert.match(String(triggered.runId), /^run_[0-9a-z]{10}$/);
-  assert.equal([triggered.timerId, triggered.end], ["quick", null]);
-  const { end } = json("timer", "trigger", "quick", "--wait", "--payload", '{"n":{"$int64":"5"}}');
-  const { outcome, result, isManual } = end as Record<string, unknown>;
+  assert.equal([triggered.timerId, triggered.finishedRun], ["quick", null]);
+  const { finishedRun } = json("timer", "trigger", "quick", "--wait", "--payload", '{"n":{"$int64":"5"}}');
+  const { outcome, result, isManual } = finishedRun as Record<string, unknown>;
   assert.equal([outcome, result, isManual], ["SUCCEEDED", { payload: { n: "5" } }, true]);
   const printed = kron(["timer", "trigger", "quick", "--wait", ...at]);
   assert.match(printed.stdout, /^quick: run_\w+ SUCCEEDED in .*: \{"payload":\{"own":true\}\}\n$/);
@@ -107,9 +107,9 @@ test("--wait reports each failed attempt once", async () => {
 });
 
 test("enqueue deduplicates by ID, and --wait prints the result", () => {
-  const { timerId, action, via, end } = json("enqueue", "double", "21", "--wait");
+  const { timerId, action, via, finishedRun } = json("enqueue", "double", "21", "--wait");
   assert.match(String(timerId), /^double:/);
-  const { outcome, result } = end as Record<string, unknown>;
+  const { outcome, result } = finishedRun as Record<string, unknown>;
   assert.equal([action, via, outcome, result], ["created", "socket", "SUCCEEDED", 42]);
   const once = ["enqueue", "double", "4", "--id", "four", ...at];
   assert.equal([kron(once).stdout, kron(once).stdout], ["four: created\n", "four: unchanged\n"]);
@@ -254,8 +254,8 @@ test("add creates or updates a command timer idempotently, and rm cancels it", (
   const retry = ["--max-attempts", "1"];
   const again = kron(["timer", "add", "shell", "--every", "1h", ...retry, ...at, ...script]);
   assert.match(again.stdout, /^shell: unchanged, due /);
-  const { end } = json("timer", "trigger", "shell", "--wait");
-  assert.is((end as { outcome: string }).outcome, "SUCCEEDED");
+  const { finishedRun } = json("timer", "trigger", "shell", "--wait");
+  assert.is((finishedRun as { outcome: string }).outcome, "SUCCEEDED");
   assert.is(add("--every", "2h", "--http", "http://127.0.0.1:9/").action, "updated");
   const removed = kron(["timer", "rm", "shell", ...at]);
   assert.is(removed.stdout, "shell: cancelled\n");

@@ -180,7 +180,7 @@ class TextOutput extends Output {
 
 const marks: readonly RunLogMark[] = [
   { kind: "attempt", attempt: 1, atMs: 1 },
-  { kind: "cut", maxBytes: 9 },
+  { kind: "truncated", maxBytes: 9 },
   { kind: "lost", bytes: 7 },
 ];
 
@@ -215,12 +215,12 @@ test("--json splits long lines instead of buffering them, and includes every mar
   const lines = output.text
     .trim()
     .split("\n")
-    .map((line) => JSON.parse(line) as { kind: string; line?: string; isPart?: boolean; bytes?: number });
+    .map((line) => JSON.parse(line) as { kind: string; line?: string; isPartial?: boolean; bytes?: number });
   assert.equal(
-    lines.map(({ kind, line, isPart }) => [kind, line?.length, isPart]),
+    lines.map(({ kind, line, isPartial }) => [kind, line?.length, isPartial]),
     [
       ["attempt", undefined, undefined],
-      ["cut", undefined, undefined],
+      ["truncated", undefined, undefined],
       ["lost", undefined, undefined],
       ["line", 65_536, true],
       ["line", 100_000 - 65_536 + 1, undefined],
@@ -234,7 +234,7 @@ test("shows a placeholder for a marker's out-of-range time", async () => {
   const path = runLogPath(dataDir, "strange", "run_0000000001");
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, encodeMark({ kind: "attempt", attempt: 1, atMs: Number.MAX_SAFE_INTEGER }));
-  appendFileSync(path, encodeMark({ kind: "cut", maxBytes: 9 }));
+  appendFileSync(path, encodeMark({ kind: "truncated", maxBytes: 9 }));
   const { exitCode, stderr } = kron(["run", "logs", "strange", "--data-dir", dataDir]);
   assert.is(exitCode, 0);
   assert.is(stderr, "--- run_0000000001, attempt 1, ?\n--- output truncated at 9 bytes\n");

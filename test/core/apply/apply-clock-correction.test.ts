@@ -13,9 +13,9 @@ test("a clock correction moves the due time back and records which occurrences r
   lab.do([Kind.RUN_MISSED, timer, 11_000, 4_999_000, 4_989, 5_000_000, "late"]);
   lab.succeed(lab.due(timer, 5_000_000, 5_001_000));
   lab.atMs = 20_000;
-  lab.rejected([Kind.TIMER_REWOUND, timer, 0, 5_001_000, 5_000_000], "KRON_CONFLICT");
-  lab.rejected([Kind.TIMER_REWOUND, timer, 0, 0, 0], "KRON_CONFLICT");
-  assert.is(lab.do([Kind.TIMER_REWOUND, timer, 0, 21_000, 5_000_000]).kind, "timer");
+  lab.rejected([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 5_001_000, 5_000_000], "KRON_CONFLICT");
+  lab.rejected([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 0, 0], "KRON_CONFLICT");
+  assert.is(lab.do([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 21_000, 5_000_000]).kind, "timer");
   const { timers } = lab.state;
   assert.equal([lab.nextAtMs("a"), timers.lastScheduledAtMs.get(timerIndex)], [21_000, 20_000]);
   assert.equal([timers.lastDueAtMs.get(timerIndex), timers.busyUntilMs.get(timerIndex)], [20_000, 20_000]);
@@ -25,13 +25,13 @@ test("a clock correction moves the due time back and records which occurrences r
   lab.succeed(lab.due(timer, 21_000, 5_010_000));
   lab.succeed(lab.due(timer, 5_010_000, 5_011_000));
   lab.atMs = 22_000;
-  lab.do([Kind.TIMER_REWOUND, timer, 0, 23_000, 5_010_000]);
+  lab.do([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 23_000, 5_010_000]);
   assert.equal(timers.aheadOf(timerIndex), { fromMs: 5_000_000, toMs: 5_010_000 });
   lab.atMs = 1_000_000;
   lab.succeed(lab.due(timer, 23_000, 1_000_000));
   lab.succeed(lab.due(timer, 1_000_000, 1_001_000));
   lab.atMs = 24_000;
-  lab.do([Kind.TIMER_REWOUND, timer, 0, 25_000, 1_000_000]);
+  lab.do([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 25_000, 1_000_000]);
   assert.equal(timers.aheadOf(timerIndex), { fromMs: 1_000_000, toMs: 1_000_000 });
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.create("a", definitionOf(), 25_000);
@@ -44,12 +44,12 @@ test("a clock correction drops early occurrences whose time has passed, so nothi
   lab.atMs = 30_000;
   lab.succeed(lab.due(timer, 30_000, 31_000));
   lab.atMs = 10_000;
-  lab.do([Kind.TIMER_REWOUND, timer, 0, 11_000, 30_000]);
+  lab.do([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 11_000, 30_000]);
   lab.atMs = 90_000;
   lab.succeed(lab.due(timer, 11_000, 90_000));
   lab.succeed(lab.due(timer, 90_000, 91_000));
   lab.atMs = 80_000;
-  lab.do([Kind.TIMER_REWOUND, timer, 0, 81_000, 90_000]);
+  lab.do([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 81_000, 90_000]);
   assert.equal(lab.state.timers.aheadOf(lab.timerIndex("a")), { fromMs: 90_000, toMs: 90_000 });
 });
 
@@ -61,8 +61,8 @@ test("a clock correction during a fixed-delay run lets the run's result set the 
   lab.succeed(run, 5_001_000);
   const second = lab.due(timer, 5_001_000, 0);
   lab.atMs = 20_000;
-  lab.rejected([Kind.TIMER_REWOUND, timer, 0, 21_000, 0], "KRON_CONFLICT");
-  lab.do([Kind.TIMER_REWOUND, timer, 0, 0, 0]);
+  lab.rejected([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 21_000, 0], "KRON_CONFLICT");
+  lab.do([Kind.TIMER_CLOCK_CORRECTED, timer, 0, 0, 0]);
   lab.succeed(second, 21_000);
   assert.is(lab.nextAtMs("a"), 21_000);
   assert.is(lab.state.timers.aheadOf(lab.timerIndex("a")), undefined);

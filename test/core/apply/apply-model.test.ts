@@ -105,7 +105,11 @@ class Model {
 
   #expectDueTimesGrow(record: LogRecord, dueTimes: ReadonlyMap<number, number>): void {
     // These records may legitimately move a due time backward.
-    if (record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED || record[0] === Kind.TIMER_REWOUND)
+    if (
+      record[0] === Kind.TIMER_CREATED ||
+      record[0] === Kind.TIMER_UPDATED ||
+      record[0] === Kind.TIMER_CLOCK_CORRECTED
+    )
       return;
     const { timers } = this.state;
     for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
@@ -120,7 +124,7 @@ class Model {
       this.#records.trackTimer(this.state.timers.reference(outcome.timerIndex));
       this.#consumed.set(outcome.timerIndex, 0);
     }
-    if (outcome.kind === "timer" && record[0] === Kind.TIMER_REWOUND) {
+    if (outcome.kind === "timer" && record[0] === Kind.TIMER_CLOCK_CORRECTED) {
       this.#consumed.set(outcome.timerIndex, this.state.timers.lastScheduledAtMs.get(outcome.timerIndex));
     }
     if (outcome.kind === "timer" && (record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP)) {

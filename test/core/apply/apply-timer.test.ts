@@ -345,7 +345,7 @@ test("an eviction record evicts only finished timers", () => {
   for (const timer of [a, b]) miss(timer);
   assert.is(lab.state.retired.size, 2);
   // Unfinished and already evicted timers are ignored.
-  lab.entry([Kind.TIMERS_FORGOTTEN, [a, c, a]]);
+  lab.entry([Kind.TIMERS_EVICTED, [a, c, a]]);
   assert.equal(
     ["a", "b", "c"].map((id) => lab.state.timers.indexOf(id) !== undefined),
     [false, true, true],
@@ -357,7 +357,7 @@ test("an evicted timer leaves only a tombstone", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 10_000);
   const run = lab.due(timer, 10_000, 0);
-  lab.entry([Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], [Kind.TIMERS_FORGOTTEN, [timer]]);
+  lab.entry([Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], [Kind.TIMERS_EVICTED, [timer]]);
   assert.is(lab.state.tombstones.get("a")?.lastRow, 1);
   assert.is(lab.state.timers.size, 0);
   assert.is(lab.state.definitions.size, 0);

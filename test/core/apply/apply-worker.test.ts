@@ -151,7 +151,7 @@ test("a duplicate request to advance a retry is rejected with the original run's
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);
   lab.fail(lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]), 50_000);
-  const request = () => lab.entry([Kind.REQUEST_NOTED, "again", 1], [Kind.RUN_HASTENED, run.id]).outcomes[1];
+  const request = () => lab.entry([Kind.REQUEST_RECORDED, "again", 1], [Kind.RUN_RETRY_ADVANCED, run.id]).outcomes[1];
   assert.is(request()?.kind, "run");
   const repeated = request();
   assert.is(repeated?.kind === "refused" && repeated.originalRuns?.[0], run.id);
@@ -186,13 +186,13 @@ test("RUN_RELEASED rolls back an attempt that never executed, given its current 
 test("advancing a retry moves it earlier, never later", () => {
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);
-  assert.match(lab.rejected([Kind.RUN_HASTENED, run.id], "KRON_CONFLICT"), /isn't waiting/);
+  assert.match(lab.rejected([Kind.RUN_RETRY_ADVANCED, run.id], "KRON_CONFLICT"), /isn't waiting/);
   lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
   lab.fail(run, 12_000);
   lab.atMs = 11_000;
-  assert.is(lab.run([Kind.RUN_HASTENED, run.id]).retryAtMs, 11_000);
+  assert.is(lab.run([Kind.RUN_RETRY_ADVANCED, run.id]).retryAtMs, 11_000);
   lab.atMs = 14_000;
-  assert.is(lab.run([Kind.RUN_HASTENED, run.id]).retryAtMs, 11_000);
+  assert.is(lab.run([Kind.RUN_RETRY_ADVANCED, run.id]).retryAtMs, 11_000);
 });
 
 test("a run retries locally once its timer no longer targets a task", () => {
@@ -223,7 +223,7 @@ test("WORKER_REGISTERED validates the ID, and a lost worker re-registers with th
 test("a duplicate request is rejected with its original result and changes nothing", () => {
   const { lab, timer, worker } = labWithWorker();
   const claimed = lab.entry(
-    [Kind.REQUEST_NOTED, "r", 2],
+    [Kind.REQUEST_RECORDED, "r", 2],
     [Kind.RUN_DUE, timer, 10_000, 11_000, 0, 0],
     [Kind.RUN_CLAIMED, 0, 1, worker],
     [Kind.TIMER_PAUSED, timer],
@@ -233,7 +233,7 @@ test("a duplicate request is rejected with its original result and changes nothi
     ["noted", "run", "run", "timer"],
   );
   const again = lab.entry(
-    [Kind.REQUEST_NOTED, "r", 1],
+    [Kind.REQUEST_RECORDED, "r", 1],
     [Kind.RUN_TRIGGERED, timer, 0, null],
     [Kind.TIMER_RESUMED, timer],
   );
@@ -247,10 +247,10 @@ test("a duplicate request is rejected with its original result and changes nothi
 
 test("a request ID is stored only if the request changed a run, and is scoped to its own entry", () => {
   const { lab, timer } = labWithWorker();
-  lab.entry([Kind.REQUEST_NOTED, "r", 9], [Kind.TIMER_PAUSED, timer]);
-  lab.entry([Kind.REQUEST_NOTED, "r", 9], [Kind.TIMER_RESUMED, timer], [Kind.REQUEST_NOTED, "s", 1]);
+  lab.entry([Kind.REQUEST_RECORDED, "r", 9], [Kind.TIMER_PAUSED, timer]);
+  lab.entry([Kind.REQUEST_RECORDED, "r", 9], [Kind.TIMER_RESUMED, timer], [Kind.REQUEST_RECORDED, "s", 1]);
   assert.is(lab.state.requests.size, 0);
-  lab.entry([Kind.REQUEST_NOTED, "r", 1], [Kind.RUN_TRIGGERED, timer, 0, null]);
+  lab.entry([Kind.REQUEST_RECORDED, "r", 1], [Kind.RUN_TRIGGERED, timer, 0, null]);
   assert.equal(lab.state.requests.get("r")?.runs, [lab.state.recordCount, 0]);
 });
 
@@ -258,7 +258,12 @@ test("apply() reports each record to its observer in order, including request ma
   const { lab, timer } = labWithWorker();
   const observed: string[] = [];
   const { state } = lab;
-  const entry: Entry = [lab.atMs, [Kind.REQUEST_NOTED, "r", 1], [Kind.TIMER_PAUSED, timer], [Kind.TIMER_PAUSED, timer]];
+  const entry: Entry = [
+    lab.atMs,
+    [Kind.REQUEST_RECORDED, "r", 1],
+    [Kind.TIMER_PAUSED, timer],
+    [Kind.TIMER_PAUSED, timer],
+  ];
   apply(state, state.appliedIndex + 1, state.appliedTerm, entry, ([kind], outcome) => {
     observed.push(`${kind} ${outcome.kind} ${state.timers.status.get(lab.timerIndex("a"))}`);
   });

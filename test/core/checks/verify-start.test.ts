@@ -48,7 +48,7 @@ test("picks up live runs and due times from the starting state", () => {
     assert.equal(problemsOf(verifyFrom(startIndex, entries)), [], `from entry ${startIndex + 1}`);
   }
   entries[3] = [2 * minuteMs, [Kind.RUN_DUE, 0, 2 * minuteMs, 4 * minuteMs, 0, 0]];
-  assert.equal(problemsOf(verifyFrom(2, entries)), ["occurrence-left-out 4"]);
+  assert.equal(problemsOf(verifyFrom(2, entries)), ["occurrence-missing 4"]);
 });
 
 test("allows a retry that was scheduled before the starting state", () => {

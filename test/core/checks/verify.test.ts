@@ -105,19 +105,19 @@ test("reports no problems for a healthy log, and tallies its records", () => {
 
 test("reports skipped and off-schedule occurrences", () => {
   const skipped = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 3 * minuteMs, 0, 0]);
-  assert.equal(skipped.codes(), ["occurrence-left-out"]);
+  assert.equal(skipped.codes(), ["occurrence-missing"]);
   assert.equal(skipped.verifier.findings.problems[0], {
-    code: "occurrence-left-out",
+    code: "occurrence-missing",
     index: 2,
     timerId: "a",
     message: "The schedule's next due time is 1970-01-01T00:02:00.000Z, but the record has 1970-01-01T00:03:00.000Z",
   });
   const endedEarly = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 0, 0, 0]);
-  assert.equal(endedEarly.codes(), ["occurrence-left-out"]);
+  assert.equal(endedEarly.codes(), ["occurrence-missing"]);
   const extra = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, minuteMs + 1, 0, 0]);
-  assert.equal(extra.codes(), ["occurrence-off-rule"]);
+  assert.equal(extra.codes(), ["occurrence-off-schedule"]);
   const beyond = new Lab().create("a", cronOf("0 0 1 1 * 2"), 0).entry();
-  assert.equal(beyond.codes(), ["occurrence-left-out", "timer-stuck"]);
+  assert.equal(beyond.codes(), ["occurrence-missing", "timer-stuck"]);
 });
 
 test("checks the first occurrence of every kind of schedule", () => {
@@ -128,11 +128,11 @@ test("checks the first occurrence of every kind of schedule", () => {
   const bad = new Lab().create("at", onceOf(), 8, 7).create("after", after, 506, 7).create("delay", fixedDelay, 999);
   bad.create("rate", definitionOf(), 2_007, 7).create("boot", cronOf("@reboot"), 5);
   assert.equal(bad.codes(), [
-    "occurrence-left-out",
-    "occurrence-off-rule",
-    "occurrence-off-rule",
-    "occurrence-left-out",
-    "occurrence-off-rule",
+    "occurrence-missing",
+    "occurrence-off-schedule",
+    "occurrence-off-schedule",
+    "occurrence-missing",
+    "occurrence-off-schedule",
   ]);
 });
 
@@ -210,7 +210,7 @@ test("notes differing time zone rules once per timer, and still reports skipped 
   assert.equal(lab.verifier.findings.problems, []);
   assert.is(lab.verifier.findings.noteCount, 1);
   lab.entry([Kind.RUN_MISSED, 0, first + 3 * dayMs, first + 3 * dayMs, 1, first + 5 * dayMs, "late"]);
-  assert.equal(lab.codes(), ["occurrence-left-out", "(zone-rules-differ)"]);
+  assert.equal(lab.codes(), ["occurrence-missing", "(zone-rules-differ)"]);
   const earlier = new Lab().create("a", zoned("0 9 * * *"), 5 * hourMs);
   earlier.entry([Kind.RUN_DUE, 0, 5 * hourMs, 5 * hourMs + dayMs, 0, 0]);
   assert.equal(earlier.codes(), ["(zone-rules-differ)"]);
@@ -220,7 +220,7 @@ test("notes differing time zone rules once per timer, and still reports skipped 
     assert.equal(last.codes(), ["(zone-rules-differ)"]);
   }
   const far = new Lab().create("a", zoned("0 9 * * *"), 12 * hourMs);
-  assert.equal(far.codes(), ["occurrence-left-out"]);
+  assert.equal(far.codes(), ["occurrence-missing"]);
 });
 
 test("notes an unknown time zone, but rethrows unexpected errors", () => {
@@ -286,17 +286,17 @@ test("reports out-of-order attempts, excess attempts, and non-increasing fencing
   runs.verify(1, [Kind.RUNTIME_STOPPED], run);
   runs.verify(1, [Kind.RUN_STARTED, run.id, 1], run);
   runs.verify(2, [Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], run);
-  assert.equal(codesOf(findings), ["attempt-out-of-turn", "attempt-out-of-turn"]);
+  assert.equal(codesOf(findings), ["attempt-out-of-order", "attempt-out-of-order"]);
   const due: LogRecord = [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1];
   runs.verify(3, due, run);
   runs.verify(4, due, run);
-  assert.equal(codesOf(findings).slice(2), ["token-not-growing", "token-not-growing"]);
+  assert.equal(codesOf(findings).slice(2), ["token-not-increasing", "token-not-increasing"]);
   const many = { ...run, attempt: defaultRetry.maxAttempts + 1, token: run.token + 1 };
   runs.verify(5, [Kind.RUN_STARTED, run.id, many.attempt], many);
-  assert.equal(codesOf(findings).slice(4), ["attempt-out-of-turn", "attempts-exceeded"]);
+  assert.equal(codesOf(findings).slice(4), ["attempt-out-of-order", "attempts-exceeded"]);
   runs.verify(6, [Kind.RUN_SUCCEEDED, run.id, run.token, 1, 0, null, null], many);
   runs.verify(7, [Kind.RUN_STARTED, run.id, many.attempt], { ...many, token: many.token + 1 });
-  assert.equal(codesOf(findings).slice(6), ["attempt-out-of-turn", "attempt-out-of-turn", "attempts-exceeded"]);
+  assert.equal(codesOf(findings).slice(6), ["attempt-out-of-order", "attempt-out-of-order", "attempts-exceeded"]);
 });
 
 test("reports runs that appear or disappear without a record", () => {
@@ -321,14 +321,14 @@ test("allows a retry that was scheduled before maxAttempts was lowered", () => {
 test("reports occurrences consumed out of order, and a state that disagrees with the log", () => {
   const { run, findings, timers } = createDetachedVerifiers();
   timers.onRecord(1, 0, [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1], run);
-  assert.equal(codesOf(findings), ["occurrence-out-of-turn"]);
+  assert.equal(codesOf(findings), ["occurrence-out-of-order"]);
   timers.finish();
   assert.is(findings.problemCount, 1);
   timers.onRecord(2, 0, [Kind.RUN_DUE, 0, 2 * minuteMs, 3 * minuteMs, 0, 1], run);
   timers.finish();
-  assert.equal(codesOf(findings), ["occurrence-out-of-turn", "state-differs"]);
+  assert.equal(codesOf(findings), ["occurrence-out-of-order", "state-differs"]);
   timers.onRecord(3, 0, [Kind.RUN_DUE, 0, 2 * minuteMs, 3 * minuteMs, 0, 1], run);
-  assert.is(codesOf(findings).at(-1), "occurrence-out-of-turn");
+  assert.is(codesOf(findings).at(-1), "occurrence-out-of-order");
 });
 
 test("reports timers that will never be due again", () => {
@@ -358,7 +358,7 @@ test("caps the findings it stores, but counts them all", () => {
 
 test("the verifier agrees with the state for any log", () => {
   const scheduleFaults = new Set([
-    ...["occurrence-left-out", "occurrence-off-rule", "occurrence-dropped", "wrong-count", "timer-stuck"],
+    ...["occurrence-missing", "occurrence-off-schedule", "occurrence-dropped", "wrong-count", "timer-stuck"],
   ]);
   const numbers = fc.array(fc.nat(1_000_000), { minLength: 50, maxLength: 400 });
   fc.assert(

@@ -33,8 +33,8 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.TIMER_PAUSED, 1],
   [Kind.TIMER_RESUMED, 1],
   [Kind.TIMER_CANCELLED, 1],
-  [Kind.TIMERS_FORGOTTEN, []],
-  [Kind.TIMERS_FORGOTTEN, [1, 16_777_217]],
+  [Kind.TIMERS_EVICTED, []],
+  [Kind.TIMERS_EVICTED, [1, 16_777_217]],
   [Kind.RUN_DUE, 1, 2, 3, 0, 1],
   [Kind.RUN_TRIGGERED, 1, 0, undefined],
   [Kind.RUN_STARTED, 1, 1],
@@ -51,13 +51,13 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.RUN_CLAIMED, 0, 1, 3],
   [Kind.RUN_RELEASED, 2, 2],
   [Kind.RUN_LEASE_EXPIRED, 1, 1, 0, 0, 0, boom],
-  [Kind.RUN_HASTENED, 1],
+  [Kind.RUN_RETRY_ADVANCED, 1],
   [Kind.RUN_LOGGED, 1, [[5, 1, "info", "line", "{}"]], 0],
   [Kind.WORKER_REGISTERED, "w", ["mail", ""], 1_000],
   [Kind.WORKER_REGISTERED, "w", [], 1_000],
   [Kind.WORKER_HEARTBEAT, 1],
   [Kind.WORKER_LOST, 1],
-  [Kind.REQUEST_NOTED, "r", 2],
+  [Kind.REQUEST_RECORDED, "r", 2],
 ];
 
 function assertRejects(

@@ -33,7 +33,7 @@ test("explains an invalid rule without revealing its URL", () => {
     [[{ http, on: ["dad"] }], /got "dad" Did you mean "dead"/],
     [[{ http, on: [] }], /notify\[0\].on to be an array of 1/],
     [[{ http, format: "xml" }], /notify\[0\].format to be one of/],
-    [[{ http, gather: "2d" }], /notify\[0\].gather/],
+    [[{ http, batchWindow: "2d" }], /notify\[0\].batchWindow/],
     [[{ task: "a", format: "slack" }], /format requires http, and can't be used with task/],
     [[{ command: `curl ${http}` }], /notify\[0\].command to be an array of 1 to 100 items, got a string/],
   ];
@@ -75,7 +75,7 @@ test("redaction hides every part of a webhook URL", () => {
   assert.not.match(JSON.stringify(shown), "s3cret");
   assert.equal(redactedOptions({ kind: "callback" }, shown[2]?.heartbeat), ["heartbeat"]);
   assert.is(redactDefinition(parse({ heartbeat: reference })).heartbeat, reference);
-  const config = { notify: [{ ...rules[0], gather: 5 }, rules[1]], timers: { t: { heartbeat: http } } };
+  const config = { notify: [{ ...rules[0], batchWindow: 5 }, rules[1]], timers: { t: { heartbeat: http } } };
   assert.not.match(JSON.stringify(redactValue(config)), "s3cret");
 });
 

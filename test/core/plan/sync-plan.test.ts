@@ -116,10 +116,10 @@ test("prunes an undeclared timer only on request, and only if sync owns it and i
   const owned = recorded("a", every);
   const other = recorded("a", { every: "2h" });
   const marks = new Map([["a", marked(owned)]]);
-  assert.equal(plan({ there: [owned], marks }), [{ kind: "keep", id: "a", why: "not-asked" }]);
+  assert.equal(plan({ there: [owned], marks }), [{ kind: "keep", id: "a", why: "prune-disabled" }]);
   assert.equal(plan({ there: [owned], marks, prune: true }), [{ kind: "prune", id: "a" }]);
   assert.equal(plan({ there: [other], marks, prune: true }), [{ kind: "keep", id: "a", why: "changed-since" }]);
-  assert.equal(plan({ there: [], marks, prune: true }), [{ kind: "forget", id: "a" }]);
+  assert.equal(plan({ there: [], marks, prune: true }), [{ kind: "untrack", id: "a" }]);
   assert.equal(plan({ there: [owned], prune: true }), [], "the timer has no mark");
   const pending = new Map([["a", { pending: marked(owned).settled ?? "" }]]);
   assert.equal(plan({ there: [owned], marks: pending, prune: true }), [{ kind: "prune", id: "a" }]);
@@ -128,11 +128,11 @@ test("prunes an undeclared timer only on request, and only if sync owns it and i
 test("rejects a timer that has a callback or belongs to another config file", () => {
   const code = recorded("a", { every: "1h", command: undefined });
   assert.equal(plan({ declared: [declare("a", every)], there: [code] }), [
-    { kind: "refuse", id: "a", why: "callback", source: "" },
+    { kind: "reject", id: "a", why: "callback", source: "" },
   ]);
   const otherMarks = new Map([["a", "/etc/other"]]);
   assert.equal(plan({ declared: [declare("a", every)], otherMarks }), [
-    { kind: "refuse", id: "a", why: "other-source", source: "/etc/other" },
+    { kind: "reject", id: "a", why: "other-source", source: "/etc/other" },
   ]);
   assert.is(plan({ declared: [declare("a", every)], otherMarks, adopt: true })[0]?.kind, "create");
 });
@@ -160,7 +160,7 @@ test("compares the other options when secrets are redacted, and flags the result
   const of = (env: Record<string, string>): SyncStep | undefined =>
     plan({ declared: [declare("a", { ...every, env })], there: [there], marks })[0];
   const unsure = of({ TOKEN: "new", A: "1" });
-  assert.equal([unsure?.kind, unsure?.kind === "unchanged" && unsure.isUnsure], ["unchanged", true]);
+  assert.equal([unsure?.kind, unsure?.kind === "unchanged" && unsure.isUncertain], ["unchanged", true]);
   const changed = of({ TOKEN: "new", A: "1", B: "2" });
   assert.equal(changed?.kind === "update" && changed.changes, [
     { option: "env.B", before: undefined, after: "[redacted]" },
@@ -168,7 +168,7 @@ test("compares the other options when secrets are redacted, and flags the result
   assert.is(changed?.kind === "update" && changed.adopts, false, "fingerprints ignore secrets");
   const open = { ...recorded("b", every), hidesSecrets: true };
   const [sure] = plan({ declared: [declare("b", every)], there: [open] });
-  assert.is(sure?.kind === "unchanged" && sure.isUnsure, false);
+  assert.is(sure?.kind === "unchanged" && sure.isUncertain, false);
 });
 
 test("fingerprints distinguish definitions and instants, and are stable", () => {

@@ -243,7 +243,7 @@ test("a job isn't delayed because the clock was ahead during its previous run", 
     const { seen, callback } = createRecorder(rig);
     rig.task("index", callback);
     for (const jump of ["30m", "-30m"] as const) {
-      rig.clock.jumpWall(jump);
+      rig.clock.stepWallClock(jump);
       await rig.add("page", { task: "index", after: "1s" });
       await rig.clock.advance("10s");
       if (isCancelled) await rig.settle(rig.commands.cancel("page", false));

@@ -76,7 +76,7 @@ test("a dry run changes nothing and predicts the actual counts", async () => {
     pausedCount: 1,
     runningCount: 0,
     waitingCount: 0,
-    passedCount: 14,
+    dueCount: 14,
     runCount: 6,
     missedCount: 8,
     timers: [

@@ -61,7 +61,7 @@ test("the last call wins for any random sequence of concurrent calls", async () 
   ];
   for (let seed = firstSeed; seed < firstSeed + 100; seed++) {
     const random = new Seeded(seed);
-    const rig = new EngineRig({ quietTurns: 2 });
+    const rig = new EngineRig({ idleTurns: 2 });
     const expected = { rule: rules[0], state: "scheduled" };
     const schedule = (): Promise<unknown> => {
       expected.rule = random.pick(rules);

@@ -302,7 +302,7 @@ test("stable jitter is constant, random jitter varies, and both stay within maxD
 });
 
 test("handles delays beyond 2^31 ms and 400-day intervals by capping each sleep", async () => {
-  const rig = new EngineRig({ quietTurns: 1 });
+  const rig = new EngineRig({ idleTurns: 1 });
   const work = new Work(rig, 0);
   await rig.add("long", { after: 2 ** 31 + 5 }, work.run);
   await rig.add("longer", { every: "400d" }, work.run);

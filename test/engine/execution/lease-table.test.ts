@@ -157,7 +157,7 @@ test("a lease that is ending or removed never comes due", () => {
 test("elapsedUs() includes the attempt's age when granted, and ignores wall clock steps", async () => {
   const { clock, table, grant } = setUp();
   const lease = grant("t", "a", 5_000);
-  clock.jumpWall("1h");
+  clock.stepWallClock("1h");
   await clock.advance("2s");
   is(table.elapsedUs(lease), 7_000_000);
 });

@@ -25,7 +25,7 @@ class Board {
   #downMs = 0;
 
   constructor(shownTime: string = rigStart) {
-    this.rig = new EngineRig({ start: shownTime, quietTurns: 2 });
+    this.rig = new EngineRig({ start: shownTime, idleTurns: 2 });
     this.#defineTask();
   }
 

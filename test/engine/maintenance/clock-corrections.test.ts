@@ -25,9 +25,9 @@ for (const [name, options] of Object.entries(minutely)) {
         const work = new Work(rig, 0);
         await rig.add("t", options, work.run);
         await rig.clock.advance("10m30s");
-        rig.clock.jumpWall(step);
+        rig.clock.stepWallClock(step);
         await rig.clock.advance(wrongFor);
-        rig.clock.jumpWall(`-${step}`);
+        rig.clock.stepWallClock(`-${step}`);
         const before = work.startedAt.length;
         await rig.clock.advance("10m");
         assert.ok(
@@ -49,13 +49,13 @@ test("a job waits until a forward clock step has lasted a minute, unless it was 
   await rig.add("long", { after: "364d" }, long.run);
   await rig.add("short", { after: "20h" }, short.run);
   for (const step of ["1d", "365d"]) {
-    rig.clock.jumpWall(step);
+    rig.clock.stepWallClock(step);
     await rig.clock.advance("5s");
-    rig.clock.jumpWall(`-${step}`);
+    rig.clock.stepWallClock(`-${step}`);
     await rig.clock.advance("5m");
   }
   assert.equal([long.startedAt, short.startedAt], [[], []]);
-  rig.clock.jumpWall("1d");
+  rig.clock.stepWallClock("1d");
   const soon = new Work(rig, 0);
   await rig.add("soon", { after: "5s" }, soon.run);
   await rig.clock.advance("59s");
@@ -76,14 +76,14 @@ test("starting with a wrong clock doesn't lose a job, and timers resume once the
   await rig.clock.advance("5m10s");
   rig.crash();
   for (const wrongFor of ["5s", "5s", "1s"]) {
-    rig.clock.jumpWall("365d");
+    rig.clock.stepWallClock("365d");
     for (let starts = 0; starts < 2; starts++) {
       rig.start();
       await add();
       await rig.clock.advance(wrongFor);
       rig.crash();
     }
-    rig.clock.jumpWall("-365d");
+    rig.clock.stepWallClock("-365d");
     rig.start();
     await add();
     assert.is(await rig.settle(rig.engine.clockMonitor.trust()), true);
@@ -114,7 +114,7 @@ test("timers created while the clock was years ahead wait until the corrected cl
     throw new Error("no");
   });
   await rig.clock.advance("10m");
-  rig.clock.jumpWall("-3652d");
+  rig.clock.stepWallClock("-3652d");
   await rig.settle(rig.commands.pause("failing"));
   const failedBefore = failures;
   await rig.clock.advance("5m");
@@ -138,7 +138,7 @@ test("a retry scheduled before the clock ran ahead keeps its time", async () => 
   const retryTimes = () => Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs);
   const before = retryTimes();
   for (const step of ["1h", "-1h"]) {
-    rig.clock.jumpWall(step);
+    rig.clock.stepWallClock(step);
     await rig.clock.advance("2m");
   }
   assert.equal(
@@ -153,9 +153,9 @@ test("a backward clock step that lasts only a few seconds changes nothing", asyn
     const work = new Work(rig, 0);
     await rig.add("t", { cron: "* * * * *" }, work.run);
     await rig.clock.advance("5m30s");
-    rig.clock.jumpWall(`-${step}`);
+    rig.clock.stepWallClock(`-${step}`);
     await rig.clock.advance("5s");
-    rig.clock.jumpWall(step);
+    rig.clock.stepWallClock(step);
     await rig.clock.advance("5m");
     assert.is(work.startedAt.length, 10, step);
     assert.is(rig.view("t").missedCount, 0, step);
@@ -168,7 +168,7 @@ test("a worker keeps its run when the new leader's clock is a year ahead", async
   await rig.add("t", { after: 0, task: "mail", timeout: "1h" });
   const claim = await work.claimOne("w");
   await rig.clock.advance("5s");
-  rig.clock.jumpWall("365d");
+  rig.clock.stepWallClock("365d");
   work.restart();
   await rig.clock.advance("10s");
   const { data, workerRegistry } = rig.engine;
@@ -182,7 +182,7 @@ test("a CPU-bound app keeps its run when the new leader's clock is a year ahead"
   const app = await RigApp.start(rig);
   await app.add("t", { after: 0, timeout: "1h", grace: "1s" }, new Work(rig, 10_000).run);
   await rig.clock.advance("5s");
-  rig.clock.jumpWall("365d");
+  rig.clock.stepWallClock("365d");
   rig.restart();
   await app.connect();
   app.halt("cpu-bound");

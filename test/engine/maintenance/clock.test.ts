@@ -9,7 +9,7 @@ test("records a backward clock step and doesn't repeat occurrences", async () =>
   const work = new Work(rig, 0);
   await rig.add("cron", { cron: "* * * * *", overlap: "allow" }, work.run);
   await rig.clock.advance("5m10s");
-  rig.clock.jumpWall("-3m");
+  rig.clock.stepWallClock("-3m");
   await rig.clock.advance("6m");
   const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
   assert.is(new Set(scheduled).size, scheduled.length);
@@ -29,7 +29,7 @@ test("a schedule changed after a backward clock step doesn't revisit past occurr
     const work = new Work(rig, 0);
     await rig.add("t", { ...schedule, overlap: "allow" }, work.run);
     await rig.clock.advance("5m10s");
-    rig.clock.jumpWall("-3m");
+    rig.clock.stepWallClock("-3m");
     const other = "cron" in schedule ? { cron: "*/1 * * * *" } : { every: "61s" };
     await rig.add("t", { ...other, overlap: "allow" }, work.run);
     await rig.clock.advance("10m");
@@ -47,7 +47,7 @@ test("a fixed delay survives a backward clock step during its run", async () => 
   const work = new Work(rig, 1_000);
   await rig.add("t", { every: "10s" }, work.run);
   await rig.clock.advance("10500ms");
-  rig.clock.jumpWall("-2m");
+  rig.clock.stepWallClock("-2m");
   await rig.clock.advance("1m");
   assert.is(work.startedAt.length, 1);
   assert.type(rig.view("t").nextRunAtMs, "number");
@@ -62,7 +62,7 @@ test("@reboot runs immediately even if the clock has gone back since the last st
   await rig.add("t", options, work.run);
   for (let start = 1; start <= 3; start++) {
     rig.crash();
-    rig.clock.jumpWall("-1h");
+    rig.clock.stepWallClock("-1h");
     rig.start();
     await rig.add("t", options, work.run);
     await rig.clock.advance("10s");
@@ -88,7 +88,7 @@ test("@reboot respects its overlap policy when the clock is behind and a retry i
     await rig.add("t", options, call);
     for (let start = 1; start <= 3; start++) {
       rig.crash();
-      rig.clock.jumpWall("-1h");
+      rig.clock.stepWallClock("-1h");
       rig.start();
       await rig.add("t", options, call);
       await rig.clock.advance("10s");
@@ -102,9 +102,9 @@ test("cancelling and rescheduling resets a due time that a wrong clock pushed ye
   const work = new Work(rig, 0);
   const options = { cron: "* * * * *" };
   await rig.add("t", options, work.run);
-  rig.clock.jumpWall("3650d");
+  rig.clock.stepWallClock("3650d");
   await rig.clock.advance("1m");
-  rig.clock.jumpWall("-3650d");
+  rig.clock.stepWallClock("-3650d");
   await rig.clock.advance("10m");
   const before = work.startedAt.length;
   await rig.settle(rig.commands.cancel("t", false));
@@ -117,12 +117,12 @@ test("records forward clock steps and system sleep, but not slow drift", async (
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" });
   await rig.clock.advance("10s");
-  rig.clock.jumpWall("5m");
+  rig.clock.stepWallClock("5m");
   await rig.clock.advance("1m");
   rig.clock.suspend("8h");
   await rig.clock.advance("1m");
   for (let n = 0; n < 5; n++) {
-    rig.clock.jumpWall(900);
+    rig.clock.stepWallClock(900);
     await rig.clock.advance("1m");
   }
   assert.equal(
@@ -136,9 +136,9 @@ test("timeouts use the monotonic clock", async () => {
   const work = new Work(rig, 5_000);
   await rig.add("t", { after: 0, timeout: "10s" }, work.run);
   await rig.clock.advance("1s");
-  rig.clock.jumpWall("1h");
+  rig.clock.stepWallClock("1h");
   await rig.clock.advance("3s");
-  rig.clock.jumpWall("-2h");
+  rig.clock.stepWallClock("-2h");
   await rig.clock.advance("2s");
   const [row] = rig.history("t");
   assert.equal([row?.outcome, row?.durationMs], ["SUCCEEDED", 5_000]);

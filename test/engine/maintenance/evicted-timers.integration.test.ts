@@ -307,7 +307,7 @@ test("writes no eviction records while few timers have finished", async () => {
   const shop = new Shop();
   for (let n = 0; n < 5; n++) await shop.enqueue("mail", `mail:${n}`);
   const kinds = shop.rig.store.entries().flatMap(([, ...records]) => records.map(([kind]) => kind));
-  not(kinds.includes(Kind.TIMERS_FORGOTTEN));
+  not(kinds.includes(Kind.TIMERS_EVICTED));
 });
 
 test.run();

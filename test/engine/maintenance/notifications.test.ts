@@ -201,8 +201,8 @@ test("a storm of one-shots doesn't crowd out a recurring timer or a task", async
 
 test("a slow rule delays neither the alerts nor the recoveries of another", async () => {
   for (const other of [http, `${http}/2`]) {
-    const digestRule = { http, name: "digest", gather: "1h" };
-    const rig = new Rig({ notify: [digestRule, { http: other, name: "pager", gather: 0, match: ["payroll"] }] });
+    const digestRule = { http, name: "digest", batchWindow: "1h" };
+    const rig = new Rig({ notify: [digestRule, { http: other, name: "pager", batchWindow: 0, match: ["payroll"] }] });
     await rig.mail("m", "down");
     await rig.add("payroll", { after: 0, retry: false }, failWith("down"));
     await rig.add("payroll", { after: "1m" });

@@ -78,7 +78,7 @@ test("warns each time a run waits a minute because all slots are taken", async (
     await rig.clock.advance("1h2m");
     const errors = rig.eventsOf("warning");
     assert.is(errors.length, round);
-    assert.is(errors.at(-1)?.code, "KRON_SLOTS_TAKEN");
+    assert.is(errors.at(-1)?.code, "KRON_SLOTS_EXHAUSTED");
     assert.match(
       errors.at(-1)?.message ?? "",
       /^2 runs are holding all slots, and 1 timer is waiting: hook:1\/run_\w+, hook:2/,
@@ -103,19 +103,19 @@ test("work that's overdue because of a restart or clock step is reported only af
   assert.equal(codes(), []);
   await rig.clock.advance("46s");
   assert.equal(codes(), ["KRON_TASK_MISSING"]);
-  rig.clock.jumpWall("3h");
+  rig.clock.stepWallClock("3h");
   await rig.clock.advance("50s");
   assert.equal(codes(), ["KRON_TASK_MISSING"]);
   await rig.clock.advance("1m");
-  assert.equal(codes(), ["KRON_TASK_MISSING", "KRON_SLOTS_TAKEN"]);
+  assert.equal(codes(), ["KRON_TASK_MISSING", "KRON_SLOTS_EXHAUSTED"]);
 });
 
 test("warns that all slots are taken even after a backward clock step", async () => {
   const rig = new EngineRig({ concurrency: 1 });
-  rig.clock.jumpWall("-1h");
+  rig.clock.stepWallClock("-1h");
   for (const id of ["a", "b"]) await rig.add(id, { after: 0, module: "./job.js" });
   await rig.clock.advance("2m");
-  assert.is(rig.eventsOf("warning")[0]?.code, "KRON_SLOTS_TAKEN");
+  assert.is(rig.eventsOf("warning")[0]?.code, "KRON_SLOTS_EXHAUSTED");
 });
 
 test("blames a stalled write rather than the runs that hold the slots", async () => {
@@ -151,7 +151,7 @@ test("warns when the only process with a timer's handler is full", async () => {
   assert.equal([scheduler.waitingCount, scheduler.dueCount(rig.clock.nowMs())], [1, 1], "each is counted once");
   await rig.clock.advance("2m");
   const [error, ...others] = rig.eventsOf("warning");
-  assert.is(error?.code, "KRON_SLOTS_TAKEN");
+  assert.is(error?.code, "KRON_SLOTS_EXHAUSTED");
   assert.match(
     error?.message ?? "",
     /^1 run is holding all slots in process 7, and 2 timers are waiting: hook\/run_\w+$/,

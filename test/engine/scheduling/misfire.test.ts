@@ -39,7 +39,7 @@ const gaps: Record<string, (rig: EngineRig, options: ScheduleOptions, work: Work
     await rig.clock.advance("30s");
   },
   "clock ahead": async (rig) => {
-    rig.clock.jumpWall("10m");
+    rig.clock.stepWallClock("10m");
     await rig.clock.advance("30s");
   },
 };
@@ -210,11 +210,11 @@ test("task jobs created while the clock was ahead still run, however late", asyn
   const rig = new EngineRig();
   const at = rig.clock.nowMs() + 3_600_000;
   await rig.clock.settle();
-  rig.clock.jumpWall("20d");
+  rig.clock.stepWallClock("20d");
   await rig.clock.advance("1s");
   await rig.add("after", { after: "1h", task: "mail" });
   await rig.add("at", { at, task: "mail" });
-  rig.clock.jumpWall("-20d");
+  rig.clock.stepWallClock("-20d");
   await rig.clock.advance("2h");
   rig.task("mail", () => undefined);
   await rig.clock.advance("1m");

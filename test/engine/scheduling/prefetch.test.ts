@@ -333,7 +333,7 @@ test("a job starts in the entry that creates it, unless there's no free slot or 
   const [, ...records] = rig.store.entries().at(-1) ?? [0];
   assert.equal(
     records.map(([kind]) => kindName(kind)),
-    ["REQUEST_NOTED", "TIMER_CREATED", "RUN_DUE", "TIMER_CREATED"],
+    ["REQUEST_RECORDED", "TIMER_CREATED", "RUN_DUE", "TIMER_CREATED"],
   );
   await rig.clock.advance("1500ms");
   // The slot frees up before `c` commits.

@@ -101,10 +101,10 @@ test("wall clock steps neither shorten nor extend a rate window", async () => {
   rig.task("mail", work.run, { rate: "1/1m" });
   await enqueue(rig, "mail", 3);
   await rig.clock.settle();
-  rig.clock.jumpWall("2h");
+  rig.clock.stepWallClock("2h");
   await rig.clock.advance("59s");
   assert.is(work.contexts.length, 1);
-  rig.clock.jumpWall("-2h");
+  rig.clock.stepWallClock("-2h");
   await rig.clock.advance("1s");
   assert.is(work.contexts.length, 2);
   await rig.clock.advance("1m");

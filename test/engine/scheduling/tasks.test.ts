@@ -73,11 +73,11 @@ test("a waiting task run starts promptly even after a backward clock step", asyn
   const rig = new EngineRig();
   const work = new Work(rig, 5_000);
   rig.task("mail", work.run);
-  rig.clock.jumpWall(600_000);
+  rig.clock.stepWallClock(600_000);
   await rig.add("a", { task: "mail", every: "1h", overlap: "queue" });
   await rig.settle(rig.commands.trigger("a", undefined, 0));
   await rig.settle(rig.commands.trigger("a", undefined, 0));
-  rig.clock.jumpWall(-600_000);
+  rig.clock.stepWallClock(-600_000);
   await rig.clock.advance("6s");
   assert.is(work.startedAt.length, 2);
 });

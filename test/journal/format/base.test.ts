@@ -270,7 +270,7 @@ test("rebuilds a missing or damaged sync marker if the snapshot covers the dropp
       if (isLost) after.drop(syncMarker);
       else after.put(syncMarker, after.contents(syncMarker).fill(0x55));
       const opened: TestJournal = open(after, {}, baseAt(count - 1));
-      equal(opened.notices, [{ kind: "sidecar-rebuilt", path: normalize(syncMarker) }]);
+      equal(opened.notices, [{ kind: "sync-marker-rebuilt", path: normalize(syncMarker) }]);
       is(opened.journal.firstIndex, first);
       equal(numbersOf(opened.replayed), [count]);
       await commitAll(opened, count + 1, count + 4);
@@ -297,7 +297,7 @@ test("continues the chain from the newest sealed segment when the active segment
     after.put(syncMarker, (await longDisk(last - 1)).contents(syncMarker));
     after.put(active, Buffer.from(head).fill(head.readUInt8(at) ^ 0xff, at, at + 1));
     const opened = open(after, { limits: tinyLimits }, baseAt(last - 1));
-    is(opened.notices[0]?.kind, "torn-tail-cut", String(at));
+    is(opened.notices[0]?.kind, "torn-tail-truncated", String(at));
     equal(numbersOf(opened.replayed), []);
     await commitAll(opened, last, last + 2);
     equal(numbersOf(open(after.copy()).replayed), range(1, last + 2));

@@ -132,15 +132,20 @@ const entries: Entry[] = [
   [2_009, [Kind.RUN_TRIGGERED, 7, 0, null], [Kind.RUN_CLAIMED, 0, 1, 31]],
   [2_010, [Kind.RUN_RELEASED, 32, 33], [Kind.RUN_CLAIMED, 32, 1, 31]],
   [2_011, [Kind.RUN_LEASE_EXPIRED, 32, 35, 5, 9_000, 0, error], [Kind.WORKER_HEARTBEAT, 31]],
-  [2_012, [Kind.RUN_HASTENED, 32, 2_012], [Kind.REQUEST_NOTED, "request", 1], [Kind.RUN_CANCELLED, 32, "requested", 0]],
+  [
+    2_012,
+    [Kind.RUN_RETRY_ADVANCED, 32, 2_012],
+    [Kind.REQUEST_RECORDED, "request", 1],
+    [Kind.RUN_CANCELLED, 32, "requested", 0],
+  ],
   [2_013, [Kind.WORKER_LOST, 31]],
   [2_014, [Kind.TIMER_CREATED, "interrupted", [every, [0], ...policies, null, 3, null], 1_000, 3_000, null]],
   [2_015, [Kind.RUN_TRIGGERED, 8, 1, null], [Kind.RUN_LOST, 43, 43, 5, 9_000, 0, error, null, 1]],
   [2_016, [Kind.TIMER_UPDATED, 7, [[2, 60_000], [4, "send-mail"], ...policies, ...unset], 2_016, 62_016, "again", 1]],
-  [2_017, [Kind.TIMER_REWOUND, 0, 500, 2_500, 2_000]],
+  [2_017, [Kind.TIMER_CLOCK_CORRECTED, 0, 500, 2_500, 2_000]],
   // Worker 0 is the runtime itself.
   [2_018, [Kind.RUN_TRIGGERED, 7, 0, null], [Kind.RUN_CLAIMED, 0, 1, 0]],
-  [2_019, [Kind.TIMERS_FORGOTTEN, [4, 0]]],
+  [2_019, [Kind.TIMERS_EVICTED, [4, 0]]],
   [
     2_020,
     [
@@ -207,10 +212,10 @@ const entries: Entry[] = [
     3_300,
     [Kind.TIMER_CREATED, "ended", oneShot, 5, 5, null],
     [Kind.RUN_MISSED, -1, 5, 5, 1, 0, "late"],
-    [Kind.TIMERS_FORGOTTEN, [14]],
+    [Kind.TIMERS_EVICTED, [14]],
   ],
   [3_301, [Kind.TIMER_RESTORED, "ended", oneShot, 11, "payload", ["tag"], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1]],
-  [3_302, [Kind.TIMERS_FORGOTTEN, [2 ** 24 + 14]], [Kind.IDS_DROPPED, 10, 1]],
+  [3_302, [Kind.TIMERS_EVICTED, [2 ** 24 + 14]], [Kind.IDS_DROPPED, 10, 1]],
   // The clock is set back, a timer is created, and the clock is corrected.
   [
     100,

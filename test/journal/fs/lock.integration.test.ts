@@ -170,7 +170,7 @@ test("prepareDirectory() only warns on a file system without owners or permissio
   is(errorOf(() => prepareDirectory(path, nodeDisk, report, otherUid))?.code, "KRON_DIR_UNUSABLE");
   equal(notices, []);
   prepareDirectory(path, nodeDisk, report, otherUid, () => false);
-  equal(notices, ["modes-not-kept"]);
+  equal(notices, ["permissions-unsupported"]);
   equal(readdirSync(path), [".gitignore"]);
 });
 

@@ -183,7 +183,7 @@ test("retries writes on a full disk, but treats a failed sync as fatal", async (
   await turns();
   node.clock.advance(250);
   await turns();
-  equal([isDone, node.journal.isDiskFull, node.notices.map(({ kind }) => kind)], [false, true, ["write-refused"]]);
+  equal([isDone, node.journal.isDiskFull, node.notices.map(({ kind }) => kind)], [false, true, ["write-failed"]]);
   disk.failIf = undefined;
   node.clock.advance(100);
   await turns();

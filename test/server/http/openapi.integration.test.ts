@@ -27,7 +27,7 @@ interface Operation {
 }
 interface Document {
   readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>;
-  readonly components: { readonly schemas: { readonly Refusal: object } };
+  readonly components: { readonly schemas: { readonly ErrorResponse: object } };
 }
 
 const ajv = new Ajv({ strict: false, validateFormats: false });
@@ -148,7 +148,7 @@ function assertDescribed(operation: Operation, { status, headers, text, json }: 
   assert.ok(described, `${operation.operationId} returned undocumented content type ${type}`);
   if (type !== "application/json") return;
   const [, { schema }] = described;
-  const actual = "$ref" in schema ? document.components.schemas.Refusal : schema;
+  const actual = "$ref" in schema ? document.components.schemas.ErrorResponse : schema;
   let check = checks.get(actual);
   if (check === undefined) {
     check = ajv.compile(actual);

@@ -102,7 +102,7 @@ async function checkRecovered(disk: SimDisk, count: number, what: string): Promi
   const machine = await open(disk);
   equal(machine.digest, digests[count], what);
   const notices = machine.notices.map(({ kind }) => kind);
-  if (isComplete && notices.every((kind) => kind === "snapshot-set-aside")) return notices;
+  if (isComplete && notices.every((kind) => kind === "snapshot-quarantined")) return notices;
   const killedImmediately = disk.copy();
   await machine.commit(later);
   equal((await open(killedImmediately)).digest, digests[count], `${what}, second start`);
@@ -128,7 +128,7 @@ for (const [older, newest] of snapshotIndexes) {
           index > newest ? index - 1 : entries.length,
           what,
         );
-        if (path === newestPath) deepEqual(notices, ["snapshot-set-aside"], what);
+        if (path === newestPath) deepEqual(notices, ["snapshot-quarantined"], what);
         if (path === firstRead && index > 0 && index <= newest) deepEqual(notices, ["damage-skipped"], what);
       }
     }

@@ -33,7 +33,7 @@ test("starts a child, marks it ready, and stops it", async () => {
   await stopped;
   assert.equal(rig.reports, ["ready", "exited", "stopped"]);
   assert.ok(rig.driver.isFinished);
-  assert.is(rig.clock.pendingWaits, 0);
+  assert.is(rig.clock.pendingTimeouts, 0);
 });
 
 test("kills a child that ignores a stop request, and repeats the kill if necessary", async () => {
@@ -95,7 +95,7 @@ test("reload() replaces the process, and stops the old one once it has drained",
   assert.equal(old.signals, ["term"]);
   old.exit();
   assert.is(rig.driver.state, "ready", "a replaced process's exit isn't a failure");
-  assert.is(rig.clock.pendingWaits, 0);
+  assert.is(rig.clock.pendingTimeouts, 0);
 });
 
 test("a replaced process gets one stop timeout to drain and another to exit", async () => {
@@ -175,7 +175,7 @@ test("restart() gives the process one stop timeout to drain and another to exit"
   await restarted;
   void rig.driver.stop();
   rig.last.exit();
-  assert.is(rig.clock.pendingWaits, 0);
+  assert.is(rig.clock.pendingTimeouts, 0);
 });
 
 test("restart() rejects if the new process dies, and reload() rejects while stopping", async () => {
