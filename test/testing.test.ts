@@ -18,7 +18,7 @@ async function failureOf(work: Promise<unknown>): Promise<Error> {
     if (error instanceof Error) return error;
     throw error;
   }
-  throw new Error("did not fail");
+  throw new Error("Expected a rejection");
 }
 
 test("a new clock stays at its start time", async () => {

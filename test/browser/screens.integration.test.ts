@@ -442,7 +442,7 @@ test("a server prompts for a token, then opens the shared view", async () => {
     ]);
     const { token } = JSON.parse(created.stdout);
     const port = Number(rig.address.split(":")[1]);
-    await until(async () => (await send(port, "GET", "/v1/timers", { token })).status === 200, "the token is read");
+    await until(async () => (await send(port, "GET", "/v1/timers", { token })).status === 200, "the token is loaded");
     await page.goto(`http://127.0.0.1:${port}/ui#/processes`);
     await page.getByLabel("Token").fill("wrong");
     await button("Log in").click();

@@ -13,7 +13,7 @@ export interface ReceivedRequest {
   readonly socketPort: number;
 }
 
-/** A response to send. `onHangup` drops the connection, and undefined never responds. */
+/** A response to send. `"hangUp"` drops the connection, and undefined never responds. */
 export type Reply =
   | {
       readonly status?: number;

@@ -328,7 +328,7 @@ test("shows the cluster tab only for a cluster", () => {
 test("shrinking the screen keeps the selection visible", () => {
   const model = after(listed(160, 50), ...keys(...Array.from({ length: 40 }, () => "down")));
   const { timers: pane } = after(model, { kind: "resize", columns: 80, rows: 12 });
-  ok(pane.cursor >= pane.top && pane.cursor < pane.top + 6, `${pane.cursor} of ${pane.top}`);
+  ok(pane.cursor >= pane.top && pane.cursor < pane.top + 6, `cursor ${pane.cursor}, top ${pane.top}`);
   is(pane.selectedId, model.timers.selectedId);
 });
 

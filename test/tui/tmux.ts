@@ -85,7 +85,7 @@ export class Terminal {
       const { screen } = this;
       return pattern.test(screen) === isShown ? screen : undefined;
     };
-    return await until(check, () => `${isShown ? "there is" : "there is no"} ${pattern} in\n${this.screen}`);
+    return await until(check, () => `${pattern} ${isShown ? "appears in" : "disappears from"}\n${this.screen}`);
   }
 
   /** The PID of the program running in the terminal. */

@@ -59,7 +59,8 @@ test("a forwarded poll receives runs, and is cancelled on the leader when the wo
   const body = { worker_id: "w", tasks: ["now"], max: 1, wait_ms: 60_000 };
   const poll = (signal: AbortSignal) =>
     follower.send("POST", "/v1/workers/poll?forward=true", { token: "worker", body, signal });
-  const waiting = (count: number) => until(() => leader.api.metrics().workersWaiting === count, `${count} wait`);
+  const waiting = (count: number) =>
+    until(() => leader.api.metrics().workersWaiting === count, `${count} workers are waiting`);
   const leaving = new AbortController();
   const left = poll(leaving.signal).catch(() => undefined);
   await waiting(1);

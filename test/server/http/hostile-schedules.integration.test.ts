@@ -39,7 +39,7 @@ test("stays responsive while scanning 8,000 years of time zone transitions", asy
   }
   assert.ok((await pending).length > 7_000);
   // Even a blocking scan would let a few requests through, before it starts and after it ends.
-  assert.ok(responseCount > 8, `${responseCount} answers`);
+  assert.ok(responseCount > 8, `${responseCount} responses`);
 });
 
 for (const [description, schedule, isExpectedCount] of accepted) {
