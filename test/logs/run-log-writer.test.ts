@@ -25,7 +25,7 @@ function createWriter(path: string, maxBytes = 1_000, more: { attempt?: number; 
   return { log, troubles: errors, write: (text: string) => log.write(Buffer.from(text)) };
 }
 
-/** Returns a file system where, while `fault` is set, appends fail after `room` more bytes. */
+/** Returns a file system whose appends fail after a set number of bytes while `state.fault` is set. */
 function faultyFiles() {
   const state = { fault: undefined as string | undefined, room: 0 };
   const faulty: AppendFiles = {

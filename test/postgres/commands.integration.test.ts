@@ -258,7 +258,7 @@ test("doctor queries the running app for the reason a job is waiting", async () 
     pending: { due: { timerId: string; why: string }[] };
     runtime: { live: { reachable: boolean } };
   };
-  // On a busy machine, the application's own timer is due, too.
+  // On a busy machine, the app's own timer may be due too.
   const hello = pending.due.filter(({ timerId }) => timerId === "hello");
   equal([runtime.live.reachable, hello.map(({ why }) => why)], [true, [delayedBy]]);
   await killApplication(application);

@@ -292,7 +292,7 @@ test("a leader whose clock is ahead or gets stepped uses the database's time and
   await next.shutdown();
 });
 
-test("a declared task doesn't expire under a process that declared it before taking over", async () => {
+test("a declared job doesn't expire after failover to a process that also declared it", async () => {
   const options = { history: { age: 1 } };
   const [first, second] = [node("declared", {}, options), node("declared", {}, options)];
   for (const kron of [first, second]) {

@@ -22,7 +22,7 @@ test.after(async () => {
   rig.dispose();
 });
 
-/** Starts a shell command. `said` resolves once it has printed a given line, and `number` parses the number printed after a label. */
+/** Starts a shell command. Returns helpers that wait for a line of output, and parse the number printed after a label. */
 function startShell(text: string) {
   runs += 1;
   const runId = `run_${runs}`;

@@ -30,7 +30,7 @@ test("round-trips integers", () => {
   );
 });
 
-test("steps() writes the same bytes as calling signed() for each delta", () => {
+test("deltas() writes the same bytes as calling signed() for each delta", () => {
   const value = fc.oneof(fc.integer({ min: -130, max: 130 }), fc.integer({ min: -(2 ** 50), max: 2 ** 50 }));
   // The last example outgrows the writer's initial buffer.
   const examples = [[0, 63, 127, 63, -2], Array.from({ length: 3_000 }, (_, at) => (at % 2) * 2 ** 50 + (at % 3))];

@@ -11,7 +11,7 @@ const after = (clock: VirtualClock, ms: number): Promise<void> =>
     clock.wakeAfter(ms, resolve);
   });
 
-test("within() reports whether a promise settles in time", async () => {
+test("resolvesWithin() reports whether a promise settles in time", async () => {
   for (const [tookMs, isInTime] of [
     [999, true],
     [1_001, false],
@@ -23,7 +23,7 @@ test("within() reports whether a promise settles in time", async () => {
   }
 });
 
-test("within() allows time for pending results after an event loop stall past the deadline", async () => {
+test("resolvesWithin() allows time for pending results after an event loop stall past the deadline", async () => {
   for (const [tookMs, isInTime] of [
     [1_500, true],
     [2_500, false],
@@ -37,7 +37,7 @@ test("within() allows time for pending results after an event loop stall past th
   }
 });
 
-test("until() allows time for pending messages after an event loop stall past the deadline", async () => {
+test("pollUntil() allows time for pending messages after an event loop stall past the deadline", async () => {
   for (const [tookMs, isInTime] of [
     [1_000, true],
     [2_000, false],

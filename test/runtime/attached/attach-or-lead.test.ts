@@ -23,7 +23,7 @@ test("opens a free directory even if the deadline has passed", async () => {
   );
 });
 
-test("outwaits a leader that uses the default drain timeout", async () => {
+test("keeps trying for longer than a leader's default drain timeout", async () => {
   const clock = new VirtualClock();
   const lead = () => (clock.monotonicMs() < 15_000 ? failing("KRON_DIR_LOCKED")() : Promise.resolve(runtime));
   const opened = attachOrLead({ attach: failing("KRON_STOPPED"), lead }, signal, undefined, clock);
