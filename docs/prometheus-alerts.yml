@@ -55,7 +55,8 @@ groups:
       # Fires for at least 15 minutes, and until the task succeeds again. increase() would miss a counter that starts at 1.
       - alert: KronJobsDead
         expr: |
-          max by (job, task) (kron_task_finished_total{outcome="dead"}) > max by (job, task) (kron_task_finished_total{outcome="dead"} offset 15m)
+          max by (job, task) (kron_task_finished_total{outcome="dead"})
+            > max by (job, task) (kron_task_finished_total{outcome="dead"} offset 15m)
           or (max by (job, task) (kron_task_last_dead_timestamp_seconds) > 0) > time() - 15 * 60
           or max by (job, task) (kron_task_last_dead_timestamp_seconds) > max by (job, task) (kron_task_last_success_timestamp_seconds)
           or max by (job, task) (ALERTS{alertname="KronJobsDead"}) and on (job) job:kron_ready:none

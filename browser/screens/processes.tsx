@@ -72,7 +72,9 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
                         <span class="faint">, PID {process.pid}</span>
                       )}
                     </td>
-                    <td class={process.state === "unresponsive" ? "warn" : "soft"}>{formatProcessState(process, times)}</td>
+                    <td class={process.state === "unresponsive" ? "warn" : "soft"}>
+                      {formatProcessState(process, times)}
+                    </td>
                     <td class="medium soft truncate" title={process.tasks.join(", ")}>
                       {process.tasks.join(", ")}
                     </td>
