@@ -1,7 +1,7 @@
 /**
  * A cluster under load, for fault injection tests. Workers execute a steady stream of runs while clients create, update and read other
- * timers. `account` stops the load and checks the same invariants after any fault: no acknowledged change is lost, every occurrence has one
- * outcome, and all nodes have the same state.
+ * timers. `stopAndVerify` stops the load and checks the same invariants after any fault: no acknowledged change is lost, every occurrence
+ * has one outcome, and all nodes have the same state.
  */
 
 import { equal, is, ok } from "uvu/assert";
@@ -73,7 +73,7 @@ export class ClusterLab {
     this.#changes = this.#createTimers();
     this.#registers = new RegisterLoad(urls, token, random);
     this.#claims = new ClaimLoad(urls, token, "claim", random);
-    // `account` rethrows any error.
+    // `stopAndVerify` rethrows any error.
     Promise.all([this.#changes, this.#working]).catch(noop);
   }
 

@@ -47,7 +47,7 @@ function place(): { readonly directory: string; readonly dataDir: string } {
 async function day(): Promise<Scene> {
   const { directory, dataDir } = place();
   const clock = new VirtualClock("2026-11-24T00:00:00Z");
-  const kron = new Kron({ dataDir: dataDir, clock, disk: fastSyncDisk, logger: quiet });
+  const kron = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet });
   const retry = { maxAttempts: 2, base: "10s" } as const;
   await kron.schedule("flaky", { every: "1h", overlap: "skip", retry }, () => {
     throw new Error("connect ECONNREFUSED 10.0.0.5:5432");
@@ -79,7 +79,7 @@ async function lost(): Promise<Scene> {
   const clock = new VirtualClock("2026-11-24T09:00:00Z");
   const options = { after: "1m", retry: { base: "10s" } } as const;
   for (const callback of [stuck, () => "charged"]) {
-    const kron = new Kron({ dataDir: dataDir, clock, disk: fastSyncDisk, logger: quiet });
+    const kron = new Kron({ dataDir, clock, disk: fastSyncDisk, logger: quiet });
     await kron.schedule("charge", options, callback);
     await kron.start();
     await clock.advance("2m");
@@ -91,7 +91,7 @@ async function lost(): Promise<Scene> {
 /** A running scheduler with one immediate job per callback, in the given order. */
 async function live(options: KronOptions, callbacks: Readonly<Record<string, () => unknown>>): Promise<Scene> {
   const { directory, dataDir } = place();
-  const kron = new Kron({ dataDir: dataDir, logger: quiet, ...options });
+  const kron = new Kron({ dataDir, logger: quiet, ...options });
   for (const [id, callback] of Object.entries(callbacks)) await kron.schedule(id, { after: 0 }, callback);
   const started = nextRun(kron, "RUN_STARTED");
   await kron.start();
@@ -133,7 +133,7 @@ async function full(): Promise<Scene> {
     },
   };
   const { directory, dataDir } = place();
-  const kron = new Kron({ dataDir: dataDir, logger: quiet, disk, ipc: true });
+  const kron = new Kron({ dataDir, logger: quiet, disk, ipc: true });
   await kron.schedule("report", { every: "1h" }, () => "sent");
   await kron.start();
   faults.isFull = true;
@@ -151,11 +151,11 @@ async function full(): Promise<Scene> {
 /** A stored timer whose handler no longer exists. */
 async function orphaned(): Promise<Scene> {
   const { directory, dataDir } = place();
-  const before = new Kron({ dataDir: dataDir, logger: quiet });
+  const before = new Kron({ dataDir, logger: quiet });
   await before.schedule("old-name", { every: "1h" }, () => "sent");
   await before.start();
   await before.shutdown();
-  const kron = new Kron({ dataDir: dataDir, logger: quiet, orphanAfter: 0 });
+  const kron = new Kron({ dataDir, logger: quiet, orphanAfter: 0 });
   await kron.schedule("report", { every: "1h" }, () => "sent");
   await kron.start();
   return { directory, dataDir, end: () => kron.shutdown() };
@@ -165,7 +165,7 @@ async function brokenModule(): Promise<Scene> {
   const { directory, dataDir } = place();
   mkdirSync(join(directory, "jobs"));
   writeFileSync(join(directory, "jobs", "broken.mjs"), "export default () => { retrun 1; };\n");
-  const kron = new Kron({ dataDir: dataDir, logger: quiet, baseDir: directory });
+  const kron = new Kron({ dataDir, logger: quiet, baseDir: directory });
   await kron.schedule("clean", { after: 0, module: "./jobs/broken.mjs", retry: false });
   const died = nextRun(kron, "RUN_DEAD");
   await kron.start();
@@ -177,7 +177,7 @@ async function brokenModule(): Promise<Scene> {
 async function clock(): Promise<Scene> {
   const { directory, dataDir } = place();
   const virtual = new VirtualClock("2026-11-24T09:00:00Z");
-  const kron = new Kron({ dataDir: dataDir, clock: virtual, disk: fastSyncDisk, logger: quiet });
+  const kron = new Kron({ dataDir, clock: virtual, disk: fastSyncDisk, logger: quiet });
   await kron.schedule("report", { every: "1m", overlap: "skip" }, () => "sent");
   await kron.start();
   await virtual.advance("5m");

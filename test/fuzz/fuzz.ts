@@ -7,10 +7,10 @@ import { parseArgs } from "node:util";
 import { freshSeed, Seeded } from "../support/seeded.ts";
 import { startSandbox } from "./sandbox.ts";
 
-/** Runs one round, and resolves with a label for how it went. Rejects if it finds a bug. */
+/** Runs one round and resolves with a label for its outcome. Rejects if it finds a bug. */
 type Round = (random: Seeded) => Promise<string>;
 
-/** `minLabels`: a campaign whose rounds produced fewer distinct labels didn't exercise enough, and fails. */
+/** A campaign fails if its rounds produce fewer than `minLabels` distinct labels, since it didn't exercise enough. */
 const targets: Readonly<Record<string, { readonly load: () => Promise<Round>; readonly minLabels: number }>> = {
   http: {
     async load() {

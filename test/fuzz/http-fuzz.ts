@@ -80,7 +80,7 @@ export class HttpFuzzer {
     return new HttpFuzzer([...servers, dashboard], { http, https, metrics, ui, raft });
   }
 
-  /** Uses one connection. Resolves with a label for how it went, and rejects if it finds a bug. */
+  /** Runs one round on a single connection and resolves with a label for its outcome. Rejects if it finds a bug. */
   async round(random: Seeded): Promise<string> {
     const name = random.pick<PortName>(["http", "http", "http", "https", "https", "metrics", "ui", "ui", "raft"]);
     const ending = random.pick<Ending>(["half-close", "half-close", "reset", name === "http" ? "abandon" : "reset"]);

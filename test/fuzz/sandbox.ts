@@ -17,12 +17,12 @@ const maxSilenceMs = 30_000;
 /** Runs one request under the limits. `description` appears in the failure. */
 export type Step = <Result>(description: string, action: () => Promise<Result>) => Promise<Result>;
 
-/** What a sandboxed module exports. `runRound` resolves with a label for the round, and rejects if it finds a bug. */
+/** The exports of a sandboxed module. `runRound` resolves with a label for the round, and rejects if it finds a bug. */
 export interface SandboxedFuzzer {
   runRound(random: Seeded, step: Step): Promise<string>;
 }
 
-/** From the child to the parent. */
+/** A message from the child to the parent. */
 export type Report = { readonly kind: "step" | "done" | "failed"; readonly text: string };
 
 export interface Sandbox extends Disposable {

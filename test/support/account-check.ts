@@ -78,7 +78,7 @@ class Checker {
     });
   }
 
-  /** Provisional due times move with the clock. `engine/bad-clocks` checks that they move by the right amount. */
+  /** Provisional due times move with the clock. `bad-clocks.test.ts` checks that they move by the right amount. */
   #followClock(timerIndexes: Iterable<number>): void {
     const { anchorMs, nextAtMs, lastScheduledAtMs } = this.state.timers;
     for (const timerIndex of timerIndexes) {

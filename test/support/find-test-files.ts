@@ -21,8 +21,8 @@ export function tierOf(file: string): Tier {
 }
 
 /**
- * Returns the compiled test files under `root` that are in one of `wanted` and contain one of `patterns`, if there are any. The slowest
- * come first, so that a run doesn't end with one long file. `unmatched` lists the patterns that match nothing.
+ * Returns the compiled test files under `root` that are in one of the `wanted` tiers and match one of `patterns` (if any are given). The
+ * slowest come first, so that a run doesn't end with one long file. `unmatched` lists the patterns that match nothing.
  */
 export function findTestFiles(
   root: string,

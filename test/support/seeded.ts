@@ -34,14 +34,14 @@ export class Seeded {
 }
 
 /**
- * The seed for a random test, which is fixed unless the environment says otherwise. `KRON_SEED` replays one failed round, and
- * `KRON_BASE_SEED` changes where all tests start.
+ * Returns the seed for a randomized test, which is fixed by default. `KRON_SEED` replays one failed round, and `KRON_BASE_SEED` changes the
+ * starting seed for all tests.
  */
 export function seedFromEnvironment(): number {
   return Number(process.env.KRON_SEED ?? process.env.KRON_BASE_SEED ?? 1);
 }
 
-/** A new seed, for campaigns. */
+/** Returns a random seed, for campaigns. */
 export function freshSeed(): number {
   return Math.floor(Math.random() * 2 ** 30);
 }

@@ -21,7 +21,7 @@ export interface Suite {
   (name: string, body: TestBody): void;
   /** Counts a test as skipped and prints why. */
   skip(name: string, reason: string): void;
-  /** If `reason` is set, skips every test and hook that is added from here on. */
+  /** If `reason` is set, skips every test and hook added after this call. */
   skipRest(reason: string | undefined): void;
   before(hook: TestBody): void;
   after(hook: TestBody): void;

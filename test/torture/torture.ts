@@ -32,7 +32,7 @@ if (![rounds, jobs].every((count) => Number.isSafeInteger(count) && count > 0) |
 }
 
 const shared = values.store ? "store" : values.attach ? "directory" : undefined;
-console.log(`seed ${seed}, ${rounds} rounds, ${jobs} ${values.store ? "databases" : "directories"} at a time`);
+console.log(`seed ${seed}, ${rounds} rounds, ${jobs} concurrent ${values.store ? "databases" : "directories"}`);
 const root = mkdtempSync(join(tmpdir(), "kron-torture-"));
 const startedMs = performance.now();
 let shownMs = startedMs;

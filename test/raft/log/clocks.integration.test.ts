@@ -84,7 +84,7 @@ test("a node that boots with a wrong clock never leads, even if it wins the elec
       const fairFromMs = rig.clock.monotonicMs() + (boot % 2 === 0 ? 3_000 : 0);
       rig.filter = ({ type, from }) => {
         hasWon ||= type === "MsgApp" && from === wrong.id;
-        // Every other boot, the wrong node gets a head start.
+        // On every other boot, the skewed node gets a head start.
         return hasWon || rig.clock.monotonicMs() >= fairFromMs || type !== "MsgPreVote" || from === wrong.id;
       };
       await rig.until(() => rig.hasLeader, "a node leads");
@@ -93,7 +93,7 @@ test("a node that boots with a wrong clock never leads, even if it wins the elec
       if (hasWon) wrongWins += 1;
     }
   }
-  ok(wrongWins >= 6, `the wrong node won ${wrongWins} elections`);
+  ok(wrongWins >= 6, `the skewed node won ${wrongWins} elections`);
 });
 
 test.run();
