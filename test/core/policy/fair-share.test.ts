@@ -11,7 +11,7 @@ function acquireAll(quota: TenantQuota, tenant: Tenant): number {
   return count;
 }
 
-test("a tenant gets half of what is free, and callers without a tenant get the rest", () => {
+test("a tenant gets half the free capacity, and callers without a tenant get the rest", () => {
   const quota = new TenantQuota(16);
   equal(
     ["a", "b", null, "c"].map((tenant) => acquireAll(quota, tenant)),
@@ -25,7 +25,7 @@ test("release() restores a tenant's quota", () => {
   is(acquireAll(quota, "a"), 2);
 });
 
-test("pickEviction() picks the first entry of the owner with the most", () => {
+test("pickEviction() picks the first entry of the owner with the most entries", () => {
   is(pickEviction(new Map([..."abcbb"].map((owner, key) => [key, { owner }]))), 1);
 });
 

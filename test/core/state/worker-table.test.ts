@@ -23,7 +23,7 @@ test("register() rejects new and returning workers at the limit", () => {
   assert.equal([table.size, table.aliveCount], [3, 2]);
 });
 
-test("lose() evicts the oldest lost worker that has no runs", () => {
+test("markLost() evicts the oldest lost worker that has no runs", () => {
   const table = new WorkerTable({ maxAlive: 9, maxLost: 1 });
   const [a, b, c] = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as Worker);
   assert.ok(a !== undefined && b !== undefined && c !== undefined);

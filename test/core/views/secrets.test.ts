@@ -24,7 +24,7 @@ test("isSecretName() recognizes common secret names", () => {
     assert.not(isSecretName(name), name);
 });
 
-test("redacted() hides properties with secret names at any depth", () => {
+test("redactValue() hides properties with secret names at any depth", () => {
   const options = {
     env: { PGPASSWORD: "hunter2", PATH: "/bin", TOKEN: `${reference("TOKEN")}` },
     http: {
@@ -49,7 +49,7 @@ test("redacted() hides properties with secret names at any depth", () => {
   assert.is(redactValue(undefined, "password"), undefined);
 });
 
-test("redacted() hides passwords in URLs and arguments", () => {
+test("redactValue() hides passwords in URLs and arguments", () => {
   const texts: readonly (readonly [string, string])[] = [
     ["postgres://ada:hunter2@db/x", `postgres://ada:${redactedPlaceholder}@db/x`],
     ["https://h/?a=1&token=abc#f", `https://h/?a=1&token=${redactedPlaceholder}#f`],
@@ -62,7 +62,7 @@ test("redacted() hides passwords in URLs and arguments", () => {
   for (const [text, shown] of texts) assert.is(redactValue(text), shown);
 });
 
-test("redacted() hides the argument after a secret flag", () => {
+test("redactValue() hides the argument after a secret flag", () => {
   const command = ["curl", "--token", "abc", "--password", "--verbose", "x", "-pwd", "y", 5];
   assert.equal(redactValue(command), [
     ...["curl", "--token", redactedPlaceholder, "--password", "--verbose", "x", "-pwd", redactedPlaceholder, 5],

@@ -49,7 +49,7 @@ test("a batch creates no job if only some of them fit, and a cancelled ID needs 
   assert.equal(await rig.settle(enqueue("charge", "a", "b")), ["created", "created"]);
 });
 
-test("cancelling a timer and its waiting runs is one log entry, and runs beyond its limit follow", async () => {
+test("cancels a timer and its waiting runs in one log entry, then any runs that didn't fit", async () => {
   const waiting = 10_010;
   const rig = new EngineRig({ concurrency: 1, maxWaiting: waiting, wantsRoutineRuns: false });
   await rig.add("t", { every: "1h", overlap: "allow" }, () => new Promise(() => undefined));

@@ -144,7 +144,7 @@ test("takeDue() returns each lease once, at its latest deadline", () => {
   is(table.nextDeadlineMs(), Number.POSITIVE_INFINITY);
 });
 
-test("a lease that is ending or removed never comes due", () => {
+test("a lease that's finishing or removed never comes due", () => {
   const { lab, table, grant } = setUp();
   const [ending, removed] = [grant("ending"), grant("removed")];
   for (const lease of [ending, removed]) table.setDeadline(lease, 1_000);

@@ -33,7 +33,7 @@ class Board {
     return startMs + this.#downMs + this.rig.clock.monotonicMs();
   }
 
-  /** Cuts the power for `downMs`, then boots showing `shownTime`, or the true time. */
+  /** Cuts the power for `downMs`, then boots with the clock set to `shownTime`, or to the true time. */
   async reboot(downMs: number, shownTime?: string | number): Promise<void> {
     this.rig.crash();
     this.#downMs += downMs;
@@ -116,7 +116,7 @@ test("booting with a time before the last run isn't mistaken for a correction", 
   assert.equal(board.runs, []);
 });
 
-test("delays that start while the clock is behind keep their length", async () => {
+test("delays that start while the clock is behind keep their duration", async () => {
   const boots = [
     ...wrongTimes.map((time) => [false, time] as const),
     ...unsetTimes.map((time) => [true, time] as const),
@@ -187,7 +187,7 @@ test("trusting a clock in 1970 writes no negative times", async () => {
   for (const id of ["after", "delay", "rate", "cron"]) assert.ok(Number(rig.view(id).nextRunAtMs) < 31 * dayMs, id);
 });
 
-/** Drives a board through random boots, clock steps, full disks, and calls. */
+/** Drives a machine through random boots, clock steps, full disks, and calls. */
 async function simulate(random: Seeded): Promise<void> {
   const board = new Board(random.pick([rigStart, ...unsetTimes]));
   const { rig } = board;
@@ -252,7 +252,7 @@ async function simulate(random: Seeded): Promise<void> {
   assertLogVerifies(rig.store.entries());
 }
 
-test("nothing runs early by the true clock, whatever the boots and corrections", async () => {
+test("nothing runs before its true due time, under any sequence of boots and clock corrections", async () => {
   const isReplay = process.env.KRON_SEED !== undefined;
   const firstSeed = isReplay ? seedFromEnvironment() : 1;
   const rounds = isReplay ? 1 : Number(process.env.KRON_ROUNDS ?? roundsOf(40));

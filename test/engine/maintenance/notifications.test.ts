@@ -173,7 +173,7 @@ test("a timer that fails among a task's jobs is reported promptly, with its own 
   rig.check();
 });
 
-test("every recurring timer in a storm is named, up to a limit, and each repeats only after the interval", async () => {
+test("names every recurring timer in a failure storm, up to a limit, and repeats each only after the interval", async () => {
   const rig = Rig.with({ on: ["dead"] });
   for (let n = 0; n < 530; n++) await rig.add(`t${n}`, { cron: "1,2,3 0 * * *", retry: false }, failWith("down"));
   await rig.clock.advance("15m");
@@ -188,7 +188,7 @@ test("every recurring timer in a storm is named, up to a limit, and each repeats
   assert.match(rig.sent[26]?.text ?? "", /\nt\d+, 2 times, first: due/);
 });
 
-test("a storm of one-shots doesn't crowd out a recurring timer or a task", async () => {
+test("a flood of failed one-time timers doesn't crowd out a recurring timer or a task", async () => {
   const rig = Rig.with({ on: ["dead"] });
   for (let n = 0; n < 100; n++) await rig.add(`once:${n}`, { after: 0, retry: false }, failWith("down"));
   await rig.add("payroll", { every: "1m", retry: false }, failWith("down"));
@@ -237,7 +237,7 @@ test("an older job, another tenant's job, or a success amid failing attempts doe
   assert.equal(rig.lines, ["00:16:11 recovered 1 fine"]);
 });
 
-test("a timer doesn't recover while its slow run is still going", async () => {
+test("a timer doesn't recover while its slow run is in progress", async () => {
   const rig = Rig.with();
   let count = 0;
   await rig.add("t", { every: "1m", overlap: "allow" }, () => ++count === 2 && rig.sleep(630_000));

@@ -5,7 +5,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("entry-index");
 
-test("connect() adopts a snapshot's term if the entries directly follow it", () => {
+test("linkToSnapshot() adopts a snapshot's term if the entries directly follow it", () => {
   const empty = new EntryIndex();
   is(empty.firstIndex, 1);
   empty.linkToSnapshot({ index: 9, term: 2 });
