@@ -125,7 +125,7 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
 const nodeColumns: readonly (readonly [heading: string, width: number])[] = [
   ["NODE", 8],
   ["ROLE", 7],
-  ["HEALTH", 12],
+  ["HEALTH", 6],
   ["TERM", 5],
   ["MATCH", 11],
   ["LAG", 9],
@@ -137,7 +137,11 @@ function nodeRow(node: NodeInfo, localId: number, columns: number): Row {
   const values: readonly Span[] = [
     [id === localId ? `${id} (here)` : String(id), "strong"],
     [role, role === "leader" ? "good" : role === "voter" ? "plain" : "info"],
-    [health ?? "", health === "ok" ? "good" : health === "behind" ? "warn" : "bad"],
+    // "unresponsive" would push the address off an 80-column screen.
+    [
+      health === "unresponsive" ? "down" : (health ?? ""),
+      health === "ok" ? "good" : health === "behind" ? "warn" : "bad",
+    ],
     [formatOptionalCount(term), "plain"],
     [formatOptionalCount(match), "plain"],
     [formatOptionalCount(lag), lag !== null && lag > 0 ? "warn" : "plain"],
