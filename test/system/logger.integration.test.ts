@@ -8,9 +8,9 @@ import { suite } from "../support/suite.ts";
 const test = suite("logger");
 const loggerUrl = new URL("../../src/system/logger.js", import.meta.url).href;
 
-/** Runs `code` in a child process with `defaultLogger` imported, and returns its stderr. */
+/** Runs `code` in a child process with `createDefaultLogger` imported, and returns its stderr. */
 function stderrOf(code: string, level?: string): Promise<string> {
-  const script = `import { defaultLogger } from ${JSON.stringify(loggerUrl)};\n${code}`;
+  const script = `import { createDefaultLogger } from ${JSON.stringify(loggerUrl)};\n${code}`;
   const env = { ...process.env, KRON_LOG_LEVEL: level };
   return new Promise((resolve, reject) => {
     execFile(process.execPath, ["--input-type=module", "-e", script], { env }, (error, _, stderr) =>
@@ -27,9 +27,9 @@ async function linesOf(code: string, level?: string): Promise<Record<string, unk
     .map((line) => JSON.parse(line) as Record<string, unknown>);
 }
 
-test("defaultLogger() writes JSON lines to stderr at warn level and above", async () => {
+test("createDefaultLogger() writes JSON lines to stderr at warn level and above", async () => {
   const lines = await linesOf(`
-    const logger = defaultLogger();
+    const logger = createDefaultLogger();
     logger.info({}, "too light");
     logger.warn({ timer: "a" }, "early");
     const cause = Object.assign(new Error("worse"), { code: "ENOENT" });
@@ -50,42 +50,42 @@ test("defaultLogger() writes JSON lines to stderr at warn level and above", asyn
   assert.is(lines[1]?.index, "1152921504606846976");
 });
 
-test("defaultLogger() falls back to a string for fields that JSON can't represent", async () => {
-  const [line] = await linesOf(`const a = { b: 1 }; a.a = a; defaultLogger().warn(a, "round");`);
+test("createDefaultLogger() falls back to a string for fields that JSON can't represent", async () => {
+  const [line] = await linesOf(`const a = { b: 1 }; a.a = a; createDefaultLogger().warn(a, "round");`);
   assert.equal([line?.msg, line?.fields], ["round", "<ref *1> { b: 1, a: [Circular *1] }"]);
 });
 
-test("defaultLogger() strips internal frames from an attempt's error", async () => {
+test("createDefaultLogger() strips internal frames from an attempt's error", async () => {
   const error = "Error: no\n    at charge (/srv/app.js:1:2)\n    at run (node:async_hooks:206:9)";
-  const [line] = await linesOf(`defaultLogger().warn({ error: ${JSON.stringify(error)} }, "failed");`);
+  const [line] = await linesOf(`createDefaultLogger().warn({ error: ${JSON.stringify(error)} }, "failed");`);
   assert.is(line?.error, "Error: no\n    at charge (/srv/app.js:1:2)");
 });
 
-test("defaultLogger() loses no lines when a pipe is full", async () => {
+test("createDefaultLogger() loses no lines when a pipe is full", async () => {
   const lines = await linesOf(`
     process.stderr; // from here on the pipe does not block
-    for (let n = 0; n < 500; n++) defaultLogger().warn({ text: "x".repeat(1_000) }, "line");
+    for (let n = 0; n < 500; n++) createDefaultLogger().warn({ text: "x".repeat(1_000) }, "line");
     process.exit(0);`);
   assert.is(lines.length, 500);
 });
 
-test("defaultLogger() doesn't throw when stderr is closed", async () => {
+test("createDefaultLogger() doesn't throw when stderr is closed", async () => {
   const text = await stderrOf(`
     const { closeSync } = await import("node:fs");
     closeSync(2);
-    defaultLogger().warn({}, "unheard");`);
+    createDefaultLogger().warn({}, "unheard");`);
   assert.is(text, "");
 });
 
-test("defaultLogger() writes plain text with a priority on each line under systemd", async () => {
+test("createDefaultLogger() writes plain text with a priority on each line under systemd", async () => {
   const text = await stderrOf(`
     const { fstatSync } = await import("node:fs");
     const { dev, ino } = fstatSync(2);
-    const logger = defaultLogger({ JOURNAL_STREAM: dev + ":" + ino, KRON_LOG_LEVEL: "info" });
+    const logger = createDefaultLogger({ JOURNAL_STREAM: dev + ":" + ino, KRON_LOG_LEVEL: "info" });
     logger.info({}, "begun");
     logger.warn({ timerId: "a", error: "Error: boom\\n    at f (/srv/a.js:1:2)" }, "a: failed");
     logger.error({}, "over");
-    defaultLogger({ JOURNAL_STREAM: "1:2" }).error({}, "elsewhere");
+    createDefaultLogger({ JOURNAL_STREAM: "1:2" }).error({}, "elsewhere");
     process.exit(0);`);
   const lines = text.split("\n");
   assert.equal(lines.slice(0, 4), [
@@ -94,9 +94,9 @@ test("defaultLogger() writes plain text with a priority on each line under syste
   assert.match(lines[4] ?? "", /^\{.*"msg":"elsewhere"\}$/);
 });
 
-test("defaultLogger() honors KRON_LOG_FORMAT", async () => {
+test("createDefaultLogger() honors KRON_LOG_FORMAT", async () => {
   const text = await stderrOf(`
-    const log = (KRON_LOG_FORMAT) => defaultLogger({ KRON_LOG_FORMAT }).warn({}, "said");
+    const log = (KRON_LOG_FORMAT) => createDefaultLogger({ KRON_LOG_FORMAT }).warn({}, "said");
     for (const format of ["text", "Journal", "json", "xml"]) log(format);`);
   const [plain, journal, json, warning, fallback] = text.split("\n");
   assert.equal([plain, journal], ["kron: said", "<4>kron: said"]);
@@ -104,16 +104,16 @@ test("defaultLogger() honors KRON_LOG_FORMAT", async () => {
   assert.match(warning ?? "", /Unknown KRON_LOG_FORMAT \\"xml\\"/);
 });
 
-test("defaultLogger() loses no lines when the process exits immediately", async () => {
-  const lines = await linesOf(`defaultLogger().warn({}, "last words"); process.exit(0);`);
+test("createDefaultLogger() loses no lines when the process exits immediately", async () => {
+  const lines = await linesOf(`createDefaultLogger().warn({}, "last words"); process.exit(0);`);
   assert.equal(
     lines.map(({ msg }) => msg),
     ["last words"],
   );
 });
 
-test("defaultLogger() honors KRON_LOG_LEVEL", async () => {
-  const code = `const logger = defaultLogger(); logger.debug({}, "d"); logger.error({}, "e");`;
+test("createDefaultLogger() honors KRON_LOG_LEVEL", async () => {
+  const code = `const logger = createDefaultLogger(); logger.debug({}, "d"); logger.error({}, "e");`;
   assert.is((await linesOf(code, "DEBUG")).length, 2);
   assert.is((await linesOf(code, "silent")).length, 0);
   const [first, second] = await linesOf(code, "lound");

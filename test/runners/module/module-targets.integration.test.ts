@@ -6,7 +6,7 @@ import { specOf } from "../target-rig.ts";
 
 const test = suite("module routing");
 
-function rig(options: { readonly hostsAll?: boolean; readonly isVirtual?: boolean }) {
+function rig(options: { readonly alwaysUseHosts?: boolean; readonly isVirtual?: boolean }) {
   const [threads, hosts] = [new RigTargets(), new RigTargets()];
   const targets = new ModuleTargets(threads, hosts, { alwaysUseHosts: false, isVirtual: false, ...options });
   const start = (more: object = {}) => targets.start(specOf({ module: "./x.js", ...more }), () => undefined);
@@ -19,7 +19,7 @@ test("uses a host process for modules that need one, or for all modules if confi
   start({ isolate: "process" });
   start({ maxMemory: "100 MiB" });
   assert.equal([threads.attempts.length, hosts.attempts.length], [1, 2]);
-  const other = rig({ hostsAll: true });
+  const other = rig({ alwaysUseHosts: true });
   other.start();
   assert.equal([other.threads.attempts.length, other.hosts.attempts.length], [0, 1]);
 });
