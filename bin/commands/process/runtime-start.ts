@@ -84,8 +84,11 @@ class RuntimeService {
   readonly #stopRequested: Promise<StopReason>;
   #config: Config;
   #requestStop: (reason: StopReason) => void = () => undefined;
-  /** Serializes reloads. */
-  #reloads: Promise<void> = Promise.resolve();
+  #allowReloads: () => void = () => undefined;
+  /** Serializes reloads. Any that are requested during startup wait until Kron is ready. */
+  #reloads = new Promise<void>((resolve) => {
+    this.#allowReloads = resolve;
+  });
   #isStarted = false;
   #isStopping = false;
   /** The number of attempts that the shutdown has interrupted. */
@@ -140,6 +143,7 @@ class RuntimeService {
         cancelStatus = clock.wakeAfter(statusIntervalMs, tick);
       };
       tick();
+      this.#allowReloads();
       const reason = await this.#stopRequested;
       await this.#reloads;
       return await this.#close(reason);
@@ -172,10 +176,6 @@ class RuntimeService {
   async #reload(): Promise<void> {
     const { logger, notifier } = this.#deps;
     if (this.#isStopping) return;
-    if (!this.#isStarted) {
-      logger.info({}, "Ignoring the reload, because Kron is still starting");
-      return;
-    }
     notifier.reloading();
     let outcome = "Reloaded";
     try {

@@ -61,6 +61,26 @@ test("runs the config's timers, reloads on SIGHUP, and shuts down gracefully", a
   assert.is((doctor.runtime as { state: string }).state, "stopped");
 });
 
+test("a SIGHUP during startup reloads the config once Kron is ready", async () => {
+  const fixture = createFixture({ timers: {} });
+  const edited = JSON.stringify({ timers: { added: { every: "1h", command: ["true"] } } });
+  // Kron listens for SIGHUP after it has read the config, and before it opens the data directory.
+  const preload = join(fixture.directory, "preload.cjs");
+  writeFileSync(
+    preload,
+    `process.on("newListener", (name) => {
+      if (name !== "SIGHUP" || !process.argv.includes("runtime")) return;
+      require("node:fs").writeFileSync("kron.config.json", ${JSON.stringify(edited)});
+      queueMicrotask(() => process.emit("SIGHUP", "SIGHUP"));
+    });`,
+  );
+  const run = start(fixture, { NODE_OPTIONS: `--require ${JSON.stringify(preload)}` });
+  await run.waitForStderr(/reload/);
+  run.child.kill("SIGTERM");
+  assert.is((await run.exited()).exitCode, 0);
+  assert.match(run.stderr, /"timers":0.*Kron is ready.*\n(.*\n)*.*"timers":1.*Configuration reloaded/);
+});
+
 test("overdue runs use the edited config after a restart", async () => {
   // More timers than fit in one batch of changes, with the overdue one last.
   const timersOf = (word: string) => ({
