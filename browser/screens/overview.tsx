@@ -362,7 +362,7 @@ function describeTimerHealth({ isComplete, timerCount, unhealthyCount, issueCoun
 }
 
 function describeWaiting(
-  { unresponsive, isOrphaned, delayedBy, sinceMs }: Extract<Issue, { kind: "waiting" }>,
+  { unresponsive, unresponsiveCount, isOrphaned, delayedBy, sinceMs }: Extract<Issue, { kind: "waiting" }>,
   times: TimeFormatter,
 ): string {
   const [first] = unresponsive;
@@ -372,11 +372,11 @@ function describeWaiting(
       ? `${since}. No running process has a handler for it.`
       : `${since}${delayedBy ? ` (${delayedBy})` : ""}.`;
   const subject =
-    unresponsive.length === 1
+    unresponsiveCount === 1
       ? `${bidiIsolate(first.name)}, the only process that registers this task,`
-      : `All ${unresponsive.length} processes that register this task`;
+      : `All ${formatCount(unresponsiveCount)} processes that register this task`;
   const lastMs = Math.max(...unresponsive.map(({ unresponsiveSinceMs = sinceMs }) => unresponsiveSinceMs));
-  return `${subject} stopped responding ${times.at(lastMs)}. The jobs will run once ${unresponsive.length === 1 ? "it's" : "one is"} back.`;
+  return `${subject} stopped responding ${times.at(lastMs)}. The jobs will run once ${unresponsiveCount === 1 ? "it's" : "one is"} back.`;
 }
 
 function describeLastHour({ isComplete, lastHour: { count, p50Ms, p99Ms } }: Overview): string {

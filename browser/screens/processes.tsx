@@ -18,12 +18,12 @@ export async function processesScreen(): Promise<ScreenView> {
 
 const kindLabels = { runtime: "scheduler", application: "app", host: "module host", worker: "worker" } as const;
 
-function Processes({ list: { processes, processCount, cluster, starts } }: { readonly list: ProcessList }): VNode {
+function Processes({ list }: { readonly list: ProcessList }): VNode {
+  const { processes, processCount, unresponsiveCount, cluster, starts } = list;
   const { times, session } = usePageState();
   // App processes serve every tenant, so they're hidden from a tenant's view.
   const isTenant = Boolean(session.tenant ?? currentRoute().query.get("tenant"));
   const emptyText = isTenant ? "This tenant has no workers." : "No processes are running.";
-  const unresponsiveCount = processes.filter(({ state }) => state === "unresponsive").length;
   const unhealthyCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
   const health =
     unresponsiveCount > 0

@@ -123,6 +123,7 @@ test("shows unresponsive workers and cluster nodes", async () => {
       },
     ],
     processCount: 1,
+    unresponsiveCount: 1,
     starts: [],
     cluster: {
       nodeId: 1,

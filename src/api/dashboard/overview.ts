@@ -241,18 +241,27 @@ function waitingIssue(
   processes: readonly ProcessRow[],
 ): Issue {
   const timerIndex = engine.data.timers.indexOf(id);
-  const issue = { kind: "waiting", subject, count, sinceMs: atMs, isOrphaned: false, unresponsive: [] } as const;
+  const issue = {
+    kind: "waiting",
+    subject,
+    count,
+    sinceMs: atMs,
+    isOrphaned: false,
+    unresponsive: [],
+    unresponsiveCount: 0,
+  } as const;
   // Only the scheduling engine knows the reason. In a cluster, that's the leader.
   if (timerIndex === undefined || !engine.isInService) return issue;
   const task = engine.scheduler.tasks.taskOf(timerIndex);
   const holders = processes.filter(({ tasks }) => task !== undefined && tasks.includes(task));
+  const unresponsive = holders.every(({ state }) => state === "unresponsive") ? holders : [];
+  unresponsive.sort((a, b) => (b.unresponsiveSinceMs ?? 0) - (a.unresponsiveSinceMs ?? 0));
   return {
     ...issue,
     delayedBy: delayedBy(engine, timerIndex),
     isOrphaned: task === undefined && engine.scheduler.blockedReasonOf(timerIndex) === "orphaned",
-    unresponsive: holders.every(({ state }) => state === "unresponsive")
-      ? holders.slice(0, displayLimits.processes)
-      : [],
+    unresponsive: unresponsive.slice(0, displayLimits.processes),
+    unresponsiveCount: unresponsive.length,
   };
 }
 

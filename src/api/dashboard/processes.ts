@@ -26,6 +26,7 @@ export async function listProcesses(context: DashboardContext, tenant: Tenant): 
   return {
     processes: all.slice(0, maxListed),
     processCount: all.length,
+    unresponsiveCount: all.filter(({ state }) => state === "unresponsive").length,
     cluster: (tenant === null && (await context.cluster?.()?.leaderView())) || undefined,
     starts: startsOf(context.engine.data, tenant).slice(0, 20),
   };

@@ -140,8 +140,10 @@ export type Issue =
       /** Why the oldest run is waiting, as in `TimerView.delayedBy`. `isOrphaned` means that no process has its callback. */
       readonly delayedBy?: string | undefined;
       readonly isOrphaned: boolean;
-      /** The processes that handle the task, if all of them are unresponsive. */
+      /** The processes that handle the task, if all of them are unresponsive. Lists up to 10, most recently seen first. */
       readonly unresponsive: readonly ProcessRow[];
+      /** The number of such processes, including those that aren't listed. */
+      readonly unresponsiveCount: number;
     }
   | {
       /** Deliveries for the `notify` rule at this 1-based position have been failing for more than a minute. */
@@ -182,6 +184,8 @@ export interface ProcessList {
   /** Up to 200, unresponsive ones first. */
   readonly processes: readonly ProcessRow[];
   readonly processCount: number;
+  /** Includes processes that aren't listed. */
+  readonly unresponsiveCount: number;
   readonly cluster?: ClusterView | undefined;
   /** The latest starts, newest first. */
   readonly starts: readonly ProcessStart[];

@@ -207,6 +207,23 @@ test("waiting jobs point to the unresponsive worker until another worker handles
   work.close();
 });
 
+test("counts unresponsive processes beyond the ones that are listed", async () => {
+  const shop = new Shop();
+  const work = new EngineWorkApi(shop.rig.engine, 30_000);
+  const register = (id: string) => work.registerWorker({ id, tenant: null, tasks: ["erp"] });
+  await shop.rig.settle(Promise.all(Array.from({ length: 200 }, (_, n) => register(`worker-${n}`))));
+  await shop.rig.clock.advance("10s");
+  await shop.rig.settle(register("last"));
+  await shop.rig.add("order", { task: "erp", after: "1m" });
+  await shop.rig.clock.advance("5m");
+  const { processes, processCount, unresponsiveCount } = await shop.query("process.list");
+  assert.equal([processes.length, processCount, unresponsiveCount], [200, 202, 201]);
+  const [issue] = (await shop.query("overview")).issues;
+  assert.ok(issue?.kind === "waiting");
+  assert.equal([issue.unresponsive.length, issue.unresponsiveCount, issue.unresponsive[0]?.name], [10, 201, "last"]);
+  work.close();
+});
+
 test("concurrent requests share one scan when there are many timers", async () => {
   const counts = async (size: number): Promise<number> => {
     const engine = { data: { timers: { size } } } as Engine;
@@ -319,7 +336,12 @@ test("reports jobs that have waited over a minute, with the reason", async () =>
   assert.equal((await shop.query("overview")).issues, []);
   await shop.rig.clock.advance(1);
   const { issues, jobCount } = await shop.query("overview");
-  const blocker = { delayedBy: 'no process handles task "erp"', isOrphaned: false, unresponsive: [] };
+  const blocker = {
+    delayedBy: 'no process handles task "erp"',
+    isOrphaned: false,
+    unresponsive: [],
+    unresponsiveCount: 0,
+  };
   assert.equal(
     [jobCount, issues],
     [2, [{ kind: "waiting", subject: { kind: "task", id: "erp" }, count: 2, sinceMs: startMs, ...blocker }]],
