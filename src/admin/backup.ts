@@ -18,7 +18,7 @@ import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { withReadProgress } from "../journal/reader.ts";
 import type { Clock, Disk, Progress, SnapshotBackend, SnapshotBatch } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
-import { isKronError, KronError } from "../primitives/errors.ts";
+import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
 import {
   type DirectoryReading,
   historyOfFiles,
@@ -110,9 +110,9 @@ async function writeWithRetries(directory: string, path: string, options: Backup
       const source = await writeOnce(directory, path, attempt > attemptsWithNewest, options);
       if (source !== undefined) return source;
     } catch (error) {
-      // Retry only if the source changed under us. A failure to write the backup would just recur.
-      const isChanged = isKronError(error, "KRON_SNAPSHOT_FAILED") && error.details?.path !== path;
-      if (attempt === maxAttempts || !isChanged) throw error;
+      // Retry only if we couldn't read the source. A failure to write the backup would just recur.
+      if (!isKronError(error, "KRON_SNAPSHOT_FAILED") || error.details?.path === path) throw error;
+      if (attempt === maxAttempts) throw isConcurrentChange(error) ? keptChangingError(directory, error) : error;
     }
     if (attempt === maxAttempts) throw keptChangingError(directory);
   }
@@ -140,11 +140,19 @@ async function writeOnce(
   }
 }
 
-function keptChangingError(directory: string): KronError {
+/** Whether a read failed because a writer changed or removed the file, rather than for a lasting reason such as its permissions. */
+function isConcurrentChange({ cause, details }: KronError): boolean {
+  if (details?.keptChanging === true) return true;
+  // The missing path could also be the temporary directory.
+  return codeOf(cause) === "ENOENT" && (cause as NodeJS.ErrnoException).path === details?.path;
+}
+
+function keptChangingError(directory: string, cause?: KronError): KronError {
   return new KronError(
     "KRON_BACKUP_FAILED",
     `Cannot back up ${directory}: its files kept changing while they were being read`,
     {
+      cause,
       hint: "Try again, or increase the checkpoint and segmentSize options",
     },
   );

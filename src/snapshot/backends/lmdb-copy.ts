@@ -62,5 +62,8 @@ async function copyBetweenCommits(disk: Disk, path: string, copy: string): Promi
     await copyFile(path, copy, constants.COPYFILE_FICLONE);
     if (pages.equals(readHeader(disk, path).pages)) return;
   }
-  throw new KronError("KRON_SNAPSHOT_FAILED", `${path} kept changing while it was being read`, { hint: "Try again" });
+  throw new KronError("KRON_SNAPSHOT_FAILED", `${path} kept changing while it was being read`, {
+    hint: "Try again",
+    details: { path, keptChanging: true },
+  });
 }
