@@ -47,7 +47,8 @@ export interface SurveyedTimer {
   readonly mark: string;
   readonly rule: Rule;
   readonly nextMs: number | undefined;
-  readonly isJittered: boolean;
+  /** The most that jitter can have added to `nextMs`. */
+  readonly jitterMs: number;
   /** The number of running and waiting runs, not counting those waiting to retry. */
   readonly live: number;
   /** Oldest first. */

@@ -66,8 +66,8 @@ export class Occurrences {
     this.#accounted.set(what, { firstMs, lastMs, count, dueMs, what });
   }
 
-  /** Yields any inconsistencies. `nextMs` is the timer's next due time, or undefined if there's none or it's unknown. */
-  *check(nextMs: number | undefined): Generator<string> {
+  /** Yields any inconsistencies. `nextMs` is the timer's next due time, if it has one, and includes up to `jitterMs` of jitter. */
+  *check(nextMs: number | undefined, jitterMs: number): Generator<string> {
     const all = [...this.#accounted.values()].sort((range, other) => range.firstMs - other.firstMs);
     // An outcome recorded in the same millisecond as a change belongs to the earlier period, if it fits there.
     let left: readonly Accounted[] = [];
@@ -81,7 +81,7 @@ export class Occurrences {
       this.checked += 1;
       if (rule.kind === "grid") {
         const within = all.filter((range) => before.includes(range) || (range.dueMs > fromMs && range.dueMs <= toMs));
-        left = yield* checkGrid(rule, fromMs, next, within, nextMs);
+        left = yield* checkGrid(rule, fromMs, next, within, nextMs, jitterMs);
       }
       const hasOccurred = all.some(({ dueMs }) => dueMs >= fromMs);
       if (rule.kind === "once" && next === undefined && nextMs === undefined && !hasOccurred) {
@@ -100,6 +100,7 @@ function* checkGrid(
   next: Period | undefined,
   within: readonly Accounted[],
   nextMs: number | undefined,
+  jitterMs: number,
 ): Generator<string, Accounted[]> {
   const toMs = next?.fromMs ?? Number.POSITIVE_INFINITY;
   const maxFirstMs = isAligned ? (Math.floor(fromMs / stepMs) + 1) * stepMs : fromMs + stepMs;
@@ -128,7 +129,7 @@ function* checkGrid(
   if (toMs !== Number.POSITIVE_INFINITY) {
     if ((expectedMs ?? maxFirstMs) <= toMs) yield `${expectedMs ?? maxFirstMs} has no outcome, ${key} ended at ${toMs}`;
   } else if (nextMs !== undefined) {
-    if (expectedMs === undefined ? nextMs > maxFirstMs : nextMs !== expectedMs) {
+    if (nextMs > (expectedMs ?? maxFirstMs) + jitterMs || (expectedMs !== undefined && nextMs < expectedMs)) {
       yield `${expectedMs ?? maxFirstMs} of ${key} has no outcome and is not to come, the next is ${nextMs}`;
     }
   }

@@ -59,7 +59,7 @@ const row = (runId: string, firstMs: number, token: number, more: Partial<Survey
 });
 const survey = (rows: readonly SurveyedRow[], nextMs: number, more: Partial<SurveyedTimer> = {}): Fact => ({
   kind: "survey",
-  timers: [{ id: "t", state: "scheduled", mark: "m1", rule, nextMs, isJittered: false, live: 0, rows, ...more }],
+  timers: [{ id: "t", state: "scheduled", mark: "m1", rule, nextMs, jitterMs: 0, live: 0, rows, ...more }],
 });
 
 /** A timer that's created at 1,000 and runs twice. */
@@ -203,6 +203,12 @@ test("detects a first, middle, or last occurrence without an outcome", () => {
   const late = [asked(1, "schedule"), timer("TIMER_CREATED", 900), ...setup.slice(2)];
   assertFinds(findProblems(late, [survey(rows, 1_150)]), /950 has no outcome/);
   assertFinds(findProblems(setup, [survey(rows, 1_150, { nextMs: undefined })]), /never due again/);
+});
+
+test("allows jitter to delay the next due time, but not to hide an occurrence", () => {
+  const findWithJitter = (nextMs: number) => findProblems(setup, [survey(rows, nextMs, { jitterMs: 10 })]);
+  assert.equal([1_150, 1_160].flatMap(findWithJitter), []);
+  for (const nextMs of [1_105, 1_161, 1_205]) assertFinds(findWithJitter(nextMs), /1150 .*has no outcome/);
 });
 
 test("detects occurrences lost in a schedule change", () => {

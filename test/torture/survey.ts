@@ -1,5 +1,7 @@
 /** Captures all timers and their history at one moment, using only the public API. */
 
+import type { JitterOptions } from "../../src/core/options/options.ts";
+import { parseDuration } from "../../src/core/time/duration.ts";
 import type { HistoryEntry, Kron } from "../../src/index.ts";
 import type { Fact, FoundRun, Mark, SurveyedRow, SurveyedTimer } from "./facts.ts";
 
@@ -21,7 +23,7 @@ export async function survey(kron: Kron, reportFact: (fact: Fact) => void): Prom
       mark,
       rule,
       nextMs: nextRunAtMs,
-      isJittered: options.jitter !== undefined,
+      jitterMs: options.jitter === undefined ? 0 : parseDuration((options.jitter as JitterOptions).maxDelay, "jitter"),
       live: runningCount + waitingCount,
       rows: (await kron.history(id, { limit: maxRows })).map(surveyRow).reverse(),
     };

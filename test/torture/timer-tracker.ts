@@ -176,11 +176,8 @@ export class TimerTracker {
 
   /** Checks all occurrences once every run has finished. Returns the number of schedule periods checked. */
   finish(surveyed: SurveyedTimer): number {
-    const { nextMs, state, isJittered } = surveyed;
-    for (const problem of this.occurrences.check(isJittered ? undefined : nextMs)) {
-      // Jitter shifts the next due time, but we can still check that there is one.
-      if (!isJittered || nextMs === undefined || !problem.includes("nor to come")) this.#report(problem);
-    }
+    const { nextMs, state, jitterMs } = surveyed;
+    for (const problem of this.occurrences.check(nextMs, jitterMs)) this.#report(problem);
     const isDone = ["cancelled", "completed", "dead", "missed"].includes(state);
     const isReboot = surveyed.rule.kind === "free" && surveyed.rule.isReboot;
     if (!isDone && nextMs === undefined && !isReboot) this.#report(`is ${state} and never due again`);
