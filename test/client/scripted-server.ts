@@ -124,7 +124,8 @@ export class ScriptedServer implements WorkerTransport {
   }
 }
 
-function claimOf(task: string, fencingToken: number, overrides: Partial<Claim>): Claim {
+/** Creates a claim without making it due. */
+export function claimOf(task: string, fencingToken: number, overrides: Partial<Claim> = {}): Claim {
   return {
     timerId: `${task}-timer`,
     tenantId: null,

@@ -6,7 +6,7 @@ import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { systemRandom } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
-import { ScriptedServer } from "./scripted-server.ts";
+import { claimOf, ScriptedServer } from "./scripted-server.ts";
 
 const test = suite("task worker");
 
@@ -200,14 +200,17 @@ test("after a suspension, aborts active runs and releases stale claims", async (
   server.offer("mail");
   await clock.settle();
   // Simulate a suspension: time passes while no poll response or heartbeat gets through.
-  const frozen = server.offer.bind(server);
   server.failure = unreachable;
   await clock.advance("31s");
   assert.is(codeOf(started[0]?.aborted), "KRON_LEASE_LOST");
   server.failure = undefined;
-  worker.startClaims(frozen("other", 1), clock.monotonicMs() - 30_000);
+  // Don't offer this claim, or the worker's next poll would also receive it, with a fresh lease.
+  worker.startClaims([claimOf("mail", 2)], clock.monotonicMs() - 30_000);
   await clock.settle();
-  assert.is(started.filter(({ claim }) => claim.task === "other" && claim.fencingToken === 2).length <= 1, true);
+  assert.equal(
+    started.map(({ claim }) => claim.fencingToken),
+    [1],
+  );
   assert.ok(server.reported.some(({ outcome, fencingToken }) => outcome === "released" && fencingToken === 2));
   for (const { done } of started) done(succeeded);
   await worker.stop(1_000);
