@@ -69,7 +69,8 @@ test("a run has one outcome if the app dies between finishing it and reporting i
     Array(5).fill("SUCCEEDED"),
   );
   await supervised.stop();
-  const attempts = supervised.recordedAttempts().map((line) => line.split(" ").slice(3, 5).join(" "));
+  const attempts = supervised.recordedAttempts().map((line) => /run_\w+ \d+/.exec(line)?.[0]);
+  assert.ok(attempts.length >= 5, "every run recorded an attempt");
   assert.is(new Set(attempts).size, attempts.length, "no attempt started twice");
   supervised.assertHealthy();
 });
