@@ -15,7 +15,7 @@ export function formatBytes(bytes: number): string {
     value /= 1_024;
     unit = name;
   }
-  return unit === "bytes" ? `${bytes} bytes` : `${value.toFixed(1)} ${unit}`;
+  return unit === "bytes" ? pluralize(bytes, "byte") : `${value.toFixed(1)} ${unit}`;
 }
 
 const units: readonly (readonly [name: string, ms: number])[] = [

@@ -7,6 +7,7 @@ import { checkDirectory } from "../../../src/admin/presence.ts";
 import type { RunLogMark, RunLogPiece } from "../../../src/logs/run-log-format.ts";
 import { followLog } from "../../../src/logs/run-log-reader.ts";
 import { systemClock } from "../../../src/system/system.ts";
+import { pluralize } from "../../../src/text/format.ts";
 import { type CommandContext, jsonVersion, type Options, parseCountOption } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import type { Output } from "../../format/output.ts";
@@ -106,9 +107,9 @@ class TextRenderer implements LogRenderer {
         return `--- ${this.#run?.runId}, attempt ${mark.attempt}, ${time}`;
       }
       case "truncated":
-        return `--- output truncated at ${mark.maxBytes} bytes`;
+        return `--- output truncated at ${pluralize(mark.maxBytes, "byte")}`;
       default:
-        return `--- ${mark.bytes} bytes of output couldn't be saved`;
+        return `--- ${pluralize(mark.bytes, "byte")} of output couldn't be saved`;
     }
   }
 }

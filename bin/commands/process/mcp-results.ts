@@ -2,6 +2,7 @@
 
 import { isPlainObject } from "../../../src/core/options/option-parser.ts";
 import { truncateText } from "../../../src/primitives/describe.ts";
+import { pluralize } from "../../../src/text/format.ts";
 import { formatJson } from "../../format/output.ts";
 
 /** A widely used client rejects results above 25,000 tokens, and JSON full of IDs and timestamps can take a token per two characters. */
@@ -43,7 +44,7 @@ const minFields = 40;
 function truncate(value: unknown, maxLength: number, depth: number): unknown {
   if (typeof value === "string") {
     const excess = value.length - maxLength;
-    return excess > 0 ? `${truncateText(value, maxLength)} [${excess} characters truncated]` : value;
+    return excess > 0 ? `${truncateText(value, maxLength)} [${pluralize(excess, "character")} truncated]` : value;
   }
   if (value instanceof Uint8Array) return value.length > maxLength ? `[${value.length} bytes truncated]` : value;
   if (typeof value !== "object" || value === null) return value;
@@ -51,13 +52,15 @@ function truncate(value: unknown, maxLength: number, depth: number): unknown {
   if (depth > maxItems) return "[truncated]";
   if (Array.isArray(value)) {
     const kept = value.slice(0, maxItems).map((item) => truncate(item, maxLength, depth + 1));
-    return kept.length < value.length ? [...kept, `[${value.length - kept.length} items truncated]`] : kept;
+    return kept.length < value.length
+      ? [...kept, `[${pluralize(value.length - kept.length, "item")} truncated]`]
+      : kept;
   }
   const fields = Object.entries(value);
   const kept = fields
     .slice(0, Math.max(minFields, maxItems))
     .map(([name, field]) => [name, truncate(field, maxLength, depth + 1)]);
-  if (kept.length < fields.length) kept.push(["…", `[${fields.length - kept.length} fields truncated]`]);
+  if (kept.length < fields.length) kept.push(["…", `[${pluralize(fields.length - kept.length, "field")} truncated]`]);
   return Object.fromEntries(kept);
 }
 

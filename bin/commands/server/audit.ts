@@ -37,7 +37,7 @@ export async function auditVerify(context: CommandContext, options: Options<"kno
   if (records === 0) throw missingAuditLogError(dataDir);
   const last = { lastSeq: end?.seq ?? 0, lastHash: end?.hash ?? null };
   printResult(context, { records, firstSeq, expiredSeq, ...last, unfinishedBytes, gaps, isBehind }, () => {
-    output.line(`Audit chain verified: ${records} records OK`);
+    output.line(`Audit chain verified: ${pluralize(records, "record")} OK`);
     for (const { seq, ts, reason } of gaps) output.line(printable(`gap: record ${seq} at ${ts}: ${reason}`));
     if (isBehind) output.line(`gap: the records after ${last.lastSeq} couldn't be written to disk`);
     const isExpired = firstSeq <= expiredSeq + 1;

@@ -1,6 +1,7 @@
 /** Converts thrown values to and from the size-limited form stored in the log. */
 
 import { isKronErrorCode, KronError } from "../../primitives/errors.ts";
+import { pluralize } from "../../text/format.ts";
 import { checkPayload, copyPayload } from "./payload.ts";
 import type { LoggedDetails, LoggedError } from "./record.ts";
 
@@ -131,7 +132,7 @@ function truncate(text: string, maxChars: number): string {
   // The string is longer than the limit, so this index exists.
   const isPairSplit = (text.codePointAt(maxChars - 1) as number) > 0xffff;
   const length = isPairSplit ? maxChars - 1 : maxChars;
-  return `${wellFormed(text.slice(0, length))}… (${text.length - length} more characters)`;
+  return `${wellFormed(text.slice(0, length))}… (${pluralize(text.length - length, "more character")})`;
 }
 
 /** Replaces lone surrogates with U+FFFD, since they don't survive a round trip through UTF-8. */

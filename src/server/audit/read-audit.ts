@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { ignoreErrors, readFully, replaceFile, unusedPath } from "../../journal/fs/files.ts";
 import type { Disk, Progress } from "../../ports.ts";
 import { isKronError } from "../../primitives/errors.ts";
+import { pluralize } from "../../text/format.ts";
 import {
   AuditChain,
   type AuditRecord,
@@ -186,7 +187,7 @@ function verifyTail(
     validBytes = line.endOffset;
   }
   if (from > 0 && chain.end === undefined)
-    throw tamperedError(`no valid record in the last ${bytes - from} bytes`, path);
+    throw tamperedError(`no valid record in the last ${pluralize(bytes - from, "byte")}`, path);
   return { end: chain.end, validBytes };
 }
 

@@ -102,7 +102,13 @@ test("formats run durations, sizes, and counts compactly", () => {
     "1.5s",
     "1m 1s",
   ]);
-  assert.equal([0, 1_023, 1_536, 5 * 2 ** 40].map(formatBytes), ["0 bytes", "1023 bytes", "1.5 KiB", "5.0 TiB"]);
+  assert.equal([0, 1, 1_023, 1_536, 5 * 2 ** 40].map(formatBytes), [
+    "0 bytes",
+    "1 byte",
+    "1023 bytes",
+    "1.5 KiB",
+    "5.0 TiB",
+  ]);
   assert.equal(
     [0, 1, 2].map((count) => pluralize(count, "run")),
     ["0 runs", "1 run", "2 runs"],

@@ -86,7 +86,7 @@ test("truncates long strings at a code point boundary, and says how much was cut
   assert.is(toLoggedError("a".repeat(4_096))[1], "a".repeat(4_096));
   assert.is(toLoggedError("a".repeat(4_100))[1], `${"a".repeat(4_096)}… (4 more characters)`);
   assert.is(toLoggedError(`${"a".repeat(4_095)}😀b`)[1], `${"a".repeat(4_095)}… (3 more characters)`);
-  assert.is(toLoggedError(`${"a".repeat(4_094)}😀b`)[1], `${"a".repeat(4_094)}😀… (1 more characters)`);
+  assert.is(toLoggedError(`${"a".repeat(4_094)}😀b`)[1], `${"a".repeat(4_094)}😀… (1 more character)`);
 });
 
 test("produces well-formed strings for any thrown value", () => {
