@@ -39,14 +39,14 @@ export class HistoryOrder {
         while (at >= 0 && keys[at] !== before) at -= 1;
       } else if (at < 0) {
         if (keys.length >= maxRows) return undefined;
-        return `${String(item)} was told and is not in the history, which has ${keys.length} rows`;
+        return `${String(item)} was reported but is missing from the history (rows: ${keys.length})`;
       } else if (keys[at] === item) {
         at -= 1;
       } else {
-        return `${String(item)} was told, and ${keys[at]} stands in its place in the history`;
+        return `${String(item)} was reported, but the history has ${keys[at]} in its place`;
       }
     }
-    return at < 0 ? undefined : `${keys[at]} is in the history and was never told`;
+    return at < 0 ? undefined : `${keys[at]} is in the history but was never reported`;
   }
 }
 

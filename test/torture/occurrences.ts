@@ -57,7 +57,7 @@ export class Occurrences {
     this.#accounted.set(runId, { firstMs: scheduledMs, lastMs: scheduledMs, count: 1, dueMs, what: runId });
     const other = this.#runAt.get(scheduledMs);
     this.#runAt.set(scheduledMs, runId);
-    return other === undefined ? undefined : `the occurrence ${scheduledMs} became ${other} and ${runId}`;
+    return other === undefined ? undefined : `occurrence ${scheduledMs} has two runs: ${other} and ${runId}`;
   }
 
   /** Records missed or skipped occurrences. */
@@ -85,7 +85,7 @@ export class Occurrences {
       }
       const hasOccurred = all.some(({ dueMs }) => dueMs >= fromMs);
       if (rule.kind === "once" && next === undefined && nextMs === undefined && !hasOccurred) {
-        yield `its only occurrence (${rule.key}) is neither accounted for nor to come`;
+        yield `its only occurrence (${rule.key}) has no outcome and isn't scheduled`;
       }
     }
   }
@@ -116,10 +116,11 @@ function* checkGrid(
         continue;
       }
     }
-    if (lastMs !== firstMs + (count - 1) * stepMs) yield `${what}: ${count} occurrences up to ${lastMs} of ${key}`;
+    if (lastMs !== firstMs + (count - 1) * stepMs)
+      yield `${what}: a count of ${count} doesn't match a range ending at ${lastMs} under ${key}`;
     if (isAligned && firstMs % stepMs !== 0) yield `${what}: ${firstMs} isn't a due time of ${key}`;
     if (expectedMs === undefined ? firstMs > maxFirstMs : firstMs > expectedMs) {
-      yield `${expectedMs ?? maxFirstMs} has no outcome under ${key}, the next that has is ${firstMs} (${what})`;
+      yield `${expectedMs ?? maxFirstMs} has no outcome under ${key}; the next outcome is for ${firstMs} (${what})`;
     }
     if (expectedMs !== undefined && firstMs < expectedMs) {
       yield `${what}: ${firstMs} already has an outcome under ${key}; expected ${expectedMs}`;
@@ -127,10 +128,11 @@ function* checkGrid(
     expectedMs = lastMs + stepMs;
   }
   if (toMs !== Number.POSITIVE_INFINITY) {
-    if ((expectedMs ?? maxFirstMs) <= toMs) yield `${expectedMs ?? maxFirstMs} has no outcome, ${key} ended at ${toMs}`;
+    if ((expectedMs ?? maxFirstMs) <= toMs)
+      yield `${expectedMs ?? maxFirstMs} has no outcome, but was due before ${key} ended at ${toMs}`;
   } else if (nextMs !== undefined) {
     if (nextMs > (expectedMs ?? maxFirstMs) + jitterMs || (expectedMs !== undefined && nextMs < expectedMs)) {
-      yield `${expectedMs ?? maxFirstMs} of ${key} has no outcome and is not to come, the next is ${nextMs}`;
+      yield `${expectedMs ?? maxFirstMs} has no outcome under ${key}, but the next due time is ${nextMs}`;
     }
   }
   return left;

@@ -102,8 +102,8 @@ test("accepts changes that went unreported when a process died", () => {
 });
 
 test("detects a missing timer and an unexpected one", () => {
-  assertFinds(findProblems(setup, [{ kind: "survey", timers: [] }]), /t: is gone, and was active/);
-  assertFinds(findProblems([survey([], 1_150)]), /nobody had asked for it/);
+  assertFinds(findProblems(setup, [{ kind: "survey", timers: [] }]), /t: is missing, but should be active/);
+  assertFinds(findProblems([survey([], 1_150)]), /was never scheduled/);
 });
 
 test("allows either start time for overlapping schedule changes, but not for sequential ones", () => {
@@ -123,27 +123,36 @@ test("allows either start time for overlapping schedule changes, but not for seq
 
 test("detects a lost acknowledged definition", () => {
   const second = [asked(2, "schedule", "m2"), timer("TIMER_UPDATED", 1_120), done(2)];
-  assertFinds(findProblems([...setup, ...second], [survey(rows, 1_150)]), /has definition m1, and m2 was the last/);
+  assertFinds(
+    findProblems([...setup, ...second], [survey(rows, 1_150)]),
+    /has definition m1, but the last acknowledged one is m2/,
+  );
 });
 
 test("detects a lost pause or cancellation, but allows either result if it was never acknowledged", () => {
   const pause = [asked(2, "pause"), timer("TIMER_PAUSED", 1_120), done(2)];
-  assertFinds(findProblems([...setup, ...pause], [survey(rows, 1_150)]), /is scheduled, and was paused/);
+  assertFinds(findProblems([...setup, ...pause], [survey(rows, 1_150)]), /is scheduled, but should be paused/);
   const cancel = [asked(2, "cancel"), timer("TIMER_CANCELLED", 1_120), done(2)];
-  assertFinds(findProblems([...setup, ...cancel], [survey(rows, 1_150)]), /is scheduled, and was cancelled/);
+  assertFinds(findProblems([...setup, ...cancel], [survey(rows, 1_150)]), /is scheduled, but should be cancelled/);
   assert.equal(findProblems([...setup, asked(2, "pause")], [survey(rows, 1_150)]), []);
   assert.equal(findProblems([...setup, asked(2, "pause")], [survey(rows, 1_150, { state: "paused" })]), []);
-  assertFinds(findProblems([...setup, timer("TIMER_PAUSED", 1_120)], [survey(rows, 1_150)]), /nobody had asked/);
+  assertFinds(
+    findProblems([...setup, timer("TIMER_PAUSED", 1_120)], [survey(rows, 1_150)]),
+    /without a matching request/,
+  );
 });
 
 test("detects a finished run that's missing from the history or has a different outcome", () => {
-  assertFinds(findProblems(setup, [survey([rows[0]], 1_150)]), /r2 was told/);
-  assertFinds(findProblems(setup, [survey([rows[1]], 1_150)]), /r1 was told and is not in the history/);
-  assertFinds(findProblems(setup, [survey([], 1_150)]), /r2 was told and is not in the history/);
+  assertFinds(findProblems(setup, [survey([rows[0]], 1_150)]), /r2 was reported/);
+  assertFinds(findProblems(setup, [survey([rows[1]], 1_150)]), /r1 was reported but is missing from the history/);
+  assertFinds(findProblems(setup, [survey([], 1_150)]), /r2 was reported but is missing from the history/);
   const dead = row("r2", 1_100, 20, { outcome: "DEAD", failures: [[1, "FAILED"]] });
-  assertFinds(findProblems(setup, [survey([rows[0], dead], 1_150)]), /r2 was SUCCEEDED and is DEAD/);
+  assertFinds(
+    findProblems(setup, [survey([rows[0], dead], 1_150)]),
+    /r2 was reported as SUCCEEDED, but the history has DEAD/,
+  );
   const others = [row("r0", 1_000, 5), ...rows];
-  assertFinds(findProblems(setup, [survey(others, 1_150)]), /r0 is in the history and was never told/);
+  assertFinds(findProblems(setup, [survey(others, 1_150)]), /r0 is in the history but was never reported/);
   assertFinds(findProblems(setup, [survey([rows[0], { ...rows[1], token: 21 }], 1_150)]), /result of token 21/);
 });
 
@@ -157,22 +166,25 @@ test("allows missing rows only when the history is full", () => {
   assert.equal(findProblems([...setup, ...reported], [survey(many, nextMs)]), []);
   assertFinds(
     findProblems([...setup, ...reported], [survey(many.slice(1), nextMs)]),
-    /x0 was told and is not in the history/,
+    /x0 was reported but is missing from the history/,
   );
 });
 
 test("detects an attempt that starts twice, out of order, or after its run finished", () => {
-  assertFinds(findProblems([...setup, began("r2", 1, 21, 1_100)], [survey(rows, 1_150)]), /r2 attempt 1 began twice/);
+  assertFinds(findProblems([...setup, began("r2", 1, 21, 1_100)], [survey(rows, 1_150)]), /r2 attempt 1 started twice/);
   assertFinds(
     findProblems([...setup, began("r2", 2, 21, 1_100)], [survey(rows, 1_150)]),
-    /began after its run was SUCC/,
+    /started after its run was SUCC/,
   );
   const early = [began("r3", 1, 30, 1_150), began("r3", 2, 31, 1_150)];
-  assertFinds(findProblems([...setup, ...early], [survey(rows, 1_200)]), /nothing was said of the end of attempt 1/);
+  assertFinds(findProblems([...setup, ...early], [survey(rows, 1_200)]), /before attempt 1 reported a result/);
   assertFinds(findProblems([...setup, began("r3", 1, 15, 1_150)], [survey(rows, 1_200)]), /token 15 after 20/);
   const unlost = row("r3", 1_150, 31, { attempts: 2 });
   const processes = [[...setup, began("r3", 1, 30, 1_150)], [began("r3", 2, 31, 1_150)]] as const;
-  assertFinds(findProblems(...processes, [survey([...rows, unlost], 1_200)]), /r3 attempt 1 has no end in the history/);
+  assertFinds(
+    findProblems(...processes, [survey([...rows, unlost], 1_200)]),
+    /r3 attempt 1 has no result in the history/,
+  );
 });
 
 test("detects a run without an outcome", () => {
@@ -183,39 +195,45 @@ test("detects a run without an outcome", () => {
 test("detects an occurrence with two runs", () => {
   const second = [began("r3", 1, 30, 1_100), run("RUN_SUCCEEDED", "r3", 1)];
   const both = [...rows, row("r3", 1_100, 30)];
-  assertFinds(findProblems([...setup, ...second], [survey(both, 1_150)]), /1100 became r2 and r3/);
+  assertFinds(findProblems([...setup, ...second], [survey(both, 1_150)]), /1100 has two runs: r2 and r3/);
 });
 
 test("detects two runs with the same idempotency key across a schedule change", () => {
   const occurrences = new Occurrences();
   assert.is(occurrences.recordRun(1_100, 1_100, "r2"), undefined);
   occurrences.begin({ kind: "once", key: "at 1100" }, 1_200);
-  assert.match(occurrences.recordRun(1_100, 1_200, "r3") ?? "", /1100 became r2 and r3/);
+  assert.match(occurrences.recordRun(1_100, 1_200, "r3") ?? "", /1100 has two runs: r2 and r3/);
 });
 
 test("detects a first, middle, or last occurrence without an outcome", () => {
   const third = [began("r3", 1, 30, 1_200), run("RUN_SUCCEEDED", "r3", 1)];
   assertFinds(
     findProblems([...setup, ...third], [survey([...rows, row("r3", 1_200, 30)], 1_250)]),
-    /1150 has no outcome under every 50, the next that has is 1200/,
+    /1150 has no outcome under every 50; the next outcome is for 1200/,
   );
-  assertFinds(findProblems(setup, [survey(rows, 1_200)]), /1150 of every 50 has no outcome and is not to come/);
+  assertFinds(
+    findProblems(setup, [survey(rows, 1_200)]),
+    /1150 has no outcome under every 50, but the next due time is 1200/,
+  );
   const late = [asked(1, "schedule"), timer("TIMER_CREATED", 900), ...setup.slice(2)];
   assertFinds(findProblems(late, [survey(rows, 1_150)]), /950 has no outcome/);
-  assertFinds(findProblems(setup, [survey(rows, 1_150, { nextMs: undefined })]), /never due again/);
+  assertFinds(findProblems(setup, [survey(rows, 1_150, { nextMs: undefined })]), /has no next due time/);
 });
 
 test("allows jitter to delay the next due time, but not to hide an occurrence", () => {
   const findWithJitter = (nextMs: number) => findProblems(setup, [survey(rows, nextMs, { jitterMs: 10 })]);
   assert.equal([1_150, 1_160].flatMap(findWithJitter), []);
-  for (const nextMs of [1_105, 1_161, 1_205]) assertFinds(findWithJitter(nextMs), /1150 .*has no outcome/);
+  for (const nextMs of [1_105, 1_161, 1_205]) assertFinds(findWithJitter(nextMs), /1150 has no outcome/);
 });
 
 test("detects occurrences lost in a schedule change", () => {
   const change: Fact[] = [{ ...asked(2, "schedule", "m2"), rule: { ...rule, key: "every 70", stepMs: 70 } } as Fact];
   change.push(timer("TIMER_UPDATED", 1_240), done(2));
   const after = (nextMs: number) => [survey(rows, nextMs, { mark: "m2" })];
-  assertFinds(findProblems([...setup, ...change], after(1_310)), /1150 has no outcome, every 50 ended at 1240/);
+  assertFinds(
+    findProblems([...setup, ...change], after(1_310)),
+    /1150 has no outcome, but was due before every 50 ended at 1240/,
+  );
   const missed: Fact = {
     kind: "missed",
     event: {

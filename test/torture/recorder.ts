@@ -107,7 +107,7 @@ export class Recorder {
       this.problems.push(`${timerId}/${runId} has no outcome`);
     }
     for (const shown of this.#last) {
-      if (shown.live > 0) this.problems.push(`${shown.id} has ${shown.live} runs left`);
+      if (shown.live > 0) this.problems.push(`${shown.id} still has unfinished runs (${shown.live})`);
       this.stretches += this.#timer(shown.id).finish(shown);
     }
   }
@@ -124,7 +124,7 @@ export class Recorder {
     const shown = new Map(timers.map((timer) => [timer.id, timer]));
     for (const timer of this.#timers.values()) timer.survey(shown.get(timer.id), this.#historyRows);
     for (const { id, rows } of timers) {
-      if (!this.#timers.has(id)) this.problems.push(`${id} is there, and nobody had asked for it`);
+      if (!this.#timers.has(id)) this.problems.push(`${id} exists but was never scheduled`);
       for (const row of rows) this.runs.row(id, row);
     }
     this.#requests.clearPast();

@@ -45,10 +45,10 @@ test("detects a reused key, run ID, or fencing token, and a token that goes back
   const second = { ...first, key: "l", runId: "s", token: 8, order: "b", atMs: 3 } as const;
   const ordered = { kind: "ordered", mark: "b", atMs: 2 } as const;
   equal(findProblems(first, ordered, second), "");
-  match(findProblems(first, { ...second, key: "k" }), "Key k was used for a, and for b");
+  match(findProblems(first, { ...second, key: "k" }), "Key k was used for both a and b");
   match(findProblems(first, { ...second, runId: "r" }), "Run r was used");
   match(findProblems(first, { ...second, token: 7 }), "Token 7 was used");
-  match(findProblems(first, ordered, { ...second, token: 6 }), "got the token 6 after 7");
+  match(findProblems(first, ordered, { ...second, token: 6 }), "got token 6 after 7");
 });
 
 test("reports a lost job unless the database may have rolled it back", () => {
@@ -57,7 +57,7 @@ test("reports a lost job unless the database may have rolled it back", () => {
   checker.mayLoseWrites = true;
   checker.record({ kind: "job", mark: "lost", fate: "made" });
   checker.finish();
-  equal(checker.problems, ["Job j was acknowledged, and never began"]);
+  equal(checker.problems, ["Job j was acknowledged but never started"]);
 });
 
 test("allows either result for an unacknowledged change", () => {
@@ -68,7 +68,7 @@ test("allows either result for an unacknowledged change", () => {
 
 test("detects finished work that runs again, unless its process was killed", () => {
   const facts = [began("r"), { kind: "finished", by: "p", run: "r", attempt: 1 }, began("r", 2), row("r")] as const;
-  match(findProblems(...facts), "was finished by p, and began again");
+  match(findProblems(...facts), "started again after p finished it");
   const checker = new ReplicaChecker();
   checker.allowRepeats("p");
   for (const fact of facts) checker.record(fact);
@@ -77,10 +77,10 @@ test("detects finished work that runs again, unless its process was killed", () 
 });
 
 test("detects a job that was lost, ran twice, or ran despite a rollback", () => {
-  match(findProblems(job("asked"), job("made")), "never began");
+  match(findProblems(job("asked"), job("made")), "never started");
   match(findProblems(job("made"), began("r")), "has no outcome");
-  match(findProblems(job("made"), began("r"), began("s"), row("r"), row("s")), "became the runs r and s");
-  match(findProblems(job("made"), began("r"), began("r", 1, 8), row("r")), "began twice, as 7 and 8");
+  match(findProblems(job("made"), began("r"), began("s"), row("r"), row("s")), "has two runs: r and s");
+  match(findProblems(job("made"), began("r"), began("r", 1, 8), row("r")), "started twice, with tokens 7 and 8");
   match(findProblems(job("undone"), began("r"), row("r")), "was rolled back");
   const onceJob = { mark: "once j", kind: "job" } as const;
   const onceBegan = { ...began("r"), mark: "once j" } as ReplicaFact;
@@ -88,7 +88,7 @@ test("detects a job that was lost, ran twice, or ran despite a rollback", () => 
   match(findProblems({ ...onceJob, fate: "undone" }, onceBegan, dead), "was rolled back");
   match(
     findProblems(job("made"), began("r"), { kind: "heard", mark: "j", token: 6 }, row("r")),
-    "had ended in attempt 6",
+    "finished with token 6",
   );
 });
 
@@ -99,22 +99,22 @@ test("detects a repeated job with retry: false, and a rate limit violation", () 
   ];
   const marks = Array.from({ length: 11 }, (_, n) => `j${n}`);
   equal(findProblems(...marks.flatMap((mark, at) => once(mark, at * 100))), "");
-  match(findProblems(...marks.flatMap((mark, at) => once(mark, at * 99))), "More than 10 runs began");
-  match(findProblems(...once("j", 0), { ...began("j", 2), mark: "once j" } as ReplicaFact), "began 2 times");
+  match(findProblems(...marks.flatMap((mark, at) => once(mark, at * 99))), "More than 10 runs started");
+  match(findProblems(...once("j", 0), { ...began("j", 2), mark: "once j" } as ReplicaFact), "started 2 times");
   const made: ReplicaFact = { kind: "job", mark: "once j", fate: "made", timer: "null/once:x" };
   const dead = { ...once("j", 0)[1], outcome: "DEAD" } as ReplicaFact;
   equal(findProblems(made, dead), "", "killed before the handler was called");
-  match(findProblems(made), "never began");
-  match(findProblems({ ...made, timer: "null/once:y" }, dead), "never began", "the run belongs to another job");
+  match(findProblems(made), "never started");
+  match(findProblems({ ...made, timer: "null/once:y" }, dead), "never started", "the run belongs to another job");
 });
 
 test("detects a missing timer, and one that differs from its acknowledged state", () => {
-  match(findProblems(...created), "is not there");
-  match(findProblems(...created, timer("paused")), "was active as m1");
-  match(findProblems(...created, timer("scheduled", "m0")), "was active as m1");
+  match(findProblems(...created), "is missing");
+  match(findProblems(...created, timer("paused")), "should be active with definition m1");
+  match(findProblems(...created, timer("scheduled", "m0")), "should be active with definition m1");
   match(
     findProblems(...created, change("asked", "paused"), change("refused", "paused"), timer("paused")),
-    "was active",
+    "should be active",
   );
 });
 
@@ -131,7 +131,7 @@ test("lets a job vanish only if it was enqueued while the database could lose it
     checker.record({ kind: "job", mark: "a", fate: "made", timer: "t" });
     checker.mayLoseWrites = false;
     checker.record({ kind: "vanished", mark: "a" });
-    equal(checker.problems, isDoubtful ? [] : ["Job a was made, and is not known any more"]);
+    equal(checker.problems, isDoubtful ? [] : ["Job a was created but no longer exists"]);
   }
 });
 

@@ -136,8 +136,7 @@ export class ReplicaChecker {
         this.#finished.set(`${fact.run}#${fact.attempt}`, fact.by);
         break;
       case "vanished":
-        if (!this.#possiblyLost.has(fact.mark))
-          this.problems.push(`Job ${fact.mark} was made, and is not known any more`);
+        if (!this.#possiblyLost.has(fact.mark)) this.problems.push(`Job ${fact.mark} was created but no longer exists`);
         break;
       case "heard":
         if (!this.mayLoseWrites) this.#job(fact.mark).heard = fact.token;
@@ -177,32 +176,32 @@ export class ReplicaChecker {
       // If the process died just before calling the handler, only the timer ID links the job to its run.
       const row = run === undefined ? rowOfTimer.get(timer) : this.#rows.get(run);
       const isOnce = mark.startsWith("once ");
-      if (isOnce && begun > 1) this.problems.push(`Job ${mark} began ${begun} times, with retry: false`);
+      if (isOnce && begun > 1) this.problems.push(`Job ${mark} started ${begun} times despite retry: false`);
       if (isOnce && row?.startedMs !== undefined) starts.push(row.startedMs);
-      if (fate === "undone" && hasBegun) this.problems.push(`Job ${mark} ran, and was rolled back`);
+      if (fate === "undone" && hasBegun) this.problems.push(`Job ${mark} ran even though it was rolled back`);
       if ((isOnce && row?.outcome === "DEAD") || this.#possiblyLost.has(mark)) continue;
       if (fate === "made" && (!hasBegun || row?.outcome !== "SUCCEEDED")) {
-        this.problems.push(`Job ${mark} was acknowledged, and ${hasBegun ? `is ${row?.outcome}` : "never began"}`);
+        this.problems.push(`Job ${mark} was acknowledged but ${hasBegun ? `is ${row?.outcome}` : "never started"}`);
       }
       if (heard !== undefined && heard !== row?.token) {
-        this.problems.push(`Job ${mark} had ended in attempt ${heard}, and the history has ${row?.token}`);
+        this.problems.push(`Job ${mark} finished with token ${heard}, but the history has ${row?.token}`);
       }
     }
     starts.sort((one, other) => one - other);
     for (const [at, startedMs] of starts.entries()) {
       const next = starts[at + onceRate];
       if (next !== undefined && next < startedMs + 1_000) {
-        this.problems.push(`More than ${onceRate} runs began in the second from ${startedMs}`);
+        this.problems.push(`More than ${onceRate} runs started within a second of ${startedMs}`);
       }
     }
     for (const [attempt, token] of this.#attempts) {
       const [run = ""] = attempt.split("#");
-      if (!this.#rows.has(run)) this.problems.push(`Run ${run} began (${token}), and has no outcome`);
+      if (!this.#rows.has(run)) this.problems.push(`Run ${run} started with token ${token} but has no outcome`);
     }
     for (const [id, { confirmed, possible = confirmed }] of this.#timers) {
       const mustExist = [confirmed, possible].every(({ state }) => state !== "absent" && state !== "cancelled");
       if (mustExist && !this.#shown.has(id) && !this.#possiblyLost.has(id))
-        this.problems.push(`Timer ${id} was acknowledged, and is not there`);
+        this.problems.push(`Timer ${id} was acknowledged but is missing`);
     }
     for (const [timer, rows] of this.#ticks) {
       rows.sort((one, other) => one.firstMs - other.firstMs);
@@ -222,7 +221,7 @@ export class ReplicaChecker {
     const users = new Map<string, string>();
     const use = (number: string, user: string): void => {
       const before = users.get(number) ?? user;
-      if (before !== user) this.problems.push(`${number} was used for ${before}, and for ${user}`);
+      if (before !== user) this.problems.push(`${number} was used for both ${before} and ${user}`);
       users.set(number, user);
     };
     /** The facts that set a new highest token. */
@@ -235,7 +234,7 @@ export class ReplicaChecker {
       const enqueuedAtMs = this.#enqueuedAtMs.get(order ?? "") ?? 0;
       const before = greatest.findLast((one) => one.atMs < enqueuedAtMs);
       if (before !== undefined && token <= before.token)
-        this.problems.push(`Job ${order} got the token ${token} after ${before.token}`);
+        this.problems.push(`Job ${order} got token ${token} after ${before.token}`);
       if (token > (greatest.at(-1)?.token ?? 0)) greatest.push(fact);
     }
   }
@@ -263,8 +262,8 @@ export class ReplicaChecker {
       now === undefined || known === now || (known === "there" && now !== "cancelled");
     if ([confirmed, possible].some((one) => one.mark === mark && fits(one.state))) return;
     const expected = possible === confirmed ? [confirmed] : [confirmed, possible];
-    const descriptions = expected.map((one) => `${one.state} as ${one.mark}`);
-    this.problems.push(`Timer ${id} is ${state} as ${mark}, and was ${descriptions.join(" or ")}`);
+    const descriptions = expected.map((one) => `${one.state} with definition ${one.mark}`);
+    this.problems.push(`Timer ${id} is ${state} with definition ${mark}, but should be ${descriptions.join(" or ")}`);
   }
 
   #began({ run, attempt, token, mark }: Began): void {
@@ -273,16 +272,15 @@ export class ReplicaChecker {
     if (this.mayLoseWrites) return;
     const key = `${run}#${attempt}`;
     const before = this.#attempts.get(key);
-    if (before !== undefined) this.problems.push(`Attempt ${key} began twice, as ${before} and ${token}`);
+    if (before !== undefined) this.problems.push(`Attempt ${key} started twice, with tokens ${before} and ${token}`);
     this.#attempts.set(key, token);
     const by = this.#finished.get(`${run}#${attempt - 1}`);
     if (by !== undefined && !this.#repeatsAllowed.has(by))
-      this.problems.push(`Run ${run} was finished by ${by}, and began again`);
+      this.problems.push(`Run ${run} started again after ${by} finished it`);
     if (mark === undefined) return;
     const job = this.#job(mark);
     job.begun += 1;
-    if (job.run !== undefined && job.run !== run)
-      this.problems.push(`Job ${mark} became the runs ${job.run} and ${run}`);
+    if (job.run !== undefined && job.run !== run) this.problems.push(`Job ${mark} has two runs: ${job.run} and ${run}`);
     job.run = run;
   }
 

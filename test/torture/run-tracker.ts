@@ -56,13 +56,13 @@ export class RunTracker {
   onStarted({ timerId, runId, attempt, token }: Began): void {
     const run = this.#of(runId, timerId);
     const name = `${timerId}/${runId} attempt ${attempt}`;
-    if (run.outcome !== undefined) this.#report(`${name} began after its run was ${run.outcome}`);
-    if (run.begun.has(attempt)) this.#report(`${name} began twice`);
-    if (run.ended.has(attempt)) this.#report(`${name} began after it had finished as ${run.ended.get(attempt)}`);
+    if (run.outcome !== undefined) this.#report(`${name} started after its run was ${run.outcome}`);
+    if (run.begun.has(attempt)) this.#report(`${name} started twice`);
+    if (run.ended.has(attempt)) this.#report(`${name} started after it had finished as ${run.ended.get(attempt)}`);
     const last = Math.max(0, ...run.begun.keys());
-    if (attempt < last) this.#report(`${name} began after attempt ${last}`);
+    if (attempt < last) this.#report(`${name} started after attempt ${last}`);
     if (last > 0 && run.processNumber === this.#processNumber && !run.ended.has(last)) {
-      this.#report(`${name} began although nothing was said of the end of attempt ${last}`);
+      this.#report(`${name} started before attempt ${last} reported a result`);
     }
     if (token <= this.#lastToken) this.#report(`${name} has token ${token} after ${this.#lastToken}`);
     this.#lastToken = Math.max(token, this.#lastToken);
@@ -95,13 +95,13 @@ export class RunTracker {
     if (runId === undefined) return;
     const run = this.#of(runId, timerId);
     const name = `${timerId}/${runId}`;
-    if (run.timerId !== timerId) this.#report(`${name} was a run of ${run.timerId}`);
+    if (run.timerId !== timerId) this.#report(`${name} belonged to ${run.timerId}`);
     if (run.outcome !== undefined && run.outcome !== outcome) {
-      this.#report(`${name} was ${run.outcome} and is ${outcome} in the history`);
+      this.#report(`${name} was reported as ${run.outcome}, but the history has ${outcome}`);
     }
     run.outcome = outcome;
     const last = Math.max(0, ...run.begun.keys());
-    if (attempts < last) this.#report(`${name} began attempt ${last}, but the history has only ${attempts}`);
+    if (attempts < last) this.#report(`${name} started attempt ${last}, but the history has only ${attempts}`);
     const failures = new Map(row.failures);
     for (const [attempt, ended] of run.ended) {
       const stored = failures.get(attempt);
@@ -109,11 +109,11 @@ export class RunTracker {
         this.#report(`${name} attempt ${attempt} was reported as ${ended}, but the history has ${stored}`);
     }
     for (let attempt = 1; attempt < attempts + (outcome === "DEAD" ? 1 : 0); attempt++) {
-      if (!failures.has(attempt)) this.#report(`${name} attempt ${attempt} has no end in the history`);
+      if (!failures.has(attempt)) this.#report(`${name} attempt ${attempt} has no result in the history`);
     }
     if (outcome !== "SUCCEEDED") return;
     const begunToken = run.begun.get(attempts);
-    if (begunToken === undefined) this.#report(`${name} succeeded in attempt ${attempts}, which never began`);
+    if (begunToken === undefined) this.#report(`${name} succeeded in attempt ${attempts}, which never started`);
     else if (token !== undefined && token !== begunToken) this.#report(`${name} has the result of token ${token}`);
   }
 

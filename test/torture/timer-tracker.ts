@@ -142,7 +142,7 @@ export class TimerTracker {
   /** Checks the timer against a survey (`surveyed` is undefined if it's absent), and narrows down the possible states. */
   survey(surveyed: SurveyedTimer | undefined, maxRows: number): void {
     if (surveyed === undefined) {
-      if (!this.#statuses.has("absent")) this.#report(`is gone, and was ${[...this.#statuses].join(" or ")}`);
+      if (!this.#statuses.has("absent")) this.#report(`is missing, but should be ${[...this.#statuses].join(" or ")}`);
       return;
     }
     // A one-time timer with no due time shows the state of its unfinished run, which may have been triggered manually.
@@ -157,12 +157,13 @@ export class TimerTracker {
       const hasCancelledRun =
         status === "cancelled" && surveyed.rule.kind === "once" && lastRow?.outcome === "CANCELLED";
       const matching = [...this.#statuses].filter((one) => one === status || (hasCancelledRun && one === "done"));
-      if (matching.length === 0) this.#report(`is ${surveyed.state}, and was ${[...this.#statuses].join(" or ")}`);
+      if (matching.length === 0)
+        this.#report(`is ${surveyed.state}, but should be ${[...this.#statuses].join(" or ")}`);
       this.#statuses = new Set(matching.length === 0 ? [status] : matching);
     } else if (this.#statuses.has("absent")) {
       this.#statuses = new Set([...this.#statuses].filter((possible) => possible !== "absent"));
     }
-    if (status === "cancelled" && surveyed.nextMs !== undefined) this.#report("is cancelled and has a next due time");
+    if (status === "cancelled" && surveyed.nextMs !== undefined) this.#report("is cancelled but has a next due time");
     this.#checkMark(surveyed);
     const isUnchanged = !this.#statuses.has("cancelled") && surveyed.mark === markBefore;
     if (this.#uncertainPeriod !== undefined && isUnchanged) this.occurrences.merge(this.#uncertainPeriod);
@@ -180,12 +181,12 @@ export class TimerTracker {
     for (const problem of this.occurrences.check(nextMs, jitterMs)) this.#report(problem);
     const isDone = ["cancelled", "completed", "dead", "missed"].includes(state);
     const isReboot = surveyed.rule.kind === "free" && surveyed.rule.isReboot;
-    if (!isDone && nextMs === undefined && !isReboot) this.#report(`is ${state} and never due again`);
+    if (!isDone && nextMs === undefined && !isReboot) this.#report(`is ${state} but has no next due time`);
     return this.occurrences.checked;
   }
 
   #expectRequest(what: "schedule" | "pause" | "resume" | "cancel", type: string): void {
-    if (!this.#requests.isPending(this.id, what)) this.#report(`${type}, and nobody had asked for it`);
+    if (!this.#requests.isPending(this.id, what)) this.#report(`${type} was emitted without a matching request`);
   }
 
   #define(type: TimerEvent["type"], atMs: number): void {
@@ -221,7 +222,7 @@ export class TimerTracker {
   #checkMark({ mark, rule }: SurveyedTimer): void {
     if (mark === this.#mark) return;
     const open = this.#requests.open(this.id).filter((request) => request.mark === mark);
-    if (open.length === 0) this.#report(`has definition ${mark}, and ${this.#mark} was the last to be acknowledged`);
+    if (open.length === 0) this.#report(`has definition ${mark}, but the last acknowledged one is ${this.#mark}`);
     // We now know that it took effect before the last process exited, but not when.
     if (this.#requests.past(this.id).some((request) => request.mark === mark)) {
       this.#mark = mark;
