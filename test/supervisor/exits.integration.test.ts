@@ -20,6 +20,7 @@ test("gives up on an app that keeps crashing, and exits with code 1", async () =
 });
 
 test("when the app won't be restarted, the supervisor exits with 1 for a failure and 0 for a clean exit", async () => {
+  // The app's own code (3) isn't passed through, because it could be mistaken for one of Kron's.
   const failed = Supervised.start("crash", ["--restart", "never"]);
   assert.is((await failed.exited).code, 1);
   const ended = Supervised.start("end");
