@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
+import type { JournalEvent } from "../../src/api/telemetry/event-feeds.ts";
 import { ClusteredJournal } from "../../src/cluster/clustered-journal.ts";
 import type { ClusterSettings } from "../../src/cluster/membership.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
@@ -17,6 +18,7 @@ import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
 import { EngineHost } from "../../src/runtime/local/engine-host.ts";
+import { replayInChildProcess } from "../../src/runtime/storage/replay-events.ts";
 import { systemClock, systemRandom, toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { readAll } from "../history/history-lab.ts";
@@ -203,6 +205,7 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
   await until(() => first.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
   await first.run("seen");
   await until(() => third.embedded.history.count === 1, "node 3 has a history row");
+  const firstMissedIndex = third.embedded.engine.data.appliedIndex + 1;
   await third.embedded.close(5_000);
   await until(() => first.isLeading || second.isLeading, "there is a leader");
   const leader = first.isLeading ? first : second;
@@ -224,6 +227,13 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
     await third.start();
   }
   await until(() => third.digest === leader.digest, "node 3 has the leader's state");
+  // An event subscriber that resumes on this node must learn that the snapshot skipped some entries.
+  const replayed: JournalEvent[] = [];
+  const { appliedIndex } = third.embedded.engine.data;
+  const range = { types: ["timer"], firstIndex: firstMissedIndex, lastIndex: appliedIndex };
+  const replay = replayInChildProcess({ dataDir: third.directory });
+  await replay(range, (event) => void replayed.push(event), new AbortController().signal);
+  ok(replayed.some((event) => event.kind === "dropped" && event.firstIndex === firstMissedIndex));
   const failures = third.failures.length;
   const rows = ["2 unseen", "1 seen"];
   equal([await third.rows(), await second.rows()], [rows, rows]);
