@@ -492,7 +492,7 @@ test("a payload can contain any character, and a row with invalid bytes doesn't 
   await windows.query(`insert into kron.outbox (job, made) values
       (('{"task":"note","payload":"' || chr(129) || '"}')::json, now()), ('{"task":"note","id":"a","after":0}', '-infinity')`);
   await kron.within(windows).enqueue("note", "東 😀");
-  match((await insertAndGetErrors(windows, "kron", [])).join("\n"), /^.*0x81.*\n.*after 1970$/);
+  match((await insertAndGetErrors(windows, "kron", [])).join("\n"), /^.*0x81.*\n.*before 1970$/);
   await until(() => payloads.length === 1, "the valid job");
   equal(payloads, ["東 😀"]);
   await kron.shutdown();

@@ -11,7 +11,7 @@ import { stoppedEarlyError } from "../call-arguments.ts";
 import type { Runtime } from "../runtime.ts";
 
 const retryDelayMs = 100;
-/** Long enough for the other process to shut down. Its drain timeout defaults to 12 seconds. */
+/** Long enough for the other process to shut down. Its drain timeout defaults to 10 seconds. */
 const defaultTimeoutMs = 30_000;
 
 /**
