@@ -28,7 +28,7 @@ import {
   occurrence,
   pageLimit,
   processName,
-  runFacts,
+  runDiagnostics,
 } from "./timer-schemas.ts";
 
 const workerId = string("Unique within its tenant; 1 to 200 bytes", { min: 1, max: 200 });
@@ -71,7 +71,7 @@ const run = object({
   leaseEndsAtMs: nullable(instant()),
   progress: optional(anything("The most recently reported progress")),
   failures,
-  ...runFacts,
+  ...runDiagnostics,
 });
 
 /** A search result. */

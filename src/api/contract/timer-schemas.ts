@@ -121,7 +121,7 @@ export const logLine = object({
 });
 
 /** The property schemas of `RunDiagnostics`. */
-export const runFacts = {
+export const runDiagnostics = {
   process: optional(processName),
   lateMs: optional(integer("How long after its due time the first attempt started")),
   waitedFor: optional(
@@ -173,7 +173,7 @@ export const occurrence = object({
   workerId: optional(string()),
   fencingToken: optional(integer()),
   progress: optional(anything()),
-  ...runFacts,
+  ...runDiagnostics,
 });
 
 /** The timer entries of `routeSchemas` in `routes.ts`. */
