@@ -11,7 +11,7 @@ import {
   toneOf,
 } from "../../src/text/palette.ts";
 import { suite } from "../support/suite.ts";
-import { xtermColour } from "../tui/xterm-colour.ts";
+import { xtermColour } from "../tui/xterm-color.ts";
 
 const test = suite("terminal palette");
 

@@ -5,7 +5,7 @@ import { cellCode, type RowStyle, type Tone } from "../../src/text/palette.ts";
 import type { Row } from "../../src/tui/layout/row.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { screenRows } from "./screens.ts";
-import { xtermColour } from "./xterm-colour.ts";
+import { xtermColour } from "./xterm-color.ts";
 
 /** The screenshots that the docs use. */
 export const pictures: readonly {
